@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -119,4 +120,49 @@ func TestWatchesAreBounded(t *testing.T) {
 			t.Errorf("%d watches are counted when a stream has ended", r.hub.watchers)
 		}
 	})
+}
+
+// A client that resumes many watches from history and doesn't read holds no more than a stream may.
+// When it reads again, each watch gets its event, and history isn't read once for each of them.
+func TestMemoryOfResumedWatchesThatNobodyReadsIsBounded(t *testing.T) {
+	const watches, size = 200, 200 << 10
+	for name, bounds := range map[string]Bounds{
+		"the stream's bound": {StreamPending: 2 * PageBytes},
+		"the bound for all":  {HubPending: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStore()
+			value := strings.Repeat("x", size)
+			for i := range watches {
+				s.commit(put(fmt.Sprint("k", i), value))
+			}
+			within(t, Config{Source: s, Bounds: bounds}, func(r *rig) {
+				s.block = make(chan struct{})
+				for i := range watches {
+					r.create(&pb.WatchCreateRequest{Key: fmt.Append(nil, "k", i), StartRevision: 2})
+				}
+				r.got()
+				for len(r.stream.out) < cap(r.stream.out) {
+					r.stream.out <- nil
+				}
+				close(s.block)
+				synctest.Wait()
+				if held, most := int(r.hub.pending.Load()), max(bounds.StreamPending, PageBytes+2*size); held == 0 || held > most {
+					t.Errorf("%d bytes wait for the client, %d may", held, most)
+				}
+				events := map[int64]int{}
+				for _, w := range r.got() {
+					events[w.GetWatchId()] += len(w.GetEvents())
+				}
+				for i := range int64(watches) {
+					if events[i] != 1 {
+						t.Fatalf("watch %d got %d events, there was one", i, events[i])
+					}
+				}
+				if pages := s.asked(); pages > watches/2 {
+					t.Errorf("%d pages were read for %d watches", pages, watches)
+				}
+			})
+		})
+	}
 }

@@ -230,8 +230,8 @@ func (s *sweep) distribute(from, through int64, commits []*commit) {
 }
 
 // supply appends history to a lagging watcher's pending list; then it has everything up to through.
-// It returns false if the watcher doesn't wait any longer: it was canceled, has no room for more, or
-// got nothing, and its stream looks up where it goes on.
+// It returns false if the watcher doesn't wait any longer: it was canceled, has no room for this or
+// for more, or got nothing, and its stream looks up where it goes on.
 func (w *watcher) supply(parts []part, next, through int64) bool {
 	s := w.stream
 	s.mu.Lock()
@@ -242,11 +242,18 @@ func (w *watcher) supply(parts []part, next, through int64) bool {
 	for len(parts) > 0 && parts[0].commit.revision < next {
 		parts = parts[1:]
 	}
-	w.next = through + 1
 	bytes := 0
 	for _, p := range parts {
 		bytes += p.bytes
 	}
+	// A stream may always hold a page. Otherwise, once other streams have used up the memory for
+	// all, the page would be read again for each of this one's watchers.
+	if len(parts) > 0 && s.pending >= PageBytes && s.crowded(bytes) {
+		w.next = parts[0].commit.revision
+		s.turn(w)
+		return false
+	}
+	w.next = through + 1
 	if len(parts) > 0 {
 		w.put(parts, bytes)
 		if w.pendingBytes < s.hub.pendingBytes && len(w.pending) < maxPendingCommits && !s.crowded(0) {
