@@ -7,12 +7,22 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"runtime"
 	"sync"
+	"sync/atomic"
 )
+
+// yieldEvery is how many connections are accepted before other goroutines get their turn. Accepting
+// is faster than greeting, so a flood would otherwise put thousands of goroutines into Go's run
+// queue, where Raft's heartbeats wait behind them until the other server takes over. This way the
+// flood waits in the kernel's backlog. To yield for each one would keep new clients out while the
+// node is busy.
+const yieldEvery = 16
 
 // Limiter counts open connections. It is safe for concurrent use.
 type Limiter struct {
 	limit, limitPerSource int
+	arrived               atomic.Uint32
 
 	mu       sync.Mutex // guards the fields below
 	open     int
@@ -51,7 +61,11 @@ func (l *Limiter) source(from net.Addr) string {
 }
 
 // Enter counts a connection until leave is called, once. The error says which limit is reached.
+// Call it in the goroutine that accepts, which it paces.
 func (l *Limiter) Enter(from net.Addr) (leave func(), err error) {
+	if l.arrived.Add(1)%yieldEvery == 0 {
+		runtime.Gosched()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	source := l.source(from)

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"io"
 	"net"
+	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -129,5 +132,31 @@ func TestConnectionAboveTheLimitIsClosedAndTheNextAccepted(t *testing.T) {
 	ln.Close()
 	if _, err := ln.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("%v", err)
+	}
+}
+
+// Whatever else is due, such as the answer to a heartbeat, waits behind the goroutines that a
+// listener has started.
+func TestAFloodOfConnectionsDoesNotFillTheRunQueue(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const flood = 10_000
+	l := New(flood, flood)
+	var waiting atomic.Int64
+	var served sync.WaitGroup
+	most := int64(0)
+	for range flood {
+		leave, err := l.Enter(addr("192.0.2.1:1"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		most = max(most, waiting.Add(1))
+		served.Go(func() {
+			waiting.Add(-1)
+			leave()
+		})
+	}
+	served.Wait()
+	if most > flood/20 {
+		t.Errorf("%d of %d connections waited for a processor at once", most, flood)
 	}
 }
