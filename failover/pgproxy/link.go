@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/internal/pgwire"
+	"kineshim/internal/rawio"
 
 	"golang.org/x/sys/unix"
 )
@@ -105,7 +106,7 @@ func (l *link) serve(ctx context.Context) {
 		return
 	}
 	d := net.Dialer{Timeout: dialWithin}
-	server, err := d.DialContext(ctx, "unix", l.relay.cfg.Socket)
+	server, err := rawio.Dialer(d.DialContext)(ctx, "unix", l.relay.cfg.Socket)
 	if err != nil {
 		l.refuse(cannotConnectNow, "kineshim: can't reach PostgreSQL", "")
 		l.relay.warnLimited("can't reach PostgreSQL on its socket", "error", err)
@@ -143,7 +144,7 @@ func (l *link) begin(ctx context.Context, from *bufio.Reader) ([]byte, *bufio.Re
 	}
 	_ = l.raw.SetDeadline(time.Now().Add(beginWithin)) // fails only on a closed connection
 	if l.relay.cfg.TLS != nil && isDirect(from) {
-		if from = l.encrypt(ctx, buffered{l.raw, from}); from == nil {
+		if from = l.encrypt(ctx, buffered{l.client, from}); from == nil {
 			return nil, nil
 		}
 		if l.encrypted().ConnectionState().NegotiatedProtocol != alpn {
@@ -173,7 +174,7 @@ func (l *link) begin(ctx context.Context, from *bufio.Reader) ([]byte, *bufio.Re
 				return nil, nil
 			}
 			if answer == 'S' {
-				if from = l.encrypt(ctx, l.raw); from == nil {
+				if from = l.encrypt(ctx, l.client); from == nil {
 					return nil, nil
 				}
 			}

@@ -24,6 +24,7 @@ import (
 	"kineshim/internal/beat"
 	"kineshim/internal/connlimit"
 	"kineshim/internal/loglimit"
+	"kineshim/internal/rawio"
 )
 
 // Gate decides whether this node is the primary. It must be safe for concurrent use.
@@ -258,7 +259,7 @@ func (r *Relay) accept(ctx context.Context, ln net.Listener, all *sync.WaitGroup
 		}
 		all.Go(func() {
 			defer leave()
-			l := &link{relay: r, raw: conn, client: conn}
+			l := &link{relay: r, raw: conn, client: rawio.Wrap(conn)}
 			r.add(l)
 			l.serve(ctx)
 			r.remove(l)

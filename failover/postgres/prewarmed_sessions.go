@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/internal/rawio"
 )
 
 // purpose is what a prewarmed session is for.
@@ -102,7 +104,7 @@ func (a *prewarmed) take(ctx context.Context, p purpose) *pgconn.PgConn {
 	if !mine || o.conn == nil {
 		return nil
 	}
-	if !isIdle(o.conn) {
+	if !rawio.Idle(o.conn.Conn()) {
 		CloseSession(o.conn)
 		return nil
 	}

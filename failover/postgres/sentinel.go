@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sys/unix"
+
+	"kineshim/internal/rawio"
 )
 
 // Sentinel is an idle session whose end shows that all the server's sessions have ended: after a
@@ -105,10 +106,7 @@ func (se *Sentinel) Alive() bool {
 	if se.dead.Load() {
 		return false
 	}
-	quiet := false
-	// Control, unlike Read, doesn't wait for watch, which is blocked in Read.
-	err := se.raw.Control(func(fd uintptr) { quiet = isOpenWithoutData(fd) })
-	if err != nil || !quiet {
+	if !rawio.Idle(se.conn) {
 		se.dead.Store(true)
 		return false
 	}
@@ -132,14 +130,6 @@ func (se *Sentinel) Close() {
 func (se *Sentinel) watch() {
 	defer close(se.closed)
 	// An error means that Close was called.
-	_ = se.raw.Read(func(fd uintptr) bool { return !isOpenWithoutData(fd) })
+	_ = se.raw.Read(func(fd uintptr) bool { return !rawio.Quiet(fd) })
 	se.dead.Store(true)
-}
-
-// isOpenWithoutData reports whether the connection is open and nothing has arrived. It reads
-// nothing from the socket.
-func isOpenWithoutData(fd uintptr) bool {
-	var b [1]byte
-	_, _, err := unix.Recvfrom(int(fd), b[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
-	return err == unix.EAGAIN || err == unix.EINTR
 }

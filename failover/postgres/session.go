@@ -11,13 +11,13 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 
 	"kineshim/internal/pgwire"
+	"kineshim/internal/rawio"
 )
 
 // connectWithin bounds one connection attempt, whatever the caller's context: a frozen postmaster
@@ -60,7 +60,7 @@ func connectTLS(ctx context.Context, secure *tls.Config, host string, port int, 
 		}
 		c, err := dialer.DialContext(ctx, network, address) // a name may have several addresses
 		dialled.Store(err == nil)
-		return c, err
+		return rawio.Wrap(c), err
 	}
 	return pgconn.ConnectConfig(ctx, cfg)
 }
@@ -118,28 +118,12 @@ func (i *idleSessions) take() *pgconn.PgConn {
 		last := len(i.open) - 1
 		conn := i.open[last]
 		i.open = i.open[:last]
-		if isIdle(conn) {
+		if rawio.Idle(conn.Conn()) { // only the next query shows whether the session works
 			return conn
 		}
 		CloseSession(conn)
 	}
 	return nil
-}
-
-// isIdle reports whether nothing has arrived on the session's socket, not even its end. Only the
-// next query shows whether the session works.
-func isIdle(conn *pgconn.PgConn) bool {
-	sc, ok := conn.Conn().(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := sc.SyscallConn()
-	if err != nil {
-		return false
-	}
-	quiet := false
-	err = raw.Control(func(fd uintptr) { quiet = isOpenWithoutData(fd) })
-	return err == nil && quiet
 }
 
 func (i *idleSessions) give(conn *pgconn.PgConn) {

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sys/unix"
+
+	"kineshim/internal/rawio"
 )
 
 // pool is a bounded set of connections to the same PostgreSQL. They are made on demand, and each is
@@ -136,23 +137,9 @@ func (p *pool) connect(ctx context.Context) (*pgx.Conn, error) {
 // socket holds: after a slow write, pgx leaves a goroutine in a Read, which ends with the next
 // answer.
 func alive(conn *pgx.Conn) bool {
-	if conn.IsClosed() {
-		return false
-	}
-	socket, ok := conn.PgConn().Conn().(syscall.Conn)
-	if !ok {
-		return true
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return false
-	}
-	quiet := false
-	err = raw.Control(func(fd uintptr) {
-		_, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
-		quiet = err == unix.EAGAIN
-	})
-	return err == nil && quiet
+	socket := conn.PgConn().Conn()
+	_, plain := socket.(syscall.Conn) // TLS hides it
+	return !conn.IsClosed() && (!plain || rawio.Idle(socket))
 }
 
 // abandon closes a connection without notifying PostgreSQL, which then rolls back what was begun.

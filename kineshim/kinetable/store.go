@@ -24,6 +24,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/pgwire"
+	"kineshim/internal/rawio"
 )
 
 const (
@@ -149,6 +150,7 @@ func sessionConfig(dsn string) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, errors.New("the connection string cannot be parsed") // the original error could contain the password
 	}
+	config.DialFunc = rawio.Dialer(config.DialFunc)
 	maps.Copy(config.RuntimeParams, pgwire.SessionSettings(map[string]string{
 		"jit":             "off",                // compiling would take longer than the statements
 		"plan_cache_mode": "force_generic_plan", // so would planning, and an index scan is right for any number of IDs

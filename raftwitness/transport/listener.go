@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/connlimit"
+	"kineshim/internal/rawio"
 )
 
 const (
@@ -47,7 +48,7 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 
 // NewListener serves ln until Close.
 func NewListener(ln net.Listener, log *slog.Logger) *Listener {
-	l := &Listener{ln: ln, groups: map[string]*Group{}, greeting: connlimit.New(maxGreeting, maxGreetingOfOne), refused: newRefusedLog(log)}
+	l := &Listener{ln: rawio.Listener(ln), groups: map[string]*Group{}, greeting: connlimit.New(maxGreeting, maxGreetingOfOne), refused: newRefusedLog(log)}
 	l.wg.Add(1)
 	go l.accept()
 	return l

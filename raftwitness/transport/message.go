@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kineshim/internal/pki"
+	"kineshim/internal/rawio"
 	"kineshim/raftwitness/incarnation"
 )
 
@@ -175,5 +176,6 @@ func readFrame(r io.Reader, v any) error {
 
 // DialTCP is the dial function of voters outside tests.
 func DialTCP(address string, timeout time.Duration) (net.Conn, error) {
-	return net.DialTimeout("tcp", address, timeout)
+	c, err := net.DialTimeout("tcp", address, timeout)
+	return rawio.Wrap(c), err
 }

@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/connlimit"
 	"kineshim/internal/loglimit"
 	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/rawio"
 
 	"golang.org/x/sys/unix"
 )
@@ -130,7 +131,7 @@ func listenForPeer(addr string) (net.Listener, error) {
 
 // wrap limits the listener's connections, and logs refused ones at a limited rate.
 func (l *connectionLimits) wrap(t *connlimit.Limiter, ln net.Listener, about string) net.Listener {
-	return t.Wrap(ln, func(from net.Addr, why error) {
+	return t.Wrap(rawio.Listener(ln), func(from net.Addr, why error) {
 		source := connlimit.Source(from)
 		line := l.logLimit.Allow(time.Now(), about+" "+source, why.Error())
 		if line.Source == loglimit.OtherSources {

@@ -8,6 +8,8 @@ import (
 	"net"
 
 	"google.golang.org/grpc/credentials"
+
+	"kineshim/internal/rawio"
 )
 
 // transport is gRPC's TLS, with connections that close at once.
@@ -22,7 +24,7 @@ func Credentials(c *tls.Config) credentials.TransportCredentials {
 }
 
 func (t transport) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c, info, err := t.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	c, info, err := t.TransportCredentials.ClientHandshake(ctx, authority, rawio.Wrap(raw))
 	if err != nil {
 		return nil, info, err
 	}
