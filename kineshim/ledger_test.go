@@ -39,6 +39,8 @@ type callResult struct {
 	undone, hangs bool
 	// err, if not nil, is its answer.
 	err error
+	// reached, if not nil, is closed when the ledger has what the call changes.
+	reached chan struct{}
 }
 
 func newLedger() *ledger {
@@ -121,6 +123,9 @@ func (e *ledgerEngine) run(ctx context.Context, c *EngineCall, what string, chan
 	}
 	if !f.undone {
 		e.l.do(c.Attempt, what, changes)
+	}
+	if f.reached != nil {
+		close(f.reached)
 	}
 	select {
 	case <-e.closed:

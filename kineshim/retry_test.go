@@ -94,8 +94,7 @@ func (l *ledger) hangOnce(undone bool) <-chan struct{} {
 		if met.Swap(true) {
 			return callResult{}
 		}
-		defer close(hangs)
-		return callResult{undone: undone, hangs: true}
+		return callResult{undone: undone, hangs: true, reached: hangs}
 	})
 	return hangs
 }
