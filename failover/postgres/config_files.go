@@ -1,12 +1,15 @@
 package postgres
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 func (s *Server) confPath() string     { return s.statePath("postgresql.conf") }
@@ -82,7 +85,7 @@ var defaultSettings = [][2]string{
 	{"jit", "off"},
 	{"timezone", "UTC"},
 	{"log_timezone", "UTC"},
-	{"lc_messages", "C"},
+	{language, "C"},
 	{"log_line_prefix", "%m [%p] %q%u@%d %a "},
 	{"log_checkpoints", "on"},
 }
@@ -96,7 +99,13 @@ const preloaded = "plpgsql, libpqwalreceiver"
 // emptyItems matches commas with nothing between them.
 var emptyItems = regexp.MustCompile(`,[\s,]*,`)
 
-func (s *Server) renderConf() []byte {
+// language is the setting that translates PostgreSQL's messages. The operator's value takes effect
+// only after a start, because the log is all that tells why a start fails: whether the data are bad
+// and must be cloned, or only memory is short.
+const language = "lc_messages"
+
+// renderConf returns postgresql.conf for a server that starts, or for one that has started.
+func (s *Server) renderConf(started bool) []byte {
 	var b strings.Builder
 	b.WriteString("# Written by kineshim at every start; changes are lost. Use postgres.settings in kineshim's configuration.\n")
 	put := func(name, value string) { fmt.Fprintf(&b, "%s = %s\n", name, confQuote(value)) }
@@ -104,7 +113,9 @@ func (s *Server) renderConf() []byte {
 		put(kv[0], kv[1])
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.cfg.Settings)) {
-		put(name, s.cfg.Settings[name])
+		if started || name != language {
+			put(name, s.cfg.Settings[name])
+		}
 	}
 	libraries := preloaded
 	// With an empty item in the list, PostgreSQL would load none of them.
@@ -163,7 +174,7 @@ func (s *Server) writeConf() error {
 		path    string
 		content []byte
 	}{
-		{s.confPath(), s.renderConf()},
+		{s.confPath(), s.renderConf(false)},
 		{s.hbaPath(), s.renderHBA()},
 		{s.identPath(), []byte("# kineshim uses no user name maps\n")},
 		{s.toolPassfile(), s.renderPassfile()},
@@ -177,6 +188,17 @@ func (s *Server) writeConf() error {
 		return err
 	}
 	return s.emptyAutoConf()
+}
+
+// translateMessages puts the operator's language into effect in a server that has started.
+func (s *Server) translateMessages(ctx context.Context, conn *pgconn.PgConn) error {
+	if _, ok := s.cfg.Settings[language]; !ok {
+		return nil
+	}
+	if err := s.writeConfig(s.confPath(), s.renderConf(true)); err != nil {
+		return err
+	}
+	return s.reload(ctx, conn)
 }
 
 // emptyAutoConf undoes ALTER SYSTEM, and whatever a clone or a rewind has copied. PostgreSQL reads

@@ -82,6 +82,23 @@ func TestUserSettingsReachTheServer(t *testing.T) {
 	}
 }
 
+// Few machines have another language installed, so POSIX stands for one.
+func TestMessagesAreTranslatedOnlyAfterAStart(t *testing.T) {
+	ctx := testContext(t)
+	a := newNode(t, freePort(t), 1, settingsAre(map[string]string{language: "POSIX"})).withData(ctx)
+	for range 2 {
+		check(t, "start", a.Start(ctx, nil))
+		what := func() string { return "the language hasn't changed since the start" }
+		check(t, "log", poll(ctx, pollStart, what, func() (bool, error) {
+			return strings.Contains(a.logSince(a.child.Load().logFrom), `parameter "lc_messages" changed to "POSIX"`), nil
+		}))
+		if got := a.value(ctx, `SHOW lc_messages`); got != "POSIX" {
+			t.Errorf("lc_messages is %q", got)
+		}
+		check(t, "stop", a.StopImmediate(ctx))
+	}
+}
+
 // With an empty item in the list, PostgreSQL loads none of the libraries, and reports that only in
 // its log.
 func TestStrayCommaKeepsNoLibraryFromLoading(t *testing.T) {

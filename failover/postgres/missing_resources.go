@@ -7,7 +7,7 @@ import (
 )
 
 // noResources matches the system's messages about a lack of memory, disk space, files or processes,
-// from PostgreSQL's log or from this process. PostgreSQL translates its own if lc_messages is set.
+// from PostgreSQL's log or from this process.
 var noResources = regexp.MustCompile(`(?i)no space left on device|disk quota exceeded|read-only file system|` +
 	`cannot allocate memory|too many open files|insufficient file descriptors|could not fork |` +
 	`terminated by signal 9\b`) // by the kernel, when memory runs out

@@ -140,7 +140,7 @@ func (s *Server) recoverAlone(ctx context.Context) error {
 	}
 	// With names of synchronous standbys a commit would wait for ever; nothing commits here.
 	cmd := s.command(syscall.SIGKILL, "postgres", "--single", "-D", s.cfg.DataDir,
-		"-c", "config_file="+s.confPath(), "-c", "synchronous_standby_names=", "template1")
+		"-c", "config_file="+s.confPath(), "-c", "synchronous_standby_names=", "-c", language+"=C", "template1")
 	return s.tool(ctx, cmd, nil)
 }
 

@@ -202,7 +202,7 @@ func (s *Server) awaitSession(ctx context.Context, c *child, h *recoveryStall, r
 			report("replaying WAL: "+p.does, 0, 0)
 		}
 		err := h.look(p, time.Now())
-		// The log is the only place that tells the two apart. With another lc_messages, it doesn't.
+		// The log is the only place that tells the two apart.
 		if errors.Is(err, ErrWALMissing) && strings.Contains(s.logSince(c.logFrom), "consistent recovery state reached") {
 			err = fmt.Errorf("%w: %w", ErrSnapshotPending, err)
 		}
@@ -247,6 +247,6 @@ func (s *Server) settle(ctx context.Context, c *child, report func(string, uint6
 			return err
 		}
 		c.checkpointer.Store(began)
-		return nil
+		return s.translateMessages(ctx, conn)
 	})
 }
