@@ -1,10 +1,13 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"kineshim/internal/config"
@@ -17,9 +20,9 @@ type Ports interface {
 	// TryListen opens the port and closes it again. anywhere allows an address that this machine
 	// doesn't have.
 	TryListen(address string, anywhere bool) error
-	// Holder returns the program that listens on the port, such as "etcd[123]"; "" if it isn't
-	// known.
-	Holder(address string) string
+	// Holders returns the programs that listen on the port, at any address, such as "etcd[123]", as
+	// far as they are known.
+	Holders(address string) []string
 }
 
 // listener is a port that kineshim opens on this machine.
@@ -44,13 +47,12 @@ func (n *node) listeners() []listener {
 	return all
 }
 
-// checkOwnPorts checks whether kineshim can open its ports, unless it is running.
+// checkOwnPorts checks whether kineshim has its ports, or could open them.
 func (n *node) checkOwnPorts(ports Ports) []Finding {
 	f := findings{check: bindCheck}
 	all := n.listeners()
 	if n.running {
-		f.ok("kineshim is running, and has its %d ports", len(all))
-		return f.all
+		return n.checkHeldPorts(ports, all)
 	}
 	free := 0
 	for _, l := range all {
@@ -59,7 +61,7 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 		case err == nil:
 			free++
 		case errors.Is(err, syscall.EADDRINUSE):
-			n.judgePortInUse(&f, l, ports.Holder(l.Address))
+			judgePortInUse(&f, l, ports.Holders(l.Address), "kineshim does not run")
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
 			f.fail("correct it, or give this machine the address: ip -brief address", "%s: this machine has no address %s", l.Key, l.Address)
 		case errors.Is(err, syscall.EACCES):
@@ -74,14 +76,33 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 	return f.all
 }
 
-func (n *node) judgePortInUse(f *findings, l listener, holder string) {
-	who := holder
-	if who == "" {
-		who = "another program"
+// checkHeldPorts finds ports that a running kineshim waits for, since it starts without those that
+// the datastore doesn't need. Its process is the one that has the Raft port.
+func (n *node) checkHeldPorts(ports Ports, all []listener) []Finding {
+	f := findings{check: bindCheck}
+	own := ports.Holders(n.self.raft)
+	if len(own) == 0 {
+		f.ok("kineshim is running; only root can see which program has its %d ports", len(all))
+		return f.all
 	}
+	for _, l := range all {
+		holders := ports.Holders(l.Address)
+		foreign := len(holders) > 0 && !slices.ContainsFunc(holders, func(h string) bool { return slices.Contains(own, h) })
+		if foreign && errors.Is(ports.TryListen(l.Address, l.Virtual), syscall.EADDRINUSE) {
+			judgePortInUse(&f, l, holders, "kineshim runs without it")
+		}
+	}
+	if len(f.all) == 0 {
+		f.ok("kineshim is running, and no other program has one of its %d ports", len(all))
+	}
+	return f.all
+}
+
+func judgePortInUse(f *findings, l listener, holders []string, consequence string) {
+	who := cmp.Or(strings.Join(holders, " or "), "another program")
 	do := fmt.Sprintf("stop it, or set %s to another port; ss -ltnp 'sport = :%d'", l.Key, l.port())
 	if l.Key == "client_listen" {
 		do = fmt.Sprintf("an etcd, or another datastore? Stop it for good (systemctl disable --now etcd), or set client_listen; ss -ltnp 'sport = :%d'", l.port())
 	}
-	f.fail(do, "%s: %s listens at %s already, and kineshim does not run", l.Key, who, l.Address)
+	f.fail(do, "%s: %s listens at %s already, and %s", l.Key, who, l.Address, consequence)
 }

@@ -20,8 +20,38 @@ func (p fakePorts) TryListen(address string, anywhere bool) error {
 	}
 	return p[address]
 }
-func (fakePorts) Holder(address string) string {
-	return map[string]string{"127.0.0.1:2379": "etcd[42]", "192.168.1.10:5433": "postgres[43]"}[address]
+
+func (fakePorts) Holders(address string) []string {
+	return map[string][]string{"127.0.0.1:2379": {"etcd[42]"}, "192.168.1.10:5433": {"postgres[43]"}}[address]
+}
+
+// heldPorts also has the programs at each address's port.
+type heldPorts struct {
+	fakePorts
+	by map[string][]string
+}
+
+func (p heldPorts) Holders(address string) []string { return p.by[address] }
+
+func TestARunningKineshimMayLackAPort(t *testing.T) {
+	const health = "127.0.0.1:8008"
+	taken := fakePorts{health: syscall.EADDRINUSE}
+	for name, tc := range map[string]struct {
+		ports   fakePorts
+		holders []string
+		want    string
+	}{
+		"it has the port":                   {taken, []string{"kineshim[7]"}, "ok no other program has"},
+		"each has it at its own address":    {taken, []string{"nginx[8]", "kineshim[7]"}, "ok no other program has"},
+		"another has it at another address": {nil, []string{"nginx[8]"}, "ok no other program has"},
+		"another has it":                    {taken, []string{"nginx[8]"}, "FAIL http_listen: nginx[8] listens at 127.0.0.1:8008 already, and kineshim runs without it // set http_listen"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t, "http_listen: "+health)
+			n.running = true
+			expect(t, n.checkOwnPorts(heldPorts{tc.ports, map[string][]string{"192.168.1.10:2384": {"kineshim[7]"}, health: tc.holders}}), tc.want)
+		})
+	}
 }
 
 func TestThePortsMustBeFreeWhileKineshimDoesNotRun(t *testing.T) {
@@ -32,7 +62,7 @@ func TestThePortsMustBeFreeWhileKineshimDoesNotRun(t *testing.T) {
 		want    []string
 	}{
 		"free":              {want: []string{"ok 9 of the 9 ports"}},
-		"kineshim's own":    {ports: fakePorts{"127.0.0.1:2379": taken}, running: true, want: []string{"ok kineshim is running, and has its 9 ports"}},
+		"kineshim's own":    {ports: fakePorts{"127.0.0.1:2379": taken}, running: true, want: []string{"ok kineshim is running; only root can see which program has its 9 ports"}},
 		"an etcd":           {ports: fakePorts{"127.0.0.1:2379": taken}, want: []string{"FAIL client_listen: etcd[42] listens at 127.0.0.1:2379 already // systemctl disable --now etcd", "ok 8 of the 9"}},
 		"a PostgreSQL":      {ports: fakePorts{"192.168.1.10:5433": taken}, want: []string{"FAIL members.a.postgres: postgres[43] listens // set members.a.postgres to another port", "ok 8 of the 9"}},
 		"another program":   {ports: fakePorts{"192.168.1.10:2383": taken}, want: []string{"FAIL members.a.peer: another program listens // ss -ltnp 'sport = :2383'", "ok 8 of the 9"}},
@@ -60,14 +90,14 @@ func TestAPortThatIsTakenHasAHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := (localPorts{}).Holder(at), fmt.Sprintf("%s[%d]", strings.TrimSpace(string(comm)), os.Getpid()); got != want {
+	if got, want := strings.Join((localPorts{}).Holders(at), ","), fmt.Sprintf("%s[%d]", strings.TrimSpace(string(comm)), os.Getpid()); got != want {
 		t.Errorf("the holder is %q, want %q", got, want)
 	}
 	ln.Close()
 	if err := (localPorts{}).TryListen(at, false); err != nil {
 		t.Errorf("free: %v", err)
 	}
-	if got := (localPorts{}).Holder(at); got != "" {
+	if got := (localPorts{}).Holders(at); got != nil {
 		t.Errorf("%q holds what nobody does", got)
 	}
 	if err := (localPorts{}).TryListen("192.0.2.254:1", false); !errors.Is(err, syscall.EADDRNOTAVAIL) {
@@ -82,10 +112,10 @@ func TestOnlyListenersCountAsHolders(t *testing.T) {
 	const table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n" +
 		"   0: 0100007F:094B 0100007F:C000 01 00000000:00000000 00:00000000 00000000     0        0 11 1\n" +
 		"   1: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 22 1\n"
-	if got := listenerOf(bufio.NewScanner(strings.NewReader(table)), 2379); got != "22" {
+	if got := listenersOf(bufio.NewScanner(strings.NewReader(table)), 2379); len(got) != 1 || got[0] != "22" {
 		t.Errorf("inode %q, want that of the listener", got)
 	}
-	if got := listenerOf(bufio.NewScanner(strings.NewReader(table)), 2380); got != "" {
+	if got := listenersOf(bufio.NewScanner(strings.NewReader(table)), 2380); got != nil {
 		t.Errorf("inode %q of a port that nobody has", got)
 	}
 }

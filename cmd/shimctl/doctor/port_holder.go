@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -13,44 +14,43 @@ import (
 // listenState is TCP_LISTEN in /proc/net/tcp.
 const listenState = "0A"
 
-// Holder finds the listener in /proc/net/tcp, and then its process, for which it needs root.
-func (localPorts) Holder(address string) string {
+// Holders finds the listeners in /proc/net/tcp, and then their processes, for which it needs root.
+func (localPorts) Holders(address string) (all []string) {
 	_, text, err := net.SplitHostPort(address)
 	if err != nil {
-		return ""
+		return nil
 	}
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
-		return ""
+		return nil
 	}
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		f, err := os.Open(table)
 		if err != nil {
 			continue
 		}
-		inode := listenerOf(bufio.NewScanner(f), uint16(port))
+		inodes := listenersOf(bufio.NewScanner(f), uint16(port))
 		f.Close()
-		if inode == "" {
-			continue
-		}
-		if who := processWith("/proc", "socket:["+inode+"]"); who != "" {
-			return who
+		for _, inode := range inodes {
+			if who := processWith("/proc", "socket:["+inode+"]"); who != "" && !slices.Contains(all, who) {
+				all = append(all, who)
+			}
 		}
 	}
-	return ""
+	return all
 }
 
-// listenerOf returns the inode of the port's listener from a table of the kernel's
-// (proc_net_tcp.txt); "" if there is none.
-func listenerOf(lines *bufio.Scanner, port uint16) string {
+// listenersOf returns the inodes of the port's listeners from a table of the kernel's
+// (proc_net_tcp.txt).
+func listenersOf(lines *bufio.Scanner, port uint16) (inodes []string) {
 	suffix := fmt.Sprintf(":%04X", port)
 	for lines.Scan() {
 		f := strings.Fields(lines.Text())
 		if len(f) > 9 && f[3] == listenState && strings.HasSuffix(f[1], suffix) {
-			return f[9]
+			inodes = append(inodes, f[9])
 		}
 	}
-	return ""
+	return inodes
 }
 
 // processWith returns the process that has a file open, such as "etcd[123]".
