@@ -29,10 +29,14 @@ func TestTableOfARunningKineIsNotAdopted(t *testing.T) {
 	refusal := func(when string) {
 		t.Helper()
 		before, had := dump(t, admin), indexes(t, admin)
+		// kine opens connections as it needs them, and those of a stopped kine take a moment to
+		// end. The error must name those that were there all the while.
+		const ofKine = "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kine' AND datname = current_database()"
+		earlier := one[[]int64](t, admin, ofKine)
 		err := tryStore(t, pg, database, false)
-		pids := one[[]int64](t, admin, "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kine' AND datname = current_database()")
-		if !errors.Is(err, ErrKineRuns) {
-			t.Fatalf("%s: %v", when, err)
+		pids := one[[]int64](t, admin, ofKine+" AND pid = ANY($1)", earlier)
+		if !errors.Is(err, ErrKineRuns) || len(pids) == 0 {
+			t.Fatalf("%s, with kine's connections %v: %v", when, pids, err)
 		}
 		for _, pid := range pids {
 			if !strings.Contains(err.Error(), fmt.Sprintf("pid %d ", pid)) {
