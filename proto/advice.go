@@ -48,10 +48,20 @@ func (st *StatusResponse) Advice() []string {
 	if !st.GetServing() {
 		out = append(out, outageAdvice(st)...)
 	}
-	if len(out) == 0 {
-		out = append(out, "wait a few seconds. If nothing changes: run shimctl doctor on both data nodes, and read kineshim's log there (journalctl -u kineshim)")
+	const investigate = "run shimctl doctor on both data nodes, and read kineshim's log there (journalctl -u kineshim)"
+	switch {
+	case len(out) > 0:
+		return out
+	case slices.ContainsFunc(st.GetNotArmed(), lasts):
+		return []string{investigate}
 	}
-	return out
+	return []string{"wait a few seconds. If nothing changes: " + investigate}
+}
+
+// lasts reports whether a reason is a fault that won't pass by itself. Package decide words those
+// as a request to look into them.
+func lasts(reason string) bool {
+	return strings.Contains(reason, "shimctl doctor") || strings.Contains(reason, ": check its ")
 }
 
 // These are in the health of a member that the others keep out. Package raftwitness writes them.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/integration/lab/testnet"
+	"kineshim/proto"
 )
 
 // rebootTakes is how long a small switch is away.
@@ -112,7 +113,12 @@ func losesLargePackets(t *Trial) {
 		t.Failf("a large write: %v", err)
 	}
 	t.solo(t.A)
-	t.unarmedFor(t.A, "MTU")
+	t.untilStatus(t.A, "the status names the MTU, and doesn't advise waiting", armWithin, func(s *proto.StatusResponse) string {
+		if advice := strings.Join(s.Advice(), "; "); strings.HasPrefix(advice, "wait") {
+			return "its advice is: " + advice
+		}
+		return lacks(strings.Join(s.GetNotArmed(), "; "), []string{"MTU"})
+	})
 	t.Repair()
 	t.armedWith(t.A)
 }
