@@ -64,7 +64,9 @@ func TestBrokenImportLeavesBothSidesUsable(t *testing.T) {
 			r.create(t, cluster.B, "/registry/pods/before")
 			said, _ := r.disturbedImport(t, source, time.Duration(c.at*float64(whole)), c.kill)
 			r.waitArmed(t)
-			there, before := r.count(t, imported), r.count(t, "/registry/pods/before")
+			// The primary may still be writing what a killed shimctl has sent.
+			n := r.counts(t, imported, "/registry/pods/before")
+			there, before := n[0], n[1]
 			t.Logf("%d keys of the source are here, and %d from before; shimctl said\n%s", there, before, said)
 			if there+before*manyObjects != manyObjects {
 				t.Error("that is neither what was there before nor the source")
@@ -169,14 +171,27 @@ func (r *rig) clear(t *testing.T) {
 	}
 }
 
-func (r *rig) count(t *testing.T, prefix string) (n int64) {
+func (r *rig) count(t *testing.T, prefix string) int64 {
 	t.Helper()
-	r.eventually(t, "count "+prefix, func(ctx context.Context) error {
-		resp, err := r.clients[cluster.B].Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if err == nil {
-			n = resp.Count
+	return r.counts(t, prefix)[0]
+}
+
+// counts returns how many keys have each prefix, all at the same revision.
+func (r *rig) counts(t *testing.T, prefixes ...string) (n []int64) {
+	t.Helper()
+	var gets []clientv3.Op
+	for _, prefix := range prefixes {
+		gets = append(gets, clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	}
+	r.eventually(t, "count "+strings.Join(prefixes, ", "), func(ctx context.Context) error {
+		resp, err := r.clients[cluster.B].Txn(ctx).Then(gets...).Commit()
+		if err != nil {
+			return err
 		}
-		return err
+		for _, answer := range resp.Responses {
+			n = append(n, answer.GetResponseRange().Count)
+		}
+		return nil
 	})
 	return n
 }
