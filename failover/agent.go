@@ -155,6 +155,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.background(func() { a.watchStatistics(inner) })
 	a.background(func() { a.watchCollations(inner) })
 	a.background(func() { a.watchUpstream(inner) })
+	a.background(func() { a.prepareTakeover(inner) })
 	a.background(func() { a.watchCopied(inner) })
 	a.background(func() { a.watchLeftovers(inner) })
 	if a.disk != nil {

@@ -145,10 +145,11 @@ func (e *fakeEngine) StartEngine(ctx context.Context, s Session) error {
 	}
 	return e.start(ctx)
 }
-func (e *fakeEngine) AnnounceEngine()               {}
-func (e *fakeEngine) UnknownOutcomes() uint64       { return 0 }
-func (e *fakeEngine) StopEngine()                   { e.stops.Add(1) }
-func (e *fakeEngine) EngineFailed() <-chan struct{} { return e.failed }
+func (e *fakeEngine) PrepareEngine(context.Context) error { return nil }
+func (e *fakeEngine) AnnounceEngine()                     {}
+func (e *fakeEngine) UnknownOutcomes() uint64             { return 0 }
+func (e *fakeEngine) StopEngine()                         { e.stops.Add(1) }
+func (e *fakeEngine) EngineFailed() <-chan struct{}       { return e.failed }
 
 // fakePeer answers with state or err, and counts the calls.
 type fakePeer struct {

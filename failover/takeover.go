@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
 )
 
@@ -22,6 +23,23 @@ import (
 //
 // A switchover and a forced promotion end with the same steps; see switchover.go and
 // forced_promotion.go.
+
+// prepareEvery is how often a standby checks that it has the sessions for a takeover.
+const prepareEvery = time.Second
+
+// prepareTakeover keeps the sessions of step 5 open on a standby that streams, until ctx ends.
+// Opening them would take longer than the promotion, while clients wait.
+func (a *Agent) prepareTakeover(ctx context.Context) {
+	every(ctx, prepareEvery, func() {
+		a.mu.Lock()
+		streams := a.role() == decide.Standby && !a.local.promoting && a.local.unstreamedSince.IsZero()
+		a.mu.Unlock()
+		if streams {
+			a.pg.Prewarm()
+			a.tried(ctx, "prepare for a takeover", bounded(ctx, sessionTimeout, a.cfg.Engine.PrepareEngine))
+		}
+	})
+}
 
 // freeze stops replication from the primary and notes the position at which it stopped.
 func (a *Agent) freeze(ctx context.Context) error {

@@ -206,21 +206,25 @@ func (r *rig) nothingLeft(t *testing.T) {
 
 // leftOnPrimary counts what a standby creates there to copy the databases.
 func (r *rig) leftOnPrimary(ctx context.Context) (n int, err error) {
-	p := r.Primary(ctx)
-	b, err := os.ReadFile(filepath.Join(r.DataDir(p), "secrets.json"))
-	if err != nil {
-		return 0, err
-	}
-	var secrets struct{ Superuser string }
-	if err := json.Unmarshal(b, &secrets); err != nil {
-		return 0, err
-	}
-	conn, err := pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=kineshim password=%s dbname=kubernetes",
-		filepath.Join(r.DataDir(p), "sock"), r.Ports(p).Postgres, secrets.Superuser))
+	conn, err := r.superuser(ctx, r.Primary(ctx))
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close(ctx)
 	err = conn.QueryRow(ctx, `SELECT (SELECT count(*) FROM pg_publication) + (SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical')`).Scan(&n)
 	return n, err
+}
+
+// superuser opens a session in kine's database on a node's PostgreSQL.
+func (r *rig) superuser(ctx context.Context, node string) (*pgx.Conn, error) {
+	b, err := os.ReadFile(filepath.Join(r.DataDir(node), "secrets.json"))
+	if err != nil {
+		return nil, err
+	}
+	var secrets struct{ Superuser string }
+	if err := json.Unmarshal(b, &secrets); err != nil {
+		return nil, err
+	}
+	return pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=kineshim password=%s dbname=kubernetes",
+		filepath.Join(r.DataDir(node), "sock"), r.Ports(node).Postgres, secrets.Superuser))
 }

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 	"testing"
@@ -88,6 +89,44 @@ func TestSessionsFromBeforeThePromotionAreNotMissedWhenTheyAreDead(t *testing.T)
 	check(t, "epoch", n.CommitEpoch(ctx, 1, "n", timeline))
 	if n.child.Load() != began || !sentinel.Alive() {
 		t.Error("PostgreSQL has not restarted within its postmaster, or the sentinel is from its earlier life")
+	}
+}
+
+func TestStandbyKeepsPrewarmedSessionsUntilItIsPromoted(t *testing.T) {
+	ctx := testContext(t)
+	n := newNode(t, freePort(t), 1).withData(ctx)
+	check(t, "start", n.Start(ctx, nil))
+	prewarm := func() (epochSession uint32) {
+		n.Prewarm()
+		a := &n.child.Load().prewarmed
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		for p, s := range a.open {
+			if <-s.done; s.conn == nil || p == forSolo {
+				t.Fatalf("the session for purpose %d is %v", p, s.conn)
+			}
+		}
+		return a.open[forEpoch].conn.PID()
+	}
+	first := prewarm()
+	if again := prewarm(); again != first {
+		t.Errorf("session %d was replaced by %d", first, again)
+	}
+	n.value(ctx, fmt.Sprintf(`SELECT pg_terminate_backend(%d, 60000)`, first))
+	second := prewarm()
+	if second == first {
+		t.Error("the session that has ended was kept")
+	}
+	_, err := n.Freeze(ctx)
+	check(t, "freeze", err)
+	timeline, _, err := n.Promote(ctx, 1)
+	check(t, "promote", err)
+	if err := n.CommitEpoch(within(t, 300*time.Millisecond), 1, "n", timeline); !errors.Is(err, ErrUnknownOutcome) {
+		t.Errorf("the epoch is committed without an acknowledgement: %v", err)
+	}
+	n.waitsForStandby(ctx)
+	if got := n.value(ctx, `SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'`); got != fmt.Sprint(second) {
+		t.Errorf("the epoch is committed in session %s, not in %d", got, second)
 	}
 }
 

@@ -76,6 +76,7 @@ func (s *Server) startChild(cmd *exec.Cmd) (*child, error) {
 	cmd.Stdout, cmd.Stderr = log, log
 	c := &child{began: time.Now(), done: make(chan struct{})}
 	c.life, c.end = context.WithCancel(context.Background())
+	context.AfterFunc(c.life, c.prewarmed.close)
 	if fi, err := log.Stat(); err == nil {
 		c.logFrom = fi.Size()
 	}

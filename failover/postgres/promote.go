@@ -65,7 +65,7 @@ func (s *Server) promote(ctx context.Context, conn *pgconn.PgConn, c *child, epo
 	if err := s.mustBeFrozen(ctx, conn, c); err != nil {
 		return 0, 0, err
 	}
-	s.prewarmSessions(c)
+	s.prewarmForPromotion(c)
 	var control uint32
 	const query = `SELECT to_json(greatest(c.timeline_id, r.min_recovery_end_timeline)) FROM pg_control_checkpoint() c, pg_control_recovery() r`
 	if _, err := queryJSON(ctx, conn, query, &control); err != nil {

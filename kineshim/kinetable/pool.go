@@ -3,6 +3,7 @@ package kinetable
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"syscall"
 	"time"
@@ -32,14 +33,17 @@ type pool struct {
 
 func newPool(config *pgx.ConnConfig, size int, failed func() error, check func(context.Context, *pgx.Conn) error,
 	settings, prepare map[string]string) *pool {
-	config = config.Copy()
-	for name, value := range settings {
-		config.RuntimeParams[name] = value
-	}
-	config.OnNotice = keepDoubt
-	p := &pool{config: config, failed: failed, check: check, prepare: prepare, slots: make(chan struct{}, size)}
+	p := &pool{config: poolConfig(config, settings), failed: failed, check: check, prepare: prepare, slots: make(chan struct{}, size)}
 	p.ctx, p.end = context.WithCancel(context.Background())
 	return p
+}
+
+// poolConfig returns the configuration of a pool's connections.
+func poolConfig(config *pgx.ConnConfig, settings map[string]string) *pgx.ConnConfig {
+	config = config.Copy()
+	maps.Copy(config.RuntimeParams, settings)
+	config.OnNotice = keepDoubt
+	return config
 }
 
 // with calls f with a connection. It is reused afterwards, unless f has left it in the middle of
@@ -84,7 +88,7 @@ func (p *pool) take(ctx context.Context) (*pgx.Conn, error) {
 		last := len(p.idle) - 1
 		if last < 0 {
 			p.mu.Unlock()
-			return p.connect(ctx)
+			return connectPrepared(ctx, p.config, p.check, p.prepare)
 		}
 		conn := p.idle[last]
 		p.idle = p.idle[:last]
@@ -114,13 +118,18 @@ func (p *pool) reason(err error) error {
 	return err
 }
 
-func (p *pool) connect(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := pgx.ConnectConfig(ctx, p.config.Copy())
+// anyServer is the check that accepts every connection.
+func anyServer(context.Context, *pgx.Conn) error { return nil }
+
+// connectPrepared opens a connection, checks it, and prepares statements by name.
+func connectPrepared(ctx context.Context, config *pgx.ConnConfig, check func(context.Context, *pgx.Conn) error,
+	statements map[string]string) (*pgx.Conn, error) {
+	conn, err := pgx.ConnectConfig(ctx, config.Copy())
 	if err != nil {
 		return nil, err
 	}
-	err = p.check(ctx, conn)
-	for name, sql := range p.prepare {
+	err = check(ctx, conn)
+	for name, sql := range statements {
 		if err == nil {
 			_, err = conn.PgConn().Prepare(ctx, name, sql, nil)
 		}

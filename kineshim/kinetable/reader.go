@@ -66,7 +66,6 @@ func OpenReader(c Config) *Reader {
 	}
 	config.RuntimeParams["application_name"] = readerName
 	never := func() error { return nil }
-	anyServer := func(context.Context, *pgx.Conn) error { return nil }
 	r.pool = newPool(config, readerConnections, never, anyServer, readSettings, map[string]string{
 		selectValues: valuesSQL, selectRows: rowsSQL, selectHistory: historyNowSQL, selectNewest: newestSQL, selectPiece: pieceSQL,
 		selectLengths: lengthsSQL,

@@ -8,12 +8,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Session is one in which Open can take the table over. That is much faster after Rehearse:
-// PostgreSQL has read its catalogs for it, and keeps a plan for the survey.
+// Session is one in which Open can take the table over. That is much faster after Prepare and
+// Rehearse: PostgreSQL has started its processes, and keeps a plan for the survey.
 type Session struct {
 	config *pgx.ConnConfig // of all sessions of the same engine
 	conn   *pgx.Conn
 	survey string // the statement that returns a survey
+	// reader is the Store's first connection for reads; it may be nil. It was opened after conn, so
+	// while conn lives, both belong to the same life of PostgreSQL.
+	reader *pgx.Conn
 }
 
 // surveyName is the survey's prepared statement.
@@ -22,28 +25,29 @@ const surveyName = "kineshim_survey"
 // promotionPoll is how often a rehearsal looks whether the standby has been promoted.
 const promotionPoll = 5 * time.Millisecond
 
-// Rehearse opens a session for a takeover. Call it before or during a promotion, at whose end it
-// returns: a session outlives that, though not what PostgreSQL has planned in it.
-func Rehearse(ctx context.Context, dsn string) (*Session, error) {
+// Prepare opens a session for a takeover. On a standby, it may wait for that for any time: it holds
+// no lock and no snapshot, and outlives the promotion.
+func Prepare(ctx context.Context, dsn string) (*Session, error) {
 	s, err := connect(ctx, dsn)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.rehearse(ctx); err != nil {
+	s.survey = "EXECUTE " + surveyName
+	if _, err := s.conn.Exec(ctx, fmt.Sprintf("PREPARE %s AS %s; %s", surveyName, surveySQL, s.survey)); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("rehearse a takeover: %w", err)
+		return nil, fmt.Errorf("prepare a takeover: %w", err)
 	}
+	// This fails while the table isn't ours yet. The Store then opens a connection when it is.
+	s.reader, _ = connectPrepared(ctx, poolConfig(s.config, readSettings), anyServer, readStatements)
 	return s, nil
 }
 
-func (s *Session) rehearse(ctx context.Context) error {
-	if _, err := s.conn.Exec(ctx, fmt.Sprintf("PREPARE %s AS %s", surveyName, surveySQL)); err != nil {
-		return err
-	}
-	s.survey = "EXECUTE " + surveyName
-	if _, err := s.conn.Exec(ctx, s.survey); err != nil {
-		return err
-	}
+// Alive reports whether PostgreSQL hasn't ended the session. It doesn't wait.
+func (s *Session) Alive() bool { return alive(s.conn) }
+
+// Rehearse waits for the end of a promotion, at which PostgreSQL forgets its plans, and has it plan
+// the survey again.
+func (s *Session) Rehearse(ctx context.Context) error {
 	for {
 		var standby bool
 		if err := s.conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby); err != nil {
@@ -71,7 +75,7 @@ func connect(ctx context.Context, dsn string) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Session{config, conn, surveySQL}, nil
+	return &Session{config: config, conn: conn, survey: surveySQL}, nil
 }
 
 // Close ends a session that no Store has.
@@ -79,4 +83,7 @@ func (s *Session) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeBound)
 	defer cancel()
 	_ = s.conn.Close(ctx) // it is closed in any case
+	if s.reader != nil {
+		abandon(s.reader)
+	}
 }

@@ -11,24 +11,26 @@ func TestATakeoverIsRehearsedOnAStandby(t *testing.T) {
 	rows, _ := load(t, s)
 	caughtUp(t, openReader(t, pair.Standby, database), rows[len(rows)-1].ID)
 	super := pair.Standby.Admin(t, "postgres")
-	rehearsed := make(chan *Session, 1)
-	go func() {
-		defer close(rehearsed)
-		r, err := Rehearse(soon(t), pair.Standby.DSN(database))
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		rehearsed <- r
-	}()
-	const engines = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'kineshim_engine'"
-	eventually(t, "a session is open", func() bool { return one[int](t, super, engines) == 1 })
+	r, err := Prepare(soon(t), pair.Standby.DSN(database))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const engines = "FROM pg_stat_activity WHERE application_name = 'kineshim_engine'"
+	const pids = "SELECT array_agg(pid ORDER BY pid) " + engines
+	prepared := one[[]int](t, super, pids)
+	// Replay would have to wait for a snapshot or a lock, and then end the session.
+	equal(t, "sessions that hold nothing", one[int](t, super, "SELECT count(*) "+engines+
+		" AND backend_xmin IS NULL AND pid NOT IN (SELECT pid FROM pg_locks WHERE pid IS NOT NULL)"), 2)
+	someRows(t, s)
+	rows, _ = load(t, s)
+	caughtUp(t, openReader(t, pair.Standby, database), rows[len(rows)-1].ID)
+	rehearsed := make(chan error, 1)
+	go func() { rehearsed <- r.Rehearse(soon(t)) }()
 	if !one[bool](t, super, "SELECT pg_promote()") {
 		t.Fatal("the standby wasn't promoted")
 	}
-	r := <-rehearsed
-	if r == nil {
-		return
+	if err := <-rehearsed; err != nil {
+		t.Fatal(err)
 	}
 	backend := int(r.conn.PgConn().PID())
 	promoted, err := Open(soon(t), Config{DSN: pair.Standby.DSN(database), Continues: true, Session: r})
@@ -37,17 +39,23 @@ func TestATakeoverIsRehearsedOnAStandby(t *testing.T) {
 	}
 	defer promoted.Close()
 	equal(t, "the writing session's process", int(promoted.pipeline.pid), backend)
+	found, _ := load(t, promoted)
+	equal(t, "rows", found, rows)
+	equal(t, "the sessions after a load", one[[]int](t, super, pids), prepared)
 	someRows(t, promoted)
 }
 
 func TestASessionThatWasLostBeforeTheTakeoverIsReplaced(t *testing.T) {
 	server, database := testDatabase(t)
-	r, err := Rehearse(soon(t), server.DSN(database))
+	r, err := Prepare(soon(t), server.DSN(database))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !one[bool](t, server.Admin(t, "postgres"), "SELECT pg_terminate_backend($1, 10000)", r.conn.PgConn().PID()) {
 		t.Fatal("the session wasn't ended")
+	}
+	if r.Alive() {
+		t.Error("the session counts as alive")
 	}
 	s, err := Open(soon(t), Config{DSN: server.DSN(database), Session: r})
 	if err != nil {

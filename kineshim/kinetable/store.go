@@ -120,6 +120,9 @@ func open(ctx context.Context, c Config) (*Store, error) {
 		return nil, err
 	}
 	s.readers = newPool(session.config, readers, s.Why, s.writerLives, readSettings, readStatements)
+	if session.reader != nil {
+		s.readers.give(session.reader)
+	}
 	s.helpers = newPool(session.config, helpers, s.Why, s.writerLives, map[string]string{
 		"synchronous_commit": "off", "max_parallel_maintenance_workers": "0", // leave the other cores to k3s
 	}, nil)

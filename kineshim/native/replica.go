@@ -63,6 +63,8 @@ type Replica struct {
 	wanted int
 	stop   context.CancelFunc
 	idle   chan struct{} // closed when no engine wants the role
+	// prepared waits for a promotion; nil if no session does.
+	prepared *kinetable.Session
 	// rehearsal gets a session for the next engine, and is closed if there is none; nil: nobody has
 	// announced an engine.
 	rehearsal <-chan *kinetable.Session
@@ -82,8 +84,11 @@ func NewReplica(c ReplicaConfig) *Replica {
 	return r
 }
 
-// Close drops the copy and ends its watches. Engines and Run must have ended.
+// Close drops the copy and ends its watches. Engines, Prepare and Run must have ended.
 func (r *Replica) Close() {
+	if r.prepared != nil {
+		r.prepared.Close()
+	}
 	if k := r.copy.Swap(nil); k != nil {
 		k.abandon()
 	}
@@ -124,49 +129,6 @@ func (r *Replica) claim(ctx context.Context) error {
 	case <-ctx.Done():
 		r.unwant()
 		return ctx.Err()
-	}
-}
-
-// rehearseFor is how long a session waits for an engine that was announced.
-const rehearseFor = 5 * time.Second
-
-// Announce tells that an engine will probably start in a moment, and prepares for that in the
-// background.
-func (r *Replica) Announce() {
-	ready := make(chan *kinetable.Session)
-	r.mu.Lock()
-	r.rehearsal = ready
-	r.mu.Unlock()
-	go func() {
-		defer close(ready)
-		ctx, cancel := context.WithTimeout(context.Background(), rehearseFor)
-		defer cancel()
-		session, err := kinetable.Rehearse(ctx, r.cfg.DSN)
-		if err != nil {
-			return // the engine opens its own session, and tells if that fails too
-		}
-		select {
-		case ready <- session:
-		case <-ctx.Done():
-			session.Close()
-		}
-	}()
-}
-
-// rehearsed returns the session for an engine that was announced; nil if there is none.
-func (r *Replica) rehearsed(ctx context.Context) *kinetable.Session {
-	r.mu.Lock()
-	ready := r.rehearsal
-	r.rehearsal = nil
-	r.mu.Unlock()
-	if ready == nil {
-		return nil
-	}
-	select {
-	case session := <-ready:
-		return session
-	case <-ctx.Done():
-		return nil
 	}
 }
 

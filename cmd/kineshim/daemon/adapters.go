@@ -47,6 +47,13 @@ type engine struct {
 	log       *slog.Logger
 }
 
+func (e engine) PrepareEngine(ctx context.Context) error {
+	if e.replica == nil {
+		return nil
+	}
+	return e.replica.Prepare(ctx)
+}
+
 func (e engine) AnnounceEngine() {
 	if e.replica != nil {
 		e.replica.Announce()
