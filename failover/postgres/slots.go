@@ -75,8 +75,9 @@ func (s *Server) dropOldSlots(ctx context.Context, conn *pgconn.PgConn) error {
 		if err := dropAllSlots(ctx, conn); err != nil && SQLState(err) != objectInUse {
 			return false, err
 		}
-		_, err := queryJSON(ctx, conn, `SELECT to_json(count(pg_terminate_backend(active_pid)))
-			FROM pg_replication_slots WHERE active AND NOT temporary`, &left)
+		// A slot that was released since then counts too: the next round drops it.
+		_, err := queryJSON(ctx, conn, `SELECT to_json(count(CASE WHEN active THEN pg_terminate_backend(active_pid) ELSE true END))
+			FROM pg_replication_slots WHERE NOT temporary`, &left)
 		return left == 0, err
 	})
 }

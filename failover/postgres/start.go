@@ -236,7 +236,8 @@ func (s *Server) settle(ctx context.Context, c *child, report func(string, uint6
 			return err
 		}
 		report("dropping old replication slots", 0, 0)
-		if err := dropAllSlots(ctx, conn); err != nil {
+		// Follow drops a slot that the old standby is using.
+		if err := dropAllSlots(ctx, conn); err != nil && SQLState(err) != objectInUse {
 			return err
 		}
 		// A restartpoint updates pg_control with the timeline that has been replayed, and makes the
