@@ -65,6 +65,8 @@ type Replica struct {
 	idle   chan struct{} // closed when no engine wants the role
 	// prepared waits for a promotion; nil if no session does.
 	prepared *kinetable.Session
+	// announced counts the calls of Announce.
+	announced int
 	// rehearsal gets a session for the next engine, and is closed if there is none; nil: nobody has
 	// announced an engine.
 	rehearsal <-chan *kinetable.Session

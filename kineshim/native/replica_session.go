@@ -18,16 +18,23 @@ const rehearseFor = 5 * time.Second
 func (r *Replica) Prepare(ctx context.Context) error {
 	r.mu.Lock()
 	r.dropDeadSession()
-	ready := r.prepared != nil
+	ready, announced := r.prepared != nil, r.announced
 	r.mu.Unlock()
 	if ready {
 		return nil
 	}
 	session, err := kinetable.Prepare(ctx, r.cfg.DSN)
+	if err != nil {
+		return err
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.announced != announced { // too late: it would stay on the primary, unused
+		session.Close()
+		return nil
+	}
 	r.prepared = session
-	return err
+	return nil
 }
 
 // dropDeadSession closes a prepared session that PostgreSQL has ended. Call it with mu held.
@@ -46,6 +53,7 @@ func (r *Replica) Announce() {
 	r.dropDeadSession()
 	session := r.prepared
 	r.prepared, r.rehearsal = nil, ready
+	r.announced++
 	r.mu.Unlock()
 	go r.rehearse(session, ready)
 }
