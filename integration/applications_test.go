@@ -15,12 +15,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/integration/cluster"
+	"kineshim/integration/program"
 )
 
 // freePort returns a port that stays free while its node is down.
 func freePort(t *testing.T) int {
 	t.Helper()
-	port, err := cluster.ReservePort(0)
+	port, err := program.ReservePort(0)
 	must(t, err)
 	return port
 }

@@ -19,6 +19,7 @@ import (
 
 	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres"
+	"kineshim/integration/program"
 	"kineshim/internal/pki"
 )
 
@@ -87,10 +88,9 @@ func tempDir() (string, error) {
 
 func freePort(t testing.TB) int {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := program.ReservePort(0)
 	check(t, "port", err)
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	return port
 }
 
 func config(dir, bin string, port, peer int) postgres.Config {

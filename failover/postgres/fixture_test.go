@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/pgproxy"
+	"kineshim/integration/program"
 	"kineshim/internal/record"
 )
 
@@ -78,15 +79,12 @@ func makeTempDir() (string, error) {
 	return dir, os.Chmod(dir, 0o755)
 }
 
-// freePort returns a port on which nobody listens at the moment.
+// freePort returns a port on which nobody listens, and that no other test gets.
 func freePort(t *testing.T) int {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	port, err := program.ReservePort(0)
+	check(t, "port", err)
+	return port
 }
 
 func testConfig(dir string, port, peerPort int) Config {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/integration/program"
 	"kineshim/internal/config"
 )
 
@@ -139,12 +140,12 @@ func TestTakenPortIsNotChosen(t *testing.T) {
 			if p == 0 && node == Witness {
 				continue
 			}
-			if seen[p] || p >= endOfPorts {
+			if seen[p] || p >= program.EndOfPorts {
 				t.Errorf("port %d is taken, chosen twice, or for outgoing connections", p)
 			}
 			seen[p] = true
 			// The node is down, but another cluster must not get its port.
-			if other, err := ReservePort(p); err != nil || other == p {
+			if other, err := program.ReservePort(p); err != nil || other == p {
 				t.Errorf("port %d is given to another cluster: %v", p, err)
 			}
 		}

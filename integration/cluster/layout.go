@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/google/renameio/v2"
+
+	"kineshim/integration/program"
 )
 
 // Ports of a node are on 127.0.0.1, unless the node has a host of its own. A witness has only Raft
@@ -64,7 +66,7 @@ func (l *layout) save(dir string) error {
 func choosePorts(prefer map[string]Ports) (map[string]Ports, error) {
 	var errs error
 	take := func(wanted int) int {
-		port, err := ReservePort(wanted)
+		port, err := program.ReservePort(wanted)
 		errs = errors.Join(errs, err)
 		return port
 	}
@@ -156,4 +158,16 @@ func (c *Cluster) CheckPorts() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// reserveAgain reserves the ports of a cluster that is resumed. One that is taken is this process's
+// already, or the node that needs it says so.
+func reserveAgain(ports map[string]Ports) {
+	for _, p := range ports {
+		for _, port := range []int{p.Raft, p.HTTP, p.Client, p.Peer, p.Postgres} {
+			if port != 0 {
+				_ = program.Reserve(port)
+			}
+		}
+	}
 }

@@ -164,7 +164,7 @@ func (p *plane) endOfLog(name string) string {
 
 func freePort(t *testing.T) int {
 	t.Helper()
-	port, err := cluster.ReservePort(0) // an API server that moves is down for a while
+	port, err := program.ReservePort(0) // an API server that moves is down for a while
 	must(t, err)
 	return port
 }
