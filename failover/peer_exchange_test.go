@@ -146,19 +146,22 @@ func TestOneOfTwoCalmNodesAsks(t *testing.T) {
 		f := newAgent(t, "b", pairedRecord())
 		ctx, cancel := context.WithCancel(t.Context())
 		state := &pb.NodeState{Node: "a", Role: "primary"}
-		f.peer.state = state
+		f.peer.state, f.peer.err = state, nil
 		f.background(func() { f.exchange(ctx) })
 		defer f.wg.Wait()
 		defer cancel()
+		asked := 0
 		asks := func(told bool) int {
-			before := f.peer.count()
+			before := asked // the count may already include what the caller has just caused
 			for range 20 {
 				time.Sleep(exchangeEvery)
 				if told {
 					f.receiveState(state, time.Time{})
 				}
 			}
-			return f.peer.count() - before
+			synctest.Wait()
+			asked = f.peer.count()
+			return asked - before
 		}
 		asks(true)
 		if n := asks(true); n < 19 {

@@ -116,6 +116,10 @@ func TestSuccessorTakesOver(t *testing.T) {
 	check(t, "fill", u.Fill(ctx, func(g postgres.Progress) { steps = append(steps, g.Step) }))
 	t.Logf("steps: %s", strings.Join(steps, ", "))
 	s, err := u.Status(ctx)
+	// PostgreSQL starts the workers that follow the primary in the background.
+	for end := time.Now().Add(time.Minute); err == nil && len(s.Behind) > 0 && time.Now().Before(end); s, err = u.Status(ctx) {
+		time.Sleep(10 * time.Millisecond)
+	}
 	check(t, "status", err)
 	if diff := cmp.Diff(Status{Whole: []string{"kubernetes", "postgres", "shop"}, LagBytes: s.LagBytes}, s); diff != "" {
 		t.Error(diff)
@@ -485,10 +489,16 @@ func TestDifferenceIsFound(t *testing.T) {
 	check(t, "session", err)
 	defer postgres.CloseSession(writer)
 	on(t, ctx, writer, `BEGIN; INSERT INTO public.a VALUES (3, 'z'); SELECT pg_sleep(0.2)`) // long enough to count as busy
-	short, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if _, err := u.Compare(short); err == nil || !strings.Contains(err.Error(), "in use by pid") {
-		t.Errorf("compared in spite of an open transaction: %v", err)
+	for limit := time.Second; ; limit *= 2 {                                                // a busy machine takes longer to open the sessions
+		short, cancel := context.WithTimeout(ctx, limit)
+		_, err := u.Compare(short)
+		cancel()
+		if err != nil && strings.Contains(err.Error(), "in use by pid") {
+			break
+		}
+		if err == nil || limit > 30*time.Second {
+			t.Fatalf("compared in spite of an open transaction: %v", err)
+		}
 	}
 	on(t, ctx, writer, `COMMIT`)
 	c, err := u.Compare(ctx)

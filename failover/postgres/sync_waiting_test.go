@@ -149,7 +149,9 @@ func TestACrashOfABackendIsSeenAndTheEpochIsABarrier(t *testing.T) {
 	if err := a.CommitEpoch(within(t, 100*time.Millisecond), 1, "n", 2); !errors.Is(err, ErrUnknownOutcome) {
 		t.Fatalf("the barrier passed without the standby: %v", err)
 	}
-	if got := a.value(ctx, `SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'INSERT INTO kineshim.epoch%'`); got != "1" {
+	const commits = `SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'INSERT INTO kineshim.epoch%'`
+	eventually(t, ctx, "the commit", func() bool { return a.value(ctx, commits) != "0" })
+	if got := a.value(ctx, commits); got != "1" {
 		t.Errorf("%s commits wait, want 1 for all calls", got)
 	}
 	thaw()

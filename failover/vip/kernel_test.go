@@ -274,6 +274,10 @@ func TestAddressIsNoSource(t *testing.T) {
 	s.ip("a", "addr add fd77::1/64 dev eth0 nodad")
 	eventually(t, "a holds both", func() bool { return s.has("a", vip4) && s.has("a", vip6) })
 	s.ip("a", "addr del 10.99.0.1/24 dev eth0")
+	eventually(t, "the keeper has noticed that", func() bool {
+		there := s.ip("a", "-4 -o addr")
+		return !strings.Contains(there, "10.99.0.1") && strings.Contains(there, "inet "+vip4.String()+"/")
+	})
 	// The virtual address is the first of the interface now.
 	s.ip("a", "addr del 10.77.0.1/24 dev eth0")
 	s.ip("a", "addr add 10.77.0.1/24 dev eth0")
@@ -382,6 +386,7 @@ func TestWhatAnEarlierProcessLeft(t *testing.T) {
 	s.ip("a", "addr add fd77::50/128 dev eth0 nodad") // permanently, by an operator
 	a := s.start("a", "node a")
 	eventually(t, "the operator's is reported", func() bool { return strings.Contains(a.status()[1].Problem, "not by kineshim") })
+	eventually(t, "the other has been looked at", func() bool { return a.status()[0].Interface != "" })
 	if s.has("a", vip4) {
 		t.Error("the stale one is there")
 	}
