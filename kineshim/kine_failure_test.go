@@ -102,7 +102,12 @@ func TestKineListIsCompleteOrAnError(t *testing.T) {
 	if kills < 10 || refusals < 10 {
 		t.Errorf("%d kills, %d refusals: this test hardly proves anything", kills, refusals)
 	}
-	r, err := kv.Range(soon(t), request())
+	var r *etcdserverpb.RangeResponse
+	var err error
+	eventually(t, "the last backend has ended", func() bool {
+		r, err = kv.Range(soon(t), request())
+		return status.Code(err) != codes.Unavailable
+	})
 	if err != nil || len(r.Kvs) != manyKeys {
 		t.Errorf("afterwards: %d keys, %v", len(r.GetKvs()), err)
 	}
@@ -383,10 +388,16 @@ func TestKineWaitingCommitIsNeverCanceled(t *testing.T) {
 	// The engine's own context ends, so the driver asks PostgreSQL to cancel. The commit still
 	// keeps waiting.
 	engine := n.endpoint.current.Load().engine.(*kineEngine)
-	engineCtx, cancelEngine := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	engineCtx, cancelEngine := context.WithCancel(t.Context())
 	defer cancelEngine()
-	if r, err := engine.Put(engineCtx, new(EngineCall), &etcdserverpb.PutRequest{Key: []byte("/b")}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("put: %v, %v", r, err)
+	go func() {
+		_, err := engine.Put(engineCtx, new(EngineCall), &etcdserverpb.PutRequest{Key: []byte("/b")})
+		result <- err
+	}()
+	eventually(t, "the second commit waits", func() bool { return waiting(t, admin) == 2 })
+	cancelEngine()
+	if err := <-result; !errors.Is(err, context.Canceled) {
+		t.Errorf("put: %v", err)
 	}
 	eventually(t, "the driver asks to cancel", func() bool { return log.count("dropped a cancel request of kine's") > 0 })
 	var seen int

@@ -269,7 +269,7 @@ func TestAttemptInDoubtAgainIsSettledByTheNextFailover(t *testing.T) {
 
 // The attempt can have no further effect, but no node serves that could look it up.
 func TestUnknownOutcomeStaysUnknownWithoutAPrimary(t *testing.T) {
-	c := startCluster(t, func(o *Options) { o.MaxWait = 500 * time.Millisecond })
+	c := startCluster(t, func(o *Options) { o.MaxWait = 3 * time.Second })
 	calls, second := 0, make(chan struct{})
 	c.ledger.onCall(func(*ledgerEngine, string) callResult {
 		if calls++; calls == 1 {

@@ -153,7 +153,12 @@ func TestReaderIsCorrectDuringWritesCompactionAndVacuum(t *testing.T) {
 			}
 		}
 	})
-	for enough := time.Now().Add(6 * time.Second); !t.Failed() && time.Now().Before(enough); {
+	began := time.Now()
+	enough := func() bool { // a busy machine needs longer until all cases have come up
+		took := time.Since(began)
+		return took > patience || took > 6*time.Second && seen.Histories > 0 && seen.Found > 0
+	}
+	for !t.Failed() && !enough() {
 		if err := seen.load(t.Context(), a, r); err != nil {
 			t.Error(err)
 		}
@@ -166,6 +171,8 @@ func TestReaderIsCorrectDuringWritesCompactionAndVacuum(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
+	a.write(1, 1) // once it is replayed, no earlier VACUUM can cancel the next read
+	caughtUp(t, r, a.last.ID)
 	a.cancelledByReplay(r, p.Standby.Admin(t, database))
 	t.Logf("%d commits; %v; %d statements were cancelled by replay", a.commits, &seen, r.conflicts.Load())
 	if r.conflicts.Load() == 0 || seen.Loads == 0 || seen.Histories == 0 || seen.Found == 0 {

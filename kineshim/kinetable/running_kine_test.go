@@ -22,6 +22,16 @@ func tryStore(t *testing.T, pg *pgtest.Server, database string, continues bool) 
 	return err
 }
 
+// awaitNoKine waits until PostgreSQL has ended the sessions in which a stopped kine has used the
+// table. Not all of a kine's sessions end before its process does.
+func awaitNoKine(t *testing.T, admin *pgx.Conn) {
+	t.Helper()
+	eventually(t, "kine's sessions have ended", func() bool {
+		_, found, err := runningKine(soon(t), admin)
+		return err == nil && found == nil
+	})
+}
+
 func TestTableOfARunningKineIsNotAdopted(t *testing.T) {
 	pg, database := testDatabase(t)
 	admin := pg.Admin(t, database)
@@ -29,8 +39,8 @@ func TestTableOfARunningKineIsNotAdopted(t *testing.T) {
 	refusal := func(when string) {
 		t.Helper()
 		before, had := dump(t, admin), indexes(t, admin)
-		// kine opens connections as it needs them, and those of a stopped kine take a moment to
-		// end. The error must name those that were there all the while.
+		// kine opens connections as it needs them. The error must name those that were there all
+		// the while.
 		const ofKine = "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kine' AND datname = current_database()"
 		earlier := one[[]int64](t, admin, ofKine)
 		err := tryStore(t, pg, database, false)
@@ -49,6 +59,7 @@ func TestTableOfARunningKineIsNotAdopted(t *testing.T) {
 	refusal("at first")
 	mod := kine.create(t, "/k", "still")
 	kine.stop()
+	awaitNoKine(t, admin)
 	if err := tryStore(t, pg, database, false); err != nil {
 		t.Fatalf("without kine: %v", err)
 	}
@@ -67,6 +78,7 @@ func TestTableOfABusyKineIsNotAdopted(t *testing.T) {
 	kine := startKine(t, pg, database)
 	kine.create(t, "/k", "v")
 	kine.stop()
+	awaitNoKine(t, pg.Admin(t, database))
 	busy := plainSession(t, pg, database)
 	run(t, busy, "COMMIT")
 	polled := make(chan error, 1)
@@ -110,6 +122,7 @@ func TestOtherSessionsDoNotPreventAdoption(t *testing.T) {
 	kine := startKine(t, pg, database)
 	kine.create(t, "/k", "v")
 	kine.stop()
+	awaitNoKine(t, pg.Admin(t, database))
 	for _, session := range []*pgx.Conn{plainSession(t, pg, database), pg.Admin(t, database)} {
 		run(t, session, "SELECT FROM kine WHERE name = 'compact_rev_key'")
 	}

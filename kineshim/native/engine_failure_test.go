@@ -203,8 +203,8 @@ func closesUnderLoad(t *testing.T, pg *pgtest.Server, database string) {
 func TestPostgreSQLDiesUnderLoad(t *testing.T) {
 	pg := pgtest.New(t, "fsync=on")
 	k := openBackedUp(t, pg, "dies")
-	const clients = 16
-	load := newLoad(200)
+	const clients, each = 16, 13
+	load := newLoad(clients * each)
 	var acknowledged, tried [clients]int
 	var running sync.WaitGroup
 	for c := range clients {
@@ -218,7 +218,9 @@ func TestPostgreSQLDiesUnderLoad(t *testing.T) {
 					return
 				}
 				acknowledged[c] = tried[c]
-				load.done()
+				if tried[c] <= each {
+					load.done()
+				}
 			}
 		})
 	}
@@ -402,6 +404,10 @@ func startEndsWithItsContext(t *testing.T, pg *pgtest.Server, database string) {
 	standby("nobody")
 	defer k.open()
 	defer standby("")
+	// Commits wait once the checkpointer has read the setting, which it does before a checkpoint.
+	if err := pg.Exec("CHECKPOINT"); err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	ended := make(chan error, 1)

@@ -129,6 +129,7 @@ func TestReadFromBeforeAPromotionDoesNotEndTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	last := put()
+	b.reach(last) // or the promotion would drop the copy
 	if _, err := a.engine.Compact(t.Context(), new(kineshim.EngineCall), &pb.CompactionRequest{Revision: last, Physical: true}); err != nil {
 		t.Fatal(err)
 	}
