@@ -213,6 +213,17 @@ func (c *testCluster) agree() record.Record {
 	return got
 }
 
+// agreeUnder is agree, after which the named node still leads.
+func (c *testCluster) agreeUnder(name string) (r record.Record) {
+	c.t.Helper()
+	votertest.Eventually(c.t, "all agree while "+name+" leads", func() bool {
+		c.lead(name)
+		r = c.agree()
+		return c.node(name).LeaseLeft() > 0
+	})
+	return r
+}
+
 // oneAmongScripted is a cluster of one real voter whose two peers are scripted.
 func oneAmongScripted(t *testing.T, real string, promise time.Duration) (*testCluster, map[string]*scripted.Voter) {
 	t.Helper()

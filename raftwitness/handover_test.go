@@ -58,8 +58,7 @@ func TestFailedHandOverDoesNotRestoreTheLease(t *testing.T) {
 	t.Parallel()
 	c, _ := startCluster(t, votertest.Promise)
 	c.initialise()
-	c.lead("a")
-	c.agree()
+	c.agreeUnder("a")
 	a := c.node("a")
 	term := a.Status().Term
 	c.links.isolate("b", true)
@@ -85,8 +84,8 @@ func TestHandOverIsQuick(t *testing.T) {
 	stop := c.watchLeases()
 	var took []time.Duration
 	for range 4 {
-		from := c.leader()
 		c.agree()
+		from := c.leader()
 		since := time.Now()
 		if err := c.node(from).HandOver(t.Context(), other(from)); err != nil {
 			t.Errorf("from %s: %v", from, err)
@@ -107,6 +106,7 @@ func TestHandOverRefusesStrangersAndItself(t *testing.T) {
 	if err := c.node(leader).HandOver(t.Context(), leader); err == nil {
 		t.Error("handed over to itself")
 	}
+	leader = c.leader() // that has taken a while
 	if err := c.node(other(leader)).HandOver(t.Context(), leader); !errors.Is(err, raft.ErrNotLeader) {
 		t.Errorf("a follower hands over: %v", err)
 	}

@@ -138,8 +138,7 @@ func TestOldSnapshotDoesNotReplaceTheRecord(t *testing.T) {
 	r, _ := c.node("b").Record()
 	m, _ := r.Member("a")
 	c.proposeAt("b", record.Command{Kind: record.Pair, Node: "a", Timeline: 2, ServerID: m.ServerID})
-	c.lead("a")
-	before := c.agree()
+	before := c.agreeUnder("a")
 	voters := c.node("b").raft.GetConfiguration().Configuration()
 
 	logs.broken.Store(true)
@@ -169,7 +168,7 @@ func TestVoterWhoseFirstAnswersAreLostFollows(t *testing.T) {
 	c.nodes["w"].cfg.logs = func(s raft.LogStore) raft.LogStore { logs.LogStore = s; return logs }
 	c.enrolAnew("b", "w")
 	votertest.Eventually(t, "the leader counts on w", func() bool {
-		behind, ok := c.node("b").Status().Followed["w"]
+		behind, ok := c.node(c.leader()).Status().Followed["w"]
 		return ok && behind < time.Second
 	})
 	if !logs.slow.Load() {

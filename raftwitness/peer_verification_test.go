@@ -1,6 +1,7 @@
 package raftwitness
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,10 +22,15 @@ import (
 // may be running.
 func (c *testCluster) copyOf(name string) string {
 	c.t.Helper()
-	all := c.t.TempDir()
-	if err := os.CopyFS(all, os.DirFS(filepath.Dir(c.nodes[name].cfg.Dir))); err != nil {
-		c.t.Fatal(err)
-	}
+	var all string
+	votertest.Eventually(c.t, "a copy of "+name, func() bool {
+		all = c.t.TempDir()
+		err := os.CopyFS(all, os.DirFS(filepath.Dir(c.nodes[name].cfg.Dir)))
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file may have been renamed
+			c.t.Fatal(err)
+		}
+		return err == nil
+	})
 	return filepath.Join(all, filepath.Base(c.nodes[name].cfg.Dir))
 }
 
@@ -393,8 +399,8 @@ func TestWitnessWritesLittle(t *testing.T) {
 	c, _ := startSecured(t)
 	path := filepath.Join(c.nodes["w"].cfg.Dir, "lives.json")
 	for try := 1; ; try++ { // a busy machine may have an election, which is an event
+		term := c.node("w").Term() // before the pause: an election is written a WriteDelay later
 		time.Sleep(2 * registry.WriteDelay)
-		term := c.node("w").Term()
 		before, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)

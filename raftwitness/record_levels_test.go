@@ -75,7 +75,10 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 		c.agree()
 	}
 	c.stop("w")
-	votertest.Eventually(t, "w is missed", func() bool { return c.node(c.leader()).Status().Followed["w"] > raiseFresh })
+	votertest.Eventually(t, "w is missed", func() bool {
+		age, ok := c.node(c.leader()).Status().Followed["w"]
+		return !ok || age > raiseFresh // in a new term, it has never followed
+	})
 	votertest.Eventually(t, "a voter that is away might be older", func() bool {
 		err := c.raise()
 		return errors.Is(err, record.ErrNotAllowed) && strings.Contains(err.Error(), "w does not answer")
@@ -154,6 +157,7 @@ func TestOutdatedVoterNeverSeesTheRaise(t *testing.T) {
 	c.version("w", firstVersion)
 	c.agree()
 	votertest.Eventually(t, "a leads, and w follows", func() bool {
+		c.lead("a")
 		_, ok := c.node("a").Status().Followed["w"]
 		return ok
 	})
@@ -186,8 +190,7 @@ func TestLostRaiseHasNoEffect(t *testing.T) {
 	t.Parallel()
 	c, _ := startCluster(t, votertest.Promise)
 	c.initialise()
-	c.lead("a")
-	c.agree()
+	c.agreeUnder("a")
 	a := c.node("a")
 	c.links.isolate("a", true)
 	b, err := record.Command{Kind: record.Raise, Epoch: 1, By: "a", Level: 2}.Encode()
