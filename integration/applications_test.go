@@ -86,7 +86,7 @@ func (s *shop) outlivesThePrimary(ctx context.Context, t *testing.T, r *rig) {
 			return err
 		}
 		defer c.Close(ctx)
-		if _, err := c.Exec(ctx, `INSERT INTO sold VALUES (1000)`); err != nil {
+		if _, err := c.Exec(ctx, `INSERT INTO sold VALUES (1000) ON CONFLICT DO NOTHING`); err != nil {
 			return err
 		}
 		return c.QueryRow(ctx, `SELECT count(*) FROM sold WHERE n < 1000`).Scan(&sold)

@@ -230,6 +230,7 @@ func TestTenThousandWatchesOfOneClientDisturbNobody(t *testing.T) {
 		}
 	}
 	h.expect(t, r, crowdSize*watchBytes)
+	within = time.After(failoverWithin) // measuring may have taken long
 	for i := 0; i < crowdSize; i += 97 {
 		_, err := c.Put(ctx, key(i), "v")
 		must(t, err)

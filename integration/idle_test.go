@@ -10,6 +10,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/integration/program"
+	"kineshim/proto"
 )
 
 const (
@@ -34,30 +35,39 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 	r.waitArmed(t)
 	time.Sleep(settleFor) // what the last test left behind
 	pid := r.PID(cluster.Witness)
-	// If the machine stood still for longer than the heartbeat timeout, there was an election,
-	// which is written down. The measurement then starts again.
-	term := func() uint64 {
-		s, err := r.StatusOf(t.Context(), r.primary(t))
+	// If the machine stood still for a moment, there was an election, or the primary went on
+	// without its standby. Both are written down. The measurement then starts again.
+	type news struct {
+		term      uint64
+		lastEvent int64
+	}
+	latest := func() news {
+		p := r.primary(t)
+		s, err := r.StatusOf(t.Context(), p)
 		must(t, err)
-		return s.GetTerm()
+		control, err := r.Control(p)
+		must(t, err)
+		h, err := control.History(t.Context(), &proto.HistoryRequest{})
+		must(t, err)
+		return news{s.GetTerm(), h.Events[len(h.Events)-1].GetAtUnixMilli()}
 	}
 	var began time.Time
 	var files map[string]file
 	var written int64
 	var cpu time.Duration
 	for try := 1; ; try++ {
-		before := term()
+		before := latest()
 		began = time.Now()
 		files, written = listFiles(t, r.DataDir(cluster.Witness)), number(t, pid, "io", "write_bytes:")
 		var err error
 		cpu, err = program.CPU(pid)
 		must(t, err)
 		time.Sleep(idle)
-		if term() == before {
+		if latest() == before {
 			break
 		}
 		if try == 5 {
-			t.Fatalf("there was an election in each of %d times: the cluster is never idle", try)
+			t.Fatalf("there was an election or a change of the record in each of %d times: the cluster is never idle", try)
 		}
 	}
 	if r.PID(cluster.Witness) != pid {

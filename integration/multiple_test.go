@@ -182,9 +182,10 @@ const holdFor = 600 * time.Millisecond
 // PostgreSQL is frozen.
 func (l *load) expectSynchronous(t *testing.T, standby string) {
 	t.Helper()
-	must(t, l.r.FreezePostgres(standby)) // takes a while on a busy machine
-	held := time.Now()
-	l.run(holdFor)
+	// Freezing takes a while on a busy machine, both before the signals and after them.
+	_, held, err := l.r.Strike(func() error { return l.r.FreezePostgres(standby) })
+	must(t, err)
+	l.run(holdFor - time.Since(held))
 	gap := l.PauseSince(held)
 	must(t, l.r.ThawNode(standby))
 	if gap < holdFor/2 {

@@ -122,6 +122,7 @@ func TestNodeThatWasGivenUpServesAloneWhenNobodyElseIsLeft(t *testing.T) {
 	last := cluster.Other(p)
 	r.create(t, p, "/void/both")
 	r.waitMode(t, last, "paired", failoverWithin)
+	must(t, r.FreezeKineshim(cluster.Witness)) // so that nothing can be agreed on any more
 	must(t, r.KillNode(p))
 	must(t, r.KillNode(cluster.Witness))
 	r.serveAlone(t, last, false)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"kineshim/integration/cluster"
 	"kineshim/integration/wait"
 )
@@ -14,8 +16,12 @@ func TestStandbyKeepsSessionsForItsTakeover(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), failoverWithin)
 	defer cancel()
 	standby := cluster.Other(r.primary(t))
-	conn, err := r.superuser(ctx, standby)
-	must(t, err)
+	var conn *pgx.Conn
+	// An earlier test's change of passwords may still be under way.
+	r.eventually(t, "log in at the standby", func(ctx context.Context) (err error) {
+		conn, err = r.superuser(ctx, standby)
+		return err
+	})
 	defer conn.Close(ctx)
 	engines := func(condition string) (pids []int32) {
 		must(t, conn.QueryRow(ctx, "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kineshim_engine' AND "+condition).Scan(&pids))
@@ -34,7 +40,7 @@ func TestStandbyKeepsSessionsForItsTakeover(t *testing.T) {
 		return writer
 	}
 	first := awaitWriter(0)
-	_, err = conn.Exec(ctx, "SELECT pg_terminate_backend($1)", first)
+	_, err := conn.Exec(ctx, "SELECT pg_terminate_backend($1)", first)
 	must(t, err)
 	second := awaitWriter(first)
 	must(t, wait.Until(ctx, "the end of the preparation", func() string {

@@ -78,7 +78,7 @@ func TestTableDoesNotGrowUnderSteadyWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	sizes := c.run(t, client, conn)
+	sizes := c.run(t, client, conn, newest.Header.Revision)
 	if err := grown(sizes); long && err != nil {
 		t.Error(err)
 	}
@@ -112,7 +112,7 @@ func (c churn) serve(t *testing.T, pg *pgtest.Server) *clientv3.Client {
 }
 
 // run writes and compacts, and returns the table's sizes in bytes, with all that belongs to it.
-func (c churn) run(t *testing.T, client *clientv3.Client, conn *pgx.Conn) (sizes []int64) {
+func (c churn) run(t *testing.T, client *clientv3.Client, conn *pgx.Conn, compacted int64) (sizes []int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), c.length)
 	defer cancel()
@@ -125,8 +125,9 @@ func (c churn) run(t *testing.T, client *clientv3.Client, conn *pgx.Conn) (sizes
 	all.Go(func() error {
 		return every(ctx, c.compactEvery, func(ctx context.Context) error { // as an API server does
 			now, err := client.Get(ctx, "/none")
-			if err == nil && before > 0 {
+			if err == nil && before > compacted {
 				_, err = client.Compact(ctx, before)
+				compacted = before
 			}
 			if err == nil {
 				before = now.Header.Revision

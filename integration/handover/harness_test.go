@@ -128,10 +128,13 @@ func (p *place) burn() { ask[int64](p, "SELECT nextval('kine_id_seq')") }
 func (p *place) endSessions() {
 	p.t.Helper()
 	const ours = "FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'kineshim%'"
-	if n := ask[int64](p, "SELECT count(*) FROM (SELECT pg_terminate_backend(pid) "+ours+") s"); n == 0 {
+	terminate := func() int64 {
+		return ask[int64](p, "SELECT count(*) FROM (SELECT pg_terminate_backend(pid) "+ours+") s")
+	}
+	if terminate() == 0 {
 		p.t.Fatalf("the native engine has no sessions")
 	}
-	waitFor(p.t, "the sessions are gone", func() bool { return ask[int64](p, "SELECT count(*) "+ours) == 0 })
+	waitFor(p.t, "the sessions are gone", func() bool { return terminate() == 0 }) // one may just have begun
 }
 
 // running is an engine that answers.

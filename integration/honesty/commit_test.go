@@ -41,14 +41,7 @@ var faults = []fault{
 	}},
 	{"terminate any session", 10, func(r *rig, _ *rand.Rand) { r.sql(terminateOne, r.host.Database, false) }},
 	{"terminate all sessions", 5, func(r *rig, _ *rand.Rand) { r.terminate() }},
-	{"kill -9 a session: PostgreSQL begins anew by itself", 2, func(r *rig, _ *rand.Rand) {
-		if pid := r.count("SELECT coalesce(max(pid), 0) FROM ("+writerSession+") one", r.host.Database); pid != 0 {
-			if err := syscall.Kill(int(pid), syscall.SIGKILL); err != nil {
-				r.t.Error(err)
-			}
-			r.awaitReinit()
-		}
-	}},
+	{"kill -9 a session: PostgreSQL begins anew by itself", 2, func(r *rig, _ *rand.Rand) { r.crashSession() }},
 	{"kill -9 the whole server", 3, func(r *rig, _ *rand.Rand) {
 		r.pg.Kill()
 		if err := r.pg.Resume(); err != nil {
@@ -58,10 +51,22 @@ var faults = []fault{
 	}},
 }
 
-// awaitReinit waits until PostgreSQL has ended all sessions and accepts new ones.
-func (r *rig) awaitReinit() {
+// crashSession kills a session, and waits until PostgreSQL has ended all others and accepts new
+// ones.
+func (r *rig) crashSession() {
 	r.t.Helper()
-	for deadline := time.Now().Add(recoverBound); r.admin.Ping(r.t.Context()) == nil; time.Sleep(retryPause) {
+	const victim = "SELECT coalesce(max(pid), 0) FROM (" + writerSession + ") one"
+	// The victim may be ending by itself, which PostgreSQL doesn't take for a crash.
+	for deadline := time.Now().Add(recoverBound); ; time.Sleep(retryPause) {
+		var pid int
+		if r.admin.QueryRow(r.t.Context(), victim, r.host.Database).Scan(&pid) != nil {
+			break // this session has been ended too
+		}
+		if pid != 0 {
+			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && err != syscall.ESRCH {
+				r.t.Error(err)
+			}
+		}
 		if time.Now().After(deadline) {
 			r.t.Fatal("PostgreSQL has not noticed that one of its processes was killed")
 		}

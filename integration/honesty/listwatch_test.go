@@ -52,9 +52,12 @@ type observer struct {
 	err      error
 }
 
-func (o *observer) run(t *testing.T, pages bool, until func() int64) {
+func (o *observer) run(t *testing.T, pages bool, total int64, until func() int64) {
 	if o.listed, o.revision, o.err = listAll(o.c, "/made/", 0, pages); o.err != nil {
 		return
+	}
+	if int64(len(o.listed)) == total {
+		return // a watch that begins in the future says nothing
 	}
 	events := make(chan error, 1)
 	go func() {
@@ -120,7 +123,7 @@ func TestListAndWatchHaveEveryKeyOnce(t *testing.T) {
 			for count.Load() < share && !t.Failed() {
 				time.Sleep(retryPause / 4)
 			}
-			o.run(t, i%2 == 1, last.Load)
+			o.run(t, i%2 == 1, total, last.Load)
 		})
 	}
 	creating.Wait()

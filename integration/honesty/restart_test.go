@@ -207,7 +207,7 @@ func TestOdditiesSurviveRestarts(t *testing.T) {
 // meanwhile.
 func TestLeasesKeepTheirTimeAcrossRestarts(t *testing.T) {
 	needNative(t)
-	const ttl, pauses = 6, 4
+	const ttl, pauses = 12, 4
 	r := start(t, options{})
 	c := r.client()
 	began := time.Now()

@@ -31,12 +31,16 @@ func systemdSocket(t *testing.T) (*service.Notifier, *net.UnixConn) {
 // signs counts the signs of life that have arrived.
 func signs(t *testing.T, ln *net.UnixConn) int {
 	t.Helper()
-	n := 0
-	for b := make([]byte, 100); ; n++ {
-		if err := ln.SetReadDeadline(time.Now().Add(time.Millisecond)); err != nil {
+	const end = "end of the signs"
+	if _, err := ln.WriteTo([]byte(end), ln.LocalAddr()); err != nil {
+		t.Fatal(err)
+	}
+	for n, b := 0, make([]byte, 100); ; n++ {
+		size, err := ln.Read(b)
+		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ln.Read(b); err != nil {
+		if string(b[:size]) == end {
 			return n
 		}
 	}
