@@ -2,6 +2,9 @@ package watch
 
 import (
 	"errors"
+	"maps"
+	"runtime"
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -147,6 +150,30 @@ func TestWatchFromTheFutureGetsNothingEarlier(t *testing.T) {
 			r.store.commit(put("a", "4")), r.store.commit(put("a", "5")),
 		}, 5)
 		r.want("0@1 created", "1@1 created", "1@5 2+a=2 3+a=3 4+a=4 5+a=5", "0@5 4+a=4 5+a=5")
+	})
+}
+
+// That is a watch which resumes at a node whose copy is still behind, and then catches up at once.
+func TestWatchFromTheFutureThatLagsGetsNothingEarlier(t *testing.T) {
+	within(t, Config{PendingBytes: 1}, func(r *rig) {
+		r.create(prefix("a", 0))
+		defer r.end()
+		other := slices.Collect(maps.Keys(r.hub.streams))[0]
+		r.open(10)
+		r.create(prefix("a", 3))
+		r.want("0@1 created")
+		commits := []Commit{r.store.commit(put("a", "2")), r.store.commit(put("a", "3")), r.store.commit(put("a", "4"))}
+		// Publish gets to the other stream last, and waits there. So the watcher that it has left
+		// behind looks for its next change before the new revision is published.
+		other.mu.Lock()
+		go r.hub.Publish(commits, 4)
+		for looked := false; !looked; runtime.Gosched() {
+			r.store.mu.Lock()
+			looked = r.store.lookups > 0
+			r.store.mu.Unlock()
+		}
+		other.mu.Unlock()
+		r.want("0@4 3+a=3 4+a=4")
 	})
 }
 

@@ -269,7 +269,9 @@ func (s *stream) readOn(b batch, r *round) error {
 	b.compacted = compacted
 	commits := turnCommits
 	if !w.busy && b.next >= compacted {
-		b.next = h.source.NextChange(w.span, b.next, h.revision.Load())
+		// A watcher from the future may be ahead: the Publish that has left it behind may not have
+		// ended yet.
+		b.next = max(b.next, h.source.NextChange(w.span, b.next, h.revision.Load()))
 		commits = quietCommits
 	}
 	h.mu.Lock()
