@@ -13,7 +13,6 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
-	"kineshim/integration/cluster"
 	"kineshim/integration/program"
 	"kineshim/integration/wait"
 )
