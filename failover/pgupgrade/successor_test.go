@@ -489,7 +489,8 @@ func TestDifferenceIsFound(t *testing.T) {
 	check(t, "session", err)
 	defer postgres.CloseSession(writer)
 	on(t, ctx, writer, `BEGIN; INSERT INTO public.a VALUES (3, 'z'); SELECT pg_sleep(0.2)`) // long enough to count as busy
-	for limit := time.Second; ; limit *= 2 {                                                // a busy machine takes longer to open the sessions
+	// A busy machine takes longer to open the sessions.
+	for limit := time.Second; ; limit *= 2 {
 		short, cancel := context.WithTimeout(ctx, limit)
 		_, err := u.Compare(short)
 		cancel()
