@@ -52,22 +52,14 @@ func TestBrokenConnectionsDoNotDelayATakeover(t *testing.T) {
 	c, _ := startCluster(t, votertest.Promise)
 	c.initialise()
 	var took []time.Duration
-	for try := 1; len(took) < 3; try++ {
-		if try > 10 {
-			t.Fatal("a doesn't keep its leadership when w restarts")
-		}
+	for range 3 {
 		c.lead("b") // b gets connections to w, and keeps them
 		votertest.Eventually(t, "b has heard from w", func() bool { _, ok := c.node("b").Status().Heard["w"]; return ok })
 		c.lead("a")
-		term := c.node("a").Term()
-		leads := func() bool { s := c.node("a").Status(); return s.Leader && s.Term == term }
 		c.stop("w")
 		c.start("w")
-		votertest.Eventually(t, "w follows a", func() bool { return !leads() || c.node("w").Status().LeaderName == "a" })
-		time.Sleep(votertest.Promise * 3 / 2) // until w's silence is over
-		if !leads() {
-			continue // a busy machine has caused an election
-		}
+		votertest.Eventually(t, "w follows a", func() bool { return c.node("w").Status().LeaderName == "a" })
+		votertest.Steadily(t, "a leads until w's silence is over", votertest.Promise*3/2, func() bool { return c.node("a").raft.State().String() == "Leader" })
 		since := time.Now()
 		c.links.isolate("a", true)
 		took = append(took, c.takeover("b", since))

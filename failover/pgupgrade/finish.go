@@ -28,8 +28,8 @@ type Result struct {
 // isn't far behind.
 const finishWithin = 30 * time.Second
 
-// cleanAfter bounds the removal of what was created on the primary. Tests allow more.
-var cleanAfter = 2 * time.Second
+// cleanAfter bounds the removal of what was created on the primary.
+const cleanAfter = 2 * time.Second
 
 // Finish copies what is left, ends replication and stops the new database cleanly. The primary must
 // be running but answer nobody: whatever it answers after this call has begun may be missing from

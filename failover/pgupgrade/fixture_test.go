@@ -56,7 +56,6 @@ var template struct {
 }
 
 func TestMain(m *testing.M) {
-	cleanAfter = finishWithin // the tests expect that nothing is left, however busy the machine is
 	code := m.Run()
 	if template.dir != "" {
 		os.RemoveAll(template.dir)

@@ -261,7 +261,8 @@ func TestOnlyOneOfTwoTakeOversWins(t *testing.T) {
 		k   *taken
 		err error
 	}
-	ctx := withLenientDeadline(t, 4*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	defer cancel()
 	results := make(chan result, 2)
 	for range cap(results) {
 		go func() {
@@ -292,9 +293,8 @@ func TestTakeOverNamesBlockingSessions(t *testing.T) {
 	before, indexesBefore := dump(t, owner), indexes(t, owner)
 	run(t, reader, "BEGIN")
 	run(t, reader, "SELECT FROM kine")
-	ctx := withLenientDeadline(t, time.Second)
-	deadline, _ := ctx.Deadline()
-	equal(t, "the time left for an answer", deadline.Sub(until(ctx, tableBound)), answerReserve)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
 	k, err := tryTake(ctx, t, pg, database)
 	who := fmt.Sprintf("pid %d", reader.PgConn().PID())
 	if err == nil || !strings.Contains(err.Error(), who) {
@@ -384,19 +384,4 @@ func BenchmarkTakeOver(b *testing.B) {
 			}
 		})
 	}
-}
-
-// lenientDeadline announces a deadline but ends later, so that a takeover can say who is in its way
-// even on a busy machine.
-type lenientDeadline struct {
-	context.Context
-	at time.Time
-}
-
-func (c lenientDeadline) Deadline() (time.Time, bool) { return c.at, true }
-
-func withLenientDeadline(t testing.TB, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), d+lockBound/2)
-	t.Cleanup(cancel)
-	return lenientDeadline{ctx, time.Now().Add(d)}
 }

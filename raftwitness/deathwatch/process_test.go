@@ -55,9 +55,6 @@ func testMessage(b json.RawMessage) (Message, error) {
 	if err := json.Unmarshal(b, &o); err != nil {
 		return Message{}, err
 	}
-	if o.Deaf == "" {
-		headStart = time.Second // a busy machine must not change the order
-	}
 	tell := func(ctx context.Context, whom string, term uint64) error {
 		f, err := os.OpenFile(o.File, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		if err != nil {
@@ -385,7 +382,7 @@ func TestUnreachableVoterDelaysNobody(t *testing.T) {
 		if n := strings.Count(got, "try "+deaf+" 7\n"); n != tries || strings.Count(got, "told") != 1 {
 			t.Errorf("%s is deaf: %q", deaf, got)
 		}
-		if before, _, _ := strings.Cut(got, "told second 7\n"); deaf == "first" && strings.Count(before, "try") > 1 {
+		if deaf == "first" && !strings.HasPrefix(got, "try first 7\ntold second 7\n") {
 			t.Errorf("the second waited for a first that is deaf: %q", got)
 		}
 	}

@@ -31,6 +31,8 @@ const (
 	tries    = 3
 	tryFor   = 300 * time.Millisecond
 	tryPause = 50 * time.Millisecond
+	// headStart is how long the second waits at most until the first has been told.
+	headStart = 50 * time.Millisecond
 	// orphanWithin bounds the wait to become an orphan, which happens right after the end of the
 	// pipe.
 	orphanWithin = 500 * time.Millisecond
@@ -39,9 +41,6 @@ const (
 	// memoryLimit is for Go's heap, which has next to nothing on it.
 	memoryLimit = 8 << 20
 )
-
-// headStart is how long the second waits at most until the first has been told. Tests allow more.
-var headStart = 50 * time.Millisecond
 
 // Sit is the whole program of a deathwatch, which Watch has started with the pipe as its standard
 // input. It returns when everybody has been told, or there is nothing to tell, at most two seconds
