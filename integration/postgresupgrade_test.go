@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/cmd/kineshim/enrol"
 	"kineshim/integration/cluster"
 	"kineshim/proto"
 )
@@ -217,12 +217,8 @@ func (r *rig) leftOnPrimary(ctx context.Context) (n int, err error) {
 
 // superuser opens a session in kine's database on a node's PostgreSQL.
 func (r *rig) superuser(ctx context.Context, node string) (*pgx.Conn, error) {
-	b, err := os.ReadFile(filepath.Join(r.DataDir(node), "secrets.json"))
+	secrets, err := enrol.LoadSecrets(r.DataDir(node))
 	if err != nil {
-		return nil, err
-	}
-	var secrets struct{ Superuser string }
-	if err := json.Unmarshal(b, &secrets); err != nil {
 		return nil, err
 	}
 	return pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=kineshim password=%s dbname=kubernetes",

@@ -46,17 +46,15 @@ func (s *Server) EnsureSlot(ctx context.Context) error {
 	return nil
 }
 
-// DropSlots drops every replication slot that is not in use. It works on primary and standby.
-func (s *Server) DropSlots(ctx context.Context) error {
-	err := s.withLocal(ctx, func(conn *pgconn.PgConn) error { return dropAllSlots(ctx, conn) })
-	if err != nil {
-		return fmt.Errorf("drop slots: %w", err)
+// dropUnusedSlots drops the slots that are not in use. If one comes into use meanwhile, it stays,
+// and others may too; dropOldSlots repeats until none is left.
+func dropUnusedSlots(ctx context.Context, conn *pgconn.PgConn) error {
+	err := Execute(ctx, conn, `SELECT pg_drop_replication_slot(slot_name)
+		FROM pg_replication_slots WHERE NOT active AND NOT temporary`)
+	if SQLState(err) == objectInUse {
+		return nil
 	}
-	return nil
-}
-
-func dropAllSlots(ctx context.Context, conn *pgconn.PgConn) error {
-	return Execute(ctx, conn, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND NOT temporary`)
+	return err
 }
 
 // dropSlotsWithin bounds the wait for walsenders that hold slots. They react to a signal within
@@ -72,12 +70,13 @@ func (s *Server) dropOldSlots(ctx context.Context, conn *pgconn.PgConn) error {
 	left := 0
 	what := func() string { return fmt.Sprintf("%d replication slots of a former primary are in use", left) }
 	return poll(ctx, pollProcesses, what, func() (bool, error) {
-		if err := dropAllSlots(ctx, conn); err != nil && SQLState(err) != objectInUse {
+		if err := dropUnusedSlots(ctx, conn); err != nil {
 			return false, err
 		}
-		// A slot that was released since then counts too: the next round drops it.
-		_, err := queryJSON(ctx, conn, `SELECT to_json(count(CASE WHEN active THEN pg_terminate_backend(active_pid) ELSE true END))
-			FROM pg_replication_slots WHERE NOT temporary`, &left)
+		// Count slots that were just released, too, so that the next round drops them.
+		const query = `SELECT to_json(count(CASE WHEN active THEN pg_terminate_backend(active_pid) ELSE true END))
+			FROM pg_replication_slots WHERE NOT temporary`
+		_, err := queryJSON(ctx, conn, query, &left)
 		return left == 0, err
 	})
 }

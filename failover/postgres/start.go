@@ -236,8 +236,7 @@ func (s *Server) settle(ctx context.Context, c *child, report func(string, uint6
 			return err
 		}
 		report("dropping old replication slots", 0, 0)
-		// Follow drops a slot that the old standby is using.
-		if err := dropAllSlots(ctx, conn); err != nil && SQLState(err) != objectInUse {
+		if err := dropUnusedSlots(ctx, conn); err != nil {
 			return err
 		}
 		// A restartpoint updates pg_control with the timeline that has been replayed, and makes the
