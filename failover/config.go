@@ -74,8 +74,8 @@ type Session struct {
 
 // Engine answers the etcd API on the primary.
 type Engine interface {
-	// PrepareEngine opens on a standby what StartEngine will need after a promotion, unless that is
-	// open. StartEngine works without it.
+	// PrepareEngine keeps sessions open on a standby, so that StartEngine is faster after a
+	// promotion. StartEngine works without it.
 	PrepareEngine(ctx context.Context) error
 	// AnnounceEngine tells that StartEngine will probably be called in a moment. It doesn't wait.
 	AnnounceEngine()

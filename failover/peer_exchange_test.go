@@ -152,7 +152,7 @@ func TestOneOfTwoCalmNodesAsks(t *testing.T) {
 		defer cancel()
 		asked := 0
 		asks := func(told bool) int {
-			before := asked // the count may already include what the caller has just caused
+			before := asked // not count(), which may already include a new request
 			for range 20 {
 				time.Sleep(exchangeEvery)
 				if told {

@@ -27,8 +27,8 @@ import (
 // prepareEvery is how often a standby checks that it has the sessions for a takeover.
 const prepareEvery = time.Second
 
-// prepareTakeover keeps the sessions of step 5 open on a standby that streams, until ctx ends.
-// Opening them would take longer than the promotion, while clients wait.
+// prepareTakeover keeps the sessions for step 5 open on a streaming standby, so that clients don't
+// wait for them during a takeover. It runs until ctx ends.
 func (a *Agent) prepareTakeover(ctx context.Context) {
 	every(ctx, prepareEvery, func() {
 		a.mu.Lock()

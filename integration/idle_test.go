@@ -35,8 +35,8 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 	r.waitArmed(t)
 	time.Sleep(settleFor) // what the last test left behind
 	pid := r.PID(cluster.Witness)
-	// If the machine stood still for a moment, there was an election, or the primary went on
-	// without its standby. Both are written down. The measurement then starts again.
+	// A stall can cause an election or make the primary go solo. The witness stores both, so the
+	// measurement then starts again.
 	type news struct {
 		term      uint64
 		lastEvent int64
@@ -67,7 +67,7 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 			break
 		}
 		if try == 5 {
-			t.Fatalf("there was an election or a change of the record in each of %d times: the cluster is never idle", try)
+			t.Fatalf("the cluster is never idle: each of %d tries had an election or a change of the record", try)
 		}
 	}
 	if r.PID(cluster.Witness) != pid {

@@ -17,14 +17,15 @@ func TestStandbyKeepsSessionsForItsTakeover(t *testing.T) {
 	defer cancel()
 	standby := cluster.Other(r.primary(t))
 	var conn *pgx.Conn
-	// An earlier test's change of passwords may still be under way.
+	// A password change from an earlier test may still be in progress.
 	r.eventually(t, "log in at the standby", func(ctx context.Context) (err error) {
 		conn, err = r.superuser(ctx, standby)
 		return err
 	})
 	defer conn.Close(ctx)
 	engines := func(condition string) (pids []int32) {
-		must(t, conn.QueryRow(ctx, "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kineshim_engine' AND "+condition).Scan(&pids))
+		const query = "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kineshim_engine' AND "
+		must(t, conn.QueryRow(ctx, query+condition).Scan(&pids))
 		return pids
 	}
 	// The session that will write is the one that has read the catalog.
@@ -50,7 +51,8 @@ func TestStandbyKeepsSessionsForItsTakeover(t *testing.T) {
 		return ""
 	}))
 	must(t, r.Switchover(ctx, standby))
-	if writers := engines("pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')"); !slices.Contains(writers, second) {
+	writers := engines("pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')")
+	if !slices.Contains(writers, second) {
 		t.Errorf("the table's lock is held by %v, not by the prepared session %d", writers, second)
 	}
 }

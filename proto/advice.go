@@ -58,8 +58,8 @@ func (st *StatusResponse) Advice() []string {
 	return []string{"wait a few seconds. If nothing changes: " + investigate}
 }
 
-// lasts reports whether a reason is a fault that won't pass by itself. Package decide words those
-// as a request to look into them.
+// lasts reports whether a reason is a fault that waiting won't fix. It relies on the wording in
+// decide.NotArmed, where such reasons tell the operator what to check.
 func lasts(reason string) bool {
 	return strings.Contains(reason, "shimctl doctor") || strings.Contains(reason, ": check its ")
 }

@@ -213,7 +213,7 @@ func (c *testCluster) agree() record.Record {
 	return got
 }
 
-// agreeUnder is agree, after which the named node still leads.
+// agreeUnder waits until all voters agree and the named node leads.
 func (c *testCluster) agreeUnder(name string) (r record.Record) {
 	c.t.Helper()
 	votertest.Eventually(c.t, "all agree while "+name+" leads", func() bool {

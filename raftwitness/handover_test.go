@@ -106,7 +106,7 @@ func TestHandOverRefusesStrangersAndItself(t *testing.T) {
 	if err := c.node(leader).HandOver(t.Context(), leader); err == nil {
 		t.Error("handed over to itself")
 	}
-	leader = c.leader() // that has taken a while
+	leader = c.leader() // it may have changed meanwhile
 	if err := c.node(other(leader)).HandOver(t.Context(), leader); !errors.Is(err, raft.ErrNotLeader) {
 		t.Errorf("a follower hands over: %v", err)
 	}

@@ -117,8 +117,9 @@ func TestSuccessorTakesOver(t *testing.T) {
 	t.Logf("steps: %s", strings.Join(steps, ", "))
 	s, err := u.Status(ctx)
 	// PostgreSQL starts the workers that follow the primary in the background.
-	for end := time.Now().Add(time.Minute); err == nil && len(s.Behind) > 0 && time.Now().Before(end); s, err = u.Status(ctx) {
+	for end := time.Now().Add(time.Minute); err == nil && len(s.Behind) > 0 && time.Now().Before(end); {
 		time.Sleep(10 * time.Millisecond)
+		s, err = u.Status(ctx)
 	}
 	check(t, "status", err)
 	if diff := cmp.Diff(Status{Whole: []string{"kubernetes", "postgres", "shop"}, LagBytes: s.LagBytes}, s); diff != "" {

@@ -57,7 +57,7 @@ func (o *observer) run(t *testing.T, pages bool, total int64, until func() int64
 		return
 	}
 	if int64(len(o.listed)) == total {
-		return // a watch that begins in the future says nothing
+		return // a watch from a future revision gets no progress reports
 	}
 	events := make(chan error, 1)
 	go func() {

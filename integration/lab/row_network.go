@@ -113,7 +113,8 @@ func losesLargePackets(t *Trial) {
 		t.Failf("a large write: %v", err)
 	}
 	t.solo(t.A)
-	t.untilStatus(t.A, "the status names the MTU, and doesn't advise waiting", armWithin, func(s *proto.StatusResponse) string {
+	const what = "the status names the MTU, and doesn't advise waiting"
+	t.untilStatus(t.A, what, armWithin, func(s *proto.StatusResponse) string {
 		if advice := strings.Join(s.Advice(), "; "); strings.HasPrefix(advice, "wait") {
 			return "its advice is: " + advice
 		}

@@ -11,8 +11,8 @@ import (
 
 const (
 	lowestPort = 10_000
-	// EndOfPorts is below the ports that Linux gives to outgoing connections. Otherwise one of these
-	// could take a node's port while the node is down.
+	// EndOfPorts is below Linux's ephemeral ports, so that no outgoing connection can take a node's
+	// port while the node is down.
 	EndOfPorts = 32_000
 )
 
@@ -36,7 +36,7 @@ func ReservePort(wanted int) (port int, err error) {
 	return 0, fmt.Errorf("find a free port: %w", err)
 }
 
-// Reserve keeps a port for this process, or returns why it can't.
+// Reserve keeps a port for this process. It fails if the port is taken.
 func Reserve(port int) error {
 	socket, err := net.Listen("unix", fmt.Sprintf("@kineshim-cluster-port-%d", port))
 	if err != nil {

@@ -33,7 +33,10 @@ type pool struct {
 
 func newPool(config *pgx.ConnConfig, size int, failed func() error, check func(context.Context, *pgx.Conn) error,
 	settings, prepare map[string]string) *pool {
-	p := &pool{config: poolConfig(config, settings), failed: failed, check: check, prepare: prepare, slots: make(chan struct{}, size)}
+	p := &pool{
+		config: poolConfig(config, settings), failed: failed, check: check, prepare: prepare,
+		slots: make(chan struct{}, size),
+	}
 	p.ctx, p.end = context.WithCancel(context.Background())
 	return p
 }

@@ -25,8 +25,8 @@ const surveyName = "kineshim_survey"
 // promotionPoll is how often a rehearsal looks whether the standby has been promoted.
 const promotionPoll = 5 * time.Millisecond
 
-// Prepare opens a session for a takeover. On a standby, it may wait for that for any time: it holds
-// no lock and no snapshot, and outlives the promotion.
+// Prepare opens a session for a takeover. The session can stay idle on a standby indefinitely: it
+// holds no lock or snapshot, and survives the promotion.
 func Prepare(ctx context.Context, dsn string) (*Session, error) {
 	s, err := connect(ctx, dsn)
 	if err != nil {
@@ -42,11 +42,11 @@ func Prepare(ctx context.Context, dsn string) (*Session, error) {
 	return s, nil
 }
 
-// Alive reports whether PostgreSQL hasn't ended the session. It doesn't wait.
+// Alive reports whether the session is still open. It doesn't block.
 func (s *Session) Alive() bool { return alive(s.conn) }
 
-// Rehearse waits for the end of a promotion, at which PostgreSQL forgets its plans, and has it plan
-// the survey again.
+// Rehearse waits until the promotion has finished, then runs the survey again: a promotion discards
+// cached plans.
 func (s *Session) Rehearse(ctx context.Context) error {
 	for {
 		var standby bool

@@ -22,8 +22,8 @@ func tryStore(t *testing.T, pg *pgtest.Server, database string, continues bool) 
 	return err
 }
 
-// awaitNoKine waits until PostgreSQL has ended the sessions in which a stopped kine has used the
-// table. Not all of a kine's sessions end before its process does.
+// awaitNoKine waits until no session shows one of kine's statements. It can't wait for all of
+// kine's sessions: some stay open after stop.
 func awaitNoKine(t *testing.T, admin *pgx.Conn) {
 	t.Helper()
 	eventually(t, "kine's sessions have ended", func() bool {
@@ -39,9 +39,10 @@ func TestTableOfARunningKineIsNotAdopted(t *testing.T) {
 	refusal := func(when string) {
 		t.Helper()
 		before, had := dump(t, admin), indexes(t, admin)
-		// kine opens connections as it needs them. The error must name those that were there all
-		// the while.
-		const ofKine = "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = 'kine' AND datname = current_database()"
+		// kine opens connections as it needs them. The error must name those that were open both
+		// before and after the attempt.
+		const ofKine = `SELECT array_agg(pid) FROM pg_stat_activity
+			WHERE application_name = 'kine' AND datname = current_database()`
 		earlier := one[[]int64](t, admin, ofKine)
 		err := tryStore(t, pg, database, false)
 		pids := one[[]int64](t, admin, ofKine+" AND pid = ANY($1)", earlier)

@@ -63,7 +63,7 @@ type Replica struct {
 	wanted int
 	stop   context.CancelFunc
 	idle   chan struct{} // closed when no engine wants the role
-	// prepared waits for a promotion; nil if no session does.
+	// prepared is the session kept for a promotion; nil if there is none.
 	prepared *kinetable.Session
 	// announced counts the calls of Announce.
 	announced int

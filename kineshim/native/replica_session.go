@@ -58,8 +58,8 @@ func (r *Replica) Announce() {
 	go r.rehearse(session, ready)
 }
 
-// rehearse offers a session on ready once PostgreSQL is promoted; it opens one if it is given none.
-// If that fails, the engine opens its own, and tells if that fails too.
+// rehearse sends the session on ready once PostgreSQL is promoted. If session is nil, it opens one.
+// Errors are ignored: the engine then opens its own session, and reports any failure.
 func (r *Replica) rehearse(session *kinetable.Session, ready chan<- *kinetable.Session) {
 	defer close(ready)
 	ctx, cancel := context.WithTimeout(context.Background(), rehearseFor)

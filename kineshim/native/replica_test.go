@@ -553,7 +553,8 @@ func TestAnAnnouncedEngineStartsInAPreparedSession(t *testing.T) {
 	conn := pg.Admin(t, "postgres")
 	sessions := func() (pids []int32) {
 		t.Helper()
-		rows, err := conn.Query(t.Context(), "SELECT pid FROM pg_stat_activity WHERE application_name = 'kineshim_engine' ORDER BY backend_start")
+		rows, err := conn.Query(t.Context(), `SELECT pid FROM pg_stat_activity
+			WHERE application_name = 'kineshim_engine' ORDER BY backend_start`)
 		if err != nil {
 			t.Fatal(err)
 		}

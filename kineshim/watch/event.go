@@ -52,7 +52,7 @@ type Source interface {
 	Compacted() int64
 	// NextChange returns the first revision from `from` to upto, which is published, in which a key
 	// of the span changed, or upto+1 if none did. It may return an earlier revision, and does if
-	// from is compacted, but not one before from, unless upto is. It takes little time for a quiet
+	// from is compacted, but never less than min(from, upto+1). It takes little time for a quiet
 	// span, and works even if nothing else does.
 	NextChange(span mvcc.Span, from, upto int64) int64
 	// Previous returns keys as they were at revisions, in the order of wanted, of which there is at

@@ -153,7 +153,7 @@ func TestWatchFromTheFutureGetsNothingEarlier(t *testing.T) {
 	})
 }
 
-// That is a watch which resumes at a node whose copy is still behind, and then catches up at once.
+// A watch resumes at a node whose copy is behind. The copy then catches up in one batch.
 func TestWatchFromTheFutureThatLagsGetsNothingEarlier(t *testing.T) {
 	within(t, Config{PendingBytes: 1}, func(r *rig) {
 		r.create(prefix("a", 0))
@@ -163,8 +163,8 @@ func TestWatchFromTheFutureThatLagsGetsNothingEarlier(t *testing.T) {
 		r.create(prefix("a", 3))
 		r.want("0@1 created")
 		commits := []Commit{r.store.commit(put("a", "2")), r.store.commit(put("a", "3")), r.store.commit(put("a", "4"))}
-		// Publish gets to the other stream last, and waits there. So the watcher that it has left
-		// behind looks for its next change before the new revision is published.
+		// Publish reaches the other stream last and blocks on its lock. So the lagging watcher
+		// looks for its next change before the new revision is published.
 		other.mu.Lock()
 		go r.hub.Publish(commits, 4)
 		for looked := false; !looked; runtime.Gosched() {

@@ -269,8 +269,8 @@ func (s *stream) readOn(b batch, r *round) error {
 	b.compacted = compacted
 	commits := turnCommits
 	if !w.busy && b.next >= compacted {
-		// A watcher from the future may be ahead: the Publish that has left it behind may not have
-		// ended yet.
+		// Never move back. Publish can make a watcher lag before it stores the new revision, and
+		// the watcher may start later than the old one.
 		b.next = max(b.next, h.source.NextChange(w.span, b.next, h.revision.Load()))
 		commits = quietCommits
 	}
