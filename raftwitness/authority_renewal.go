@@ -25,18 +25,20 @@ func (n *Node) TellAuthority(name string, authority []byte) error {
 // voter, or it votes in Raft's configuration, to which the leader adds it after its first call.
 func (n *Node) Joined(server string) bool { return n.registry.Of(server).Log != "" || n.votes(server) }
 
-// Behind is the name of a voter that has joined, but hasn't shown a certificate from the newest
-// authority since this voter started. It is empty if there is none.
+// Behind is the name of a voter that has joined, but whose last call or answer since this voter
+// started showed no certificate from the newest authority. It is empty if there is none.
 func (n *Node) Behind() string {
 	for _, p := range n.peers() {
-		if p.ServerID == n.cfg.Identity.ServerID || !n.Joined(p.ServerID) {
-			continue
-		}
-		if c := n.group.Certificate(p.ServerID); c == nil || !n.cfg.Credentials.IsNewest(c) {
+		if p.ServerID != n.cfg.Identity.ServerID && n.behind(p.ServerID) {
 			return p.Name
 		}
 	}
 	return ""
+}
+
+func (n *Node) behind(server string) bool {
+	c := n.group.Certificate(server)
+	return n.Joined(server) && (c == nil || !n.cfg.Credentials.IsNewest(c))
 }
 
 // endRenewal has a witness refuse certificates from the old authority once all voters have new

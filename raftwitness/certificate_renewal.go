@@ -1,6 +1,7 @@
 package raftwitness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,15 +41,16 @@ func (n *Node) renewCertificates(ctx context.Context) {
 		return
 	}
 	said, shown := loglimit.New(loglimit.Once), map[string]pki.Validity{}
+	first := n.cfg.Credentials.Validity()
 	for ctx.Err() == nil {
-		n.showCertificate(shown)
+		n.exchangeCertificates(shown, first)
 		if n.cfg.Certify == nil && n.due() && n.registry.Void() == nil {
 			err := n.renew()
 			switch {
 			case err == nil:
 				n.cfg.Log.Info("this voter's certificate was renewed", "ends", n.cfg.Credentials.Validity().NotAfter)
 				said.Forget(renewalLine)
-				n.showCertificate(shown)
+				n.exchangeCertificates(shown, first)
 			case errors.Is(err, pki.ErrOldAuthority): // the data nodes wait until all voters know the new authority
 			case said.Allow(time.Now(), renewalLine, err.Error()).Due: // it may last for months
 				n.cfg.Log.Warn("can't renew this voter's certificate yet; retrying", "ends", n.cfg.Credentials.Validity().NotAfter, "error", err)
@@ -88,20 +90,22 @@ func (n *Node) CheckCertificates() {
 	}
 }
 
-// showCertificate shows this voter's certificate to the others that have seen an earlier one.
-func (n *Node) showCertificate(shown map[string]pki.Validity) {
-	now := n.cfg.Credentials.Validity()
+// exchangeCertificates calls the voters that may know an earlier certificate of this one, and those
+// whose new certificate this one waits for. It doesn't rely on their call alone: an earlier one,
+// with the old certificate, may arrive after it. shown has what each was shown last, and first is
+// what this voter started with.
+func (n *Node) exchangeCertificates(shown map[string]pki.Validity, first pki.Validity) {
+	now, renewing := n.cfg.Credentials.Validity(), n.cfg.Credentials.Renewing()
 	for _, p := range n.peers() {
-		before, seen := shown[p.ServerID]
-		if p.ServerID == n.cfg.Identity.ServerID || before == now {
+		if p.ServerID == n.cfg.Identity.ServerID {
 			continue
 		}
-		if seen {
-			if _, err := n.send(p.Member, transport.Introduce{}); err != nil {
-				continue // the next check tries again
-			}
+		if cmp.Or(shown[p.ServerID], first) == now && !(renewing && n.behind(p.ServerID)) {
+			continue
 		}
-		shown[p.ServerID] = now
+		if _, err := n.send(p.Member, transport.Introduce{}); err == nil { // or the next check tries again
+			shown[p.ServerID] = now
+		}
 	}
 }
 

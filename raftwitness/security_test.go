@@ -265,3 +265,55 @@ func TestConnectionsEndWithTheirAuthority(t *testing.T) {
 		t.Errorf("the leadership of term %d was lost: it is term %d", term, now)
 	}
 }
+
+// A call that began before a renewal can arrive after the one that shows the new certificate.
+// Followers don't talk to each other, so nothing else would show it again.
+func TestLateCallWithAnOldCertificateHoldsUpNoRenewal(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2*time.Second) // so that a busy machine doesn't cause an election
+	old := votertest.NewAuthority(t, c.ids["a"].ClusterID)
+	next, err := old.Successor(c.ids["a"].ClusterID, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.secure(old)
+	for _, name := range votertest.Names {
+		if name != "w" {
+			c.nodes[name].cfg.Certify = certifyWith(next)
+		}
+		c.start(name)
+	}
+	c.initialise()
+	follower := "a"
+	if c.leader() == "a" {
+		follower = "b"
+	}
+	// The data nodes keep their old certificates, so that the renewal doesn't end.
+	for _, name := range votertest.Names {
+		if err := c.nodes[name].cfg.Credentials.Trust(next.DER()); err != nil {
+			t.Fatal(err)
+		}
+		c.node(name).CheckCertificates()
+	}
+	knowsNew := func() bool {
+		shown := c.node(follower).group.Certificate(c.ids["w"].ServerID)
+		return shown != nil && c.nodes[follower].cfg.Credentials.IsNewest(shown)
+	}
+	votertest.Eventually(t, "the follower knows the witness's new certificate", knowsNew)
+
+	before := votertest.Enrolled(t, old, c.ids["w"], time.Hour)
+	to := votertest.Peer(t, c.ids["w"], follower)
+	late := transport.NewGroup(transport.Config{Identity: c.ids["w"], TLS: before.Server(transport.AnyMember)})
+	for range 4 { // at first, the introductions of a new cluster still show the certificate
+		conn, err := before.DialTLS(transport.DialTCP, transport.AnyMember, transport.Protocol)(to.Raft, votertest.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = late.Send(conn, to.ServerID, incarnation.Claim{}, transport.Ask{})
+		conn.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+		votertest.Eventually(t, "the follower knows it after the late call", knowsNew)
+	}
+}

@@ -316,7 +316,7 @@ func (g *Group) trust(caller pki.ID, authority []byte) error {
 	return g.cfg.Trust(authority)
 }
 
-// Certificate is the newest certificate that the server has shown; nil if it has shown none.
+// Certificate is the certificate that the server has shown last; nil if it has shown none.
 func (g *Group) Certificate(server string) *x509.Certificate {
 	g.mu.Lock()
 	defer g.mu.Unlock()
