@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -145,14 +144,15 @@ func TestMemoryOfResumedWatchesThatNobodyReadsIsBounded(t *testing.T) {
 				for len(r.stream.out) < cap(r.stream.out) {
 					r.stream.out <- nil
 				}
-				close(s.block)
-				synctest.Wait()
+				s.releasePages()
 				if held, most := int(r.hub.pending.Load()), max(bounds.StreamPending, PageBytes+2*size); held == 0 || held > most {
 					t.Errorf("%d bytes wait for the client, %d may", held, most)
 				}
 				events := map[int64]int{}
-				for _, w := range r.got() {
-					events[w.GetWatchId()] += len(w.GetEvents())
+				for more := true; more; more = s.releasePages() {
+					for _, w := range r.got() {
+						events[w.GetWatchId()] += len(w.GetEvents())
+					}
 				}
 				for i := range int64(watches) {
 					if events[i] != 1 {

@@ -149,6 +149,20 @@ func (s *store) History(ctx context.Context, after, upto int64, limit int) ([]Co
 	return found, false, nil
 }
 
+// releasePages lets blocked calls of History return, each when all other goroutines have come to
+// rest, as with a database that is slower than they are. It reports whether there were any.
+func (s *store) releasePages() (released bool) {
+	for {
+		synctest.Wait()
+		select {
+		case s.block <- struct{}{}:
+			released = true
+		default:
+			return released
+		}
+	}
+}
+
 func (s *store) NextChange(span mvcc.Span, from, upto int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
