@@ -9,6 +9,7 @@ import (
 	"time"
 	_ "unsafe" // for go:linkname
 
+	"go.etcd.io/etcd/pkg/v3/traceutil"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
@@ -85,7 +86,10 @@ func (e *etcd) start() error {
 	}
 }
 
+// restart waits for compactions first: etcd resumes an interrupted one, but not one at revision 0.
 func (e *etcd) restart() error {
+	idle, _ := e.server.Server.KV().Compact(traceutil.TODO(), -1) // is refused, after those before it
+	<-idle
 	e.server.Close()
 	e.server = nil
 	return e.start()
