@@ -36,6 +36,9 @@ const (
 	// goAwayDelay gives clients time to read that they should connect elsewhere. Until then they
 	// start new calls here, which are answered.
 	goAwayDelay = 100 * time.Millisecond
+	// answerDelay gives the last answers time to leave. gRPC sends one after its handler has
+	// returned, and doesn't tell when.
+	answerDelay = 200 * time.Millisecond
 	// callsPoll is then the interval of checks for calls in progress. It is about as long as a
 	// commit.
 	callsPoll = time.Millisecond
@@ -168,16 +171,17 @@ func (s *Server) goTracked(f func()) bool {
 func (s *Server) Retire(ctx context.Context) {
 	s.close()
 	go s.GRPC.GracefulStop() // returns after Stop, with the last handler; nothing waits for it
-	for wait := goAwayDelay; ; wait = callsPoll {
+	pause := func(d time.Duration) {
 		select {
-		case <-time.After(wait):
+		case <-time.After(d):
 		case <-ctx.Done():
-			return
-		}
-		if s.calls.Load() == 0 {
-			return
 		}
 	}
+	pause(goAwayDelay)
+	for s.calls.Load() > 0 && ctx.Err() == nil {
+		pause(callsPoll)
+	}
+	pause(answerDelay)
 }
 
 // Stop closes all listeners and connections, and cancels calls in progress.
