@@ -123,14 +123,22 @@ func (l *link) serve(ctx context.Context) {
 	if _, err := server.Write(packet); err != nil {
 		return
 	}
-	var towards sync.WaitGroup
-	towards.Go(func() {
+	clientGone := make(chan struct{})
+	go func() {
+		defer close(clientGone)
 		defer l.close()
 		_, _ = io.Copy(server, from) // whatever the reason, the connection ends
-	})
+		if l.relay.cfg.Linger > 0 {
+			_, _ = io.Copy(io.Discard, from) // returns at once unless it is PostgreSQL that has gone
+		}
+	}()
 	l.answer(ctx, server, session)
+	select {
+	case <-clientGone:
+	case <-time.After(l.relay.cfg.Linger):
+	}
 	l.close()
-	towards.Wait()
+	<-clientGone
 }
 
 // begin reads who wants to connect, and returns the reader for the rest. nil: there is nothing to

@@ -62,7 +62,7 @@ func (Always) Over() bool { return false }
 type Account struct{ Database, User string }
 
 // Config is what a Relay needs. All fields are required except Committed, Replicator, Everywhere,
-// From, Proven, TLS, NoPlainText and Hint.
+// From, Proven, TLS, NoPlainText, Linger and Hint.
 type Config struct {
 	// For names the clients in the log: "applications".
 	For string
@@ -86,6 +86,8 @@ type Config struct {
 	Committed func(context.Context) error
 	// Socket is PostgreSQL's unix socket.
 	Socket string
+	// Linger is how long a client's connection stays open after PostgreSQL has closed its side.
+	Linger time.Duration
 	// MaxConnections limits the concurrent connections, including those that haven't started a
 	// session yet.
 	MaxConnections int

@@ -224,6 +224,31 @@ func TestBytesPassUnchangedBothWays(t *testing.T) {
 	readEnd(t, server)
 }
 
+// The client goes on sending, as a walreceiver does.
+func TestConnectionLingersAfterPostgreSQLsEnd(t *testing.T) {
+	const linger = 300 * time.Millisecond
+	p := newFakePostgres(t)
+	_, at := start(t, &fakeGate{}, p.socket, func(c *Config) { c.Linger = linger })
+	client, server := connected(t, p, at)
+	ended := time.Now()
+	server.Close()
+	_, _ = client.Write([]byte("a reply")) // fails only if the test has stalled for so long
+	readEnd(t, client)
+	if after := time.Since(ended); after < linger {
+		t.Errorf("closed after %v, want %v at least", after, linger)
+	}
+}
+
+func TestNothingLingersForAClientThatHasGone(t *testing.T) {
+	p := newFakePostgres(t)
+	r, at := start(t, &fakeGate{}, p.socket, func(c *Config) { c.Linger = time.Hour })
+	client, server := connected(t, p, at)
+	server.Close()
+	write(t, client, []byte("a reply"))
+	client.Close()
+	awaitOpen(t, r, 0)
+}
+
 // refusal reads the error that a refused client gets.
 func refusal(t *testing.T, c net.Conn) *pgproto3.ErrorResponse {
 	t.Helper()

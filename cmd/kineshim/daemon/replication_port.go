@@ -20,13 +20,19 @@ import (
 // replication, two more for a clone, and one briefly for each check.
 const replicationConnections = 24
 
+// replicationLinger is how long the standby's walreceiver keeps its connection after PostgreSQL has
+// ended here, which is long enough for most takeovers. Otherwise the standby would start another
+// walreceiver at once, and the takeover would have to wait for that one's start and end.
+const replicationLinger = 250 * time.Millisecond
+
 // replicationRelay forwards connections of the other node's PostgreSQL to this node's.
 func (n *node) replicationRelay() (*pgproxy.Relay, error) {
 	return pgproxy.New(pgproxy.Config{
 		For: "replication", Hint: "This port is for the other data node's PostgreSQL.", Gate: pgproxy.Always{},
 		Accounts: []pgproxy.Account{{Database: "postgres", User: postgres.ReplicationRole}}, Replicator: postgres.ReplicationRole,
 		Everywhere: func(user string) bool { return user == postgres.Superuser && n.agent.Copied() },
-		From:       n.replicatesFrom(), Proven: true, Socket: n.pg.SocketPath(), MaxConnections: replicationConnections, TLS: n.replicationTLS(), NoPlainText: true, Log: n.log,
+		From:       n.replicatesFrom(), Proven: true, TLS: n.replicationTLS(), NoPlainText: true,
+		Socket: n.pg.SocketPath(), MaxConnections: replicationConnections, Linger: replicationLinger, Log: n.log,
 	})
 }
 
