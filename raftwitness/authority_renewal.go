@@ -25,8 +25,8 @@ func (n *Node) TellAuthority(name string, authority []byte) error {
 // voter, or it votes in Raft's configuration, to which the leader adds it after its first call.
 func (n *Node) Joined(server string) bool { return n.registry.Of(server).Log != "" || n.votes(server) }
 
-// Behind is the name of a voter that has joined, but whose last call or answer since this voter
-// started showed no certificate from the newest authority. It is empty if there is none.
+// Behind is the name of a voter that has joined, but was last seen with a certificate from an old
+// authority, or not at all since this voter started. It is empty if there is none.
 func (n *Node) Behind() string {
 	for _, p := range n.peers() {
 		if p.ServerID != n.cfg.Identity.ServerID && n.behind(p.ServerID) {

@@ -90,10 +90,10 @@ func (n *Node) CheckCertificates() {
 	}
 }
 
-// exchangeCertificates calls the voters that may know an earlier certificate of this one, and those
-// whose new certificate this one waits for. It doesn't rely on their call alone: an earlier one,
-// with the old certificate, may arrive after it. shown has what each was shown last, and first is
-// what this voter started with.
+// exchangeCertificates calls the voters that haven't seen this voter's current certificate. During
+// a renewal of the authority it also calls those that seem behind, because a late call can hide a
+// voter's new certificate. shown is the last certificate sent to each, and first is the one that
+// this voter started with.
 func (n *Node) exchangeCertificates(shown map[string]pki.Validity, first pki.Validity) {
 	now, renewing := n.cfg.Credentials.Validity(), n.cfg.Credentials.Renewing()
 	for _, p := range n.peers() {
@@ -103,7 +103,7 @@ func (n *Node) exchangeCertificates(shown map[string]pki.Validity, first pki.Val
 		if cmp.Or(shown[p.ServerID], first) == now && !(renewing && n.behind(p.ServerID)) {
 			continue
 		}
-		if _, err := n.send(p.Member, transport.Introduce{}); err == nil { // or the next check tries again
+		if _, err := n.send(p.Member, transport.Introduce{}); err == nil { // else the next check retries
 			shown[p.ServerID] = now
 		}
 	}

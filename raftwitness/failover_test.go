@@ -59,7 +59,9 @@ func TestBrokenConnectionsDoNotDelayATakeover(t *testing.T) {
 		c.stop("w")
 		c.start("w")
 		votertest.Eventually(t, "w follows a", func() bool { return c.node("w").Status().LeaderName == "a" })
-		votertest.Steadily(t, "a leads until w's silence is over", votertest.Promise*3/2, func() bool { return c.node("a").raft.State().String() == "Leader" })
+		votertest.Steadily(t, "a leads until w's silence is over", votertest.Promise*3/2, func() bool {
+			return c.node("a").raft.State().String() == "Leader"
+		})
 		since := time.Now()
 		c.links.isolate("a", true)
 		took = append(took, c.takeover("b", since))

@@ -208,24 +208,32 @@ func (r *recorded) open() map[*recordedConn]struct{} {
 	return maps.Clone(r.conns)
 }
 
-// A voter that connected with a certificate from the old authority, copied or not, has to connect
-// anew when the renewal ends. The leader goes on.
-func TestConnectionsEndWithTheirAuthority(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 2*time.Second) // so that a busy machine doesn't cause an election
-	old := votertest.NewAuthority(t, c.ids["a"].ClusterID)
+// newRenewingCluster returns voters that haven't started. Their certificates are from the old
+// authority, and the data nodes issue new ones from the next.
+func newRenewingCluster(t *testing.T) (c *testCluster, old, next *pki.Authority) {
+	t.Helper()
+	c = newTestCluster(t, 2*time.Second) // so that a busy machine doesn't cause an election
+	old = votertest.NewAuthority(t, c.ids["a"].ClusterID)
 	next, err := old.Successor(c.ids["a"].ClusterID, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.secure(old)
+	for _, name := range []string{"a", "b"} {
+		c.nodes[name].cfg.Certify = certifyWith(next)
+	}
+	return c, old, next
+}
+
+// A voter that connected with a certificate from the old authority, copied or not, has to connect
+// anew when the renewal ends. The leader goes on.
+func TestConnectionsEndWithTheirAuthority(t *testing.T) {
+	t.Parallel()
+	c, _, next := newRenewingCluster(t)
 	all := &recorded{conns: map[*recordedConn]struct{}{}}
 	for _, name := range votertest.Names {
 		cfg := &c.nodes[name].cfg
 		cfg.Dial = all.dialer(cfg.Dial)
-		if name != "w" {
-			cfg.Certify = certifyWith(next)
-		}
 		c.start(name)
 	}
 	c.initialise()
@@ -270,24 +278,12 @@ func TestConnectionsEndWithTheirAuthority(t *testing.T) {
 // Followers don't talk to each other, so nothing else would show it again.
 func TestLateCallWithAnOldCertificateHoldsUpNoRenewal(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 2*time.Second) // so that a busy machine doesn't cause an election
-	old := votertest.NewAuthority(t, c.ids["a"].ClusterID)
-	next, err := old.Successor(c.ids["a"].ClusterID, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.secure(old)
+	c, old, next := newRenewingCluster(t)
 	for _, name := range votertest.Names {
-		if name != "w" {
-			c.nodes[name].cfg.Certify = certifyWith(next)
-		}
 		c.start(name)
 	}
 	c.initialise()
-	follower := "a"
-	if c.leader() == "a" {
-		follower = "b"
-	}
+	follower := other(c.leader())
 	// The data nodes keep their old certificates, so that the renewal doesn't end.
 	for _, name := range votertest.Names {
 		if err := c.nodes[name].cfg.Credentials.Trust(next.DER()); err != nil {
@@ -304,8 +300,9 @@ func TestLateCallWithAnOldCertificateHoldsUpNoRenewal(t *testing.T) {
 	before := votertest.Enrolled(t, old, c.ids["w"], time.Hour)
 	to := votertest.Peer(t, c.ids["w"], follower)
 	late := transport.NewGroup(transport.Config{Identity: c.ids["w"], TLS: before.Server(transport.AnyMember)})
-	for range 4 { // at first, the introductions of a new cluster still show the certificate
-		conn, err := before.DialTLS(transport.DialTCP, transport.AnyMember, transport.Protocol)(to.Raft, votertest.Patience)
+	dial := before.DialTLS(transport.DialTCP, transport.AnyMember, transport.Protocol)
+	for range 4 { // more than once, because a new cluster's introductions would hide the fault
+		conn, err := dial(to.Raft, votertest.Patience)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -129,7 +129,7 @@ func (l *link) serve(ctx context.Context) {
 		defer l.close()
 		_, _ = io.Copy(server, from) // whatever the reason, the connection ends
 		if l.relay.cfg.Linger > 0 {
-			_, _ = io.Copy(io.Discard, from) // returns at once unless it is PostgreSQL that has gone
+			_, _ = io.Copy(io.Discard, from) // if PostgreSQL has gone, wait for the client
 		}
 	}()
 	l.answer(ctx, server, session)

@@ -88,7 +88,7 @@ func (e *etcd) start() error {
 
 // restart waits for compactions first: etcd resumes an interrupted one, but not one at revision 0.
 func (e *etcd) restart() error {
-	idle, _ := e.server.Server.KV().Compact(traceutil.TODO(), -1) // is refused, after those before it
+	idle, _ := e.server.Server.KV().Compact(traceutil.TODO(), -1) // always refused; serves as a barrier
 	<-idle
 	e.server.Close()
 	e.server = nil
