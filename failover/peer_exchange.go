@@ -160,6 +160,10 @@ func (a *Agent) receiveState(s *pb.NodeState, asked time.Time) {
 	a.mu.Lock()
 	p := &a.peer
 	old := p.state
+	if p.overtaken(s, asked) {
+		a.mu.Unlock()
+		return
+	}
 	p.vipConnections, s.VipConnections = s.VipConnections, nil // not part of the status
 	p.state, p.at, p.refused = s, now, false
 	if asked.IsZero() {
@@ -191,6 +195,14 @@ func (a *Agent) receiveState(s *pb.NodeState, asked time.Time) {
 	if changed {
 		a.wake()
 	}
+}
+
+// overtaken reports whether a message is from an earlier epoch than one that came before it. After
+// a freeze, the messages that have queued up are handled in any order. Believing an overtaken one
+// would end the route to the new primary, and leave the writes on that route in doubt. The answer
+// to a question that was asked after the last message is never overtaken.
+func (p *peer) overtaken(s *pb.NodeState, asked time.Time) bool {
+	return s.Instance == p.state.GetInstance() && s.Epoch < p.state.GetEpoch() && asked.Before(p.at)
 }
 
 // noteSilence logs when the other data node falls silent, and when it is back. a.mu is held.

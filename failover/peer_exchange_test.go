@@ -370,3 +370,35 @@ func TestNewConnectionsAreReportedSoon(t *testing.T) {
 		}
 	})
 }
+
+func TestLateMessageOfAnEarlierEpochIsIgnored(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		instance string
+		// askedAfter is how long after the later epoch's message it was asked for; 0: not at all.
+		askedAfter time.Duration
+		believed   bool
+	}{
+		{"sent unasked", "i1", 0, false},
+		{"the answer to an older question", "i1", -time.Millisecond, false},
+		{"the answer to a newer question", "i1", time.Millisecond, true},
+		{"from a new process", "i2", 0, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newAgent(t, "a", pairedRecord())
+				f.receiveState(&pb.NodeState{Node: "b", Instance: "i1", Epoch: 2, Role: "primary", GateOpen: true}, time.Time{})
+				var asked time.Time
+				if c.askedAfter != 0 {
+					asked = time.Now().Add(c.askedAfter)
+				}
+				time.Sleep(2 * time.Millisecond)
+				f.receiveState(&pb.NodeState{Node: "b", Instance: c.instance, Epoch: 1, Role: "standby"}, asked)
+				p := f.sees()
+				if believed := p.Epoch == 1; believed != c.believed || p.GateOpen == believed {
+					t.Errorf("the other node is seen as %+v", p)
+				}
+			})
+		})
+	}
+}
