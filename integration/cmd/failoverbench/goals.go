@@ -17,20 +17,24 @@ var times = map[string]struct{ p50, aim, p99 float64 }{
 // goals returns the goals for a kind of fault.
 func (s summary) goals(k kind) []benchmark.Goal {
 	survivor := s.Clients[clientSurvivor]
+	longest, failed := 0.0, 0.0
+	for _, c := range s.Clients {
+		longest = max(longest, c[longestRequest].Max)
+		failed += c[readErrors].Max + c[writeErrors].Max
+	}
+	const longestWait = "longest wait of any request of any client"
 	var out []benchmark.Goal
 	if t, ok := times[s.Kind]; ok {
 		out = append(out,
 			benchmark.Goal{What: "until the next write, p50", Unit: " ms", Value: survivor[nextWrite].P50, Least: t.p50, Aim: t.aim},
 			benchmark.Goal{What: "until the next write, p99", Unit: " ms", Value: survivor[nextWrite].P99, Least: t.p99, Aim: t.p99})
+		if k.lives { // its own clients go on as soon as the others
+			out = append(out, benchmark.Goal{What: longestWait, Unit: " ms", Value: longest, Least: t.p99, Aim: t.p99})
+		}
 	}
 	if k.planned {
-		longest, failed := 0.0, 0.0
-		for _, c := range s.Clients {
-			longest = max(longest, c[longestRequest].Max)
-			failed += c[readErrors].Max + c[writeErrors].Max
-		}
 		out = append(out,
-			benchmark.Goal{What: "longest wait of any request of any client", Unit: " ms", Value: longest, Least: 300, Aim: 100},
+			benchmark.Goal{What: longestWait, Unit: " ms", Value: longest, Least: 300, Aim: 100},
 			benchmark.Goal{What: "errors of all clients, most in a round", Value: failed})
 	} else {
 		out = append(out,

@@ -43,6 +43,8 @@ func TestGoalsAreMissedByWhatIsWrong(t *testing.T) {
 		{"kill-node", clientSurvivor, quantityOf{beyondFlight: {Max: 1}},
 			[]string{"kill-node: write errors there beyond the writes in flight, most in a round"}},
 		{"kill-node", clientStruck, quantityOf{readErrors: {Max: 9}, longestRequest: {Max: 9000}}, nil},
+		{"silent", clientStruck, quantityOf{longestRequest: {Max: 2501}},
+			[]string{"silent: longest wait of any request of any client"}},
 		{"switchover", clientStruck, quantityOf{writeErrors: {Max: 1}}, []string{"switchover: errors of all clients, most in a round"}},
 		{"switchover", clientBoth, quantityOf{longestRequest: {Max: 301}}, []string{"switchover: longest wait of any request of any client"}},
 	} {
