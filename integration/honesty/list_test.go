@@ -150,12 +150,17 @@ func TestListIsWholeWhileBackendsAreKilled(t *testing.T) {
 
 	var c tally
 	var begun, kills, hit, lies atomic.Int64
+	enough := func() bool {
+		return c.answered.Load() >= tries/5 && c.refused.Load() >= tries/50 && hit.Load() >= tries/10
+	}
+	began := time.Now()
 	var running sync.WaitGroup
 	for range listers {
 		l := &lister{c: r.client(), then: then, now: now, revision: revision}
 		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
 		running.Go(func() {
-			for begun.Add(1) <= tries {
+			// A failed engine refuses at once, which can use up all tries before the keeper notices.
+			for begun.Add(1) <= tries || !enough() && time.Since(began) < recoverBound {
 				k.wait()
 				before := kills.Load()
 				err := l.try(own)
@@ -164,9 +169,11 @@ func TestListIsWholeWhileBackendsAreKilled(t *testing.T) {
 					t.Errorf("a list is wrong: %v", wrong)
 					err = nil
 				}
-				c.add(t, "a list", err)
 				if kills.Load() != before {
 					hit.Add(1)
+				}
+				if !c.add(t, "a list", err) {
+					time.Sleep(usual / 6)
 				}
 			}
 		})
@@ -176,7 +183,6 @@ func TestListIsWholeWhileBackendsAreKilled(t *testing.T) {
 		running.Wait()
 		close(done)
 	}()
-	began := time.Now()
 	for ended := false; !ended; {
 		k.wait()
 		// On a machine that has become busier since the lists were timed, none would come through.
@@ -192,7 +198,7 @@ func TestListIsWholeWhileBackendsAreKilled(t *testing.T) {
 	k.stop()
 	t.Logf("%d lists of %d keys in %v: %d whole, %d refused, %d wrong; %d sessions killed, in the middle of %d lists; %d engines started",
 		c.tries.Load(), listed, time.Since(began).Round(time.Second), c.answered.Load()-lies.Load(), c.refused.Load(), lies.Load(), kills.Load(), hit.Load(), k.starts.Load())
-	if c.answered.Load() < tries/5 || c.refused.Load() < tries/50 || hit.Load() < tries/10 {
+	if !enough() {
 		t.Error("that tries too little: lists must be answered, and lists must be hit")
 	}
 }
