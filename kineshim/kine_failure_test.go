@@ -82,8 +82,10 @@ func TestKineListIsCompleteOrAnError(t *testing.T) {
 	}
 
 	kv := etcdserverpb.NewKVClient(dial(t, n.client))
-	kills, refusals := 0, 0
-	for range 20 {
+	lists, kills, refusals := 0, 0, 0
+	// How often a backend is caught in the middle of a list depends on the machine.
+	enough := func() bool { return kills >= 10 && refusals >= 10 }
+	for ; lists < 20 || lists < 100 && !enough(); lists++ {
 		killed := killWhile(t, admin, like, func() {
 			r, err := kv.Range(soon(t), request())
 			switch {
@@ -98,8 +100,8 @@ func TestKineListIsCompleteOrAnError(t *testing.T) {
 			kills++
 		}
 	}
-	t.Logf("20 lists, %d backends killed, %d refused", kills, refusals)
-	if kills < 10 || refusals < 10 {
+	t.Logf("%d lists, %d backends killed, %d refused", lists, kills, refusals)
+	if !enough() {
 		t.Errorf("%d kills, %d refusals: this test hardly proves anything", kills, refusals)
 	}
 	var r *etcdserverpb.RangeResponse
@@ -120,7 +122,7 @@ func TestKineWatchCatchesUpWithoutAGapWhenItsBackendIsKilled(t *testing.T) {
 	fillWithKeys(t, pg, database)
 	admin := pg.admin(t, database)
 	kills := 0
-	for range 3 {
+	for n := 0; n < 3 || n < 15 && kills == 0; n++ {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 		seen, last := 0, int64(0)
 		killed := killWhile(t, admin, "%ORDER BY id ASC%", func() {
