@@ -209,6 +209,7 @@ func (e *leaseEngine) reopen(t *testing.T) {
 
 // pass advances the lease clock as if the engine had served.
 func (e *leaseEngine) pass(d time.Duration) {
+	e.clock.confirm() // the engine starts its clock in the background, perhaps not yet
 	for ; d > 0; d -= time.Second {
 		e.clock.mu.Lock()
 		e.skew += min(d, time.Second)
