@@ -90,8 +90,13 @@ func TestFormerLeaderGivesItsSuccessorTimeToBeHeard(t *testing.T) {
 	var stepped, asked time.Duration // when a was asked to step down, and when it asked for anything after that
 	seen := func(rpc raft.RPC) {
 		at := election.BootTime()
-		if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		switch r := rpc.Command.(type) {
+		case *raft.AppendEntriesRequest:
 			return
+		case *raft.RequestVoteRequest:
+			if r.Term == 51 { // late, from the election that it has won
+				return
+			}
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -127,7 +132,7 @@ func TestFormerLeaderGivesItsSuccessorTimeToBeHeard(t *testing.T) {
 	votertest.Eventually(t, "a campaigns again", func() bool { mu.Lock(); defer mu.Unlock(); return asked != 0 })
 	mu.Lock()
 	defer mu.Unlock()
-	if waited := asked - stepped; waited < votertest.Promise*8/10 {
+	if waited := asked - stepped; waited < votertest.Promise {
 		t.Errorf("%v after it had stepped down it asked for votes; its successor has %v to be heard", waited, votertest.Promise)
 	}
 }

@@ -13,7 +13,7 @@ const (
 	// checkEvery is how often a voter without a leader checks whether to campaign. It is a few per
 	// cent of the shortest failover.
 	checkEvery = 10 * time.Millisecond
-	// leadingPart of a promise is how often a leader notes that it still is; see isLeaderless.
+	// leadingPart of a promise is how often a leader checks that it still is; see isLeaderless.
 	leadingPart = 5
 	// The other voters may have heard from the leader one heartbeat later than this one. So a
 	// follower asks them fastAsks times at that pace. After that they do hear the leader, and it
@@ -36,8 +36,10 @@ type earlyElection struct {
 	next  time.Duration
 	// answer gets the result of the present question; nil: there is none.
 	answer chan bool
-	// led is when this server was last the leader; 0: never.
-	led time.Duration
+	// leads: this server was the leader at the last check. led is when a check last found that it
+	// had stepped down; 0: never.
+	leads bool
+	led   time.Duration
 }
 
 // nextCheck is the time until checkLeader must be called again.
@@ -54,9 +56,11 @@ func (v *Voter) nextCheck() time.Duration {
 // checkLeader has this server campaign if its leader has been silent for long enough.
 func (v *Voter) checkLeader(ctx context.Context, done <-chan struct{}) {
 	e := &v.early
-	if v.raft.State() == raft.Leader {
+	leads := v.raft.State() == raft.Leader
+	if e.leads && !leads {
 		e.led = v.cfg.Clock()
 	}
+	e.leads = leads
 	if e.answer != nil {
 		select {
 		case granted := <-e.answer:
@@ -97,8 +101,11 @@ func (e *earlyElection) wait() {
 // promise period to be heard. Otherwise it would campaign in the first milliseconds after a
 // hand-over, and both would lose.
 func (v *Voter) isLeaderless() bool {
-	led := v.early.led
-	return v.cfg.Campaigns && !v.isSilent() && v.raft.State() == raft.Follower && v.promise.IsOver() && (led == 0 || v.cfg.Clock() >= led+v.cfg.Promise)
+	e := &v.early
+	if e.leads || e.led != 0 && v.cfg.Clock() < e.led+v.cfg.Promise {
+		return false
+	}
+	return v.cfg.Campaigns && !v.isSilent() && v.raft.State() == raft.Follower && v.promise.IsOver()
 }
 
 // wouldWin asks the other voters, except for the silent leader, whether one of them would vote for
