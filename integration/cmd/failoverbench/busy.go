@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -72,7 +71,7 @@ func (b *bench) runBusy(ctx context.Context, long time.Duration) error {
 			r.Unpaired++
 		}
 	}
-	if err := errors.Join(m.check(ctx), ctx.Err()); err != nil {
+	if err := m.check(ctx); err != nil {
 		return fmt.Errorf("busy: %w", err)
 	}
 	r.roundResult = m.result

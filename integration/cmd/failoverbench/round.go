@@ -132,7 +132,7 @@ func (b *bench) runRound(ctx context.Context, k kind, number int) (roundResult, 
 	}
 	m.result.ArmedMS = benchmark.Milliseconds(time.Since(fault))
 	wait.For(ctx, coolDown)
-	return m.result, errors.Join(m.check(ctx), ctx.Err())
+	return m.result, m.check(ctx)
 }
 
 // heal brings a node back, and waits until it can take over again.
@@ -155,6 +155,9 @@ func (m *measurement) check(ctx context.Context) error {
 	m.span.end = m.Now()
 	wrong, _ := m.Gates()
 	wrong = append(wrong, m.Check(ctx)...)
+	if err := ctx.Err(); err != nil { // an interrupted check takes what it couldn't read for lost
+		return err
+	}
 	for _, v := range wrong {
 		if v.Rule == watchcheck.Broken { // undesirable, but no broken promise: a goal counts them
 			fmt.Fprintln(m.b.out, v)
