@@ -160,6 +160,30 @@ func TestPrimaryNodeFrozen(t *testing.T) {
 	frozen(t, func(r *rig, node string) error { return r.FreezeNode(node) })
 }
 
+// Without the witness nobody can take over. The standby gives up on the primary for a while, and a
+// write that it has forwarded must still get its answer.
+func TestForwardedWriteIsAnsweredAfterAStallOfThePrimary(t *testing.T) {
+	const stall = 2 * time.Second
+	r := armed(t)
+	p := r.primary(t)
+	put := func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), failoverWithin)
+		defer cancel()
+		_, err := r.clients[cluster.Other(p)].Put(ctx, "stall", "v")
+		return err
+	}
+	must(t, put()) // all connections are made
+	must(t, r.FreezeKineshim(cluster.Witness))
+	must(t, r.FreezeKineshim(p))
+	answer := make(chan error, 1)
+	go func() { answer <- put() }()
+	time.Sleep(stall)
+	thaw(t, r, p)
+	err := <-answer
+	thaw(t, r, cluster.Witness)
+	must(t, err)
+}
+
 // standbyFails breaks the standby. The primary must stay, and writes stall only until it goes solo.
 func standbyFails(t *testing.T, strike func(r *rig, standby string) error, back func(t *testing.T, r *rig, standby string)) {
 	scenario(t, func(t *testing.T, r *rig, l *load) {

@@ -21,7 +21,13 @@ func (e *Endpoint) forward(ctx context.Context, c *call, route Route) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	out, cancel := e.outgoing(ctx, route, c.attempt)
+	out := e.outgoing(ctx, route, c.attempt)
+	var cancel context.CancelCauseFunc
+	if c.kind == readOnly {
+		out, cancel = e.withRoute(out, route)
+	} else {
+		out, cancel = e.untilSettled(out, route, &c.visit)
+	}
 	defer cancel(nil)
 	// gRPC fills this in at the end of the call if the call had a stream, which it has once its
 	// headers were handed to the connection. A stream that the server has certainly not processed
@@ -66,7 +72,7 @@ func (e *Endpoint) AskPrimary(ctx context.Context, r *etcdserverpb.RangeRequest)
 	if err != nil {
 		return nil, err
 	}
-	out, cancel := e.outgoing(asOperator(ctx), route, Attempt{})
+	out, cancel := e.withRoute(e.outgoing(asOperator(ctx), route, Attempt{}), route)
 	defer cancel(nil)
 	return etcdserverpb.NewKVClient(conn).Range(out, r)
 }
@@ -111,7 +117,7 @@ func (e *Endpoint) forwardStream(ss grpc.ServerStream, method string, route Rout
 	if err != nil {
 		return false, err
 	}
-	out, cancel := e.outgoing(ss.Context(), route, Attempt{})
+	out, cancel := e.withRoute(e.outgoing(ss.Context(), route, Attempt{}), route)
 	defer cancel(nil)
 	// Always both directions: a request of one message is followed by the end of the client's side,
 	// on the wire too.

@@ -47,11 +47,11 @@ const (
 )
 
 // outgoing is the context of a forwarded call. It has the client's metadata and deadline and what
-// the primary must know, and ends with the route.
-func (e *Endpoint) outgoing(ctx context.Context, route Route, a Attempt) (context.Context, context.CancelCauseFunc) {
+// the primary must know.
+func (e *Endpoint) outgoing(ctx context.Context, route Route, a Attempt) context.Context {
 	out := e.clientMetadata(ctx)
 	setTarget(out, route.Epoch, a)
-	return e.withRoute(metadata.NewOutgoingContext(ctx, out), route)
+	return metadata.NewOutgoingContext(ctx, out)
 }
 
 // clientMetadata is a client's metadata with what only the node that the client called can know.

@@ -20,8 +20,7 @@ func TestClientsCannotSendNodeMetadata(t *testing.T) {
 	n := startNode(t, "b")
 	client := metadata.NewIncomingContext(StreamSince(t.Context(), time.Now()), metadata.Pairs(":authority", "kv:2379", operatorKey, "true", commonNameKey, "root"))
 	client = peer.NewContext(client, &peer.Peer{AuthInfo: credentials.TLSInfo{State: tls.ConnectionState{}}})
-	out, cancel := n.endpoint.outgoing(client, Route{Epoch: 7}, Attempt{ID: 1, After: 1, Again: true})
-	defer cancel(nil)
+	out := n.endpoint.outgoing(client, Route{Epoch: 7}, Attempt{ID: 1, After: 1, Again: true})
 	md, _ := metadata.FromOutgoingContext(out)
 	ours := func(md metadata.MD) []string {
 		return slices.DeleteFunc(slices.Sorted(maps.Keys(md)), func(key string) bool { return !strings.HasPrefix(key, "kineshim-") })

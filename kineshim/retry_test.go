@@ -400,3 +400,66 @@ func TestClientCannotForgeAnAttempt(t *testing.T) {
 		}
 	}
 }
+
+// The standby loses its route for longer than routeGrace while the primary has one of its writes.
+func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
+	// stall returns when the write waits at the standby. goOn lets the primary answer it.
+	stall := func(t *testing.T, c *cluster) (result <-chan error, goOn func()) {
+		// Otherwise the write would already count as waiting, for the connection.
+		eventually(t, "the nodes are connected", func() bool { return c.b.endpoint.conns.reachable(c.a.peer) })
+		begun, answered := make(chan struct{}), make(chan error, 1)
+		stalled, goOn := context.WithCancel(t.Context())
+		c.ledger.onCall(func(e *ledgerEngine, _ string) callResult {
+			if e.node == "a" {
+				close(begun)
+				<-stalled.Done()
+			}
+			return callResult{}
+		})
+		go func() {
+			_, err := etcdserverpb.NewKVClient(dial(t, c.b.client)).Put(soon(t), &etcdserverpb.PutRequest{Key: []byte("k")})
+			answered <- err
+		}()
+		within(t, begun)
+		c.b.router.to(Route{Why: "the primary is silent"})
+		eventually(t, "the put waits", func() bool { return c.b.endpoint.Waiting() == 1 })
+		return answered, goOn
+	}
+	expect := func(t *testing.T, c *cluster, lookups int, unknown uint64) {
+		t.Helper()
+		if b := c.b.endpoint; c.ledger.again != lookups || b.UnknownOutcomes() != unknown || b.Waiting() != 0 {
+			t.Errorf("looked up %d times, %d unknown outcomes, %d still wait", c.ledger.again, b.UnknownOutcomes(), b.Waiting())
+		}
+	}
+	for name, position := range map[string]int64{"with a copy": 10, "without a copy": 0} {
+		t.Run("it stays the primary, "+name, func(t *testing.T) {
+			c := startCluster(t)
+			c.b.replica.set(func(r *fakeReplica) { r.position = position })
+			result, goOn := stall(t, c)
+			c.direct(c.a, c.b)
+			goOn()
+			if err := within(t, result); err != nil || c.ledger.count("put k") != 1 {
+				t.Errorf("%v; %v", err, c.ledger.done)
+			}
+			expect(t, c, 0, 0)
+		})
+	}
+	t.Run("it is replaced", func(t *testing.T) {
+		c := startCluster(t)
+		result, _ := stall(t, c)
+		c.failover(c.a, c.b, false)
+		if err := within(t, result); err != nil || c.ledger.count("put k") != 1 {
+			t.Errorf("%v; %v", err, c.ledger.done)
+		}
+		expect(t, c, 1, 0)
+	})
+	t.Run("nobody serves in time", func(t *testing.T) {
+		const maxWait = 5 * routeGrace
+		c := startCluster(t, func(o *Options) { o.MaxWait = maxWait })
+		result, _ := stall(t, c)
+		err := within(t, result)
+		wantCode(t, err, codes.Unavailable, OutcomeUnknown)
+		waitedAtLeast(t, err, maxWait)
+		expect(t, c, 0, 1)
+	})
+}

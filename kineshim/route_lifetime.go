@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// routeGrace is how long forwarded calls may still be answered after their route has ended without
-// a successor. A primary that hands over answers what it has begun. Any failover that needs an
+// routeGrace is how long forwarded reads and streams go on after their route has ended without a
+// successor. A primary that hands over answers what it has begun. Any failover that needs an
 // election takes far longer.
 const routeGrace = 500 * time.Millisecond
 
@@ -37,6 +37,32 @@ func (e *Endpoint) withRoute(ctx context.Context, route Route) (context.Context,
 	return ctx, func(cause error) {
 		unhook()
 		cancel(cause)
+	}
+}
+
+// untilSettled is withRoute for a call that changes something. When the route's lifetime ends, the
+// call stays open while it waits for a later primary. Ending it sooner would only leave its outcome
+// in doubt, and a primary that has merely stalled will answer it. The visit is in use until cancel
+// has returned.
+func (e *Endpoint) untilSettled(ctx context.Context, route Route, v *visit) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	if route.Done == nil {
+		return ctx, cancel
+	}
+	waited := make(chan struct{})
+	unhook := context.AfterFunc(e.routeLifetime(route), func() {
+		defer close(waited)
+		if settled := outcomeSettled(nil, route.Epoch); !settled(e.destination(e.opt.Router.Route())) {
+			_ = e.waitingRoom.wait(ctx, v, settled) // however the wait ends, the call does
+		}
+		cancel(errRouteEnded)
+	})
+	return ctx, func(cause error) {
+		hooked := unhook()
+		cancel(cause)
+		if !hooked {
+			<-waited
+		}
 	}
 }
 
