@@ -42,8 +42,8 @@ func (e *Endpoint) withRoute(ctx context.Context, route Route) (context.Context,
 
 // untilSettled is withRoute for a call that changes something. When the route's lifetime ends, the
 // call stays open while it waits for a later primary. Ending it sooner would only leave its outcome
-// in doubt, and a primary that has merely stalled will answer it. The visit is in use until cancel
-// has returned.
+// in doubt, and a primary that has merely stalled will answer it. Call cancel exactly once; the
+// visit is in use until it has returned.
 func (e *Endpoint) untilSettled(ctx context.Context, route Route, v *visit) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if route.Done == nil {
