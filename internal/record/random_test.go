@@ -104,7 +104,11 @@ func checkStep(t *rapid.T, old, r *Record, c Command) {
 			t.Fatalf("%+v moved the primary: %+v", c, r)
 		}
 	}
-	if c.Kind != Init && (c.Kind == Migrate) != (r.SystemID != old.SystemID) {
+	goesBack := c.Kind == Force && c.SystemID != 0 && c.SystemID == old.FormerSystemID
+	if goesBack && (r.SystemID != c.SystemID || r.FormerSystemID != 0) {
+		t.Fatalf("%+v led to database %d, with %d as the former one", c, r.SystemID, r.FormerSystemID)
+	}
+	if c.Kind != Init && (c.Kind == Migrate || goesBack) != (r.SystemID != old.SystemID) {
 		t.Fatalf("%+v led from database %d to %d", c, old.SystemID, r.SystemID)
 	}
 	if up := r.Level() - old.Level(); up != 0 && (up != 1 || c.Kind != Raise) {

@@ -75,7 +75,7 @@ type Record struct {
 	GenerationID string `json:"generationID,omitempty"`
 	ClusterID    string `json:"clusterID"`
 	// SystemID is PostgreSQL's system identifier (pg_controldata), which all copies of a database
-	// share. Only Migrate changes it.
+	// share. Only Migrate changes it, or a return to FormerSystemID.
 	SystemID uint64 `json:"systemID,string"`
 	// FormerSystemID is the system identifier from before Migrate, until a standby has the new
 	// database. If the primary is lost before that, the old database is the only one left. 0: there
