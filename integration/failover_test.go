@@ -173,15 +173,23 @@ func TestForwardedWriteIsAnsweredAfterAStallOfThePrimary(t *testing.T) {
 		return err
 	}
 	must(t, put()) // all connections are made
+	before, err := r.Status(t.Context(), p)
+	must(t, err)
 	must(t, r.FreezeKineshim(cluster.Witness))
 	must(t, r.FreezeKineshim(p))
 	answer := make(chan error, 1)
 	go func() { answer <- put() }()
 	time.Sleep(stall)
 	thaw(t, r, p)
-	err := <-answer
+	putErr := <-answer
+	after, err := r.Status(t.Context(), p)
 	thaw(t, r, cluster.Witness)
+	must(t, putErr)
 	must(t, err)
+	if after.GetEpoch() != before.GetEpoch() {
+		t.Errorf("the epoch went from %d to %d, so the stalled primary didn't give the answer",
+			before.GetEpoch(), after.GetEpoch())
+	}
 }
 
 // standbyFails breaks the standby. The primary must stay, and writes stall only until it goes solo.

@@ -21,13 +21,11 @@ func (e *Endpoint) forward(ctx context.Context, c *call, route Route) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	out := e.outgoing(ctx, route, c.attempt)
-	var cancel context.CancelCauseFunc
-	if c.kind == readOnly {
-		out, cancel = e.withRoute(out, route)
-	} else {
-		out, cancel = e.untilSettled(out, route, &c.visit)
+	var change *visit
+	if c.kind != readOnly {
+		change = &c.visit
 	}
+	out, cancel := e.withRoute(e.outgoing(ctx, route, c.attempt), route, change)
 	defer cancel(nil)
 	// gRPC fills this in at the end of the call if the call had a stream, which it has once its
 	// headers were handed to the connection. A stream that the server has certainly not processed
@@ -72,7 +70,7 @@ func (e *Endpoint) AskPrimary(ctx context.Context, r *etcdserverpb.RangeRequest)
 	if err != nil {
 		return nil, err
 	}
-	out, cancel := e.withRoute(e.outgoing(asOperator(ctx), route, Attempt{}), route)
+	out, cancel := e.withRoute(e.outgoing(asOperator(ctx), route, Attempt{}), route, nil)
 	defer cancel(nil)
 	return etcdserverpb.NewKVClient(conn).Range(out, r)
 }
@@ -117,7 +115,7 @@ func (e *Endpoint) forwardStream(ss grpc.ServerStream, method string, route Rout
 	if err != nil {
 		return false, err
 	}
-	out, cancel := e.withRoute(e.outgoing(ss.Context(), route, Attempt{}), route)
+	out, cancel := e.withRoute(e.outgoing(ss.Context(), route, Attempt{}), route, nil)
 	defer cancel(nil)
 	// Always both directions: a request of one message is followed by the end of the client's side,
 	// on the wire too.

@@ -145,7 +145,7 @@ func (e *Endpoint) openIndexStream(route Route) (*indexStream, error) {
 	}
 	md := metadata.MD{}
 	setTarget(md, route.Epoch, Attempt{})
-	ctx, cancel := e.withRoute(metadata.NewOutgoingContext(e.life, md), route)
+	ctx, cancel := e.withRoute(metadata.NewOutgoingContext(e.life, md), route, nil)
 	stream, err := pb.NewReadsClient(conn).ReadIndex(ctx)
 	if err != nil {
 		cancel(nil)

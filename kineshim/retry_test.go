@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -403,8 +404,13 @@ func TestClientCannotForgeAnAttempt(t *testing.T) {
 
 // The standby loses its route for longer than routeGrace while the primary has one of its writes.
 func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
-	// stall returns when the write waits at the standby. goOn lets the primary answer it.
-	stall := func(t *testing.T, c *cluster) (result <-chan error, goOn func()) {
+	named := func(name string) callCase {
+		all := callCases()
+		return all[slices.IndexFunc(all, func(s callCase) bool { return s.name == name })]
+	}
+	put, revoke := named("put"), named("revoke")
+	// begin returns when the primary has the call and the route is lost. goOn lets it answer.
+	begin := func(t *testing.T, c *cluster, s callCase) (result <-chan error, goOn func()) {
 		// Otherwise the write would already count as waiting, for the connection.
 		eventually(t, "the nodes are connected", func() bool { return c.b.endpoint.conns.reachable(c.a.peer) })
 		begun, answered := make(chan struct{}), make(chan error, 1)
@@ -416,14 +422,16 @@ func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
 			}
 			return callResult{}
 		})
-		go func() {
-			_, err := etcdserverpb.NewKVClient(dial(t, c.b.client)).Put(soon(t), &etcdserverpb.PutRequest{Key: []byte("k")})
-			answered <- err
-		}()
+		go func() { answered <- s.call(soon(t), dial(t, c.b.client)) }()
 		within(t, begun)
 		c.b.router.to(Route{Why: "the primary is silent"})
-		eventually(t, "the put waits", func() bool { return c.b.endpoint.Waiting() == 1 })
 		return answered, goOn
+	}
+	// stall is begin that returns when the call waits at the standby.
+	stall := func(t *testing.T, c *cluster, s callCase) (result <-chan error, goOn func()) {
+		result, goOn = begin(t, c, s)
+		eventually(t, "the call waits", func() bool { return c.b.endpoint.Waiting() == 1 })
+		return result, goOn
 	}
 	expect := func(t *testing.T, c *cluster, lookups int, unknown uint64) {
 		t.Helper()
@@ -431,14 +439,22 @@ func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
 			t.Errorf("looked up %d times, %d unknown outcomes, %d still wait", c.ledger.again, b.UnknownOutcomes(), b.Waiting())
 		}
 	}
-	for name, position := range map[string]int64{"with a copy": 10, "without a copy": 0} {
-		t.Run("it stays the primary, "+name, func(t *testing.T) {
+	for _, s := range []struct {
+		name     string
+		call     callCase
+		position int64
+	}{
+		{name: "a put with a copy", call: put, position: 10},
+		{name: "a put without a copy", call: put},
+		{name: "a revocation, which can't be looked up", call: revoke, position: 10},
+	} {
+		t.Run("it stays the primary, "+s.name, func(t *testing.T) {
 			c := startCluster(t)
-			c.b.replica.set(func(r *fakeReplica) { r.position = position })
-			result, goOn := stall(t, c)
+			c.b.replica.set(func(r *fakeReplica) { r.position = s.position })
+			result, goOn := stall(t, c, s.call)
 			c.direct(c.a, c.b)
 			goOn()
-			if err := within(t, result); err != nil || c.ledger.count("put k") != 1 {
+			if err := within(t, result); err != nil || c.ledger.count(s.call.what) != 1 {
 				t.Errorf("%v; %v", err, c.ledger.done)
 			}
 			expect(t, c, 0, 0)
@@ -446,7 +462,7 @@ func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
 	}
 	t.Run("it is replaced", func(t *testing.T) {
 		c := startCluster(t)
-		result, _ := stall(t, c)
+		result, _ := stall(t, c, put)
 		c.failover(c.a, c.b, false)
 		if err := within(t, result); err != nil || c.ledger.count("put k") != 1 {
 			t.Errorf("%v; %v", err, c.ledger.done)
@@ -456,10 +472,29 @@ func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
 	t.Run("nobody serves in time", func(t *testing.T) {
 		const maxWait = 5 * routeGrace
 		c := startCluster(t, func(o *Options) { o.MaxWait = maxWait })
-		result, _ := stall(t, c)
+		result, _ := stall(t, c, put)
 		err := within(t, result)
 		wantCode(t, err, codes.Unavailable, OutcomeUnknown)
 		waitedAtLeast(t, err, maxWait)
+		expect(t, c, 0, 1)
+	})
+	t.Run("the waiting room is full", func(t *testing.T) {
+		c := startCluster(t)
+		room := &c.b.endpoint.waitingRoom
+		room.mu.Lock()
+		room.bytes = maxWaitingBytes
+		room.mu.Unlock()
+		result, _ := begin(t, c, put)
+		wantCode(t, within(t, result), codes.Unavailable, errFull.Error()+OutcomeUnknown)
+		expect(t, c, 0, 1)
+	})
+	t.Run("the standby stops", func(t *testing.T) {
+		c := startCluster(t)
+		result, _ := stall(t, c, put)
+		if err := c.b.endpoint.Close(); err != nil {
+			t.Fatal(err)
+		}
+		wantCode(t, within(t, result), codes.Unavailable, errSessionEnded.Error()+OutcomeUnknown)
 		expect(t, c, 0, 1)
 	})
 }

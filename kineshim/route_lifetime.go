@@ -2,6 +2,7 @@ package kineshim
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -28,41 +29,33 @@ func samePrimary(a, b Route) bool {
 
 // withRoute returns a context that also ends with the route's lifetime, with errRouteEnded as its
 // cause.
-func (e *Endpoint) withRoute(ctx context.Context, route Route) (context.Context, context.CancelCauseFunc) {
+//
+// change is the visit of a call that changes something, and nil for all others. Such a call stays
+// open after the route's lifetime, while it waits for a later primary. Ending it sooner would only
+// leave its outcome in doubt, and a primary that has merely stalled will answer it. The visit is in
+// use until cancel has returned.
+func (e *Endpoint) withRoute(
+	ctx context.Context, route Route, change *visit,
+) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if route.Done == nil {
 		return ctx, cancel
 	}
-	unhook := context.AfterFunc(e.routeLifetime(route), func() { cancel(errRouteEnded) })
-	return ctx, func(cause error) {
-		unhook()
-		cancel(cause)
-	}
-}
-
-// untilSettled is withRoute for a call that changes something. When the route's lifetime ends, the
-// call stays open while it waits for a later primary. Ending it sooner would only leave its outcome
-// in doubt, and a primary that has merely stalled will answer it. Call cancel exactly once; the
-// visit is in use until it has returned.
-func (e *Endpoint) untilSettled(ctx context.Context, route Route, v *visit) (context.Context, context.CancelCauseFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	if route.Done == nil {
-		return ctx, cancel
-	}
-	waited := make(chan struct{})
+	var visiting sync.Mutex // guards change
 	unhook := context.AfterFunc(e.routeLifetime(route), func() {
-		defer close(waited)
-		if settled := outcomeSettled(nil, route.Epoch); !settled(e.destination(e.opt.Router.Route())) {
-			_ = e.waitingRoom.wait(ctx, v, settled) // however the wait ends, the call does
+		visiting.Lock()
+		defer visiting.Unlock()
+		settled := outcomeSettled(nil, route.Epoch)
+		if change != nil && ctx.Err() == nil && !settled(e.destination(e.opt.Router.Route())) {
+			_ = e.waitingRoom.wait(ctx, change, settled) // however the wait ends, the call does
 		}
 		cancel(errRouteEnded)
 	})
 	return ctx, func(cause error) {
-		hooked := unhook()
 		cancel(cause)
-		if !hooked {
-			<-waited
-		}
+		visiting.Lock()
+		defer visiting.Unlock()
+		unhook()
 	}
 }
 

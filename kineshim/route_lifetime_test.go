@@ -26,7 +26,7 @@ func TestForwardedCallsLastAsLongAsThePrimaryMayAnswer(t *testing.T) {
 				o := newOffline(t)
 				o.router.to(first)
 				begun := time.Now()
-				out, cancel := o.withRoute(t.Context(), o.router.Route())
+				out, cancel := o.withRoute(t.Context(), o.router.Route(), nil)
 				defer cancel(nil)
 				var lived time.Duration
 				ended := make(chan struct{})
