@@ -31,7 +31,7 @@ func TestStandbyKeepsSessionsForItsTakeover(t *testing.T) {
 	// The session that will write is the one that has read the catalog.
 	awaitWriter := func(other int32) (writer int32) {
 		must(t, wait.Until(ctx, "a session for the takeover", func() string {
-			pids := engines("state = 'idle' AND query LIKE 'PREPARE kineshim_survey%'")
+			pids := engines("state = 'idle' AND query LIKE 'PREPARE kineshim_activity%'")
 			if len(pids) != 1 || pids[0] == other {
 				return "there is none"
 			}

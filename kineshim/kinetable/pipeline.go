@@ -48,7 +48,7 @@ type pipeline struct {
 // expected describes the correct answer to a batch.
 type expected struct {
 	counts []int64       // how many rows each statement must change, or noCount
-	last   chan struct{} // set for Close's statement, which is no batch: closed when it is done
+	last   chan struct{} // set for Close's statements, which are no batch: closed when they are done
 }
 
 // newPipeline prepares the statements and turns conn into a pipeline. conn must not be used any
@@ -131,18 +131,21 @@ func (p *pipeline) done() error {
 	return nil
 }
 
-// finish sends Close's statement and the end of the session, and waits until PostgreSQL has ended
-// the session.
+// finish sends Close's statements and the end of the session, and waits until the statements are
+// committed. The session's process takes some milliseconds more to exit.
 func (p *pipeline) finish(deadline time.Time) error {
 	_ = p.conn.SetDeadline(deadline) // fails only on a closed connection
 	last := make(chan struct{})
 	p.out.buf = p.out.buf[:0]
 	p.closing()
 	p.out.terminate()
-	if err := p.send(expected{counts: []int64{noCount}, last: last}); err != nil {
+	if err := p.send(expected{counts: []int64{noCount, 1}, last: last}); err != nil {
 		return err
 	}
-	<-p.ended
+	select {
+	case <-last:
+	case <-p.ended:
+	}
 	select {
 	case <-last:
 		return nil

@@ -9,18 +9,22 @@ import (
 )
 
 // Session is one in which Open can take the table over. That is much faster after Prepare and
-// Rehearse: PostgreSQL has started its processes, and keeps a plan for the survey.
+// Rehearse: PostgreSQL has started its processes, and the catalog has been read.
 type Session struct {
 	config *pgx.ConnConfig // of all sessions of the same engine
 	conn   *pgx.Conn
-	survey string // the statement that returns a survey
+	// activitySQL and catalogSQL are these statements, or execute their prepared forms.
+	activitySQL, catalogSQL string
+	// rehearsed is the catalog as the promotion left it, if a takeover has nothing to change in it.
+	rehearsed *catalog
 	// reader is the Store's first connection for reads; it may be nil. It was opened after conn, so
 	// while conn lives, both belong to the same life of PostgreSQL.
 	reader *pgx.Conn
 }
 
-// surveyName is the survey's prepared statement.
-const surveyName = "kineshim_survey"
+func newSession(conn *pgx.Conn) *Session {
+	return &Session{conn: conn, activitySQL: activitySQL, catalogSQL: catalogSQL}
+}
 
 // promotionPoll is how often a rehearsal looks whether the standby has been promoted.
 const promotionPoll = 5 * time.Millisecond
@@ -32,8 +36,9 @@ func Prepare(ctx context.Context, dsn string) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.survey = "EXECUTE " + surveyName
-	if _, err := s.conn.Exec(ctx, fmt.Sprintf("PREPARE %s AS %s; %s", surveyName, surveySQL, s.survey)); err != nil {
+	s.activitySQL, s.catalogSQL = "EXECUTE kineshim_activity", "EXECUTE kineshim_catalog"
+	prepare := fmt.Sprintf("PREPARE kineshim_activity AS %s; PREPARE kineshim_catalog AS %s; ", activitySQL, catalogSQL)
+	if _, err := s.conn.Exec(ctx, prepare+s.catalogSQL); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("prepare a takeover: %w", err)
 	}
@@ -45,23 +50,56 @@ func Prepare(ctx context.Context, dsn string) (*Session, error) {
 // Alive reports whether the session is still open. It doesn't block.
 func (s *Session) Alive() bool { return alive(s.conn) }
 
-// Rehearse waits until the promotion has finished, then runs the survey again: a promotion discards
-// cached plans.
+// Rehearse waits until the promotion has finished, and does as much of the takeover's reading as it
+// can. Open must follow within seconds.
 func (s *Session) Rehearse(ctx context.Context) error {
+	found, err := s.catalogAtPromotion(ctx)
+	if err != nil || len(found.pending()) > 0 {
+		return err
+	}
+	s.rehearsed = found
+	// The promotion has emptied the session's caches. These statements fill them again.
+	if _, err := s.contents(ctx, found); err != nil {
+		return err
+	}
+	_, err = s.conn.Exec(ctx, s.activitySQL)
+	return err
+}
+
+// catalogAtPromotion waits until the promotion has finished, and returns the catalog with all WAL
+// replayed.
+//
+// At its end, a promotion discards all cached plans, and planning catalogSQL again takes longer
+// than the rest of a takeover. Before that, PostgreSQL has stopped replaying and waits for its
+// disk. So the catalog is read then, and again only if more WAL was replayed afterwards.
+func (s *Session) catalogAtPromotion(ctx context.Context) (*catalog, error) {
+	var found *catalog
+	var before string
 	for {
 		var standby bool
-		if err := s.conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby); err != nil {
-			return err
+		var replayed string // keeps its last value after the promotion
+		// In this order: once recovery has ended, the position is final.
+		const progress = "SELECT pg_is_in_recovery(), coalesce(pg_last_wal_replay_lsn(), '0/0')::text"
+		if err := s.conn.QueryRow(ctx, progress).Scan(&standby, &replayed); err != nil {
+			return nil, err
+		}
+		still := replayed == before
+		if !still {
+			found, before = nil, replayed
+		}
+		if found == nil && (still || !standby) {
+			found = new(catalog)
+			if err := s.ask(ctx, s.catalogSQL, found); err != nil {
+				return nil, err
+			}
 		}
 		if !standby {
-			break
+			return found, nil
 		}
 		if err := pause(ctx, promotionPoll); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	_, err := s.conn.Exec(ctx, s.survey)
-	return err
 }
 
 // connect opens a session in which nothing is prepared.
@@ -75,7 +113,9 @@ func connect(ctx context.Context, dsn string) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Session{config: config, conn: conn, survey: surveySQL}, nil
+	s := newSession(conn)
+	s.config = config
+	return s, nil
 }
 
 // Close ends a session that no Store has.

@@ -67,19 +67,22 @@ func onToast(setting string) bool {
 	return !strings.Contains(setting, "analyze") && setting != "toast_tuple_target"
 }
 
-// survey holds the result of surveySQL: what the catalog says.
+// survey is what a takeover finds.
 type survey struct {
-	Locked, InRecovery          bool
-	Session                     int // of ownSession
-	SynchronousCommit, Encoding string
-	Role, Schema                string // Schema is where kine finds its table or would create it
-	MayCreate                   bool
-	Table                       *table
-	Guard                       *string // the source of the guard's function
-	State, Lease, Sequenced     bool    // whether the side tables and a sequence of kine's name exist
-	Lineage, Access             bool    // whether the state has these columns
-	Strangers                   []object
-	Writers, Others             []backend
+	activity
+	catalog
+}
+
+// catalog holds the result of catalogSQL.
+type catalog struct {
+	Encoding                string
+	Role, Schema            string // Schema is where kine finds its table or would create it
+	MayCreate               bool
+	Table                   *table
+	Guard                   *string // the source of the guard's function
+	State, Lease, Sequenced bool    // whether the side tables and a sequence of kine's name exist
+	Lineage, Access         bool    // whether the state has these columns
+	Strangers               []object
 }
 
 // table describes kine's table.
@@ -109,32 +112,9 @@ type sequence struct {
 // object is something that our role must own but doesn't.
 type object struct{ Kind, Name, Owner string }
 
-// isWriter selects, in pg_locks, the table locks of writers and of those who keep others from
-// writing. Autovacuum's usual lock isn't among them.
-const isWriter = "mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock')"
-
-// backend is another session.
-type backend struct {
-	PID         int // 0 for a prepared transaction
-	Application string
-	User, State string
-	Mode        string // of the lock in question
-	Transaction string // virtual transaction ID
-}
-
-func (b backend) String() string {
-	if b.PID == 0 {
-		return "a prepared transaction"
-	}
-	if b.State == "" { // PostgreSQL hides it from other roles
-		b.State = "state hidden"
-	}
-	return fmt.Sprintf("pid %d (application_name %q, user %q, %s)", b.PID, b.Application, b.User, b.State)
-}
-
-// surveySQL returns one row with a survey as JSON. It reads only the catalog, so it works whatever
-// exists. PostgreSQL hides the kind of other roles' sessions; autovacuum's have no user.
-var surveySQL = fmt.Sprintf(`
+// catalogSQL returns one row with a catalog as JSON. It reads only PostgreSQL's catalog, so it
+// works whatever exists.
+var catalogSQL = fmt.Sprintf(`
 WITH place AS MATERIALIZED (
 	SELECT c.oid AS rel, coalesce(c.relnamespace, (SELECT oid FROM pg_namespace WHERE nspname = current_schema())) AS nsp,
 		c.relkind, c.relpersistence, c.relowner, c.reloptions, c.reltoastrelid,
@@ -162,10 +142,6 @@ WITH place AS MATERIALIZED (
 	UNION ALL SELECT 'FUNCTION', oid::regprocedure::text, proowner FROM guard
 )
 SELECT json_build_object(
-	'inrecovery', pg_is_in_recovery(),
-	'session', coalesce(nullif(current_setting('%[4]s', true), '')::int, 0),
-	'locked', EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND %[5]s AND mode = 'ExclusiveLock' AND granted),
-	'synchronouscommit', current_setting('synchronous_commit'),
 	'encoding', getdatabaseencoding(),
 	'role', current_user,
 	'schema', coalesce((SELECT nspname FROM pg_namespace WHERE oid = place.nsp), ''),
@@ -180,16 +156,6 @@ SELECT json_build_object(
 	'sequenced', EXISTS (SELECT FROM ours WHERE relname = 'kine_id_seq'),
 	'strangers', (SELECT json_agg(DISTINCT jsonb_build_object('kind', kind, 'name', name, 'owner', pg_get_userbyid(owner)))
 		FROM owned WHERE NOT pg_has_role(owner, 'USAGE')),
-	'writers', (SELECT json_agg(json_build_object('pid', coalesce(l.pid, 0), 'application', coalesce(a.application_name, ''),
-			'user', coalesce(a.usename, ''), 'state', coalesce(a.state, ''), 'mode', l.mode, 'transaction', l.virtualtransaction))
-		FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid)
-		WHERE l.locktype = 'relation' AND l.relation = place.rel AND l.granted AND l.pid IS DISTINCT FROM pg_backend_pid()
-			AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-			AND %[9]s AND (a.usesysid IS NOT NULL OR l.pid IS NULL)),
-	'others', (SELECT json_agg(json_build_object('pid', pid, 'application', application_name, 'user', coalesce(usename, ''),
-			'state', coalesce(state, '')))
-		FROM pg_stat_activity WHERE datname = current_database() AND coalesce(backend_type, 'client backend') = 'client backend'
-			AND usesysid IS NOT NULL AND pid <> pg_backend_pid() AND application_name NOT LIKE 'kineshim%%'),
 	'table', CASE WHEN place.rel IS NOT NULL THEN json_build_object(
 		'kind', place.relkind, 'persistence', place.relpersistence, 'toast', place.reltoastrelid <> 0,
 		'options', place.reloptions,
@@ -200,23 +166,22 @@ SELECT json_build_object(
 		'primary', EXISTS (SELECT FROM pg_index WHERE indrelid = place.rel AND indisunique AND indisvalid AND indpred IS NULL
 			AND indnkeyatts = 1 AND indkey[0] = place.id),
 		'compactindex', EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
-			WHERE i.indrelid = place.rel AND c.relname = '%[6]s' AND i.indisvalid),
+			WHERE i.indrelid = place.rel AND c.relname = '%[4]s' AND i.indisvalid),
 		'kine', (SELECT json_agg(c.relname) FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
-			WHERE i.indrelid = place.rel AND c.relname IN ('%[7]s')
+			WHERE i.indrelid = place.rel AND c.relname IN ('%[5]s')
 				AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = i.indexrelid)),
 		'guarded', EXISTS (SELECT FROM pg_trigger JOIN guard ON guard.oid = tgfoid
-			WHERE tgrelid = place.rel AND tgname = '%[3]s' AND tgtype = %[8]d AND tgenabled = 'A'),
+			WHERE tgrelid = place.rel AND tgname = '%[3]s' AND tgtype = %[6]d AND tgenabled = 'A'),
 		'sequence', (SELECT json_build_object('schema', n.nspname, 'name', c.relname, 'type', t.typname, 'max', q.seqmax,
 				'last', CASE WHEN has_sequence_privilege(c.oid, 'SELECT, USAGE') THEN pg_sequence_last_value(c.oid) END)
 			FROM serial JOIN pg_class c ON c.oid = serial.oid JOIN pg_namespace n ON n.oid = c.relnamespace
 			JOIN pg_sequence q ON q.seqrelid = c.oid JOIN pg_type t ON t.oid = q.seqtypid)
 	) END)
 FROM place`,
-	stateTable, leaseTable, guardName, sessionSetting, isEngineLock, compactIndex, strings.Join(kineIndexes, "', '"),
-	guardEvents, isWriter)
+	stateTable, leaseTable, guardName, compactIndex, strings.Join(kineIndexes, "', '"), guardEvents)
 
 // qualified returns the quoted name of an object in the table's schema.
-func (s *survey) qualified(name string) string { return pgx.Identifier{s.Schema, name}.Sanitize() }
+func (c *catalog) qualified(name string) string { return pgx.Identifier{c.Schema, name}.Sanitize() }
 
 // attribute returns a column, or the zero attribute if it doesn't exist.
 func (t *table) attribute(name string) attribute {
@@ -292,55 +257,56 @@ func (s *survey) checkTable() error {
 
 // pending returns the statements that make the table ours; none if it is. They run in one
 // transaction. Each tolerates that its work is already done, and only the one that creates kine's
-// table relies on the survey.
-func (s *survey) pending() []string {
+// table relies on the catalog.
+func (c *catalog) pending() []string {
 	var todo []string
-	name := s.qualified("kine")
-	t := s.Table
+	name := c.qualified("kine")
+	t := c.Table
 	if t == nil {
 		todo = append(todo, fmt.Sprintf(createKine, name))
 		t = &table{Primary: true, Sequence: &sequence{Type: "int8", Max: math.MaxInt64}, Toast: true}
 	}
-	todo = append(todo, s.repairs(t)...)
-	for _, c := range addedColumns {
-		if !t.has(c.Name) {
-			todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS %s %s", name, c.Name, c.Type))
+	todo = append(todo, c.repairs(t)...)
+	for _, column := range addedColumns {
+		if !t.has(column.Name) {
+			todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS %s %s",
+				name, column.Name, column.Type))
 		}
 	}
-	if !s.State {
+	if !c.State {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (one boolean PRIMARY KEY DEFAULT true CHECK (one), "+
-			"lease_clock_ms bigint NOT NULL DEFAULT 0, identity_upto bigint NOT NULL DEFAULT 0)", s.qualified(stateTable)))
+			"lease_clock_ms bigint NOT NULL DEFAULT 0, identity_upto bigint NOT NULL DEFAULT 0)", c.qualified(stateTable)))
 	}
-	if !s.Lineage {
-		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS lineage bigint NOT NULL DEFAULT 0", s.qualified(stateTable)))
+	if !c.Lineage {
+		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS lineage bigint NOT NULL DEFAULT 0", c.qualified(stateTable)))
 	}
-	if !s.Access {
-		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS access bytea", s.qualified(stateTable)))
+	if !c.Access {
+		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS access bytea", c.qualified(stateTable)))
 	}
-	if !s.Lease {
+	if !c.Lease {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (id bigint PRIMARY KEY, ttl bigint NOT NULL, "+
-			"expires_ms bigint NOT NULL)", s.qualified(leaseTable)))
+			"expires_ms bigint NOT NULL)", c.qualified(leaseTable)))
 	}
 	if !t.CompactIndex {
-		todo = append(todo, "DROP INDEX IF EXISTS "+s.qualified(compactIndex), // it may be invalid
+		todo = append(todo, "DROP INDEX IF EXISTS "+c.qualified(compactIndex), // it may be invalid
 			fmt.Sprintf("CREATE INDEX %s ON %s (id) WHERE name = 'compact_rev_key'", compactIndex, name))
 	}
-	if s.Guard == nil || *s.Guard != guardSource || !t.Guarded {
-		todo = append(todo, guardStatements(s.qualified(guardName), name)...)
+	if c.Guard == nil || *c.Guard != guardSource || !t.Guarded {
+		todo = append(todo, guardStatements(c.qualified(guardName), name)...)
 	}
 	if missing := missingStorage(t); len(missing) > 0 {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s SET (%s)", name, strings.Join(missing, ", ")))
 	}
 	for _, index := range t.Kine {
-		todo = append(todo, "DROP INDEX IF EXISTS "+s.qualified(index))
+		todo = append(todo, "DROP INDEX IF EXISTS "+c.qualified(index))
 	}
 	return todo
 }
 
 // repairs returns statements that fix what kine itself couldn't work with.
-func (s *survey) repairs(t *table) []string {
+func (c *catalog) repairs(t *table) []string {
 	var todo []string
-	name := s.qualified("kine")
+	name := c.qualified("kine")
 	if !t.Primary {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (id)", name))
 	}
@@ -348,8 +314,8 @@ func (s *survey) repairs(t *table) []string {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ALTER COLUMN id SET GENERATED BY DEFAULT", name))
 	}
 	if t.Sequence == nil {
-		seq := s.qualified("kine_id_seq")
-		if !s.Sequenced {
+		seq := c.qualified("kine_id_seq")
+		if !c.Sequenced {
 			todo = append(todo, "CREATE SEQUENCE "+seq)
 		}
 		return append(todo, fmt.Sprintf("ALTER SEQUENCE %s OWNED BY %s.id", seq, name),

@@ -133,7 +133,7 @@ func open(ctx context.Context, c Config) (*Store, error) {
 func (s *Store) begin(ctx context.Context, session *Session) error {
 	conn := session.conn
 	var err error
-	if s.shape, err = takeOver(ctx, conn, session.survey, s.log); err != nil {
+	if s.shape, err = takeOver(ctx, session, s.log); err != nil {
 		return err
 	}
 	s.naming = naming{maxChars: s.shape.maxNameBytes, utf8: s.shape.utf8}
@@ -207,8 +207,8 @@ func (s *Store) Cut() {
 	_ = s.pipeline.conn.Close() // nothing is to be saved
 }
 
-// Close sets the sequence, so that kine could continue, and closes the connections, which releases
-// the lock. It waits for batches in flight, but takes at most about five seconds, whatever
+// Close sets the sequence, so that kine could continue, releases the lock and closes the
+// connections. It waits for batches in flight, but takes at most about five seconds, whatever
 // PostgreSQL does. After Failed it only closes the connections. Write and Done must have returned,
 // except for a Done that waits: it gets ErrClosed.
 func (s *Store) Close() error {

@@ -57,16 +57,15 @@ var enterSQL = fmt.Sprintf(`SET synchronous_commit = on;
 var sessionLockSQL = fmt.Sprintf("concat(pg_advisory_lock(%d, nullif(current_setting('%s', true), '')::integer), "+
 	"set_config('%s', 'on', false))", sessionLockClass, sessionSetting, writerSetting)
 
-// takeOver makes kine's table ours on conn, the connection that will write, before it is hijacked.
+// takeOver makes kine's table ours in the session that will write, before it is hijacked.
 // It returns when the session holds the engine lock, nobody else writes and everything is in place.
 // The locks end with the session, so after an error the caller must close it. All changes are made
-// in one transaction, so a failed takeover leaves the table to kine as it was. survey is surveySQL,
-// or executes it.
+// in one transaction, so a failed takeover leaves the table to kine as it was.
 //
 // Every query for the row compact_rev_key contains the name as a literal: then a partial index
 // serves it, rather than a scan of the table.
-func takeOver(ctx context.Context, conn *pgx.Conn, survey string, log *slog.Logger) (shape, error) {
-	t := &takeover{conn: conn, surveyStatement: survey, log: log}
+func takeOver(ctx context.Context, session *Session, log *slog.Logger) (shape, error) {
+	t := &takeover{Session: session, log: log}
 	sh, err := t.run(ctx)
 	if err != nil {
 		return shape{}, fmt.Errorf("take the table over: %w", err)
@@ -76,13 +75,12 @@ func takeOver(ctx context.Context, conn *pgx.Conn, survey string, log *slog.Logg
 
 // takeover is one running takeover.
 type takeover struct {
-	conn            *pgx.Conn
-	surveyStatement string // surveySQL, or what executes it
-	log             *slog.Logger
+	*Session
+	log *slog.Logger
 }
 
 func (t *takeover) run(ctx context.Context) (shape, error) {
-	s, err := t.survey(ctx, enterSQL)
+	s, err := t.enter(ctx)
 	if err != nil {
 		return shape{}, err
 	}
@@ -104,7 +102,7 @@ func (t *takeover) run(ctx context.Context) (shape, error) {
 			if err := t.waitForWriters(ctx, s); err != nil {
 				return shape{}, err
 			}
-			c, err := t.contents(ctx, s)
+			c, err := t.contents(ctx, &s.catalog)
 			if err != nil {
 				return shape{}, err
 			}
@@ -120,6 +118,22 @@ func (t *takeover) run(ctx context.Context) (shape, error) {
 		}
 	}
 	return shape{}, fmt.Errorf("another process keeps changing kine's table: %s", strings.Join(s.pending(), "; "))
+}
+
+// enter runs enterSQL and surveys the database. It uses the catalog from the rehearsal, unless a
+// kine has started since.
+func (t *takeover) enter(ctx context.Context) (*survey, error) {
+	if t.rehearsed == nil {
+		return t.survey(ctx, enterSQL)
+	}
+	s := &survey{catalog: *t.rehearsed}
+	if err := t.ask(ctx, enterSQL+t.activitySQL, &s.activity); err != nil {
+		return nil, fmt.Errorf("look at the sessions: %w", err)
+	}
+	if s.KineMayWrite {
+		return t.survey(ctx, "")
+	}
+	return s, nil
 }
 
 // finish raises the sequence if it is behind, so that kine could continue. It never lowers it,
@@ -143,26 +157,30 @@ func setSequence(s *survey, last int64) string {
 	return fmt.Sprintf("SELECT setval(%s, %d)", quote(s.Table.Sequence.qualified()), last)
 }
 
-// survey runs statements and then reads the catalog, in one round trip.
+// survey runs statements and then surveys the database, in one round trip.
 func (t *takeover) survey(ctx context.Context, before string) (*survey, error) {
 	s := new(survey)
-	if err := t.ask(ctx, before+t.surveyStatement, s); err != nil {
+	if err := t.ask(ctx, before+t.activitySQL+";"+t.catalogSQL, &s.activity, &s.catalog); err != nil {
 		return nil, fmt.Errorf("read the catalog: %w", err)
 	}
 	return s, nil
 }
 
-// ask runs statements, the last of which returns one row with JSON.
-func (t *takeover) ask(ctx context.Context, sql string, to any) error {
-	results, err := t.conn.PgConn().Exec(ctx, sql).ReadAll()
+// ask runs statements and decodes the results of the last ones, which are one row with JSON each.
+func (s *Session) ask(ctx context.Context, sql string, to ...any) error {
+	results, err := s.conn.PgConn().Exec(ctx, sql).ReadAll()
 	if err != nil {
 		return err
 	}
-	last := results[len(results)-1]
-	if len(last.Rows) != 1 {
-		return errors.New("no answer")
+	for i, r := range results[len(results)-len(to):] {
+		if len(r.Rows) != 1 {
+			return errors.New("no answer")
+		}
+		if err := json.Unmarshal(r.Rows[0][0], to[i]); err != nil {
+			return err
+		}
 	}
-	return json.Unmarshal(last.Rows[0][0], to)
+	return nil
 }
 
 // until returns when a wait of at most bound ends.

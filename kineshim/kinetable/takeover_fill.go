@@ -24,9 +24,9 @@ const contentsSQL = `SELECT json_build_object(
 		FROM %[1]s WHERE name = 'compact_rev_key'),
 	'states', (SELECT count(*) FROM %[2]s))`
 
-func (t *takeover) contents(ctx context.Context, s *survey) (contents, error) {
+func (s *Session) contents(ctx context.Context, of *catalog) (contents, error) {
 	var c contents
-	if err := t.ask(ctx, fmt.Sprintf(contentsSQL, s.qualified("kine"), s.qualified(stateTable)), &c); err != nil {
+	if err := s.ask(ctx, fmt.Sprintf(contentsSQL, of.qualified("kine"), of.qualified(stateTable)), &c); err != nil {
 		return c, fmt.Errorf("read the table: %w", err)
 	}
 	return c, nil
@@ -53,7 +53,7 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *survey) error {
 			return err
 		}
 	}
-	c, err := t.contents(ctx, now)
+	c, err := t.contents(ctx, &now.catalog)
 	if err != nil {
 		return err
 	}

@@ -116,7 +116,7 @@ func tryTake(ctx context.Context, t testing.TB, pg *pgtest.Server, database stri
 		t.Fatal(err)
 	}
 	k := &taken{conn: conn, config: config, log: new(records)}
-	k.shape, err = takeOver(ctx, conn, surveySQL, slog.New(k.log))
+	k.shape, err = takeOver(ctx, newSession(conn), slog.New(k.log))
 	if err != nil {
 		_ = conn.Close(soon(t))
 		return k, err
@@ -375,7 +375,7 @@ func BenchmarkTakeOver(b *testing.B) {
 				ownSession(config)
 				conn, err := pgx.ConnectConfig(soon(b), config)
 				if err == nil && open {
-					_, err = takeOver(soon(b), conn, surveySQL, slog.New(slog.DiscardHandler))
+					_, err = takeOver(soon(b), newSession(conn), slog.New(slog.DiscardHandler))
 				}
 				if err != nil {
 					b.Fatal(err)

@@ -45,6 +45,7 @@ const (
 	clock      = "ks_clock"
 	access     = "ks_access"
 	setLast    = "ks_set_last"
+	unlock     = "ks_unlock"
 )
 
 func writeStatements(sequence string) map[string]string {
@@ -74,6 +75,7 @@ func writeStatements(sequence string) map[string]string {
 		clock:   `UPDATE kineshim_state SET lease_clock_ms = GREATEST(lease_clock_ms, $1::bigint)`,
 		access:  `UPDATE kineshim_state SET access = $1::bytea`,
 		setLast: `SELECT setval(` + sequence + `, $1::bigint)`,
+		unlock:  `SELECT pg_advisory_unlock_all()`,
 	}
 }
 
@@ -235,7 +237,7 @@ func (p *pipeline) leases(b Batch) {
 	}
 }
 
-// closing writes the statement for Close, which sets kine's next ID.
+// closing writes the two statements for Close: they set kine's next ID, and release the locks.
 func (p *pipeline) closing() {
 	if last := p.lastID.Load(); last > 0 {
 		at := p.out.bind(setLast, 1)
@@ -246,6 +248,7 @@ func (p *pipeline) closing() {
 		p.out.bigints([]int64{0})
 		p.out.execute(at)
 	}
+	p.out.execute(p.out.bind(unlock, 0))
 	p.out.sync()
 }
 

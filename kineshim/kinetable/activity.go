@@ -1,0 +1,62 @@
+package kinetable
+
+import "fmt"
+
+// activity holds the result of activitySQL: the state of this session, and who else uses the
+// database. Unlike the catalog, it can't be read before the takeover.
+type activity struct {
+	Locked, InRecovery bool
+	Session            int // of ownSession
+	SynchronousCommit  string
+	// KineMayWrite: the index exists without which the guard refuses kine's inserts.
+	KineMayWrite    bool
+	Writers, Others []backend
+}
+
+// isWriter selects, in pg_locks, the table locks of writers and of those who keep others from
+// writing. Autovacuum's usual lock isn't among them.
+const isWriter = "mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock')"
+
+// backend is another session.
+type backend struct {
+	PID         int // 0 for a prepared transaction
+	Application string
+	User, State string
+	Mode        string // of the lock in question
+	Transaction string // virtual transaction ID
+}
+
+func (b backend) String() string {
+	if b.PID == 0 {
+		return "a prepared transaction"
+	}
+	if b.State == "" { // PostgreSQL hides it from other roles
+		b.State = "state hidden"
+	}
+	return fmt.Sprintf("pid %d (application_name %q, user %q, %s)", b.PID, b.Application, b.User, b.State)
+}
+
+// activitySQL returns one row with an activity as JSON. PostgreSQL hides the kind of other roles'
+// sessions; autovacuum's have no user.
+var activitySQL = fmt.Sprintf(`
+SELECT json_build_object(
+	'inrecovery', pg_is_in_recovery(),
+	'session', coalesce(nullif(current_setting('%[1]s', true), '')::int, 0),
+	'locked', EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND %[2]s
+		AND mode = 'ExclusiveLock' AND granted),
+	'synchronouscommit', current_setting('synchronous_commit'),
+	'kinemaywrite', to_regclass('%[4]s') IS NOT NULL,
+	'writers', (SELECT json_agg(json_build_object('pid', coalesce(l.pid, 0),
+			'application', coalesce(a.application_name, ''), 'user', coalesce(a.usename, ''),
+			'state', coalesce(a.state, ''), 'mode', l.mode, 'transaction', l.virtualtransaction))
+		FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid)
+		WHERE l.locktype = 'relation' AND l.relation = to_regclass('kine') AND l.granted
+			AND l.pid IS DISTINCT FROM pg_backend_pid()
+			AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+			AND %[3]s AND (a.usesysid IS NOT NULL OR l.pid IS NULL)),
+	'others', (SELECT json_agg(json_build_object('pid', pid, 'application', application_name,
+			'user', coalesce(usename, ''), 'state', coalesce(state, '')))
+		FROM pg_stat_activity WHERE datname = current_database()
+			AND coalesce(backend_type, 'client backend') = 'client backend'
+			AND usesysid IS NOT NULL AND pid <> pg_backend_pid() AND application_name NOT LIKE 'kineshim%%'))`,
+	sessionSetting, isEngineLock, isWriter, kineUniqueIndex)
