@@ -174,9 +174,13 @@ func (p *fakePeer) Exchange(context.Context, *pb.NodeState, ...grpc.CallOption) 
 }
 
 // sentinel is alive until dead is set.
-type sentinel struct{ dead atomic.Bool }
+type sentinel struct {
+	dead atomic.Bool
+	late bool // the end hasn't been noticed yet
+}
 
 func (s *sentinel) Alive() bool { return !s.dead.Load() }
+func (s *sentinel) Ended() bool { return s.dead.Load() && !s.late }
 
 var errTest = errors.New("as the test wants it")
 

@@ -60,14 +60,22 @@ func NewGate(right Right, confirmed, pairing *atomic.Bool) *Gate {
 	return g
 }
 
-// gateSession is a session and its sentinel, which detects that the session has ended.
+// Sentinel detects that a session of PostgreSQL has ended.
+type Sentinel interface {
+	// Alive is exact, and costs a system call.
+	Alive() bool
+	// Ended is cheap, and may be a moment late.
+	Ended() bool
+}
+
+// gateSession is a session and its sentinel.
 type gateSession struct {
 	token    Token
-	sentinel interface{ Alive() bool }
+	sentinel Sentinel
 }
 
 // Begin sets the session for all requests that begin from now on.
-func (g *Gate) Begin(s Session, sentinel interface{ Alive() bool }) {
+func (g *Gate) Begin(s Session, sentinel Sentinel) {
 	g.session.Store(&gateSession{s.token(), sentinel})
 }
 
@@ -95,7 +103,8 @@ func (g *Gate) Open() { g.shut.Store(nil) }
 
 func (g *Gate) isOpen() bool { return g.shut.Load() == nil }
 
-// Enter returns the token for a request that begins now.
+// Enter returns the token for a request that begins now. It may admit one just after PostgreSQL has
+// ended, since only Check lets an answer out.
 func (g *Gate) Enter() (Token, error) {
 	if why := g.shut.Load(); why != nil {
 		return Token{}, ClosedError{Why: *why}
@@ -104,26 +113,31 @@ func (g *Gate) Enter() (Token, error) {
 	if s == nil {
 		return Token{}, ClosedError{Why: "PostgreSQL does not serve"}
 	}
-	if err := g.Check(s.token); err != nil {
+	err := ErrTokenDead
+	if !s.sentinel.Ended() {
+		err = g.checkRight(s.token)
+	}
+	if err != nil {
 		return Token{}, ClosedError{Why: err.Error()}
 	}
 	return s.token, nil
 }
 
-// Closed returns why a new request would be refused at this moment; "" if it would be admitted.
+// Closed returns why a request that began at this moment would get no answer; "" if it would.
 func (g *Gate) Closed() string {
-	if _, err := g.Enter(); err != nil {
+	t, err := g.Enter()
+	if err == nil {
+		err = g.Check(t)
+	}
+	if err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// admits reports whether a new request would be admitted at this moment, whatever the last decision
+// admits reports whether a new request would be answered at this moment, whatever the last decision
 // was.
-func (g *Gate) admits() bool {
-	_, err := g.Enter()
-	return err == nil
-}
+func (g *Gate) admits() bool { return g.Closed() == "" }
 
 // holds reports whether requests in progress may be answered, even if no new one may begin.
 func (g *Gate) holds() bool {
@@ -138,6 +152,11 @@ func (g *Gate) Check(t Token) error {
 	if s == nil || s.token != t || !s.sentinel.Alive() {
 		return ErrTokenDead
 	}
+	return g.checkRight(t)
+}
+
+// checkRight returns nil if Raft lets this node answer in the token's epoch.
+func (g *Gate) checkRight(t Token) error {
 	// The order matters. Whoever proposes to pair sets pairing first, and clears it only when the
 	// record says paired. So if pairing is clear here and the record read afterwards says solo, the
 	// cluster was certainly solo at some moment during this call. The lease comes before the record

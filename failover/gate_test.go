@@ -112,6 +112,26 @@ func TestGateTokensDieWithTheirSession(t *testing.T) {
 	}
 }
 
+func TestARequestAdmittedAfterPostgreSQLsEndGetsNoAnswer(t *testing.T) {
+	g := openGate(soloRecord())
+	g.sentinel.dead.Store(true)
+	g.sentinel.late = true
+	token, err := g.Enter()
+	if err != nil {
+		t.Fatalf("Enter has asked the kernel: %v", err)
+	}
+	if err := g.Check(token); !errors.Is(err, ErrTokenDead) {
+		t.Errorf("Check: %v, want %v", err, ErrTokenDead)
+	}
+	if g.admits() {
+		t.Error("the agent takes the gate for open")
+	}
+	g.sentinel.late = false
+	if _, err := g.Enter(); err == nil {
+		t.Error("a request is admitted although the end has been noticed")
+	}
+}
+
 func TestGateIsNotClosedByTheOtherNodesOlderEpoch(t *testing.T) {
 	g := openGate(soloRecord())
 	g.Learn(1)

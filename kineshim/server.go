@@ -19,10 +19,11 @@ const (
 	// allows gRPC on top of it (grpcOverheadBytes).
 	DefaultMaxRequestBytes = 3 * 1024 * 1024 / 2
 	overheadBytes          = 512 * 1024
-	// streamWorkers is the number of goroutines that serve one call after another, so that their
-	// stacks grow only once. A call that finds none free, for instance because they all serve
-	// watches, gets a goroutine of its own.
-	streamWorkers = 64
+	// clientWorkers and otherWorkers are the numbers of goroutines that serve one call after
+	// another, so that their stacks grow only once. A call that finds none free gets a goroutine of
+	// its own, which costs a tenth more. Each stream keeps one, and an API server has a watch
+	// stream for each kind of object. With 512 workers, gets take a tenth longer.
+	clientWorkers, otherWorkers = 256, 64
 	// minKeepalive is how often a client may ping; etcd's --grpc-keepalive-min-time.
 	minKeepalive = 5 * time.Second
 	// greetWithin bounds a connection's TLS and HTTP/2 handshakes. gRPC's two minutes are long for
@@ -102,6 +103,14 @@ func (o origin) concurrent() uint32 {
 	return maxConcurrent
 }
 
+// workers returns how many goroutines a server keeps for calls.
+func (o origin) workers() uint32 {
+	if o == fromClients {
+		return clientWorkers
+	}
+	return otherWorkers
+}
+
 // headerBytes bounds a call's metadata. A node adds its own to a client's.
 func (o origin) headerBytes() uint32 {
 	if o.trusted() {
@@ -122,7 +131,7 @@ func (e *Endpoint) serverOptions(from origin) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec),
 		grpc.MaxRecvMsgSize(e.maxRequest() + overheadBytes),
-		grpc.NumStreamWorkers(streamWorkers),
+		grpc.NumStreamWorkers(from.workers()),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.ChainUnaryInterceptor(e.interceptUnary(from)),
 		grpc.ChainStreamInterceptor(e.interceptStream(from)),

@@ -113,6 +113,9 @@ func (se *Sentinel) Alive() bool {
 	return true
 }
 
+// Ended is the opposite of Alive without a system call, so it may be a moment late.
+func (se *Sentinel) Ended() bool { return se.dead.Load() }
+
 // Closed returns a channel that is closed soon after the session has ended. Alive reports it at
 // once.
 func (se *Sentinel) Closed() <-chan struct{} { return se.closed }

@@ -162,10 +162,7 @@ func (k *kine) holds() bool {
 }
 
 // enters: a request may begin.
-func (k *kine) enters() bool {
-	_, err := k.gate.Enter()
-	return err == nil
-}
+func (k *kine) enters() bool { return k.gate.Closed() == "" }
 
 func (k *kine) endSwitchover(in *decide.Input) {
 	r, now := &k.request, k.now()

@@ -84,6 +84,9 @@ type sentinel struct {
 
 func (s *sentinel) Alive() bool { return s != nil && !s.closed && s.p.life == s.life }
 
+// Ended is as late as it can be: only the agent closing the sentinel shows.
+func (s *sentinel) Ended() bool { return s == nil || s.closed }
+
 // waiter is a commit that is flushed here, and waits for somebody who counts.
 type waiter struct {
 	client bool

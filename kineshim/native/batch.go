@@ -29,6 +29,15 @@ type batch struct {
 	began, sent time.Time
 }
 
+// successor returns an empty batch with room for as much as b has. Batches in a row are alike.
+func (b *batch) successor() *batch {
+	rows := min(len(b.rows), maxBatchRows)
+	return &batch{
+		rows: make([]kinetable.Row, 0, rows), kvs: make([]*mvccpb.KeyValue, 0, rows),
+		commits: make([]watch.Commit, 0, len(b.commits)), ops: make([]*operation, 0, len(b.ops)),
+	}
+}
+
 func (b *batch) empty() bool {
 	return len(b.rows) == 0 && len(b.leases) == 0 && b.compactedID == 0 && b.access == nil
 }

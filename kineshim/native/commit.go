@@ -22,7 +22,7 @@ func (q *sequencer) send() error {
 	observe(q.e.cfg.Measures.Batch, b.sent.Sub(b.began).Seconds())
 	observe(q.e.cfg.Measures.BatchOperations, float64(len(b.ops)))
 	q.inFlight = append(q.inFlight, b)
-	q.current = &batch{}
+	q.current = b.successor()
 	q.changed.Broadcast()
 	q.mu.Unlock()
 	return q.e.store.Write(b.table(q.e))

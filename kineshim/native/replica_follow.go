@@ -8,6 +8,7 @@ import (
 
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/kinetable"
+	"kineshim/kineshim/watch"
 	rpc "kineshim/proto"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -253,7 +254,7 @@ func (k *keyspace) take(m *rpc.FollowResponse) error {
 		}
 		k.setAccess(s)
 	}
-	x := applier{k: k}
+	x := applier{k: k, commits: make([]watch.Commit, 0, len(m.Commits)), rows: make([]kinetable.Row, 0, len(m.Commits))}
 	for _, c := range m.Commits {
 		for _, e := range c.Events {
 			var event mvccpb.Event

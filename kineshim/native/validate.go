@@ -70,7 +70,7 @@ func checkOp(op *pb.RequestOp, maxOps int) error {
 // than the put.
 func checkOverlaps(r *pb.TxnRequest) error {
 	for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
-		if len(branch) == 1 && branch[0].GetRequestTxn() == nil {
+		if len(branch) == 0 || len(branch) == 1 && branch[0].GetRequestTxn() == nil {
 			continue
 		}
 		if _, _, err := overlaps(branch); err != nil {
