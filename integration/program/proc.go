@@ -40,10 +40,23 @@ func In(dir string) (pids []int) {
 
 // CPU returns the user and system time of a process.
 func CPU(pid int) (time.Duration, error) {
+	s, err := statOf(pid)
+	return time.Duration(s.UTime+s.STime) * tick, err
+}
+
+// CPUWithEnded is CPU with the time of the process's children that have ended.
+func CPUWithEnded(pid int) (time.Duration, error) {
+	s, err := statOf(pid)
+	return (time.Duration(s.UTime+s.STime) + time.Duration(s.CUTime+s.CSTime)) * tick, err
+}
+
+// tick is the unit of times in /proc.
+const tick = 10 * time.Millisecond
+
+func statOf(pid int) (procfs.ProcStat, error) {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
-		return 0, err
+		return procfs.ProcStat{}, err
 	}
-	s, err := p.Stat()
-	return time.Duration(s.CPUTime() * float64(time.Second)), err
+	return p.Stat()
 }

@@ -85,7 +85,7 @@ func (m *measurement) prepare(ctx context.Context) (bool, error) {
 	switch m.l.op {
 	case opWatchSame:
 		m.watched = m.server
-	case opWatchOther, opGetOther:
+	case opWatchOther, opGetOther, opCreateOther:
 		address, release, err := m.other(ctx)
 		if release != nil {
 			m.releases = append(m.releases, release)
@@ -98,10 +98,10 @@ func (m *measurement) prepare(ctx context.Context) (bool, error) {
 			return false, err
 		}
 		m.releases = append(m.releases, other.Close)
-		if m.l.op == opGetOther {
-			m.server = other
-		} else {
+		if m.l.op == opWatchOther {
 			m.watched = other
+		} else {
+			m.server = other
 		}
 	case opCreateIdle:
 		return true, m.openIdle(ctx)
@@ -164,12 +164,13 @@ func (m *measurement) slice(ctx context.Context, t timing) {
 	}
 }
 
-// used returns the processor time of the system's processes.
+// used returns the processor time of the system's processes, with their children that have ended,
+// such as PostgreSQL's short sessions.
 func (c *contestant) used() map[string]time.Duration {
 	sum := map[string]time.Duration{}
 	for process, pids := range c.processes() {
 		for _, pid := range pids {
-			used, _ := program.CPU(pid) // it may have ended
+			used, _ := program.CPUWithEnded(pid) // it may have ended
 			sum[process] += used
 		}
 	}

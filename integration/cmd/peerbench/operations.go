@@ -15,20 +15,21 @@ import (
 
 // The operations' names in the results.
 const (
-	opCreate     = "create"
-	opCreateIdle = "create-idle" // with 1,000 watches in which nothing happens
-	opUpdate     = "update"
-	opDelete     = "delete"
-	opGet        = "get"
-	opGetOther   = "get-other" // through another server of the same data
-	opList500    = "list500"
-	opListAll    = "listall"
-	opCount      = "count"
-	opCountFew   = "count-few" // of one namespace
-	opMixed      = "mixed"
-	opHot        = "hot"
-	opWatchSame  = "watch-same"
-	opWatchOther = "watch-other"
+	opCreate      = "create"
+	opCreateIdle  = "create-idle"  // with 1,000 watches in which nothing happens
+	opCreateOther = "create-other" // through another server of the same data
+	opUpdate      = "update"
+	opDelete      = "delete"
+	opGet         = "get"
+	opGetOther    = "get-other" // through another server of the same data
+	opList500     = "list500"
+	opListAll     = "listall"
+	opCount       = "count"
+	opCountFew    = "count-few" // of one namespace
+	opMixed       = "mixed"
+	opHot         = "hot"
+	opWatchSame   = "watch-same"
+	opWatchOther  = "watch-other"
 )
 
 // operation returns what the workers of a line do.
@@ -37,7 +38,7 @@ func (k *keys) operation(l line) func(context.Context, *benchmark.Worker) error 
 		return k.pool[w.Index+l.workers*rand.IntN(poolKeys/l.workers)].Put(ctx, w.KV, benchmark.RandomValue(valueBytes))
 	}
 	switch l.op {
-	case opCreate, opCreateIdle:
+	case opCreate, opCreateIdle, opCreateOther:
 		return k.create
 	case opUpdate:
 		return update

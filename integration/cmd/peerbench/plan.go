@@ -103,6 +103,7 @@ func longLines() []line {
 	for _, op := range []string{opCreate, opUpdate, opDelete, opGet, opList500, opListAll, opCount, opMixed} {
 		out = append(out, linesOf(op, allWorkers...)...)
 	}
+	out = append(out, linesOf(opCreateOther, 1, 64)...)
 	out = slices.Concat(out, linesOf(opGetOther, 16), linesOf(opCountFew, 64), watchLines(), linesOf(opCreateIdle, 64), linesOf(opHot, allWorkers...))
 	for _, keys := range growth {
 		out = append(out, line{op: opCreate, workers: 64, keys: keys}, line{op: opGet, workers: 64, keys: keys},
