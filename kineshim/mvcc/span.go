@@ -24,8 +24,7 @@ func Single(key string) Span { return Span{From: key, To: after(key)} }
 func SpanOf(key, end []byte) Span {
 	switch {
 	case len(end) == 0:
-		to := string(key) + "\x00" // one allocation for both
-		return Span{From: to[:len(key)], To: to}
+		return Single(string(key))
 	case len(end) == 1 && end[0] == 0:
 		return Span{From: string(key), Open: true}
 	}
