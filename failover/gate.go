@@ -123,7 +123,7 @@ func (g *Gate) Enter() (Token, error) {
 	return s.token, nil
 }
 
-// Closed returns why a request that began at this moment would get no answer; "" if it would.
+// Closed returns why a new request would get no answer at this moment; "" if it would get one.
 func (g *Gate) Closed() string {
 	t, err := g.Enter()
 	if err == nil {

@@ -427,7 +427,7 @@ func TestForwardedWriteOutlastsAStallOfThePrimary(t *testing.T) {
 		c.b.router.to(Route{Why: "the primary is silent"})
 		return answered, goOn
 	}
-	// stall is begin that returns when the call waits at the standby.
+	// stall calls begin, and returns when the call waits at the standby.
 	stall := func(t *testing.T, c *cluster, s callCase) (result <-chan error, goOn func()) {
 		result, goOn = begin(t, c, s)
 		eventually(t, "the call waits", func() bool { return c.b.endpoint.Waiting() == 1 })

@@ -22,7 +22,7 @@ const (
 	// clientWorkers and otherWorkers are the numbers of goroutines that serve one call after
 	// another, so that their stacks grow only once. A call that finds none free gets a goroutine of
 	// its own, which costs a tenth more. Each stream keeps one, and an API server has a watch
-	// stream for each kind of object. With 512 workers, gets take a tenth longer.
+	// stream for each kind of object. Keeping 512 gains nothing.
 	clientWorkers, otherWorkers = 256, 64
 	// minKeepalive is how often a client may ping; etcd's --grpc-keepalive-min-time.
 	minKeepalive = 5 * time.Second

@@ -84,7 +84,7 @@ type sentinel struct {
 
 func (s *sentinel) Alive() bool { return s != nil && !s.closed && s.p.life == s.life }
 
-// Ended is as late as it can be: only the agent closing the sentinel shows.
+// Ended simulates the worst delay: it is false until the agent closes the sentinel.
 func (s *sentinel) Ended() bool { return s == nil || s.closed }
 
 // waiter is a commit that is flushed here, and waits for somebody who counts.

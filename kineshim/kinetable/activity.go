@@ -8,7 +8,7 @@ type activity struct {
 	Locked, InRecovery bool
 	Session            int // of ownSession
 	SynchronousCommit  string
-	// KineMayWrite: the index exists without which the guard refuses kine's inserts.
+	// KineMayWrite: kine's unique index exists. Without it, the guard refuses kine's inserts.
 	KineMayWrite    bool
 	Writers, Others []backend
 }

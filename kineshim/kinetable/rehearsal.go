@@ -13,9 +13,9 @@ import (
 type Session struct {
 	config *pgx.ConnConfig // of all sessions of the same engine
 	conn   *pgx.Conn
-	// activitySQL and catalogSQL are these statements, or execute their prepared forms.
+	// activitySQL and catalogSQL are the queries of the same name, or EXECUTEs after Prepare.
 	activitySQL, catalogSQL string
-	// rehearsed is the catalog as the promotion left it, if a takeover has nothing to change in it.
+	// rehearsed is the catalog that Rehearse has read; nil if the schema needs changes.
 	rehearsed *catalog
 	// reader is the Store's first connection for reads; it may be nil. It was opened after conn, so
 	// while conn lives, both belong to the same life of PostgreSQL.

@@ -3,8 +3,19 @@ package kinetable
 import (
 	"testing"
 
+	"kineshim/integration/pgtest"
+
 	"github.com/jackc/pgx/v5"
 )
+
+// replicateRows writes some rows, waits until the standby has replayed them, and returns all rows.
+func replicateRows(t *testing.T, s *Store, standby *pgtest.Server, database string) []LoadedRow {
+	t.Helper()
+	someRows(t, s)
+	rows, _ := load(t, s)
+	caughtUp(t, openReader(t, standby, database), rows[len(rows)-1].ID)
+	return rows
+}
 
 // rehearse promotes the standby as soon as the rehearsal has read the catalog there. It reports
 // whether the session keeps a catalog for the takeover.
@@ -31,9 +42,7 @@ func rehearse(t *testing.T, s *Session, super *pgx.Conn) bool {
 func TestATakeoverIsRehearsedOnAStandby(t *testing.T) {
 	pair, database := startPair(t)
 	s := openStore(t, pair.Primary, database)
-	someRows(t, s)
-	rows, _ := load(t, s)
-	caughtUp(t, openReader(t, pair.Standby, database), rows[len(rows)-1].ID)
+	replicateRows(t, s, pair.Standby, database)
 	super := pair.Standby.Admin(t, "postgres")
 	r, err := Prepare(soon(t), pair.Standby.DSN(database))
 	if err != nil {
@@ -45,9 +54,7 @@ func TestATakeoverIsRehearsedOnAStandby(t *testing.T) {
 	// Replay would have to wait for a snapshot or a lock, and then end the session.
 	equal(t, "sessions that hold nothing", one[int](t, super, "SELECT count(*) "+engines+
 		" AND backend_xmin IS NULL AND pid NOT IN (SELECT pid FROM pg_locks WHERE pid IS NOT NULL)"), 2)
-	someRows(t, s)
-	rows, _ = load(t, s)
-	caughtUp(t, openReader(t, pair.Standby, database), rows[len(rows)-1].ID)
+	rows := replicateRows(t, s, pair.Standby, database)
 	equal(t, "the catalog is kept", rehearse(t, r, super), true)
 	backend := int(r.conn.PgConn().PID())
 	promoted, err := Open(soon(t), Config{DSN: pair.Standby.DSN(database), Continues: true, Session: r})
@@ -80,9 +87,7 @@ func takeOverAndDropKineIndex(t *testing.T, session *Session, admin *pgx.Conn) {
 func TestARehearsalSeesWhatIsReplayedAfterItHasReadTheCatalog(t *testing.T) {
 	pair, database := startPair(t)
 	s := openStore(t, pair.Primary, database)
-	someRows(t, s)
-	rows, _ := load(t, s)
-	caughtUp(t, openReader(t, pair.Standby, database), rows[len(rows)-1].ID)
+	replicateRows(t, s, pair.Standby, database)
 	session, err := Prepare(soon(t), pair.Standby.DSN(database))
 	if err != nil {
 		t.Fatal(err)

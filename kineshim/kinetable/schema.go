@@ -275,10 +275,12 @@ func (c *catalog) pending() []string {
 	}
 	if !c.State {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (one boolean PRIMARY KEY DEFAULT true CHECK (one), "+
-			"lease_clock_ms bigint NOT NULL DEFAULT 0, identity_upto bigint NOT NULL DEFAULT 0)", c.qualified(stateTable)))
+			"lease_clock_ms bigint NOT NULL DEFAULT 0, identity_upto bigint NOT NULL DEFAULT 0)",
+			c.qualified(stateTable)))
 	}
 	if !c.Lineage {
-		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS lineage bigint NOT NULL DEFAULT 0", c.qualified(stateTable)))
+		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS lineage bigint NOT NULL DEFAULT 0",
+			c.qualified(stateTable)))
 	}
 	if !c.Access {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS access bytea", c.qualified(stateTable)))

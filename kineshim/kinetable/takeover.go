@@ -166,7 +166,7 @@ func (t *takeover) survey(ctx context.Context, before string) (*survey, error) {
 	return s, nil
 }
 
-// ask runs statements and decodes the results of the last ones, which are one row with JSON each.
+// ask runs statements and decodes the last len(to) results. Each must be one row of JSON.
 func (s *Session) ask(ctx context.Context, sql string, to ...any) error {
 	results, err := s.conn.PgConn().Exec(ctx, sql).ReadAll()
 	if err != nil {

@@ -29,7 +29,7 @@ type batch struct {
 	began, sent time.Time
 }
 
-// successor returns an empty batch with room for as much as b has. Batches in a row are alike.
+// successor returns an empty batch with capacity for b's size, since consecutive ones are similar.
 func (b *batch) successor() *batch {
 	rows := min(len(b.rows), maxBatchRows)
 	return &batch{
