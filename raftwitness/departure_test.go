@@ -57,11 +57,14 @@ func TestLateDepartureOfARestartedLeaderHasNoEffect(t *testing.T) {
 	first := c.node("a").Term()
 	c.stop("a")
 	c.start("a")
-	c.lead("a")
-	votertest.Eventually(t, "both others follow a", func() bool {
-		return c.node("b").Status().LeaderName == "a" && c.node("w").Status().LeaderName == "a"
+	// The leader's name isn't enough: w may still follow the first run, in its term.
+	var term uint64
+	votertest.Eventually(t, "both others have answered a's next run", func() bool {
+		c.lead("a")
+		s := c.node("a").Status()
+		term = s.Term
+		return len(s.Heard) == 2
 	})
-	term := c.node("a").Term()
 	if term <= first {
 		t.Fatalf("a leads in term %d, and led in %d before", term, first)
 	}
