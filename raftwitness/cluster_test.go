@@ -14,6 +14,8 @@ import (
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/raftwitness/votertest/scripted"
+
+	"github.com/hashicorp/raft"
 )
 
 // testNode is a voter that can be stopped and started again.
@@ -146,18 +148,24 @@ func (c *testCluster) leader() string {
 func (c *testCluster) lead(name string) {
 	c.t.Helper()
 	votertest.Eventually(c.t, name+" leads with a lease", func() bool {
-		if c.node(name).LeaseLeft() > 0 {
-			return true
-		}
-		if l := c.leader(); l != name {
-			ctx, cancel := context.WithTimeout(context.Background(), votertest.Patience)
-			defer cancel()
-			if err := c.node(l).HandOver(ctx, name); err != nil {
-				c.t.Logf("hand over from %s: %v", l, err)
-			}
-		}
+		c.offer(name)
 		return c.node(name).LeaseLeft() > 0
 	})
+}
+
+// offer has the other data node hand its leadership to the named one, if it leads. After an offer
+// that wasn't taken in time it leads without a lease, until it offers again as the agent would.
+func (c *testCluster) offer(to string) {
+	c.t.Helper()
+	from := c.node(other(to))
+	if from == nil || from.LeaseLeft() == 0 && !from.Status().Forfeited {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), votertest.Patience)
+	defer cancel()
+	if err := from.HandOver(ctx, to); err != nil && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		c.t.Logf("%s: %v", other(to), err)
+	}
 }
 
 // propose commits a command in the epoch that the leader sees, at whichever node leads.

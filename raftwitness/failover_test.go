@@ -89,6 +89,7 @@ func TestWitnessHandsLeadershipToTheRecordsPrimary(t *testing.T) {
 			leader := c.leader()
 			term := c.node(leader).Status().Term
 			if err := c.node(leader).HandOver(t.Context(), "w"); err != nil {
+				c.lead(other(leader)) // the offer may have cost the lease
 				return false
 			}
 			now := c.leader()

@@ -37,11 +37,7 @@ func (c *testCluster) leadChild(ch *child) {
 		if len(ch.leasesSince(election.BootTime()-20*time.Millisecond)) > 0 {
 			return true
 		}
-		if b := c.node("b"); b.LeaseLeft() > 0 {
-			if err := b.HandOver(c.t.Context(), "a"); err != nil {
-				c.t.Logf("hand over: %v", err)
-			}
-		}
+		c.offer("a")
 		return false
 	})
 }
