@@ -12,9 +12,9 @@ import (
 )
 
 // walSegmentMB is the size of a WAL file. A promotion first writes and syncs a whole file for its
-// new timeline, which takes most of its time. So this is a quarter of PostgreSQL's usual 16 MB. At
-// a few MB of WAL a second, a new file every second or so costs nothing. A database keeps the size
-// with which it was made, and the code works with any.
+// new timeline, which takes most of its time. So this is a quarter of PostgreSQL's usual 16 MB.
+// Smaller files would shorten it further, but slow down writes: a commit waits for each new one. A
+// database keeps the size with which it was made, and the code works with any.
 const walSegmentMB = 4
 
 // initdbWhat names InitDB in the data directory's marker.
