@@ -153,17 +153,16 @@ func (c *testCluster) lead(name string) {
 	})
 }
 
-// offer has the other data node hand its leadership to the named one, if it leads. After an offer
-// that wasn't taken in time it leads without a lease, until it offers again as the agent would.
+// offer hands the leadership to the named data node if the other one has it. An offer that times
+// out leaves that leader without a lease, so this also repeats such an offer, as the agent would.
 func (c *testCluster) offer(to string) {
 	c.t.Helper()
 	from := c.node(other(to))
 	if from == nil || from.LeaseLeft() == 0 && !from.Status().Forfeited {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), votertest.Patience)
-	defer cancel()
-	if err := from.HandOver(ctx, to); err != nil && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+	err := from.HandOver(votertest.Timeout(c.t, votertest.Patience), to)
+	if err != nil && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		c.t.Logf("%s: %v", other(to), err)
 	}
 }
