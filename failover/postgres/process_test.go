@@ -151,6 +151,9 @@ func TestAPostmasterThatDiesIsNoticed(t *testing.T) {
 			t.Fatalf("%s stays open", name)
 		}
 	}
+	if !sentinel.Ended() { // before Alive, which would notice the end itself
+		t.Error("the sentinel's channel is closed, but Ended is false")
+	}
 	if a.Running() || a.SoloConnected() || sentinel.Alive() {
 		t.Errorf("running %v, solo %v, sentinel %v", a.Running(), a.SoloConnected(), sentinel.Alive())
 	}

@@ -112,7 +112,7 @@ func TestACrashOfABackendIsSeenAndTheEpochIsABarrier(t *testing.T) {
 	if got := a.value(ctx, `SELECT count(*) FROM t`); got != "0" {
 		t.Fatalf("%s rows are visible before the crash", got)
 	}
-	if !sentinel.Alive() {
+	if !sentinel.Alive() || sentinel.Ended() {
 		t.Fatal("the sentinel is dead before the crash")
 	}
 
