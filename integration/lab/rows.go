@@ -27,7 +27,9 @@ const (
 )
 
 // Rows are the rows of the failure matrix, in its order.
-var Rows = slices.Concat(processRows, networkRows, vipRows, diskRows, timeRows, identityRows, dataRows, lossRows, momentRows, laterRows)
+var Rows = slices.Concat(processRows, networkRows, vipRows, diskRows, timeRows, identityRows,
+	dataRows, lossRows, momentRows, laterRows,
+	slowRows, renewalRows, spaceRows)
 
 // quick rows are part of every run of the tests.
 var quick = []string{"6", "13", "16", "19", "57"}
