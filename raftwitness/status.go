@@ -42,6 +42,9 @@ type Status struct {
 	// LeaderHeard is, on a follower, the time since the leader was last heard, or centuries if none
 	// was; 0 on a leader.
 	LeaderHeard time.Duration
+	// Probes has, by name, the latest result of testing each voter, including this one. A voter that
+	// has not been tested yet is missing. Callers must not modify the map.
+	Probes map[string]Probe
 }
 
 // Status returns this voter's present view.
