@@ -1,0 +1,51 @@
+package hostcache
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+)
+
+// resolveFunc is the type of net.Resolver.LookupNetIP.
+type resolveFunc func(ctx context.Context, network, host string) ([]netip.Addr, error)
+
+// lookup returns the host's addresses, IPv4 first, because that is where net.Listen binds a name.
+//
+// The two families are queried separately. A combined query succeeds if one of them does, so a
+// single lost packet would drop the known addresses of the other.
+func lookup(ctx context.Context, resolve resolveFunc, host string, known []netip.Addr) ([]netip.Addr, error) {
+	families := []struct {
+		network string
+		addrs   []netip.Addr
+		err     error
+	}{{network: "ip4"}, {network: "ip6"}}
+	var wg sync.WaitGroup
+	for i := range families {
+		f := &families[i]
+		wg.Go(func() { f.addrs, f.err = resolve(ctx, f.network, host) })
+	}
+	wg.Wait()
+
+	var all []netip.Addr
+	var failure error = &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
+	answered := false
+	for _, f := range families {
+		dnsErr, failed := errors.AsType[*net.DNSError](f.err)
+		if failed = failed && !dnsErr.IsNotFound; failed {
+			f.addrs, failure = known, f.err
+		}
+		for _, a := range f.addrs {
+			// DNS filters answer with the unspecified address for names that they block.
+			if a = a.Unmap(); a.Is4() == (f.network == "ip4") && !a.IsUnspecified() && !slices.Contains(all, a) {
+				all, answered = append(all, a), answered || !failed
+			}
+		}
+	}
+	if !answered {
+		return nil, failure
+	}
+	return all, nil
+}
