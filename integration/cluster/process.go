@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -57,13 +56,12 @@ func (c *Cluster) Start(ctx context.Context, node string) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("start %s: %w", node, err)
 	}
-	cmd := exec.Command(c.binary(node), "--config", c.configPath(node))
-	cmd.Dir, cmd.Env = c.dir, append(os.Environ(), c.opts.Env[node]...)
-	var enter func() error
-	if place := c.opts.Place; place != nil {
-		enter = func() error { return place.Enter(node) }
+	cmd, err := c.serviceCommand(node)
+	if err != nil {
+		return fmt.Errorf("start %s: %w", node, err)
 	}
-	p, err := program.StartLogged(cmd, c.LogPath(node), enter)
+	cmd.Dir, cmd.Env = c.dir, append(os.Environ(), c.opts.Env[node]...)
+	p, err := program.StartLogged(cmd, c.LogPath(node), func() error { return c.enterService(node) })
 	if err != nil {
 		return fmt.Errorf("start %s: %w", node, err)
 	}
