@@ -190,8 +190,9 @@ func (a *Agent) stopWrites(ctx context.Context) error {
 // cleanUpgrade is how often the primary checks whether the standby's copy has ended or was aborted.
 const cleanUpgrade = 2 * time.Second
 
-// watchCopied removes what the standby has created on this primary to copy its databases, once no
-// copy is being made; and after a promotion, what was created on the earlier primary.
+// watchCopied keeps the standby's copy from blocking this primary's clients. Once no copy is being
+// made, it terminates the copy's sessions and removes what was created for it; after a promotion,
+// also what was created on the earlier primary.
 func (a *Agent) watchCopied(ctx context.Context) {
 	copied, last := false, uint64(0)
 	every(ctx, cleanUpgrade, func() {
@@ -201,13 +202,37 @@ func (a *Agent) watchCopied(ctx context.Context) {
 		a.mu.Unlock()
 		copied = copied || copying || epoch != last
 		last = epoch
-		if copying || !copied || !primary {
-			return
+		switch {
+		case !copied || !primary:
+		case copying:
+			err := bounded(ctx, cleanTimeout, a.terminateBlockingCopy)
+			a.tried(ctx, "checking the locks of the standby's copy failed; retrying", err)
+		default:
+			err := bounded(ctx, cleanTimeout, a.cleanUpCopy)
+			a.tried(ctx, "can't remove yet what the standby's copy needed here; trying again", err)
+			copied = err != nil
 		}
-		err := bounded(ctx, cleanTimeout, func(ctx context.Context) error { return pgupgrade.Clean(ctx, a.pg.Superuser) })
-		a.tried(ctx, "can't remove yet what the standby's copy needed here; trying again", err)
-		copied = err != nil
 	})
+}
+
+func (a *Agent) terminateBlockingCopy(ctx context.Context) error {
+	n, err := pgupgrade.TerminateBlockers(ctx, a.pg.Superuser)
+	if n > 0 {
+		a.log.Warn("terminated sessions of the standby's copy that blocked clients; run the upgrade again if it fails",
+			"sessions", n)
+	}
+	return err
+}
+
+func (a *Agent) cleanUpCopy(ctx context.Context) error {
+	n, err := pgupgrade.TerminateSessions(ctx, a.pg.Superuser)
+	if err != nil {
+		return err
+	}
+	if n > 0 {
+		a.log.Info("terminated the sessions of an abandoned copy", "sessions", n)
+	}
+	return pgupgrade.Clean(ctx, a.pg.Superuser)
 }
 
 // cleanTimeout bounds one such attempt.

@@ -158,7 +158,11 @@ func (u *Successor) tryStill(ctx context.Context, database, slot string, tables 
 	ctx, cancel := context.WithTimeout(ctx, lockWait+lockFor)
 	defer cancel()
 	began := time.Now()
-	err = postgres.Execute(ctx, lock, fmt.Sprintf(`BEGIN; SET LOCAL statement_timeout = %d`, lockWait.Milliseconds()))
+	// The primary enforces both limits, in case this node freezes. If it has released the lock, the
+	// ROLLBACK below fails.
+	err = postgres.Execute(ctx, lock, fmt.Sprintf(
+		`BEGIN; SET LOCAL statement_timeout = %d; SET LOCAL idle_in_transaction_session_timeout = %d`,
+		lockWait.Milliseconds(), lockFor.Milliseconds()))
 	if err == nil {
 		err = postgres.Execute(ctx, lock, `LOCK TABLE ONLY `+strings.Join(tables, ", ONLY ")+` IN SHARE MODE`)
 	}
