@@ -160,6 +160,10 @@ func (m *upgradeAttempt) run(ctx context.Context) (epoch uint64, paused time.Dur
 		if err := m.successor.Fill(ctx, m.show); err != nil {
 			return 0, 0, err
 		}
+		m.show(postgres.Progress{What: "upgrade", Step: "test-starting the new database"})
+		if err := m.successor.Rehearse(ctx); err != nil {
+			return 0, 0, err
+		}
 		m.show(postgres.Progress{What: "upgrade", Step: "comparing every row with the primary's"})
 		if _, err := m.successor.Compare(ctx); err != nil && !again(err, attempt) {
 			return 0, 0, err

@@ -5,19 +5,20 @@
 // own, with a server on its own socket. The node's standby keeps running, so failover stays armed.
 // The package makes no decisions. The caller uses it in this order:
 //
-//	Check    what can't be copied, before anything is created
-//	Fill     makes the copy, continues or repairs it; may be repeated at any time
-//	Status   how far behind it is
-//	Compare  every row on both sides, as of one moment
-//	Finish   once the primary has stopped answering: the rest, and a clean end
-//	Abandon  removes everything, here and on the primary
+//	Check     what can't be copied, before anything is created
+//	Fill      makes the copy, continues or repairs it; may be repeated at any time
+//	Status    how far behind it is
+//	Rehearse  starts it once the way the node's own server will
+//	Compare   every row on both sides, as of one moment
+//	Finish    once the primary has stopped answering: the rest, and a clean end
+//	Abandon   removes everything, here and on the primary
 //
 // Meanwhile, the relay in front of the primary's PostgreSQL must admit postgres.Superuser from this
 // node, for every database (pgproxy.Config.Everywhere).
 //
 // # Taking over
 //
-//  1. Fill once more, so that Finish finds no changed definitions; Compare; Fill.
+//  1. Fill once more, so that Finish finds no changed definitions; Rehearse; Compare.
 //  2. The primary closes its gate and ends the applications' sessions.
 //  3. Finish. Up to here, whatever fails, the primary goes on and nothing is lost.
 //  4. The primary proposes the new system identifier (record.Migrate).
@@ -50,8 +51,9 @@
 // # What it costs the primary
 //
 // While a database is copied, reads and writes continue, but its old rows can't be vacuumed away. A
-// statement that needs exclusive use of a table, such as ALTER or TRUNCATE, waits until the copy is
-// made, and everybody who needs that table then waits behind it.
+// statement that needs exclusive use of a table, such as ALTER or TRUNCATE, has to wait, and
+// everybody who needs that table waits behind it. So the primary's node ends the copy after a few
+// seconds of that; see TerminateBlockers.
 //
 // A copy belongs to one timeline of one primary. After a failover or a switchover, Fill starts
 // again.

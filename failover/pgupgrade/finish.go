@@ -83,7 +83,7 @@ func (u *Successor) finish(ctx context.Context) (Result, error) {
 			u.log.Warn("can't remove yet what the upgrade has created on the former primary", "error", err)
 		}
 	}()
-	if err := in(ctx, u.here, "postgres", func(conn *pgconn.PgConn) error { return postgres.Execute(ctx, conn, `CHECKPOINT`) }); err != nil {
+	if err := u.checkpoint(ctx); err != nil {
 		return Result{}, err
 	}
 	d, err := u.server.Inspect(ctx)

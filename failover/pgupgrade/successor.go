@@ -33,6 +33,8 @@ type Config struct {
 	// which is the primary, and the same passwords and settings. Its directories are beside the
 	// node's.
 	Node postgres.Config
+	// Adopter is the node's own server, which will run the copy. Only Rehearse needs it.
+	Adopter *postgres.Server
 	// BinDir contains the programs of the new version.
 	BinDir string
 	// SourceBinDir contains those of the primary's version. They are needed only if that is the
@@ -191,6 +193,28 @@ func (u *Successor) start(ctx context.Context) error {
 	}
 	_, _, err = u.server.Promote(ctx, 1) // the epoch is recorded only beside this data directory
 	return err
+}
+
+// Rehearse proves that the node's own server can start the copy, which is paused meanwhile. Once the
+// primary has handed over, it would be too late to find out that it can't.
+func (u *Successor) Rehearse(ctx context.Context) error {
+	if err := errors.Join(u.checkpoint(ctx), u.server.Close(ctx)); err != nil {
+		return fmt.Errorf("stop the copy: %w", err)
+	}
+	if err := u.cfg.Adopter.RehearseAdopt(ctx, u.dir); err != nil {
+		return err
+	}
+	if err := u.start(ctx); err != nil {
+		return fmt.Errorf("restart the copy: %w", err)
+	}
+	return nil
+}
+
+// checkpoint makes the next start fast.
+func (u *Successor) checkpoint(ctx context.Context) error {
+	return in(ctx, u.here, "postgres", func(conn *pgconn.PgConn) error {
+		return postgres.Execute(ctx, conn, `CHECKPOINT`)
+	})
 }
 
 // Close stops the server. Fill can continue later.

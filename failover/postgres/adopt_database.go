@@ -47,11 +47,8 @@ func (s *Server) adopt(ctx context.Context, dir string, systemID uint64) error {
 	if !there { // already in place, if it ever existed
 		from = s.cfg.DataDir
 	}
-	if err := s.fitDataIn(ctx, from); err != nil {
-		return err
-	}
-	var d DataState
-	if err := s.readControlOf(ctx, from, &d); err != nil {
+	d, err := s.readAdoptable(ctx, from)
+	if err != nil {
 		return err
 	}
 	if d.SystemID != systemID {
@@ -64,6 +61,16 @@ func (s *Server) adopt(ctx context.Context, dir string, systemID uint64) error {
 		return err
 	}
 	return removeDurably(s.damagePath())
+}
+
+// readAdoptable selects the programs for the database in dir, and reads its control file.
+func (s *Server) readAdoptable(ctx context.Context, dir string) (DataState, error) {
+	var d DataState
+	if err := s.fitDataIn(ctx, dir); err != nil {
+		return d, err
+	}
+	err := s.readControlOf(ctx, dir, &d)
+	return d, err
 }
 
 // goneSuffix is appended to a data directory while it is being removed.

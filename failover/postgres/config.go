@@ -58,8 +58,8 @@ type Config struct {
 	// BinDir contains postgres, initdb, pg_basebackup and so on. "": the installed version that
 	// fits DataDir, or the newest.
 	BinDir string
-	// DataDir is PGDATA. DataDir+".new" and DataDir+".old" are used too; all three must be on one
-	// file system.
+	// DataDir is PGDATA. Its siblings with a suffix, such as DataDir+".new", belong to PostgreSQL
+	// too; all must be on one file system.
 	DataDir string
 	// StateDir holds what must survive when DataDir is replaced: configuration, markers, log,
 	// diverged WAL.

@@ -2,7 +2,10 @@ package postgres
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 
 	"kineshim/failover/landlock"
@@ -20,10 +23,11 @@ import (
 
 // confinement restricts PostgreSQL's programs.
 type confinement struct {
-	// private is the directory that is hidden, and needed lists what the programs need in it.
-	// private "": nothing is hidden.
+	// private is the directory that is hidden; "": nothing is.
 	private string
-	needed  []string
+	// dataDir and others are what the programs need in it; see needed.
+	dataDir string
+	others  []string
 	// unprotected is why nothing is hidden although there would be something to hide; nil: there
 	// isn't.
 	unprotected error
@@ -45,8 +49,43 @@ func newConfinement(c Config, usr osUser) *confinement {
 	if state == c.Private {
 		state = filepath.Join(state, "postgres")
 	}
-	return &confinement{private: c.Private, needed: []string{c.DataDir, c.DataDir + newSuffix, c.DataDir + oldSuffix, state, c.SocketDir}}
+	others := []string{state, c.SocketDir}
+	if installation := filepath.Dir(c.BinDir); inside(installation, c.Private) {
+		others = append(others, installation)
+	}
+	return &confinement{private: c.Private, dataDir: c.DataDir, others: others}
 }
+
+// needed lists what stays accessible to a program that starts now. That includes every sibling of
+// the data directory that has its name with a suffix, whichever operation has created it.
+func (c *confinement) needed() []string {
+	paths := append([]string{c.dataDir}, c.others...)
+	parent, name := filepath.Split(c.dataDir)
+	siblings, _ := os.ReadDir(parent) // if it is unreadable, the program reports what it lacks
+	for _, e := range siblings {
+		if strings.HasPrefix(e.Name(), name+".") {
+			paths = append(paths, filepath.Join(parent, e.Name()))
+		}
+	}
+	// An operator may have moved one of them within the hidden directory. PostgreSQL can't create a
+	// link directly in there, so only those links are followed.
+	for _, path := range slices.Clone(paths) {
+		target, err := os.Readlink(path)
+		if err != nil || filepath.Dir(path) != c.private {
+			continue
+		}
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(c.private, target)
+		}
+		if inside(target, c.private) {
+			paths = append(paths, target)
+		}
+	}
+	return paths
+}
+
+// inside reports whether path is strictly below dir.
+func inside(path, dir string) bool { return under(path, dir) && !under(dir, path) }
 
 // marked is a hard limit that all descendants inherit and can't raise again. It is for message
 // queues, which PostgreSQL doesn't use.
@@ -60,7 +99,7 @@ func (s *Server) enter(c *confinement) bool {
 		return false
 	}
 	if err == nil {
-		err = landlock.Hide(c.private, c.needed)
+		err = landlock.Hide(c.private, c.needed())
 	}
 	if err != nil {
 		c.warned.Do(func() {
