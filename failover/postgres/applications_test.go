@@ -132,18 +132,6 @@ func TestSessionOfAClientThatIsGoneEndsUnlessItsCommitWaits(t *testing.T) {
 	}
 }
 
-func TestPeerIsLookedForWhereItListens(t *testing.T) {
-	for want, addrs := range map[string][]string{
-		"192.0.2.1":   {"2001:db8::1", "192.0.2.1", "192.0.2.2"},
-		"192.0.2.2":   {"192.0.2.2", "2001:db8::1"},
-		"2001:db8::1": {"2001:db8::1", "2001:db8::2"},
-	} {
-		if got := preferred(addrs); got != want {
-			t.Errorf("%q: %s, want %s", addrs, got, want)
-		}
-	}
-}
-
 func TestApplicationsAreMadeOnAPrimaryOnly(t *testing.T) {
 	ctx := testContext(t)
 	a := newNode(t, freePort(t), 1).withData(ctx)

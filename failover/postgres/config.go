@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"kineshim/internal/fsutil"
+	"kineshim/internal/hostcache"
 )
 
 // The fixed names inside the database, which are the same on both nodes and never change.
@@ -70,7 +71,9 @@ type Config struct {
 	// passes the peer's connections on to the socket.
 	Port int
 	// Peer is the other data node's PostgreSQL.
-	Peer    HostPort
+	Peer HostPort
+	// Hosts resolves the peer's name; nil: the system's resolver.
+	Hosts   *hostcache.Cache
 	Secrets Secrets
 	// TLS secures connections to the peer; nil, in tests only: no TLS. SetTLS renews it.
 	TLS *TLS

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -51,7 +52,7 @@ func (s *Server) tryPasswords(ctx context.Context, peer bool, role, database str
 		if secure, err = s.clientConfig(); err != nil {
 			return nil, nil, err
 		}
-		host, port = s.cfg.Peer.Host, s.cfg.Peer.Port
+		host, port = cmp.Or(s.peerAddress(ctx), s.cfg.Peer.Host), s.cfg.Peer.Port
 	}
 	accepted := s.secrets.Load()
 	conn, err := connectTLS(ctx, secure, host, port, role, accepted.of(role), database, params)

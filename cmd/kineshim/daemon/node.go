@@ -16,6 +16,7 @@ import (
 	"kineshim/internal/alarm"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/hostcache"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/pki/grpctls"
 	"kineshim/internal/service"
@@ -109,7 +110,7 @@ func newNode(ctx context.Context, path string, cfg config.Node, id member.Identi
 	}
 	n := &node{
 		cfgPath: path, id: id, log: log, systemd: systemd, liveness: newLiveness(systemd), limits: newLimits(cfg, log),
-		clusterID: etcdID(id.ClusterID), memberID: etcdID(id.ServerID),
+		clusterID: etcdID(id.ClusterID), memberID: etcdID(id.ServerID), hosts: hostcache.Open(cfg.DataDir, log),
 	}
 	secrets, err := enrol.LoadSecrets(cfg.DataDir)
 	if err != nil {
@@ -121,6 +122,7 @@ func newNode(ctx context.Context, path string, cfg config.Node, id member.Identi
 	if n.pc, err = enrol.PostgresConfig(cfg, secrets, log); err != nil {
 		return nil, err
 	}
+	n.pc.Hosts = n.hosts
 	n.pc.TLS = &n.certs.replication.Load().client
 	if n.pg, err = postgres.New(n.pc); err != nil {
 		return nil, err
@@ -160,6 +162,7 @@ type node struct {
 	// clusterID and memberID are for etcd's response headers.
 	clusterID, memberID uint64
 
+	hosts    *hostcache.Cache
 	listener *transport.Listener
 	raft     *raftwitness.Node
 	peer     *grpc.ClientConn // to the other data node
