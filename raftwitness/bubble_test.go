@@ -18,6 +18,7 @@ import (
 
 	"kineshim/internal/record"
 	"kineshim/raftwitness/member"
+	"kineshim/raftwitness/storage"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 
@@ -51,20 +52,26 @@ type bubbleNode struct {
 	cancel   context.CancelFunc
 	ended    chan struct{}
 	led      atomic.Uint64
+	disk     testDisk
 }
 
 const bubblePromise = 300 * time.Millisecond
 
 func newBubble(t *testing.T, seed uint64, dir string) *bubble {
+	return newBubbleWithPromise(t, seed, dir, bubblePromise)
+}
+
+func newBubbleWithPromise(t *testing.T, seed uint64, dir string, promise time.Duration) *bubble {
 	b := &bubble{t: t, rng: rand.New(rand.NewPCG(seed, 4)), net: newMemNet(seed), nodes: map[string]*bubbleNode{}, begun: time.Now(), applied: map[uint64]string{}}
-	b.ids = votertest.Identities(bubblePromise, map[string]string{"a": "a", "b": "b", "w": "w"})
+	b.ids = votertest.Identities(promise, map[string]string{"a": "a", "b": "b", "w": "w"})
 	for _, name := range votertest.Names {
 		n := &bubbleNode{}
 		rate := 1 + (2*b.rng.Float64()-1)*0.17 // the lease allows for that much
 		n.cfg = Config{
 			Dir: filepath.Join(dir, name, "raft"), Identity: b.ids[name], Dial: b.net.dialer(name), Log: votertest.Log(name),
-			OnLead: func(term uint64) { n.led.Store(max(n.led.Load(), term)) },
-			Clock:  func() time.Duration { return time.Duration(float64(time.Since(b.begun))*rate) + time.Hour },
+			OnLead:      func(term uint64) { n.led.Store(max(n.led.Load(), term)) },
+			Clock:       func() time.Duration { return time.Duration(float64(time.Since(b.begun))*rate) + time.Hour },
+			beforeWrite: n.disk.write,
 		}
 		b.nodes[name] = n
 		b.start(name)
@@ -428,8 +435,8 @@ func TestVoterThatIsBackInALaterTermFollows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		term, err := store.GetUint64(termKey)
-		if err := errors.Join(err, store.SetUint64(termKey, term+1), store.Close()); err != nil {
+		term, err := store.GetUint64(storage.TermKey)
+		if err := errors.Join(err, store.SetUint64(storage.TermKey, term+1), store.Close()); err != nil {
 			t.Fatal(err)
 		}
 		b.heal()

@@ -11,10 +11,9 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/member"
+	"kineshim/raftwitness/storage"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	bolt "go.etcd.io/bbolt"
 )
 
 // LastRecord is the newest record that this voter has on disk, committed or not. After a restart
@@ -85,21 +84,18 @@ func (n *Node) BeginAlone(dir string, r record.Record, address func(name string)
 	return nil
 }
 
-// termKey is where hashicorp/raft keeps its term.
-var termKey = []byte("CurrentTerm")
-
 // makeLog creates a Raft log that begins with the record, at the index and in the term, and whose
 // only voter is that of the identity.
 func makeLog(dir string, id member.Identity, r record.Record, term, index uint64, log *slog.Logger) (err error) {
 	if err := fsutil.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"), BoltOptions: &bolt.Options{OpenFile: fsutil.OpenFile}})
+	store, err := storage.Open(filepath.Join(dir, "raft.db"))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	if err := store.SetUint64(termKey, term); err != nil {
+	if err := store.SetUint64(storage.TermKey, term); err != nil {
 		return err
 	}
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, newLogger(log))

@@ -21,8 +21,8 @@ const (
 	introduceFirst, introduceMax = 200 * time.Millisecond, 5 * time.Second
 	// introduceAgain is the pause of a voter that the leader hasn't added yet.
 	introduceAgain = time.Second
-	// sendTimeout bounds one attempt.
-	sendTimeout = time.Second
+	// sendTimeout limits the TCP and TLS handshakes of one attempt: two round trips and a lost packet.
+	sendTimeout = 2 * time.Second
 )
 
 // introduce makes this voter known to each of the others, once in each run, until ctx ends.

@@ -18,6 +18,10 @@ type memNet struct {
 	rng       *rand.Rand
 	listeners map[string]*memListener
 	cut       map[[2]string]bool // from, to
+	// refused has the directions in which no connection can be opened.
+	refused map[[2]string]bool
+	// far has the nodes behind a slow link.
+	far map[string]farLink
 	// slow is the longest delay of a message.
 	slow time.Duration
 	// changed is closed when a direction is cut or heals.
@@ -27,7 +31,8 @@ type memNet struct {
 
 func newMemNet(seed uint64) *memNet {
 	return &memNet{rng: rand.New(rand.NewPCG(seed, 3)), listeners: map[string]*memListener{}, cut: map[[2]string]bool{}, slow: time.Millisecond,
-		changed: make(chan struct{}), open: map[*memConn]struct{}{}}
+		changed: make(chan struct{}), open: map[*memConn]struct{}{},
+		refused: map[[2]string]bool{}, far: map[string]farLink{}}
 }
 
 func (n *memNet) set(from, to string, cut bool) {
@@ -36,6 +41,36 @@ func (n *memNet) set(from, to string, cut bool) {
 	n.cut[[2]string{from, to}] = cut
 	close(n.changed)
 	n.changed = make(chan struct{})
+}
+
+func (n *memNet) refuse(from, to string, refused bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.refused[[2]string{from, to}] = refused
+}
+
+// farLink is a link with a long round trip that loses a share of its packets.
+type farLink struct {
+	roundTrip time.Duration
+	loss      float64
+}
+
+func (n *memNet) setFar(node string, l farLink) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.far[node] = l
+}
+
+// travel is how long a packet takes over far links. TCP retransmits a lost one after a round trip
+// and the given margin, and doubles that for each further loss. n.mu is held.
+func (n *memNet) travel(from, to string, margin time.Duration) (d time.Duration) {
+	for _, l := range []farLink{n.far[from], n.far[to]} {
+		d += l.roundTrip / 2
+		for timeout := l.roundTrip + margin; l.loss > 0 && n.rng.Float64() < l.loss; timeout *= 2 {
+			d += timeout
+		}
+	}
+	return d
 }
 
 func (n *memNet) setSlow(d time.Duration) {
@@ -108,12 +143,21 @@ func (l *memListener) Addr() net.Addr { return memAddr(l.node) }
 func (n *memNet) dialer(from string) func(string, time.Duration) (net.Conn, error) {
 	return func(to string, timeout time.Duration) (net.Conn, error) {
 		end := time.Now().Add(timeout)
+		const synMargin, dataMargin = 700 * time.Millisecond, 200 * time.Millisecond
+		n.mu.Lock()
+		handshakes := n.travel(from, to, synMargin) + n.travel(to, from, synMargin) + // TCP
+			n.travel(from, to, dataMargin) + n.travel(to, from, dataMargin) // TLS
+		refused := n.refused[[2]string{from, to}]
+		n.mu.Unlock()
+		if time.Sleep(min(handshakes, timeout)); handshakes > timeout {
+			return nil, os.ErrDeadlineExceeded
+		}
 		for {
 			n.mu.Lock()
 			l, cut, changed := n.listeners[to], n.cut[[2]string{from, to}] || n.cut[[2]string{to, from}], n.changed
 			n.mu.Unlock()
 			if !cut {
-				if l == nil {
+				if l == nil || refused {
 					return nil, errors.New("connection refused")
 				}
 				near, far := n.pair(from, to)
@@ -232,6 +276,7 @@ func (c *memConn) Write(b []byte) (int, error) {
 	}
 	c.net.mu.Lock()
 	at := time.Now().Add(time.Duration(c.net.rng.Int64N(int64(c.net.slow))))
+	at = at.Add(c.net.travel(c.from, c.to, 200*time.Millisecond))
 	c.net.mu.Unlock()
 	p := c.peer
 	p.mu.Lock()

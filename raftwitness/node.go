@@ -30,8 +30,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
@@ -66,6 +64,8 @@ type Config struct {
 	// disk and logs, if not nil, stand between the voter and its disk, in tests.
 	disk func(raft.StableStore) raft.StableStore
 	logs func(raft.LogStore) raft.LogStore
+	// beforeWrite, if not nil, delays or fails each transaction on the disk, in tests.
+	beforeWrite func() error
 	// older, if not nil, makes this a voter of an older version, in tests.
 	older *older
 }
@@ -82,7 +82,7 @@ type older struct {
 type Node struct {
 	cfg      Config
 	raft     *raft.Raft
-	store    *raftboltdb.BoltStore
+	store    *storage.Store
 	stable   *storage.RetryingStore
 	log      *storage.Log
 	voter    *election.Voter
@@ -109,6 +109,9 @@ type Node struct {
 	statementKey []byte
 	// newest is the newest record that the log had when Raft started, committed or not; nil before.
 	newest atomic.Pointer[record.Record]
+	// volatile is why this voter's directory may not survive a reboot; "" if it will.
+	volatile string
+	probes   probeResults
 
 	mu         sync.Mutex // guards the fields below
 	waiters    map[chan struct{}]struct{}
@@ -166,7 +169,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		cfg: cfg, leaderCh: make(chan bool, 8), leadershipLines: loglimit.New(loglimit.EveryMinute),
 		entriesAsked: make(chan struct{}, maxEntriesAsked), certificates: make(chan struct{}, 1), waiters: map[chan struct{}]struct{}{},
 		complained: map[string]time.Time{}, refusals: map[string]refused{}, called: map[string]time.Time{}, route: map[string]int{},
-		programs: map[string]record.Program{},
+		programs: map[string]record.Program{}, volatile: fsutil.VolatileWarning(cfg.Dir),
 	}
 	n.fsm = newFSM(cfg.Log, n.recordChanged)
 	if cfg.older != nil {
@@ -184,10 +187,7 @@ func Open(cfg Config) (_ *Node, err error) {
 }
 
 func (n *Node) openStore() (err error) {
-	n.store, err = raftboltdb.New(raftboltdb.Options{
-		Path:        filepath.Join(n.cfg.Dir, "raft.db"),
-		BoltOptions: &bolt.Options{Timeout: time.Second, OpenFile: fsutil.OpenFile},
-	})
+	n.store, err = storage.Open(filepath.Join(n.cfg.Dir, "raft.db"))
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return fmt.Errorf("open %s: another process holds it: is a kineshim or raftwitness with this data directory running?", n.cfg.Dir)
@@ -196,6 +196,7 @@ func (n *Node) openStore() (err error) {
 	case err != nil:
 		return fmt.Errorf("open the Raft log in %s: %w; if it is damaged, %s", n.cfg.Dir, err, incarnation.Wiped.Remedy(n.cfg.Identity.Self().Member))
 	}
+	n.store.BeforeWrite = n.cfg.beforeWrite
 	return nil
 }
 
@@ -243,7 +244,7 @@ func (n *Node) start() error {
 func (n *Node) newGroup() *transport.Group {
 	cfg := transport.Config{
 		Identity: n.cfg.Identity, Listener: n.cfg.Listener, Dial: n.dial, Address: n.address, Astray: n.astray, Verifier: verifier{n},
-		Certify: n.cfg.Certify, Alarms: n.cfg.Alarms,
+		Certify: n.cfg.Certify, Alarms: n.cfg.Alarms, Health: n.health,
 	}
 	if n.cfg.Credentials != nil {
 		cfg.TLS = n.cfg.Credentials.Server(transport.AnyMember, transport.Protocol)
@@ -355,7 +356,9 @@ func (n *Node) Run(ctx context.Context) error {
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() { n.voter.Run(inner, done) })
-	for _, run := range []func(context.Context){n.lead, n.introduce, n.align, n.registry.Run, n.renewCertificates} {
+	for _, run := range []func(context.Context){
+		n.lead, n.introduce, n.align, n.registry.Run, n.renewCertificates, n.probeOthers, n.checkDisk,
+	} {
 		wg.Go(func() { run(inner) })
 	}
 	<-ctx.Done()

@@ -1,12 +1,260 @@
 package raftwitness
 
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"kineshim/internal/beat"
+	"kineshim/internal/record"
+	"kineshim/raftwitness/member"
+	"kineshim/raftwitness/transport"
+
+	"github.com/hashicorp/raft"
+)
+
+// A follower sends nothing to the other follower until the leader is lost, so faults between the
+// two would stay hidden until the election. Probes rehearse it without changing a term. Each opens
+// a new connection, with the address, handshake and admission checks of a vote, and asks whether the
+// voter could store one.
+//
+// Data nodes probe the witness. The witness probes the data nodes that don't lead and reports the
+// result in its replies: if its log is the longer one, it must win the election and call the standby.
+
 // Probe is the latest result of testing whether a voter's vote can be counted on.
 type Probe struct {
 	// Reachable: the voter answered recently.
 	Reachable bool
 	// Problem is why its vote can't be counted on, as a clause with the cause and the remedy, such
-	// as "its disk is not writable: ...". It is "" if the vote can be counted on.
+	// as "its disk is not writable: ...". It is "" if the vote can be counted on, and never if the
+	// voter is unreachable.
 	Problem string
 	// Warning is a fault that doesn't prevent a failover now, as a clause of the same form.
 	Warning string
+	// Unwritable: the voter is known to be unable to store anything, as opposed to being slow or
+	// unreachable. Problem has the cause.
+	Unwritable bool
+	// Hears has the names of the data nodes that the witness had heard from within hearsWithin when
+	// it answered the last probe. It is empty for a data node and for an older witness.
+	Hears []string
+}
+
+const (
+	// probeEvery is the interval of probes, each of which costs a TLS handshake, and of disk checks.
+	probeEvery = 2 * time.Second
+	// leaderProbeEvery replaces it on a primary whose heartbeats are answered.
+	leaderProbeEvery = 6 * time.Second
+	// reprobeEvery replaces it after a bad result, so that a recovery shows soon.
+	reprobeEvery = 500 * time.Millisecond
+	// probeGrace is how long probes must fail before that is reported. It covers two timeouts in a
+	// row, and with one more probeEvery for the witness's report it stays below 10 s.
+	probeGrace = 7500 * time.Millisecond
+	// hearsWithin spans one probeEvery and a slow answer.
+	hearsWithin = 3 * time.Second
+)
+
+// probeState is what the probes of one voter have found.
+type probeState struct {
+	// answered is when the voter last replied, even with a refusal, and succeeded when it last
+	// accepted a probe. Both begin at the time of the first attempt.
+	answered, succeeded time.Time
+	// health is the reply to the last successful probe; nil before the first.
+	health *transport.Health
+	// err is the error of the last probe.
+	err error
+}
+
+// failure returns the error of the last probe if probes have failed for probeGrace.
+func (s probeState) failure() error {
+	if time.Since(s.succeeded) <= probeGrace {
+		return nil
+	}
+	return s.err
+}
+
+// probeResults has the state of each probed voter, by server ID.
+type probeResults struct {
+	mu       sync.Mutex
+	byServer map[string]probeState
+}
+
+func (r *probeResults) of(server string) probeState {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byServer[server]
+}
+
+func (r *probeResults) set(server string, s probeState) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byServer == nil {
+		r.byServer = map[string]probeState{}
+	}
+	r.byServer[server] = s
+}
+
+// probeOthers probes until ctx ends. Each voter has its own goroutine, so that one that is down
+// doesn't delay the probes of another.
+func (n *Node) probeOthers(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	changes, stop := n.Changes()
+	defer stop()
+	started := map[string]bool{}
+	for ctx.Err() == nil {
+		for _, p := range n.peers() {
+			if p.Role != n.cfg.Identity.Role && !started[p.ServerID] {
+				started[p.ServerID] = true
+				wg.Go(func() { n.probeVoter(ctx, p.ServerID) })
+			}
+		}
+		select {
+		case <-changes:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// probeVoter probes the server until it is replaced or ctx ends.
+func (n *Node) probeVoter(ctx context.Context, server string) {
+	var s probeState
+	var probed time.Time
+	for ctx.Err() == nil && !n.replaced(server) {
+		began := time.Now()
+		p, isVoter := n.voterOf(server)
+		_, leader := n.raft.LeaderWithID()
+		switch {
+		case !isVoter || n.voided.Load() || p.Role == record.Data && string(leader) == server:
+			s = probeState{}
+		case s.healthy() && n.isPrimary() && n.answersHeartbeats(server) && began.Sub(probed) < leaderProbeEvery-beat.Every:
+			s.answered, s.succeeded = began, began
+		default:
+			s, probed = n.probeOnce(p, s), began
+		}
+		n.probes.set(server, s)
+		every := probeEvery
+		if s != (probeState{}) && !s.healthy() {
+			every = reprobeEvery
+		}
+		pauseFor(ctx, beat.Align(every-time.Since(began)))
+	}
+}
+
+func (s probeState) healthy() bool { return s.err == nil && s.health != nil && s.health.Problem == "" }
+
+func (n *Node) isPrimary() bool {
+	r, _ := n.Record()
+	return r.Primary == n.cfg.Identity.Name
+}
+
+func (n *Node) answersHeartbeats(server string) bool {
+	age, ok := n.lease.Age(server, n.raft.CurrentTerm())
+	return ok && age < probeEvery && n.raft.State() == raft.Leader
+}
+
+func (n *Node) probeOnce(p member.Peer, s probeState) probeState {
+	if s.succeeded.IsZero() {
+		s.answered, s.succeeded = time.Now(), time.Now()
+	}
+	r, err := n.send(p.Member, transport.Probe{})
+	if r.Server == p.ServerID {
+		s.answered = time.Now()
+	}
+	if s.err = err; err == nil {
+		s.succeeded, s.health = time.Now(), &r.Health
+	}
+	return s
+}
+
+// probesOf is Status.Probes.
+func (n *Node) probesOf(peers []member.Peer) map[string]Probe {
+	own := Probe{Reachable: true, Problem: n.store.Problem(), Warning: n.volatile, Unwritable: n.store.Unwritable()}
+	if v := n.registry.Void(); v != nil {
+		own.Problem = "it is out of the cluster: " + v.Why
+	}
+	all := map[string]Probe{n.cfg.Identity.Name: own}
+	for _, p := range peers {
+		s := n.probes.of(p.ServerID)
+		result := Probe{Reachable: true}
+		if s.health != nil {
+			result.Problem, result.Warning = s.health.Problem, s.health.Warning
+		}
+		if s.health != nil && s.failure() == nil {
+			result.Unwritable = s.health.Unwritable
+		}
+		if s.health != nil && s.err == nil {
+			result.Hears = s.health.Hears
+		}
+		switch err := s.failure(); {
+		case err != nil && time.Since(s.answered) > probeGrace:
+			result.Reachable = false
+			result.Problem = fmt.Sprintf("%s can't connect to it (%v): check that it is running, "+
+				"and the network and firewall between the two", n.cfg.Identity.Name, err)
+		case err != nil:
+			result.Problem = fmt.Sprintf("it answers, but can't vote with %s: %v", n.cfg.Identity.Name, err)
+		case s.health == nil:
+			continue
+		}
+		all[p.Name] = result
+	}
+	return all
+}
+
+// health answers a probe by an admitted caller.
+func (n *Node) health(caller string) transport.Health {
+	h := transport.Health{Warning: n.volatile, Unwritable: n.store.Unwritable()}
+	if n.cfg.Identity.Role == record.Witness {
+		h.Hears = n.hears()
+	}
+	p, _ := n.voterOf(caller)
+	name := cmp.Or(p.Name, caller)
+	switch problem, err := n.store.Problem(), n.probes.of(caller).failure(); {
+	case problem != "":
+		h.Problem = problem
+	case !n.isMember() || !n.votes(caller):
+		h.Problem = fmt.Sprintf("its Raft configuration doesn't include both it and %s yet: "+
+			"if this lasts, check its connection to the primary", name)
+	case err != nil && n.cfg.Identity.Role == record.Witness:
+		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v): check the address of %s, "+
+			"and the network and firewall between the two", name, err, name)
+	}
+	return h
+}
+
+// hears returns the names of the data nodes that have recently called this voter or led it.
+func (n *Node) hears() (names []string) {
+	_, leader := n.raft.LeaderWithID()
+	for _, p := range n.peers() {
+		n.mu.Lock()
+		last := n.called[p.ServerID]
+		n.mu.Unlock()
+		if p.ServerID == string(leader) {
+			last = n.raft.LastContact()
+		}
+		if p.Role == record.Data && time.Since(last) <= hearsWithin {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// checkDisk tests this voter's disk until ctx ends, and logs changes.
+func (n *Node) checkDisk(ctx context.Context) {
+	if n.volatile != "" {
+		n.cfg.Log.Warn("this voter's state is volatile", "why", n.volatile, "dir", n.cfg.Dir)
+	}
+	for was := ""; ctx.Err() == nil; pauseFor(ctx, beat.Align(probeEvery)) {
+		n.store.Check()
+		switch problem := n.store.Problem(); {
+		case problem == was:
+		case problem == "":
+			n.cfg.Log.Info("this voter can store a vote again")
+			was = ""
+		default:
+			n.cfg.Log.Error("this voter can't store a vote", "why", problem, "dir", n.cfg.Dir)
+			was = problem
+		}
+	}
 }

@@ -43,7 +43,7 @@ type Status struct {
 	// was; 0 on a leader.
 	LeaderHeard time.Duration
 	// Probes has, by name, the latest result of testing each voter, including this one. A voter that
-	// has not been tested yet is missing. Callers must not modify the map.
+	// has not been tested yet is missing. Data nodes don't test each other; see probe.go.
 	Probes map[string]Probe
 }
 
@@ -61,7 +61,7 @@ func (n *Node) Status() Status {
 		id = "" // it follows nobody. If it is the only voter of its own history, Raft still has it lead.
 	}
 	peers := n.peers()
-	s.Programs = n.programsOf(peers)
+	s.Programs, s.Probes = n.programsOf(peers), n.probesOf(peers)
 	for _, p := range peers {
 		if p.ServerID == string(id) {
 			s.LeaderName = p.Name

@@ -16,6 +16,7 @@ import (
 	"kineshim/cmd/raftwitness/enrol"
 	"kineshim/internal/alarm"
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/internal/service"
 	"kineshim/internal/statuspage"
 	"kineshim/internal/termsafe"
@@ -173,6 +174,9 @@ func (o options) configured(ctx context.Context, stdout, stderr io.Writer) int {
 		}
 		for _, problem := range statuspage.Problems(cfg.Page) {
 			fmt.Fprintf(stderr, "raftwitness: warning: %s: other machines can't get the status page\n", problem)
+		}
+		if why := fsutil.VolatileWarning(cfg.DataDir); why != "" {
+			fmt.Fprintf(stderr, "raftwitness: warning: %s\n", why)
 		}
 		fmt.Fprintln(stdout, "the configuration is valid")
 	case o.notifyTest:

@@ -53,6 +53,8 @@ type Config struct {
 	Trust func(authority []byte) error
 	// Alarms answers AskAlarms, as JSON; nil: there is no answer.
 	Alarms func() []byte
+	// Health answers a Probe by the given server; nil: there is no answer.
+	Health func(caller string) Health
 }
 
 // Group is one voter's share of the port, and its connections with the other voters of its cluster.
@@ -261,6 +263,10 @@ func (g *Group) act(c net.Conn, call Call) (r Reply, err error) {
 	case AskAlarms:
 		if g.cfg.Alarms != nil {
 			r.Alarms = g.cfg.Alarms()
+		}
+	case Probe:
+		if g.cfg.Health != nil {
+			r.Health = g.cfg.Health(call.From)
 		}
 	case Departed:
 		r.Departed, err = m.Term, g.depart(call.From, m.Term)

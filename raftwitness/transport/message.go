@@ -26,6 +26,8 @@ type (
 	Connect struct{}
 	// Introduce only makes the voters known to each other.
 	Introduce struct{}
+	// Probe asks whether the called voter could vote now. Older versions take it for Introduce.
+	Probe struct{}
 	// Ask asks who answers at this address. The caller isn't verified. Rival, if not empty, is the
 	// nonce of another run that speaks as the called server; see [incarnation.Statement].
 	Ask struct{ Rival string }
@@ -45,6 +47,7 @@ type (
 
 func (Connect) put(*hello)              {}
 func (Introduce) put(h *hello)          { h.Meet = true }
+func (Probe) put(h *hello)              { h.Meet, h.Probe = true, true }
 func (m Ask) put(h *hello)              { h.Ask, h.Rival = true, m.Rival }
 func (AskAlarms) put(h *hello)          { h.Ask, h.Alarms = true, true }
 func (m Departed) put(h *hello)         { h.Departed = m.Term }
@@ -81,6 +84,7 @@ type hello struct {
 	Authority []byte            `json:"authority,omitempty"`
 	Rival     string            `json:"rival,omitempty"`
 	Alarms    bool              `json:"alarms,omitempty"`
+	Probe     bool              `json:"probe,omitempty"`
 }
 
 // message is the message in the hello. No version sends several in one. If a caller does, the one
@@ -99,6 +103,8 @@ func (h hello) message() Message {
 		return AskAlarms{}
 	case h.Ask:
 		return Ask{h.Rival}
+	case h.Meet && h.Probe:
+		return Probe{}
 	case h.Meet:
 		return Introduce{}
 	}
@@ -126,8 +132,22 @@ type Reply struct {
 	Clock time.Time `json:"clock,omitzero"`
 	// Alarms answers AskAlarms, in place of Claim: both would be too long.
 	Alarms json.RawMessage `json:"alarms,omitempty"`
+	// Health answers Probe. Versions that don't know that message leave it out.
+	Health Health `json:"health,omitzero"`
 	// Role is that of the voter that answers, by its certificate.
 	Role pki.Role `json:"-"`
+}
+
+// Health is a voter's own view of whether it can vote.
+type Health struct {
+	// Problem is why its vote can't be counted on; "" if it can.
+	Problem string `json:"problem,omitempty"`
+	// Warning is a fault that doesn't prevent a vote now.
+	Warning string `json:"warning,omitempty"`
+	// Unwritable: its disk rejects writes.
+	Unwritable bool `json:"unwritable,omitempty"`
+	// Hears has the names of the data nodes that a witness has recently heard from.
+	Hears []string `json:"hears,omitempty"`
 }
 
 const (

@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	// diskEvery is how often the witness checks its disk, which it doesn't write to while nothing
-	// changes.
+	// diskEvery is how often the witness checks its free space.
 	diskEvery = 5 * time.Second
 	// A witness has a few small files. With this much left, there is time to make room.
 	lowBytes, lowInodes = 32 << 20, 256

@@ -99,7 +99,10 @@ func seen(c statuspage.Cluster, r *record.Record, s raftwitness.Status, self str
 			c.Why = []string{"an operator has paused automatic failover (shimctl resume)"}
 		}
 	}
-	c.IfLost, c.Machines, c.Links = sit.IfLost(), machines(r, s, sit), links(sit)
+	if s.Void == "" {
+		c.Why = append(c.Why, probeFindings(s, sit)...)
+	}
+	c.IfLost, c.Machines, c.Links = sit.IfLost(), machines(r, s, sit), links(s, sit)
 	c.Facts = []statuspage.Fact{
 		{Name: "cluster", Value: c.ID}, {Name: "mode", Value: r.Mode()}, {Name: "epoch", Value: fmt.Sprint(r.Epoch)},
 		{Name: "Raft leader", Value: cmp.Or(s.LeaderName, "none")}, {Name: "Raft term", Value: fmt.Sprint(s.Term)},
@@ -121,9 +124,24 @@ func situation(r *record.Record, s raftwitness.Status, self string) statuspage.S
 	// is about to take over, or can't.
 	standbyLeads := led && s.LeaderName == sit.Standby
 	sit.Serving = led && !standbyLeads
-	sit.Armed = sit.Serving && r.Paired() && !r.Paused
+	sit.Armed = sit.Serving && r.Paired() && !r.Paused &&
+		s.Probes[self].Problem == "" && s.Probes[sit.Standby].Problem == ""
 	sit.Away[r.Primary], sit.Away[sit.Standby] = !sit.Serving, !standbyLeads && (!led || r.Solo())
 	return sit
+}
+
+// probeFindings lists the problems and warnings of this witness and of the standby.
+func probeFindings(s raftwitness.Status, sit statuspage.Situation) []string {
+	var all []string
+	add := func(who, finding string) {
+		if finding != "" {
+			all = append(all, who+": "+finding)
+		}
+	}
+	add("this witness can't vote", s.Probes[sit.Witness].Problem)
+	add("the standby "+sit.Standby+" can't be elected", s.Probes[sit.Standby].Problem)
+	add("warning about this witness", s.Probes[sit.Witness].Warning)
+	return all
 }
 
 func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) []statuspage.Machine {
@@ -133,6 +151,9 @@ func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) 
 		switch {
 		case member.Role == record.Witness:
 			m.Role, m.Witness = "witness", true
+			if problem := s.Probes[member.Name].Problem; problem != "" {
+				m.State, m.Health = statuspage.Bad, problem
+			}
 		case !sit.Serving && sit.Away[member.Name]:
 			m.State, m.Role = statuspage.Bad, "silent"
 		case member.Name == r.Primary:
@@ -148,11 +169,16 @@ func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) 
 	return all
 }
 
-func links(sit statuspage.Situation) []statuspage.Link {
+func links(s raftwitness.Status, sit statuspage.Situation) []statuspage.Link {
 	all := []statuspage.Link{
 		{From: sit.Primary, To: sit.Standby, State: statuspage.Good, Text: "copies"},
 		{From: sit.Primary, To: sit.Witness, State: statuspage.Good, Text: "votes"},
 		{From: sit.Standby, To: sit.Witness, State: statuspage.Unknown, Text: "for elections"},
+	}
+	if p, tested := s.Probes[sit.Standby]; p.Reachable {
+		all[2].State = statuspage.Good
+	} else if tested {
+		all[2].State, all[2].Text = statuspage.Bad, "no contact"
 	}
 	switch {
 	case !sit.Serving:

@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/internal/record"
 	"kineshim/internal/service"
 	"kineshim/raftwitness/join"
@@ -165,6 +166,7 @@ func (o Options) visit(ctx context.Context, t join.Token, s setup, stdout io.Wri
 			fmt.Fprintf(stdout, "  write %s:\n      %s\n", s.Path, bytes.ReplaceAll(bytes.TrimSpace(s.Text), []byte("\n"), []byte("\n      ")))
 		}
 		fmt.Fprintf(stdout, "  keep its identity and its certificate in %s\n", v.Dir)
+		warnIfVolatile(v.Dir, stdout)
 		return nil
 	}
 	e, _, err := v.Join(ctx)
@@ -226,6 +228,12 @@ func (s setup) start(ctx context.Context, stdout io.Writer) error {
 	return nil
 }
 
+func warnIfVolatile(dir string, stdout io.Writer) {
+	if why := fsutil.VolatileWarning(dir); why != "" {
+		fmt.Fprintf(stdout, "Warning about this witness: %s.\n", why)
+	}
+}
+
 // save makes this witness a member of the enrolment's cluster.
 func save(cfg config.Witness, e member.Enrolment, stdout io.Writer) error {
 	if !member.IsClusterID(e.Identity.ClusterID) { // it becomes the name of a directory
@@ -238,6 +246,7 @@ func save(cfg config.Witness, e member.Enrolment, stdout io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(stdout, "joined cluster %s as %s\n", e.Identity.ClusterID, e.Identity.ServerID)
+	warnIfVolatile(dir, stdout)
 	if renewed {
 		fmt.Fprintf(stdout, "%s is void from now on. Start raftwitness, or restart it if it is running.\n", old.ServerID)
 	}

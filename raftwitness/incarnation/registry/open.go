@@ -13,9 +13,9 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
+	"kineshim/raftwitness/storage"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // createdFile marks a directory that has held a Raft log, and names the voter.
@@ -29,7 +29,7 @@ var logKey = []byte("kineshim.log")
 type Files struct {
 	Dir       string
 	Identity  member.Identity
-	Log       *raftboltdb.BoltStore
+	Log       *storage.Store
 	Snapshots raft.SnapshotStore
 	// Create writes the first entry of a new log: the voters that the cluster was founded with.
 	Create func() error
@@ -116,9 +116,9 @@ func (f Files) foreign(owner string) error {
 	return fmt.Errorf("the Raft log in %s is that of voter %s, but this is %s: move it away", f.Dir, owner, f.Identity.ServerID)
 }
 
-func readLogID(store *raftboltdb.BoltStore) (string, error) {
+func readLogID(store *storage.Store) (string, error) {
 	b, err := store.Get(logKey)
-	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if errors.Is(err, storage.ErrNotFound) {
 		return "", nil
 	}
 	return string(b), err

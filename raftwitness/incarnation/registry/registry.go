@@ -176,8 +176,10 @@ func (r *Registry) keep(server string, s *incarnation.Statement) {
 // Accept judges a claim, and remembers it if it contradicts nothing. A new run is on disk when
 // Accept returns "" and nil.
 func (r *Registry) Accept(server string, c incarnation.Claim) (b incarnation.Breach, why string, err error) {
-	r.file.Lock() // only Stored may change anything while the file is written
-	defer r.file.Unlock()
+	if k := r.Of(server); c.Log != "" && (c.Log != k.Log || c.Run > k.Run) { // other hellos must not wait for the disk
+		r.file.Lock()
+		defer r.file.Unlock()
+	}
 	r.mu.Lock()
 	old := r.now.Others[server]
 	b, why = old.Judge(c)

@@ -1,0 +1,28 @@
+package fsutil
+
+import (
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestVolatileWarning_ByFileSystem(t *testing.T) {
+	for magic, want := range map[uint32]string{
+		unix.TMPFS_MAGIC: "tmpfs", unix.RAMFS_MAGIC: "ramfs", unix.OVERLAYFS_SUPER_MAGIC: "overlay",
+		unix.EXT4_SUPER_MAGIC: "", unix.BTRFS_SUPER_MAGIC: "",
+	} {
+		if got := volatileWarning(magic); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%#x: %q, want %q", magic, got, want)
+		}
+	}
+}
+
+func TestVolatileWarning_DirectoryThatDoesNotExistYet(t *testing.T) {
+	if VolatileWarning("/dev/shm") == "" {
+		t.Skip("/dev/shm is not a tmpfs")
+	}
+	if got := VolatileWarning("/dev/shm/kineshim-missing/cluster"); !strings.Contains(got, "tmpfs") {
+		t.Errorf("%q", got)
+	}
+}
