@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"kineshim/internal/hostcache"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
@@ -56,7 +57,9 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 }
 
 // open starts the voter of the membership.
-func (m membership) open(l *transport.Listener, alarms func() []byte, log *slog.Logger) (*raftwitness.Node, error) {
+func (m membership) open(
+	l *transport.Listener, hosts *hostcache.Cache, alarms func() []byte, log *slog.Logger,
+) (*raftwitness.Node, error) {
 	if m.err != nil {
 		return nil, m.err
 	}
@@ -64,5 +67,8 @@ func (m membership) open(l *transport.Listener, alarms func() []byte, log *slog.
 	if err != nil {
 		return nil, err
 	}
-	return raftwitness.Open(raftwitness.Config{Dir: m.id.LogDir(m.dir, m.dir), Identity: m.id, Credentials: credentials, Listener: l, Alarms: alarms, Log: log})
+	return raftwitness.Open(raftwitness.Config{
+		Dir: m.id.LogDir(m.dir, m.dir), Identity: m.id, Credentials: credentials, Listener: l, Alarms: alarms, Log: log,
+		Dial: hosts.DialTimeout,
+	})
 }

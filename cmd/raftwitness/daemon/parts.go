@@ -15,6 +15,7 @@ import (
 
 	"kineshim/internal/alarm"
 	"kineshim/internal/config"
+	"kineshim/internal/hostcache"
 	"kineshim/internal/monitor"
 	"kineshim/internal/service"
 	"kineshim/internal/version"
@@ -33,6 +34,7 @@ type witness struct {
 	systemd *service.Notifier
 	started time.Time
 	disk    *diskWatch
+	hosts   *hostcache.Cache
 	// listener is the port that all voters share.
 	listener *transport.Listener
 	// web is where Prometheus asks; nil: nowhere.
@@ -84,9 +86,11 @@ func (w *witness) parts() []part {
 	return []part{
 		{"disk watch", w.startDiskWatch}, // first: voters write when they start
 		{"scheduling priority", w.startPriority},
+		{"own addresses", w.awaitOwnAddresses},
 		{"Raft port", w.startPort},
 		{"http_listen", w.openWeb}, // before the voters, which a wrong address would only interrupt
 		{"voters", w.startVoters},
+		{"host addresses", w.startHostCache},
 		{"health pages and metrics", w.startWeb},
 		{"alarms", w.startAlarms},
 		{"liveness check", w.startLivenessCheck},
@@ -98,6 +102,9 @@ func (w *witness) run(ctx context.Context) error {
 	defer w.fail(nil)
 	for _, p := range w.parts() {
 		stop, err := p.start(ctx)
+		if errors.Is(err, context.Canceled) { // stopped while waiting for DNS
+			break
+		}
 		if err != nil {
 			return err
 		}
@@ -139,7 +146,7 @@ func (w *witness) startPriority(context.Context) (stop func(), err error) {
 }
 
 func (w *witness) startPort(ctx context.Context) (stop func(), err error) {
-	ln, err := transport.Listen(ctx, w.cfg.Listen)
+	ln, err := w.hosts.Listen(ctx, w.cfg.Listen, transport.Listen)
 	if err != nil {
 		return nil, err
 	}
@@ -147,11 +154,11 @@ func (w *witness) startPort(ctx context.Context) (stop func(), err error) {
 	return func() { w.listener.Close() }, nil
 }
 
-func (w *witness) openWeb(context.Context) (stop func(), err error) {
+func (w *witness) openWeb(ctx context.Context) (stop func(), err error) {
 	if w.cfg.HTTPListen == "" {
 		return nil, nil
 	}
-	if w.web, err = net.Listen("tcp", w.cfg.HTTPListen); err != nil {
+	if w.web, err = w.hosts.Listen(ctx, w.cfg.HTTPListen, hostcache.ListenTCP); err != nil {
 		return nil, fmt.Errorf("http_listen: %w", err)
 	}
 	return func() { w.web.Close() }, nil
@@ -165,7 +172,7 @@ func (w *witness) startVoters(context.Context) (stop func(), err error) {
 		log := w.log.With("cluster", m.cluster)
 		var n *raftwitness.Node
 		teller := w.newTeller(m, func() *raftwitness.Node { return n })
-		n, err := m.open(w.listener, teller.Answer, log)
+		n, err := m.open(w.listener, w.hosts, teller.Answer, log)
 		if err != nil {
 			err = service.ExplainAccess(err, w.cfg.DataDir)
 			log.Error("not voting in this cluster", "as", m.id.ServerID, "error", err)
