@@ -105,6 +105,7 @@ func (a *Agent) localInput(now time.Time, rec *record.Record) decide.Local {
 		if !l.obsAt.IsZero() {
 			in.LSN = max(l.obs.ReceiveLSN, l.obs.ReplayLSN)
 		}
+		in.UpstreamUnclear = in.UpstreamUnclear || l.obs.PeerMoved
 		in.Streaming, in.SettingsTooSmall = l.unstreamedSince.IsZero(), l.replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = since(now, l.unstreamedSince), l.walRemoved
 	case decide.Primary:

@@ -27,8 +27,13 @@ type Config struct {
 	// MaxConnections limits the concurrent connections, of which a single address gets three
 	// quarters. Further ones are closed at once.
 	MaxConnections int
-	Log            *slog.Logger
+	// Dial connects to a server, whose host may be a name; nil: with the system's resolver.
+	Dial DialFunc
+	Log  *slog.Logger
 }
+
+// DialFunc opens a TCP connection to host:port with the given dialer.
+type DialFunc func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error)
 
 const (
 	// checkEvery and checkTimeout: a hanging server is found within fall checks. /readyz queries
@@ -73,7 +78,7 @@ func New(cfg Config) (*Balancer, error) {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			return nil, fmt.Errorf("balancer: %w", err)
 		}
-		b.servers = append(b.servers, newServer(addr, cfg.TLS, cfg.Log))
+		b.servers = append(b.servers, newServer(addr, cfg.TLS, cfg.Dial, cfg.Log))
 	}
 	return b, nil
 }

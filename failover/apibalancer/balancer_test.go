@@ -205,7 +205,7 @@ func TestHealthNeedsSeveralChecksToChange(t *testing.T) {
 
 func TestConnectionsToABadServerAreDrainedIfAnotherIsGood(t *testing.T) {
 	mk := func() (*server, net.Conn) {
-		s := newServer("127.0.0.1:1", nil, slog.New(slog.DiscardHandler))
+		s := newServer("127.0.0.1:1", nil, nil, slog.New(slog.DiscardHandler))
 		client, ours := net.Pipe()
 		up, _ := net.Pipe()
 		s.add(ours, up)

@@ -15,9 +15,10 @@ import (
 
 // server is one API server and the connections to it.
 type server struct {
-	addr   string
-	client *http.Client
-	log    *slog.Logger
+	addr    string
+	connect DialFunc
+	client  *http.Client
+	log     *slog.Logger
 
 	mu     sync.Mutex // guards the fields below
 	health health
@@ -55,17 +56,27 @@ func (h *health) note(now time.Time, err error) bool {
 	return true
 }
 
-func newServer(addr string, conf *tls.Config, log *slog.Logger) *server {
+func newServer(addr string, conf *tls.Config, connect DialFunc, log *slog.Logger) *server {
+	if connect == nil {
+		connect = func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+			return d.DialContext(ctx, "tcp", address)
+		}
+	}
 	if conf == nil {
 		conf = &tls.Config{InsecureSkipVerify: true}
 	}
 	return &server{
-		addr: addr, log: log.With("server", addr), open: map[net.Conn]net.Conn{},
+		addr: addr, connect: connect, log: log.With("server", addr), open: map[net.Conn]net.Conn{},
 		client: &http.Client{
 			Timeout: checkTimeout,
 			// A new connection for each check, because the check is whether one can be made. No
 			// proxy from the environment.
-			Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true, TLSHandshakeTimeout: checkTimeout},
+			Transport: &http.Transport{
+				TLSClientConfig: conf, DisableKeepAlives: true, TLSHandshakeTimeout: checkTimeout,
+				DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+					return connect(ctx, &net.Dialer{Timeout: checkTimeout}, address)
+				},
+			},
 		},
 	}
 }
@@ -153,7 +164,7 @@ func (s *server) local() bool {
 // wait for it again and again.
 func (s *server) dial(ctx context.Context) (net.Conn, error) {
 	d := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAliveConfig}
-	conn, err := d.DialContext(ctx, "tcp", s.addr)
+	conn, err := s.connect(ctx, &d, s.addr)
 	if err != nil && ctx.Err() == nil {
 		s.mu.Lock()
 		changed := !s.health.bad && s.health.note(time.Now(), err)

@@ -36,6 +36,8 @@ type Observation struct {
 	ReplayPaused    bool
 	SettingTooSmall string
 	WalReceiver     WalReceiver
+	// PeerMoved: a standby doesn't stream, and the peer's name has a new address. Follow applies it.
+	PeerMoved bool
 	// Standbys are the connected replication clients, including kineshim's own acknowledger and a
 	// running clone.
 	Standbys []Standby
@@ -186,6 +188,7 @@ func (s *Server) Observe(ctx context.Context) (Observation, error) {
 		s.monitor.drop()
 		return Observation{}, fmt.Errorf("observe: %w", err)
 	}
+	o.PeerMoved = o.InRecovery && o.WalReceiver.Status != "streaming" && s.peerMoved()
 	return o, nil
 }
 

@@ -23,6 +23,8 @@ type Server struct {
 	// secrets are Config.Secrets, or what has taken their place. peerSecrets are those of them that
 	// the peer accepted last.
 	secrets, peerSecrets atomic.Pointer[Secrets]
+	// upstreamAddress is the peer's address in upstream.conf; see peerAddress.
+	upstreamAddress atomic.Pointer[string]
 	// confinement restricts PostgreSQL's programs.
 	confinement *confinement
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
 	"syscall"
@@ -76,7 +75,15 @@ func (s *Server) setUpstream(ctx context.Context) error {
 	if err := s.writeConfig(s.upstreamPassfile(), s.renderPassfile()); err != nil {
 		return err
 	}
-	return s.writeConfig(s.upstreamPath(), s.renderUpstream(s.peerAddress(ctx)))
+	address := s.peerAddress(ctx)
+	s.upstreamAddress.Store(&address)
+	return s.writeConfig(s.upstreamPath(), s.renderUpstream(address))
+}
+
+// peerMoved reports whether the peer's name has another address than the walreceiver was given.
+func (s *Server) peerMoved() bool {
+	given, known := s.upstreamAddress.Load(), s.cfg.Hosts.Known(s.cfg.Peer.Host)
+	return given != nil && len(known) > 0 && known[0].String() != *given
 }
 
 // clearUpstream removes the password first: a walreceiver that starts afterwards can't connect.
@@ -96,23 +103,12 @@ func (s *Server) peerAddress(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveWithin)
 	defer cancel()
-	addrs, err := net.DefaultResolver.LookupHost(ctx, s.cfg.Peer.Host)
-	if err != nil || len(addrs) == 0 {
+	addrs, err := s.cfg.Hosts.Lookup(ctx, s.cfg.Peer.Host)
+	if err != nil {
 		s.log.Warn("can't resolve the peer's name", "host", s.cfg.Peer.Host, "error", err)
 		return ""
 	}
-	return preferred(addrs)
-}
-
-// preferred returns the address at which a server listens that was given the name: the first IPv4
-// address, as in net.Listen, or else the first.
-func preferred(addrs []string) string {
-	for _, a := range addrs {
-		if ip, err := netip.ParseAddr(a); err == nil && ip.Is4() {
-			return a
-		}
-	}
-	return addrs[0]
+	return addrs[0].String()
 }
 
 // reload makes the server read its configuration again, after undoing ALTER SYSTEM.

@@ -40,7 +40,9 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 	options := kineshim.Options{
 		Node: n.cfg.Name, Gate: n.agent.Gate(), Router: n.agent, HeaderInfo: n.headerInfo, Log: n.log,
 		MaxRequestBytes: n.cfg.Native.MaxRequestBytes, MaxWait: n.cfg.MaxWait, Answered: n.metrics.Answered, Streamed: n.metrics.Streamed,
-		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(n.peerCredentials())},
+		DialOptions: []grpc.DialOption{
+			grpc.WithTransportCredentials(n.peerCredentials()), grpc.WithContextDialer(n.hosts.DialContext),
+		},
 	}
 	if n.cfg.Engine == config.EngineKine {
 		options.Engine = KineEngine
@@ -89,9 +91,9 @@ func etcdID(name string) uint64 {
 
 // dialPeer connects to the other data node.
 func (n *node) dialPeer() (*grpc.ClientConn, error) {
-	// The system looks the name up, in /etc/hosts too. Proxies in the environment are for webhooks.
+	// Proxies in the environment are for webhooks.
 	return grpc.NewClient("passthrough:///"+n.cfg.Members[n.cfg.Other()].Peer, grpc.WithNoProxy(),
-		grpc.WithTransportCredentials(n.peerCredentials()),
+		grpc.WithTransportCredentials(n.peerCredentials()), grpc.WithContextDialer(n.hosts.DialContext),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: peerBackoff / 4, Multiplier: 1.6, MaxDelay: peerBackoff},
 			MinConnectTimeout: time.Second,

@@ -3,13 +3,13 @@ package daemon
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"time"
 
 	"kineshim/failover"
 	"kineshim/failover/decide"
+	"kineshim/internal/hostcache"
 	"kineshim/internal/monitor"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/statuspage"
@@ -20,11 +20,11 @@ import (
 
 // startMonitor serves health checks, metrics and the status page, if configured. It stops after the agent, so that a
 // node that is shutting down reports that.
-func (n *node) startMonitor(context.Context) (stop func() error, err error) {
+func (n *node) startMonitor(ctx context.Context) (stop func() error, err error) {
 	if n.cfg.HTTPListen == "" {
 		return nil, nil
 	}
-	ln, err := net.Listen("tcp", n.cfg.HTTPListen)
+	ln, err := n.hosts.Listen(ctx, n.cfg.HTTPListen, hostcache.ListenTCP)
 	if err != nil {
 		return nil, fmt.Errorf("http_listen: %w", err)
 	}
