@@ -132,6 +132,7 @@ func (s *Server) renderConf(started bool) []byte {
 	for _, r := range s.minimums.raise(s.cfg.Settings) {
 		put(r.Name, fmt.Sprint(r.To))
 	}
+	fmt.Fprintf(&b, "include_if_exists %s\n", confQuote(s.walLimitPath()))
 	fmt.Fprintf(&b, "include %s\n", confQuote(s.upstreamPath()))
 	return []byte(b.String())
 }
