@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -26,6 +27,7 @@ func newSystemd(t *testing.T) (s systemd, env []string) {
 	path := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	must(t, err)
+	must(t, os.Chmod(path, 0o666)) // a data node runs as another user
 	s = systemd{t, make(chan string, saidBound)}
 	done := make(chan struct{})
 	go func() {
