@@ -29,6 +29,10 @@ func (s *Server) rehearseAdopt(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
+	// A node without data has never started its own server.
+	if err := errors.Join(s.prepareDirs(), s.makeOwnDir(trial.cfg.StateDir)); err != nil {
+		return err
+	}
 	defer func() {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpWithin)
 		defer cancel()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -69,6 +70,25 @@ func TestUnconfinedPostgreSQLIsReported(t *testing.T) {
 		}
 		if n := strings.Count(log.String(), "can't keep PostgreSQL from reading the cluster's keys"); n != c.want {
 			t.Errorf("%s: %d warnings, want %d: %s", name, n, c.want, log.String())
+		}
+	}
+}
+
+func TestConfinement_Needed(t *testing.T) {
+	private := t.TempDir()
+	in := func(name string) string { return filepath.Join(private, name) }
+	for _, dir := range []string{"pgdata.next", "pgdata.any", "pgdatabase", "tls", "disk/pg", "sock"} {
+		check(t, "mkdir", os.MkdirAll(in(dir), 0o700))
+	}
+	check(t, "link", errors.Join(os.Symlink("disk/pg", in("pgdata")), os.Symlink(".", in("pgdata.up")),
+		os.Symlink(in("tls"), in("sock/upgrade"))))
+	c := &confinement{private: private, dataDir: in("pgdata"), others: []string{in("sock/upgrade")}}
+	needed := c.needed()
+	for name, want := range map[string]bool{
+		"pgdata.next": true, "pgdata.any": true, "disk/pg": true, "pgdatabase": false, "tls": false, ".": false,
+	} {
+		if slices.Contains(needed, in(name)) != want {
+			t.Errorf("%s is accessible: %t, want %t", name, !want, want)
 		}
 	}
 }
