@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -62,5 +63,30 @@ func TestChangedPasswordsAreNotLogged(t *testing.T) {
 	n.value(ctx, `SELECT 'afterwards'`)
 	if log := readAll(t, n.logPath()); strings.Contains(log, "SCRAM-SHA-256$") || !strings.Contains(log, "afterwards") {
 		t.Error("the log has a password's verifier, or no statements at all")
+	}
+}
+
+// After a crash, a standby accepts sessions before it has replayed the change again. By then an
+// older version has forgotten the old passwords.
+func TestStart_WaitsForReplayOfPasswordChange(t *testing.T) {
+	ctx := testContext(t)
+	a, b := pair(t, ctx)
+	both, next := a.Secrets(), NewSecrets()
+	next.Kine, both.Next = both.Kine, &next
+	a.SetSecrets(both)
+	b.SetSecrets(both)
+	a.sql(ctx, `CREATE TABLE filler AS SELECT generate_series(1, 600000) AS n`)
+	check(t, "change the passwords", a.ChangePasswords(ctx))
+	eventually(t, ctx, "the standby has the new passwords", func() bool { return b.FollowPasswords(ctx) == nil })
+	check(t, "crash", b.StopImmediate(ctx))
+	check(t, "start with the new passwords only", b.Start(ctx, nil))
+}
+
+func TestStart_ReportsWrongPasswordsAfterReplay(t *testing.T) {
+	ctx := testContext(t)
+	n := newNode(t, freePort(t), 1).withData(ctx)
+	n.SetSecrets(NewSecrets())
+	if err := n.Start(ctx, nil); SQLState(err) != wrongPassword || errors.Is(err, ErrWALMissing) {
+		t.Errorf("got %v, want a refused password", err)
 	}
 }

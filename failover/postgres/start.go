@@ -190,7 +190,7 @@ func (s *Server) awaitSession(ctx context.Context, c *child, h *recoveryStall, r
 			return true, nil
 		}
 		switch SQLState(last) {
-		case "28P01", "28000":
+		case "28000":
 			return false, fmt.Errorf("the database has other passwords or roles: %w", last)
 		case undefinedFile:
 			return false, fmt.Errorf("postgresql accepts no session: %w", last)
@@ -202,6 +202,11 @@ func (s *Server) awaitSession(ctx context.Context, c *child, h *recoveryStall, r
 			report("replaying WAL: "+p.does, 0, 0)
 		}
 		err := h.look(p, time.Now())
+		// After a crash, replay restarts from the last restartpoint, and may accept sessions before it
+		// has reached a change of passwords. They are only wrong once all WAL is replayed.
+		if err != nil && SQLState(last) == wrongPassword {
+			return false, fmt.Errorf("the database has other passwords or roles: %w", last)
+		}
 		// The log is the only place that tells the two apart.
 		if errors.Is(err, ErrWALMissing) && strings.Contains(s.logSince(c.logFrom), "consistent recovery state reached") {
 			err = fmt.Errorf("%w: %w", ErrSnapshotPending, err)
