@@ -151,7 +151,7 @@ func TestAuthorityIsRenewedOnDemand(t *testing.T) {
 		if !a.Equal(b) || !a.Supersedes(old) {
 			t.Error("the data nodes have not the same new authority")
 		}
-		r.awaitNewPasswords(t, before)
+		r.awaitPasswords(t, before)
 		for _, node := range cluster.Nodes { // as they begin with it after a restart
 			must(t, r.KillNode(node))
 			r.start(t, node)
@@ -283,36 +283,36 @@ func (r *rig) privateKeys(t *testing.T) map[string]string {
 	return keys
 }
 
-// awaitNewPasswords returns when both data nodes have others than before.
-func (r *rig) awaitNewPasswords(t *testing.T, before postgres.Secrets) {
+// awaitPasswords returns when both data nodes have the wanted passwords and no others.
+func (r *rig) awaitPasswords(t *testing.T, want postgres.Secrets) {
 	t.Helper()
-	r.eventually(t, "both have PostgreSQL's new passwords", func(context.Context) error {
+	r.eventually(t, "both data nodes have the passwords", func(context.Context) error {
 		a, b := r.secrets(t, cluster.A), r.secrets(t, cluster.B)
-		if a != b || a.Next != nil || a.Superuser == before.Superuser || a.Replication == before.Replication {
-			return fmt.Errorf("%+v and %+v, before %+v", a, b, before)
+		want.Authority = a.Authority
+		if a != want || b != want {
+			return fmt.Errorf("%+v and %+v, want %+v", a, b, want)
 		}
 		return nil
 	})
 }
 
-// The primary dies as soon as the standby knows the next passwords. The new primary completes the
-// change, and the old one can still follow it.
-func TestPasswordsChangeAcrossAFailover(t *testing.T) {
+// An older version began to rotate the passwords, and its primary died once the standby knew the
+// next ones. The new primary completes the rotation, and the old one can still follow it.
+func TestPasswordRotation_FinishesAfterFailover(t *testing.T) {
 	scenario(t, func(t *testing.T, r *rig, l *load) {
 		p := r.primary(t)
 		standby := cluster.Other(p)
-		before := r.secrets(t, standby)
-		renewal := exec.CommandContext(t.Context(), lab.binaries.Shimctl, "--socket", r.SocketPath(p), "certificates", "renew")
-		must(t, renewal.Start())
-		for t.Context().Err() == nil && r.secrets(t, standby).Next == nil && r.secrets(t, standby).Superuser == before.Superuser {
-			time.Sleep(100 * time.Microsecond)
-		}
+		both, next := r.secrets(t, p), postgres.NewSecrets()
+		next.Kine, both.Next = both.Kine, &next
+		must(t, r.KillNode(standby))
+		must(t, enrol.SaveSecrets(r.DataDir(standby), both))
+		r.start(t, standby)
+		r.waitArmed(t)
 		must(t, r.KillNode(p))
-		_ = renewal.Wait() // its node has gone
-		t.Logf("the old primary has begun: %t, and completed: %t", r.secrets(t, p).Next != nil, r.secrets(t, p).Superuser != before.Superuser)
+		must(t, enrol.SaveSecrets(r.DataDir(p), both))
 		l.waitPrimaryIs(t, standby)
 		r.start(t, p)
-		r.awaitNewPasswords(t, before)
+		r.awaitPasswords(t, next)
 		r.waitArmed(t)
 	})
 }

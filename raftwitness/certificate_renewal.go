@@ -20,6 +20,9 @@ const (
 	// checkShort is how often it checks a certificate that is valid for less than shortLife.
 	checkShort = time.Second
 	shortLife  = time.Hour
+	// askClockEvery is how often a witness asks the data nodes for the time, even if its own clock
+	// says that nothing is due. That clock may be years behind.
+	askClockEvery = time.Hour
 	// renewalLine is the log line that is repeated only for another reason.
 	renewalLine = "renewal"
 )
@@ -42,11 +45,15 @@ func (n *Node) renewCertificates(ctx context.Context) {
 	}
 	said, shown := loglimit.New(loglimit.Once), map[string]pki.Validity{}
 	first := n.cfg.Credentials.Validity()
+	// The first check waits, so that it doesn't compete with the election after a power cut.
+	askClock := time.Now().Add(checkCertificate)
 	for ctx.Err() == nil {
 		n.exchangeCertificates(shown, first)
-		if n.cfg.Certify == nil && n.due() && n.registry.Void() == nil {
+		if n.cfg.Certify == nil && (n.due(time.Now()) || time.Now().After(askClock)) && n.registry.Void() == nil {
+			askClock = time.Now().Add(askClockEvery)
 			err := n.renew()
 			switch {
+			case errors.Is(err, errNotDue):
 			case err == nil:
 				n.cfg.Log.Info("this voter's certificate was renewed", "ends", n.cfg.Credentials.Validity().NotAfter)
 				said.Forget(renewalLine)
@@ -69,9 +76,9 @@ func (n *Node) renewCertificates(ctx context.Context) {
 	}
 }
 
-func (n *Node) due() bool {
+func (n *Node) due(now time.Time) bool {
 	c := n.cfg.Credentials
-	return c.Validity().Due(time.Now()) || c.Outdated()
+	return c.Due(now) || c.Outdated()
 }
 
 func (n *Node) lookAgain() time.Duration {
@@ -109,11 +116,17 @@ func (n *Node) exchangeCertificates(shown map[string]pki.Validity, first pki.Val
 	}
 }
 
-// renew asks each data node in turn for a new certificate.
+// errNotDue reports that the certificate needs no renewal by a data node's clock.
+var errNotDue = errors.New("the certificate is not due for renewal")
+
+// renew asks each data node in turn for a new certificate, if one is due by that node's clock.
 func (n *Node) renew() error {
 	var errs []error
 	for _, p := range n.peers() {
 		if p.Role != record.Data {
+			continue
+		}
+		if !n.due(n.clockOf(p.Member)) {
 			continue
 		}
 		err := n.cfg.Credentials.Renew(func(request []byte) ([]byte, error) {
@@ -125,7 +138,16 @@ func (n *Node) renew() error {
 		}
 		errs = append(errs, fmt.Errorf("ask %s: %w", p.Name, err))
 	}
-	return errors.Join(errs...)
+	return cmp.Or(errors.Join(errs...), errNotDue)
+}
+
+// clockOf returns the member's time, or this voter's own if the member doesn't tell.
+func (n *Node) clockOf(m record.Member) time.Time {
+	r, err := n.send(m, transport.Ask{})
+	if err != nil || r.Clock.IsZero() {
+		return time.Now()
+	}
+	return r.Clock
 }
 
 // Certificates has, by name, how long the newest known certificate of each voter is valid. It is

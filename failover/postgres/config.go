@@ -46,11 +46,11 @@ type Secrets struct {
 	Superuser   string `json:"superuser"`
 	Replication string `json:"replication"`
 	Kine        string `json:"kine"`
-	// Next take the place of Superuser and Replication in a change that is under way; nil: there is
-	// none.
+	// Next take the place of Superuser and Replication in a change that an older version has begun;
+	// nil: there is none.
 	Next *Secrets `json:"next,omitempty"`
-	// Authority is the fingerprint of the cluster's certificate authority for which they were made;
-	// "": the first one. Whoever has had the key of an older one may know older passwords.
+	// Authority is the fingerprint of the cluster's certificate authority; "": the first one. Older
+	// versions change the passwords if it is out of date.
 	Authority string `json:"authority,omitempty"`
 }
 

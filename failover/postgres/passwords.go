@@ -12,10 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// The passwords of the roles that connect over the network can change while both nodes run. Until
-// both databases have the new ones, each node knows both, and every session tries the next ones if
-// the present ones are wrong. KineRole connects through the socket only, which nobody else can
-// reach, and keeps its own.
+// Older versions rotate the passwords of the roles that connect over the network, and this file
+// completes a rotation that one of them has begun. Until both databases have the new passwords, each
+// node knows both, and every session tries the next ones if the present ones are wrong.
 
 // wrongPassword is the SQLSTATE of a refused login.
 const wrongPassword = "28P01"
@@ -89,6 +88,31 @@ func (s *Server) ChangePasswords(ctx context.Context) error {
 	}
 	s.secrets.CompareAndSwap(now, now.Next) // unless another primary has sent others in the meantime
 	return nil
+}
+
+// ConfirmPasswords completes a change on a primary whose database has the next passwords already,
+// and reports whether the change is complete.
+func (s *Server) ConfirmPasswords(ctx context.Context) (bool, error) {
+	now := s.secrets.Load()
+	if now.Next == nil {
+		return true, nil
+	}
+	session, own, err := s.tryPasswords(ctx, false, Superuser, "postgres", nil)
+	if err != nil {
+		return false, fmt.Errorf("check the passwords: %w", err)
+	}
+	CloseSession(session)
+	return own == now.Next && s.secrets.CompareAndSwap(now, now.Next), nil
+}
+
+// PeerHasNextPasswords reports whether a change in progress has reached the peer's database.
+func (s *Server) PeerHasNextPasswords(ctx context.Context) (bool, error) {
+	session, atPeer, err := s.tryPasswords(ctx, true, ReplicationRole, "postgres", nil)
+	if err != nil {
+		return false, fmt.Errorf("check the peer's passwords: %w", err)
+	}
+	CloseSession(session)
+	return atPeer.Next == nil, nil
 }
 
 // FollowPasswords completes a change on the standby: it gives up the old passwords once both

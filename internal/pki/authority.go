@@ -130,6 +130,10 @@ func (a *Authority) issue(template *x509.Certificate, pub crypto.PublicKey, life
 	if template.NotAfter.After(a.cert.NotAfter) {
 		template.NotAfter = a.cert.NotAfter
 	}
+	if !template.NotBefore.Before(template.NotAfter) {
+		return nil, fmt.Errorf("the clock says %s, after the certificate authority expires on %s: correct the clock",
+			now.UTC().Format(time.DateTime), a.cert.NotAfter.UTC().Format(time.DateOnly))
+	}
 	c, err := sign(template, a.cert, pub, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("make a certificate: %w", err)

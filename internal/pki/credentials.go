@@ -23,6 +23,8 @@ type Credentials struct {
 	changing sync.Mutex // held while trust or own, and their files, change
 	trust    atomic.Pointer[trust]
 	own      atomic.Pointer[pair]
+
+	rejections rejections
 }
 
 // ErrWrongMember reports a certificate of another member, or one that isn't from a trusted
@@ -118,10 +120,12 @@ func (c *Credentials) replace(next *pair) error {
 		return errors.New("renew the certificate: it is for another key")
 	}
 	trusted := c.trust.Load()
+	issued := ValidityOf(next.cert).issued() // by the signer's clock: a witness's own may be wrong
 	switch old := !trusted.newest(next.cert); {
+	case c.misdated(issued):
 	// A renewal of the authority may wait for months, for a member that is away. Nobody's
 	// certificate may end meanwhile.
-	case old && !ValidityOf(now.cert).Due(time.Now()):
+	case old && !ValidityOf(now.cert).Due(issued):
 		return ErrOldAuthority
 	case (old || trusted.newest(now.cert)) && !next.cert.NotAfter.After(now.cert.NotAfter):
 		return errors.New("renew the certificate: the new one ends no later than the present one")
@@ -172,6 +176,7 @@ func (c *Credentials) verify(s tls.ConnectionState, usage x509.ExtKeyUsage, acce
 	}
 	leaf := s.PeerCertificates[0]
 	if _, err := leaf.Verify(x509.VerifyOptions{Roots: c.trust.Load().pool, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: verificationTime(leaf)}); err != nil {
+		c.noteIfExpired(leaf, err)
 		return c.explainVerifyError(leaf, err, time.Now())
 	}
 	id, err := IDOf(leaf)
@@ -198,7 +203,7 @@ func (c *Credentials) explainVerifyError(leaf *x509.Certificate, err error, now 
 	case errors.As(err, &unknown):
 		return fmt.Errorf("the certificate of %q is not from this cluster's authority: it belongs to another cluster or program: %w", leaf.Subject.CommonName, err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("the certificate of %q ended on %s; by the clock here it is %s: %w",
+		return fmt.Errorf("the certificate of %q expired on %s; by the clock here it is %s: %w",
 			leaf.Subject.CommonName, leaf.NotAfter.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime), err)
 	}
 	return fmt.Errorf("the certificate of %q: %w", leaf.Subject.CommonName, err)

@@ -130,7 +130,7 @@ func TestStrangersAreRefused(t *testing.T) {
 		}, "this is cluster c1"},
 		{"expired", func() *tls.Config {
 			return enrol(t, a, idW, time.Hour, time.Now().Add(-2*time.Hour)).Client(anybody)
-		}, "ended on"},
+		}, "expired on"},
 		{"without a certificate", func() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }, "certificate"},
 		{"TLS 1.2", func() *tls.Config {
 			c := enrol(t, a, idW, time.Hour, time.Now()).Client(anybody)

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,6 +13,19 @@ import (
 type Conn struct {
 	*tls.Conn
 	Peer ID
+	// dialer, if not nil, learns whether the peer accepts its certificate; see Read.
+	dialer atomic.Pointer[Credentials]
+}
+
+// Read reads from the connection. In TLS 1.3, only a client's first read reveals whether the server
+// has accepted its certificate.
+func (c *Conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if dialer := c.dialer.Load(); dialer != nil {
+		c.dialer.Store(nil)
+		dialer.noteAnswer(c.Peer.Server, err)
+	}
+	return n, err
 }
 
 // Close closes the connection at once. TLS's own Close sends an alert first, and waits up to five
@@ -41,7 +55,7 @@ func IdentifyPeer(c *tls.Conn) (*Conn, error) {
 		c.NetConn().Close()
 		return nil, err
 	}
-	return &Conn{c, id}, nil
+	return &Conn{Conn: c, Peer: id}, nil
 }
 
 // DialTLS returns a function that dials with dial, and completes a TLS handshake with a peer that
@@ -56,6 +70,11 @@ func (c *Credentials) DialTLS(dial func(address string, timeout time.Duration) (
 		}
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		defer cancel()
-		return Handshake(ctx, tls.Client(raw, config))
+		conn, err := Handshake(ctx, tls.Client(raw, config))
+		if err != nil {
+			return nil, err
+		}
+		conn.dialer.Store(c)
+		return conn, nil
 	}
 }

@@ -182,20 +182,25 @@ func (c *Credentials) TrustNewestOnly() error {
 }
 
 // AddAuthorities adds to a new member's bundle the authorities that it needs during and after a
-// renewal.
-func (c *Credentials) AddAuthorities(b *Bundle) error {
+// renewal. present is the one that this node signs with, which may be older than the bundle's.
+func (c *Credentials) AddAuthorities(b *Bundle, present *Authority) error {
 	if c.Renewing() {
 		b.Trusted = string(c.Trusted())
 	}
 	if b.CAKey == "" {
 		return nil
 	}
-	endpoint, err := fsutil.ReadFile(filepath.Join(c.dir, endpointFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read the authority of the etcd endpoint: %w", err)
+	renewed, err := Renewed(c.dir)
+	if err != nil || !renewed && b.CA == string(present.PEM()) { // the member derives the same one
+		return err
 	}
-	b.Endpoint = string(endpoint)
-	return nil
+	endpoint, err := EndpointAuthority(c.dir, present)
+	if err != nil {
+		return err
+	}
+	encoded, err := endpoint.Encode()
+	b.Endpoint = string(encoded)
+	return err
 }
 
 // Trusted returns all trusted authorities as PEM.

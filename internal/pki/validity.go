@@ -24,3 +24,8 @@ func (v Validity) Overdue(now time.Time) bool {
 }
 
 func (v Validity) left(now time.Time) time.Duration { return v.NotAfter.Sub(now) }
+
+// issued returns the signer's time when it made a member's certificate, which is backdated.
+func (v Validity) issued() time.Time {
+	return v.NotBefore.Add(min(backdated, v.NotAfter.Sub(v.NotBefore)/2))
+}

@@ -63,12 +63,17 @@ func (e Enrolment) Save(dir string) error {
 // Enrolment makes the enrolment of the voter, with a new key and a certificate that is valid for
 // lifetime.
 func (id Identity) Enrolment(a *pki.Authority, lifetime time.Duration) (Enrolment, error) {
+	return id.EnrolmentAt(a, lifetime, time.Now())
+}
+
+// EnrolmentAt is Enrolment with a certificate that is issued at the given time.
+func (id Identity) EnrolmentAt(a *pki.Authority, lifetime time.Duration, now time.Time) (Enrolment, error) {
 	e := Enrolment{Identity: id}
 	key, err := pki.NewKey()
 	if err != nil {
 		return e, fmt.Errorf("enrol %s: %w", id.Name, err)
 	}
-	cert, err := a.Issue(id.Subject(), key.Public(), lifetime, time.Now())
+	cert, err := a.Issue(id.Subject(), key.Public(), lifetime, now)
 	if err != nil {
 		return e, fmt.Errorf("enrol %s: %w", id.Name, err)
 	}

@@ -31,10 +31,8 @@ func AnyMember(id pki.ID) error {
 }
 
 // RefusesCertificate reports whether the other end of a TLS connection has refused this member's
-// certificate. crypto/tls has no type for alerts without QUIC.
-func RefusesCertificate(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "remote error: tls: bad certificate")
-}
+// certificate.
+func RefusesCertificate(err error) bool { return pki.RefusedByPeer(err) }
 
 // OtherAuthority returns the member whose certificate was refused because it is from an authority
 // that isn't trusted here. Anybody can make such a certificate.

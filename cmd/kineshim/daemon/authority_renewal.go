@@ -30,8 +30,9 @@ import (
 //     see reconnect.
 //
 // A member that was enrolled but has never connected isn't waited for: it may never come, and
-// meanwhile, a thief could use the old authority. If its enrolment is from before the renewal, it
-// has to be enrolled again. It reports that itself, and notJoined keeps operators from getting there.
+// meanwhile, a thief could use the old authority. An enrollment made during a renewal is therefore
+// signed by the new authority. One from before the renewal has to be repeated. The member reports
+// that itself, and notJoined keeps operators from getting there.
 
 const (
 	// authorityPoll is the interval at which a renewal in progress is advanced.
@@ -40,9 +41,8 @@ const (
 	// whose PostgreSQL may be cloning.
 	sendAuthorityTimeout = renewTimeout + 2*time.Second
 	// replacementRenewalTimeout is how long the replacement of a data node waits for the second
-	// step. After that step, new enrolments don't depend on the authority whose key is on the old
-	// node's disk, and aren't void when the renewal completes. A slow SD card in the witness can take
-	// seconds. shimctl waits for longer than this.
+	// step, after which all members accept the new node at once. A slow SD card in the witness can
+	// take seconds. shimctl waits for longer than this.
 	replacementRenewalTimeout = 10 * time.Second
 	// replacementRenewalRetry is the pause between attempts during that time.
 	replacementRenewalRetry = 50 * time.Millisecond
@@ -65,6 +65,14 @@ type authorities struct {
 }
 
 func (a *authorities) current() *pki.Authority { return a.present.Load() }
+
+// newest returns the authority that remains once a renewal in progress is complete.
+func (a *authorities) newest() *pki.Authority {
+	if next := a.next.Load(); next != nil {
+		return next
+	}
+	return a.current()
+}
 
 func (a *authorities) load(dir string) error {
 	a.dir = dir
@@ -133,7 +141,7 @@ func (n *node) installAuthority(next *pki.Authority) error {
 // renewAll renews the certificates that are due, or not from the present authority.
 func (n *node) renewAll(ctx context.Context) error {
 	now := time.Now()
-	err := errors.Join(n.renewPostgres(ctx, now), n.certs.renewOwn(now, n.log), n.certs.renewClients(now, n.log)) // in this order; see renewOwn
+	err := errors.Join(n.renewPostgres(ctx), n.certs.renewOwn(now, n.log), n.certs.renewClients(now, n.log)) // in this order; see renewOwn
 	n.raft.CheckCertificates()
 	return err
 }
@@ -166,10 +174,15 @@ func (n *node) advanceAuthority(ctx context.Context) string {
 	s.authorities.advancing.Lock()
 	defer s.authorities.advancing.Unlock()
 	if next := s.authorities.next.Load(); next != nil {
+		// A member that is down must not keep the other data node uninformed, which may enroll members.
+		why := ""
 		for _, m := range n.followers() {
-			if err := n.sendAuthority(ctx, m, next); err != nil {
-				return fmt.Sprintf("%s doesn't have the new authority yet: %v", m.Name, err)
+			if err := n.sendAuthority(ctx, m, next); err != nil && why == "" {
+				why = fmt.Sprintf("%s doesn't have the new authority yet: %v", m.Name, err)
 			}
+		}
+		if why != "" {
+			return why
 		}
 		if err := n.installAuthority(next); err != nil {
 			return err.Error()
@@ -201,7 +214,7 @@ func (n *node) advanceRenewal(ctx context.Context) string {
 	if why := n.advanceAuthority(ctx); why != "" {
 		return why
 	}
-	return n.advancePasswords(ctx)
+	return n.finishRotation(ctx)
 }
 
 // sendAuthority makes another member take the first step.
@@ -232,10 +245,13 @@ func (n *node) followAuthority(ctx context.Context) error {
 			return nil
 		case <-t.C:
 		}
-		if s := n.certs; s.authorities.next.Load() != nil || s.credentials.Renewing() || n.passwordsAreOld() {
-			why := n.advanceRenewal(ctx)
-			s.authorities.waiting.Store(&why)
+		s, why := n.certs, ""
+		if s.authorities.next.Load() != nil || s.credentials.Renewing() || n.rotationPending() {
+			why = n.advanceRenewal(ctx)
+		} else if err := n.relabelPasswords(ctx); err != nil {
+			n.log.Debug("relabeling PostgreSQL's passwords failed; retrying", "error", err)
 		}
+		s.authorities.waiting.Store(&why)
 	}
 }
 
@@ -273,12 +289,7 @@ func (n *node) reconnect(ctx context.Context) error {
 
 // beginAuthority creates a new authority, and takes the first step on this node.
 func (n *node) beginAuthority(ctx context.Context) error {
-	a := &n.certs.authorities
-	newest := a.current()
-	if next := a.next.Load(); next != nil {
-		newest = next
-	}
-	next, err := newest.Successor(n.id.ClusterID, time.Now())
+	next, err := n.certs.authorities.newest().Successor(n.id.ClusterID, time.Now())
 	if err != nil {
 		return err
 	}

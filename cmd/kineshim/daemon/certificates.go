@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/failover/postgres"
+	"kineshim/internal/beat"
 	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
 	"kineshim/internal/loglimit"
@@ -88,7 +89,7 @@ func loadCertificates(cfg config.Node, id member.Identity, log *slog.Logger) (*c
 	if err := s.renewOwn(time.Now(), log); err != nil {
 		log.Warn("renewing this node's certificate failed: using the existing one", "error", err, "expires", s.credentials.Validity().NotAfter)
 	}
-	replication, err := s.issueReplicationCertificates(time.Now())
+	replication, err := s.issueReplicationCertificates(s.credentials.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -205,18 +206,32 @@ func (n *node) renewCertificates(ctx context.Context) error {
 		now := time.Now()
 		err := n.certs.renewOwn(now, n.log)
 		note("this node's certificate", n.certs.credentials.Validity().NotAfter, err)
-		err = n.renewPostgres(ctx, now)
+		err = n.renewPostgres(ctx)
 		note("PostgreSQL's certificates", n.certs.replication.Load().NotAfter, err)
 		if k3s := n.certs.k3s.Load(); k3s != nil {
 			err = n.certs.renewClients(now, n.log)
 			note("the certificates of etcd's clients", k3s.NotAfter, err)
 		}
-		t := time.NewTimer(raftwitness.CertificateCheckPause(n.certs.credentials.Validity()))
+		if !sleepUntilClockStep(ctx, now, raftwitness.CertificateCheckPause(n.certs.credentials.Validity())) {
+			return nil
+		}
+	}
+}
+
+// sleepUntilClockStep waits until the wall clock has advanced by pause, or was set back. So when NTP
+// corrects the clock after a boot, k3s gets a valid certificate within a second. It returns false
+// if ctx has ended.
+func sleepUntilClockStep(ctx context.Context, since time.Time, pause time.Duration) bool {
+	t := beat.NewTicker(authorityPoll)
+	defer t.Stop()
+	for {
 		select {
 		case <-ctx.Done():
-			t.Stop()
-			return nil
+			return false
 		case <-t.C:
+		}
+		if passed := time.Since(since.Round(0)); passed < 0 || passed >= pause { // Round drops the monotonic time
+			return true
 		}
 	}
 }
@@ -224,7 +239,7 @@ func (n *node) renewCertificates(ctx context.Context) error {
 // signMemberRequest signs a new certificate for a member that has authenticated with its present
 // one.
 func (s *certificateStore) signMemberRequest(id pki.ID, request []byte) ([]byte, error) {
-	cert, err := s.authorities.current().SignRequest(request, id, s.lifetime, time.Now())
+	cert, err := s.authorities.current().SignRequest(request, id, s.lifetime, s.credentials.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +255,7 @@ func (s *certificateStore) renewOwn(now time.Time, log *slog.Logger) error {
 	if r := s.replication.Load(); r != nil && r.by != s.authorities.current() {
 		replaced = false
 	}
-	if !s.credentials.Validity().Due(now) && !replaced {
+	if !s.credentials.Due(now) && !replaced {
 		return nil
 	}
 	err := s.credentials.Renew(func(request []byte) ([]byte, error) { return s.signMemberRequest(s.credentials.ID(), request) })
@@ -253,9 +268,11 @@ func (s *certificateStore) renewOwn(now time.Time, log *slog.Logger) error {
 
 // renewPostgres issues new certificates for PostgreSQL if the present ones are due, or if the
 // authority has changed.
-func (n *node) renewPostgres(ctx context.Context, now time.Time) error {
-	s := n.certs
-	if r := s.replication.Load(); !r.Due(now) && r.by == s.authorities.current() && bytes.Equal(r.client.CA, s.credentials.Trusted()) {
+func (n *node) renewPostgres(ctx context.Context) error {
+	s, now := n.certs, n.certs.credentials.Now()
+	r := s.replication.Load()
+	current := !r.Due(now) && !r.NotBefore.After(now)
+	if current && r.by == s.authorities.current() && bytes.Equal(r.client.CA, s.credentials.Trusted()) {
 		return nil
 	}
 	next, err := s.issueReplicationCertificates(now)

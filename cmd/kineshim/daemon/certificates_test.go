@@ -115,3 +115,48 @@ applications:
 		t.Error("applications would connect in plain text")
 	}
 }
+
+// A renewal doesn't wait for a member that has never connected, so it may complete before the
+// member joins.
+func TestEnroll_OutlastsRenewalInProgress(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	id := member.Identity{ClusterID: "c", Name: "a", ServerID: "a-1", Role: record.Data}
+	cfg := config.Node{
+		Name: "a", DataDir: t.TempDir(), CertificateLifetime: time.Hour,
+		Members: map[string]config.Member{"a": {Postgres: "127.0.0.1:3"}},
+	}
+	dir := member.CertificatesDir(cfg.DataDir)
+	first, err := pki.NewAuthority(id.ClusterID, time.Now())
+	must(err)
+	next, err := first.Successor(id.ClusterID, time.Now())
+	must(err)
+	own, err := id.Enrolment(first, time.Hour)
+	must(errors.Join(err, own.Certificates.Save(dir), next.SaveAsNext(dir)))
+	s, err := loadCertificates(cfg, id, slog.New(slog.DiscardHandler))
+	must(err)
+	endpoint, err := first.Clients()
+	must(err)
+
+	for _, role := range []record.Role{record.Witness, record.Data} {
+		newcomer, data := member.Identity{ClusterID: "c", Name: "n", ServerID: "n-1", Role: role}, t.TempDir()
+		e, err := s.enroll(newcomer)
+		must(errors.Join(err, e.Certificates.Save(member.CertificatesDir(data))))
+		credentials, err := newcomer.LoadCredentials(data)
+		must(err)
+		if e.Certificates.CA != string(next.PEM()) || !credentials.Renewing() {
+			t.Errorf("%s: want a certificate from the new authority, and trust in both", role)
+		}
+		if role == record.Data {
+			clients, err := pki.LoadClientAuthorities(member.CertificatesDir(data))
+			must(err)
+			if !clients.Endpoint.Equal(endpoint) {
+				t.Error("its etcd endpoint has another authority: k3s refuses it")
+			}
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/join"
+	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 )
 
@@ -60,10 +61,7 @@ func (n *node) newEnrolment(r *record.Record, name string) ([]byte, error) {
 	if id.Role == record.Data { // the old node's disk has the authority's key
 		n.renewAuthorityFor(name)
 	}
-	e, err := id.Enrolment(n.certs.authorities.current(), n.certs.lifetime)
-	if err == nil {
-		err = n.certs.credentials.AddAuthorities(&e.Certificates)
-	}
+	e, err := n.certs.enroll(id)
 	if err != nil {
 		return nil, err
 	}
@@ -77,4 +75,17 @@ func (n *node) newEnrolment(r *record.Record, name string) ([]byte, error) {
 	}
 	b, err := json.MarshalIndent(e, "", "  ")
 	return append(b, '\n'), err
+}
+
+// enroll issues a new member's certificates. A renewal in progress doesn't wait for a member that
+// has never connected, so they come from the authority that outlasts it.
+func (s *certificateStore) enroll(id member.Identity) (member.Enrolment, error) {
+	s.authorities.changing.Lock()
+	defer s.authorities.changing.Unlock()
+	e, err := id.EnrolmentAt(s.authorities.newest(), s.lifetime, s.credentials.Now())
+	if err != nil {
+		return e, err
+	}
+	err = s.credentials.AddAuthorities(&e.Certificates, s.authorities.current())
+	return e, err
 }

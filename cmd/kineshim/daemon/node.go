@@ -156,7 +156,7 @@ type node struct {
 	liveness *liveness
 	pg       *postgres.Server
 	pc       postgres.Config
-	// secretsFile is held while new passwords are chosen or accepted, and while they are stored.
+	// secretsFile is held while passwords from the primary are accepted, and while they are stored.
 	secretsFile sync.Mutex
 	certs       *certificateStore
 	// clusterID and memberID are for etcd's response headers.

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 
 	"kineshim/failover/pgupgrade"
 )
@@ -16,16 +15,11 @@ func (n *node) newPostgresSuccessor(major int) (*pgupgrade.Successor, error) {
 	if major == 0 {
 		return pgupgrade.New(c)
 	}
-	// The copy keeps the passwords that it begins with. While it exists, TakePasswords refuses
-	// others.
-	n.secretsFile.Lock()
-	c.Node.Secrets = n.pg.Secrets()
-	n.secretsFile.Unlock()
-	if c.Node.Secrets.Next != nil {
-		return nil, errors.New("PostgreSQL's passwords are being changed: try again in a minute; shimctl status says what the change is waiting for")
-	}
 	ctx := context.Background() // the called functions have their own time limits
 	var err error
+	if c.Node.Secrets, err = n.secretsForCopy(ctx); err != nil {
+		return nil, err
+	}
 	if c.BinDir, err = n.pg.ProgramsOf(ctx, major); err != nil {
 		return nil, err
 	}

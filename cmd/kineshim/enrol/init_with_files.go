@@ -38,6 +38,9 @@ func createCluster(path string, cfg config.Node, dir string, stdout io.Writer) e
 	if err := checkNotMember(cfg.DataDir); err != nil {
 		return err
 	}
+	if err := pki.CheckClock(time.Now()); err != nil {
+		return err
+	}
 	secrets, err := newSecrets()
 	if err != nil {
 		return err

@@ -108,6 +108,9 @@ func (o Options) found(s nodeSetup, self member.Peer) ([]join.Token, error) {
 	cluster := member.NewClusterID()
 	self.ServerID = member.NewServerID(self.Name)
 	now := time.Now()
+	if err := pki.CheckClock(now); err != nil {
+		return nil, err
+	}
 	authority, err := pki.NewAuthority(cluster, now)
 	if err != nil {
 		return nil, err

@@ -17,17 +17,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A data node's disk also has PostgreSQL's passwords. They are useless without a certificate from
-// the cluster's authority, and are changed after that has been renewed:
+// PostgreSQL's passwords never change. They are useless without a replication certificate of a
+// current member, or access to the local socket. But older versions rotate them after each renewal
+// of the certificate authority, and a rotation that one of them has begun is completed here:
 //
-//  1. The primary chooses new ones and sends them to the standby. Both nodes store them beside the
-//     old ones, and try both from then on.
+//  1. The primary sends the next passwords to the standby. Both nodes store them beside the old
+//     ones, and try both from then on.
 //  2. The primary changes them in its database, and forgets the old ones.
 //  3. The change replicates to the standby, which then forgets the old ones too.
 //
-// A new primary continues from whatever step it knows. A copy of the databases under another
-// version of PostgreSQL would keep the old passwords, so none is made during a change, and no
-// change begins while there is one.
+// A new primary continues from whatever step it knows.
 
 // changePasswordsTimeout bounds one attempt to advance a change. Each step may be repeated.
 const changePasswordsTimeout = 10 * time.Second
@@ -42,30 +41,22 @@ func (n *node) madeFor() (string, error) {
 	return hex.EncodeToString(f[:]), nil
 }
 
-// passwordsAreOld reports whether a change is due or in progress.
-func (n *node) passwordsAreOld() bool {
-	wanted, err := n.madeFor()
-	s := n.pg.Secrets()
-	return err == nil && (s.Next != nil || s.Authority != wanted)
-}
+// rotationPending reports whether an older version has begun a rotation that isn't complete here.
+func (n *node) rotationPending() bool { return n.pg.Secrets().Next != nil }
 
-// advancePasswords advances a change as far as possible. It returns what the change is waiting for,
-// or "" when it is complete.
-func (n *node) advancePasswords(ctx context.Context) string {
-	if !n.passwordsAreOld() {
+// finishRotation advances such a rotation as far as possible. It returns what the rotation is
+// waiting for, or "" if there is none any more.
+func (n *node) finishRotation(ctx context.Context) string {
+	if !n.rotationPending() {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, changePasswordsTimeout)
 	defer cancel()
-	var err error
-	switch {
-	case n.isPrimary():
-		err = n.changePasswords(ctx)
-	case n.pg.Secrets().Next != nil:
-		err = n.pg.FollowPasswords(ctx)
-	default:
-		return "the primary has not changed PostgreSQL's passwords yet"
+	finish := n.pg.FollowPasswords
+	if n.isPrimary() {
+		finish = n.changePasswords
 	}
+	err := finish(ctx)
 	if err == nil {
 		n.secretsFile.Lock()
 		defer n.secretsFile.Unlock()
@@ -81,14 +72,13 @@ func (n *node) isPrimary() bool { return n.agent.Gate().Closed() == "" }
 
 // changePasswords takes the primary's steps.
 func (n *node) changePasswords(ctx context.Context) error {
-	if n.agent.MovesToOtherDatabase() {
-		return errors.New("PostgreSQL's passwords change after its upgrade")
-	}
-	s, err := n.choosePasswords()
-	if err != nil || s.Next == nil { // nil: another call has just completed the change
+	if done, err := n.pg.ConfirmPasswords(ctx); done || err != nil {
 		return err
 	}
-	if err := n.sendPasswords(ctx, s); err != nil {
+	if n.agent.MovesToOtherDatabase() { // the other database would keep the old passwords
+		return errors.New("PostgreSQL's passwords change after its upgrade")
+	}
+	if err := n.sendPasswords(ctx, n.pg.Secrets()); err != nil {
 		return err
 	}
 	if err := n.pg.ChangePasswords(ctx); err != nil {
@@ -98,23 +88,51 @@ func (n *node) changePasswords(ctx context.Context) error {
 	return nil
 }
 
-// choosePasswords returns the present passwords with the next ones, which it chooses unless they
-// are known.
-func (n *node) choosePasswords() (postgres.Secrets, error) {
+// relabelPasswords marks the unchanged passwords as those of the present certificate authority, on
+// both nodes. Otherwise a node with an older version would wait for a rotation, or begin one.
+func (n *node) relabelPasswords(ctx context.Context) error {
+	if !n.isPrimary() {
+		return nil
+	}
+	before := n.pg.Secrets()
+	label, err := n.madeFor()
+	if err != nil || before.Next != nil || before.Authority == label {
+		return err
+	}
+	s := before
+	s.Authority = label
+	ctx, cancel := context.WithTimeout(ctx, changePasswordsTimeout)
+	defer cancel()
+	if err := n.sendPasswords(ctx, s); err != nil {
+		return err
+	}
 	n.secretsFile.Lock()
 	defer n.secretsFile.Unlock()
-	s := n.pg.Secrets()
-	wanted, err := n.madeFor()
-	if err != nil || s.Next != nil || s.Authority == wanted {
-		return s, err
+	if n.pg.Secrets() != before { // another primary has sent others in the meantime
+		return nil
 	}
-	next := postgres.NewSecrets()
-	next.Kine, next.Authority = s.Kine, wanted
-	s.Next = &next
-	return s, n.keepSecrets(s)
+	return n.keepSecrets(s)
 }
 
-// sendPasswords sends the new passwords to the other data node, unless that was given up.
+// secretsForCopy returns the passwords for a copy of the primary's databases. While the copy exists,
+// takePasswords refuses others.
+func (n *node) secretsForCopy(ctx context.Context) (postgres.Secrets, error) {
+	n.secretsFile.Lock()
+	s := n.pg.Secrets()
+	n.secretsFile.Unlock()
+	if s.Next == nil {
+		return s, nil
+	}
+	// This node may have no database with which it could complete the rotation.
+	changed, err := n.pg.PeerHasNextPasswords(ctx)
+	if err == nil && !changed {
+		err = errors.New("PostgreSQL's passwords are being changed: try again in a minute; " +
+			"shimctl status says what the change is waiting for")
+	}
+	return *s.Next, err
+}
+
+// sendPasswords sends the passwords to the other data node, unless that was given up.
 func (n *node) sendPasswords(ctx context.Context, s postgres.Secrets) error {
 	other, ok := n.currentServerID(n.cfg.Other())
 	if !ok {
@@ -142,7 +160,7 @@ func (n *node) keepSecrets(s postgres.Secrets) error {
 	return err
 }
 
-// TakePasswords stores the new passwords on the standby.
+// TakePasswords stores the primary's passwords on the standby.
 func (p authorityPeer) TakePasswords(_ context.Context, in *pb.TakePasswordsRequest) (*pb.TakePasswordsResponse, error) {
 	var s postgres.Secrets
 	if err := json.Unmarshal(in.GetSecrets(), &s); err != nil {
@@ -160,7 +178,7 @@ func (n *node) takePasswords(s postgres.Secrets) error {
 	switch have := n.pg.Secrets(); {
 	case n.isPrimary():
 		return errors.New("this node is the primary")
-	case n.agent.MovesToOtherDatabase():
+	case s.Next != nil && n.agent.MovesToOtherDatabase():
 		return errors.New("its PostgreSQL is being upgraded")
 	case have.Next != nil && !s.Has(have.Superuser):
 		return errors.New("its PostgreSQL doesn't have the previous new ones yet")
