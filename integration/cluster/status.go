@@ -20,6 +20,17 @@ const askWithin = time.Second
 
 // Control is a client of the data node's control socket. Close it with the cluster.
 func (c *Cluster) Control(node string) (proto.ControlClient, error) {
+	conn, err := c.controlConn(node)
+	return proto.NewControlClient(conn), err
+}
+
+// AuthorityControl is the part of the data node's control API that renews certificates.
+func (c *Cluster) AuthorityControl(node string) (proto.AuthorityControlClient, error) {
+	conn, err := c.controlConn(node)
+	return proto.NewAuthorityControlClient(conn), err
+}
+
+func (c *Cluster) controlConn(node string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	conn := c.control[node]
@@ -33,7 +44,7 @@ func (c *Cluster) Control(node string) (proto.ControlClient, error) {
 		}
 		c.control[node] = conn
 	}
-	return proto.NewControlClient(conn), nil
+	return conn, nil
 }
 
 func (c *Cluster) Status(ctx context.Context, via string) (*proto.StatusResponse, error) {

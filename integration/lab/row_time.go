@@ -113,6 +113,7 @@ var labShift atomic.Int64 // seconds
 
 func init() {
 	if path, ok := syscall.Getenv("KINESHIM_LAB_CLOCK"); ok {
+		labLook(path) // a node may boot with a wrong clock
 		go func() {
 			for ; ; Sleep(20 * Millisecond) {
 				labLook(path)
@@ -127,9 +128,12 @@ func labLook(path string) {
 		return
 	}
 	defer closefd(fd)
-	var text [2]byte // a sign and a digit
-	if n, err := read(fd, text[:]); err == nil && n == len(text) {
-		hours := int64(text[1] - '0')
+	var text [16]byte // a sign, digits, and "h\n"
+	if n, err := read(fd, text[:]); err == nil && n > 3 {
+		hours := int64(0)
+		for _, digit := range text[1 : n-2] {
+			hours = 10*hours + int64(digit-'0')
+		}
 		if text[0] == '-' {
 			hours = -hours
 		}
