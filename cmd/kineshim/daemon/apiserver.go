@@ -19,11 +19,13 @@ func (n *node) startBalancer(context.Context) (stop func() error, err error) {
 	if cfg.Listen == "" {
 		return nil, nil
 	}
-	b, err := apibalancer.New(apibalancer.Config{Servers: cfg.Servers, TLS: apiServerTLS(cfg), MaxConnections: cfg.MaxConnections, Log: n.log})
+	b, err := apibalancer.New(apibalancer.Config{
+		Servers: cfg.Servers, TLS: apiServerTLS(cfg), MaxConnections: cfg.MaxConnections, Dial: n.hosts.Dial, Log: n.log,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("apiserver: %w", err)
 	}
-	ln, err := net.Listen("tcp", cfg.Listen)
+	ln, err := n.listen(cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("apiserver.listen: %w", err)
 	}

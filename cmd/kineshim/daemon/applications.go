@@ -69,7 +69,7 @@ func (n *node) applicationListeners() ([]net.Listener, error) {
 		}
 	}
 	for i, addr := range apps.Listen {
-		ln, err := net.Listen("tcp", addr)
+		ln, err := n.listen(addr)
 		if err != nil {
 			for _, ln := range lns {
 				ln.Close()

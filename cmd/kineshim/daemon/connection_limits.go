@@ -116,7 +116,7 @@ func (l *connectionLimits) sample() map[string]nodemetrics.Connections {
 // aren't acknowledged. gRPC sets this by itself, but not on wrapped connections.
 const unacknowledgedTimeout = 20 * time.Second
 
-func listenForPeer(addr string) (net.Listener, error) {
+func peerListener(ctx context.Context, addr string) (net.Listener, error) {
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var err error
 		if cerr := c.Control(func(fd uintptr) {
@@ -126,7 +126,7 @@ func listenForPeer(addr string) (net.Listener, error) {
 		}
 		return err
 	}}
-	return lc.Listen(context.Background(), "tcp", addr)
+	return lc.Listen(ctx, "tcp", addr)
 }
 
 // wrap limits the listener's connections, and logs refused ones at a limited rate.

@@ -83,7 +83,7 @@ func TestARefusedClientIsClosedAndSaidOnce(t *testing.T) {
 }
 
 func TestADeadPeersConnectionEndsInTime(t *testing.T) {
-	ln, err := listenForPeer("127.0.0.1:0")
+	ln, err := peerListener(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"kineshim/internal/config"
+	"kineshim/internal/hostcache"
 	"kineshim/internal/record"
 	"kineshim/internal/termsafe"
 	"kineshim/raftwitness/deathwatch"
@@ -67,8 +68,9 @@ func departureMessage(b json.RawMessage) (deathwatch.Message, error) {
 	if err != nil {
 		return deathwatch.Message{}, err
 	}
+	log := o.Log.Logger(termsafe.New(os.Stderr)).With("deathwatch", o.Identity.Name)
 	m := deathwatch.Message{
-		Log: o.Log.Logger(termsafe.New(os.Stderr)).With("deathwatch", o.Identity.Name),
+		Log: log,
 		Tell: func(ctx context.Context, whom string, term uint64) error {
 			to, ok := o.Identity.PeerByName(whom)
 			if !ok {
@@ -78,7 +80,13 @@ func departureMessage(b json.RawMessage) (deathwatch.Message, error) {
 			if renewed, err := o.Identity.LoadCredentials(o.DataDir); err == nil {
 				use = renewed
 			}
-			return transport.Depart(ctx, use, o.Identity, to, term)
+			hosts := hostcache.Open(o.DataDir, log) // only now, because the node kept the file current
+			defer hosts.Close()
+			return hosts.Try(ctx, to.Raft, func(ctx context.Context, address string) error {
+				to := to
+				to.Raft = address
+				return transport.Depart(ctx, use, o.Identity, to, term)
+			})
 		},
 	}
 	for _, p := range o.Identity.Peers {

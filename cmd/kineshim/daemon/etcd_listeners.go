@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -97,7 +96,7 @@ func (n *node) listenForClients() error {
 	}
 	n.forClients = slices.Collect(maps.Values(servers))
 	for _, a := range n.cfg.ClientAddresses() {
-		ln, err := net.Listen("tcp", a.HostPort)
+		ln, err := n.listen(a.HostPort)
 		if err != nil {
 			return fmt.Errorf("client_listen: %w", err)
 		}

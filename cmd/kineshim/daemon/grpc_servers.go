@@ -32,7 +32,7 @@ func (n *node) startGRPCServers() error {
 		listen      func(address string) (net.Listener, error)
 		addr, about string
 	}{
-		{peer, n.limits.peers, listenForPeer, n.cfg.Self().Peer, "members." + n.cfg.Name + ".peer"},
+		{peer, n.limits.peers, n.listenForPeer, n.cfg.Self().Peer, "members." + n.cfg.Name + ".peer"},
 		{control, n.limits.control, n.listenControl, n.cfg.ControlSocket, "control_socket"},
 	} {
 		ln, err := s.listen(s.addr)
@@ -64,7 +64,7 @@ func (n *node) startRemoteControl(context.Context) (stop func() error, err error
 	if n.cfg.ControlListen == "" {
 		return nil, nil
 	}
-	ln, err := listenForPeer(n.cfg.ControlListen)
+	ln, err := n.listenForPeer(n.cfg.ControlListen)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", about, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"time"
@@ -28,15 +29,18 @@ type component struct {
 func (n *node) components() []component {
 	return []component{
 		{"scheduling priority", n.startPriority}, // first, because everything started later inherits it
+		{"own addresses", n.awaitOwnAddresses},
 		{"Raft port", n.startRaftPort},
 		{"deathwatch", n.startDeathwatch},
 		{"voter", n.startVoter},
+		{"host addresses", n.task(n.refreshHosts)},
 		{"liveness check of the voter", n.task(func(ctx context.Context) error { return n.liveness.watchRaft(ctx, n.raft.CheckLiveness) })},
 		{"interrupted joins", n.startInterruptedJoins},
 		{"agent and etcd endpoint", n.startEndpoint},
 		{"servers", n.startServers},
 		{"remote operators", n.onceFree(n.startRemoteControl)},
 		{"replication port", n.startReplication}, // must run for as long as PostgreSQL
+		{"WAL size limit", n.task(n.pg.LimitWAL)},
 		{"copy of the keys", n.startReplica},
 		{"health pages and metrics", n.onceFree(n.startMonitor)}, // they report a node that is shutting down
 		{"virtual addresses", n.startVIPs},
@@ -74,6 +78,8 @@ func (n *node) run(ctx context.Context) error {
 		n.systemd.Ready()
 		<-ctx.Done()
 		err = n.shutDown(ctx)
+	} else if errors.Is(err, context.Canceled) && errors.Is(context.Cause(ctx), context.Canceled) {
+		err = nil // stopped while waiting for DNS
 	}
 	for _, stop := range slices.Backward(stops) {
 		n.outcome = err
@@ -127,13 +133,15 @@ func (n *node) background(f func(context.Context) error) (stop func() error) {
 // portAgain is the pause between attempts to listen on a port that is taken.
 const portAgain = 5 * time.Second
 
-// onceFree wraps a start function so that a port in use, or an address that this machine doesn't
-// have yet, doesn't keep the node from starting. It retries until it succeeds. The datastore must
-// not depend on a port that it can do without: an update may occupy that on both servers.
+// onceFree wraps a start function so that a port in use, an address that this machine doesn't have
+// yet, or an unknown name doesn't keep the node from starting. It retries until it succeeds. The
+// datastore must not depend on a port that it can do without: an update may occupy that on both
+// servers.
 func (n *node) onceFree(start func(context.Context) (func() error, error)) func(context.Context) (func() error, error) {
 	return func(ctx context.Context) (stop func() error, err error) {
 		stop, err = start(ctx)
-		if !errors.Is(err, unix.EADDRINUSE) && !errors.Is(err, unix.EADDRNOTAVAIL) {
+		_, unresolved := errors.AsType[*net.DNSError](err)
+		if !unresolved && !errors.Is(err, unix.EADDRINUSE) && !errors.Is(err, unix.EADDRNOTAVAIL) {
 			return stop, err
 		}
 		n.log.Error("can't listen: trying again until the port is free", "error", err, "retryAfter", portAgain)
@@ -165,7 +173,7 @@ func (n *node) startPriority(context.Context) (stop func() error, err error) {
 }
 
 func (n *node) startRaftPort(ctx context.Context) (stop func() error, err error) {
-	ln, err := transport.Listen(ctx, n.cfg.Self().Raft)
+	ln, err := n.hosts.Listen(ctx, n.cfg.Self().Raft, transport.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("members.%s.raft: %w", n.cfg.Name, err)
 	}
@@ -192,7 +200,7 @@ func (n *node) startVoter(context.Context) (stop func() error, err error) {
 		Dir: n.id.LogDir(n.cfg.DataDir, filepath.Join(n.cfg.DataDir, "raft")), Identity: n.id, Credentials: n.certs.credentials,
 		Certify: n.certs.signMemberRequest, Listener: n.listener, Log: n.log,
 		Address: func(name string) string { return n.cfg.Members[name].Raft }, OnLead: n.deathwatch.Leads,
-		Alarms: n.alarms.Answer,
+		Alarms: n.alarms.Answer, Dial: n.hosts.DialTimeout,
 	})
 	if err != nil {
 		return nil, err

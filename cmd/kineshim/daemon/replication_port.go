@@ -42,7 +42,7 @@ func (n *node) startReplication(context.Context) (stop func() error, err error) 
 	if err != nil {
 		return nil, err
 	}
-	ln, err := listenForPeer(n.cfg.Self().Postgres)
+	ln, err := n.listenForPeer(n.cfg.Self().Postgres)
 	if err != nil {
 		return nil, fmt.Errorf("members.%s.postgres: %w", n.cfg.Name, err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/hostcache"
 	"kineshim/internal/pki"
 	"kineshim/internal/service"
 	"kineshim/raftwitness/join"
@@ -42,7 +43,12 @@ func WaitForMembers(ctx context.Context, path string, cfg config.Node, systemd *
 	if err != nil {
 		return err
 	}
-	ln, err := transport.Listen(ctx, f.Founder.Raft)
+	hosts := hostcache.Open(cfg.DataDir, log)
+	defer hosts.Close()
+	if err := hosts.AwaitLocal(ctx, []string{f.Founder.Raft}, systemd); err != nil {
+		return err
+	}
+	ln, err := hosts.Listen(ctx, f.Founder.Raft, transport.Listen)
 	if err != nil {
 		return err
 	}

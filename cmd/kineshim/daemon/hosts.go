@@ -1,0 +1,56 @@
+package daemon
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"kineshim/internal/hostcache"
+)
+
+// awaitOwnAddresses waits for DNS if a port that the node can't do without is on a name whose
+// address it has never known.
+func (n *node) awaitOwnAddresses(ctx context.Context) (stop func() error, err error) {
+	self := n.cfg.Self()
+	own := []string{self.Raft, self.Peer, self.Postgres}
+	for _, a := range n.cfg.ClientAddresses() {
+		own = append(own, a.HostPort)
+	}
+	if err := n.hosts.AwaitLocal(ctx, own, n.systemd); err != nil {
+		n.hosts.Close()
+		return nil, err
+	}
+	return func() error { n.hosts.Close(); return nil }, nil
+}
+
+func (n *node) refreshHosts(ctx context.Context) error {
+	n.hosts.Run(ctx, n.dialedAddresses)
+	return nil
+}
+
+// dialedAddresses returns every address that the node or its deathwatch may dial. Some are first
+// dialed in a failover, and by then the name server may be down.
+func (n *node) dialedAddresses() []string {
+	all := slices.Clone(n.cfg.APIServer.Servers)
+	for _, m := range n.cfg.Members {
+		all = append(all, m.Raft, m.Peer, m.Postgres)
+	}
+	for _, p := range n.id.Peers {
+		all = append(all, p.Raft)
+	}
+	r, _ := n.raft.Record()
+	for _, m := range r.Members {
+		all = append(all, m.Address)
+	}
+	return all
+}
+
+// listen opens a TCP port, whose host may be a name.
+func (n *node) listen(address string) (net.Listener, error) {
+	return n.hosts.Listen(context.Background(), address, hostcache.ListenTCP)
+}
+
+// listenForPeer is listen with the socket options of peerListener.
+func (n *node) listenForPeer(address string) (net.Listener, error) {
+	return n.hosts.Listen(context.Background(), address, peerListener)
+}
