@@ -3,6 +3,7 @@ package kinetable
 import (
 	"slices"
 	"testing"
+	"time"
 )
 
 func idsOf(rows []LoadedRow) (ids []int64) {
@@ -103,4 +104,35 @@ func TestTableOfAnEarlierKineshimGetsAttempts(t *testing.T) {
 	equal(t, "revision of kine's next create", k.create(t, "/next", "n"), row.ID+2) // it has made /registry/health
 	k.stop()
 	take(t, server, database).end(t, admin)
+}
+
+// Each retry adds a row, which later retries must not read again.
+func TestFindAttempt_ReadsEachRowOnce(t *testing.T) {
+	server, database := testDatabase(t)
+	s := openStore(t, server, database)
+	load(t, s)
+	const retries = 200
+	for id := int64(2); id < 2+retries; id++ {
+		if rows := findAttempt(t, s, 1, id); len(rows) > 0 {
+			t.Fatalf("attempt %d was found before it was written", id)
+		}
+		r := created(id)
+		r.Attempt = id
+		write(t, s, Batch{Rows: []Row{r}})
+		if got := idsOf(findAttempt(t, s, 1, id)); !slices.Equal(got, []int64{id}) {
+			t.Fatalf("attempt %d: rows %v", id, got)
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	// A session reports its statistics when it exits.
+	admin, read := server.Admin(t, database), int64(0)
+	for deadline := time.Now().Add(10 * time.Second); read < retries && time.Now().Before(deadline); {
+		time.Sleep(10 * time.Millisecond)
+		read = one[int64](t, admin, "SELECT idx_tup_fetch + seq_tup_read FROM pg_stat_user_tables WHERE relname = 'kine'")
+	}
+	if read < retries || read > 5*retries {
+		t.Errorf("%d retries have read %d rows", retries, read)
+	}
 }

@@ -368,7 +368,8 @@ func TestQueriesUseAnIndex(t *testing.T) {
 	for _, counted := range []string{"SELECT", "ANALYZE kine"} {
 		run(t, admin, counted)
 		for sql, p := range map[string]*pool{
-			"EXECUTE ks_find_attempt(5, 7)": s.readers, "EXECUTE ks_newest(30000)": s.readers, "EXECUTE ks_values('{1,2,3}')": s.readers,
+			"EXECUTE ks_find_attempt(5, 6, 7)": s.readers, "EXECUTE ks_attempts(5, 50000)": s.readers,
+			"EXECUTE ks_newest(30000)": s.readers, "EXECUTE ks_values('{1,2,3}')": s.readers,
 			"EXECUTE ks_compact_row": s.readers, "EXECUTE ks_history(1, 50000, 10, 4000000)": s.readers,
 			"SELECT * FROM kine WHERE id >= 10 ORDER BY id": s.readers, // LoadAfter's
 			"EXECUTE  ks_history(1, 50000, 10, 4000000)":    reader.pool, "EXECUTE ks_piece(0, 30000, 20000)": reader.pool, tableStateSQL: reader.pool,

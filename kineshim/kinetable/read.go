@@ -17,7 +17,6 @@ const (
 	selectValues  = "ks_values"
 	selectRows    = "ks_rows"
 	selectHistory = "ks_history"
-	selectAttempt = "ks_find_attempt"
 	selectNewest  = "ks_newest"
 	selectCompact = "ks_compact_row"
 	selectSizes   = "ks_sizes"
@@ -50,14 +49,15 @@ const (
 )
 
 var readStatements = map[string]string{
-	selectValues:  valuesSQL,
-	selectRows:    rowsSQL,
-	selectHistory: historySQL,
-	selectAttempt: `SELECT ` + rowColumns + ` FROM kine WHERE id > $1::bigint AND ks_attempt = $2::bigint ORDER BY id`,
-	selectNewest:  newestSQL,
-	selectSizes:   sizesSQL,
-	selectLengths: lengthsSQL,
-	selectCompact: `SELECT ` + rowColumns + ` FROM kine WHERE name = '` + compactName + `'`,
+	selectValues:   valuesSQL,
+	selectRows:     rowsSQL,
+	selectHistory:  historySQL,
+	selectAttempt:  attemptSQL,
+	selectAttempts: attemptsSQL,
+	selectNewest:   newestSQL,
+	selectSizes:    sizesSQL,
+	selectLengths:  lengthsSQL,
+	selectCompact:  `SELECT ` + rowColumns + ` FROM kine WHERE name = '` + compactName + `'`,
 }
 
 // readSettings make PostgreSQL use an index even if it has no statistics or expects many rows:
@@ -266,25 +266,6 @@ func withValues(r LoadedRow, f [][]byte) HistoryRow {
 		_, old = decodeVersion(old)
 	}
 	return HistoryRow{LoadedRow: r, Value: own(value), OldValue: own(old)}
-}
-
-// FindAttempt returns the rows after afterID that belong to the attempt, ascending. Its duration
-// depends on the number of rows after afterID.
-func (s *Store) FindAttempt(ctx context.Context, afterID, attempt int64) ([]LoadedRow, error) {
-	var rows []LoadedRow
-	identityUpto := s.identityUpto.Load()
-	one := func(fields [][]byte) error {
-		r, err := scan(fields, identityUpto)
-		rows = append(rows, r)
-		return err
-	}
-	err := s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return query(ctx, conn, selectAttempt, [][]byte{encoded(afterID), encoded(attempt)}, rowColumnCount, one)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("find an attempt: %w", err)
-	}
-	return rows, nil
 }
 
 // query runs a prepared statement and calls one for each row, whose bytes are valid only during the

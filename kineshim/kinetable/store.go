@@ -73,6 +73,8 @@ type Store struct {
 	// because kine has shown it like that.
 	identityUpto atomic.Int64
 
+	attempts *attemptIndex
+
 	lineage    int64
 	closeBound time.Duration
 
@@ -94,7 +96,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 }
 
 func open(ctx context.Context, c Config) (*Store, error) {
-	s := &Store{log: c.Log, closeBound: closeBound, failed: make(chan struct{})}
+	s := &Store{log: c.Log, attempts: new(attemptIndex), closeBound: closeBound, failed: make(chan struct{})}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
