@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -32,15 +31,24 @@ var serviceCapabilities = map[string]uintptr{
 // serviceCommand returns the command that runs the node.
 func (c *Cluster) serviceCommand(node string) (*exec.Cmd, error) {
 	args := []string{c.binary(node), "--config", c.configPath(node)}
-	if os.Geteuid() != 0 || !isDataNode(node) {
-		return exec.Command(args[0], args[1:]...), nil
+	if os.Geteuid() == 0 && isDataNode(node) {
+		prefix, err := AsServiceUser()
+		if err != nil {
+			return nil, err
+		}
+		if err := ChownDataDir(c.DataDir(node)); err != nil { // a node must also start on a broken disk
+			c.opts.Log.Warn("chown failed", "node", node, "error", err)
+		}
+		args = append(prefix, args...)
 	}
+	return exec.Command(args[0], args[1:]...), nil
+}
+
+// AsServiceUser returns the start of the command line with which root runs a data node.
+func AsServiceUser() ([]string, error) {
 	u, err := user.Lookup(serviceUser)
 	if err != nil {
 		return nil, err
-	}
-	if err := chownDataDir(c.DataDir(node), u); err != nil { // a node must also start on a broken disk
-		c.opts.Log.Warn("chown failed", "node", node, "error", err)
 	}
 	capabilities := []string{"-all"}
 	for name, number := range serviceCapabilities {
@@ -50,12 +58,16 @@ func (c *Cluster) serviceCommand(node string) (*exec.Cmd, error) {
 	}
 	list := strings.Join(capabilities, ",")
 	// Unlike os/exec, setpriv can still enter root's directories when it executes the binary.
-	return exec.Command("setpriv", slices.Concat([]string{"--reuid", u.Uid, "--regid", u.Gid, "--init-groups",
-		"--inh-caps", list, "--ambient-caps", list, "--pdeathsig", "keep"}, args)...), nil
+	return []string{"setpriv", "--no-new-privs", "--reuid", u.Uid, "--regid", u.Gid, "--clear-groups",
+		"--inh-caps", list, "--ambient-caps", list, "--pdeathsig", "keep"}, nil
 }
 
-// chownDataDir does what StateDirectory does in the unit.
-func chownDataDir(dir string, u *user.User) error {
+// ChownDataDir gives a data directory to that user, as StateDirectory does in the unit.
+func ChownDataDir(dir string) error {
+	u, err := user.Lookup(serviceUser)
+	if err != nil {
+		return err
+	}
 	uid, _ := strconv.Atoi(u.Uid) // numeric on Linux
 	gid, _ := strconv.Atoi(u.Gid)
 	if err := os.Chown(dir, uid, gid); err != nil {

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/integration/cluster"
 	"kineshim/integration/lab/testnet"
 )
 
@@ -108,7 +110,15 @@ var daemons = map[string]string{"a": "kineshim", "b": "kineshim", "w": "raftwitn
 // runs starts the host's daemon, which ends with the test at the latest.
 func (n *newcomers) runs(host string) {
 	n.t.Helper()
-	cmd, out := n.begins(host, daemons[host]+" --config "+n.config(host))
+	as := []string{"setpriv", "--no-new-privs"}
+	if daemons[host] == "kineshim" {
+		var err error
+		as, err = cluster.AsServiceUser()
+		if err = errors.Join(err, cluster.ChownDataDir(n.data(host))); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	cmd, out := n.begins(host, strings.Join(append(as, daemons[host], "--config", n.config(host)), " "))
 	end := sync.OnceFunc(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM)
 		_ = cmd.Wait()
