@@ -84,20 +84,6 @@ func (s *Store) SaveLeaseClock(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// Vacuum makes the space of deleted rows usable again, while the table stays in use, and tidies up.
-func (s *Store) Vacuum(ctx context.Context) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		if _, err := conn.Exec(ctx, "VACUUM (ANALYZE) kine, kineshim_lease"); err != nil {
-			return err
-		}
-		return s.tidy(ctx, conn, indexFloor)
-	})
-	if err != nil {
-		return fmt.Errorf("vacuum: %w", err)
-	}
-	return nil
-}
-
 // Adopt adds versions and leases to rows that kine wrote without them. It commits in batches and
 // may be repeated after an error. When it returns nil, everything is as durable as after Write and
 // Done.

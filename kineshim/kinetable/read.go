@@ -321,6 +321,9 @@ func scan(f [][]byte, identityUpto int64) (LoadedRow, error) {
 			r.CreateRevision = bigint(f[9])
 		}
 	}
+	if r.Created && r.Deleted {
+		r.Created, r.OldOmitted = false, true
+	}
 	if r.Created || r.Deleted {
 		r.CreateRevision, r.CreateID = 0, 0
 	}

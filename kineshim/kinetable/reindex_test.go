@@ -41,9 +41,7 @@ func TestIndexIsRebuiltDuringWrites(t *testing.T) {
 	if err := s.Delete(t.Context(), dead); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Vacuum(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	run(t, server.Admin(t, database), "VACUUM (ANALYZE) kine")
 	before, _ := keyIndex(t, s)
 	if before < rows*10 {
 		t.Fatalf("the index has %d bytes: VACUUM alone has made it small", before)

@@ -41,6 +41,9 @@ type Row struct {
 	// FetchOld: PostgreSQL must fetch OldValue. It is the value of row PrevID, which is earlier in
 	// this batch or was written by an earlier one.
 	FetchOld bool
+	// OmitOld stores a tombstone without the deleted value, which stays in row PrevID until both are
+	// compacted. It is for a disk that has no space for the copy.
+	OmitOld bool
 	// Attempt is the ID of the client's attempt at the write, for FindAttempt; 0 is none. Replace
 	// doesn't store it.
 	Attempt int64
@@ -51,6 +54,8 @@ type LoadedRow struct {
 	ID, Revision     int64
 	Key              string
 	Created, Deleted bool
+	// OldOmitted: the row is a tombstone without the deleted value; see Row.OmitOld.
+	OldOmitted bool
 	// CreateRevision and CreateID are 0 in rows that create or delete a key, and where they aren't
 	// known.
 	CreateRevision, CreateID int64
@@ -64,7 +69,7 @@ type LoadedRow struct {
 }
 
 // HistoryRow is a row with its values. An empty value is nil. So is OldValue in rows that create a
-// key.
+// key, and with OldOmitted.
 type HistoryRow struct {
 	LoadedRow
 	Value, OldValue []byte

@@ -55,6 +55,12 @@ func fields(n naming, rows []Row, i int) storedRow {
 		}
 	}
 	switch {
+	case row.Deleted && row.OmitOld:
+		// To kine and to released versions, created means that the row has no old value; without it,
+		// they would send watchers an empty one. Released versions then read it from the previous
+		// row, and kine sends none, as etcd does after a compaction.
+		r.created = 1
+		return r
 	case row.Created:
 		r.created = 1
 		if row.Version != 1 {

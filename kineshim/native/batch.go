@@ -16,6 +16,8 @@ type batch struct {
 	commits []watch.Commit
 	kvs     []*mvccpb.KeyValue // of rows, nil for tombstones
 	bytes   int
+	// cost is the sequencer's when the batch was sent.
+	cost int64
 	// revision becomes the committed revision when the batch is durable. compacted becomes the
 	// compacted one, if it changes.
 	revision    int64

@@ -18,7 +18,7 @@ func (q *sequencer) send() error {
 		q.mu.Unlock()
 		return nil
 	}
-	b.revision, b.sent = q.e.index.HeadRevision(), now
+	b.revision, b.sent, b.cost = q.e.index.HeadRevision(), now, q.cost
 	observe(q.e.cfg.Measures.Batch, b.sent.Sub(b.began).Seconds())
 	observe(q.e.cfg.Measures.BatchOperations, float64(len(b.ops)))
 	q.inFlight = append(q.inFlight, b)
@@ -68,6 +68,7 @@ func (q *sequencer) finishCommit() {
 	took := time.Since(b.sent)
 	observe(e.cfg.Measures.Commit, took.Seconds())
 	e.commit(b.lastID(e), b.revision)
+	e.space.committed(b.cost)
 	if b.compactedID != 0 {
 		e.compactedRev.Store(b.compacted) // after the committed one, so that it is never ahead
 	}

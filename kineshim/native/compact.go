@@ -49,6 +49,10 @@ const (
 	sweepAtOnce = 250_000
 	// deletePause leaves the disk to other writes between two deletions.
 	deletePause = 5 * time.Millisecond
+	// tightDeleteBytes limits the values of one deletion while disk space is tight, and maxTightPause
+	// the pause after it.
+	tightDeleteBytes = 2 << 20
+	maxTightPause    = time.Second
 	// readersWarn is how long a compaction waits for reads before it logs that, and how often it
 	// repeats that. No usual read takes as long.
 	readersWarn = time.Minute
@@ -59,8 +63,8 @@ const (
 // compaction is the state of the compactor, which deletes rows that no read needs any more.
 type compaction struct {
 	wake chan struct{}
-	// table is held while rows are deleted, and while a restore replaces them all. Otherwise
-	// restored rows could be taken for compacted ones.
+	// table is held while rows are deleted, completed or moved, and while a restore replaces them
+	// all. Otherwise restored rows could be taken for compacted ones, and moved ones be missed.
 	table slot
 
 	mu      sync.Mutex // guards the fields below
@@ -69,9 +73,12 @@ type compaction struct {
 }
 
 // kick wakes the compactor, now or when it has finished its current run.
-func (c *compaction) kick() {
+func (c *compaction) kick() { signal(c.wake) }
+
+// signal wakes the receiver of a channel with a capacity of one, now or when it next receives.
+func signal(c chan<- struct{}) {
 	select {
-	case c.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -133,6 +140,9 @@ func (e *Engine) compact(ctx context.Context, d *missingVersions) {
 			e.compaction.finished(revision)
 			e.sweptRev.Store(revision)
 			e.hub.Poke()
+			if e.space.diskFull() {
+				signal(e.reclaim)
+			}
 		}
 	}
 }
@@ -209,24 +219,67 @@ func firstOutdated(ctx context.Context, index *mvcc.Index, revision int64, atOnc
 // deleteInOrder deletes what firstOutdated has returned for the revision.
 func (e *Engine) deleteInOrder(ctx context.Context, dead []mvcc.Outdated, more bool, revision int64) error {
 	for rest := dead; ; {
+		atOnce, err := e.deletionSize(ctx, rest)
+		if err != nil {
+			return err
+		}
 		var now []mvcc.Outdated
-		now, rest = nextDeletion(rest, deleteAtOnce)
+		now, rest = nextDeletion(rest, atOnce)
 		upto, at := compactedRow(e.index, revision), revision
 		last := len(rest) == 0
 		if !last || more {
 			newest := now[len(now)-1]
 			upto, at = min(newest.SinceID, upto), newest.SinceRevision
 		}
+		began := time.Now()
 		if err := e.deleteRows(ctx, now, upto, at); err != nil {
 			return err
 		}
 		if last {
 			return nil
 		}
-		if !sleep(ctx, deletePause) {
+		if !sleep(ctx, e.pauseAfter(time.Since(began))) {
 			return ctx.Err()
 		}
 	}
+}
+
+// deletionSize returns how many of the rows to delete in one transaction. Its WAL may be as large as
+// the rows, because it has an image of each page that it changes.
+func (e *Engine) deletionSize(ctx context.Context, dead []mvcc.Outdated) (int, error) {
+	if len(dead) == 0 || !e.space.tight() {
+		return deleteAtOnce, nil
+	}
+	ids := make([]int64, min(len(dead), deleteAtOnce))
+	for n := range ids {
+		ids[n] = dead[n].ID
+	}
+	lengths, err := e.store.ValueLengths(ctx, ids)
+	bytes := int64(0)
+	for n, length := range lengths {
+		if bytes += length; bytes >= tightDeleteBytes {
+			return n + 1, nil
+		}
+	}
+	return deleteAtOnce, err
+}
+
+// pauseAfter returns the pause after a background transaction. If disk space is tight, checkpoints
+// on both servers need the time to recycle its WAL.
+func (e *Engine) pauseAfter(took time.Duration) time.Duration {
+	if !e.space.tight() {
+		return deletePause
+	}
+	return min(max(2*took, deletePause), maxTightPause)
+}
+
+// changeRows runs a transaction that changes existing rows.
+func (e *Engine) changeRows(ctx context.Context, transaction func() error) error {
+	if err := e.compaction.table.take(ctx, ctx); err != nil {
+		return err
+	}
+	defer e.compaction.table.leave()
+	return transaction()
 }
 
 // awaitReaders waits for the reads that began before the compacted revision moved.
@@ -269,7 +322,7 @@ func (e *Engine) storeVersions(ctx context.Context, d *missingVersions, revision
 		e.index.Ascend(mvcc.Span{Open: true}, revision, owed)
 	}
 	slices.SortFunc(fixes, func(a, b kinetable.VersionFix) int { return cmp.Compare(a.ID, b.ID) })
-	if err := e.store.Adopt(ctx, slices.Compact(fixes), nil); err != nil {
+	if err := e.changeRows(ctx, func() error { return e.store.Adopt(ctx, slices.Compact(fixes), nil) }); err != nil {
 		return err
 	}
 	d.began = true
@@ -299,17 +352,15 @@ func compactedRow(index *mvcc.Index, revision int64) int64 {
 // deleteRows deletes rows. Afterwards no row is left that was garbage at row upto, which belongs to
 // the revision.
 func (e *Engine) deleteRows(ctx context.Context, outdated []mvcc.Outdated, upto, revision int64) error {
-	if err := e.compaction.table.take(ctx, ctx); err != nil {
-		return err
-	}
-	defer e.compaction.table.leave()
 	dead, ids := make([]mvcc.Dead, len(outdated)), make([]int64, len(outdated))
 	for n, o := range outdated {
 		dead[n], ids[n] = o.Dead, o.ID
 	}
-	if err := e.store.Sweep(ctx, ids, upto, revision); err != nil {
-		return err
-	}
-	e.prune(dead)
-	return nil
+	return e.changeRows(ctx, func() error {
+		if err := e.store.Sweep(ctx, ids, upto, revision); err != nil {
+			return err
+		}
+		e.prune(dead)
+		return nil
+	})
 }

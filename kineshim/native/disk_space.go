@@ -13,8 +13,7 @@ import (
 )
 
 const (
-	// spaceEvery is how often free space is checked. In that time a fast disk takes a few hundred
-	// MiB. A slow one, whose file system may be small, takes far less than minFree.
+	// spaceEvery is how often free space is checked, unless writes may have reached the reserve.
 	spaceEvery = time.Second
 	// minFree must be free on any disk: without room for WAL and temporary files, PostgreSQL stops.
 	minFree = 64 << 20
@@ -26,6 +25,10 @@ const (
 // space holds the alarms and watches PostgreSQL's file system. The zero value is ready to use.
 type space struct {
 	refuses atomic.Bool // a NOSPACE alarm is active
+	budget
+
+	checking sync.Mutex // held by checkSpace; guards failing
+	failing  bool
 
 	mu     sync.Mutex // guards the fields below
 	alarms map[alarm]bool
@@ -76,6 +79,13 @@ func (s *space) look(member uint64, r fsutil.Usage) spaceChange {
 	return spaceSame
 }
 
+// diskFull reports whether the check has raised NOSPACE, as opposed to a client.
+func (s *space) diskFull() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.raised != alarm{}
+}
+
 // quota returns the size at which a table of the given size would raise NOSPACE if nothing else
 // grew; 0 if it isn't known.
 func (s *space) quota(size int64) int64 {
@@ -94,25 +104,46 @@ func (e *Engine) runSpace(ctx context.Context) {
 	}
 	tick := beat.NewTicker(spaceEvery)
 	defer tick.Stop()
-	failing := false
 	for {
-		r, err := fsutil.SpaceOf(e.cfg.DataDir)
-		if err != nil && !failing {
-			e.log.Warn("free disk space can't be checked: NOSPACE won't protect PostgreSQL from a full disk", "dir", e.cfg.DataDir, "error", err)
-		}
-		if failing = err != nil; !failing {
-			switch e.space.look(e.cfg.Cluster.Leader(), r) {
-			case spaceRaised:
-				e.log.Warn("the disk is nearly full: writes are refused (NOSPACE)", "dir", e.cfg.DataDir,
-					"freeBytes", r.Free, "neededBytes", lowMark(r.Total), "freeInodes", r.FreeInodes, "neededInodes", r.MinWriteInodes())
-			case spaceLowered:
-				e.log.Info("there is room on the disk again: writes are accepted", "dir", e.cfg.DataDir, "freeBytes", r.Free, "freeInodes", r.FreeInodes)
-			}
-		}
 		select {
 		case <-tick.C:
+		case <-e.space.recheck:
 		case <-ctx.Done():
 			return
 		}
+		e.checkSpace()
+	}
+}
+
+func (c *Config) freeSpace() (fsutil.Usage, error) {
+	if c.spaceOf != nil {
+		return c.spaceOf(c.DataDir)
+	}
+	return fsutil.SpaceOf(c.DataDir)
+}
+
+// checkSpace measures the free space, and updates the alarm and the budget.
+func (e *Engine) checkSpace() {
+	if e.cfg.DataDir == "" {
+		return
+	}
+	e.space.checking.Lock()
+	defer e.space.checking.Unlock()
+	cost := e.space.durable.Load() // first, so that the measurement includes it
+	r, err := e.cfg.freeSpace()
+	if err != nil && !e.space.failing {
+		e.log.Warn("free disk space can't be checked: NOSPACE won't protect PostgreSQL from a full disk", "dir", e.cfg.DataDir, "error", err)
+	}
+	if e.space.failing = err != nil; e.space.failing {
+		e.space.limits.Store(nil)
+		return
+	}
+	e.space.measured(cost, r)
+	switch e.space.look(e.cfg.Cluster.Leader(), r) {
+	case spaceRaised:
+		e.log.Warn("the disk is nearly full: writes are refused (NOSPACE)", "dir", e.cfg.DataDir,
+			"freeBytes", r.Free, "neededBytes", lowMark(r.Total), "freeInodes", r.FreeInodes, "neededInodes", r.MinWriteInodes())
+	case spaceLowered:
+		e.log.Info("there is room on the disk again: writes are accepted", "dir", e.cfg.DataDir, "freeBytes", r.Free, "freeInodes", r.FreeInodes)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/internal/fsutil"
 	"kineshim/kineshim"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/kinetable"
@@ -56,6 +57,9 @@ type Config struct {
 	AskPrimary func(context.Context, *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error)
 	// Measures receives durations and sizes, for metrics.
 	Measures Measures
+
+	// spaceOf replaces fsutil.SpaceOf in tests.
+	spaceOf func(dir string) (fsutil.Usage, error)
 }
 
 // Cluster is the membership that etcd's Cluster and Maintenance services show.
@@ -94,6 +98,8 @@ type Engine struct {
 	clientEvents *clientEvents
 	// awaited has an element when somebody reads at the other node; see Revision.
 	awaited chan struct{}
+	// reclaim has an element when a compaction has finished on a full disk; see runTidy.
+	reclaim chan struct{}
 	// loaded is the access control found in the table; nil if there is none. It isn't used before
 	// it is durable.
 	loaded *auth.State
@@ -171,6 +177,7 @@ func open(ctx context.Context, c Config, s kineshim.Session, k *keyspace, table 
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.compaction.wake = make(chan struct{}, 1)
+	e.space.recheck, e.reclaim = make(chan struct{}, 1), make(chan struct{}, 1)
 	from := k.committed()
 	if warm {
 		err = e.catchUp(ctx)
@@ -186,6 +193,7 @@ func open(ctx context.Context, c Config, s kineshim.Session, k *keyspace, table 
 	}
 	e.table.Store(new(tableReader(ownTable{e})))
 	e.seq = newSequencer(e)
+	e.checkSpace() // before the first write: retries and expired leases may be waiting
 	e.start()
 	log.Info("the native engine serves", "revision", e.committed(), "compacted", e.compacted(), "keys", e.index.Keys(),
 		"revisions", e.index.Revisions(), "warm", warm, "caughtUp", e.committed()-from, "took", time.Since(began).Round(time.Millisecond))

@@ -53,12 +53,19 @@ func (e *Engine) LeaseRevoke(ctx context.Context, c *kineshim.EngineCall, r *pb.
 }
 
 // revoke must be the first change of its operation. The keys are deleted in key order, as in etcd.
-// The error is lease.ErrNotFound.
+// The error is lease.ErrNotFound or ErrGRPCNoSpace.
 func (e *Engine) revoke(t *writeTxn, id int64) error {
 	if _, _, ok := e.leases.Get(id); !ok {
 		return lease.ErrNotFound
 	}
-	for _, key := range e.leases.Keys(id) {
+	keys, cost := e.leases.Keys(id), int64(0)
+	for _, key := range keys {
+		cost += rowCost(key, 0)
+	}
+	if err := t.checkTombstones(cost); err != nil {
+		return err
+	}
+	for _, key := range keys {
 		// Delete a key only if the key itself names this lease.
 		if head, ok := e.index.Head(key); ok && !head.Deleted && head.Lease == id {
 			t.delete(head.Item)

@@ -2,12 +2,15 @@ package native
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
 
 	"kineshim/internal/beat"
 	"kineshim/kineshim/lease"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 const (
@@ -129,7 +132,9 @@ func (k *leaseKeeper) keepExpiring(ctx context.Context) {
 			continue
 		}
 		if err := k.revokeExpired(ctx); err != nil && ctx.Err() == nil {
-			k.log.Warn("expired leases could not be revoked; retrying", "error", err)
+			if !errors.Is(err, rpctypes.ErrGRPCNoSpace) { // checkTombstones logs that, less often
+				k.log.Warn("expired leases could not be revoked; retrying", "error", err)
+			}
 			sleep(ctx, revokeRetry)
 		}
 	}

@@ -3,8 +3,10 @@ package native
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kineshim/kineshim"
@@ -28,7 +30,7 @@ const (
 	sizesFor = time.Second
 	// sizesBound ends that query.
 	sizesBound = 5 * time.Second
-	// vacuumBound ends a vacuum. What it has done by then isn't lost, and autovacuum does the rest.
+	// vacuumBound limits a defragmentation or an index rebuild.
 	vacuumBound = time.Hour
 	// tidyFirst and tidyEvery are when the table's index is checked: not while k3s starts, and
 	// often enough that it grows by a few MB at most.
@@ -46,7 +48,9 @@ type sizes struct {
 	total, inUse int64      // bytes
 	at           time.Time  // zero: not known
 
-	vacuum slot // held by the running vacuum
+	vacuum slot // held by the running defragmentation, index rebuild or restore
+	// interrupt cancels the last defragmentation; nil if there was none.
+	interrupt atomic.Pointer[context.CancelFunc]
 }
 
 // slot is a mutex whose wait can be canceled. The zero value is free.
@@ -127,9 +131,9 @@ func (e *Engine) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	return r, nil
 }
 
-// Defragment vacuums the table while it stays in use, and returns when that is done. Unlike etcd's,
-// it blocks nobody and frees space for new rows rather than for the file system. Only one runs at a
-// time. It goes on if its client leaves; one that waits doesn't.
+// Defragment returns the space of compacted rows to the file system, on both servers. Unlike etcd's,
+// it blocks neither reads nor writes. Only one runs at a time. It continues if its client leaves;
+// one that is still waiting doesn't.
 func (e *Engine) Defragment(asked context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	if err := e.usable(); err != nil {
 		return nil, err
@@ -141,29 +145,55 @@ func (e *Engine) Defragment(asked context.Context, _ *pb.DefragmentRequest) (*pb
 		return nil, status.FromContextError(err).Err()
 	}
 	defer e.sizes.vacuum.leave()
-	ctx, cancel := context.WithTimeout(e.ctx, vacuumBound)
-	defer cancel()
-	began := time.Now()
-	if err := e.store.Vacuum(ctx); err != nil {
+	if err := e.defragment(e.ctx); err != nil {
 		if err := e.usable(); err != nil {
 			return nil, err
 		}
-		return nil, kineshim.InDoubt("vacuum: " + err.Error())
-	}
-	e.sizes.forget()
-	if line := e.clientEvents.happened("vacuum"); line.Due {
-		e.log.Info("vacuumed", "took", time.Since(began).Round(time.Millisecond), "suppressed", line.Suppressed)
+		return nil, kineshim.InDoubt(err.Error() + "; the data is unchanged, and it is safe to run again")
 	}
 	return &pb.DefragmentResponse{Header: e.header()}, nil
 }
 
-// runTidy keeps the table's index from growing until the engine ends.
+// defragment must be called with sizes.vacuum held.
+func (e *Engine) defragment(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, vacuumBound)
+	defer cancel()
+	e.sizes.interrupt.Store(&cancel)
+	began := time.Now()
+	// etcdctl compact returns before the rows are deleted.
+	if err := e.compaction.wait(ctx, e, e.compacted()); err != nil {
+		return fmt.Errorf("wait for the compaction: %w", err)
+	}
+	err := e.store.Defragment(ctx, func(ctx context.Context, transaction func() error) error {
+		began := time.Now()
+		if err := e.changeRows(ctx, transaction); err != nil {
+			return err
+		}
+		sleep(ctx, e.pauseAfter(time.Since(began)))
+		return ctx.Err()
+	})
+	e.sizes.forget()
+	e.checkSpace() // the next write must not meet an outdated alarm
+	if err != nil {
+		return err
+	}
+	if line := e.clientEvents.happened("vacuum"); line.Due {
+		e.log.Info("defragmented", "took", time.Since(began).Round(time.Millisecond), "suppressed", line.Suppressed)
+	}
+	return nil
+}
+
+// runTidy keeps the table's index from growing until the engine ends. On a full disk it defragments
+// after each compaction, so that a Kubernetes cluster recovers without etcdctl.
 func (e *Engine) runTidy(ctx context.Context) {
 	next := time.NewTimer(tidyFirst)
 	defer next.Stop()
 	for {
+		job := e.store.Tidy
 		select {
 		case <-next.C:
+		case <-e.reclaim:
+			job = e.defragment
 		case <-ctx.Done():
 			return
 		}
@@ -171,11 +201,11 @@ func (e *Engine) runTidy(ctx context.Context) {
 			return
 		}
 		bounded, cancel := context.WithTimeout(ctx, vacuumBound)
-		err := e.store.Tidy(bounded)
+		err := job(bounded)
 		cancel()
 		e.sizes.vacuum.leave()
 		if err != nil && ctx.Err() == nil {
-			e.log.Warn("the table's index could not be kept small and will be retried", "error", err, "after", tidyEvery)
+			e.log.Warn("table maintenance failed and will be retried", "error", err)
 		}
 		next.Reset(tidyEvery)
 	}

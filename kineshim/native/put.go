@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kineshim/kineshim"
+	"kineshim/kineshim/mvcc"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -30,6 +31,9 @@ func (e *Engine) Put(ctx context.Context, c *kineshim.EngineCall, r *pb.PutReque
 	w := e.newTxnRun(c, size)
 	var response *pb.PutResponse
 	err := w.run(ctx, func(t *writeTxn) error {
+		if e.noSpace() { // raised while the put was queued
+			return rpctypes.ErrGRPCNoSpace
+		}
 		err := w.checkPut(t.view(), r)
 		if err == nil {
 			err = w.missingValues()
@@ -62,6 +66,9 @@ func (e *Engine) DeleteRange(ctx context.Context, c *kineshim.EngineCall, r *pb.
 	w := e.newTxnRun(c, size)
 	var response *pb.DeleteRangeResponse
 	err := w.run(ctx, func(t *writeTxn) error {
+		if err := t.checkDeletes(mvcc.SpanOf(r.Key, r.RangeEnd)); err != nil {
+			return err
+		}
 		response = w.delete(t, r)
 		return nil
 	})

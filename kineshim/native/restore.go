@@ -1,13 +1,13 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"time"
 
-	"kineshim/internal/fsutil"
 	"kineshim/kineshim"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/mvcc"
@@ -59,6 +59,14 @@ func (e *Engine) Restore(ctx context.Context, r io.Reader, o kineshim.RestoreOpt
 	if err := e.roomFor(s); err != nil {
 		return none, err
 	}
+	// The restore would wait for a vacuum's lock, with writes paused.
+	if interrupt := e.sizes.interrupt.Load(); interrupt != nil {
+		(*interrupt)()
+	}
+	if err := e.sizes.vacuum.take(ctx, e.ctx); err != nil {
+		return none, cmp.Or(e.usable(), err)
+	}
+	defer e.sizes.vacuum.leave()
 	waitCtx, cancel := context.WithTimeout(ctx, quiesceBound)
 	resume, err := e.quiesce(waitCtx)
 	cancel()
@@ -102,7 +110,8 @@ func (e *Engine) Restore(ctx context.Context, r io.Reader, o kineshim.RestoreOpt
 }
 
 // roomFor refuses a snapshot that would fill PostgreSQL's disk: the new table and its WAL lie
-// beside the old data for a while, and each may be as large as the snapshot.
+// beside the old data for a while, and each may be as large as the snapshot. It may use the
+// reserve of NOSPACE, because the commit frees the old data.
 func (e *Engine) roomFor(s *spool) error {
 	if e.cfg.DataDir == "" {
 		return nil
@@ -111,12 +120,13 @@ func (e *Engine) roomFor(s *spool) error {
 	if err != nil {
 		return status.Errorf(codes.Internal, "%v; nothing has changed", err)
 	}
-	r, err := fsutil.SpaceOf(e.cfg.DataDir)
+	r, err := e.cfg.freeSpace()
 	if err != nil {
 		return nil // PostgreSQL will tell
 	}
-	if need := 2*file.Size() + highMark(r.Total); r.Free < need {
-		return status.Errorf(codes.Aborted, "restoring it may take %d MB in %s, and %d MB are free: free some space; nothing has changed",
+	if need := 2*file.Size() + floorMark(r.Total); r.Free < need {
+		return status.Errorf(codes.Aborted, "restoring it may take %d MB in %s, and %d MB are free: "+
+			"free some space, for example by deleting keys, compacting and defragmenting; nothing has changed",
 			need>>20, e.cfg.DataDir, r.Free>>20)
 	}
 	return nil

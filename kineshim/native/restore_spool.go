@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"kineshim/internal/fsutil"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/snapshot"
 
@@ -88,6 +90,10 @@ type spoolFile struct{ *os.File }
 var errSpool = errors.New("store the snapshot until it is verified")
 
 func (f spoolFile) Write(p []byte) (int, error) {
+	// The file is usually on PostgreSQL's disk, and the stream may be of any length.
+	if r, err := fsutil.SpaceOf(filepath.Dir(f.Name())); err == nil && r.Free-int64(len(p)) < floorMark(r.Total) {
+		return 0, fmt.Errorf("%w: only %d MB are left in %s: free some space", errSpool, r.Free>>20, filepath.Dir(f.Name()))
+	}
 	n, err := f.File.Write(p)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", errSpool, err)

@@ -42,6 +42,8 @@ type sequencer struct {
 	compacted  int64
 	access     *auth.State
 	contention contention
+	// cost is the disk space that all rows so far may take; see budget.
+	cost int64
 	// evaluated is closed when the evaluating goroutine has ended.
 	evaluated chan struct{}
 

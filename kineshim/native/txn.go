@@ -44,6 +44,9 @@ func (e *Engine) Txn(ctx context.Context, c *kineshim.EngineCall, r *pb.TxnReque
 	}
 	w := e.newTxnRun(c, size)
 	err = w.run(ctx, func(t *writeTxn) error {
+		if e.noSpace() && putsSomething(r) { // raised while the transaction was queued
+			return rpctypes.ErrGRPCNoSpace
+		}
 		v := t.view()
 		p := w.compare(v, r)
 		if err := w.missingValues(); err != nil {
@@ -55,6 +58,9 @@ func (e *Engine) Txn(ctx context.Context, c *kineshim.EngineCall, r *pb.TxnReque
 		err := w.check(v, r, p)
 		if err == nil {
 			err = w.missingValues()
+		}
+		if err == nil {
+			err = t.checkDeletes(w.deleted...)
 		}
 		if err == nil {
 			response, err = w.execute(t.view, t, r, p)

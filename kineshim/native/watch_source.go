@@ -220,9 +220,9 @@ func (s watchSource) event(r kinetable.HistoryRow, compacted int64) watch.Event 
 		}
 		event.Kv = keyValue(i, r.Value)
 	}
-	if before := r.Revision - 1; !r.Created && before >= compacted {
+	if before := r.Revision - 1; !r.Created && !r.OldOmitted && before >= compacted {
 		// If the key changed twice in the revision, the row's old value is the wrong one, and the
-		// hub asks for the right one.
+		// hub asks for the right one, as it does for an omitted one.
 		if i, ok := index.Get(r.Key, before); ok && i.ID == r.PrevID {
 			event.Prev, event.PrevID = keyValue(i, r.OldValue), i.ID
 		}

@@ -25,6 +25,8 @@ type writeTxn struct {
 	changes int
 	wrote   bool
 	events  []watch.Event
+	// tombstones is the disk space set aside by checkTombstones.
+	tombstones int64
 }
 
 // revision returns the revision for the response header after the changes so far.
@@ -96,13 +98,23 @@ func (t *writeTxn) put(key string, value []byte, leaseID int64) {
 	t.e.cache.Add(i.ID, event.Kv)
 }
 
-// delete deletes a key that exists at the head.
+// delete deletes a key that exists at the head. The operation must have passed checkDeletes. Like
+// kine, it copies the value into the tombstone, unless that would use the disk's reserve.
 func (t *writeTxn) delete(item mvcc.Item) {
 	i := mvcc.Item{Key: item.Key, ID: t.e.index.HeadID() + 1, Mod: t.begin + 1}
 	row := kinetable.Row{ID: i.ID, Revision: i.Mod, Key: i.Key, Deleted: true}
 	event := watch.Event{
 		Deleted: true, PrevID: item.ID, Prev: t.previous(item, &row),
 		Kv: &mvccpb.KeyValue{Key: []byte(i.Key), ModRevision: i.Mod},
+	}
+	oldBytes := len(row.OldValue)
+	if row.FetchOld {
+		oldBytes = t.e.cfg.MaxRequestBytes
+	}
+	if t.e.space.allowsCopy(t.e.seq.cost + t.tombstones + valueCost(oldBytes)) {
+		t.e.seq.cost += valueCost(oldBytes - len(row.OldValue)) // append adds the rest
+	} else {
+		row.OldValue, row.FetchOld, row.OmitOld = nil, false, true
 	}
 	if item.Lease != 0 {
 		t.e.leases.Detach(item.Lease, item.Key)
@@ -140,6 +152,7 @@ func (t *writeTxn) append(c mvcc.Change, row kinetable.Row, event watch.Event) {
 		t.b.kvs = append(t.b.kvs, event.Kv)
 	}
 	t.b.bytes += len(row.Key) + len(row.Value) + len(row.OldValue)
+	t.e.seq.cost += rowCost(row.Key, len(row.Value)+len(row.OldValue))
 	t.events = append(t.events, event)
 	t.changes++
 	t.wrote = true
