@@ -89,6 +89,13 @@ func (f *fsm) Apply(l *raft.Log) any {
 	return nil
 }
 
+// appliedIndex is the last command that is applied, including the callbacks about it.
+func (f *fsm) appliedIndex() uint64 {
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	return f.state.Load().Index
+}
+
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return fsmSnapshot{*f.state.Load(), f.restores.Load(), &f.restores}, nil
 }

@@ -60,6 +60,9 @@ const (
 	// before it chooses the other data node. If that one gets the leadership while the primary is
 	// well, it may begin a needless failover.
 	primaryFirst = 3
+	// offeredPrimaryFirst is added if a data node gave the witness the leadership, which it does to
+	// get it to the primary. It allows for a new connection and a write there.
+	offeredPrimaryFirst = 3 * time.Second
 )
 
 // barrierTimeout bounds the wait for a majority. A leader that reaches none steps down earlier, but
@@ -75,11 +78,20 @@ func (n *Node) barrier(ctx context.Context) bool {
 	if n.cfg.OnLead != nil {
 		n.cfg.OnLead(term) // before barrierTerm, without which there is no lease
 	}
-	if err := n.Settle(ctx); err != nil {
-		if line := n.leadershipLines.Allow(time.Now(), barrierLine, ""); line.Due {
-			n.cfg.Log.Warn("can't apply all earlier entries yet; retrying", "term", term, "error", err, "suppressed", line.Suppressed)
+	// Raft's own barrier would cost another entry, and so another write on each disk.
+	for began := time.Now(); !n.hasAppliedUpTo(term); {
+		waited := time.Since(began)
+		if ctx.Err() != nil || n.raft.State() != raft.Leader || n.raft.CurrentTerm() != term {
+			return false
 		}
-		return false
+		if waited > barrierTimeout {
+			if line := n.leadershipLines.Allow(time.Now(), barrierLine, ""); line.Due {
+				n.cfg.Log.Warn("can't apply all earlier entries yet: check the disks of the other members",
+					"term", term, "suppressed", line.Suppressed)
+			}
+			return false
+		}
+		pauseFor(ctx, max(time.Millisecond, waited/100)) // Raft doesn't announce commits
 	}
 	if n.raft.State() != raft.Leader || n.raft.CurrentTerm() != term {
 		return false
@@ -90,13 +102,34 @@ func (n *Node) barrier(ctx context.Context) bool {
 	return true
 }
 
+// hasAppliedUpTo reports whether an entry of the term is committed, such as the empty one with which
+// Raft begins it, and all commands before that entry are applied.
+func (n *Node) hasAppliedUpTo(term uint64) bool {
+	var entry raft.Log
+	index := n.raft.CommitIndex()
+	if err := n.log.GetLog(index, &entry); err != nil || entry.Term != term {
+		return false
+	}
+	// Below an installed snapshot, the log may still have entries that were never committed.
+	for applied := max(n.fsm.appliedIndex(), n.voter.LastSnapshot()); index > applied; index-- {
+		if err := n.log.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand {
+			return false
+		}
+	}
+	return true
+}
+
 // handAway offers a witness's leadership to the data node that can most probably serve. led is how
 // long the witness has led. It returns when to try again.
 func (n *Node) handAway(ctx context.Context, led time.Duration) (again time.Duration) {
 	if n.cfg.Identity.Role != record.Witness || ctx.Err() != nil {
 		return handAwayEvery
 	}
-	name := n.successor(led < n.cfg.Identity.Promise/primaryFirst)
+	wait := n.cfg.Identity.Promise/primaryFirst + n.voter.MaxLatency()
+	if n.voter.WasOffered() {
+		wait += offeredPrimaryFirst
+	}
+	name := n.successor(led < wait)
 	if name == "" {
 		return answerEvery
 	}
@@ -117,7 +150,8 @@ func (n *Node) successor(onlyPrimary bool) string {
 	heard := n.Status().Heard
 	var answered []string
 	for _, p := range n.peers() {
-		if age, ok := heard[p.Name]; p.Role == record.Data && ok && age <= n.cfg.Identity.Promise {
+		recent := n.cfg.Identity.Promise + 2*n.voter.Latency(p.ServerID) // the age counts from the request
+		if age, ok := heard[p.Name]; p.Role == record.Data && ok && age <= recent {
 			answered = append(answered, p.Name)
 		}
 	}

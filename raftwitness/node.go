@@ -141,9 +141,9 @@ const (
 	// logsInMemory is how many of the newest entries need not be read from disk: a leader looks at
 	// the last one all the time.
 	logsInMemory = 16
-	// minRPCTimeout is how long a request to a voter may take at least. After it, a frozen voter is
-	// noticed.
-	minRPCTimeout = time.Second
+	// minRPCTimeout is how long a request to a voter may take at least: two writes at 500 ms per
+	// fsync, or two lost packets on a slow link. A request that times out is repeated.
+	minRPCTimeout = 3 * time.Second
 )
 
 // Open starts the voter. If Dir has never had a Raft log, Open creates one with the three voters of
@@ -206,6 +206,7 @@ func (n *Node) start() error {
 	n.group = n.newGroup()
 	n.voter = n.newVoter(logger)
 	n.lease = n.voter.Lease()
+	n.store.VoteIn, n.store.AfterWrite = n.voter.VoteIn, n.voter.AdaptTimeout
 	c := n.raftConfig(logger)
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(n.cfg.Dir, snapshotsKept, logger)
 	if err != nil {
@@ -273,14 +274,15 @@ func (n *Node) newVoter(logger hclog.Logger) *election.Voter {
 		log = n.cfg.logs(n.store)
 	}
 	cache, _ := raft.NewLogCache(logsInMemory, log) // fails only without a capacity
-	n.log = storage.NewLog(cache, n.stable, n.cfg.Clock, n.requireLevel)
+	n.log = storage.NewLog(cache, n.stable, n.cfg.Clock, n.store.WriteTime, n.requireLevel)
 	return election.New(election.Config{
 		Transport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: n.group, MaxPool: election.ConnectionPool, MaxRPCsInFlight: 1, Timeout: max(minRPCTimeout, 2*id.Promise), Logger: logger,
 		}),
 		Promise: id.Promise, Clock: n.cfg.Clock, Campaigns: id.Role == record.Data, Others: n.others, IsVoid: n.replaced,
 		Stored:  func(server string, term, held, commit uint64) { n.registry.Stored(server, term, held, commit) },
-		Stalled: n.log.Stalled, Signatures: signed, Departures: n.group.Departures(), Log: n.cfg.Log,
+		Stalled: n.log.Stalled, WriteTime: n.store.WriteTime,
+		Signatures: signed, Departures: n.group.Departures(), Log: n.cfg.Log,
 	})
 }
 

@@ -185,12 +185,14 @@ func (n *Node) askWithin(toConnect time.Duration, address, server, rival string)
 
 // question sends a message that every member answers, whatever it thinks of this voter's log.
 func (n *Node) question(toConnect time.Duration, address, server string, m transport.Message) (transport.Reply, error) {
+	began := time.Now()
 	c, err := n.cfg.Dial(address, toConnect)
 	if err != nil {
 		return transport.Reply{}, err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(askTimeout))
+	roundTrip := time.Since(began) / 2 // one for TCP and one for TLS
+	c.SetDeadline(time.Now().Add(askTimeout + roundTrip))
 	return n.group.Send(c, server, incarnation.Claim{}, m)
 }
 

@@ -168,8 +168,8 @@ func (n *Node) probeOnce(p member.Peer, s probeState) probeState {
 	return s
 }
 
-// probesOf is Status.Probes.
-func (n *Node) probesOf(peers []member.Peer) map[string]Probe {
+// probesOf is Status.Probes. A reason in apart explains a failure better than its error does.
+func (n *Node) probesOf(peers []member.Peer, apart map[string]string) map[string]Probe {
 	own := Probe{Reachable: true, Problem: n.store.Problem(), Warning: n.volatile, Unwritable: n.store.Unwritable()}
 	if v := n.registry.Void(); v != nil {
 		own.Problem = "it is out of the cluster: " + v.Why
@@ -196,6 +196,9 @@ func (n *Node) probesOf(peers []member.Peer) map[string]Probe {
 			result.Problem = fmt.Sprintf("it answers, but can't vote with %s: %v", n.cfg.Identity.Name, err)
 		case s.health == nil:
 			continue
+		}
+		if why := apart[p.Name]; why != "" && s.failure() != nil {
+			result.Problem = why
 		}
 		all[p.Name] = result
 	}

@@ -115,13 +115,30 @@ func (n *Node) HandOver(ctx context.Context, name string) error {
 	if err := n.awaitLog(ctx, p.ServerID); err != nil {
 		return fmt.Errorf("hand over to %s: %w", name, err)
 	}
+	term, accepted := n.raft.CurrentTerm(), n.voter.AcceptedOffers()
 	err := await(ctx, func() error {
 		return n.raft.LeadershipTransferToServer(raft.ServerID(p.ServerID), raft.ServerAddress(p.ServerID)).Error()
 	})
-	if err != nil {
+	if err != nil && (n.voter.AcceptedOffers() == accepted || !n.awaitSuccessor(ctx, term)) {
 		return fmt.Errorf("hand over to %s: %w", name, err)
 	}
 	return nil
+}
+
+// successorTimeout is how much longer than Raft a leader waits for a voter that has accepted its
+// offer and must store a term first. Another offer in that time would split the vote.
+const successorTimeout = 3 * time.Second
+
+// awaitSuccessor reports whether this server's leadership of the term ends in time.
+func (n *Node) awaitSuccessor(ctx context.Context, term uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	defer cancel()
+	for n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term {
+		if pauseFor(ctx, answerEvery); ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // awaitLog waits until the voter has all of this leader's log, for one promise at most. Raft itself

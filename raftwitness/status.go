@@ -61,7 +61,7 @@ func (n *Node) Status() Status {
 		id = "" // it follows nobody. If it is the only voter of its own history, Raft still has it lead.
 	}
 	peers := n.peers()
-	s.Programs, s.Probes = n.programsOf(peers), n.probesOf(peers)
+	s.Programs, s.Probes = n.programsOf(peers), n.probesOf(peers, s.Apart)
 	for _, p := range peers {
 		if p.ServerID == string(id) {
 			s.LeaderName = p.Name
@@ -108,7 +108,7 @@ const refusedFor = 10 * time.Second
 
 // apart is Status.Apart.
 func (n *Node) apart() map[string]string {
-	out := map[string]string{}
+	out := n.certificateProblems()
 	if f := n.raft.GetConfiguration(); f.Error() == nil {
 		for _, m := range n.notJoined(f.Configuration()) {
 			out[m.Name] = fmt.Sprintf("enrolled anew as %s, it has not joined yet. If certificates were renewed since, %s", m.ServerID, incarnation.Wiped.Remedy(m))

@@ -124,7 +124,11 @@ func (v *Voter) wouldWin(answer chan<- bool) {
 			continue
 		}
 		var response raft.RequestPreVoteResponse
-		if err := v.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), &request, &response); err == nil && response.Granted {
+		ask := func() error {
+			return v.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), &request, &response)
+		}
+		if err := v.timed(id, ask)(); err == nil && response.Granted {
+			v.candidacy.backedBy(id, request.Term)
 			answer <- true
 			return
 		}

@@ -1,7 +1,9 @@
 package election
 
 import (
+	"errors"
 	"strconv"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -20,12 +22,28 @@ type raftState interface {
 	// termOf is the term of an entry in the log. It returns an error if the log doesn't have the
 	// entry.
 	termOf(index uint64) (uint64, error)
+	// extendElection sets the election timeout to the configured one plus extra. If restart is set and
+	// that is a change, a candidate's timer restarts.
+	extendElection(extra time.Duration, restart bool) error
 }
 
 // raftWithLog is a running Raft, and the store with its log.
 type raftWithLog struct {
 	*raft.Raft
-	store raft.LogStore
+	store      raft.LogStore
+	configured raft.ReloadableConfig
+}
+
+func (r raftWithLog) extendElection(extra time.Duration, restart bool) error {
+	c := r.configured
+	c.ElectionTimeout += extra + 1
+	if !restart {
+		return r.ReloadConfig(c)
+	}
+	// Raft notifies a running timer only when the heartbeat timeout is lowered, so raise that first.
+	raised := c
+	raised.HeartbeatTimeout++
+	return errors.Join(r.ReloadConfig(raised), r.ReloadConfig(c))
 }
 
 // stat reads a number that Raft offers nowhere else; 0 if it isn't there.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -37,10 +38,12 @@ import (
 //   - On a data node, it takes only what a data node has written; see signed_log.go.
 //   - Its heartbeats to all voters leave together, and it doesn't repeat what a follower has just
 //     confirmed; see pace.go.
+//   - Its elections and heartbeats allow for slow disks and links; see candidacy.go and
+//     heartbeats.go.
 //
 // Requests reach Raft one at a time, each after the last has been answered, heartbeats included. A
 // heartbeat that is processed during an election could confirm the leader of a term that this voter
-// has just left.
+// has just left. The one exception is answerHeartbeat.
 type Voter struct {
 	*raft.NetworkTransport
 	cfg   Config
@@ -49,17 +52,27 @@ type Voter struct {
 	silentUntil time.Duration
 	promise     *Promise
 	out         chan raft.RPC
-	// raft is set before Run begins.
-	raft raftState
+	// raft is set before Run begins, and before started.
+	raft    raftState
+	started atomic.Bool
 	// transfer is 1 + the term whose leader told this server to campaign; 0: none did.
-	transfer atomic.Uint64
+	transfer       atomic.Uint64
+	acceptedOffers atomic.Uint64
 	// answered has, by server ID, when the last AppendEntries was sent that the server answered, with
 	// success or not.
 	answered sync.Map
 	// told has, by server ID, what the server knows; see knows.
 	told sync.Map
-	// early belongs to Run.
-	early earlyElection
+	// pending has, by server ID, a *pendingHeartbeat.
+	pending sync.Map
+	// background has the requests that Raft no longer waits for.
+	background sync.WaitGroup
+	latencies  latencies
+	candidacy  candidacy
+	// early and queued belong to Run. queued has the requests that arrived while Raft was busy, at
+	// most one per connection.
+	early  earlyElection
+	queued []raft.RPC
 }
 
 // Config is what a Voter needs. Functions may be called by several goroutines.
@@ -80,6 +93,8 @@ type Config struct {
 	Stored func(server string, term, held, commit uint64)
 	// Stalled reports that the Raft log has stood still for too long for a leader.
 	Stalled func() bool
+	// WriteTime is how long the last write to this server's disk took.
+	WriteTime func() time.Duration
 	// Signatures are for a data node; nil: it signs nothing, and takes everything.
 	Signatures Signatures
 	Departures <-chan transport.Departure
@@ -96,12 +111,16 @@ const ConnectionPool = 3
 func New(cfg Config) *Voter {
 	return &Voter{
 		NetworkTransport: cfg.Transport, cfg: cfg, lease: NewLease(cfg.Promise, cfg.Clock), silentUntil: cfg.Clock() + cfg.Promise,
-		promise: NewPromise(cfg.Promise, cfg.Clock), out: make(chan raft.RPC),
+		promise: NewPromise(cfg.Promise, cfg.Clock), out: make(chan raft.RPC), latencies: latencies{now: cfg.Clock},
 	}
 }
 
 // Start gives the voter its Raft, and the store with Raft's log.
-func (v *Voter) Start(r *raft.Raft, log raft.LogStore) { v.raft = raftWithLog{r, log} }
+func (v *Voter) Start(r *raft.Raft, log raft.LogStore) {
+	v.raft = raftWithLog{r, log, r.ReloadableConfig()}
+	v.started.Store(true)
+	v.AdaptTimeout()
+}
 
 // Lease is this server's, for when it leads.
 func (v *Voter) Lease() *Lease { return v.lease }
@@ -113,6 +132,12 @@ func (v *Voter) PromisedTo() string { return v.promise.Holder() }
 // DepartedUpTo is the newest term in which the server's process, which has ended, may have led; 0
 // if this voter hasn't been told.
 func (v *Voter) DepartedUpTo(server string) uint64 { return v.promise.DepartedUpTo(server) }
+
+// WasOffered reports whether this server began the current term because the last leader told it to.
+func (v *Voter) WasOffered() bool { return v.transfer.Load() == v.raft.CurrentTerm() }
+
+// AcceptedOffers counts the offers of this server's leadership that another voter has accepted.
+func (v *Voter) AcceptedOffers() uint64 { return v.acceptedOffers.Load() }
 
 // Consumer is where Raft takes its requests from.
 func (v *Voter) Consumer() <-chan raft.RPC { return v.out }
@@ -140,6 +165,15 @@ func (v *Voter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *
 		*resp = raft.AppendEntriesResponse{Term: req.Term, Success: true}
 		return nil
 	}
+	if namesNoEntry(req) && v.isSlow(id) {
+		return v.heartbeatSlowVoter(id, target, *req, resp)
+	}
+	return v.appendEntries(id, target, req, resp)
+}
+
+func (v *Voter) appendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
 	sent := v.cfg.Clock()
 	var end uint64
 	if v.raft != nil {
@@ -151,9 +185,9 @@ func (v *Voter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *
 	send := func() error { return v.NetworkTransport.AppendEntries(id, target, req, resp) }
 	var err error
 	if namesNoEntry(req) {
-		err = send()
-	} else if err = v.again(send); err != nil { // Raft itself would repeat it only after its CommitTimeout
-		v.awaitAnswer(id, req.Term, sent)
+		err = v.timed(id, send)()
+	} else {
+		err = v.replicate(id, req.Term, send)
 	}
 	if err == nil {
 		v.answered.Store(id, sent)
@@ -174,6 +208,23 @@ func (v *Voter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *
 	return err
 }
 
+// replicate sends entries, and repeats the same request if it times out while the follower answers
+// heartbeats. Raft would add newer entries to each attempt, so a disk that is slower than the timeout
+// would never confirm any.
+func (v *Voter) replicate(id raft.ServerID, term uint64, send func() error) error {
+	for began := v.cfg.Clock(); ; {
+		sent := v.cfg.Clock()
+		err := v.again(send) // Raft itself would repeat it only after its CommitTimeout
+		if err == nil {
+			return nil
+		}
+		failed := v.cfg.Clock()
+		if !v.awaitAnswer(id, term, sent) || failed-sent < v.cfg.Promise || failed-began > maxDiskWait {
+			return err
+		}
+	}
+}
+
 func (v *Voter) isVoid(id raft.ServerID) bool { return v.cfg.IsVoid != nil && v.cfg.IsVoid(string(id)) }
 
 // awaitAnswer waits until the follower answers a request that was sent after an instant, or until
@@ -183,13 +234,14 @@ func (v *Voter) isVoid(id raft.ServerID) bool { return v.cfg.IsVoid != nil && v.
 //
 // An answer that names a later term counts too. Raft ignores it in heartbeats, and steps down only
 // when it gets one to a request with entries.
-func (v *Voter) awaitAnswer(id raft.ServerID, term uint64, after time.Duration) {
+func (v *Voter) awaitAnswer(id raft.ServerID, term uint64, after time.Duration) (answered bool) {
 	for v.raft != nil && v.raft.State() == raft.Leader && v.raft.CurrentTerm() == term && !v.isVoid(id) {
 		if sent, ok := v.answered.Load(id); ok && sent.(time.Duration) > after {
-			return
+			return true
 		}
 		time.Sleep(answerPoll)
 	}
+	return false
 }
 
 // Two fields that are not otherwise used carry the term of a leadership transfer: RPCHeader.Addr of
@@ -218,27 +270,45 @@ func (v *Voter) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raf
 	v.lease.Forfeit(term) // before anybody may act on the offer
 	r := *req
 	r.RPCHeader.Addr = markTransfer(term)
-	return v.again(func() error { return v.NetworkTransport.TimeoutNow(id, target, &r, resp) })
+	// Raft rejects proposals until this returns, so don't wait for the transport's timeout.
+	limit := time.NewTimer(2*v.cfg.Promise + lateFactor*v.latencies.of(id))
+	defer limit.Stop()
+	var answer raft.TimeoutNowResponse
+	result := make(chan error, 1)
+	v.background.Go(func() {
+		result <- v.again(func() error { return v.NetworkTransport.TimeoutNow(id, target, &r, &answer) })
+	})
+	select {
+	case err := <-result:
+		if *resp = answer; err == nil {
+			v.acceptedOffers.Add(1)
+		}
+		return err
+	case <-limit.C:
+		return errors.New("offer leadership: no answer")
+	}
 }
 
 // RequestVote asks another voter for its vote, unless a promise forbids that.
 func (v *Voter) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	r := *req
-	send := func() error { return v.NetworkTransport.RequestVote(id, target, &r, resp) }
+	send := v.timed(id, func() error { return v.NetworkTransport.RequestVote(id, target, &r, resp) })
 	if t := v.transfer.Load(); r.LeadershipTransfer && r.Term == t {
 		//lint:ignore SA1019 Raft itself doesn't use the field any more
 		r.Candidate = markTransfer(t - 1)
-		return v.again(send)
+		return v.askForVote(id, r.Term, send)
 	}
-	return v.again(v.unlessPromised(r.Term, send))
+	return v.askForVote(id, r.Term, v.unlessPromised(r.Term, send))
 }
+
+var errPromised = errors.New("bound by a promise")
 
 // unlessPromised sends a candidate's request unless this voter has promised its vote to a leader,
 // perhaps since the last attempt.
 func (v *Voter) unlessPromised(term uint64, send func() error) func() error {
 	return func() error {
 		if why := v.promise.Forbids(string(v.LocalAddr())); why != "" {
-			return fmt.Errorf("campaign in term %d: %s", term, why)
+			return fmt.Errorf("campaign in term %d: %w: %s", term, errPromised, why)
 		}
 		return send()
 	}
@@ -246,7 +316,13 @@ func (v *Voter) unlessPromised(term uint64, send func() error) func() error {
 
 // RequestPreVote asks another voter whether it would vote for this server.
 func (v *Voter) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return v.again(v.unlessPromised(req.Term, func() error { return v.NetworkTransport.RequestPreVote(id, target, req, resp) }))
+	send := v.timed(id, func() error { return v.NetworkTransport.RequestPreVote(id, target, req, resp) })
+	err := v.again(v.unlessPromised(req.Term, send))
+	if err == nil && resp.Granted && v.started.Load() && v.raft.State() == raft.Candidate {
+		v.candidacy.backedBy(id, req.Term)
+		v.setTimeout(true) // Raft is about to store its vote, with the timer running
+	}
+	return err
 }
 
 // again repeats a request that fails at once, over each connection in the pool and then over a new
@@ -271,6 +347,12 @@ func (v *Voter) Run(ctx context.Context, done <-chan struct{}) {
 		tick.Stop()
 	}
 	for {
+		if len(v.queued) > 0 && ctx.Err() == nil {
+			rpc := v.queued[0]
+			v.queued = slices.Delete(v.queued, 0, 1)
+			v.handle(ctx, done, rpc)
+			continue
+		}
 		select {
 		case rpc := <-v.NetworkTransport.Consumer():
 			v.handle(ctx, done, rpc)
@@ -296,6 +378,7 @@ func (v *Voter) handle(ctx context.Context, done <-chan struct{}, rpc raft.RPC) 
 		}
 		if req.Term >= v.raft.CurrentTerm() { // before Raft can answer: the leader may count on it from then on
 			v.promise.To(string(req.ID), req.Term)
+			v.candidacy.decide(req.Term)
 			if v.cfg.Stored != nil { // a leader has all that it calls committed
 				v.cfg.Stored(string(req.ID), req.Term, req.LeaderCommitIndex, req.LeaderCommitIndex)
 			}
@@ -316,6 +399,8 @@ func (v *Voter) handle(ctx context.Context, done <-chan struct{}, rpc raft.RPC) 
 			return
 		}
 		req.LeadershipTransfer = true // promises are kept here; Raft judges term and log
+		v.candidacy.setRequest(req)
+		defer v.candidacy.setRequest(nil)
 	case *raft.RequestPreVoteRequest:
 		rpc.Respond(v.preVote(req), nil)
 		return
@@ -335,22 +420,28 @@ func (v *Voter) pass(ctx context.Context, done <-chan struct{}, rpc raft.RPC) {
 	answer := make(chan raft.RPCResponse, 1)
 	original := rpc.RespChan
 	rpc.RespChan = answer
-	select {
-	case v.out <- rpc:
-	case <-ctx.Done():
-		original <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
-		return
-	case <-done:
-		original <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
-		return
-	}
-	select {
-	case a := <-answer:
-		original <- a
-	case <-ctx.Done():
-		original <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
-	case <-done:
-		original <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
+	v.queued = slices.DeleteFunc(v.queued, func(next raft.RPC) bool { return v.answerHeartbeat(next, rpc) })
+	for out := v.out; ; {
+		select {
+		case out <- rpc:
+			out = nil
+		case a := <-answer:
+			if vote, ok := a.Response.(*raft.RequestVoteResponse); ok && vote.Granted {
+				v.candidacy.voted(string(rpc.Command.(*raft.RequestVoteRequest).ID), v.cfg.Clock())
+			}
+			original <- a
+			return
+		case next := <-v.NetworkTransport.Consumer():
+			if !v.answerHeartbeat(next, rpc) {
+				v.queued = append(v.queued, next)
+			}
+		case <-ctx.Done():
+			original <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
+			return
+		case <-done:
+			original <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
+			return
+		}
 	}
 }
 
@@ -387,8 +478,8 @@ func (v *Voter) preVote(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteRes
 	if req.Term < resp.Term || v.isSilent() || v.bound(string(req.ID)) != "" {
 		return resp
 	}
-	lastTerm, err := v.raft.lastLogTerm()
-	if err != nil || lastTerm > req.LastLogTerm || lastTerm == req.LastLogTerm && v.raft.LastIndex() > req.LastLogIndex {
+	if newer, err := v.compareLog(req.LastLogTerm, req.LastLogIndex); err != nil || newer < 0 ||
+		newer == 0 && v.expectsLeader(string(req.ID)) {
 		return resp
 	}
 	resp.Term, resp.Granted = req.Term, true

@@ -50,6 +50,8 @@ func (f *fakeRaft) lastLogTerm() (uint64, error) {
 	return f.logTerm, nil
 }
 
+func (f *fakeRaft) extendElection(time.Duration, bool) error { return nil }
+
 func (f *fakeRaft) set(state raft.RaftState, term uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -155,12 +155,13 @@ func notWritable(err error) error {
 		"and replace the disk if it has failed", err)
 }
 
-// Unwritable reports that the disk is known to reject writes, as opposed to being slow.
+// Unwritable reports that the disk is certain to reject writes. With little free space, changed
+// permissions or a deleted file, the open file may still accept them.
 func (s *Store) Unwritable() bool {
 	m := &s.writes
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.err != nil || m.inspected != nil && m.inspected != errGone // a deleted file still accepts writes
+	return m.err != nil || errors.Is(m.inspected, unix.EROFS) || errors.Is(m.inspected, unix.EIO)
 }
 
 // Problem returns why a vote could not be stored in time, as a clause with a remedy; "" if it could.

@@ -16,6 +16,8 @@ type Log struct {
 	raft.LogStore
 	disk *RetryingStore
 	now  func() time.Duration
+	// writeTime is how long the last write took.
+	writeTime func() time.Duration
 	// onRaise is called, before Raft goes on, when the level of the newest record in the log may
 	// have changed.
 	onRaise func()
@@ -26,8 +28,8 @@ type Log struct {
 }
 
 // NewLog makes a Log of the store. now must go on while the machine is suspended.
-func NewLog(store raft.LogStore, disk *RetryingStore, now func() time.Duration, onRaise func()) *Log {
-	return &Log{LogStore: store, disk: disk, now: now, onRaise: onRaise}
+func NewLog(store raft.LogStore, disk *RetryingStore, now, writeTime func() time.Duration, onRaise func()) *Log {
+	return &Log{LogStore: store, disk: disk, now: now, writeTime: writeTime, onRaise: onRaise}
 }
 
 // DeleteRange removes old entries that are in a snapshot, or the end of the log, because the leader
@@ -80,13 +82,17 @@ func isRaise(l *raft.Log) bool {
 }
 
 // stallLimit is how long a leader's disk may take for one write: longer than a slow checkpoint of
-// the PostgreSQL beside it.
-const stallLimit = 3 * time.Second
+// the PostgreSQL beside it. On a disk that was already slow, it may take stallFactor times as long as
+// the last write, or the server could never lead.
+const (
+	stallLimit  = 3 * time.Second
+	stallFactor = 3
+)
 
 // Stalled reports whether a write takes so long that this server must not go on as the leader.
 // Raft's main loop waits for that write, so it can neither record anything nor hand leadership
 // over. But its heartbeats don't wait, and would keep the other voters from electing a leader.
 func (l *Log) Stalled() bool {
 	since := l.since.Load()
-	return since != 0 && l.now()-time.Duration(since) > stallLimit
+	return since != 0 && l.now()-time.Duration(since) > max(stallLimit, stallFactor*l.writeTime())
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"kineshim/internal/fsutil"
@@ -40,9 +41,10 @@ const lockTimeout = time.Second
 // concurrent use, but only one goroutine may set a given key.
 type Store struct {
 	// VoteIn, if not nil, is called when Raft enters a new term. It returns the candidate for which
-	// Raft is about to vote in that term, or nil. Raft treats the result as a vote already cast.
-	// Set it before Raft starts.
+	// Raft is about to vote in that term, or nil. After a crash, that counts as a vote cast.
 	VoteIn func(term uint64) []byte
+	// AfterWrite, if not nil, is called after each transaction. Set both before Raft starts.
+	AfterWrite func()
 	// BeforeWrite, if not nil, delays or fails each transaction, in tests.
 	BeforeWrite func() error
 
@@ -50,6 +52,9 @@ type Store struct {
 	// file is the open file, to detect that its path leads elsewhere.
 	file   fs.FileInfo
 	writes writeMeter
+	// voteAhead: the stored vote is from VoteIn, and Raft hasn't cast it yet. It is hidden until then,
+	// or Raft would take the request for a duplicate, and skip restarting its heartbeat timer.
+	voteAhead atomic.Bool
 }
 
 // Open opens the file, or creates it.
@@ -78,7 +83,11 @@ func (s *Store) Close() error { return s.db.Close() }
 // write runs one transaction, which costs two fsyncs, or three if the file grows.
 func (s *Store) write(change func(*bolt.Tx) error) (err error) {
 	began := s.writes.begin()
-	defer func() { s.writes.end(began, err) }()
+	defer func() {
+		if s.writes.end(began, err); s.AfterWrite != nil {
+			s.AfterWrite()
+		}
+	}()
 	if s.BeforeWrite != nil {
 		if err := s.BeforeWrite(); err != nil {
 			return err
@@ -102,6 +111,9 @@ func (s *Store) Get(key []byte) (value []byte, err error) {
 
 // GetUint64 returns the number under the key, or ErrNotFound.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
+	if s.voteAhead.Load() && bytes.Equal(key, voteTermKey) {
+		return 0, ErrNotFound
+	}
 	value, err := s.Get(key)
 	if err != nil {
 		return 0, err
@@ -124,6 +136,9 @@ func (s *Store) Set(key, value []byte) error {
 // SetUint64 stores the number. A new term is stored together with the vote that VoteIn returns, so
 // the two calls with which Raft then stores that vote write nothing.
 func (s *Store) SetUint64(key []byte, value uint64) error {
+	if bytes.Equal(key, voteTermKey) {
+		s.voteAhead.Store(false)
+	}
 	var candidate []byte
 	if s.VoteIn != nil && bytes.Equal(key, TermKey) {
 		if current, err := s.GetUint64(TermKey); err == nil && value > current { // so there is no vote in it yet
@@ -134,10 +149,12 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	if candidate == nil {
 		return s.Set(key, number)
 	}
-	return s.write(func(tx *bolt.Tx) error {
+	err := s.write(func(tx *bolt.Tx) error {
 		b := tx.Bucket(stateBucket)
 		return errors.Join(b.Put(TermKey, number), b.Put(voteTermKey, number), b.Put(voteCandidateKey, candidate))
 	})
+	s.voteAhead.Store(err == nil)
+	return err
 }
 
 // FirstIndex returns the index of the first entry; 0 if the log is empty.

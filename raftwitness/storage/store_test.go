@@ -90,7 +90,11 @@ func TestStore_StoresTermAndVoteInOneTransaction(t *testing.T) {
 	candidate := "a-1"
 	s.VoteIn = func(uint64) []byte { return []byte(candidate) }
 	*writes = 0
-	must(t, errors.Join(s.SetUint64(TermKey, 2), s.SetUint64(voteTermKey, 2), s.Set(voteCandidateKey, []byte("a-1"))))
+	must(t, s.SetUint64(TermKey, 2))
+	if term, _ := s.GetUint64(voteTermKey); term == 2 {
+		t.Error("Raft sees a vote that it has not cast")
+	}
+	must(t, errors.Join(s.SetUint64(voteTermKey, 2), s.Set(voteCandidateKey, []byte("a-1"))))
 	candidate = "b-1"
 	must(t, s.SetUint64(TermKey, 2)) // Raft repeats the term when a candidate becomes a follower
 	if vote, _ := s.Get(voteCandidateKey); *writes != 1 || string(vote) != "a-1" {

@@ -155,11 +155,12 @@ func (g *Group) Dial(server raft.ServerAddress, timeout time.Duration) (net.Conn
 	if !ok {
 		return nil, fmt.Errorf("dial %q: not a voter of this cluster", server)
 	}
+	timeout = min(timeout, helloTimeout) // the listener waits no longer
 	c, err := g.cfg.Dial(address, timeout)
 	if err != nil {
 		return nil, err
 	}
-	c.SetDeadline(time.Now().Add(min(timeout, helloTimeout)))
+	c.SetDeadline(time.Now().Add(timeout))
 	r, err := g.call(c, string(server), address, Connect{})
 	if err != nil {
 		c.Close()

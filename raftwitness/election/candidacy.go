@@ -1,0 +1,205 @@
+package election
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// hashicorp/raft abandons an election after a fixed time and begins the next term, so if a vote
+// takes longer than that, no election ever ends. A Voter changes three things:
+//
+//   - The term and the vote in it are stored in one write instead of three; see VoteIn.
+//   - A candidate stays in its term, and repeats its requests, until it has answers; see
+//     awaitedTerm. Until then, neither it nor a voter that has just voted encourages a rival.
+//   - The election timeout grows with the measured time of a write and of an answer, so that rival
+//     candidates still miss each other.
+
+// maxDiskWait limits how long one request is repeated for a voter whose disk may be slow.
+const maxDiskWait = time.Minute
+
+// candidacy is the state of this server's elections.
+type candidacy struct {
+	mu sync.Mutex // guards the fields below
+	// term is the last one in which this server has voted for itself, at the time since.
+	term  uint64
+	since time.Duration
+	// answered is the last term in which a voter has answered this server's vote request, and decided
+	// the last in which a leader was heard.
+	answered, decided uint64
+	// backers has the voters that have granted a pre-vote, with its term, until they are asked to vote.
+	backers map[raft.ServerID]uint64
+	// votedFor is the other server that last got this server's vote, at the time votedAt.
+	votedFor string
+	votedAt  time.Duration
+	// request is the vote request that Raft is processing; nil if there is none.
+	request *raft.RequestVoteRequest
+	// restarts counts the restarts of the election timer.
+	restarts int
+}
+
+func (c *candidacy) decide(term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.decided = max(c.decided, term)
+}
+
+func (c *candidacy) backedBy(id raft.ServerID, term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.backers == nil {
+		c.backers = map[raft.ServerID]uint64{}
+	}
+	c.backers[id] = term
+}
+
+// asked notes the outcome of one vote request.
+func (c *candidacy) asked(id raft.ServerID, term uint64, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.backers[id] <= term {
+		delete(c.backers, id)
+	}
+	if err == nil {
+		c.answered = max(c.answered, term)
+	} else if errors.Is(err, errPromised) {
+		c.decided = max(c.decided, term)
+	}
+}
+
+func (c *candidacy) voted(candidate string, at time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.votedFor, c.votedAt = candidate, at
+}
+
+// expectsLeader reports whether a server other than the rival is about to win an election, as far as
+// this voter knows. A pre-vote for the rival would let it depose the winner.
+func (v *Voter) expectsLeader(rival string) bool {
+	if v.awaitedTerm() != 0 {
+		return true
+	}
+	c := &v.candidacy
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.votedFor != "" && c.votedFor != rival && v.cfg.Clock() < c.votedAt+v.cfg.Promise
+}
+
+func (c *candidacy) setRequest(req *raft.RequestVoteRequest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.request = req
+}
+
+// VoteIn is storage.Store.VoteIn. It runs on Raft's main goroutine, so neither the state nor the
+// log can change during the call.
+func (v *Voter) VoteIn(term uint64) []byte {
+	if !v.started.Load() { // Raft will store the vote separately
+		return nil
+	}
+	c := &v.candidacy
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if v.raft.State() == raft.Candidate { // for any other reason to change the term, Raft becomes a follower first
+		c.term, c.since = term, v.cfg.Clock()
+		return v.header().Addr
+	}
+	// After a restart, Raft grants a stored vote without comparing the logs, so that is done here.
+	req := c.request
+	if req == nil || req.Term != term || len(req.Addr) == 0 {
+		return nil
+	}
+	if newer, err := v.compareLog(req.LastLogTerm, req.LastLogIndex); err != nil || newer < 0 {
+		return nil
+	}
+	return req.Addr
+}
+
+// compareLog returns -1, 0 or 1 if a log that ends with the given entry is older than this server's,
+// as new, or newer.
+func (v *Voter) compareLog(term, index uint64) (int, error) {
+	lastTerm, err := v.raft.lastLogTerm()
+	return cmp.Or(cmp.Compare(term, lastTerm), cmp.Compare(index, v.raft.LastIndex())), err
+}
+
+// awaitedTerm returns the term in which this server is a candidate that waits for votes; 0 if there
+// is none. It waits for the first answer, and then only for voters that have granted their pre-vote,
+// since the remaining voter is usually the lost leader.
+func (v *Voter) awaitedTerm() uint64 {
+	c := &v.candidacy
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.term <= c.decided || v.raft.State() != raft.Candidate || v.cfg.Clock() > c.since+maxDiskWait {
+		return 0
+	}
+	if c.answered < c.term || slices.Contains(slices.Collect(maps.Values(c.backers)), c.term) {
+		return c.term
+	}
+	return 0
+}
+
+// askForVote sends a vote request, and keeps Raft's election timer from firing while the term is
+// awaited. A voter that was too slow for one attempt answers the next from what it has stored.
+func (v *Voter) askForVote(id raft.ServerID, term uint64, send func() error) error {
+	pause := v.cfg.Promise / 4 // well below the shortest election timeout
+	result := make(chan error, 1)
+	go func() {
+		for {
+			err := v.again(send)
+			v.candidacy.asked(id, term, err)
+			if err != nil && v.awaitedTerm() == term {
+				time.Sleep(pause)
+			}
+			if err == nil || v.awaitedTerm() != term {
+				result <- err
+				return
+			}
+		}
+	}()
+	tick := time.NewTicker(pause)
+	defer tick.Stop()
+	for {
+		select {
+		case err := <-result:
+			return err
+		case <-tick.C:
+			if v.awaitedTerm() == term {
+				v.setTimeout(true)
+			}
+		}
+	}
+}
+
+// electionTime is how long an election takes beyond the promise, going by the last write to this
+// server's disk and by the answers of the other voters.
+func (v *Voter) electionTime() time.Duration {
+	d := v.MaxLatency()
+	if v.cfg.WriteTime != nil {
+		d += min(v.cfg.WriteTime(), maxDiskWait)
+	}
+	return d
+}
+
+// AdaptTimeout sets the timeout of Raft's next election. Call it after each write to the disk.
+func (v *Voter) AdaptTimeout() { v.setTimeout(false) }
+
+// setTimeout sets Raft's election timeout from electionTime, and may restart a candidate's timer.
+func (v *Voter) setTimeout(restart bool) {
+	if !v.started.Load() {
+		return
+	}
+	extra := 2 * v.electionTime()
+	c := &v.candidacy
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.restarts++
+	// Raft restarts the timer only for a timeout that differs from the one that it was started with.
+	if err := v.raft.extendElection(extra+time.Duration(c.restarts%1000), restart); err != nil {
+		v.cfg.Log.Error("can't set Raft's election timeout", "error", err)
+	}
+}

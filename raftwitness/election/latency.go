@@ -1,0 +1,73 @@
+package election
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// latencyKept is how long a measurement counts. Elections and heartbeats renew it much sooner.
+const latencyKept = 30 * time.Second
+
+// latencies estimates how long each other voter takes to answer. Timeouts that protect only
+// liveness grow with it; the promise and the lease never do.
+type latencies struct {
+	now func() time.Duration
+
+	mu       sync.Mutex
+	byServer map[raft.ServerID]latency
+}
+
+type latency struct{ estimate, at time.Duration }
+
+// observe notes that the server has just answered a request sent at the given time. The estimate
+// follows a slow answer at once, and fast ones gradually.
+func (l *latencies) observe(id raft.ServerID, sent time.Duration) {
+	old := l.of(id)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byServer == nil {
+		l.byServer = map[raft.ServerID]latency{}
+	}
+	now := l.now()
+	l.byServer[id] = latency{max(min(now-sent, maxLatency), old-old/8), now}
+}
+
+// maxLatency limits the effect of a measurement during which this process was suspended.
+const maxLatency = 5 * time.Second
+
+func (l *latencies) of(id raft.ServerID) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if m := l.byServer[id]; l.now()-m.at < latencyKept {
+		return m.estimate
+	}
+	return 0
+}
+
+// Latency is how long the server has recently taken to answer; 0 if that is unknown.
+func (v *Voter) Latency(server string) time.Duration { return v.latencies.of(raft.ServerID(server)) }
+
+// MaxLatency is the largest Latency of the other voters.
+func (v *Voter) MaxLatency() (d time.Duration) {
+	if v.cfg.Others == nil {
+		return 0
+	}
+	for _, id := range v.cfg.Others() {
+		d = max(d, v.latencies.of(id))
+	}
+	return d
+}
+
+// timed returns send, with the time of each answer observed.
+func (v *Voter) timed(id raft.ServerID, send func() error) func() error {
+	return func() error {
+		sent := v.cfg.Clock()
+		err := send()
+		if err == nil {
+			v.latencies.observe(id, sent)
+		}
+		return err
+	}
+}

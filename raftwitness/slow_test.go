@@ -1,0 +1,214 @@
+package raftwitness
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kineshim/internal/record"
+	"kineshim/raftwitness/votertest"
+)
+
+// slowness is a set of slow disks and a link to the witness.
+type slowness struct {
+	// disks has the names of the voters whose fsync is slow, one letter each.
+	disks string
+	fsync time.Duration
+	link  farLink
+	// limit is how long an election and the two proposals of a takeover may take.
+	limit time.Duration
+}
+
+const ms = time.Millisecond
+
+// The limits leave the rest of a 15 s failover to the agent and PostgreSQL.
+var withinReach = []slowness{
+	{limit: 2 * time.Second},
+	{disks: "w", fsync: 200 * ms, limit: 4 * time.Second},
+	{disks: "w", fsync: 500 * ms, limit: 6 * time.Second},
+	{disks: "ab", fsync: 500 * ms, limit: 7 * time.Second},
+	{disks: "abw", fsync: 500 * ms, limit: 10 * time.Second},
+	{link: farLink{300 * ms, 0.02}, limit: 11 * time.Second},
+}
+
+var beyondReach = []slowness{
+	{disks: "w", fsync: 4 * time.Second, limit: 2 * time.Minute},
+	{disks: "abw", fsync: 2 * time.Second, limit: 3 * time.Minute},
+	{link: farLink{600 * ms, 0.02}, limit: 30 * time.Second},
+	{link: farLink{900 * ms, 0}, limit: 30 * time.Second},
+	{disks: "abw", fsync: 500 * ms, link: farLink{300 * ms, 0.02}, limit: 30 * time.Second},
+}
+
+// inSlowBubbles runs the test on a cluster that has just become slow, for each case and for
+// BUBBLE_SEEDS seeds.
+func inSlowBubbles(t *testing.T, cases []slowness, test func(*testing.T, *bubble, slowness)) {
+	seeds, _ := strconv.Atoi(os.Getenv("BUBBLE_SEEDS"))
+	for _, s := range cases {
+		for seed := range uint64(max(1, seeds)) {
+			name := fmt.Sprintf("fsync %v on %q, round trip %v, seed %d", s.fsync, s.disks, s.link.roundTrip, seed)
+			t.Run(name, func(t *testing.T) {
+				inLedBubble(t, seed, func(t *testing.T, b *bubble) {
+					for _, name := range s.disks {
+						b.nodes[string(name)].disk.fsync.Store(int64(s.fsync))
+					}
+					b.net.setFar("w", s.link)
+					time.Sleep(3*time.Second + time.Duration(b.rng.Int64N(int64(time.Second))))
+					test(t, b, s)
+				})
+			})
+		}
+	}
+}
+
+// change has the voter commit one command within the limit. Like the agent, it waits for the
+// barrier, and retries after a timeout.
+func (b *bubble) change(name string, limit time.Duration) {
+	b.t.Helper()
+	n := b.node(name)
+	before, _ := n.Record()
+	c := record.Command{Kind: record.Pause, Epoch: before.Epoch, By: name}
+	if before.Paused {
+		c.Kind = record.Resume
+	}
+	b.within(limit, name+" changes the record", func() bool {
+		if r, _ := n.Record(); r.Paused != before.Paused {
+			return true
+		}
+		if n.Status().Barrier {
+			ctx, cancel := context.WithTimeout(b.t.Context(), 5*time.Second)
+			defer cancel()
+			_ = n.Propose(ctx, c) // the record shows the outcome
+		}
+		return false
+	})
+}
+
+func (b *bubble) takesOver(name string, limit time.Duration) {
+	b.t.Helper()
+	began := time.Now()
+	b.change(name, limit)
+	b.change(name, limit)
+	took := time.Since(began)
+	if b.t.Logf("took %v, in term %d", took.Round(10*ms), b.node(name).Term()); took > limit {
+		b.t.Errorf("the limit is %v", limit)
+	}
+}
+
+func TestSlowVoters_FailoverFinishes(t *testing.T) {
+	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+		b.isolate("a")
+		b.takesOver("b", s.limit)
+	})
+}
+
+func TestSlowVoters_PrimaryContinuesWithoutStandby(t *testing.T) {
+	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+		b.isolate("b")
+		b.takesOver("a", s.limit)
+	})
+}
+
+func TestSlowVoters_NoFalseElectionOrAlarm(t *testing.T) {
+	inSlowBubbles(t, withinReach, func(t *testing.T, b *bubble, s slowness) {
+		term := b.node("a").Term()
+		for range 6 {
+			b.propose()
+			b.throughout(5*time.Second, "a has its lease, and both count on w", func() bool {
+				return b.node("a").LeaseLeft() > 0 && b.node("a").Term() == term && b.countsOn("a", "w") && b.countsOn("b", "w")
+			})
+		}
+	})
+}
+
+func TestSlowVoters_HandOverNeedsOneAttempt(t *testing.T) {
+	inSlowBubbles(t, withinReach, func(t *testing.T, b *bubble, s slowness) {
+		term := b.node("a").Term()
+		if err := b.node("a").HandOver(t.Context(), "b"); err != nil {
+			t.Fatal(err)
+		}
+		if b.takesOver("b", s.limit); b.node("b").Term() != term+1 {
+			t.Errorf("term %d became %d", term, b.node("b").Term())
+		}
+	})
+}
+
+// The primary has committed an entry with the witness alone, so only the witness can be elected.
+func TestSlowVoters_WitnessWithLongerLogHandsOver(t *testing.T) {
+	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+		b.cut("a", "b")
+		fsync := b.nodes["a"].disk.fsync.Swap(0) // or a may lose its leadership first
+		b.change("a", s.limit)
+		b.nodes["a"].disk.fsync.Store(fsync)
+		b.isolate("a")
+		want, _ := b.node("a").Record()
+		began := time.Now()
+		b.within(2*s.limit+5*time.Second, "b has the entry", func() bool {
+			r, _ := b.node("b").Record()
+			return r.Paused == want.Paused
+		})
+		b.takesOver("b", 2*s.limit)
+		t.Logf("in all %v", time.Since(began))
+	})
+}
+
+func TestSlowVoters_ColdStartElectsADataNode(t *testing.T) {
+	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+		for _, name := range votertest.Names {
+			b.stop(name, false, false)
+		}
+		for _, name := range votertest.Names {
+			b.start(name)
+		}
+		t.Log(b.within(3*s.limit+3*time.Second, "a data node leads", func() bool {
+			return b.node("a").Status().Barrier || b.node("b").Status().Barrier
+		}))
+	})
+}
+
+// A standby that may not take over gives its leadership to the witness to get it to the primary.
+func TestWitness_PassesOfferedLeadershipToASlowPrimary(t *testing.T) {
+	inLedBubble(t, 1, func(t *testing.T, b *bubble) {
+		if err := b.node("a").HandOver(t.Context(), "b"); err != nil {
+			t.Fatal(err)
+		}
+		b.watch(time.Second)
+		b.cut("a", "b")
+		b.net.setFar("a", farLink{roundTrip: 300 * ms})
+		if err := b.node("b").HandOver(t.Context(), "w"); err != nil {
+			t.Fatal(err)
+		}
+		b.within(5*time.Second, "a leads", func() bool { return b.node("a").Status().Barrier })
+	})
+}
+
+// Random failures as in TestRealVotersInVirtualTime, while disks and links change their speed.
+func TestSlowVoters_NeverTwoLeasesOrALostChange(t *testing.T) {
+	seeds, _ := strconv.Atoi(os.Getenv("BUBBLE_SEEDS"))
+	for seed := range uint64(max(2, seeds)) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			dir := votertest.MemoryDir(t)
+			synctest.Test(t, func(t *testing.T) {
+				b := newBubble(t, seed, dir)
+				for range 40 {
+					name := votertest.Names[b.rng.IntN(3)]
+					b.nodes[name].disk.fsync.Store(b.rng.Int64N(2) * b.rng.Int64N(int64(400*ms)))
+					b.net.setFar(name, farLink{time.Duration(b.rng.Int64N(2) * b.rng.Int64N(int64(200*ms))), 0.02})
+					if b.disturb(); b.rng.IntN(2) == 0 {
+						b.heal()
+					}
+					b.propose()
+					b.watch(time.Duration(b.rng.Int64N(int64(8 * bubblePromise))))
+				}
+				for _, name := range votertest.Names {
+					b.nodes[name].disk.fsync.Store(0)
+					b.net.setFar(name, farLink{})
+				}
+				b.run(0)
+			})
+		})
+	}
+}
