@@ -89,6 +89,7 @@ install_lab() {
 	((EUID == 0)) || return 0
 	command -v ip >/dev/null || missing+=(iproute2)
 	command -v nft >/dev/null || missing+=(nftables)
+	command -v strace >/dev/null || missing+=(strace)
 	command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
 	command -v mount >/dev/null || missing+=(mount)
 	compgen -G '/usr/lib/*/faketime/libfaketime.so.1' >/dev/null || missing+=(libfaketime)

@@ -10,7 +10,7 @@ maintainer: kineshim maintainers <root@localhost>
 license: Apache-2.0
 description: |
   the third voter of kineshim clusters, however small its machine
-  raftwitness votes, holds no data, and writes nothing while nothing changes.
+  raftwitness votes, holds no data, and writes once every ten minutes while idle.
 contents:
   - {src: "@BINARIES@/raftwitness", dst: /usr/bin/raftwitness, file_info: {mode: 0755}}
   - {src: deploy/systemd/raftwitness.service, dst: /usr/lib/systemd/system/raftwitness.service, file_info: {mode: 0644}}

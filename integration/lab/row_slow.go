@@ -1,3 +1,112 @@
 package lab
 
-var slowRows = []Row{}
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"kineshim/integration/cluster"
+)
+
+// Failovers must work with these disks and this link to the witness.
+const (
+	slowFsync    = 500 * time.Millisecond
+	farRoundTrip = 300 * time.Millisecond
+	farLoss      = 0.02
+	// slowFailoverAtMost is the promised limit for them.
+	slowFailoverAtMost = 15 * time.Second
+	// reportedWithin is how soon the status must show a fault that would prevent a failover.
+	reportedWithin = 15 * time.Second
+)
+
+var slowRows = []Row{
+	{"79a", "fsync takes 500 ms on W; then A loses power", "no false failover; B within 15 s", "B", func(t *Trial) {
+		defer t.slowDisks(t.W)()
+		t.failsOverSlowly()
+	}},
+	{"79b", "fsync takes 500 ms on W; then B loses power", "solo, without an election", soloA, func(t *Trial) {
+		defer t.slowDisks(t.W)()
+		term := t.state(t.A).GetTerm()
+		t.losesStandbySlowly()
+		if now := t.state(t.A).GetTerm(); now != term {
+			t.Failf("Raft went from term %d to %d", term, now)
+		}
+	}},
+	{"79c", "fsync takes 500 ms on all three; a switchover; then the primary loses power",
+		"the switchover works; no false failover; a real one within 15 s", "A", func(t *Trial) {
+			defer t.slowDisks(cluster.Nodes...)()
+			t.switchOver()
+			t.Armed()
+			t.failsOverSlowly()
+		}},
+	{"79d", "W is 300 ms away, with 2% loss; then A loses power", "stays armed; B within 15 s", "B", func(t *Trial) {
+		defer t.farWitness()()
+		t.failsOverSlowly()
+	}},
+	{"79e", "W is 300 ms away, with 2% loss; then B loses power", "solo", soloA, func(t *Trial) {
+		defer t.farWitness()()
+		t.losesStandbySlowly()
+	}},
+}
+
+// failsOverSlowly checks that the cluster stays armed for a while, and then cuts the primary's power.
+func (t *Trial) failsOverSlowly() {
+	primary := t.SomebodyServes()
+	epoch := t.Epoch(primary)
+	for end := time.Now().Add(reportedWithin); time.Now().Before(end); {
+		t.OnlyServes(primary, time.Second)
+		if why := t.status(primary).GetNotArmed(); len(why) > 0 {
+			t.Failf("not armed: %s", strings.Join(why, "; "))
+		}
+	}
+	if now := t.Epoch(primary); now != epoch {
+		t.Failf("epoch %d became %d", epoch, now)
+	}
+	began := t.PowerOff(primary)
+	t.Serves(cluster.Other(primary))
+	t.OnlyServes(cluster.Other(primary), aWhile)
+	t.PauseAtMost(began, slowFailoverAtMost)
+}
+
+func (t *Trial) losesStandbySlowly() {
+	t.Run(aWhile)
+	began := t.PowerOff(t.B)
+	t.Mode(t.A, "solo")
+	t.OnlyServes(t.A, severalLeases)
+	t.PauseAtMost(began, stallAtMost)
+}
+
+func (t *Trial) farWitness() (restore func()) {
+	t.Tell("FAULT the witness is %v away, with %v%% loss", farRoundTrip, 100*farLoss)
+	undo, err := t.Net.Delay(t.W, farRoundTrip, farLoss)
+	t.Must(err)
+	return func() { t.Must(undo()) }
+}
+
+// slowDisks delays each fsync of the nodes' main processes, but not those of PostgreSQL.
+func (t *Trial) slowDisks(nodes ...string) (restore func()) {
+	t.Tell("FAULT fsync takes %v on %s", slowFsync, strings.Join(nodes, ", "))
+	var tracers []*exec.Cmd
+	for _, node := range nodes {
+		pid := strconv.Itoa(t.PID(node))
+		tracer := exec.Command("strace", "-f", "--detach-on=execve", "-qq", "-o", os.DevNull,
+			"-e", "trace=fsync,fdatasync", "-e", "signal=none",
+			"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", slowFsync.Microseconds()), "-p", pid)
+		t.Must(tracer.Start())
+		tracers = append(tracers, tracer)
+		t.untilSo("strace is attached to "+node, serveWithin, func() bool {
+			status, _ := os.ReadFile("/proc/" + pid + "/status")
+			return strings.Contains(string(status), fmt.Sprintf("TracerPid:\t%d\n", tracer.Process.Pid))
+		})
+	}
+	return func() {
+		for _, tracer := range tracers {
+			_ = tracer.Process.Signal(syscall.SIGTERM) // it may have exited with its process
+			_ = tracer.Wait()
+		}
+	}
+}

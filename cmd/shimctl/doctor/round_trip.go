@@ -18,6 +18,10 @@ const tripsCheck = "round trips"
 // repeatedly although nothing has failed.
 func maxRoundTrip(heartbeat time.Duration) time.Duration { return heartbeat / 4 }
 
+// maxWitnessTrip is the supported round trip of 300 ms, plus jitter. The primary's lease doesn't
+// depend on the witness while the standby answers, and a solo primary needs none.
+const maxWitnessTrip = 350 * time.Millisecond
+
 // checkTrips evaluates how long connections took.
 func (n *node) checkTrips(all []reached) []Finding {
 	f := findings{check: tripsCheck}
@@ -28,6 +32,17 @@ func (n *node) checkTrips(all []reached) []Finding {
 			continue
 		}
 		low, high := slices.Min(r.trips), slices.Max(r.trips)
+		if r.member.witness() && limit < maxWitnessTrip {
+			// The best connection counts, because a lost packet adds a second, and elections allow for that.
+			text := fmt.Sprintf("%s: %s to %s, in %d connections", r.member.name, formatDuration(low), formatDuration(high), len(r.trips))
+			if low <= maxWitnessTrip {
+				f.ok("%s", text)
+			} else {
+				f.warn("find what delays it, or use a witness that is nearer",
+					"%s: with a witness this far away, a failover may take more than 15 s", text)
+			}
+			continue
+		}
 		text := fmt.Sprintf("%s: %s to %s, in %d connections; timing.heartbeat_timeout %v allows %s",
 			r.member.name, formatDuration(low), formatDuration(high), len(r.trips), heartbeat, formatDuration(limit))
 		if high <= limit {

@@ -29,6 +29,15 @@ func TestRoundTripsMustFitTheHeartbeatTimeout(t *testing.T) {
 	expect(t, n.checkTrips([]reached{{member: n.member(t, "b"), trips: []time.Duration{time.Second}}}), "warn two round trips // a new cluster would need 6s")
 }
 
+func TestRoundTrips_WitnessMayBeFarther(t *testing.T) {
+	n := newNode(t)
+	check := func(trips ...time.Duration) []Finding {
+		return n.checkTrips([]reached{{member: n.member(t, "w"), trips: trips}})
+	}
+	expect(t, check(305*time.Millisecond, 1305*time.Millisecond), "ok w: ")
+	expect(t, check(600*time.Millisecond), "warn more than 15 s // nearer")
+}
+
 type fakeClock struct {
 	yes bool
 	err error
