@@ -49,10 +49,6 @@ const (
 	sweepAtOnce = 250_000
 	// deletePause leaves the disk to other writes between two deletions.
 	deletePause = 5 * time.Millisecond
-	// tightDeleteBytes limits the values of one deletion while disk space is tight, and maxTightPause
-	// the pause after it.
-	tightDeleteBytes = 2 << 20
-	maxTightPause    = time.Second
 	// readersWarn is how long a compaction waits for reads before it logs that, and how often it
 	// repeats that. No usual read takes as long.
 	readersWarn = time.Minute
@@ -121,6 +117,7 @@ func (e *Engine) compact(ctx context.Context, d *missingVersions) {
 	e.forget(ctx)
 	pause := time.NewTimer(0)
 	defer pause.Stop()
+	inherited := e.compacted()
 	for {
 		select {
 		case <-ctx.Done():
@@ -140,7 +137,7 @@ func (e *Engine) compact(ctx context.Context, d *missingVersions) {
 			e.compaction.finished(revision)
 			e.sweptRev.Store(revision)
 			e.hub.Poke()
-			if e.space.diskFull() {
+			if revision > inherited && e.space.diskFull() {
 				signal(e.reclaim)
 			}
 		}
@@ -219,6 +216,9 @@ func firstOutdated(ctx context.Context, index *mvcc.Index, revision int64, atOnc
 // deleteInOrder deletes what firstOutdated has returned for the revision.
 func (e *Engine) deleteInOrder(ctx context.Context, dead []mvcc.Outdated, more bool, revision int64) error {
 	for rest := dead; ; {
+		if len(rest) > 0 {
+			e.awaitStandby(ctx)
+		}
 		atOnce, err := e.deletionSize(ctx, rest)
 		if err != nil {
 			return err
@@ -242,35 +242,6 @@ func (e *Engine) deleteInOrder(ctx context.Context, dead []mvcc.Outdated, more b
 			return ctx.Err()
 		}
 	}
-}
-
-// deletionSize returns how many of the rows to delete in one transaction. Its WAL may be as large as
-// the rows, because it has an image of each page that it changes.
-func (e *Engine) deletionSize(ctx context.Context, dead []mvcc.Outdated) (int, error) {
-	if len(dead) == 0 || !e.space.tight() {
-		return deleteAtOnce, nil
-	}
-	ids := make([]int64, min(len(dead), deleteAtOnce))
-	for n := range ids {
-		ids[n] = dead[n].ID
-	}
-	lengths, err := e.store.ValueLengths(ctx, ids)
-	bytes := int64(0)
-	for n, length := range lengths {
-		if bytes += length; bytes >= tightDeleteBytes {
-			return n + 1, nil
-		}
-	}
-	return deleteAtOnce, err
-}
-
-// pauseAfter returns the pause after a background transaction. If disk space is tight, checkpoints
-// on both servers need the time to recycle its WAL.
-func (e *Engine) pauseAfter(took time.Duration) time.Duration {
-	if !e.space.tight() {
-		return deletePause
-	}
-	return min(max(2*took, deletePause), maxTightPause)
 }
 
 // changeRows runs a transaction that changes existing rows.

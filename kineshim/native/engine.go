@@ -100,6 +100,8 @@ type Engine struct {
 	awaited chan struct{}
 	// reclaim has an element when a compaction has finished on a full disk; see runTidy.
 	reclaim chan struct{}
+	// standbyAbsent is since when background work has waited for the standby; see awaitStandby.
+	standbyAbsent atomic.Pointer[time.Time]
 	// loaded is the access control found in the table; nil if there is none. It isn't used before
 	// it is durable.
 	loaded *auth.State

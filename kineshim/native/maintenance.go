@@ -164,12 +164,14 @@ func (e *Engine) defragment(ctx context.Context) error {
 	if err := e.compaction.wait(ctx, e, e.compacted()); err != nil {
 		return fmt.Errorf("wait for the compaction: %w", err)
 	}
+	e.awaitStandby(ctx)
 	err := e.store.Defragment(ctx, func(ctx context.Context, transaction func() error) error {
 		began := time.Now()
 		if err := e.changeRows(ctx, transaction); err != nil {
 			return err
 		}
 		sleep(ctx, e.pauseAfter(time.Since(began)))
+		e.awaitStandby(ctx)
 		return ctx.Err()
 	})
 	e.sizes.forget()
@@ -184,18 +186,20 @@ func (e *Engine) defragment(ctx context.Context) error {
 }
 
 // runTidy keeps the table's index from growing until the engine ends. On a full disk it defragments
-// after each compaction, so that a Kubernetes cluster recovers without etcdctl.
+// instead, also after each compaction, so that a Kubernetes cluster recovers without etcdctl.
 func (e *Engine) runTidy(ctx context.Context) {
 	next := time.NewTimer(tidyFirst)
 	defer next.Stop()
 	for {
-		job := e.store.Tidy
 		select {
 		case <-next.C:
 		case <-e.reclaim:
-			job = e.defragment
 		case <-ctx.Done():
 			return
+		}
+		job := e.store.Tidy
+		if e.space.diskFull() {
+			job = e.defragment
 		}
 		if e.sizes.vacuum.take(ctx, ctx) != nil {
 			return
