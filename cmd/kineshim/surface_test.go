@@ -14,6 +14,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/integration/surface"
 	"kineshim/internal/config"
+	"kineshim/internal/hostcache"
 	"kineshim/internal/monitor"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/pki"
@@ -36,6 +37,7 @@ func TestReleasesAreKept(t *testing.T) {
 		surface.YAML[config.Node]("kineshim.yaml"),
 		surface.JSON[postgres.Secrets]("secrets.json"),
 		surface.JSON[daemon.PeerClients](daemon.PeerClientsFile),
+		surface.JSON[hostcache.File](hostcache.FileName),
 		surface.JSON[join.Founding]("founding.json"),
 		surface.JSON[join.Request]("join asks"),
 		surface.JSON[join.Answer]("join is told"),
