@@ -1,0 +1,130 @@
+package record
+
+import (
+	"slices"
+	"strings"
+)
+
+// A promotion makes the record solo, so the other node can no longer be promoted. A node that has
+// just restarted may then turn out to be unable to serve. Such a node therefore begins a
+// provisional epoch, in which it promises two things:
+//
+//   - It serves no client until the epoch's timeline is recorded.
+//   - It begins at most one timeline.
+//
+// Until that timeline is recorded, the other node still has every acknowledged write. It is the
+// fallback: it may take over with Force, and skips one timeline for each provisional epoch.
+//
+// This must work at level 1, where commands and fields are fixed. So the promise is a note in the
+// promotion's reason, and everything here is derived from the history. A version that doesn't know
+// the notes neither makes the promise nor falls back.
+
+// Notes that end the reason of a Promote or a Force. They are a stored format: never reword them.
+const (
+	// NoteUnverified marks a node whose WAL may have been cut short, and could not be shown to be
+	// complete. Acknowledged writes may then exist only on the other node.
+	NoteUnverified = " [WAL not verified]"
+	// NoteProvisional marks a provisional epoch.
+	NoteProvisional = " [provisional]"
+	// NoteFallback marks a Force that the fallback proposed without an operator.
+	NoteFallback = " [fallback]"
+)
+
+// Has reports whether the event begins an epoch and carries the note.
+func (e Event) Has(note string) bool {
+	return (e.Kind == Promote || e.Kind == Force) && strings.Contains(e.Why, note)
+}
+
+// WithoutNotes returns a promotion's reason without its notes.
+func WithoutNotes(why string) string {
+	return strings.ReplaceAll(internalNotes.Replace(why), NoteUnverified, "")
+}
+
+// isAdministrative reports whether the event leaves roles, voters and timelines unchanged.
+func (e Event) isAdministrative() bool {
+	return e.Kind == Pause || e.Kind == Resume || e.Kind == Revoke || e.Kind == Raise
+}
+
+// provisionalEpochs counts the provisional epochs at the end of the history. It returns 0 unless
+// they directly follow a pairing, which proves that both nodes had every acknowledged write.
+func provisionalEpochs(history []Event) (n uint32) {
+	for _, e := range slices.Backward(history) {
+		switch {
+		case e.isAdministrative():
+		case e.Kind == Promote && e.Has(NoteProvisional):
+			n++
+		case e.Kind == Pair:
+			return n
+		default:
+			return 0
+		}
+	}
+	return 0
+}
+
+// Provisional reports whether the epoch is provisional and has no timeline yet. The primary must
+// not serve, and the other data node is the fallback.
+func (r *Record) Provisional() bool { return r.Timeline == 0 && provisionalEpochs(r.History) > 0 }
+
+// Promotable reports whether the named data node has every acknowledged write: it is in sync, or it
+// is the fallback.
+func (r *Record) Promotable(node string) bool {
+	return r.InSyncHas(node) || r.isData(node) && r.Provisional()
+}
+
+// forceAt returns the position in the history of the Force that began this epoch, or -1.
+func (r *Record) forceAt() int {
+	return slices.IndexFunc(r.History, func(e Event) bool { return e.Epoch == r.Epoch && e.Kind == Force })
+}
+
+// TimelinesToSkip returns how many timelines the primary must skip at its promotion, because the
+// other node may have begun them in provisional epochs.
+func (r *Record) TimelinesToSkip() uint32 {
+	if r.Timeline != 0 {
+		return 0
+	}
+	return provisionalEpochs(r.History[:max(0, r.forceAt())])
+}
+
+// FallbackTooLate reports whether this epoch began with a fallback that was committed after the
+// other node's timeline. Apply accepts a Force in any state, so it can't refuse one that was
+// delayed. The other node may have served in between, so this epoch's primary must not serve.
+func (r *Record) FallbackTooLate() bool {
+	if r.Timeline != 0 {
+		return false
+	}
+	i := r.forceAt()
+	return i >= 0 && r.History[i].Has(NoteFallback) && provisionalEpochs(r.History[:i]) == 0
+}
+
+// UnverifiedSincePairing reports whether a node with unverified WAL was promoted after both nodes
+// were last in sync. If the history no longer goes back that far, it assumes so.
+func (r *Record) UnverifiedSincePairing() bool {
+	for _, e := range slices.Backward(r.History) {
+		switch {
+		case e.Has(NoteUnverified):
+			return true
+		case e.Kind == Pair || e.Kind == Init:
+			return false
+		}
+	}
+	return r.Initialised()
+}
+
+// Events returns the history as operators see it. A fallback is a failover that no operator
+// forced, so it appears as a promotion. The notes that only the members need are removed.
+func (r *Record) Events() []Event {
+	events := slices.Clone(r.History)
+	for i := range events {
+		e := &events[i]
+		if e.Has(NoteFallback) {
+			e.Kind = Promote
+		}
+		if e.Kind == Promote {
+			e.Why = internalNotes.Replace(e.Why)
+		}
+	}
+	return events
+}
+
+var internalNotes = strings.NewReplacer(NoteProvisional, "", NoteFallback, "")

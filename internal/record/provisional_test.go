@@ -1,0 +1,71 @@
+package record
+
+import "testing"
+
+func TestProvisional_DerivedFromTheHistory(t *testing.T) {
+	var (
+		pair        = Command{Kind: Pair, By: "a", Node: "b", Timeline: 2}
+		solo        = Command{Kind: Solo, By: "a"}
+		restart     = Command{Kind: Promote, By: "a", Node: "a", Why: "restarted"}
+		provisional = Command{Kind: Promote, By: "a", Node: "a", Why: "restarted" + NoteProvisional}
+		unverified  = Command{Kind: Promote, By: "a", Node: "a", Why: "restarted" + NoteUnverified}
+		timeline    = Command{Kind: Timeline, By: "a", Timeline: 3}
+		pause       = Command{Kind: Pause, By: "b", Why: "by" + NoteProvisional + NoteUnverified}
+		fallback    = Command{Kind: Force, By: "b", Node: "b", Why: "silent" + NoteFallback}
+		force       = Command{Kind: Force, By: "b", Node: "b"}
+		replace     = Command{Kind: Replace, By: "a", Node: "b", OldServerID: "b-1", ServerID: "b-2"}
+	)
+	type state struct {
+		provisional, late, unverified bool
+		skip                          uint32
+	}
+	for name, c := range map[string]struct {
+		commands []Command
+		want     state
+	}{
+		"paired":                       {[]Command{pair}, state{}},
+		"restart by an older version":  {[]Command{pair, restart}, state{}},
+		"provisional":                  {[]Command{pair, provisional}, state{provisional: true}},
+		"paused meanwhile":             {[]Command{pair, provisional, pause}, state{provisional: true}},
+		"notes in an operator's name":  {[]Command{pair, restart, pause}, state{}},
+		"solo before":                  {[]Command{pair, solo, provisional}, state{}},
+		"an older version in between":  {[]Command{pair, provisional, restart, provisional}, state{}},
+		"served":                       {[]Command{pair, provisional, timeline}, state{}},
+		"fallback replaced":            {[]Command{pair, provisional, replace}, state{}},
+		"fallback":                     {[]Command{pair, provisional, fallback}, state{skip: 1}},
+		"fallback after two attempts":  {[]Command{pair, provisional, provisional, fallback, pause}, state{skip: 2}},
+		"operator forces the fallback": {[]Command{pair, provisional, force}, state{skip: 1}},
+		"fallback too late":            {[]Command{pair, provisional, timeline, fallback}, state{late: true}},
+		"unverified":                   {[]Command{pair, unverified, timeline, restart}, state{unverified: true}},
+		"paired again":                 {[]Command{pair, unverified, timeline, {Kind: Pair, By: "a", Node: "b", Timeline: 3}}, state{}},
+	} {
+		r := founded(t, c.commands...)
+		got := state{r.Provisional(), r.FallbackTooLate(), r.UnverifiedSincePairing(), r.TimelinesToSkip()}
+		if got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+		if want := got.provisional || r.InSyncHas("b"); r.Promotable("b") != want || r.Promotable("w") {
+			t.Errorf("%s: promotable: b %v, w %v", name, r.Promotable("b"), r.Promotable("w"))
+		}
+	}
+	r := founded(t, pair, provisional, fallback)
+	if events := r.Events(); events[3].Why != "restarted" || events[4].Kind != Promote || events[4].Why != "silent" {
+		t.Errorf("operators see %+v", events[3:])
+	}
+}
+
+// founded returns the record after the commands, in a cluster in which a serves on timeline 2.
+func founded(t *testing.T, commands ...Command) (r Record) {
+	t.Helper()
+	members := []Member{{Name: "a", ServerID: "a-1", Role: Data}, {Name: "b", ServerID: "b-1", Role: Data}, {Name: "w", ServerID: "w-1", Role: Witness}}
+	for _, c := range append([]Command{
+		{Kind: Init, By: "a", Node: "a", ClusterID: "c", SystemID: 7, Members: members}, {Kind: Timeline, By: "a", Timeline: 2},
+	}, commands...) {
+		c.Epoch = r.Epoch
+		var err error
+		if r, err = r.Apply(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return r
+}
