@@ -95,6 +95,9 @@ func nodeAdvice(n *NodeStatus) string {
 	if a := diskAdvice(n); a != "" {
 		return a
 	}
+	if len(s.GetTakeoverProblems()) > 0 && n.GetInSync() {
+		return fmt.Sprintf("if this lasts, fix the cause above; shimctl doctor on %s helps to find it", n.GetName())
+	}
 	switch s.GetRole() {
 	case "absent", "stopped":
 		if s.GetRoleReason() != "" {
@@ -160,4 +163,9 @@ func (st *StatusResponse) Member(name string) *NodeStatus {
 		return nil
 	}
 	return st.GetNodes()[i]
+}
+
+// Lacks reports whether the node, a standby, has found that the precondition of a takeover fails.
+func (s *NodeState) Lacks(need string) bool {
+	return slices.ContainsFunc(s.GetTakeoverProblems(), func(p *TakeoverProblem) bool { return p.GetNeed() == need })
 }

@@ -154,6 +154,14 @@ type NodeState struct {
 	DataDamaged bool   `protobuf:"varint,75,opt,name=data_damaged,json=dataDamaged,proto3" json:"data_damaged,omitempty"` // PostgreSQL has found wrong checksums since the data were copied
 	// Standby: why it can't be promoted soon although it may have every write. Empty: it can.
 	ReplayTrouble string `protobuf:"bytes,76,opt,name=replay_trouble,json=replayTrouble,proto3" json:"replay_trouble,omitempty"`
+	// Standby: why its takeover would fail or leave clients without service. Empty: it wouldn't.
+	TakeoverProblems []*TakeoverProblem `protobuf:"bytes,90,rep,name=takeover_problems,json=takeoverProblems,proto3" json:"takeover_problems,omitempty"`
+	// The witness has recently answered this node's probe.
+	WitnessReachable bool `protobuf:"varint,91,opt,name=witness_reachable,json=witnessReachable,proto3" json:"witness_reachable,omitempty"`
+	// Primary: why clients' writes don't complete. Empty: they do.
+	WriteTrouble string `protobuf:"bytes,92,opt,name=write_trouble,json=writeTrouble,proto3" json:"write_trouble,omitempty"`
+	// What this node has saved of writes that the cluster lacks, until an operator discards it.
+	LostWrites string `protobuf:"bytes,93,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
 	// The virtual addresses, in the order of this node's configuration.
 	Vips []*VipState `protobuf:"bytes,60,rep,name=vips,proto3" json:"vips,omitempty"`
 	// Clients' connections to them. If this machine fails, the other data node resets these connections
@@ -470,6 +478,34 @@ func (x *NodeState) GetReplayTrouble() string {
 	return ""
 }
 
+func (x *NodeState) GetTakeoverProblems() []*TakeoverProblem {
+	if x != nil {
+		return x.TakeoverProblems
+	}
+	return nil
+}
+
+func (x *NodeState) GetWitnessReachable() bool {
+	if x != nil {
+		return x.WitnessReachable
+	}
+	return false
+}
+
+func (x *NodeState) GetWriteTrouble() string {
+	if x != nil {
+		return x.WriteTrouble
+	}
+	return ""
+}
+
+func (x *NodeState) GetLostWrites() string {
+	if x != nil {
+		return x.LostWrites
+	}
+	return ""
+}
+
 func (x *NodeState) GetVips() []*VipState {
 	if x != nil {
 		return x.Vips
@@ -498,6 +534,59 @@ func (x *NodeState) GetClientAdvice() string {
 	return ""
 }
 
+// TakeoverProblem is a precondition of a takeover that a standby has tested, and that fails.
+type TakeoverProblem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Need          string                 `protobuf:"bytes,1,opt,name=need,proto3" json:"need,omitempty"` // witness_link, witness_vote, own_vote, postgres, wal or vip
+	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`   // the cause, for operators
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeoverProblem) Reset() {
+	*x = TakeoverProblem{}
+	mi := &file_kineshim_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeoverProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeoverProblem) ProtoMessage() {}
+
+func (x *TakeoverProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeoverProblem.ProtoReflect.Descriptor instead.
+func (*TakeoverProblem) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TakeoverProblem) GetNeed() string {
+	if x != nil {
+		return x.Need
+	}
+	return ""
+}
+
+func (x *TakeoverProblem) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
 type VipConnection struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       []byte                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"` // the virtual address, 4 or 16 bytes
@@ -510,7 +599,7 @@ type VipConnection struct {
 
 func (x *VipConnection) Reset() {
 	*x = VipConnection{}
-	mi := &file_kineshim_proto_msgTypes[2]
+	mi := &file_kineshim_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +611,7 @@ func (x *VipConnection) String() string {
 func (*VipConnection) ProtoMessage() {}
 
 func (x *VipConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[2]
+	mi := &file_kineshim_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +624,7 @@ func (x *VipConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VipConnection.ProtoReflect.Descriptor instead.
 func (*VipConnection) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{2}
+	return file_kineshim_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *VipConnection) GetAddress() []byte {
@@ -578,6 +667,7 @@ type VipState struct {
 	ForeignMac  string                 `protobuf:"bytes,7,opt,name=foreign_mac,json=foreignMac,proto3" json:"foreign_mac,omitempty"`      // of another host that claims the address
 	Hook        string                 `protobuf:"bytes,8,opt,name=hook,proto3" json:"hook,omitempty"`                                    // the result of the hook's last run; "": none
 	HookFailing bool                   `protobuf:"varint,12,opt,name=hook_failing,json=hookFailing,proto3" json:"hook_failing,omitempty"` // the hook's last run failed
+	Unusable    bool                   `protobuf:"varint,14,opt,name=unusable,proto3" json:"unusable,omitempty"`                          // clients couldn't reach the address on this node; problem has the cause
 	HookMoved   bool                   `protobuf:"varint,13,opt,name=hook_moved,json=hookMoved,proto3" json:"hook_moved,omitempty"`       // the hook has moved the address to this node
 	// Since the process started.
 	Conflicts     uint64 `protobuf:"varint,9,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
@@ -589,7 +679,7 @@ type VipState struct {
 
 func (x *VipState) Reset() {
 	*x = VipState{}
-	mi := &file_kineshim_proto_msgTypes[3]
+	mi := &file_kineshim_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +691,7 @@ func (x *VipState) String() string {
 func (*VipState) ProtoMessage() {}
 
 func (x *VipState) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[3]
+	mi := &file_kineshim_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +704,7 @@ func (x *VipState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VipState.ProtoReflect.Descriptor instead.
 func (*VipState) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{3}
+	return file_kineshim_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *VipState) GetAddress() string {
@@ -680,6 +770,13 @@ func (x *VipState) GetHookFailing() bool {
 	return false
 }
 
+func (x *VipState) GetUnusable() bool {
+	if x != nil {
+		return x.Unusable
+	}
+	return false
+}
+
 func (x *VipState) GetHookMoved() bool {
 	if x != nil {
 		return x.HookMoved
@@ -720,7 +817,7 @@ type BeginRebuildRequest struct {
 
 func (x *BeginRebuildRequest) Reset() {
 	*x = BeginRebuildRequest{}
-	mi := &file_kineshim_proto_msgTypes[4]
+	mi := &file_kineshim_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +829,7 @@ func (x *BeginRebuildRequest) String() string {
 func (*BeginRebuildRequest) ProtoMessage() {}
 
 func (x *BeginRebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[4]
+	mi := &file_kineshim_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +842,7 @@ func (x *BeginRebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebuildRequest.ProtoReflect.Descriptor instead.
 func (*BeginRebuildRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{4}
+	return file_kineshim_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BeginRebuildRequest) GetNode() string {
@@ -786,7 +883,7 @@ type BeginRebuildResponse struct {
 
 func (x *BeginRebuildResponse) Reset() {
 	*x = BeginRebuildResponse{}
-	mi := &file_kineshim_proto_msgTypes[5]
+	mi := &file_kineshim_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -798,7 +895,7 @@ func (x *BeginRebuildResponse) String() string {
 func (*BeginRebuildResponse) ProtoMessage() {}
 
 func (x *BeginRebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[5]
+	mi := &file_kineshim_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -811,7 +908,7 @@ func (x *BeginRebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebuildResponse.ProtoReflect.Descriptor instead.
 func (*BeginRebuildResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{5}
+	return file_kineshim_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BeginRebuildResponse) GetGranted() bool {
@@ -840,7 +937,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_kineshim_proto_msgTypes[6]
+	mi := &file_kineshim_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +949,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[6]
+	mi := &file_kineshim_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +962,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{6}
+	return file_kineshim_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PromoteRequest) GetNode() string {
@@ -908,7 +1005,7 @@ type PromoteResponse struct {
 
 func (x *PromoteResponse) Reset() {
 	*x = PromoteResponse{}
-	mi := &file_kineshim_proto_msgTypes[7]
+	mi := &file_kineshim_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1017,7 @@ func (x *PromoteResponse) String() string {
 func (*PromoteResponse) ProtoMessage() {}
 
 func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[7]
+	mi := &file_kineshim_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1030,7 @@ func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{7}
+	return file_kineshim_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PromoteResponse) GetDone() bool {
@@ -973,7 +1070,7 @@ type PreviewForceRequest struct {
 
 func (x *PreviewForceRequest) Reset() {
 	*x = PreviewForceRequest{}
-	mi := &file_kineshim_proto_msgTypes[8]
+	mi := &file_kineshim_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1082,7 @@ func (x *PreviewForceRequest) String() string {
 func (*PreviewForceRequest) ProtoMessage() {}
 
 func (x *PreviewForceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[8]
+	mi := &file_kineshim_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1095,7 @@ func (x *PreviewForceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewForceRequest.ProtoReflect.Descriptor instead.
 func (*PreviewForceRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{8}
+	return file_kineshim_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PreviewForceRequest) GetNode() string {
@@ -1026,7 +1123,7 @@ type PreviewForceResponse struct {
 
 func (x *PreviewForceResponse) Reset() {
 	*x = PreviewForceResponse{}
-	mi := &file_kineshim_proto_msgTypes[9]
+	mi := &file_kineshim_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1038,7 +1135,7 @@ func (x *PreviewForceResponse) String() string {
 func (*PreviewForceResponse) ProtoMessage() {}
 
 func (x *PreviewForceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[9]
+	mi := &file_kineshim_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1051,7 +1148,7 @@ func (x *PreviewForceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewForceResponse.ProtoReflect.Descriptor instead.
 func (*PreviewForceResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{9}
+	return file_kineshim_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PreviewForceResponse) GetPossible() bool {
@@ -1120,7 +1217,7 @@ type SetPausedRequest struct {
 
 func (x *SetPausedRequest) Reset() {
 	*x = SetPausedRequest{}
-	mi := &file_kineshim_proto_msgTypes[10]
+	mi := &file_kineshim_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1229,7 @@ func (x *SetPausedRequest) String() string {
 func (*SetPausedRequest) ProtoMessage() {}
 
 func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[10]
+	mi := &file_kineshim_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1242,7 @@ func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
 func (*SetPausedRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{10}
+	return file_kineshim_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetPausedRequest) GetPaused() bool {
@@ -1170,7 +1267,7 @@ type SetPausedResponse struct {
 
 func (x *SetPausedResponse) Reset() {
 	*x = SetPausedResponse{}
-	mi := &file_kineshim_proto_msgTypes[11]
+	mi := &file_kineshim_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1279,7 @@ func (x *SetPausedResponse) String() string {
 func (*SetPausedResponse) ProtoMessage() {}
 
 func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[11]
+	mi := &file_kineshim_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1292,7 @@ func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
 func (*SetPausedResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{11}
+	return file_kineshim_proto_rawDescGZIP(), []int{12}
 }
 
 type RevokeRequest struct {
@@ -1208,7 +1305,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_kineshim_proto_msgTypes[12]
+	mi := &file_kineshim_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1317,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[12]
+	mi := &file_kineshim_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1330,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{12}
+	return file_kineshim_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RevokeRequest) GetName() string {
@@ -1258,7 +1355,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_kineshim_proto_msgTypes[13]
+	mi := &file_kineshim_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1367,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[13]
+	mi := &file_kineshim_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1380,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{13}
+	return file_kineshim_proto_rawDescGZIP(), []int{14}
 }
 
 type RaiseLevelRequest struct {
@@ -1296,7 +1393,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kineshim_proto_msgTypes[14]
+	mi := &file_kineshim_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1405,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[14]
+	mi := &file_kineshim_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1418,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{14}
+	return file_kineshim_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RaiseLevelRequest) GetLevel() uint32 {
@@ -1348,7 +1445,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kineshim_proto_msgTypes[15]
+	mi := &file_kineshim_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1457,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[15]
+	mi := &file_kineshim_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1470,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{15}
+	return file_kineshim_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseLevelResponse) GetDone() bool {
@@ -1408,7 +1505,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_kineshim_proto_msgTypes[16]
+	mi := &file_kineshim_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1517,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[16]
+	mi := &file_kineshim_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1530,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{16}
+	return file_kineshim_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MigrateRequest) GetEpoch() uint64 {
@@ -1496,7 +1593,7 @@ type MigrateResponse struct {
 
 func (x *MigrateResponse) Reset() {
 	*x = MigrateResponse{}
-	mi := &file_kineshim_proto_msgTypes[17]
+	mi := &file_kineshim_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1605,7 @@ func (x *MigrateResponse) String() string {
 func (*MigrateResponse) ProtoMessage() {}
 
 func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[17]
+	mi := &file_kineshim_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1618,7 @@ func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateResponse.ProtoReflect.Descriptor instead.
 func (*MigrateResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{17}
+	return file_kineshim_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MigrateResponse) GetStopped() bool {
@@ -1557,7 +1654,7 @@ type UpgradePostgresRequest struct {
 
 func (x *UpgradePostgresRequest) Reset() {
 	*x = UpgradePostgresRequest{}
-	mi := &file_kineshim_proto_msgTypes[18]
+	mi := &file_kineshim_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1666,7 @@ func (x *UpgradePostgresRequest) String() string {
 func (*UpgradePostgresRequest) ProtoMessage() {}
 
 func (x *UpgradePostgresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[18]
+	mi := &file_kineshim_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1679,7 @@ func (x *UpgradePostgresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePostgresRequest.ProtoReflect.Descriptor instead.
 func (*UpgradePostgresRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{18}
+	return file_kineshim_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UpgradePostgresRequest) GetTo() uint32 {
@@ -1627,7 +1724,7 @@ type UpgradePostgresResponse struct {
 
 func (x *UpgradePostgresResponse) Reset() {
 	*x = UpgradePostgresResponse{}
-	mi := &file_kineshim_proto_msgTypes[19]
+	mi := &file_kineshim_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1736,7 @@ func (x *UpgradePostgresResponse) String() string {
 func (*UpgradePostgresResponse) ProtoMessage() {}
 
 func (x *UpgradePostgresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[19]
+	mi := &file_kineshim_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1749,7 @@ func (x *UpgradePostgresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePostgresResponse.ProtoReflect.Descriptor instead.
 func (*UpgradePostgresResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{19}
+	return file_kineshim_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpgradePostgresResponse) GetProgress() *Progress {
@@ -1703,7 +1800,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_kineshim_proto_msgTypes[20]
+	mi := &file_kineshim_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1812,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[20]
+	mi := &file_kineshim_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1825,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{20}
+	return file_kineshim_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReplaceRequest) GetNode() string {
@@ -1781,7 +1878,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_kineshim_proto_msgTypes[21]
+	mi := &file_kineshim_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1890,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[21]
+	mi := &file_kineshim_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1903,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{21}
+	return file_kineshim_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReplaceResponse) GetDone() bool {
@@ -1866,7 +1963,7 @@ type PreviewAloneRequest struct {
 
 func (x *PreviewAloneRequest) Reset() {
 	*x = PreviewAloneRequest{}
-	mi := &file_kineshim_proto_msgTypes[22]
+	mi := &file_kineshim_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +1975,7 @@ func (x *PreviewAloneRequest) String() string {
 func (*PreviewAloneRequest) ProtoMessage() {}
 
 func (x *PreviewAloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[22]
+	mi := &file_kineshim_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +1988,7 @@ func (x *PreviewAloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewAloneRequest.ProtoReflect.Descriptor instead.
 func (*PreviewAloneRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{22}
+	return file_kineshim_proto_rawDescGZIP(), []int{23}
 }
 
 type PreviewAloneResponse struct {
@@ -1916,7 +2013,7 @@ type PreviewAloneResponse struct {
 
 func (x *PreviewAloneResponse) Reset() {
 	*x = PreviewAloneResponse{}
-	mi := &file_kineshim_proto_msgTypes[23]
+	mi := &file_kineshim_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2025,7 @@ func (x *PreviewAloneResponse) String() string {
 func (*PreviewAloneResponse) ProtoMessage() {}
 
 func (x *PreviewAloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[23]
+	mi := &file_kineshim_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2038,7 @@ func (x *PreviewAloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewAloneResponse.ProtoReflect.Descriptor instead.
 func (*PreviewAloneResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{23}
+	return file_kineshim_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PreviewAloneResponse) GetPossible() bool {
@@ -2055,7 +2152,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_kineshim_proto_msgTypes[24]
+	mi := &file_kineshim_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2164,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[24]
+	mi := &file_kineshim_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2177,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{24}
+	return file_kineshim_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Verdict) GetBreach() string {
@@ -2123,7 +2220,7 @@ type LostMember struct {
 
 func (x *LostMember) Reset() {
 	*x = LostMember{}
-	mi := &file_kineshim_proto_msgTypes[25]
+	mi := &file_kineshim_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2232,7 @@ func (x *LostMember) String() string {
 func (*LostMember) ProtoMessage() {}
 
 func (x *LostMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[25]
+	mi := &file_kineshim_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2245,7 @@ func (x *LostMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostMember.ProtoReflect.Descriptor instead.
 func (*LostMember) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{25}
+	return file_kineshim_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LostMember) GetName() string {
@@ -2190,7 +2287,7 @@ type ServeAloneRequest struct {
 
 func (x *ServeAloneRequest) Reset() {
 	*x = ServeAloneRequest{}
-	mi := &file_kineshim_proto_msgTypes[26]
+	mi := &file_kineshim_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2299,7 @@ func (x *ServeAloneRequest) String() string {
 func (*ServeAloneRequest) ProtoMessage() {}
 
 func (x *ServeAloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[26]
+	mi := &file_kineshim_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2312,7 @@ func (x *ServeAloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServeAloneRequest.ProtoReflect.Descriptor instead.
 func (*ServeAloneRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{26}
+	return file_kineshim_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ServeAloneRequest) GetOperator() string {
@@ -2250,7 +2347,7 @@ type ServeAloneResponse struct {
 
 func (x *ServeAloneResponse) Reset() {
 	*x = ServeAloneResponse{}
-	mi := &file_kineshim_proto_msgTypes[27]
+	mi := &file_kineshim_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2359,7 @@ func (x *ServeAloneResponse) String() string {
 func (*ServeAloneResponse) ProtoMessage() {}
 
 func (x *ServeAloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[27]
+	mi := &file_kineshim_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2372,7 @@ func (x *ServeAloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServeAloneResponse.ProtoReflect.Descriptor instead.
 func (*ServeAloneResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{27}
+	return file_kineshim_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ServeAloneResponse) GetDone() bool {
@@ -2307,7 +2404,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_kineshim_proto_msgTypes[28]
+	mi := &file_kineshim_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2416,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[28]
+	mi := &file_kineshim_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2429,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{28}
+	return file_kineshim_proto_rawDescGZIP(), []int{29}
 }
 
 type HistoryEvent struct {
@@ -2348,7 +2445,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_kineshim_proto_msgTypes[29]
+	mi := &file_kineshim_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2457,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[29]
+	mi := &file_kineshim_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2470,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{29}
+	return file_kineshim_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HistoryEvent) GetAtUnixMilli() int64 {
@@ -2420,7 +2517,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_kineshim_proto_msgTypes[30]
+	mi := &file_kineshim_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2529,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[30]
+	mi := &file_kineshim_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2542,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{30}
+	return file_kineshim_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -2467,7 +2564,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_kineshim_proto_msgTypes[31]
+	mi := &file_kineshim_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2576,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[31]
+	mi := &file_kineshim_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2589,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{31}
+	return file_kineshim_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RestoreRequest) GetReplace() bool {
@@ -2534,7 +2631,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_kineshim_proto_msgTypes[32]
+	mi := &file_kineshim_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2643,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[32]
+	mi := &file_kineshim_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2656,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{32}
+	return file_kineshim_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RestoreResponse) GetKeys() int64 {
@@ -2591,7 +2688,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_kineshim_proto_msgTypes[33]
+	mi := &file_kineshim_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +2700,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[33]
+	mi := &file_kineshim_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +2713,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{33}
+	return file_kineshim_proto_rawDescGZIP(), []int{34}
 }
 
 type NodeStatus struct {
@@ -2639,7 +2736,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_kineshim_proto_msgTypes[34]
+	mi := &file_kineshim_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2748,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[34]
+	mi := &file_kineshim_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2761,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{34}
+	return file_kineshim_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -2772,6 +2869,7 @@ type StatusResponse struct {
 	ClientAddress string                 `protobuf:"bytes,18,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"` // host:port of this node's etcd API for clients on its machine
 	Revoked       []string               `protobuf:"bytes,19,rep,name=revoked,proto3" json:"revoked,omitempty"`                                  // operators whose certificates are void
 	Level         uint32                 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`                                     // the cluster record's, which all members must support
+	Warnings      []string               `protobuf:"bytes,21,rep,name=warnings,proto3" json:"warnings,omitempty"`                                // problems that need an operator, but don't prevent a failover
 	Synchronous   bool                   `protobuf:"varint,17,opt,name=synchronous,proto3" json:"synchronous,omitempty"`                         // every commit waits for the standby, even in solo mode: a forced promotion would lose nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2779,7 +2877,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[35]
+	mi := &file_kineshim_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +2889,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[35]
+	mi := &file_kineshim_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +2902,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{35}
+	return file_kineshim_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -2940,6 +3038,13 @@ func (x *StatusResponse) GetLevel() uint32 {
 	return 0
 }
 
+func (x *StatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 func (x *StatusResponse) GetSynchronous() bool {
 	if x != nil {
 		return x.Synchronous
@@ -2955,7 +3060,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[36]
+	mi := &file_kineshim_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3072,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[36]
+	mi := &file_kineshim_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3085,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{36}
+	return file_kineshim_proto_rawDescGZIP(), []int{37}
 }
 
 type ReadIndexResponse struct {
@@ -2996,7 +3101,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3113,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3126,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{37}
+	return file_kineshim_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -3058,7 +3163,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3070,7 +3175,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3083,7 +3188,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{38}
+	return file_kineshim_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -3129,7 +3234,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3141,7 +3246,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3154,7 +3259,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{39}
+	return file_kineshim_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -3216,7 +3321,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3333,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3346,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{40}
+	return file_kineshim_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -3269,7 +3374,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3386,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3399,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{41}
+	return file_kineshim_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -3320,7 +3425,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3437,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3450,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{42}
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -3363,7 +3468,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3480,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3493,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 type TakeAuthorityRequest struct {
@@ -3400,7 +3505,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3517,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3530,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -3443,7 +3548,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3560,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3573,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 type RenewAuthorityRequest struct {
@@ -3481,7 +3586,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3598,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3611,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -3532,7 +3637,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3649,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3662,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -3580,7 +3685,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\x9e\v\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xdc\f\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -3625,18 +3730,26 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tdisk_full\x18I \x01(\bR\bdiskFull\x12!\n" +
 	"\fdisk_failing\x18J \x01(\bR\vdiskFailing\x12!\n" +
 	"\fdata_damaged\x18K \x01(\bR\vdataDamaged\x12%\n" +
-	"\x0ereplay_trouble\x18L \x01(\tR\rreplayTrouble\x12)\n" +
+	"\x0ereplay_trouble\x18L \x01(\tR\rreplayTrouble\x12I\n" +
+	"\x11takeover_problems\x18Z \x03(\v2\x1c.kineshim.v1.TakeoverProblemR\x10takeoverProblems\x12+\n" +
+	"\x11witness_reachable\x18[ \x01(\bR\x10witnessReachable\x12#\n" +
+	"\rwrite_trouble\x18\\ \x01(\tR\fwriteTrouble\x12\x1f\n" +
+	"\vlost_writes\x18] \x01(\tR\n" +
+	"lostWrites\x12)\n" +
 	"\x04vips\x18< \x03(\v2\x15.kineshim.v1.VipStateR\x04vips\x12C\n" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +
 	"clientUrls\x12#\n" +
-	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"v\n" +
+	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"7\n" +
+	"\x0fTakeoverProblem\x12\x12\n" +
+	"\x04need\x18\x01 \x01(\tR\x04need\x12\x10\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"v\n" +
 	"\rVipConnection\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\fR\aaddress\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\x12\x16\n" +
 	"\x06client\x18\x03 \x01(\fR\x06client\x12\x1f\n" +
 	"\vclient_port\x18\x04 \x01(\rR\n" +
-	"clientPort\"\xf7\x02\n" +
+	"clientPort\"\x93\x03\n" +
 	"\bVipState\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x1c\n" +
 	"\tinterface\x18\x02 \x01(\tR\tinterface\x12\x10\n" +
@@ -3647,7 +3760,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\vforeign_mac\x18\a \x01(\tR\n" +
 	"foreignMac\x12\x12\n" +
 	"\x04hook\x18\b \x01(\tR\x04hook\x12!\n" +
-	"\fhook_failing\x18\f \x01(\bR\vhookFailing\x12\x1d\n" +
+	"\fhook_failing\x18\f \x01(\bR\vhookFailing\x12\x1a\n" +
+	"\bunusable\x18\x0e \x01(\bR\bunusable\x12\x1d\n" +
 	"\n" +
 	"hook_moved\x18\r \x01(\bR\thookMoved\x12\x1c\n" +
 	"\tconflicts\x18\t \x01(\x04R\tconflicts\x12\x1c\n" +
@@ -3807,7 +3921,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\ain_sync\x18\n" +
 	" \x01(\bR\x06inSync\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\f \x01(\rR\x05level\"\xa3\x04\n" +
+	"\x05level\x18\f \x01(\rR\x05level\"\xbf\x04\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -3829,7 +3943,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04busy\x18\x10 \x01(\tR\x04busy\x12%\n" +
 	"\x0eclient_address\x18\x12 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\arevoked\x18\x13 \x03(\tR\arevoked\x12\x14\n" +
-	"\x05level\x18\x14 \x01(\rR\x05level\x12 \n" +
+	"\x05level\x18\x14 \x01(\rR\x05level\x12\x1a\n" +
+	"\bwarnings\x18\x15 \x03(\tR\bwarnings\x12 \n" +
 	"\vsynchronous\x18\x11 \x01(\bR\vsynchronous\"\x12\n" +
 	"\x10ReadIndexRequest\"f\n" +
 	"\x11ReadIndexResponse\x12\x1a\n" +
@@ -3913,122 +4028,124 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
-	(*VipConnection)(nil),           // 2: kineshim.v1.VipConnection
-	(*VipState)(nil),                // 3: kineshim.v1.VipState
-	(*BeginRebuildRequest)(nil),     // 4: kineshim.v1.BeginRebuildRequest
-	(*BeginRebuildResponse)(nil),    // 5: kineshim.v1.BeginRebuildResponse
-	(*PromoteRequest)(nil),          // 6: kineshim.v1.PromoteRequest
-	(*PromoteResponse)(nil),         // 7: kineshim.v1.PromoteResponse
-	(*PreviewForceRequest)(nil),     // 8: kineshim.v1.PreviewForceRequest
-	(*PreviewForceResponse)(nil),    // 9: kineshim.v1.PreviewForceResponse
-	(*SetPausedRequest)(nil),        // 10: kineshim.v1.SetPausedRequest
-	(*SetPausedResponse)(nil),       // 11: kineshim.v1.SetPausedResponse
-	(*RevokeRequest)(nil),           // 12: kineshim.v1.RevokeRequest
-	(*RevokeResponse)(nil),          // 13: kineshim.v1.RevokeResponse
-	(*RaiseLevelRequest)(nil),       // 14: kineshim.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 15: kineshim.v1.RaiseLevelResponse
-	(*MigrateRequest)(nil),          // 16: kineshim.v1.MigrateRequest
-	(*MigrateResponse)(nil),         // 17: kineshim.v1.MigrateResponse
-	(*UpgradePostgresRequest)(nil),  // 18: kineshim.v1.UpgradePostgresRequest
-	(*UpgradePostgresResponse)(nil), // 19: kineshim.v1.UpgradePostgresResponse
-	(*ReplaceRequest)(nil),          // 20: kineshim.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),         // 21: kineshim.v1.ReplaceResponse
-	(*PreviewAloneRequest)(nil),     // 22: kineshim.v1.PreviewAloneRequest
-	(*PreviewAloneResponse)(nil),    // 23: kineshim.v1.PreviewAloneResponse
-	(*Verdict)(nil),                 // 24: kineshim.v1.Verdict
-	(*LostMember)(nil),              // 25: kineshim.v1.LostMember
-	(*ServeAloneRequest)(nil),       // 26: kineshim.v1.ServeAloneRequest
-	(*ServeAloneResponse)(nil),      // 27: kineshim.v1.ServeAloneResponse
-	(*HistoryRequest)(nil),          // 28: kineshim.v1.HistoryRequest
-	(*HistoryEvent)(nil),            // 29: kineshim.v1.HistoryEvent
-	(*HistoryResponse)(nil),         // 30: kineshim.v1.HistoryResponse
-	(*RestoreRequest)(nil),          // 31: kineshim.v1.RestoreRequest
-	(*RestoreResponse)(nil),         // 32: kineshim.v1.RestoreResponse
-	(*StatusRequest)(nil),           // 33: kineshim.v1.StatusRequest
-	(*NodeStatus)(nil),              // 34: kineshim.v1.NodeStatus
-	(*StatusResponse)(nil),          // 35: kineshim.v1.StatusResponse
-	(*ReadIndexRequest)(nil),        // 36: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 37: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 38: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 39: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 40: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 41: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 42: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 43: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 44: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 45: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 46: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 47: kineshim.v1.RenewAuthorityResponse
+	(*TakeoverProblem)(nil),         // 2: kineshim.v1.TakeoverProblem
+	(*VipConnection)(nil),           // 3: kineshim.v1.VipConnection
+	(*VipState)(nil),                // 4: kineshim.v1.VipState
+	(*BeginRebuildRequest)(nil),     // 5: kineshim.v1.BeginRebuildRequest
+	(*BeginRebuildResponse)(nil),    // 6: kineshim.v1.BeginRebuildResponse
+	(*PromoteRequest)(nil),          // 7: kineshim.v1.PromoteRequest
+	(*PromoteResponse)(nil),         // 8: kineshim.v1.PromoteResponse
+	(*PreviewForceRequest)(nil),     // 9: kineshim.v1.PreviewForceRequest
+	(*PreviewForceResponse)(nil),    // 10: kineshim.v1.PreviewForceResponse
+	(*SetPausedRequest)(nil),        // 11: kineshim.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),       // 12: kineshim.v1.SetPausedResponse
+	(*RevokeRequest)(nil),           // 13: kineshim.v1.RevokeRequest
+	(*RevokeResponse)(nil),          // 14: kineshim.v1.RevokeResponse
+	(*RaiseLevelRequest)(nil),       // 15: kineshim.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 16: kineshim.v1.RaiseLevelResponse
+	(*MigrateRequest)(nil),          // 17: kineshim.v1.MigrateRequest
+	(*MigrateResponse)(nil),         // 18: kineshim.v1.MigrateResponse
+	(*UpgradePostgresRequest)(nil),  // 19: kineshim.v1.UpgradePostgresRequest
+	(*UpgradePostgresResponse)(nil), // 20: kineshim.v1.UpgradePostgresResponse
+	(*ReplaceRequest)(nil),          // 21: kineshim.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),         // 22: kineshim.v1.ReplaceResponse
+	(*PreviewAloneRequest)(nil),     // 23: kineshim.v1.PreviewAloneRequest
+	(*PreviewAloneResponse)(nil),    // 24: kineshim.v1.PreviewAloneResponse
+	(*Verdict)(nil),                 // 25: kineshim.v1.Verdict
+	(*LostMember)(nil),              // 26: kineshim.v1.LostMember
+	(*ServeAloneRequest)(nil),       // 27: kineshim.v1.ServeAloneRequest
+	(*ServeAloneResponse)(nil),      // 28: kineshim.v1.ServeAloneResponse
+	(*HistoryRequest)(nil),          // 29: kineshim.v1.HistoryRequest
+	(*HistoryEvent)(nil),            // 30: kineshim.v1.HistoryEvent
+	(*HistoryResponse)(nil),         // 31: kineshim.v1.HistoryResponse
+	(*RestoreRequest)(nil),          // 32: kineshim.v1.RestoreRequest
+	(*RestoreResponse)(nil),         // 33: kineshim.v1.RestoreResponse
+	(*StatusRequest)(nil),           // 34: kineshim.v1.StatusRequest
+	(*NodeStatus)(nil),              // 35: kineshim.v1.NodeStatus
+	(*StatusResponse)(nil),          // 36: kineshim.v1.StatusResponse
+	(*ReadIndexRequest)(nil),        // 37: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 38: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 39: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 40: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 41: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 42: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 43: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 44: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 45: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 46: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 47: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 48: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
-	3,  // 1: kineshim.v1.NodeState.vips:type_name -> kineshim.v1.VipState
-	2,  // 2: kineshim.v1.NodeState.vip_connections:type_name -> kineshim.v1.VipConnection
-	0,  // 3: kineshim.v1.UpgradePostgresResponse.progress:type_name -> kineshim.v1.Progress
-	25, // 4: kineshim.v1.PreviewAloneResponse.others:type_name -> kineshim.v1.LostMember
-	24, // 5: kineshim.v1.PreviewAloneResponse.verdict:type_name -> kineshim.v1.Verdict
-	29, // 6: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
-	1,  // 7: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	34, // 8: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	40, // 9: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	41, // 10: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 11: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	4,  // 12: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	6,  // 13: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	10, // 14: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	12, // 15: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	14, // 16: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	16, // 17: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	36, // 18: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	38, // 19: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	33, // 20: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	6,  // 21: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	8,  // 22: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	10, // 23: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	12, // 24: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	14, // 25: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	18, // 26: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	20, // 27: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	22, // 28: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	26, // 29: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	28, // 30: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	31, // 31: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	44, // 32: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	42, // 33: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	46, // 34: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 35: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	5,  // 36: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	7,  // 37: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	11, // 38: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	13, // 39: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	15, // 40: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	17, // 41: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	37, // 42: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	39, // 43: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	35, // 44: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	7,  // 45: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	9,  // 46: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	11, // 47: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	13, // 48: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	15, // 49: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	19, // 50: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	21, // 51: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	23, // 52: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	27, // 53: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	30, // 54: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	32, // 55: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	45, // 56: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	43, // 57: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	47, // 58: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	35, // [35:59] is the sub-list for method output_type
-	11, // [11:35] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	2,  // 1: kineshim.v1.NodeState.takeover_problems:type_name -> kineshim.v1.TakeoverProblem
+	4,  // 2: kineshim.v1.NodeState.vips:type_name -> kineshim.v1.VipState
+	3,  // 3: kineshim.v1.NodeState.vip_connections:type_name -> kineshim.v1.VipConnection
+	0,  // 4: kineshim.v1.UpgradePostgresResponse.progress:type_name -> kineshim.v1.Progress
+	26, // 5: kineshim.v1.PreviewAloneResponse.others:type_name -> kineshim.v1.LostMember
+	25, // 6: kineshim.v1.PreviewAloneResponse.verdict:type_name -> kineshim.v1.Verdict
+	30, // 7: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
+	1,  // 8: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
+	35, // 9: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	41, // 10: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	42, // 11: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 12: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	5,  // 13: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	7,  // 14: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	11, // 15: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	13, // 16: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	15, // 17: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	17, // 18: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	37, // 19: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	39, // 20: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	34, // 21: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	7,  // 22: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	9,  // 23: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	11, // 24: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	13, // 25: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	15, // 26: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	19, // 27: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	21, // 28: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	23, // 29: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	27, // 30: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	29, // 31: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	32, // 32: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	45, // 33: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	43, // 34: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	47, // 35: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 36: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	6,  // 37: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	8,  // 38: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	12, // 39: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	14, // 40: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	16, // 41: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	18, // 42: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	38, // 43: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	40, // 44: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	36, // 45: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	8,  // 46: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	10, // 47: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	12, // 48: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	14, // 49: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	16, // 50: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	20, // 51: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	22, // 52: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	24, // 53: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	28, // 54: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	31, // 55: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	33, // 56: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	46, // 57: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	44, // 58: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	48, // 59: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	36, // [36:60] is the sub-list for method output_type
+	12, // [12:36] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -4042,7 +4159,7 @@ func file_kineshim_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   6,
 		},
