@@ -21,18 +21,23 @@ import (
 // removed only once the complete copy is in place; an incomplete old directory is removed first.
 // After an error the old data directory is unchanged, or Inspect reports it as incomplete.
 func (s *Server) Clone(ctx context.Context, progress func(Progress)) error {
+	return s.CloneKeeping(ctx, "", progress)
+}
+
+// CloneKeeping is Clone, but renames the old data directory to keepAt, unless that is "".
+func (s *Server) CloneKeeping(ctx context.Context, keepAt string, progress func(Progress)) error {
 	release, err := s.acquire(ctx)
 	if err != nil {
 		return fmt.Errorf("clone: %w", err)
 	}
 	defer release()
-	if err := s.clone(ctx, reporter("clone", progress)); err != nil {
+	if err := s.clone(ctx, keepAt, reporter("clone", progress)); err != nil {
 		return fmt.Errorf("clone: %w", err)
 	}
 	return nil
 }
 
-func (s *Server) clone(ctx context.Context, report func(string, uint64, uint64)) error {
+func (s *Server) clone(ctx context.Context, keepAt string, report func(string, uint64, uint64)) error {
 	if s.damagedPeer.err != nil && time.Since(s.damagedPeer.at) < copyDamagedEvery {
 		return s.damagedPeer.err
 	}
@@ -78,11 +83,15 @@ func (s *Server) clone(ctx context.Context, report func(string, uint64, uint64))
 		os.RemoveAll(fresh)
 		return err
 	}
-	if d.Complete {
-		if err := s.keepWhatClonesReplace(ctx, d); err != nil {
-			os.RemoveAll(fresh)
-			return err
-		}
+	switch {
+	case keepAt != "" && d.Exists:
+		err = s.moveDataAside(keepAt)
+	case d.Complete:
+		err = s.keepWhatClonesReplace(ctx, d)
+	}
+	if err != nil {
+		os.RemoveAll(fresh)
+		return err
 	}
 	report("putting the copy in place", 0, 0)
 	return s.replaceDataDir(ctx, fresh, "clone")

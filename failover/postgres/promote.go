@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -164,7 +163,7 @@ func (s *Server) readHistory(timeline uint32) (parent uint32, at record.LSN, err
 
 // readForks returns all timelines before the given one, from its history file.
 func (s *Server) readForks(timeline uint32) ([]ended, error) {
-	b, err := os.ReadFile(filepath.Join(s.cfg.DataDir, "pg_wal", fmt.Sprintf("%08X.history", timeline)))
+	b, err := os.ReadFile(s.historyPath(timeline))
 	if err != nil {
 		return nil, err
 	}

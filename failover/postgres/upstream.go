@@ -196,8 +196,7 @@ func (s *Server) lastWAL(ctx context.Context, conn *pgconn.PgConn) (record.LSN, 
 	const query = `SELECT json_build_object(
 		'received', pg_last_wal_receive_lsn(),
 		'replayed', pg_last_wal_replay_lsn(),
-		'waits', EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
-			AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')))`
+		'waits', ` + awaitsWAL + `)`
 	var at struct {
 		Received, Replayed *record.LSN
 		Waits              bool
