@@ -60,6 +60,7 @@ func (e *Endpoint) answerLocally(ctx context.Context, c *call) (any, error) {
 	done := make(chan outcome, 1)
 	go func() {
 		defer s.endCall()
+		defer s.writes.begin(req)()
 		defer cancel()
 		// Stays if the engine ends this goroutine, as kine does on what it calls fatal.
 		result := outcome{err: InDoubt(errEngineBroken.Error())}

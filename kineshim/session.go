@@ -25,7 +25,8 @@ const (
 type session struct {
 	Session
 	engine Engine
-	inline bool // the engine is an InlineEngine
+	inline bool          // the engine is an InlineEngine
+	writes pendingWrites // unless it is
 	// ctx ends with the session; its cause says why.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
