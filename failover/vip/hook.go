@@ -54,6 +54,9 @@ type hook struct {
 	node, cluster string
 	log           *slog.Logger
 	wake          chan struct{} // capacity 1
+	// problem is the result of missing at checkedAt. Only the keeper's goroutine uses them.
+	problem   string
+	checkedAt time.Time
 
 	mu      sync.Mutex // guards the fields below
 	newest  hookEvent
@@ -84,6 +87,20 @@ func newHook(c *Config, v VIP, log *slog.Logger) *hook {
 		timeout = DefaultHookTimeout
 	}
 	return &hook{argv: v.Hook, timeout: timeout, vip: v.Address, node: c.Node, cluster: c.Cluster, log: log, wake: make(chan struct{}, 1)}
+}
+
+// missing returns why the hook's program could not be started; "" if it could.
+func (h *hook) missing(now time.Time) string {
+	if h == nil {
+		return ""
+	}
+	if now.Sub(h.checkedAt) >= idleEvery {
+		h.problem, h.checkedAt = "", now
+		if _, err := exec.LookPath(h.argv[0]); err != nil {
+			h.problem = "its hook can't be run: " + err.Error()
+		}
+	}
+	return h.problem
 }
 
 // want sets the latest event, which ends the run for an earlier one. It doesn't block.

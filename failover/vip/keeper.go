@@ -132,7 +132,7 @@ func (k *keeper) step(now time.Time) time.Duration {
 	next := lookEvery
 	switch {
 	case k.vip.HookOnly:
-		k.report("")
+		k.report(k.hook.missing(now))
 		return lookEvery
 	case !yes && k.held:
 		k.stay(now)
@@ -167,8 +167,10 @@ func (k *keeper) idle(now time.Time) {
 		k.fail(now, err)
 	case k.foreign != "":
 		k.report(k.conflict())
+	case !k.up:
+		k.report(k.noCarrier())
 	default:
-		k.report("")
+		k.report(k.hook.missing(now))
 	}
 }
 
@@ -378,10 +380,12 @@ func (k *keeper) reportHeld() {
 		problem = fmt.Sprintf("this server answers for the address on %s too, because that interface is on the same network. The other server takes it for another host, "+
 			"and may take the address late. On this server: sysctl -w net.ipv4.conf.all.arp_ignore=1, and the same in /etc/sysctl.d", k.twin)
 	case !k.up:
-		problem = k.place.Interface + " has no carrier"
+		problem = k.noCarrier()
 	}
 	k.report(problem)
 }
+
+func (k *keeper) noCarrier() string { return k.place.Interface + " has no carrier" }
 
 // fail reports a failure, which is retried after retryEvery. It returns false.
 func (k *keeper) fail(now time.Time, err error) bool {
@@ -397,6 +401,7 @@ func (k *keeper) report(problem string) {
 	s := &k.status
 	old := s.Problem
 	s.Held, s.Problem, s.ForeignMAC = k.held, problem, k.foreign
+	s.Unusable = problem != "" && !(k.held && k.up)
 	s.Hook, s.HookFailing, s.HookMoved, s.HookFailures = hook.outcome, hook.failing, hook.moved, hook.failures
 	s.Interface, s.MAC = "", ""
 	if k.placed {

@@ -111,6 +111,9 @@ type Status struct {
 	// Problem is why the address isn't held, or that another host claims it, and what to do; "" if
 	// all is well.
 	Problem string
+	// Unusable: because of Problem, clients can't reach the address here, or couldn't after a
+	// takeover.
+	Unusable bool
 	// ForeignMAC is the hardware address of a host that claims the address and is neither data
 	// node; "": none does.
 	ForeignMAC string
