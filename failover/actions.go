@@ -12,7 +12,7 @@ import (
 // Timeouts of the actions. Those without one here report their progress and run until ctx ends.
 const (
 	proposeTimeout  = 5 * time.Second
-	handOverTimeout = 3 * time.Second
+	handOverTimeout = 6 * time.Second // includes the other voter's election, on a slow disk
 	sessionTimeout  = 30 * time.Second
 	promoteTimeout  = 60 * time.Second
 	freezeTimeout   = 10 * time.Second
@@ -39,17 +39,19 @@ func (a *Agent) perform(ctx context.Context, s decide.Step) error {
 	case decide.Follow:
 		return bounded(ctx, followTimeout, a.follow)
 	case decide.Promote:
-		return bounded(ctx, promoteTimeout, a.promote)
+		return a.noteSetup(ctx, bounded(ctx, promoteTimeout, a.promote))
 	case decide.Rewind:
 		return a.rebuild(ctx, a.rewind)
 	case decide.Clone:
 		return a.rebuild(ctx, a.clone)
+	case decide.CheckTail:
+		return bounded(ctx, engineTimeout, a.checkTail)
 	case decide.OpenSession:
-		return bounded(ctx, sessionTimeout, a.openSession)
+		return a.noteSetup(ctx, bounded(ctx, sessionTimeout, a.openSession))
 	case decide.CommitEpoch:
-		return a.commitEpoch(ctx)
+		return a.noteSetup(ctx, a.commitEpoch(ctx))
 	case decide.StartEngine:
-		return bounded(ctx, engineTimeout, a.startEngine)
+		return a.noteSetup(ctx, bounded(ctx, engineTimeout, a.startEngine))
 	case decide.Drain:
 		return a.drain(ctx)
 	case decide.StopWrites:

@@ -9,6 +9,8 @@
 //   - forced_promotion.go, serve_alone.go: an operator accepts that writes may be lost
 //   - solo.go: commits wait for the standby, or kineshim acknowledges them itself
 //   - rebuild.go: a former primary rejoins by pg_rewind or pg_basebackup
+//   - lost_writes.go: before that, it saves committed writes that the primary lacks
+//   - rehearsal.go: the standby tests what a takeover needs
 //   - gate.go: whether this node may answer clients at this moment
 //   - metrics.go: what monitoring gets; its comment lists what else a new metric needs
 package failover
@@ -221,7 +223,9 @@ func (a *Agent) onClosed(c <-chan struct{}, f func()) {
 // decision if nothing happens earlier.
 func (a *Agent) step(ctx context.Context) time.Duration {
 	a.mu.Lock()
+	a.noteVIPs(time.Now())
 	in := a.input()
+	a.local.watermark.Note(&in)
 	plan := decide.Decide(&in)
 	old := a.raft.plan
 	a.raft.plan = plan

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
+	"kineshim/failover/lostwrites"
 	"kineshim/failover/pgupgrade"
 	"kineshim/failover/postgres"
 	"kineshim/internal/pki"
@@ -44,6 +45,17 @@ type RaftStatus struct {
 	Apart map[string]string
 	// Programs is the software that each voter runs, by name, as far as known.
 	Programs map[string]record.Program
+	// Probes has, by name, this voter's latest test of each voter; see raftwitness.Probe.
+	Probes map[string]Probe
+}
+
+// Probe is the result of testing whether a voter could vote.
+type Probe struct {
+	Reachable, Unwritable bool
+	// Problem is why its vote can't be counted on. Warning is a fault that doesn't prevent it yet.
+	Problem, Warning string
+	// Hears has the data nodes from which a witness has recently heard.
+	Hears []string
 }
 
 // Store is the cluster record and the voter that keeps it.
@@ -66,9 +78,9 @@ type Store interface {
 // Session identifies one life of PostgreSQL's shared memory in one epoch.
 type Session struct {
 	Epoch, Generation uint64
-	// Forced: a forced promotion began this epoch, or an earlier one that this process's copy of
-	// the data may predate. The copy may then hold rows that this node's history lacks. See
-	// forcedSince.
+	// Forced: a promotion that may have lost writes began this epoch, or an earlier one that this
+	// process's copy of the data may predate. The copy may then hold rows that this node's history
+	// lacks. See forcedSince.
 	Forced bool
 }
 
@@ -90,6 +102,11 @@ type Engine interface {
 	UnknownOutcomes() uint64
 	// EngineFailed is closed when the current engine breaks; nil without an engine.
 	EngineFailed() <-chan struct{}
+	// WritesStalledFor is how long clients' writes have been waiting without any progress.
+	WritesStalledFor() time.Duration
+	// ChangesOf calls each for the changes of keys that the given transactions made in the local
+	// PostgreSQL. It needs no running engine.
+	ChangesOf(ctx context.Context, xids []uint32, each func(*pb.LostChange) error) error
 }
 
 // Link is the connection to the other data node: the part of *grpc.ClientConn that watchLink needs.
@@ -112,6 +129,7 @@ type Config struct {
 	Store                Store
 	Postgres             *postgres.Server
 	Engine               Engine
+	LostWrites           *lostwrites.Archive
 	// Successor returns the copy of the databases under another major version of PostgreSQL; major
 	// 0 means the copy that exists already. Nil: this node can't make copies.
 	Successor func(major int) (*pgupgrade.Successor, error)

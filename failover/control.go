@@ -166,7 +166,7 @@ func (a *Agent) proposeForOperator(ctx context.Context, c record.Command, alread
 func (s ControlServer) History(context.Context, *pb.HistoryRequest) (*pb.HistoryResponse, error) {
 	rec, _ := s.Agent.store.Record()
 	r := &pb.HistoryResponse{}
-	for _, e := range rec.History {
+	for _, e := range rec.Events() {
 		r.Events = append(r.Events, &pb.HistoryEvent{AtUnixMilli: e.AtUnixMilli, Epoch: e.Epoch, Kind: string(e.Kind), Node: e.Node, Why: e.Why})
 	}
 	return r, nil

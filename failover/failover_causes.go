@@ -28,9 +28,9 @@ var Causes = []string{CauseProcess, CauseSilence, CausePostgres, CauseData, Caus
 // causeOf returns the cause of a proposal that begins a new epoch. primary is the primary of the
 // current epoch, and relief its reason for asking to be relieved, if it did.
 func causeOf(c record.Command, primary, relief string) string {
-	why := c.Why
+	why := record.WithoutNotes(c.Why)
 	switch {
-	case c.Kind == record.Force:
+	case c.Kind == record.Force && !strings.Contains(c.Why, record.NoteFallback):
 		return CauseForced
 	case c.Node == primary:
 		return CauseRestart

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
+	"kineshim/failover/lostwrites"
 	"kineshim/failover/postgres"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
@@ -128,6 +129,8 @@ type fakeEngine struct {
 	drain  func(context.Context)
 	failed chan struct{}
 	stops  atomic.Int32
+	// stalled is how long writes have made no progress.
+	stalled time.Duration
 	// session is the one for which it was last started.
 	session Session
 }
@@ -148,8 +151,12 @@ func (e *fakeEngine) StartEngine(ctx context.Context, s Session) error {
 func (e *fakeEngine) PrepareEngine(context.Context) error { return nil }
 func (e *fakeEngine) AnnounceEngine()                     {}
 func (e *fakeEngine) UnknownOutcomes() uint64             { return 0 }
-func (e *fakeEngine) StopEngine()                         { e.stops.Add(1) }
-func (e *fakeEngine) EngineFailed() <-chan struct{}       { return e.failed }
+func (e *fakeEngine) WritesStalledFor() time.Duration     { return e.stalled }
+func (e *fakeEngine) ChangesOf(context.Context, []uint32, func(*pb.LostChange) error) error {
+	return errTest
+}
+func (e *fakeEngine) StopEngine()                   { e.stops.Add(1) }
+func (e *fakeEngine) EngineFailed() <-chan struct{} { return e.failed }
 
 // fakePeer answers with state or err, and counts the calls.
 type fakePeer struct {
@@ -198,7 +205,8 @@ func newAgent(t *testing.T, self string, rec *record.Record) agentFixture {
 	f := agentFixture{store: &fakeStore{rec: rec}, engine: &fakeEngine{}, peer: &fakePeer{err: errTest}}
 	f.Agent = New(Config{
 		Self: self, Other: other, Witness: "w", Members: threeMembers, Founder: self == "a", Store: f.store, Postgres: &postgres.Server{}, Engine: f.engine, Peer: f.peer,
-		Timing: decide.Timing{Silence: 500 * time.Millisecond, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second}, PeerAddress: other + ":1", Log: slog.New(slog.DiscardHandler),
+		LostWrites: &lostwrites.Archive{},
+		Timing:     decide.Timing{Silence: 500 * time.Millisecond, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second}, PeerAddress: other + ":1", Log: slog.New(slog.DiscardHandler),
 	})
 	return f
 }

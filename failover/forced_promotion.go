@@ -50,6 +50,9 @@ func (a *Agent) previewForcedPromotion() *pb.PreviewForceResponse {
 		return no("the database here is not the cluster's")
 	case a.store.Status().LeaderName == a.cfg.Other && in.Peer.Age <= in.Timing.Silence && !in.Peer.Refused:
 		return no("%s is the leader, though it doesn't serve: stop kineshim there (systemctl stop kineshim), then try again", a.cfg.Other)
+	case !in.Raft.Leads() && in.Raft.WitnessHearsOther:
+		return no("the witness hears the primary %s, which may be serving: repair the network between the servers. "+
+			"To give up its writes instead, stop kineshim there first", a.cfg.Other)
 	case !in.Raft.Leads():
 		return no("this node has no majority: %s and the witness %s are both unreachable, or an election is in progress. Bring the witness back, then try again", a.cfg.Other, a.cfg.Witness)
 	}

@@ -6,8 +6,9 @@ import (
 	"kineshim/internal/record"
 )
 
-// forcedSince reports whether a forced promotion has begun an epoch after the given one, or may
-// have: the record's history is bounded, and beyond its end the worst is assumed.
+// forcedSince reports whether a forced promotion, or one with unverified WAL, has begun an epoch
+// after the given one, or may have: the record's history is limited, and beyond its end the worst
+// is assumed.
 //
 // It decides whether the copy of the data that this process keeps in memory is still valid.
 // Ordinary promotions lose nothing durable, and a move to a new database keeps every row, so the
@@ -19,7 +20,7 @@ func forcedSince(r *record.Record, epoch uint64) bool {
 		switch {
 		case e.Epoch <= epoch:
 			return false
-		case e.Kind == record.Force, e.Kind == record.Alone:
+		case e.Kind == record.Force, e.Kind == record.Alone, e.Has(record.NoteUnverified):
 			return true
 		case e.Kind == record.Init:
 			return false

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"slices"
 	"time"
 
 	"kineshim/failover/decide"
@@ -54,6 +55,10 @@ func (a *Agent) raftInput(now time.Time) decide.Raft {
 		Leader: s.Leader, Barrier: s.Barrier, Forfeited: s.Forfeited, LeaseLeft: s.LeaseLeft,
 		WitnessHeard: decide.Never, OtherHeard: decide.Never, WitnessFollowed: decide.Never, OtherFollowed: decide.Never, Void: s.Void,
 	}
+	if witness := s.Probes[a.cfg.Witness]; witness.Reachable {
+		r.WitnessProblem, r.WitnessUnwritable = witness.Problem, witness.Unwritable
+		r.WitnessHearsOther = slices.Contains(witness.Hears, a.cfg.Other)
+	}
 	if s.Leader {
 		r.LeadsFor = now.Sub(a.raft.leaderSince)
 		r.WitnessSilent = now.Sub(a.raft.leaderSince)
@@ -95,7 +100,9 @@ func (a *Agent) localInput(now time.Time, rec *record.Record) decide.Local {
 		DownFor: since(now, l.downSince), WritesFailingFor: since(now, l.writesFailingSince),
 		Session: a.session(), EpochCommitted: l.epochCommitted != 0 && l.epochCommitted == l.generation, Engine: l.engine != 0 && l.engine == l.generation,
 		Solo: a.pg.SoloConnected(), Proven: l.proven, JoinBackoff: now.Before(l.noJoinUntil), Slot: l.slot, SlotLost: l.obs.SlotLost, Granted: l.grant != grant{},
-		Disk: a.diskInput(),
+		Disk: a.diskInput(), VIPsDown: l.vips.down,
+		UpFor: since(now, l.upSince), StartFailed: l.failedStarts > 0, SetupFailingFor: since(now, l.setup.since),
+		TailChecked: rec.Initialised() && l.tailCheckedEpoch == rec.Epoch, KeepData: a.keepDataAt() != "",
 	}
 	if !l.obsAt.IsZero() {
 		in.Timeline = l.obs.Timeline
@@ -108,6 +115,7 @@ func (a *Agent) localInput(now time.Time, rec *record.Record) decide.Local {
 		in.UpstreamUnclear = in.UpstreamUnclear || l.obs.PeerMoved
 		in.Streaming, in.SettingsTooSmall = l.unstreamedSince.IsZero(), l.replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = since(now, l.unstreamedSince), l.walRemoved
+		in.Unverified = !l.watermark.Reached(in.LSN)
 	case decide.Primary:
 		if l.promotedTLI != 0 {
 			in.Timeline = l.promotedTLI

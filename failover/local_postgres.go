@@ -21,8 +21,16 @@ type local struct {
 	// obs is the last observation, made at obsAt; zero after each start and promotion.
 	obs   postgres.Observation
 	obsAt time.Time
-	// downSince is when PostgreSQL went down; zero: it is up.
-	downSince time.Time
+	// downSince is when PostgreSQL went down; zero: it is up. upSince is when it last came up.
+	downSince, upSince time.Time
+	// watermark shows whether a restart has cost WAL.
+	watermark decide.Watermark
+	// setup tracks the steps from the promotion to a running engine, and prepare a standby's
+	// rehearsal of them.
+	setup, prepare failure
+	// writeTrouble is why clients' writes don't complete; "" if they do.
+	writeTrouble string
+	vips         vipHealth
 	// writesFailingSince is when write probes began to fail; zero: the last one succeeded.
 	writesFailingSince time.Time
 	// failedStarts counts consecutive failed starts. startFailures are those of them for which the
@@ -47,6 +55,10 @@ type local struct {
 	// next here.
 	walRemoved   bool
 	rewoundEpoch uint64
+	// tailCheckedEpoch is the epoch in which the data were checked for lost writes. tailID names the
+	// set in which any were saved, until the data directory is replaced.
+	tailCheckedEpoch uint64
+	tailID           string
 	// copyLeft: beside the data directory lies a copy of the databases for an upgrade, complete or
 	// not. successor is the system identifier of a complete one.
 	copyLeft  bool
@@ -147,6 +159,9 @@ const (
 	// probeEvery is how often a new connection and a local commit are tried, and probeCalm while the
 	// cluster is armed and there is nothing to do: they cost more than all that is observed.
 	probeEvery, probeCalm, probeTimeout = time.Second, 3 * time.Second, 2 * time.Second
+	// writesStalledAfter is how long clients' writes may make no progress before that counts as a
+	// failed probe: several times a commit of the largest batch on a slow disk.
+	writesStalledAfter = 5 * time.Second
 	// staleWalsender is the silence after which a walsender counts as serving nobody.
 	staleWalsender = 3 * time.Second
 	// joinTrial is how long commits must have waited for a standby before its next stall counts as

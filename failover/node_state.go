@@ -30,9 +30,9 @@ func (a *Agent) nodeState() *pb.NodeState {
 		s.ReplayTrouble = a.local.replay.trouble
 	}
 	_, s.AppliedIndex = a.store.Record()
-	if a.cfg.VIPs != nil {
-		s.Vips = a.cfg.VIPs()
-	}
+	s.Vips = a.vips()
+	s.TakeoverProblems, s.WitnessReachable = a.rehearse(&in, rs, s.Vips), rs.Probes[a.cfg.Witness].Reachable
+	s.WriteTrouble, s.LostWrites = a.local.writeTrouble, a.cfg.LostWrites.Summary()
 	if a.cfg.ClientAdvice != nil {
 		s.ClientAdvice = a.cfg.ClientAdvice()
 	}

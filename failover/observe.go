@@ -2,6 +2,8 @@ package failover
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"kineshim/failover/decide"
@@ -155,7 +157,8 @@ func standbyOf(obs postgres.Observation) (best postgres.Standby, found bool) {
 }
 
 // probe writes to the primary in a new session, again and again, until ctx ends: only a write shows
-// that PostgreSQL can write.
+// that PostgreSQL can write. The probe also fails while clients' writes are stalled, since the
+// engine's own session may hang, or wait for a lock, when a new one doesn't.
 func (a *Agent) probe(ctx context.Context) {
 	t := beat.NewTicker(probeEvery)
 	defer t.Stop()
@@ -169,7 +172,8 @@ func (a *Agent) probe(ctx context.Context) {
 		a.mu.Lock()
 		// Not during a switchover: this write would be a tail that only this node has.
 		due := a.local.up && a.local.promotedEpoch != 0 && a.local.epochCommitted != 0 && a.request.switchTo == ""
-		if a.calm.Load() && a.local.writesFailingSince.IsZero() && time.Since(last) < probeCalm-probeEvery/2 {
+		stalled := a.noteStalledWrites()
+		if a.calm.Load() && stalled == nil && a.local.writesFailingSince.IsZero() && time.Since(last) < probeCalm-probeEvery/2 {
 			due = false
 		}
 		generation := a.local.generation
@@ -178,9 +182,10 @@ func (a *Agent) probe(ctx context.Context) {
 			continue
 		}
 		last = time.Now()
-		q, cancel := context.WithTimeout(ctx, probeTimeout)
-		err := a.pg.Probe(q)
-		cancel()
+		err := stalled
+		if err == nil {
+			err = bounded(ctx, probeTimeout, a.pg.Probe)
+		}
 		if ctx.Err() != nil {
 			return
 		}
@@ -196,4 +201,18 @@ func (a *Agent) probe(ctx context.Context) {
 		}
 		a.mu.Unlock()
 	}
+}
+
+// noteStalledWrites returns an error if clients' writes make no progress, unless they wait for a
+// standby that doesn't keep up, which other rules handle. a.mu is held.
+func (a *Agent) noteStalledWrites() error {
+	l := &a.local
+	l.writeTrouble = ""
+	waited := a.cfg.Engine.WritesStalledFor()
+	if waited < writesStalledAfter || l.engine == 0 || !l.stalledSince.IsZero() && !a.pg.SoloConnected() {
+		return nil
+	}
+	l.writeTrouble = fmt.Sprintf("writes are stalled: none has completed for %v, because PostgreSQL hangs or waits for a lock",
+		waited.Round(time.Second))
+	return errors.New(l.writeTrouble)
 }

@@ -38,7 +38,7 @@ func (a *Agent) rebuild(ctx context.Context, make func(context.Context) error) e
 	if !r.Granted {
 		return fmt.Errorf("the primary does not allow it: %s", r.Reason)
 	}
-	if now, _ := a.store.Record(); now.Epoch != rec.Epoch || now.InSyncHas(a.cfg.Self) {
+	if now, _ := a.store.Record(); now.Epoch != rec.Epoch || now.Promotable(a.cfg.Self) {
 		return errNotNow
 	}
 	a.pushState()
@@ -91,10 +91,13 @@ func (a *Agent) clone(ctx context.Context) error {
 	if err := a.halt(ctx); err != nil {
 		return err
 	}
-	err := a.pg.Clone(ctx, a.showProgress)
+	a.mu.Lock()
+	keepAt := a.keepDataAt()
+	a.mu.Unlock()
+	err := a.pg.CloneKeeping(ctx, keepAt, a.showProgress)
 	if err == nil {
 		a.mu.Lock()
-		a.local.failedStarts, a.local.startFailures, a.local.walMissing = 0, 0, false
+		a.local.failedStarts, a.local.startFailures, a.local.walMissing, a.local.tailID = 0, 0, false, ""
 		a.mu.Unlock()
 	}
 	return err
@@ -128,7 +131,7 @@ func (s PeerServer) BeginRebuild(ctx context.Context, in *pb.BeginRebuildRequest
 	case !leased:
 		// This node's record may be older than a forced promotion of the very node that asks.
 		return &pb.BeginRebuildResponse{Reason: "this node has no contact with a majority: another may have been promoted"}, nil
-	case rec.InSyncHas(in.Node) || pairing:
+	case rec.Promotable(in.Node) || pairing:
 		return &pb.BeginRebuildResponse{Reason: "the record relies on that node's data, or may soon"}, nil
 	case a.role() != decide.Primary || a.local.promotedEpoch != rec.Epoch:
 		return &pb.BeginRebuildResponse{Reason: "PostgreSQL doesn't serve here"}, nil

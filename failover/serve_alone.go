@@ -87,8 +87,9 @@ func (a *Agent) previewAlone(loner SoleMember) (*pb.PreviewAloneResponse, record
 // is the latest record that is certainly committed, newest the last one in the log. a.mu is held.
 //
 //   - Both say that only this node is in sync: nobody else could have been promoted.
-//   - Both say paired: the others could go on without this node. Only a process that has been in
-//     contact with the other data node can tell since when at the earliest.
+//   - Both say paired, or the epoch is provisional: the others could continue without this node.
+//     Only a process that has been in contact with the other data node can tell since when at the
+//     earliest.
 //   - They differ: this node tried to change who is in sync and never learned the outcome. The
 //     others may have gone on.
 //
@@ -98,7 +99,7 @@ func (a *Agent) aloneSafe(known, newest *record.Record) bool {
 	if !known.InSyncHas(a.cfg.Self) || !slices.Equal(known.InSync, newest.InSync) || a.peer.state.GetEpoch() > newest.Epoch {
 		return false
 	}
-	return known.Solo() || a.peer.state != nil
+	return known.Solo() && !known.Provisional() || a.peer.state != nil
 }
 
 // aloneLoss adds what this process knows from the other data node. a.mu is held.

@@ -48,6 +48,11 @@ func (a *Agent) startPostgres(ctx context.Context) error {
 			err = a.pg.Start(ctx, progress)
 		}
 	}
+	if err == nil {
+		if err = a.pg.AwaitReplay(ctx, progress); err != nil {
+			err = errors.Join(err, bounded(context.WithoutCancel(ctx), stopTimeout, a.pg.StopImmediate))
+		}
+	}
 	if err != nil {
 		err = errors.Join(err, context.Cause(ctx))
 		a.mu.Lock()
@@ -149,7 +154,8 @@ func (a *Agent) nowUp() {
 	l.up, l.stopping, l.failedStarts, l.startFailures, l.walMissing = true, false, 0, 0, false
 	l.life++
 	l.replay = standbyReplay{}
-	l.downSince, l.writesFailingSince = time.Time{}, time.Time{}
+	l.downSince, l.upSince, l.writesFailingSince = time.Time{}, time.Now(), time.Time{}
+	l.setup, l.writeTrouble = failure{}, ""
 	l.obs, l.obsAt = postgres.Observation{}, time.Time{}
 	l.statisticsAt, l.collations.next = time.Time{}, time.Time{}
 	l.unstreamedSince, l.streamPID, l.walRemoved = time.Now(), 0, false
@@ -169,7 +175,7 @@ func (a *Agent) nowDown() {
 		a.gate.End("PostgreSQL has ended")
 	}
 	ordered := l.stopping
-	l.up, l.downSince = false, time.Now()
+	l.up, l.downSince, l.writeTrouble = false, time.Now(), ""
 	l.promotedEpoch, l.promotedTLI, l.promotedLSN = 0, 0, 0
 	l.obs, l.obsAt = postgres.Observation{}, time.Time{}
 	a.forgetSession()

@@ -49,7 +49,7 @@ func (a *Agent) status() *pb.StatusResponse {
 	}
 	// The cause first.
 	r.NotArmed = append(notePrograms(r, rs), a.notArmed(&in, me, other, rs.Apart[a.cfg.Witness], r.Serving)...)
-	r.Armed = len(r.NotArmed) == 0
+	r.Armed, r.Warnings = len(r.NotArmed) == 0, warnings(r.Nodes, rs)
 	for _, n := range r.Nodes[:2] {
 		n.InSync = slices.Contains(rec.InSync, n.Name)
 	}
@@ -73,7 +73,7 @@ func (a *Agent) notArmed(in *decide.Input, me, other *pb.NodeStatus, witnessApar
 		if !serving {
 			why = append(why, "the primary "+a.cfg.Self+" does not answer clients: "+whyClosed(me.State))
 		}
-		return why
+		return append(why, stalledWrites(me)...)
 	}
 	var why []string
 	switch {
@@ -82,6 +82,10 @@ func (a *Agent) notArmed(in *decide.Input, me, other *pb.NodeStatus, witnessApar
 		return []string{"there is no majority: " + a.cfg.Self + " has found none since it started, and can't know which node may serve. Bring another node back; " + lostForGood}
 	case !in.Record.Initialised():
 		return []string{"the cluster is not initialised yet"}
+	case decide.AwaitsOther(in) != "":
+		why = append(why, decide.AwaitsOther(in))
+	case !other.Reachable && in.Raft.WitnessHearsOther:
+		why = append(why, "the primary "+a.cfg.Other+" is not reachable from here, but the witness hears it: check its connection to "+a.cfg.Self)
 	case !other.Reachable && witnessApart != "":
 		why = append(why, "there is no majority: the primary "+a.cfg.Other+" is not reachable from here, and failover needs the witness, "+a.cfg.Witness+": "+witnessApart+". Bring the primary back; "+lostForGood)
 	case !other.Reachable && in.Record.Paired() && !in.Record.Paused:
@@ -94,7 +98,12 @@ func (a *Agent) notArmed(in *decide.Input, me, other *pb.NodeStatus, witnessApar
 	if in.Record.Paused {
 		why = append(why, "an operator has paused automatic failover (shimctl resume)")
 	}
-	if !in.Record.Paired() {
+	if other.Reachable {
+		why = append(why, stalledWrites(other)...)
+	}
+	if in.Record.Paired() {
+		why = append(why, reasons(me.State.TakeoverProblems)...)
+	} else {
 		lacks := "the record says that " + a.cfg.Self + " may lack acknowledged writes"
 		if other.Reachable {
 			lacks += ": run shimctl status on " + a.cfg.Other + " for the reason"
@@ -105,6 +114,27 @@ func (a *Agent) notArmed(in *decide.Input, me, other *pb.NodeStatus, witnessApar
 		why = append(why, a.cfg.Self+": "+me.Health)
 	}
 	return why
+}
+
+// stalledWrites returns a reason if the primary's writes are stalled.
+func stalledWrites(primary *pb.NodeStatus) []string {
+	if t := primary.State.GetWriteTrouble(); t != "" {
+		return []string{"on the primary " + primary.Name + ", " + t}
+	}
+	return nil
+}
+
+// warnings returns the problems that need an operator but don't prevent a failover.
+func warnings(nodes []*pb.NodeStatus, rs RaftStatus) (all []string) {
+	for _, n := range nodes {
+		if lost := n.GetState().GetLostWrites(); lost != "" {
+			all = append(all, fmt.Sprintf("WRITES WERE LOST: %s has saved %s. On %[1]s, run shimctl lost-writes list", n.Name, lost))
+		}
+		if w := rs.Probes[n.Name].Warning; w != "" {
+			all = append(all, n.Name+": "+w)
+		}
+	}
+	return all
 }
 
 // whyClosed returns why a primary doesn't answer, including what keeps its PostgreSQL down.
@@ -167,6 +197,9 @@ func (a *Agent) nodeStatus(in *decide.Input, s *pb.NodeState, self bool) *pb.Nod
 	if s.ReplayTrouble != "" && n.Reachable {
 		n.Health = withTrouble(n.Health, s.ReplayTrouble)
 	}
+	if s.WriteTrouble != "" && n.Reachable {
+		n.Health = withTrouble(n.Health, s.WriteTrouble)
+	}
 	if s.DiskTrouble != "" && n.Reachable {
 		n.Health = withTrouble(n.Health, s.DiskTrouble)
 	}
@@ -194,11 +227,14 @@ func (a *Agent) witnessStatus(rs RaftStatus) *pb.NodeStatus {
 			w.Health = fmt.Sprintf("silent for %v", (time.Duration(w.HeardMs) * time.Millisecond).Round(100*time.Millisecond))
 		}
 	}
+	if problem := rs.Probes[a.cfg.Witness].Problem; problem != "" && w.Reachable {
+		w.Health = problem
+	}
 	return w
 }
 
 // witnessReachable is how long ago the witness may have answered to count as reachable.
-const witnessReachable = 2 * time.Second
+const witnessReachable = 3 * time.Second
 
 // withCertificate adds a warning to a member's health if its certificate expires soon.
 func withCertificate(health string, v pki.Validity, now time.Time) string {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
 )
 
@@ -22,23 +21,17 @@ import (
 //  6. Nothing in decide/gate.go keeps the gate closed any more, and Agent.step opens it.
 //
 // A switchover and a forced promotion end with the same steps; see switchover.go and
-// forced_promotion.go.
+// forced_promotion.go. decide/restart.go has what a node that was restarted does first.
 
-// prepareEvery is how often a standby checks that it has the sessions for a takeover.
-const prepareEvery = time.Second
-
-// prepareTakeover keeps the sessions for step 5 open on a streaming standby, so that clients don't
-// wait for them during a takeover. It runs until ctx ends.
-func (a *Agent) prepareTakeover(ctx context.Context) {
-	every(ctx, prepareEvery, func() {
+// noteSetup returns the result of an action of step 5, and notes a failure. Only a running engine
+// ends a series of failures, because the earlier actions may succeed again each time.
+func (a *Agent) noteSetup(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errNotNow) {
 		a.mu.Lock()
-		streams := a.role() == decide.Standby && !a.local.promoting && a.local.unstreamedSince.IsZero()
-		a.mu.Unlock()
-		if streams {
-			a.pg.Prewarm()
-			a.tried(ctx, "prepare for a takeover", bounded(ctx, sessionTimeout, a.cfg.Engine.PrepareEngine))
-		}
-	})
+		defer a.mu.Unlock()
+		a.local.setup.note(err, time.Now())
+	}
+	return err
 }
 
 // freeze stops replication from the primary and notes the position at which it stopped.
@@ -65,6 +58,9 @@ func (a *Agent) promote(ctx context.Context) error {
 	rec, _ := a.store.Record()
 	if rec.Primary != a.cfg.Self {
 		return errNotNow
+	}
+	if err := a.pg.SkipTimelines(ctx, rec.TimelinesToSkip()); err != nil {
+		return err
 	}
 	a.setPromoting(true)
 	a.cfg.Engine.AnnounceEngine() // both take time
@@ -161,7 +157,7 @@ func (a *Agent) startEngine(ctx context.Context) error {
 	a.log.Info("the engine is ready", "phase", "engine_ready", "epoch", s.Epoch)
 	a.local.copyEpoch = max(a.local.copyEpoch, s.Epoch)
 	if a.local.generation == s.Generation && a.session() {
-		a.local.engine = s.Generation
+		a.local.engine, a.local.setup = s.Generation, failure{}
 	}
 	return nil
 }

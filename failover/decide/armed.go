@@ -1,6 +1,9 @@
 package decide
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // longStall is how long a standby may store nothing before that can't be a burst of writes or a
 // slow checkpoint.
@@ -25,10 +28,16 @@ func NotArmed(in *Input) []string {
 	if r.Paused {
 		why = append(why, "an operator has paused automatic failover (shimctl resume)")
 	}
+	n := len(why)
+	if in.isPrimary() {
+		// A standby that has not been paired yet has more basic problems, which follow.
+		add(r.Paired() && in.peerFresh() && in.Peer.Unready != "", in.Peer.Unready)
+		witness := WitnessCannotVote(in)
+		add(witness != "" && !strings.Contains(strings.Join(why, ""), witness), witness)
+	}
 	if r.Paired() && (!in.isPrimary() || in.CanHandOver() && in.Peer.Streaming) {
 		return why
 	}
-	n := len(why)
 	if in.isPrimary() {
 		p := &in.Peer
 		add(!in.peerFresh(), "the standby "+in.Other+" is not reachable")
@@ -43,8 +52,8 @@ func NotArmed(in *Input) []string {
 				": its disk hangs, or large packets are lost on the way (MTU). Run shimctl doctor on both data nodes")
 			add(p.Role == Standby && p.Streaming && !stalled && in.Local.LagBytes > joinLagBytes, "the standby "+in.Other+" is still catching up")
 		}
-		add(in.Raft.Leader && in.Raft.WitnessHeard > voterFresh, "the witness "+in.Witness+" is not reachable")
-		add(in.Raft.Leader && in.peerFresh() && in.Raft.OtherHeard > voterFresh && in.Peer.Disk.unfitToServe() == "",
+		add(in.Raft.Leader && in.Raft.WitnessHeard > voterLate, "the witness "+in.Witness+" is not reachable")
+		add(in.Raft.Leader && in.peerFresh() && in.Raft.OtherHeard > voterLate && in.Peer.Disk.unfitToServe() == "",
 			"the standby "+in.Other+" does not answer at its Raft port: check its firewall, its disk (dmesg) and its log, or run shimctl doctor")
 		add(in.Raft.answersButLags(in.Raft.WitnessHeard, in.Raft.WitnessFollowed), "the witness "+in.Witness+" answers, but doesn't store the cluster record: check its disk and its log")
 		add(in.Raft.answersButLags(in.Raft.OtherHeard, in.Raft.OtherFollowed), "the standby "+in.Other+" answers, but doesn't store the cluster record: check its disk and its log")
@@ -54,4 +63,13 @@ func NotArmed(in *Input) []string {
 		why = append(why, "the standby is being proved in sync")
 	}
 	return why
+}
+
+// WitnessCannotVote returns the reason for operators if this node's probe of the witness has found
+// a problem; "" if it hasn't.
+func WitnessCannotVote(in *Input) string {
+	if in.Raft.WitnessProblem == "" {
+		return ""
+	}
+	return "the witness " + in.Witness + " could not vote in a failover: " + in.Raft.WitnessProblem
 }

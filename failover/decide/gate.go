@@ -17,6 +17,8 @@ func gateClosedBecause(in *Input) string {
 		return fmt.Sprintf("%s reports epoch %d, but the record here is still in epoch %d", in.Other, in.Peer.Epoch, r.Epoch)
 	case l.Role == Standby && in.notPromotableBecause() != "":
 		return "this node cannot serve: " + in.notPromotableBecause()
+	case AwaitsOther(in) != "":
+		return AwaitsOther(in)
 	case l.Role != Primary:
 		return "PostgreSQL is " + string(l.Role)
 	case !in.serves():
@@ -27,6 +29,8 @@ func gateClosedBecause(in *Input) string {
 		return "waiting for the epoch's first commit to become durable"
 	case !l.Engine:
 		return "the engine is starting"
+	case r.Provisional():
+		return "the standby may still take over, because the timeline is not in the record yet"
 	case r.Timeline == 0 && in.timelineTaken():
 		return fmt.Sprintf("timeline %d belongs to an earlier epoch", l.Timeline)
 	case r.Timeline != l.Timeline && !in.mayServeUnrecorded():

@@ -4,8 +4,8 @@
 //
 // Decide evaluates three tables of rules, one for each kind of action: postgresRules, syncRules and
 // raftRules. In each, the first rule that applies wins. Their conditions are in takeover.go,
-// switchover.go, solo.go and rejoin.go; gate.go decides whether clients are answered, and armed.go
-// explains to operators why a failover would not succeed.
+// switchover.go, solo.go, restart.go and rejoin.go; gate.go decides whether clients are answered,
+// and armed.go explains to operators why a failover would not succeed.
 //
 // Safety doesn't depend on these rules. It rests on the cluster record's own checks, on
 // PostgreSQL's synchronous replication and on the gate. The rules provide liveness, and never ask
@@ -85,11 +85,17 @@ type Raft struct {
 	WitnessFollowed, OtherFollowed time.Duration
 	// LeadsFor is how long this node has been the leader.
 	LeadsFor time.Duration
+	// WitnessProblem is why the witness's vote can't be counted on, by this voter's own probe; "" if
+	// it can, or if that isn't known. WitnessUnwritable: the cause is that it can store nothing.
+	WitnessProblem    string
+	WitnessUnwritable bool
+	// WitnessHearsOther: the witness has recently heard from the other data node.
+	WitnessHearsOther bool
 }
 
 // answersButLags reports whether the voter answers heartbeats but doesn't store the log.
 func (r Raft) answersButLags(heard, followed time.Duration) bool {
-	return r.Leader && heard <= voterFresh && followed > voterFresh
+	return r.Leader && heard <= voterFresh && followed > voterLate
 }
 
 // Leads reports whether this node can propose, and knows the outcome of every proposal from earlier
@@ -104,6 +110,10 @@ type Local struct {
 	// LSN is the end of the WAL that is safe on this disk: flushed on a primary; received and
 	// flushed, or replayed, on a standby.
 	LSN record.LSN
+	// Unverified: PostgreSQL was restarted, and LSN has not reached the Watermark since. UpFor is
+	// how long it has been running.
+	Unverified bool
+	UpFor      time.Duration
 	// MarkerEpoch and MarkerTimeline are the last timeline that this node itself began, and its
 	// epoch; 0: none. An epoch without a timeline is an interrupted promotion.
 	MarkerEpoch    uint64
@@ -132,8 +142,17 @@ type Local struct {
 	// DownFor is how long PostgreSQL has been down. WritesFailingFor is how long write probes have
 	// failed.
 	DownFor, WritesFailingFor time.Duration
-	// StartFailures counts consecutive failed starts.
+	// SetupFailingFor is how long the steps from the promotion to a running engine have failed.
+	SetupFailingFor time.Duration
+	// StartFailures counts consecutive failed starts for which the data may be the reason.
+	// StartFailed: the last start failed, for whatever reason.
 	StartFailures int
+	StartFailed   bool
+	// TailChecked: in this epoch, the WAL that only this node has was checked for lost writes, and
+	// any were saved. KeepData: the data directory itself must be kept for that.
+	TailChecked, KeepData bool
+	// VIPsDown counts the virtual addresses that this node has been unable to hold for some seconds.
+	VIPsDown int
 	// WALMissing: the last start failed because WAL is missing without which the data are unusable.
 	WALMissing bool
 	// RewoundEpoch is the epoch of the last rewind: there is only one attempt in each epoch.
@@ -185,7 +204,8 @@ type Peer struct {
 	Role     Role
 	Timeline uint32
 	SystemID uint64
-	LSN      record.LSN
+	// LSN is as in Local. On a standby it may be in the middle of a WAL record; ReplayLSN never is.
+	LSN, ReplayLSN record.LSN
 	// DataComplete: its data directory is complete.
 	DataComplete bool
 	Streaming    bool
@@ -197,6 +217,11 @@ type Peer struct {
 	Disk    Disk
 	// Replay is why its PostgreSQL, a standby, could not be promoted quickly; "" if it could.
 	Replay string
+	// Unready is why its takeover would fail or leave clients without service, by its own
+	// rehearsal; "" if it wouldn't. It affects what is reported, never whether it takes over.
+	Unready string
+	// VIPsDown counts the virtual addresses that it can't hold, or couldn't a moment ago.
+	VIPsDown int
 	// NotReadyFor is how long it has reported that its PostgreSQL is down.
 	NotReadyFor time.Duration
 }
@@ -228,6 +253,8 @@ type Timing struct {
 	ReplicationStall time.Duration
 	// WitnessLostAfter is how long the witness may be silent before the record stops relying on it.
 	WitnessLostAfter time.Duration
+	// RestartWait is how long a restarted node waits for the other one before it is promoted.
+	RestartWait time.Duration
 }
 
 const (
@@ -254,11 +281,13 @@ const (
 	// voterFresh is how lately both other voters must have answered for the cluster to be paired,
 	// since any two of the three must be able to go on.
 	voterFresh = time.Second
+	// voterLate is how long a voter may be silent before operators are told. It allows for a write
+	// to a slow disk, or a lost packet on a slow link.
+	voterLate = 3 * time.Second
+	// witnessRemembers is a little more than how long the witness reports a data node as heard.
+	witnessRemembers = 6 * time.Second
 	// joinLagBytes is how far behind the standby may be when commits begin to wait for it.
 	joinLagBytes = 1 << 20
-	// crashCutsOff is more than a standby can have received of the last WAL record that a crash cut
-	// short on the primary. The primary's own replay ends before that record.
-	crashCutsOff = 1 << 20
 )
 
 func (in *Input) isPrimary() bool {

@@ -18,6 +18,8 @@ const (
 	Promote Action = "promote"
 	Rewind  Action = "rewind"
 	Clone   Action = "clone"
+	// CheckTail saves the committed writes that only this node has, before it is rebuilt.
+	CheckTail Action = "check-tail"
 	// OpenSession opens the sentinel session on a primary.
 	OpenSession Action = "open-session"
 	// CommitEpoch commits the epoch's row, which is the barrier.
@@ -58,7 +60,7 @@ func Preempts(wanted, running Action) bool {
 		return wanted == ConnectSolo // commits are waiting
 	case ProveSync, CommitEpoch, OpenSession, StartEngine, Drain, StopWrites:
 		return wanted != None
-	case Clone, Rewind, Start, Promote, Freeze, Follow:
+	case Clone, Rewind, CheckTail, Start, Promote, Freeze, Follow:
 		return wanted == Stop
 	}
 	return false
@@ -72,7 +74,8 @@ type Step struct {
 	Why    string
 	// To is the voter to which HandOver offers the leadership.
 	To string
-	// Command is what Propose commits. The agent adds the time.
+	// Command is what Propose commits. A rule sets its Why only to notes, which end the reason. The
+	// agent adds the time.
 	Command record.Command
 }
 
@@ -120,7 +123,7 @@ func first(rules []rule, in *Input) Step {
 			s := r.do(in)
 			s.Rule, s.Why = r.name, r.why(in)
 			if s.Action == Propose {
-				s.Command.Epoch, s.Command.By, s.Command.Why = in.Record.Epoch, in.Self, s.Why
+				s.Command.Epoch, s.Command.By, s.Command.Why = in.Record.Epoch, in.Self, s.Why+s.Command.Why
 			}
 			return s
 		}

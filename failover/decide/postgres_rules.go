@@ -46,14 +46,23 @@ var postgresRules = []rule{
 		why: because("this node founds the cluster"),
 	},
 	{
+		name: "check-tail",
+		when: func(in *Input) bool {
+			return in.mayRebuild() && in.Local.Role == Standby && in.mayHoldLostWrites() &&
+				(in.cloneNeeded() != "" || in.rewindNeeded() != "")
+		},
+		do:  do(CheckTail),
+		why: because("this node must be rebuilt, and may have acknowledged writes that the primary lacks"),
+	},
+	{
 		name: "rebuild-by-clone",
-		when: func(in *Input) bool { return in.mayRebuild() && in.cloneNeeded() != "" },
+		when: func(in *Input) bool { return in.mayRebuild() && !in.mayHoldLostWrites() && in.cloneNeeded() != "" },
 		do:   do(Clone),
 		why:  func(in *Input) string { return in.cloneNeeded() },
 	},
 	{
 		name: "rebuild-by-rewind",
-		when: func(in *Input) bool { return in.mayRebuild() && in.rewindNeeded() != "" },
+		when: func(in *Input) bool { return in.mayRebuild() && !in.mayHoldLostWrites() && in.rewindNeeded() != "" },
 		do:   do(Rewind),
 		why:  func(in *Input) string { return in.rewindNeeded() },
 	},
@@ -86,6 +95,7 @@ var postgresRules = []rule{
 		name: "promote",
 		when: func(in *Input) bool {
 			return in.isPrimary() && in.Local.Role == Standby && in.Local.Frozen && in.Local.SystemID == in.Record.SystemID &&
+				!in.provisionalEpochFailed() && !in.Record.FallbackTooLate() &&
 				(in.Record.Timeline == 0 && (in.Raft.Leads() || in.Confirmed) || in.repromote())
 		},
 		do: do(Promote),

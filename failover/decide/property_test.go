@@ -24,6 +24,8 @@ func randomRecord(t *rapid.T) record.Record {
 		switch c.Kind {
 		case record.Init:
 			c = initOf(node)
+		case record.Promote:
+			c.Why = rapid.SampledFrom([]string{"", record.NoteProvisional, record.NoteUnverified}).Draw(t, "note")
 		case record.Pair:
 			c.By, c.Node = node, other(node)
 		case record.Timeline:
@@ -89,6 +91,8 @@ func randomInput(t *rapid.T) *Input {
 		Timeline: timeline("peer timeline"), SystemID: system("peer system"), LSN: lsn("peer lsn"), DataComplete: often("whole"), Streaming: often("peer streaming"), GateOpen: yes("open"),
 		Relief: yes("relief"), Leaving: rapid.IntRange(0, 4).Draw(t, "leaving") == 0, NotReadyFor: age("not ready"),
 	}
+	in.Local.Unverified, in.Local.UpFor, in.Local.TailChecked = yes("unverified"), age("up"), yes("tail checked")
+	in.Local.SetupFailingFor, in.Raft.LeadsFor, in.Raft.WitnessHearsOther = age("setup"), age("leads"), yes("hears")
 	in.Request = OperatorRequest{SwitchTo: rapid.SampledFrom([]string{"", "", other(self)}).Draw(t, "switch"), Drained: yes("drained"), Force: rapid.IntRange(0, 4).Draw(t, "force") == 0, Stopping: rapid.IntRange(0, 5).Draw(t, "stopping") == 0}
 	return in
 }
@@ -172,7 +176,7 @@ func TestWhateverIsSeenTheRulesOfSafetyHold(t *testing.T) {
 }
 
 var actionsOf = map[string][]Action{
-	"postgres": {InitDB, Start, Stop, Freeze, Follow, Promote, Rewind, Clone, OpenSession, CommitEpoch, StartEngine, Drain, StopWrites, Adopt},
+	"postgres": {InitDB, Start, Stop, Freeze, Follow, Promote, Rewind, Clone, OpenSession, CommitEpoch, StartEngine, Drain, StopWrites, Adopt, CheckTail},
 	"sync":     {ConnectSolo, DisconnectSolo, ProveSync, EnsureSlot, DropStale},
 	"raft":     {Propose, HandOver, Settle},
 }
@@ -181,7 +185,7 @@ func checkPostgres(t *rapid.T, in *Input, p Plan) {
 	l, r := &in.Local, in.Record
 	switch p.Postgres.Action {
 	case Clone, Rewind:
-		if r.InSyncHas(in.Self) || r.Primary != in.Other || in.Peer.Role != Primary || in.Peer.Age > timing.Silence || in.Peer.Refused || in.Peer.Epoch != r.Epoch {
+		if r.Promotable(in.Self) || r.Primary != in.Other || in.Peer.Role != Primary || in.Peer.Age > timing.Silence || in.Peer.Refused || in.Peer.Epoch != r.Epoch {
 			t.Errorf("%s, in sync %v, primary %s, peer %+v", p.Postgres.Action, r.InSync, r.Primary, in.Peer)
 		}
 	case InitDB:
@@ -267,6 +271,9 @@ func checkRaft(t *rapid.T, in *Input, p Plan) {
 		if c.Kind == record.Promote && !r.InSyncHas(in.Self) || c.Node != in.Self || !l.Frozen || l.Role != Standby || l.SystemID != database {
 			t.Errorf("%s: in sync %v, local %+v", c.Kind, r.InSync, l)
 		}
+		if c.Kind == record.Force && !in.Request.Force && !r.Provisional() {
+			t.Errorf("a force without an operator, in an epoch that may have served: %+v", r)
+		}
 	}
 	if c.Kind == record.Init {
 		c.ClusterID, c.Members = "c", members
@@ -283,6 +290,9 @@ func checkGate(t *rapid.T, in *Input, p Plan) {
 	}
 	if r.Primary != in.Self || l.Role != Primary || l.PromotedEpoch != r.Epoch || !l.Session || !l.EpochCommitted || !l.Engine || p.Relief != "" || in.Request.Stopping {
 		t.Errorf("open: record %+v, local %+v, relief %q", r, l, p.Relief)
+	}
+	if r.Provisional() {
+		t.Error("open in a provisional epoch")
 	}
 	if r.Paired() && r.Timeline != l.Timeline {
 		t.Errorf("open on timeline %d, recorded %d", l.Timeline, r.Timeline)

@@ -43,7 +43,8 @@ var raftRules = []rule{
 	{
 		name: "record-timeline",
 		when: func(in *Input) bool {
-			return in.serves() && in.Raft.Leads() && in.Record.Solo() && in.Record.Timeline != in.Local.Timeline && !in.timelineTaken()
+			return in.serves() && in.Raft.Leads() && in.Record.Solo() && in.Record.Timeline != in.Local.Timeline && !in.timelineTaken() &&
+				(in.Local.Engine || !in.Record.Provisional())
 		},
 		do: func(in *Input) Step {
 			return Step{Action: Propose, Command: record.Command{Kind: record.Timeline, Timeline: in.Local.Timeline, SwitchLSN: in.Local.PromotedLSN}}
@@ -59,11 +60,11 @@ var raftRules = []rule{
 	{
 		name: "restart-epoch",
 		when: func(in *Input) bool {
-			return in.isPrimary() && in.Raft.Leads() && in.Record.Timeline != 0 && !in.repromote() && in.notPromotableBecause() == "" && in.Local.Frozen && !in.Request.Stopping
+			return in.isPrimary() && in.Raft.Leads() && (in.Record.Timeline != 0 || in.provisionalEpochFailed()) &&
+				!in.repromote() && in.notPromotableBecause() == "" && in.Local.Frozen && !in.Request.Stopping &&
+				!in.awaitsOtherWAL()
 		},
-		do: func(in *Input) Step {
-			return Step{Action: Propose, Command: record.Command{Kind: record.Promote, Node: in.Self, Timeline: in.Record.Timeline}}
-		},
+		do:  promotion,
 		why: because("this primary was restarted: it serves again, alone, in a new epoch"),
 	},
 	{
@@ -84,7 +85,7 @@ var raftRules = []rule{
 		when: func(in *Input) bool {
 			return in.serves() && in.Raft.Leads() && in.Raft.LeaseLeft > 0 && in.Record.Solo() && !in.Pairing && !in.Local.Solo &&
 				in.Local.Proven && in.Local.EpochCommitted && in.Local.Engine && in.standbyEligible() &&
-				in.Raft.WitnessHeard <= voterFresh && in.Raft.OtherHeard <= voterFresh &&
+				in.Raft.WitnessHeard <= voterFresh && in.Raft.OtherHeard <= voterFresh && !in.Raft.WitnessUnwritable &&
 				in.Raft.WitnessFollowed <= voterFresh && in.Raft.OtherFollowed <= voterFresh && in.Request.SwitchTo == "" && in.Request.Replace == "" && !in.Request.Migrating && !in.Request.Stopping
 		},
 		do: func(in *Input) Step {
@@ -95,10 +96,8 @@ var raftRules = []rule{
 	{
 		name: "take-over",
 		when: func(in *Input) bool { return in.takeOverBecause() != "" && in.Local.Frozen },
-		do: func(in *Input) Step {
-			return Step{Action: Propose, Command: record.Command{Kind: record.Promote, Node: in.Self, Timeline: in.Record.Timeline}}
-		},
-		why: func(in *Input) string { return in.takeOverBecause() },
+		do:   promotion,
+		why:  func(in *Input) string { return in.takeOverBecause() },
 	},
 	{
 		name: "hand-back",
@@ -108,6 +107,23 @@ var raftRules = []rule{
 		},
 		do:  func(in *Input) Step { return Step{Action: HandOver, To: in.Other} },
 		why: because("the primary is healthy and should lead"),
+	},
+	{
+		// The witness votes for nobody else while this node leads, which would lock the primary out.
+		// If no voter hears the primary, this node keeps the leadership for a forced promotion.
+		name: "hand-back-unreachable",
+		when: func(in *Input) bool {
+			return in.Raft.Leads() && in.otherIsPrimary() && !in.peerFresh() && !in.Peer.Refused && !in.forces() &&
+				in.mayNotTakeOver() &&
+				(in.Raft.OtherHeard <= in.Timing.Silence || in.Raft.WitnessHearsOther && in.Raft.LeadsFor > witnessRemembers)
+		},
+		do: func(in *Input) Step {
+			if in.Raft.OtherHeard <= in.Timing.Silence {
+				return Step{Action: HandOver, To: in.Other}
+			}
+			return Step{Action: HandOver, To: in.Witness}
+		},
+		why: because("the primary is running, though unreachable from here, and this node may not take over"),
 	},
 	{
 		name: "hand-to-founder",

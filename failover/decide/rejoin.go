@@ -9,6 +9,19 @@ func (in *Input) mayRebuild() bool {
 	return in.otherIsPrimary() && !in.Record.InSyncHas(in.Self) && in.PeerServes() && !in.Request.Stopping
 }
 
+// mayHoldLostWrites reports whether the data here must be checked for acknowledged writes that the
+// primary lacks. A former primary's unreplicated WAL was normally never acknowledged, but it may
+// have been if its successor's WAL was unverified. A former standby's extra WAL was on the primary's
+// disk once. The check needs a running PostgreSQL, so a stopped one gets one chance to start.
+func (in *Input) mayHoldLostWrites() bool {
+	l := &in.Local
+	readable := l.Role == Standby || l.Role == Stopped && !l.StartFailed
+	if !readable || l.TailChecked || l.SystemID != in.Record.SystemID {
+		return false
+	}
+	return in.Record.UnverifiedSincePairing() || in.diverged() && l.MarkerTimeline != l.Timeline
+}
+
 // cloneNeeded returns why none of the local data are usable; "" if some are, or might be.
 func (in *Input) cloneNeeded() string {
 	l, r := &in.Local, in.Record
@@ -19,6 +32,8 @@ func (in *Input) cloneNeeded() string {
 		return "a clone or a rewind was interrupted"
 	case l.SystemID != r.SystemID:
 		return "the database here is not the cluster's"
+	case l.KeepData:
+		return "the database here has writes that the primary lacks, so it is set aside"
 	case l.WALRemoved && l.Role == Standby && !l.Streaming:
 		return "the primary no longer has the WAL that comes next here"
 	case l.Disk.Damaged:

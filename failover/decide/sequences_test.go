@@ -61,7 +61,7 @@ func TestDataAreDestroyedOnlyWhileTheRecordExcludesTheNode(t *testing.T) {
 		"gone":        func(in *Input) { in.Local = Local{Role: Absent, DownFor: time.Minute} },
 		"half made":   func(in *Input) { in.Local = Local{Role: Broken, DownFor: time.Minute} },
 		"other data":  func(in *Input) { in.Local.SystemID = 8 },
-		"a tail":      func(in *Input) { in.Local.Timeline, in.Local.LSN = 1, 200 },
+		"a tail":      func(in *Input) { in.Local.Timeline, in.Local.LSN, in.Local.TailChecked = 1, 200, true },
 		"unstartable": func(in *Input) { in.Local.Role, in.Local.StartFailures = Stopped, 100 },
 		"unfollowing": func(in *Input) { in.Local.Streaming, in.Local.NotStreaming = false, time.Hour },
 		"foreign":     func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1, 2 },
@@ -139,7 +139,7 @@ func TestOnlyAMemberOfInSyncProposesItsOwnPromotionAndHasFrozenBefore(t *testing
 		t.Errorf("frozen: raft %+v, postgres %q", p.Raft, p.Postgres.Rule)
 	}
 	setRecord(in, soloRecord())
-	if p = Decide(in); p.Raft.Action != None {
+	if p = Decide(with(in, otherUnreachable)); p.Raft.Action != None {
 		t.Errorf("outside the set, rule %q wants %q", p.Raft.Rule, p.Raft.Action)
 	}
 }
@@ -278,7 +278,7 @@ func TestAPrimaryWhoseStandbyHasMoreDoesNotServeAgain(t *testing.T) {
 	}{
 		"older":                                {back(8 << 20), "relieve"},
 		"much older":                           {back(1 << 10), "relieve"},
-		"what a crash cuts off":                {back(10<<20 - 100), "restart-epoch"},
+		"a little older":                       {back(10<<20 - 100), "relieve"},
 		"as much":                              {back(10 << 20), "restart-epoch"},
 		"older, and the standby cannot be had": {with(back(8<<20), func(in *Input) { in.Peer.Age, in.Peer.Silent = time.Minute, time.Minute }), "restart-epoch"},
 	} {

@@ -24,6 +24,9 @@ func (in *Input) soloBecause() string {
 		return fmt.Sprintf("the standby has acknowledged nothing for %v", in.Timing.ReplicationStall)
 	case in.Raft.WitnessSilent > in.Timing.WitnessLostAfter:
 		return fmt.Sprintf("the witness has been silent for %v", in.Timing.WitnessLostAfter)
+	// Otherwise no majority could record the loss of the standby.
+	case in.Raft.WitnessUnwritable:
+		return "the witness's disk is not writable"
 	case in.Raft.OtherSilent > in.Timing.WitnessLostAfter:
 		return fmt.Sprintf("the standby's Raft voter has been silent for %v", in.Timing.WitnessLostAfter)
 	case min(in.Raft.WitnessFollowed, in.Raft.LeadsFor) > in.Timing.WitnessLostAfter:

@@ -4,13 +4,16 @@ package decide
 
 // CanHandOver reports whether, as far as this primary knows, the other node could be promoted at
 // once.
-func (in *Input) CanHandOver() bool { return in.standbyPromotable() && in.Peer.Replay == "" }
+func (in *Input) CanHandOver() bool {
+	return in.Record.Paired() && in.standbyPromotable() && in.Peer.Replay == ""
+}
 
 // standbyPromotable reports whether the other node has every acknowledged write and may be
 // promoted, even if that takes long.
 func (in *Input) standbyPromotable() bool {
-	return in.Record.Paired() && in.Record.InSyncHas(in.Other) && in.peerFresh() && !in.Peer.Leaving && in.Peer.Disk.unfitToServe() == "" &&
-		in.Peer.Role == Standby && in.Peer.DataComplete && in.Peer.SystemID == in.Record.SystemID && in.Peer.Timeline == in.Record.Timeline
+	return in.Record.Promotable(in.Other) && in.peerFresh() && !in.Peer.Leaving && in.Peer.Disk.unfitToServe() == "" &&
+		in.Peer.Role == Standby && in.Peer.DataComplete && in.Peer.SystemID == in.Record.SystemID &&
+		in.onRecordedTimeline(in.Peer.Timeline)
 }
 
 // reliefBecause returns why this primary asking the other node to take over; "" if it doesn't. A
@@ -25,7 +28,7 @@ func (in *Input) reliefBecause() string {
 		return WhySwitchover
 	case in.Record.Paused:
 		return ""
-	case l.Role != Primary && l.Role != Standby && l.Served:
+	case l.Role != Primary && l.Role != Standby && l.Served, in.provisionalEpochFailed():
 		return "its PostgreSQL has died"
 	case l.Role != Primary && l.Role != Standby && l.DownFor > startGrace:
 		return "its PostgreSQL does not start"
@@ -33,12 +36,15 @@ func (in *Input) reliefBecause() string {
 		return in.notPromotableBecause()
 	case l.Role == Primary && l.WritesFailingFor > writesFailingAfter:
 		return "its PostgreSQL takes no writes"
+	case !l.Engine && l.SetupFailingFor > writesFailingAfter:
+		return WhyDatabase + "failing to load"
 	}
 	return ""
 }
 
 // switchoverBecause returns why this primary, while still healthy enough to lose no request, should
-// hand its role over without being asked by an operator; "" if it shouldn't.
+// hand its role over without being asked by an operator; "" if it shouldn't. The criteria are
+// ranked, and the first in which the nodes differ decides, so the role never moves back and forth.
 func (in *Input) switchoverBecause() string {
 	l, p := &in.Local, &in.Peer
 	if !in.serves() || in.Record.Paused || in.Request.Stopping || in.Request.Migrating || !in.CanHandOver() {
@@ -47,6 +53,10 @@ func (in *Input) switchoverBecause() string {
 	switch {
 	case l.Disk.Damaged:
 		return "PostgreSQL has found damaged pages here, and the standby has none"
+	case l.VIPsDown > p.VIPsDown:
+		return "a virtual address is unreachable here, and the standby can hold it"
+	case p.VIPsDown > l.VIPsDown:
+		return ""
 	case l.Disk.Low && p.Disk.Roomy:
 		return "the disk here is nearly full, and the standby's is not"
 	}

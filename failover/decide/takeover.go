@@ -18,6 +18,9 @@ func (in *Input) takeOverBecause() string {
 	if !in.otherIsPrimary() || !in.Raft.Leads() || in.Request.Stopping || in.notPromotableBecause() != "" || in.Local.Disk.unfitToServe() != "" {
 		return ""
 	}
+	if in.awaitsOtherWAL() {
+		return ""
+	}
 	gone := in.primaryGoneBecause()
 	if in.Record.Paused && !in.Peer.Relief {
 		return ""
@@ -50,13 +53,13 @@ func (in *Input) primaryGoneBecause() string {
 func (in *Input) notPromotableBecause() string {
 	l, r := &in.Local, in.Record
 	switch {
-	case !r.InSyncHas(in.Self):
+	case !r.Promotable(in.Self) || r.FallbackTooLate():
 		return WhyMayLack
 	case l.Role != Standby:
 		return "its PostgreSQL is " + string(l.Role)
 	case l.SystemID != r.SystemID:
 		return WhyDatabase + "not the cluster's"
-	case r.Primary != in.Self && l.Timeline != r.Timeline:
+	case r.Primary != in.Self && !in.onRecordedTimeline(l.Timeline):
 		return WhyDatabase + "on another timeline"
 	case l.Timeline < r.Timeline || l.LSN < r.SwitchLSN:
 		return WhyDatabase + "older than the cluster's history"
@@ -68,7 +71,18 @@ func (in *Input) notPromotableBecause() string {
 
 // standbyIsAhead reports whether this node is the primary and its standby, in sync and reachable,
 // has more WAL of the same timeline. A standby never gets WAL that isn't on its primary's disk, so
-// the database here must be an older copy of itself.
+// WAL has been lost here, or else the standby has the first part of a record that a crash cut short.
+// Yielding is harmless then too. But while failover is paused it means an outage, so only complete
+// records count.
 func (in *Input) standbyIsAhead() bool {
-	return in.isPrimary() && in.standbyPromotable() && in.Local.Timeline == in.Record.Timeline && in.Peer.LSN > in.Local.LSN+crashCutsOff
+	ahead := in.Peer.LSN > in.Local.LSN
+	if in.Record.Paused {
+		ahead = in.Peer.ReplayLSN > in.Local.LSN
+	}
+	return ahead && in.isPrimary() && in.standbyPromotable() && in.Local.Timeline == in.Record.Timeline
+}
+
+// mayNotTakeOver reports whether this standby would not take over even if the primary were gone.
+func (in *Input) mayNotTakeOver() bool {
+	return in.Record.Paused || in.notPromotableBecause() != "" || in.Local.Disk.unfitToServe() != ""
 }

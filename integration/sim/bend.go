@@ -48,6 +48,22 @@ func (w *World) bend(k *kine, in *decide.Input) decide.Plan {
 		k.confirmed.Store(true)
 		shown.Confirmed = true
 		shown.Local.Served = in.Record.Initialised()
+	case "standby-ahead-ignored":
+		shown.Peer.LSN = min(in.Peer.LSN, in.Local.LSN)
+	case "restart-trusted":
+		shown.Local.Unverified = false
+	case "tail-unchecked":
+		shown.Local.TailChecked = true
+	case "setup-failure-ignored":
+		shown.Local.SetupFailingFor = 0
+	case "standby-keeps-leadership":
+		shown.Raft.WitnessHearsOther = false
+	case "provisional-serves":
+		if in.Record.Provisional() && in.Record.Primary == in.Self {
+			r := in.Record.Clone()
+			r.History = nil
+			shown.Record = &r
+		}
 	case "former-started":
 		if in.Record.Primary == in.Self && in.Local.Successor == in.Record.SystemID {
 			r := in.Record.Clone()

@@ -36,7 +36,11 @@ type checker struct {
 	// epoch.
 	moved   int32
 	movedIn uint64
-	open    [2]time.Duration // when each gate was open last
+	// walCut: a node has lost acknowledged WAL. lost is the newest entry that clients knew of when
+	// that node was promoted as unverified, until the other node has saved it.
+	walCut bool
+	lost   int32
+	open   [2]time.Duration // when each gate was open last
 }
 
 // timeline is one of a database.
@@ -127,11 +131,18 @@ func (c *checker) record(old, r *record.Record, cmd *record.Command) {
 	case record.Migrate:
 		c.migrated(k, r)
 	case record.Force:
+		if r.History[len(r.History)-1].Has(record.NoteFallback) {
+			break // nothing may be lost, and no timeline be begun twice
+		}
 		w.must(w.forceable, "a promotion is forced though no operator asked for it")
 		c.returned(k, old, r)
 		c.force(k, r)
 	case record.Promote:
 		w.must(old.InSyncHas(r.Primary), "%s, which is not in sync, is promoted", r.Primary)
+		if c.walCut && r.History[len(r.History)-1].Has(record.NoteUnverified) {
+			c.lost = c.floor
+			c.force(k, r)
+		}
 		if k.up && k.local.Frozen && k.local.PromotedEpoch == 0 {
 			c.still.epoch, c.still.tip, c.still.life = r.Epoch, k.pg.dir.tip, k.life
 		}
@@ -220,7 +231,15 @@ func (w *World) Serves() int {
 // destroys takes in that a node's data are about to be destroyed.
 func (c *checker) destroys(k *kine, what string) {
 	r := c.w.newest()
-	c.w.must(!r.InSyncHas(k.name) || k.pg.next.system == r.SystemID, "%s destroys its data (%s) while the record counts on them", k.name, what)
+	c.w.must(!r.Promotable(k.name) || k.pg.next.system == r.SystemID, "%s destroys its data (%s) while the record counts on them", k.name, what)
+	c.w.must(c.lost == 0 || !c.w.holds(k.pg.dir.tip, c.lost), "%s destroys the only copy of acknowledged writes (%s)", k.name, what)
+}
+
+// saves takes in that a node has saved the writes that only it has.
+func (c *checker) saves(k *kine) {
+	if c.w.holds(k.pg.dir.tip, c.lost) {
+		c.lost = 0
+	}
 }
 
 // migrated takes in that the cluster has moved to a new database, which must be there and hold

@@ -113,6 +113,7 @@ func (k *kine) tickLoop() {
 func (k *kine) step() {
 	k.waking = false
 	in := k.input()
+	k.watermark.Note(&in)
 	plan := k.w.decide(k, &in)
 	old := k.plan.Relief
 	k.plan = plan
@@ -251,6 +252,7 @@ func (k *kine) raftInput() decide.Raft {
 	}
 	r.WitnessHeard, r.WitnessFollowed = v.ages(nodeW)
 	r.OtherHeard, r.OtherFollowed = v.ages(k.other)
+	r.WitnessHearsOther = k.w.inContact(k.id, nodeW) && k.w.inContact(k.other, nodeW)
 	if r.Leader {
 		r.Barrier, r.Forfeited, r.LeaseLeft = v.barrierTerm == v.term, v.lease.IsForfeited(v.term), v.LeaseLeft()
 		r.LeadsFor = now - k.leaderSince
@@ -266,12 +268,15 @@ func (k *kine) localInput() decide.Local {
 	in.Served = k.v.rec.Initialised() && k.servedEpoch == k.v.rec.Epoch
 	in.DownFor, in.WritesFailingFor = since(now, k.downSince), since(now, k.unwellSince)
 	in.Session, in.Solo, in.JoinBackoff, in.Granted = k.sentinel.Alive(), k.soloConnected(), now < k.noJoinUntil, k.grant != grant{}
+	in.UpFor, in.SetupFailingFor = since(now, k.upSince), since(now, k.setupFailingSince)
+	in.TailChecked = k.tailCheckedEpoch == k.v.rec.Epoch
 	if o := k.obs; o != nil {
 		in.Timeline, in.LSN = o.dir.timeline, o.dir.lsn(k.w)
 	}
 	switch in.Role {
 	case decide.Standby:
 		in.Streaming, in.NotStreaming = k.unstreamedSince == 0, since(now, k.unstreamedSince)
+		in.Unverified = !k.watermark.Reached(in.LSN)
 	case decide.Primary:
 		k.standbyInput(&in)
 	}

@@ -15,7 +15,10 @@ type localMemory struct {
 	up, promoting         bool
 	obs                   *observation // nil: none since the last start
 	life                  int          // of the standby: it ends when that is stopped, frozen or let follow
-	downSince             time.Duration
+	downSince, upSince    time.Duration
+	watermark             decide.Watermark
+	setupFailingSince     time.Duration
+	tailCheckedEpoch      uint64
 	unwellSince           time.Duration // writes fail since then
 	unstreamedSince       time.Duration
 	servedEpoch           uint64
@@ -111,7 +114,7 @@ func (k *kine) noteStandby(was *observation) {
 // nowUp and nowDown are the agent's notes of PostgreSQL's life.
 func (k *kine) nowUp() {
 	k.setUpstream(true, false)
-	k.up, k.downSince, k.unwellSince = true, 0, 0
+	k.up, k.downSince, k.upSince, k.unwellSince, k.setupFailingSince = true, 0, k.now(), 0, 0
 	k.notPromoted()
 }
 

@@ -50,7 +50,7 @@ func (k *kine) report() *report {
 	in := k.input()
 	l := &in.Local
 	s := &report{instance: k.instance, rebuilt: k.rebuilt, Peer: decide.Peer{
-		Epoch: in.Record.Epoch, Role: l.Role, Timeline: l.Timeline, SystemID: l.SystemID, LSN: l.LSN,
+		Epoch: in.Record.Epoch, Role: l.Role, Timeline: l.Timeline, SystemID: l.SystemID, LSN: l.LSN, ReplayLSN: l.LSN,
 		DataComplete: l.Role != decide.Absent && l.Role != decide.Broken, Streaming: l.Streaming,
 		GateOpen: k.enters() || in.Request.SwitchTo != "" && l.Engine && k.holds(), Relief: k.plan.Relief != "", Leaving: k.request.leaving,
 	}}
@@ -113,7 +113,7 @@ func (k *kine) receive(s *report, asked time.Duration) {
 	if g := k.grant; s.instance != g.instance || s.rebuilt == g.nonce || asked > g.at && s.Role == decide.Standby {
 		k.grant = grant{}
 	}
-	old.LSN = s.LSN
+	old.LSN, old.ReplayLSN = s.LSN, s.ReplayLSN
 	if old != *s || k.leaderSince != 0 && asked-k.leaderSince < exchangeEvery {
 		k.wake()
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 
 	"kineshim/failover"
@@ -79,7 +80,7 @@ func (j *job) promote() {
 	k.promoting = true
 	defer func() { k.promoting = false }()
 	j.ask(false, promoteTakes, func() {
-		if promoted = k.pg.promote(rec.Epoch); promoted {
+		if promoted = k.pg.promote(rec.Epoch, rec.TimelinesToSkip()); promoted {
 			w.say(k.id, "PostgreSQL is promoted in epoch %d on timeline %d at %v", rec.Epoch, d.timeline, d.lsn(w))
 			w.check.promoted(k, rec.Epoch)
 			w.cue(k.id, "promoted")
@@ -134,8 +135,19 @@ func (j *job) startEngine() {
 	k := j.k
 	j.ask(true, engineTakes, func() {})
 	j.need(k.sentinel.Alive(), errDown)
+	if k.pg.dir.damagedPage {
+		k.setupFailingSince = cmp.Or(k.setupFailingSince, k.now())
+		j.fail(errDamaged)
+	}
 	k.engine = engine{generation: k.generation, committed: k.pg.dir.tip}
-	k.local.Engine = true
+	k.local.Engine, k.setupFailingSince = true, 0
+}
+
+// checkTail saves the writes that only this standby has.
+func (j *job) checkTail() {
+	k, epoch := j.k, j.k.v.rec.Epoch
+	j.ask(false, engineTakes, func() { k.w.check.saves(k) })
+	k.tailCheckedEpoch = epoch
 }
 
 // endEngine lets requests end, for a while at most, and stops the engine.

@@ -151,6 +151,11 @@ func (w *World) linked(from, to int) bool { return w.links[from][to].cut == 0 }
 
 func (w *World) both(x, y int) bool { return w.linked(x, y) && w.linked(y, x) }
 
+// inContact: both voters run, and can reach each other.
+func (w *World) inContact(x, y int) bool {
+	return w.voters[x].p.runs() && w.voters[y].p.runs() && w.both(x, y)
+}
+
 func (w *World) cut(x, y int, both bool, d time.Duration) {
 	w.links[x][y].cut++
 	w.at(w.now+d, func() { w.links[x][y].cut-- })

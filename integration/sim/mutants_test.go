@@ -54,19 +54,26 @@ var mutants = []mutant{
 	{"replaced-node-migrates", "the record moves to no database of a node that was replaced since it was proved"},
 	{"raise-unasked", "the level is raised only when all members understand it"},
 	{"raise-reaches-older", "a member that is too old for the record never learns of it"},
+	{"standby-ahead-ignored", "a restarted primary yields to a standby that has more WAL"},
+	{"restart-trusted", "a restarted node waits for the other one's WAL position"},
+	{"tail-unchecked", "after an unverified promotion, the other node saves its writes before it is rebuilt"},
+	{"setup-failure-ignored", "a restarted primary that can't load its table yields to the fallback"},
+	{"timeline-not-skipped", "the fallback skips the timelines of provisional epochs"},
+	{"provisional-serves", "the primary of a provisional epoch serves only after its timeline is recorded"},
+	{"standby-keeps-leadership", "a standby that may not take over lets the primary lead, through the witness"},
 	{"truncation-forgotten", "a voter that has cut off the end of its log stands still until it can store what comes instead"},
 }
 
 // killers are the seeds whose histories show that a rule is broken. When the code changes, a seed's
 // history may become another one: then `make sim MUTANTS=1` finds new ones.
 var killers = map[string]uint64{
-	"pairing": 205, "silence": 5, "barrier": 0, "order": 4, "insync": 0, "transfer": 2, "whole": 1,
-	"identity": 0, "lease-longer-than-promise": 0, "gate-not-checked-after-gathering": 0,
-	"forfeit-ignored": 2, "departure-term": 179, "epoch-row-skipped": 0, "freeze-skipped": 51,
-	"restart-unconfirmed": 6, "wrong-timeline": 17, "flag-believed": 3, "unknown-is-failure": 205,
+	"pairing": 205, "silence": 10, "barrier": 0, "order": 4, "insync": 0, "transfer": 2, "whole": 1,
+	"identity": 0, "lease-longer-than-promise": 0, "gate-not-checked-after-gathering": 6,
+	"forfeit-ignored": 2, "departure-term": 179, "epoch-row-skipped": 0, "freeze-skipped": 63,
+	"restart-unconfirmed": 11, "wrong-timeline": 38, "flag-believed": 21, "unknown-is-failure": 198,
 	"vip-by-role": 1, "snapshot-installed-again": 3, "record-goes-back": 0, "heartbeats-count": 0,
 	"copied-before-closed": 3, "copy-removed-early": 3, "former-started": 3, "former-destroyed": 3,
-	"successor-forgotten": 3, "raise-unasked": 3, "raise-reaches-older": 15,
+	"successor-forgotten": 11, "raise-unasked": 3, "raise-reaches-older": 23,
 }
 
 // unsafe: it is a rule of safety that is broken, and not the bound of the time to be armed.

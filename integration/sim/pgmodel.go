@@ -34,6 +34,8 @@ type dataDir struct {
 	base int32
 	// adopting: it is a new database that is half in the place of another one.
 	adopting bool
+	// damagedPage: no engine can load the table.
+	damagedPage bool
 }
 
 // entryBytes is how long a WAL entry is, for those who count bytes.
@@ -47,6 +49,7 @@ var (
 	errNotFrozen = errors.New("the standby still receives")
 	errPeer      = errors.New("the peer cannot be copied")
 	errNotNow    = errors.New("not at the moment")
+	errDamaged   = errors.New("a page is damaged")
 	errTimeout   = errors.New("time is up")
 )
 
@@ -211,16 +214,18 @@ func (pg *postgres) release() {
 	}
 }
 
-// promote makes the frozen standby a primary on the next timeline. It reports false if the standby
-// still receives.
-func (pg *postgres) promote(epoch uint64) bool {
+// promote makes the frozen standby a primary on the next timeline but skip. It reports false if the
+// standby still receives.
+func (pg *postgres) promote(epoch uint64, skip uint32) bool {
 	if (pg.follows || pg.conn != nil) && !pg.w.mutant("freeze-skipped") {
 		return false
 	}
 	pg.freeze()
 	d := &pg.dir
 	d.history = append(slices.Clip(d.history), fork{d.timeline, pg.depth()})
-	d.timeline++
+	if d.timeline++; !pg.w.mutant("timeline-not-skipped") {
+		d.timeline += skip
+	}
 	pg.primary, pg.released = true, 0
 	pg.append(false)
 	d.markerEpoch, d.markerTimeline = epoch, d.timeline

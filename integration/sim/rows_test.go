@@ -266,6 +266,7 @@ var rows = []struct {
 		s.off(nodeA, nodeB)
 		s.Run(time.Second, nil)
 		s.on(nodeA)
+		s.stays("a waits for b", s.timing.RestartWait, s.nobody)
 		s.must("a serves", 15*time.Second, s.served(nodeA))
 		if !s.newest().Solo() {
 			s.fail("not solo")
@@ -275,6 +276,7 @@ var rows = []struct {
 		s.off(nodeA, nodeB)
 		s.Run(time.Second, nil)
 		s.on(nodeB)
+		s.stays("b waits for a", s.timing.RestartWait, s.nobody)
 		s.must("b serves", 15*time.Second, s.served(nodeB))
 	}},
 	{"56", "a and b lose power while a is solo, a returns", func(s scene) {
@@ -297,12 +299,14 @@ var rows = []struct {
 		s.off(nodeA, nodeB, nodeW)
 		s.Run(time.Second, nil)
 		s.on(nodeW, nodeA)
+		s.stays("a waits for b", s.timing.RestartWait, s.nobody)
 		s.must("a serves", 15*time.Second, s.served(nodeA))
 	}},
 	{"58", "all three lose power, b and w return", func(s scene) {
 		s.off(nodeA, nodeB, nodeW)
 		s.Run(time.Second, nil)
 		s.on(nodeW, nodeB)
+		s.stays("b waits for a", s.timing.RestartWait, s.nobody)
 		s.must("b serves", 15*time.Second, s.served(nodeB))
 	}},
 	{"58", "all three lose power, a and b return", func(s scene) {

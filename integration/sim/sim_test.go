@@ -104,7 +104,7 @@ func TestTheSchedulesHaveEveryFailure(t *testing.T) {
 	}
 	// What they wait for does happen.
 	text := ""
-	for _, seed := range []uint64{15, 26, 40} { // 15 is a history of forced promotions and of moves
+	for _, seed := range []uint64{15, 27, 40} { // 15 is a history of forced promotions and of moves
 		text += strings.Join(History{Seed: seed}.Run(true).Trace, "\n")
 	}
 	for _, what := range []string{"propose pair", "propose solo", "propose promote", "hand-over", "clone", "rewind", "switchover", "its data are gone", "older copy",

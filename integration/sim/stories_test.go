@@ -8,7 +8,9 @@ import (
 )
 
 // defaultTiming is a data node's with an empty configuration.
-var defaultTiming = decide.Timing{Silence: 500 * ms, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second}
+var defaultTiming = decide.Timing{
+	Silence: 500 * ms, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second, RestartWait: 20 * time.Second,
+}
 
 // stories are histories of a few steps for rules whose breach chance brings about too rarely. Each
 // ends with a violation if its rule is broken, and only then.

@@ -119,6 +119,7 @@ func (b *book) observe(self string, v View, after map[Kind]time.Duration, now ti
 	}
 	b.see(Disk, v.Disk, after, now)
 	b.see(Certificate, v.Certificate, after, now)
+	b.see(LostWrites, v.LostWrites, after, now)
 	b.seeTakeovers(takeoversIn(v.Record), now)
 }
 

@@ -80,6 +80,8 @@ func over(k Kind, headline string) string {
 		return strings.TrimSpace("Clients are served again. " + headline)
 	case NotArmed:
 		return strings.TrimSpace("Well again: " + headline)
+	case LostWrites:
+		return "An operator has discarded the saved lost writes."
 	case Disk:
 		return "There is room on the disk again."
 	}

@@ -18,15 +18,16 @@ const (
 	FailedOver   Kind = "failed_over"
 	Disk         Kind = "disk"
 	Certificate  Kind = "certificate"
+	LostWrites   Kind = "lost_writes"
 	// Trial is a message that an operator asked for.
 	Trial Kind = "test"
 )
 
 // kinds are those that a book keeps, in the order in which they are told.
-var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Disk, Certificate}
+var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Disk, Certificate, LostWrites}
 
 // isShared reports whether all members see such a trouble, so that only one of them tells.
-func (k Kind) isShared() bool { return k != Disk && k != Certificate }
+func (k Kind) isShared() bool { return k != Disk && k != Certificate && k != LostWrites }
 
 // Facts are texts for operators: what is wrong, why, and what to do.
 type Facts struct {
@@ -52,6 +53,8 @@ type View struct {
 	Record *record.Record
 	// Disk and Certificate are what is wrong with this member's own; nil: nothing.
 	Disk, Certificate *Facts
+	// LostWrites are those that this member has saved; nil: none.
+	LostWrites *Facts
 }
 
 // ClusterFrom returns the cluster's state for a witness, by the answers of the data nodes. The
@@ -105,7 +108,7 @@ const relieved = "the primary asks to be relieved"
 func takeoversIn(r *record.Record) []takeover {
 	var all []takeover
 	primary := ""
-	for _, e := range r.History {
+	for _, e := range r.Events() {
 		switch e.Kind {
 		case record.Promote:
 			if primary != "" && e.Node != primary && e.Why != relieved {

@@ -113,6 +113,9 @@ type Timing struct {
 	// WitnessLostAfter is how long the witness may be silent before the cluster record stops
 	// relying on it.
 	WitnessLostAfter time.Duration `yaml:"witness_lost_after,omitempty"`
+	// RestartWait is how long a restarted node waits for the other one, which may have more data,
+	// before it serves without it.
+	RestartWait time.Duration `yaml:"restart_wait,omitempty"`
 }
 
 // Page configures how other machines get the status page, which is only over TLS.
@@ -152,6 +155,7 @@ const (
 	DefaultHeartbeatTimeout = 500 * time.Millisecond
 	DefaultReplicationStall = time.Second
 	DefaultWitnessLostAfter = 10 * time.Second
+	DefaultRestartWait      = 20 * time.Second
 	DefaultClientListen     = "http://127.0.0.1:2379"
 	DefaultCertifiedListen  = "https://127.0.0.1:2379" // with accept_plain_text: false
 	DefaultSlotKeep         = "2GB"
@@ -245,6 +249,7 @@ func (n *Node) setDefaults() {
 	setDuration(&n.Timing.HeartbeatTimeout, DefaultHeartbeatTimeout)
 	setDuration(&n.Timing.ReplicationStall, DefaultReplicationStall)
 	setDuration(&n.Timing.WitnessLostAfter, DefaultWitnessLostAfter)
+	setDuration(&n.Timing.RestartWait, DefaultRestartWait)
 	n.setAPIServerDefaults()
 	n.Applications.setDefaults()
 	for i := range n.VIPs {

@@ -128,6 +128,7 @@ const (
 	minHeartbeat, maxHeartbeat     = 100 * time.Millisecond, 10 * time.Second
 	minStall, maxStall             = 200 * time.Millisecond, time.Minute
 	minWitnessLost, maxWitnessLost = time.Second, time.Hour
+	minRestartWait, maxRestartWait = time.Second, time.Hour
 )
 
 func (m *mistakes) timing(t Timing) {
@@ -139,6 +140,7 @@ func (m *mistakes) timing(t Timing) {
 		{"timing.heartbeat_timeout", t.HeartbeatTimeout, minHeartbeat, maxHeartbeat},
 		{"timing.replication_stall", t.ReplicationStall, minStall, maxStall},
 		{"timing.witness_lost_after", t.WitnessLostAfter, minWitnessLost, maxWitnessLost},
+		{"timing.restart_wait", t.RestartWait, minRestartWait, maxRestartWait},
 	} {
 		if d.v < d.from || d.v > d.to {
 			m.add(d.key, "%v is outside %v to %v", d.v, d.from, d.to)

@@ -34,6 +34,8 @@ type Health struct {
 	Streaming bool `json:"streaming"`
 	// LagBytes is the WAL that this standby lacks; nil: not known, or not a standby.
 	LagBytes *uint64 `json:"lag_bytes,omitempty"`
+	// Stalled is why the primary's writes don't complete; "" if they do.
+	Stalled string `json:"stalled,omitempty"`
 	// Decided is the time since the agent's last decision. It decides twenty times a second.
 	Decided time.Duration `json:"-"`
 
@@ -68,7 +70,7 @@ func (h *Health) primary() string {
 // ready returns why the etcd endpoint can't answer.
 func (h *Health) ready() string {
 	if h.GateOpen || h.Forwards {
-		return ""
+		return h.Stalled
 	}
 	return "no primary answers, as seen from here; " + h.primary()
 }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"kineshim/failover"
 	"kineshim/failover/postgres"
 	"kineshim/internal/record"
 	"kineshim/kineshim"
+	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native"
+	pb "kineshim/proto"
 	"kineshim/raftwitness"
 )
 
@@ -29,10 +32,14 @@ func (s store) Propose(ctx context.Context, c record.Command) (failover.Outcome,
 
 func (s store) Status() failover.RaftStatus {
 	r := s.Node.Status()
+	probes := make(map[string]failover.Probe, len(r.Probes))
+	for name, p := range r.Probes {
+		probes[name] = failover.Probe{Reachable: p.Reachable, Unwritable: p.Unwritable, Problem: p.Problem, Warning: p.Warning, Hears: p.Hears}
+	}
 	return failover.RaftStatus{
 		Leader: r.Leader, Barrier: r.Barrier, Forfeited: r.Forfeited, LeaderName: r.LeaderName,
 		Term: r.Term, CommitIndex: r.CommitIndex, LeaseLeft: r.LeaseLeft, Heard: r.Heard, Followed: r.Followed,
-		Void: r.Void, Apart: r.Apart, Programs: r.Programs,
+		Void: r.Void, Apart: r.Apart, Programs: r.Programs, Probes: probes,
 	}
 }
 
@@ -66,7 +73,18 @@ func (e engine) StartEngine(ctx context.Context, s failover.Session) error {
 	})
 }
 
-func (e engine) Drain(ctx context.Context)     { e.e.Drain(ctx) }
-func (e engine) StopEngine()                   { e.e.StopEngine() }
-func (e engine) UnknownOutcomes() uint64       { return e.e.UnknownOutcomes() }
-func (e engine) EngineFailed() <-chan struct{} { return e.e.EngineFailed() }
+func (e engine) ChangesOf(ctx context.Context, xids []uint32, each func(*pb.LostChange) error) error {
+	table := kinetable.OpenReader(kinetable.Config{DSN: e.pg.KineDSN(e.socketDir), Log: e.log})
+	defer table.Close()
+	return table.WrittenBy(ctx, xids, func(r kinetable.HistoryRow) error {
+		return each(&pb.LostChange{
+			Key: []byte(r.Key), Value: r.Value, Revision: r.Revision, Lease: r.Lease, Created: r.Created, Deleted: r.Deleted,
+		})
+	})
+}
+
+func (e engine) WritesStalledFor() time.Duration { return e.e.WritesStalledFor() }
+func (e engine) Drain(ctx context.Context)       { e.e.Drain(ctx) }
+func (e engine) StopEngine()                     { e.e.StopEngine() }
+func (e engine) UnknownOutcomes() uint64         { return e.e.UnknownOutcomes() }
+func (e engine) EngineFailed() <-chan struct{}   { return e.e.EngineFailed() }

@@ -59,7 +59,7 @@ func (n *node) seeForAlarms(context.Context) (alarm.View, bool) {
 	rec, _ := n.raft.Record()
 	v := alarm.View{Record: rec, Certificate: endingCertificate(n.cfg.Name, n.certificateValidity(), time.Now())}
 	if i := slices.IndexFunc(m.Status.GetNodes(), (*pb.NodeStatus).GetSelf); i >= 0 {
-		v.Disk = diskTrouble(m.Status.GetNodes()[i])
+		v.Disk, v.LostWrites = diskTrouble(m.Status.GetNodes()[i]), lostWrites(m.Status.GetNodes()[i])
 	}
 	if v.Out = n.raft.Void() != nil; !v.Out {
 		v.Cluster = clusterForAlarms(m.Status)
@@ -87,6 +87,19 @@ func diskTrouble(self *pb.NodeStatus) *alarm.Facts {
 		f.Why = []string{s.GetDiskTrouble()}
 	}
 	return &f
+}
+
+// lostWrites describes the lost writes that the node has saved; nil if it has none.
+func lostWrites(self *pb.NodeStatus) *alarm.Facts {
+	saved, node := self.GetState().GetLostWrites(), self.GetName()
+	if saved == "" {
+		return nil
+	}
+	return &alarm.Facts{
+		Headline: fmt.Sprintf("Writes were lost, and %s has saved them.", node),
+		Why:      []string{fmt.Sprintf("a server took over with less data than %s, which has saved %s", node, saved)},
+		Do:       []string{fmt.Sprintf("on %s: sudo shimctl lost-writes list, and then recover or discard them", node)},
+	}
 }
 
 // endingCertificate returns which of this node's certificates end soon, though they should have been

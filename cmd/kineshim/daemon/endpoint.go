@@ -3,10 +3,12 @@ package daemon
 import (
 	"context"
 	"hash/fnv"
+	"path/filepath"
 	"time"
 
 	"kineshim/failover"
 	"kineshim/failover/decide"
+	"kineshim/failover/lostwrites"
 	"kineshim/internal/config"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/version"
@@ -22,13 +24,20 @@ import (
 
 // buildEndpoint creates the agent and the etcd endpoint, which depend on each other.
 func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
-	var err error
+	lost, err := lostwrites.Open(filepath.Join(n.cfg.DataDir, "lost-writes"), n.pc.DataDir)
+	if err != nil {
+		return err
+	}
 	n.metrics = nodemetrics.New(n.sample)
 	n.agent = failover.New(failover.Config{
 		Self: n.cfg.Name, Other: n.cfg.Other(), Witness: n.cfg.WitnessName(), ServerID: n.id.ServerID, ClusterID: n.id.ClusterID,
 		Members: n.id.Members(), Founder: n.id.IsFounder(), Version: version.Version, Store: store{n.raft}, Postgres: n.pg, Successor: n.newPostgresSuccessor, Peer: pb.NewPeerClient(peer), PeerLink: peer,
 		PeerAddress: n.cfg.Members[n.cfg.Other()].Peer, ClientURLs: n.cfg.ClientURLs(), ClientAdvice: n.certificateAdvice, DataDir: n.cfg.DataDir, PostgresDir: n.pc.DataDir, VIPs: n.vipStates, VIPConnections: n.vipConnections, Heartbeat: n.liveness.agentAlive, Log: n.log,
-		Timing: decide.Timing{Silence: n.id.Promise, ReplicationStall: n.cfg.Timing.ReplicationStall, WitnessLostAfter: n.cfg.Timing.WitnessLostAfter},
+		LostWrites: lost,
+		Timing: decide.Timing{
+			Silence: n.id.Promise, ReplicationStall: n.cfg.Timing.ReplicationStall,
+			WitnessLostAfter: n.cfg.Timing.WitnessLostAfter, RestartWait: n.cfg.Timing.RestartWait,
+		},
 	})
 	if len(n.cfg.VIPs) > 0 {
 		n.vipConns.Opened = n.agent.ConnectionOpened

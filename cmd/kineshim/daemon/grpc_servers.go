@@ -26,6 +26,7 @@ func (n *node) startGRPCServers() error {
 	pb.RegisterControlServer(control, n.controls())
 	pb.RegisterAuthorityControlServer(control, authorityControl{n: n})
 	pb.RegisterAlarmControlServer(control, alarmControl{alarms: n.alarms})
+	pb.RegisterLostWritesControlServer(control, n.agent.LostWritesServer())
 	for _, s := range []struct {
 		server      server
 		room        *connlimit.Limiter

@@ -68,6 +68,7 @@ func (n *node) health() monitor.Health {
 		return h
 	}
 	h.Epoch, h.Primary, h.Mode, h.Armed, h.NotArmed = v.Status.Epoch, v.Status.Primary, v.Status.Mode, v.Status.Armed, v.Status.NotArmed
+	h.Stalled = stalledWrites(v.Status)
 	if s := v.State(); s != nil {
 		h.Role, h.Streaming = s.Role, s.Streaming
 	}
@@ -75,6 +76,14 @@ func (n *node) health() monitor.Health {
 		h.LagBytes = &bytes
 	}
 	return h
+}
+
+// stalledWrites returns why the primary's writes don't complete, on either node; "" if they do.
+func stalledWrites(s *pb.StatusResponse) string {
+	if primary := s.Member(s.Primary); primary.GetReachable() {
+		return primary.GetState().GetWriteTrouble()
+	}
+	return ""
 }
 
 // lagBytes returns the standby's lag, on either node.
@@ -127,6 +136,13 @@ func (n *node) sample() nodemetrics.Sample {
 // addAgentMetrics adds the agent's data.
 func addAgentMetrics(s *nodemetrics.Sample, v *failover.Metrics) {
 	s.Armed, s.Synchronous = v.Status.Armed, v.Status.Synchronous
+	s.WritesStalled, s.LostWrites = stalledWrites(v.Status) != "", v.State().GetLostWrites() != ""
+	if standby := v.Status.Member(v.Status.OtherData(v.Status.Primary)); standby.GetReachable() {
+		s.TakeoverBlocked = map[string]bool{}
+		for _, need := range failover.Needs {
+			s.TakeoverBlocked[need] = standby.GetState().Lacks(need)
+		}
+	}
 	s.PeerHeard, s.WitnessHeard, s.Failovers = age(v.PeerHeard), age(v.WitnessHeard), v.Failovers
 	s.Postgres.Up, s.Postgres.StartFailures, s.Postgres.DamageFound = v.PostgresUp, v.StartFailures, v.DamageFound
 	if !v.PostgresAt.IsZero() && v.PostgresUp {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/failover"
 	"kineshim/internal/record"
 	"kineshim/internal/statuspage"
 	"kineshim/internal/version"
@@ -39,13 +40,14 @@ func (n *node) view() statuspage.View {
 
 func (n *node) pageHistory() map[string][]statuspage.Entry {
 	rec, _ := n.raft.Record()
-	return map[string][]statuspage.Entry{n.id.ClusterID: statuspage.History(rec.History)}
+	return map[string][]statuspage.Entry{n.id.ClusterID: statuspage.History(rec.Events())}
 }
 
 // clusterView describes the cluster with the words of shimctl status.
 func clusterView(st *pb.StatusResponse, rec *record.Record) statuspage.Cluster {
 	c := statuspage.Cluster{
-		ID: st.ClusterId, State: statuspage.Good, Headline: st.Headline(), Busy: st.Busy, Why: st.Reasons(), Do: st.Advice(),
+		ID: st.ClusterId, State: statuspage.Good, Headline: st.Headline(), Busy: st.Busy,
+		Why: slices.Concat(st.Reasons(), st.Warnings), Do: st.Advice(),
 		Since: statuspage.Since(rec, st.Serving && st.Armed), Links: links(st), Addresses: addresses(st),
 		Facts: []statuspage.Fact{
 			{Name: "cluster", Value: st.ClusterId}, {Name: "mode", Value: st.Mode}, {Name: "epoch", Value: fmt.Sprint(st.Epoch)},
@@ -56,7 +58,7 @@ func clusterView(st *pb.StatusResponse, rec *record.Record) statuspage.Cluster {
 	switch {
 	case !st.Serving:
 		c.State = statuspage.Bad
-	case !st.Armed:
+	case !st.Armed || len(st.Warnings) > 0:
 		c.State = statuspage.Warn
 	}
 	for _, m := range st.Nodes {
@@ -143,8 +145,17 @@ func links(st *pb.StatusResponse) []statuspage.Link {
 		{From: s.Primary, To: s.Witness, State: statuspage.Good, Text: "votes"},
 		{From: s.Standby, To: s.Witness, State: statuspage.Unknown, Text: "for elections"},
 	}
-	if standby := st.Member(s.Standby); !standby.GetState().GetStreaming() {
+	standby := st.Member(s.Standby).GetState()
+	if !standby.GetStreaming() {
 		all[0].State, all[0].Text = statuspage.Warn, "copies nothing"
+	}
+	switch { // an older standby reports neither
+	case standby.Lacks(failover.NeedWitnessLink):
+		all[2].State, all[2].Text = statuspage.Bad, "no contact"
+	case standby.Lacks(failover.NeedWitnessVote):
+		all[2].State, all[2].Text = statuspage.Warn, "can't vote"
+	case standby.GetWitnessReachable():
+		all[2].State = statuspage.Good
 	}
 	for i, l := range all {
 		if s.Away[l.From] || s.Away[l.To] {

@@ -25,6 +25,11 @@ type Sample struct {
 	// Armed means that an automatic failover would succeed. Synchronous means that every commit
 	// waits for the standby.
 	Armed, Synchronous bool
+	// TakeoverBlocked has, by precondition of a takeover, whether the standby has found it to fail.
+	TakeoverBlocked map[string]bool
+	// WritesStalled means that the primary's writes don't complete. LostWrites means that this node
+	// has saved writes that the cluster lacks.
+	WritesStalled, LostWrites bool
 
 	// From Raft.
 	RaftLeader, RaftVoid                   bool

@@ -60,6 +60,17 @@ var table = []sampled{
 		}
 	}, "primary"),
 	truth("kineshim_armed", "1 if the other node would take over if the primary were lost now", func(s *Sample) bool { return s.Armed }),
+	partly("kineshim_takeover_blocked", monitor.Gauge, "1 if the standby has found that a precondition of a takeover fails: "+
+		"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `vip`",
+		"while the standby is reachable", func(s *Sample, e emit) {
+			for need, fails := range s.TakeoverBlocked {
+				e(monitor.BoolValue(fails), need)
+			}
+		}, "need"),
+	truth("kineshim_writes_stalled", "1 if writes have been waiting on the primary for seconds without progress",
+		func(s *Sample) bool { return s.WritesStalled }),
+	truth("kineshim_lost_writes", "1 if this node has saved writes that the cluster lacks; see shimctl lost-writes",
+		func(s *Sample) bool { return s.LostWrites }),
 	truth("kineshim_paired", "1 if both data nodes have every acknowledged write, by the cluster record", func(s *Sample) bool { return s.Paired }),
 	truth("kineshim_paused", "1 if an operator has paused automatic failover", func(s *Sample) bool { return s.Paused }),
 	truth("kineshim_synchronous", "1 if every commit waits for the standby, as far as is known here", func(s *Sample) bool { return s.Synchronous }),

@@ -1,0 +1,118 @@
+package decide
+
+import (
+	"fmt"
+
+	"kineshim/internal/record"
+)
+
+// A power cut can shorten a node's WAL: the disk drops its cache, or one bad byte ends the replay.
+// The node can't detect that by itself. So before a restarted node is promoted:
+//
+//  1. It waits a limited time for the other node's WAL position (awaitsOtherWAL).
+//  2. A primary yields to a standby that has more (standbyIsAhead in takeover.go).
+//  3. If it can't show that it has as much, the promotion is noted as unverified. Revisions then
+//     jump ahead, and the other node checks for lost writes before it is rebuilt (rejoin.go).
+//  4. Its epoch is provisional, so the other node can still take over until this one serves. See
+//     provisional.go in package record.
+
+// startingWaits is how many times Timing.RestartWait a node waits for the other one while that is
+// reachable and still starting PostgreSQL, since crash recovery on a slow disk takes a while.
+const startingWaits = 3
+
+// Watermark is the WAL position that a node must reach to be sure that a restart has cost it no
+// WAL. The zero value, for a process that has just started, knows no such position.
+type Watermark struct {
+	known bool
+	lsn   record.LSN
+}
+
+// Reached reports whether WAL that ends at lsn is known to be complete.
+func (w Watermark) Reached(lsn record.LSN) bool { return w.known && lsn >= w.lsn }
+
+// Note updates the watermark from an input.
+func (w *Watermark) Note(in *Input) {
+	switch l := &in.Local; {
+	case l.Role == Primary && l.LSN != 0, l.Role == Standby && w.Reached(l.LSN):
+		*w = Watermark{true, l.LSN}
+	// The primary's position may be lower after a rewind, or with a new database.
+	case l.Role == Standby && l.Streaming && in.PeerServes() && in.Peer.LSN != 0 && !w.Reached(in.Peer.LSN):
+		*w = Watermark{true, in.Peer.LSN}
+	}
+}
+
+// walComparable reports whether both nodes' PostgreSQL are in recovery on the same timeline, so
+// that neither position grows and the greater one includes the other.
+func (in *Input) walComparable() bool {
+	l, p := &in.Local, &in.Peer
+	return in.peerFresh() && p.Role == Standby && p.SystemID == l.SystemID && p.Timeline == l.Timeline
+}
+
+// awaitsOtherWAL reports whether this leader delays its promotion until it learns the other node's
+// WAL position. It doesn't wait for an unreachable node that the record no longer relies on.
+func (in *Input) awaitsOtherWAL() bool {
+	if !in.Local.Unverified || in.Local.Role != Standby || !in.Raft.Leader {
+		return false
+	}
+	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
+	reliedOn := in.Record.Promotable(in.Other)
+	starting := in.peerFresh() && in.Peer.Role == Stopped
+	if reliedOn && starting {
+		return waited < startingWaits*in.Timing.RestartWait
+	}
+	return (starting || reliedOn && !in.peerFresh()) && waited < in.Timing.RestartWait
+}
+
+// AwaitsOther returns what delays this node's promotion after a restart; "" if nothing does.
+func AwaitsOther(in *Input) string {
+	if !in.Record.Promotable(in.Self) || in.Record.Timeline == 0 && in.isPrimary() || !in.awaitsOtherWAL() {
+		return ""
+	}
+	return fmt.Sprintf("%s has restarted and is waiting for %s, which may have more data (timing.restart_wait)",
+		in.Self, in.Other)
+}
+
+// walUnverified reports whether promoting this node may lose writes that the other node has.
+func (in *Input) walUnverified() bool {
+	l, p := &in.Local, &in.Peer
+	if !l.Unverified {
+		return false
+	}
+	if in.Record.Promotable(in.Other) {
+		return !in.walComparable() || p.LSN > l.LSN
+	}
+	return in.walComparable() && p.ReplayLSN > l.LSN
+}
+
+// promotion returns the proposal that makes this node the primary of a new epoch.
+func promotion(in *Input) Step {
+	c := record.Command{Kind: record.Promote, Node: in.Self, Timeline: in.Record.Timeline}
+	unverified := in.walUnverified()
+	if unverified {
+		c.Why = record.NoteUnverified
+	}
+	switch {
+	case !in.Record.InSyncHas(in.Self):
+		c.Kind, c.Why = record.Force, c.Why+record.NoteFallback
+	// A verified standby may be taking over because the primary has less, so it has no fallback.
+	case in.Record.Promotable(in.Other) && (in.isPrimary() || unverified):
+		c.Why += record.NoteProvisional
+	}
+	return Step{Action: Propose, Command: c}
+}
+
+// provisionalEpochFailed reports whether this node has used up the one promotion that a provisional
+// epoch allows, and PostgreSQL is no longer the primary.
+func (in *Input) provisionalEpochFailed() bool {
+	return in.Record.Provisional() && in.Local.MarkerEpoch == in.Record.Epoch && in.Local.Role != Primary
+}
+
+// onRecordedTimeline reports whether a standby's timeline is the one on which it was last in sync.
+// The fallback may also have begun to follow the provisional one.
+func (in *Input) onRecordedTimeline(timeline uint32) bool {
+	r := in.Record
+	if r.Provisional() {
+		return timeline >= r.Forks[len(r.Forks)-1].Timeline
+	}
+	return timeline == r.Timeline
+}

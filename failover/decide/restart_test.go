@@ -1,0 +1,237 @@
+package decide
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/internal/record"
+)
+
+// provisionalRecord has a in epoch 2, which is provisional, with b as its fallback.
+func provisionalRecord() record.Record {
+	c := promotionOf("a", 2)
+	c.Why = record.NoteProvisional
+	return after(pairedRecord(), c)
+}
+
+// afterPowerCut is a, paired and just elected. Both nodes' PostgreSQL have restarted with the same WAL.
+func afterPowerCut() *Input {
+	in := restartedPrimary()
+	setRecord(in, pairedRecord())
+	in.Local.Unverified, in.Local.UpFor = true, time.Second
+	in.Peer = pairedPrimary().Peer
+	in.Peer.Streaming, in.Peer.ReplayLSN = false, in.Peer.LSN
+	return in
+}
+
+// provisionalPrimary is a, promoted in its provisional epoch, with a running engine.
+func provisionalPrimary() *Input {
+	in := pairedPrimary()
+	setRecord(in, provisionalRecord())
+	l := &in.Local
+	l.Timeline, l.MarkerEpoch, l.MarkerTimeline, l.PromotedEpoch, l.PromotedLSN = 3, 2, 3, 2, 1000
+	l.Served, l.Solo, l.StandbyStreams, l.StandbyStalled = false, true, false, 1
+	in.Peer.Epoch, in.Peer.Streaming = 2, false
+	return in
+}
+
+func otherUnreachable(in *Input) {
+	in.Peer, in.Raft.OtherHeard = Peer{Age: Never, Silent: time.Minute}, Never
+}
+
+func waited(d time.Duration) func(*Input) { return func(in *Input) { in.Local.UpFor = d } }
+
+var restartCases = []ruleCase{
+	{
+		rule: "check-tail", name: "a former standby has WAL beyond the fork", in: oldPrimary, action: CheckTail, why: "primary lacks",
+		set: func(in *Input) { in.Local.LSN, in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1001, 0, 0 },
+		not: map[string]func(*Input){
+			"it wrote that WAL as the primary": func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1, 2 },
+			"it has been checked":              func(in *Input) { in.Local.TailChecked = true },
+			"the primary is unreachable":       otherUnreachable,
+		},
+	},
+	{
+		rule: "check-tail", name: "a former primary's successor was unverified", in: oldPrimary, action: CheckTail, why: "primary lacks",
+		set: func(in *Input) {
+			c := promotionOf("b", 2)
+			c.Why = record.NoteUnverified
+			setRecord(in, after(pairedRecord(), c, timelineOf("b", 3, 1000)))
+			in.Local.LSN = 1001
+		},
+		not: map[string]func(*Input){
+			"the successor was verified": func(in *Input) { setRecord(in, failedOver()) },
+			"it can just follow":         func(in *Input) { in.Local.LSN = 1000 },
+			"PostgreSQL is down":         func(in *Input) { in.Local.Role = Stopped },
+		},
+	},
+	{
+		rule: "rebuild-by-clone", name: "the data directory must be kept", in: oldPrimary, action: Clone, why: "set aside",
+		set: func(in *Input) { in.Local.LSN, in.Local.TailChecked, in.Local.KeepData = 1001, true, true },
+		not: map[string]func(*Input){"all its writes were saved": func(in *Input) { in.Local.KeepData = false }},
+	},
+	{
+		rule: "record-timeline", name: "provisional", in: provisionalPrimary, action: Propose, kind: record.Timeline, why: "timeline 3",
+		not: map[string]func(*Input){"the engine doesn't run": func(in *Input) { in.Local.Engine = false }},
+	},
+	{
+		rule: "relieve", name: "provisional, and the table can't be loaded", in: provisionalPrimary, action: HandOver, to: "b", why: "failing to load",
+		set: func(in *Input) { in.Local.Engine, in.Local.SetupFailingFor = false, writesFailingAfter+1 },
+		not: map[string]func(*Input){
+			"it has only just failed":  func(in *Input) { in.Local.SetupFailingFor = time.Second },
+			"there is no fallback":     func(in *Input) { setRecord(in, after(pairedRecord(), promotionOf("a", 2))) },
+			"the fallback is damaged":  func(in *Input) { in.Peer.Disk.Damaged = true },
+			"the fallback is outdated": func(in *Input) { in.Peer.Timeline = 1 },
+		},
+	},
+	{
+		rule: "take-over", name: "as the fallback", in: bereaved, action: Propose, kind: record.Force, why: WhySilent,
+		set: func(in *Input) { setRecord(in, provisionalRecord()) },
+		not: map[string]func(*Input){
+			"the primary may have served": func(in *Input) { setRecord(in, after(provisionalRecord(), timelineOf("a", 3, 1000))) },
+			"it is on an older timeline":  func(in *Input) { in.Local.Timeline = 1 },
+		},
+	},
+	{
+		rule: "hand-back-unreachable", name: "only the witness hears the primary", in: bereaved, action: HandOver, to: "w", why: "may not take over",
+		set: func(in *Input) {
+			setRecord(in, soloRecord())
+			in.Raft.OtherHeard, in.Raft.WitnessHearsOther = Never, true
+		},
+		not: map[string]func(*Input){
+			"no voter hears it":             func(in *Input) { in.Raft.WitnessHearsOther = false },
+			"it may have died a moment ago": func(in *Input) { in.Raft.LeadsFor = time.Second },
+			"this node may take over":       func(in *Input) { setRecord(in, pairedRecord()) },
+			"an operator forces this node":  func(in *Input) { in.Request.Force = true },
+		},
+	},
+	{
+		rule: "hand-back-unreachable", name: "paused, and only its voter answers", in: bereaved, action: HandOver, to: "a", why: "may not take over",
+		set: func(in *Input) { setRecord(in, paused(pairedRecord())) },
+		not: map[string]func(*Input){"its voter is silent too": func(in *Input) { in.Raft.OtherHeard = Never }},
+	},
+}
+
+func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
+	const waits, yields = "waits", "yields"
+	const verified, unverified = record.NoteProvisional, record.NoteUnverified + record.NoteProvisional
+	starting := func(in *Input) { in.Peer.Role = Stopped }
+	solo := func(in *Input) { setRecord(in, soloRecord()) }
+	ahead := func(in *Input) { in.Peer.LSN, in.Peer.ReplayLSN = 1001, 1001 }
+	pause := func(in *Input) { setRecord(in, paused(*in.Record)) }
+	for name, c := range map[string]struct {
+		set  []func(*Input)
+		want string // the promotion's notes, or what it does instead
+	}{
+		"same WAL":                    {nil, verified},
+		"standby behind":              {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
+		"standby one byte ahead":      {[]func(*Input){ahead}, yields},
+		"standby ahead but damaged":   {[]func(*Input){ahead, func(in *Input) { in.Peer.Disk.Damaged = true }}, unverified},
+		"standby without data":        {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
+		"standby down":                {[]func(*Input){otherUnreachable}, waits},
+		"standby down too long":       {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
+		"standby starting":            {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
+		"standby starting too long":   {[]func(*Input){starting, waited(time.Minute)}, unverified},
+		"majority only just back":     {[]func(*Input){otherUnreachable, waited(time.Hour), func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
+		"only PostgreSQL restarted":   {[]func(*Input){otherUnreachable, func(in *Input) { in.Local.Unverified = false }}, verified},
+		"paused, standby ahead":       {[]func(*Input){pause, ahead}, waits},
+		"paused, half a record ahead": {[]func(*Input){pause, func(in *Input) { in.Peer.LSN = 1001 }}, unverified},
+		"solo, standby down":          {[]func(*Input){solo, otherUnreachable}, ""},
+		"solo, standby starting":      {[]func(*Input){solo, starting}, waits},
+		"solo, standby ahead":         {[]func(*Input){solo, ahead}, record.NoteUnverified},
+	} {
+		p := Decide(with(afterPowerCut(), c.set...))
+		got := strings.TrimPrefix(p.Raft.Command.Why, p.Raft.Why)
+		switch p.Raft.Action {
+		case None:
+			got = waits
+		case HandOver:
+			got = yields
+		}
+		if got != c.want || p.Closed == "" {
+			t.Errorf("%s: %q, want %q; the gate is closed because %q", name, got, c.want, p.Closed)
+		}
+	}
+}
+
+func TestRestart_StandbyWaitsForThePrimary(t *testing.T) {
+	in := with(bereaved(), otherUnreachable, func(in *Input) { in.Local.Unverified = true })
+	if p := Decide(in); p.Raft.Action != None || !strings.Contains(AwaitsOther(in), "waiting for a") {
+		t.Fatalf("rule %q; it awaits %q", p.Raft.Rule, AwaitsOther(in))
+	}
+	why := Decide(with(in, waited(timing.RestartWait))).Raft.Command.Why
+	if want := WhySilent + record.NoteUnverified + record.NoteProvisional; why != want {
+		t.Errorf("after the wait: %q, want %q", why, want)
+	}
+}
+
+// The primary may have yielded because it has lost writes, so it must not become the fallback.
+func TestRestart_StandbyWithMoreHasNoFallback(t *testing.T) {
+	in := leadingStandby()
+	in.Local.Unverified, in.Peer.Role, in.Peer.LSN, in.Peer.Relief = true, Standby, 900, true
+	if c := Decide(in).Raft.Command; c.Kind != record.Promote || c.Why != WhyRelief {
+		t.Errorf("proposes %+v", c)
+	}
+}
+
+func TestProvisional_GateStaysClosedWithoutAMajority(t *testing.T) {
+	in := provisionalPrimary()
+	in.Raft = Raft{}
+	if Decide(in).Closed == "" {
+		t.Error("it serves, although the fallback may be taking over")
+	}
+}
+
+func TestProvisional_BeginsOneTimelinePerEpoch(t *testing.T) {
+	in := with(provisionalPrimary(), func(in *Input) {
+		in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 3, MarkerEpoch: 2, MarkerTimeline: 3, Frozen: true}
+	})
+	if p := Decide(in); p.Postgres.Action != None || p.Raft.Rule != "relieve" {
+		t.Errorf("with the fallback: postgres %q, raft %q", p.Postgres.Rule, p.Raft.Rule)
+	}
+	p := Decide(with(in, otherUnreachable))
+	if p.Postgres.Action != None || !strings.HasSuffix(p.Raft.Command.Why, record.NoteProvisional) {
+		t.Errorf("without it: postgres %q, raft %+v", p.Postgres.Rule, p.Raft)
+	}
+}
+
+func TestFallback_TooLateIsNotPromoted(t *testing.T) {
+	fallback := forceOf("b")
+	fallback.Why = record.NoteFallback
+	in := promoted()
+	setRecord(in, after(provisionalRecord(), fallback))
+	if s := Decide(in).Postgres; s.Action != Promote {
+		t.Fatalf("in time: rule %q", s.Rule)
+	}
+	setRecord(in, after(provisionalRecord(), timelineOf("a", 3, 1000), fallback))
+	if p := Decide(in); p.Postgres.Action != None || p.Raft.Action != None || !strings.Contains(p.Closed, WhyMayLack) {
+		t.Errorf("too late: %+v", p)
+	}
+}
+
+func TestWatermark(t *testing.T) {
+	var w Watermark
+	in := pairedStandby()
+	note := func(local, primary record.LSN, streaming bool) {
+		in.Local.LSN, in.Peer.LSN, in.Local.Streaming = local, primary, streaming
+		w.Note(in)
+	}
+	expect := func(when string, from record.LSN) {
+		t.Helper()
+		if w.Reached(from-1) || !w.Reached(from) {
+			t.Errorf("%s: %+v, want %d", when, w, from)
+		}
+	}
+	if note(500, 1000, false); w.Reached(1 << 40) {
+		t.Error("known before it streams")
+	}
+	note(500, 1000, true)
+	note(600, 2000, true)
+	expect("while it catches up, the first position counts", 1000)
+	note(1500, 2000, true)
+	note(1200, 2000, false)
+	expect("after a restart that lost WAL", 1500)
+	note(100, 200, true)
+	expect("after a clone of a new database", 200)
+}
