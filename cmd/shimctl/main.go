@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -162,7 +163,8 @@ Exit codes: 0 fine, 1 error, 2 usage, 3 status: serving but not armed,
 	flags.DurationVar(&a.timeout, "timeout", defaultTimeout, "how long to wait for a node's answer")
 	root.AddCommand(a.statusCommand(), a.promoteCommand(), a.historyCommand(), a.pauseCommand(), a.resumeCommand(), a.versionCommand(), a.snapshotCommand(),
 		a.witnessCommand(), a.nodeCommand(), a.serveCommand(), a.operatorCommand(), a.doctorCommand(), a.upgradeCheckCommand(), a.upgradeFinishCommand(),
-		a.postgresCommand(), a.certificatesCommand(), a.importCommand(), a.exportCommand(), a.notifyCommand())
+		a.postgresCommand(), a.certificatesCommand(), a.importCommand(), a.exportCommand(), a.notifyCommand(),
+		a.lostWritesCommand())
 	return root
 }
 
@@ -179,20 +181,24 @@ func command(f func(ctx context.Context, args []string) error) func(*cobra.Comma
 	}
 }
 
-// group returns a command that only has another one below it. It runs, and shows its help. cobra
-// would do that too for a misspelt command, and report success.
-func group(use, short string, below *cobra.Command) *cobra.Command {
+// group returns a command that only has others below it. It runs, and shows its help. cobra would
+// do that too for a misspelt command, and report success.
+func group(use, short string, below ...*cobra.Command) *cobra.Command {
+	var names []string
+	for _, c := range below {
+		names = append(names, c.Name())
+	}
 	cmd := &cobra.Command{
 		Use: use, Short: short,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("%s has no command %q: %s", use, args[0], below.Name())
+				return fmt.Errorf("%s has no command %q: %s", use, args[0], strings.Join(names, ", "))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(below)
+	cmd.AddCommand(below...)
 	return cmd
 }
 

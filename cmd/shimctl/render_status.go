@@ -34,6 +34,7 @@ func renderStatus(st *proto.StatusResponse) string {
 	}
 	facts("why:", st.Reasons())
 	facts("do:", st.Advice())
+	facts("warn:", st.GetWarnings())
 	fmt.Fprintf(&b, "  %s\n\n", recordLine(st))
 	b.WriteString(nodeTable(st))
 	b.WriteString(vipTable(st))
