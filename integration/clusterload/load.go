@@ -77,9 +77,11 @@ type Load struct {
 	Record string
 	// First is the revision of the load's first write.
 	First int64
-	// Jumped is set when an operator's decision lets revisions jump. Watches then begin again.
+	// Jumped is set when an operator's decision lets revisions jump. Watches then begin again, as
+	// they may after a promotion with unverified WAL.
 	Jumped atomic.Bool
 
+	began time.Time
 	gates *cluster.GateWatch
 	stop  context.CancelFunc
 	done  chan error
@@ -92,7 +94,7 @@ type Load struct {
 
 // Start begins a load. The caller ends it with Halt and Check, or with Abandon.
 func Start(ctx context.Context, o Options) (*Load, error) {
-	l := &Load{Options: o, Prefix: fmt.Sprintf("/registry/load/%03d/", o.Number), done: make(chan error, 1),
+	l := &Load{Options: o, Prefix: fmt.Sprintf("/registry/load/%03d/", o.Number), done: make(chan error, 1), began: time.Now(),
 		Record: filepath.Join(o.Dir, fmt.Sprintf("requests-%03d.jsonl", o.Number))}
 	var err error
 	if l.Recorder, err = audit.NewRecorder(l.Record); err != nil {
@@ -134,7 +136,7 @@ func (l *Load) watchAll(what, name string) {
 	client := l.Clients[name]
 	s := watchcheck.NewStream(what, name, pb.NewWatchClient(client.ActiveConnection()), nil, func(int64, string) {})
 	s.StateAt = func(ctx context.Context, revision int64) (map[string]watchcheck.KV, error) {
-		if !l.Jumped.Load() {
+		if !l.Jumped.Load() && !l.Cluster.PromotedUnverifiedSince(ctx, l.began) {
 			return nil, errors.New("what nobody has compacted is reported as compacted")
 		}
 		resp, err := client.Get(ctx, l.Prefix, clientv3.WithPrefix(), clientv3.WithRev(revision))

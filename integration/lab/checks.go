@@ -9,13 +9,14 @@ import (
 	"kineshim/integration/audit"
 	"kineshim/integration/cluster"
 	"kineshim/integration/wait"
+	"kineshim/internal/config"
 	"kineshim/proto"
 )
 
 // Bounds of waiting, far above what the cluster needs.
 const (
-	armWithin   = 90 * time.Second // may include a clone
-	serveWithin = 30 * time.Second
+	armWithin   = 90 * time.Second                           // may include a clone
+	serveWithin = 20*time.Second + config.DefaultRestartWait // a restarted node may wait for the other
 	writeWithin = 20 * time.Second
 )
 

@@ -80,7 +80,9 @@ func (r *Rig) build(ctx context.Context, change Change) error {
 		return err
 	}
 	for _, node := range cluster.DataNodes {
-		o.Extra[node] += vipSettings
+		if !strings.Contains(o.Extra[node], "vips:") {
+			o.Extra[node] += vipSettings
+		}
 	}
 	var err error
 	if r.Cluster, err = cluster.New(ctx, r.Net.Dir(), o); err != nil {

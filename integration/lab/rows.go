@@ -29,7 +29,7 @@ const (
 // Rows are the rows of the failure matrix, in its order.
 var Rows = slices.Concat(processRows, networkRows, vipRows, diskRows, timeRows, identityRows,
 	dataRows, lossRows, momentRows, laterRows,
-	slowRows, renewalRows, spaceRows)
+	slowRows, renewalRows, spaceRows, restartRows, armedRows)
 
 // quick rows are part of every run of the tests.
 var quick = []string{"6", "13", "16", "19", "57"}
@@ -40,6 +40,8 @@ var ownClusters = map[string]Change{
 	"46": Settings("postgres: {slot_keep: 64MB, settings: {wal_keep_size: \"0\", max_wal_size: 64MB, min_wal_size: 32MB}}\n"),
 	"47": Settings("certificate_lifetime: " + certificateLife.String() + "\n"),
 	"78": ownPostgres,
+	"84": Settings(""), // it loses writes
+	"89": withClientNetwork,
 }
 
 // Choose returns the rows with the given numbers, such as 19,53a; without any, all that can be run,

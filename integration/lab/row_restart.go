@@ -1,0 +1,158 @@
+package lab
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"kineshim/proto"
+)
+
+// restartRows are those in which a server returns from a power cut with less than it had.
+var restartRows = []Row{
+	{"82", "A's WAL is cut short in a power cut; both return", "A yields to B; no write lost", "B", func(t *Trial) {
+		t.crashWithDamagedWAL(t.A, func() { t.Run(time.Second) })
+		t.Heal("kill-node", t.A, t.B)
+		t.Serves(t.B)
+		t.armedWith(t.B)
+	}},
+	{"83", "B's WAL is cut short in a power cut; B returns first", "B waits for A; no write lost", "A", func(t *Trial) {
+		t.crashWithDamagedWAL(t.B, func() { t.Run(time.Second) })
+		t.Heal("kill-node", t.B)
+		t.isDown(t.B, "is waiting for "+t.A)
+		t.Heal("kill-node", t.A)
+		t.Serves(t.A)
+	}},
+	{"84", "A's WAL is cut short in a power cut; B returns after A has stopped waiting",
+		"no revision reused; B saves the writes, warns, and the operator recovers them", "A", recoversLostWrites},
+	{"85", "a page of A's table is damaged; both return from a power cut", "A can't load it; B takes over", "B", func(t *Trial) {
+		t.crashWithDamagedPage()
+		t.Heal("kill-node", t.A, t.B)
+		t.Serves(t.B)
+		t.armedWith(t.B)
+	}},
+	{"86", "the same, but B returns only after A has begun a new epoch and died",
+		"B takes over without an operator, on a timeline of its own", "B", func(t *Trial) {
+			epoch := t.Epoch(t.A)
+			t.crashWithDamagedPage()
+			t.Heal("kill-node", t.A)
+			t.untilStatus(t.A, "A's PostgreSQL is promoted", armWithin, func(s *proto.StatusResponse) string {
+				return lacks(fmt.Sprint(s.GetEpoch(), s.Member(t.A).GetState().GetRole()), []string{fmt.Sprint(epoch+1, "primary")})
+			})
+			timeline := t.state(t.A).GetTimeline()
+			t.Fault("kill-node", t.A)
+			t.Heal("kill-node", t.B)
+			t.Serves(t.B)
+			if now := t.status(t.B).GetTimeline(); now <= timeline {
+				t.Failf("B serves on timeline %d, and A has begun timeline %d", now, timeline)
+			}
+		}},
+}
+
+// crashWithDamagedWAL calls write, kills both data nodes, and changes one byte of the node's WAL
+// before all that was written meanwhile.
+func (t *Trial) crashWithDamagedWAL(node string, write func()) {
+	t.query(t.A, "CHECKPOINT")
+	var file string
+	var offset int64
+	at := t.query(t.A, "SELECT file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn() + 30)")
+	_, err := fmt.Sscan(at, &file, &offset)
+	t.Must(err)
+	write()
+	t.Fault("kill-node", t.A, t.B)
+	t.Do("one byte of the WAL of "+node+" changes", func() error {
+		return flipByte(filepath.Join(t.pgdata(node), "pg_wal", file), offset)
+	})
+}
+
+// crashWithDamagedPage kills both data nodes, and changes one byte of a page on A that no WAL would
+// restore.
+func (t *Trial) crashWithDamagedPage() {
+	t.untilSo("the load has filled some pages", serveWithin, func() bool { return t.number(t.A, "SELECT pg_relation_size('kine')") > 8<<13 })
+	t.query(t.A, "VACUUM (FREEZE) kine") // or a later hint bit would put the whole page into the WAL
+	t.query(t.A, "CHECKPOINT")
+	file := t.query(t.A, "SELECT pg_relation_filepath('kine')")
+	t.Fault("kill-node", t.A, t.B)
+	t.Do("one byte of A's table changes", func() error { return flipByte(filepath.Join(t.pgdata(t.A), file), 2<<13+5000) })
+}
+
+func flipByte(path string, offset int64) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	b := make([]byte, 1)
+	if _, err := f.ReadAt(b, offset); err != nil {
+		return err
+	}
+	_, err = f.WriteAt([]byte{^b[0]}, offset)
+	return err
+}
+
+func recoversLostWrites(t *Trial) {
+	const prefix = "/lost/"
+	client := t.Clients[t.A]
+	var revision int64
+	do := func(op clientv3.Op) {
+		r, err := client.Txn(t.ctx).Then(op).Commit()
+		t.Must(err)
+		revision = r.Header.Revision
+	}
+	for _, key := range []string{"updated", "deleted", "conflict"} {
+		do(clientv3.OpPut(prefix+key, "old"))
+	}
+	t.lossy = true
+	t.crashWithDamagedWAL(t.A, func() {
+		for _, key := range []string{"created", "updated", "conflict"} {
+			do(clientv3.OpPut(prefix+key, "lost"))
+		}
+		do(clientv3.OpDelete(prefix + "deleted"))
+	})
+	t.Heal("kill-node", t.A)
+	t.isDown(t.A, "is waiting for "+t.B)
+	t.Serves(t.A)
+	lastLost := revision
+	if do(clientv3.OpPut(prefix+"conflict", "new")); revision < lastLost+1_000_000 {
+		t.Failf("A continues at revision %d, and clients have seen %d", revision, lastLost)
+	}
+	holds := func(want string) {
+		r, err := client.Get(t.ctx, prefix, clientv3.WithPrefix())
+		t.Must(err)
+		if got := pairs(r.Kvs, prefix); got != want {
+			t.Fatalf("the cluster has %q, want %q", got, want)
+		}
+	}
+	holds("conflict=new deleted=old updated=old")
+
+	t.Heal("kill-node", t.B)
+	t.Armed()
+	t.restart(t.B) // the warning lasts
+	t.Armed()
+	t.Must(t.shimctl(t.A, "", []string{"status"}, "WRITES WERE LOST: "+t.B))
+	if t.metric(t.B, "kineshim_lost_writes") != 1 {
+		t.Failf("the metrics of B don't show the lost writes")
+	}
+	t.refused(t.A, "", "lost-writes", "list")
+	t.Must(t.shimctl(t.B, "", []string{"lost-writes", "list"}, "missing", prefix+"created", "conflict", prefix+"deleted"))
+	t.refused(t.B, "", "lost-writes", "recover", prefix+"created", prefix+"updated", prefix+"deleted", prefix+"conflict")
+	holds("conflict=new created=lost updated=lost")
+	t.Must(t.shimctl(t.B, "", []string{"lost-writes", "recover", "--overwrite", prefix + "conflict"}))
+	holds("conflict=lost created=lost updated=lost")
+	t.refused(t.B, "yes", "lost-writes", "discard")
+	t.Must(t.shimctl(t.B, "discard", []string{"lost-writes", "discard"}))
+	t.untilSo("the warning ends", serveWithin, func() bool { return len(t.status(t.A).GetWarnings()) == 0 })
+}
+
+func pairs(kvs []*pb.KeyValue, prefix string) string {
+	var all []string
+	for _, kv := range kvs {
+		all = append(all, strings.TrimPrefix(string(kv.Key), prefix)+"="+string(kv.Value))
+	}
+	return strings.Join(all, " ")
+}
