@@ -25,8 +25,10 @@ import (
 const (
 	// walMargin stays free beside the WAL: max_wal_size is a soft limit.
 	walMargin = 32 << 20
-	// minWALBudget allows the lowest max_wal_size that PostgreSQL accepts, two segments.
+	// minWALBudget allows the lowest max_wal_size that PostgreSQL accepts with 16 MB segments.
 	minWALBudget = 64 << 20
+	// rewindOnlyBudget and less is a disk on which a clone may not fit, so a rewind must succeed.
+	rewindOnlyBudget = 1 << 30
 	// walLimitInterval is how often the budget is recomputed, and walLimitTimeout limits a reload.
 	walLimitInterval, walLimitTimeout = 2 * time.Second, 5 * time.Second
 	// defaultMaxWALSize is PostgreSQL's default.
@@ -131,13 +133,19 @@ func (s *Server) renderWALLimit(budget int64) string {
 	for name, value := range s.cfg.Settings {
 		configured[strings.ToLower(name)] = value
 	}
+	// Segments kept for wal_keep_size and those recycled for max_wal_size add up.
+	maxWAL, keep := budget/2, budget/2
+	if configuredKeep, ok := parseWALSize(configured["wal_keep_size"]); ok && budget <= rewindOnlyBudget {
+		// A rewind needs the new primary's WAL back to the last common checkpoint, and only
+		// wal_keep_size retains that. Half of it leaves a margin for a checkpoint that is late.
+		maxWAL = max(min(keep, configuredKeep)/2, minWALBudget/2)
+	}
 	var b strings.Builder
 	for _, limit := range []struct {
 		name  string
 		bytes int64
 	}{
-		// Segments kept for wal_keep_size and those recycled for max_wal_size add up.
-		{"max_wal_size", budget / 2}, {"wal_keep_size", budget / 2},
+		{"max_wal_size", maxWAL}, {"wal_keep_size", keep},
 		// A slot is only invalidated at the next checkpoint. That costs an absent standby a clone.
 		{"max_slot_wal_keep_size", max(budget/4*3, minWALBudget)},
 	} {

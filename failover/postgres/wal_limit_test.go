@@ -27,6 +27,15 @@ func TestWALLimit_NeverRaisesASetting(t *testing.T) {
 	}
 }
 
+func TestWALLimit_KeepsACheckpointCycleOnAFullDisk(t *testing.T) {
+	s := &Server{cfg: Config{SlotKeep: "64MB"}}
+	for budget, want := range map[int64]string{2 << 30: "", 1 << 30: "max_wal_size = 32MB\n"} {
+		if got := s.renderWALLimit(budget); got != want {
+			t.Errorf("budget %d: %q, want %q", budget, got, want)
+		}
+	}
+}
+
 func TestWALLimit_FollowsTheFreeSpace(t *testing.T) {
 	ctx := testContext(t)
 	a := newNode(t, freePort(t), 1).withData(ctx)

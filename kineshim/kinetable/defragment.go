@@ -43,10 +43,11 @@ const (
 
 	// rewriteSQL deletes and inserts, because an UPDATE keeps TOAST values where they are. It must not
 	// include the compact row, which a concurrent update by the writer would then miss.
-	rewriteSQL = `WITH old AS (DELETE FROM kine WHERE id = ANY ($1::bigint[]) AND name <> '` + compactName + `' RETURNING *)
-		INSERT INTO kine SELECT * FROM old`
+	rewriteSQL = `WITH old AS (DELETE FROM kine WHERE id = ANY ($1::bigint[])
+		AND name <> '` + compactName + `' RETURNING *) INSERT INTO kine SELECT * FROM old`
 	// touchSQL writes a new version of each row: on the same page while that has space.
-	touchSQL     = `UPDATE kine SET lease = lease WHERE id = ANY ($1::bigint[]) RETURNING id::bigint, ` + rowPage + `, 0::bigint`
+	touchSQL = `UPDATE kine SET lease = lease WHERE id = ANY ($1::bigint[])
+		RETURNING id::bigint, ` + rowPage + `, 0::bigint`
 	fileSizesSQL = `SELECT pg_relation_size(c.oid), COALESCE(pg_relation_size(t.oid), 0), COALESCE(t.reltuples, 0)::bigint,
 		current_setting('block_size')::bigint FROM pg_class c LEFT JOIN pg_class t ON t.oid = c.reltoastrelid
 		WHERE c.oid = 'kine'::regclass`

@@ -17,7 +17,7 @@ import (
 //	below floorMark   deletes are refused and leases don't expire: the rest is for the compaction
 //	                  and defragmentation that free space, and for PostgreSQL itself
 const (
-	// minFloor is two WAL segments. On larger disks the floor is one part in floorShare of lowMark.
+	// minFloor is a few WAL segments. On larger disks the floor is one part in floorShare of lowMark.
 	minFloor, floorShare = 32 << 20, 8
 	// rowOverhead is about what a row and its index entry take besides the key and the values.
 	rowOverhead = 128
