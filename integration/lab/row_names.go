@@ -1,0 +1,120 @@
+package lab
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"kineshim/integration/cluster"
+	"kineshim/internal/hostcache"
+)
+
+const (
+	// namedFailoverAtMost is less than one timeout of the resolver, which is 5 s.
+	namedFailoverAtMost = 4 * time.Second
+	// followsWithin is more than the interval at which an idle name is looked up.
+	followsWithin = 45 * time.Second
+)
+
+// useNames restarts the cluster with names instead of addresses, in the configurations and in the
+// identities, so that no member has an address to fall back on.
+func (t *Trial) useNames() {
+	var pairs []string
+	for _, node := range cluster.Nodes {
+		pairs = append(pairs, t.Net.Address(node)+":", hostName(node)+":")
+	}
+	t.Fault("kill-node", cluster.Nodes...)
+	for _, node := range cluster.Nodes {
+		pattern := filepath.Join(t.DataDir(node), "identity.json")
+		if node == t.W {
+			pattern = filepath.Join(t.DataDir(node), "*", "identity.json")
+		}
+		paths, _ := filepath.Glob(pattern) // the pattern is well formed
+		if len(paths) != 1 {
+			t.Fatalf("%s has the identities %v", node, paths)
+		}
+		for _, path := range append(paths, filepath.Join(t.Net.Dir(), node+".yaml")) {
+			text, err := os.ReadFile(path)
+			t.Must(err)
+			t.Must(os.WriteFile(path, []byte(strings.NewReplacer(pairs...).Replace(string(text))), 0))
+		}
+	}
+	t.Heal("kill-node", cluster.Nodes...)
+	t.Armed()
+	t.A = t.SomebodyServes()
+	t.B = cluster.Other(t.A)
+}
+
+func (t *Trial) hostsFile(node string) string {
+	return filepath.Join(t.DataDir(node), hostcache.FileName)
+}
+
+func (t *Trial) hasStored(node, address string) func() bool {
+	return func() bool {
+		text, _ := os.ReadFile(t.hostsFile(node))
+		return strings.Contains(string(text), address)
+	}
+}
+
+func nameServerDies(t *Trial) {
+	dns, stop := t.startNameServer()
+	defer stop()
+	t.useNames()
+	stored, _ := os.Stat(t.hostsFile(t.W))
+
+	dns.silent.Store(true)
+	t.failsOver("kill-node", aWhile, namedFailoverAtMost)
+	t.Heal("kill-node", t.A) // it rewinds and replicates without DNS
+	t.armedWith(t.B)
+
+	t.Fault("kill-node", cluster.Nodes...)
+	t.Heal("kill-node", cluster.Nodes...)
+	t.Armed()
+	t.Writes(t.A)
+	t.Writes(t.B)
+
+	dns.silent.Store(false)
+	t.Run(aWhile)
+	if now, err := os.Stat(t.hostsFile(t.W)); err != nil || stored == nil || !now.ModTime().Equal(stored.ModTime()) {
+		t.Failf("the witness's addresses are missing, or were written although none has changed: %v", err)
+	}
+}
+
+func addressChanges(t *Trial) {
+	dns, stop := t.startNameServer()
+	defer stop()
+	t.useNames()
+
+	epoch := t.Epoch(t.A)
+	dns.set(t.A, t.Net.Address6(t.A))
+	for _, node := range cluster.Nodes {
+		t.untilSo(node+" has stored A's new address", followsWithin, t.hasStored(node, t.Net.Address6(t.A)))
+	}
+	// Nothing listens on the old address any more, so each new connection proves the new one.
+	began, rewound := time.Now(), t.lastLine(t.B, "rewinding")
+	t.query(t.A, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'kineshim_standby'")
+	t.Run(aWhile)
+	t.armedWith(t.A)
+	t.PauseAtMost(began, stallAtMost)
+	if line := t.lastLine(t.B, "rewinding"); line != rewound {
+		t.Failf("the standby was rewound: %s", line)
+	}
+
+	dns.silent.Store(true)
+	for _, node := range []string{t.B, t.W} {
+		t.Fault("kill-node", node)
+		t.Must(os.Remove(t.hostsFile(node)))
+		t.Heal("kill-node", node)
+		t.logs(node, "waiting for DNS")
+		t.Run(aWhile)
+		if !t.Running(node) {
+			t.Failf("%s has exited for lack of DNS", node)
+		}
+		dns.silent.Store(false)
+		t.untilSo(node+" has stored A's address", followsWithin, t.hasStored(node, t.Net.Address6(t.A)))
+		t.armedWith(t.A)
+		dns.silent.Store(true)
+	}
+	t.sameEpoch(epoch)
+}
