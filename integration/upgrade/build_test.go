@@ -14,12 +14,19 @@ import (
 )
 
 // Release is a released version.
-type Release struct{ Commit, Name string }
+type Release struct {
+	Commit, Name string
+	// Level is the newest level of the cluster record that it supports.
+	Level uint32
+}
 
 // Releases are the released versions whose clusters must go on under this one, the first one first.
 // `make upgrade-test` tries all of them, `make test` the first. Whoever releases a version adds it
 // here.
-var Releases = []Release{{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "first"}}
+var Releases = []Release{
+	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "first", 1},
+	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "second", 3},
+}
 
 // ErrNoHistory is for sources without a repository, as from a tarball.
 var ErrNoHistory = errors.New("these sources are not in a git repository, so no release can be built from its history")

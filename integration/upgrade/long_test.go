@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/integration/cluster"
+	"kineshim/internal/record"
 	"kineshim/proto"
 )
 
@@ -185,6 +186,9 @@ func TestSnapshotsAreRestoredByBothVersions(t *testing.T) {
 // with this version. The others go on.
 func TestDowngradedMemberTakesNoPartAfterAFinishedUpgrade(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release Release) {
+		if release.Level == record.NewestLevel {
+			t.Skip("the release supports the newest level, so it can always take part")
+		}
 		r := founded(t, release)
 		s := r.store(t)
 		l := r.startLoad(t)
