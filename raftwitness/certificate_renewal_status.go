@@ -41,12 +41,12 @@ func (n *Node) explainRejection(m record.Member, r pki.Rejection) string {
 	case refusesUs && n.cfg.Credentials.Renewing(): // it may not trust the new authority yet
 		return ""
 	case refusesUs:
-		return fmt.Sprintf("it refuses the certificate of %s, which is valid until %s: check the clocks of both machines",
-			self.Name, date(own.NotAfter))
+		return fmt.Sprintf("it refuses the certificate of %s, which is valid until %s: "+
+			"check the clocks of both machines", self.Name, date(own.NotAfter))
 	case shown != nil && shown.NotBefore.Before(shown.NotAfter) && now.Before(shown.NotAfter):
 		return "" // it has a valid one by now, and anybody can present an old one
 	case r.Expired.NotBefore.After(r.Expired.NotAfter):
-		return "its certificate was issued under a wrong clock: correct its clock and upgrade it, and it renews by itself"
+		return "its certificate was issued under a wrong clock: correct its clock and upgrade kineshim there"
 	}
 	why := fmt.Sprintf("its certificate expired on %s, and the clock of %s says %s",
 		date(r.Expired.NotAfter), self.Name, date(now))

@@ -12,7 +12,8 @@ import (
 func TestTerminateBlockers_ReleasesOnlyLocksThatBlock(t *testing.T) {
 	ctx := testContext(t)
 	p := newPrimary(t, ctx)
-	p.database(ctx, "shop", `CREATE TABLE compared (n int)`, `CREATE TABLE dumped (n int)`, `CREATE TABLE unused (n int)`)
+	p.database(ctx, "shop", `CREATE TABLE compared (n int)`, `CREATE TABLE dumped (n int)`,
+		`CREATE TABLE unused (n int)`)
 	u := p.successor()
 	for _, lock := range []string{"compared IN SHARE", "dumped IN ACCESS SHARE", "unused IN SHARE"} {
 		conn, err := session(ctx, u.onSource, "shop")

@@ -11,6 +11,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/proto"
+	"kineshim/raftwitness/member"
 )
 
 var renewalRows = []Row{
@@ -112,10 +113,18 @@ func bootsWithWrongClock(t *Trial) {
 		for _, off := range []int{36 * hoursPerYear, 5 * hoursPerYear} {
 			t.reboot(off, node)
 			t.says(t.A, node, "check the clocks")
+			t.OnlyServes(t.A, aWhile/2)
 			t.Do("the clock of "+node+" is corrected", func() error { return setClock(t.Dir(), node, 0) })
 			t.armedWith(t.A)
 		}
 	}
+	t.untilSo("B has replaced the certificate that it dated in the future", serveWithin, func() bool {
+		id, err := member.LoadIdentity(t.DataDir(t.B))
+		t.Must(err)
+		credentials, err := id.LoadCredentials(t.DataDir(t.B))
+		t.Must(err)
+		return credentials.Validity().NotBefore.Before(time.Now())
+	})
 	t.Tell("a clock that is behind prevents neither a renewal nor a failover")
 	t.reboot(to1970, t.B, t.W)
 	t.SomebodyServes()

@@ -141,7 +141,8 @@ func (n *node) installAuthority(next *pki.Authority) error {
 // renewAll renews the certificates that are due, or not from the present authority.
 func (n *node) renewAll(ctx context.Context) error {
 	now := time.Now()
-	err := errors.Join(n.renewPostgres(ctx), n.certs.renewOwn(now, n.log), n.certs.renewClients(now, n.log)) // in this order; see renewOwn
+	// In this order; see renewOwn.
+	err := errors.Join(n.renewPostgres(ctx), n.certs.renewOwn(now, n.log), n.certs.renewClients(now, n.log))
 	n.raft.CheckCertificates()
 	return err
 }
