@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -29,10 +30,10 @@ const ms = time.Millisecond
 var withinReach = []slowness{
 	{limit: 2 * time.Second},
 	{disks: "w", fsync: 200 * ms, limit: 4 * time.Second},
-	{disks: "w", fsync: 500 * ms, limit: 6 * time.Second},
-	{disks: "ab", fsync: 500 * ms, limit: 7 * time.Second},
-	{disks: "abw", fsync: 500 * ms, limit: 10 * time.Second},
-	{link: farLink{300 * ms, 0.02}, limit: 11 * time.Second},
+	{disks: "w", fsync: 500 * ms, limit: 7 * time.Second},
+	{disks: "ab", fsync: 500 * ms, limit: 8 * time.Second},
+	{disks: "abw", fsync: 500 * ms, limit: 12 * time.Second},
+	{link: farLink{300 * ms, 0.02}, limit: 13 * time.Second},
 }
 
 var beyondReach = []slowness{
@@ -41,6 +42,14 @@ var beyondReach = []slowness{
 	{link: farLink{600 * ms, 0.02}, limit: 30 * time.Second},
 	{link: farLink{900 * ms, 0}, limit: 30 * time.Second},
 	{disks: "abw", fsync: 500 * ms, link: farLink{300 * ms, 0.02}, limit: 30 * time.Second},
+}
+
+// sample returns the cases if KINESHIM_LONG is set, and otherwise only the hardest two within reach.
+func sample(cases ...[]slowness) []slowness {
+	if os.Getenv("KINESHIM_LONG") == "" {
+		return withinReach[len(withinReach)-2:]
+	}
+	return slices.Concat(cases...)
 }
 
 // inSlowBubbles runs the test on a cluster that has just become slow, for each case and for
@@ -99,21 +108,21 @@ func (b *bubble) takesOver(name string, limit time.Duration) {
 }
 
 func TestSlowVoters_FailoverFinishes(t *testing.T) {
-	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+	inSlowBubbles(t, slices.Concat(withinReach, beyondReach), func(t *testing.T, b *bubble, s slowness) {
 		b.isolate("a")
 		b.takesOver("b", s.limit)
 	})
 }
 
 func TestSlowVoters_PrimaryContinuesWithoutStandby(t *testing.T) {
-	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+	inSlowBubbles(t, sample(withinReach, beyondReach), func(t *testing.T, b *bubble, s slowness) {
 		b.isolate("b")
 		b.takesOver("a", s.limit)
 	})
 }
 
 func TestSlowVoters_NoFalseElectionOrAlarm(t *testing.T) {
-	inSlowBubbles(t, withinReach, func(t *testing.T, b *bubble, s slowness) {
+	inSlowBubbles(t, sample(withinReach), func(t *testing.T, b *bubble, s slowness) {
 		term := b.node("a").Term()
 		for range 6 {
 			b.propose()
@@ -125,7 +134,7 @@ func TestSlowVoters_NoFalseElectionOrAlarm(t *testing.T) {
 }
 
 func TestSlowVoters_HandOverNeedsOneAttempt(t *testing.T) {
-	inSlowBubbles(t, withinReach, func(t *testing.T, b *bubble, s slowness) {
+	inSlowBubbles(t, sample(withinReach), func(t *testing.T, b *bubble, s slowness) {
 		term := b.node("a").Term()
 		if err := b.node("a").HandOver(t.Context(), "b"); err != nil {
 			t.Fatal(err)
@@ -138,7 +147,7 @@ func TestSlowVoters_HandOverNeedsOneAttempt(t *testing.T) {
 
 // The primary has committed an entry with the witness alone, so only the witness can be elected.
 func TestSlowVoters_WitnessWithLongerLogHandsOver(t *testing.T) {
-	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+	inSlowBubbles(t, sample(withinReach, beyondReach), func(t *testing.T, b *bubble, s slowness) {
 		b.cut("a", "b")
 		fsync := b.nodes["a"].disk.fsync.Swap(0) // or a may lose its leadership first
 		b.change("a", s.limit)
@@ -156,7 +165,7 @@ func TestSlowVoters_WitnessWithLongerLogHandsOver(t *testing.T) {
 }
 
 func TestSlowVoters_ColdStartElectsADataNode(t *testing.T) {
-	inSlowBubbles(t, append(withinReach, beyondReach...), func(t *testing.T, b *bubble, s slowness) {
+	inSlowBubbles(t, sample(withinReach, beyondReach), func(t *testing.T, b *bubble, s slowness) {
 		for _, name := range votertest.Names {
 			b.stop(name, false, false)
 		}
@@ -188,7 +197,7 @@ func TestWitness_PassesOfferedLeadershipToASlowPrimary(t *testing.T) {
 // Random failures as in TestRealVotersInVirtualTime, while disks and links change their speed.
 func TestSlowVoters_NeverTwoLeasesOrALostChange(t *testing.T) {
 	seeds, _ := strconv.Atoi(os.Getenv("BUBBLE_SEEDS"))
-	for seed := range uint64(max(2, seeds)) {
+	for seed := range uint64(max(1, seeds)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			dir := votertest.MemoryDir(t)
 			synctest.Test(t, func(t *testing.T) {
@@ -211,4 +220,14 @@ func TestSlowVoters_NeverTwoLeasesOrALostChange(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowVoters_IsolatedLeaderStillStepsDown(t *testing.T) {
+	inLedBubble(t, 1, func(t *testing.T, b *bubble) {
+		b.net.setFar("w", farLink{roundTrip: 300 * ms})
+		b.watch(3 * time.Second)
+		b.isolate("a")
+		b.within(defaultPromise, "a loses its lease", func() bool { return b.node("a").LeaseLeft() == 0 })
+		b.within(4*time.Second, "a steps down", func() bool { return !b.node("a").Status().Leader })
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,6 +26,9 @@ const maxDiskWait = time.Minute
 
 // candidacy is the state of this server's elections.
 type candidacy struct {
+	// preVotedAt is when this voter last granted a pre-vote; 0: never.
+	preVotedAt atomic.Int64
+
 	mu sync.Mutex // guards the fields below
 	// term is the last one in which this server has voted for itself, at the time since.
 	term  uint64
@@ -88,6 +92,13 @@ func (v *Voter) expectsLeader(rival string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.votedFor != "" && c.votedFor != rival && v.cfg.Clock() < c.votedAt+v.cfg.Promise
+}
+
+// yields reports whether this is a witness that has just encouraged a data node to campaign. On a
+// slow link their pre-votes cross, and they would split the vote.
+func (v *Voter) yields() bool {
+	at := time.Duration(v.candidacy.preVotedAt.Load())
+	return !v.cfg.Campaigns && at != 0 && v.cfg.Clock() < at+v.cfg.Promise+2*v.MaxLatency()
 }
 
 func (c *candidacy) setRequest(req *raft.RequestVoteRequest) {
@@ -166,6 +177,9 @@ func (v *Voter) askForVote(id raft.ServerID, term uint64, send func() error) err
 	for {
 		select {
 		case err := <-result:
+			if err == nil && v.started.Load() && v.raft.State() == raft.Candidate && v.electionTime() > pause {
+				v.setTimeout(true) // the running timer may include the time to connect
+			}
 			return err
 		case <-tick.C:
 			if v.awaitedTerm() == term {

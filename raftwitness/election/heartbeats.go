@@ -38,14 +38,13 @@ func (v *Voter) answerHeartbeat(rpc, busyWith raft.RPC) bool {
 	return true
 }
 
-// lateFactor times its usual latency is how long a voter may take to answer a heartbeat before Raft
-// finds out. That covers two retransmissions by TCP.
+// lateFactor times its usual latency is how long a voter may be silent before Raft finds out.
+// That covers two retransmissions by TCP.
 const lateFactor = 8
 
 // pendingHeartbeat is a heartbeat whose answer has not been reported to Raft yet.
 type pendingHeartbeat struct {
 	term uint64
-	sent time.Duration
 	// resp and err are set when done is closed.
 	done chan struct{}
 	resp raft.AppendEntriesResponse
@@ -62,7 +61,7 @@ func (v *Voter) heartbeatSlowVoter(id raft.ServerID, target raft.ServerAddress, 
 	stored, _ := v.pending.LoadAndDelete(id)
 	h, ok := stored.(*pendingHeartbeat)
 	if !ok || h.term != req.Term || h.succeeded() {
-		h = &pendingHeartbeat{term: req.Term, sent: v.cfg.Clock(), done: make(chan struct{})}
+		h = &pendingHeartbeat{term: req.Term, done: make(chan struct{})}
 		v.background.Go(func() {
 			defer close(h.done)
 			h.err = v.appendEntries(id, target, &req, &h.resp)
@@ -73,7 +72,7 @@ func (v *Voter) heartbeatSlowVoter(id raft.ServerID, target raft.ServerAddress, 
 	select {
 	case <-h.done:
 	case <-t.C:
-		if v.cfg.Clock() < h.sent+lateFactor*v.latencies.of(id) {
+		if !v.latencies.isOverdue(id) {
 			v.pending.Store(id, h)
 			*resp = raft.AppendEntriesResponse{Term: h.term, Success: true}
 			return nil
@@ -96,7 +95,7 @@ func (h *pendingHeartbeat) succeeded() bool {
 // isSlow reports whether heartbeats to the voter need heartbeatSlowVoter.
 func (v *Voter) isSlow(id raft.ServerID) bool {
 	_, pending := v.pending.Load(id)
-	return pending || lateFactor*v.latencies.of(id) > v.cfg.Promise
+	return pending || lateFactor*v.latencies.of(id).estimate > v.cfg.Promise
 }
 
 // Close closes the transport, and waits for requests in progress, which end with its timeout.

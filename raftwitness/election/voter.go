@@ -271,7 +271,7 @@ func (v *Voter) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raf
 	r := *req
 	r.RPCHeader.Addr = markTransfer(term)
 	// Raft rejects proposals until this returns, so don't wait for the transport's timeout.
-	limit := time.NewTimer(2*v.cfg.Promise + lateFactor*v.latencies.of(id))
+	limit := time.NewTimer(2*v.cfg.Promise + lateFactor*v.latencies.of(id).estimate)
 	defer limit.Stop()
 	var answer raft.TimeoutNowResponse
 	result := make(chan error, 1)
@@ -318,6 +318,9 @@ func (v *Voter) unlessPromised(term uint64, send func() error) func() error {
 func (v *Voter) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	send := v.timed(id, func() error { return v.NetworkTransport.RequestPreVote(id, target, req, resp) })
 	err := v.again(v.unlessPromised(req.Term, send))
+	if err == nil && v.yields() {
+		resp.Granted = false
+	}
 	if err == nil && resp.Granted && v.started.Load() && v.raft.State() == raft.Candidate {
 		v.candidacy.backedBy(id, req.Term)
 		v.setTimeout(true) // Raft is about to store its vote, with the timer running
@@ -483,6 +486,7 @@ func (v *Voter) preVote(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteRes
 		return resp
 	}
 	resp.Term, resp.Granted = req.Term, true
+	v.candidacy.preVotedAt.Store(int64(v.cfg.Clock()))
 	return resp
 }
 

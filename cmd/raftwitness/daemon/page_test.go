@@ -37,3 +37,23 @@ func TestWitnessTellsWhoIsInCharge(t *testing.T) {
 		}
 	}
 }
+
+func TestSeen_ShowsProbes(t *testing.T) {
+	paired := &record.Record{Epoch: 1, Primary: "a", InSync: []string{"a", "b"}, Members: []record.Member{
+		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
+	}}
+	for name, c := range map[string]struct {
+		own, standby raftwitness.Probe
+		state, link  statuspage.State
+	}{
+		"volatile":    {raftwitness.Probe{Warning: "cause"}, raftwitness.Probe{Reachable: true}, statuspage.Good, statuspage.Good},
+		"unwritable":  {raftwitness.Probe{Problem: "cause"}, raftwitness.Probe{Reachable: true}, statuspage.Warn, statuspage.Good},
+		"unreachable": {raftwitness.Probe{}, raftwitness.Probe{Problem: "cause"}, statuspage.Warn, statuspage.Bad},
+	} {
+		s := raftwitness.Status{LeaderName: "a", Probes: map[string]raftwitness.Probe{"w": c.own, "b": c.standby}}
+		got := seen(statuspage.Cluster{}, paired, s, "w")
+		if got.State != c.state || got.Links[2].State != c.link || len(got.Why) != 1 || !strings.HasSuffix(got.Why[0], "cause") {
+			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, got.Why)
+		}
+	}
+}
