@@ -128,7 +128,8 @@ func (n *Node) probeVoter(ctx context.Context, server string) {
 		switch {
 		case !isVoter || n.voided.Load() || p.Role == record.Data && string(leader) == server:
 			s = probeState{}
-		case s.healthy() && n.isPrimary() && n.answersHeartbeats(server) && began.Sub(probed) < leaderProbeEvery-beat.Every:
+		case s.healthy() && n.isPrimary() && n.answersHeartbeats(server) &&
+			began.Sub(probed) < leaderProbeEvery-beat.Every:
 			s.answered, s.succeeded = began, began
 		default:
 			s, probed = n.probeOnce(p, s), began

@@ -169,7 +169,9 @@ func TestProbe_IgnoresShortOutage(t *testing.T) {
 	inLedBubble(t, 1, func(t *testing.T, b *bubble) {
 		b.isolate("w")
 		time.AfterFunc(4*time.Second, b.heal)
-		b.throughout(15*time.Second, "both count on w", func() bool { return b.countsOn("a", "w") && b.countsOn("b", "w") })
+		b.throughout(15*time.Second, "both count on w", func() bool {
+			return b.countsOn("a", "w") && b.countsOn("b", "w")
+		})
 	})
 }
 

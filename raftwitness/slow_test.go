@@ -127,7 +127,8 @@ func TestSlowVoters_NoFalseElectionOrAlarm(t *testing.T) {
 		for range 6 {
 			b.propose()
 			b.throughout(5*time.Second, "a has its lease, and both count on w", func() bool {
-				return b.node("a").LeaseLeft() > 0 && b.node("a").Term() == term && b.countsOn("a", "w") && b.countsOn("b", "w")
+				return b.node("a").LeaseLeft() > 0 && b.node("a").Term() == term &&
+					b.countsOn("a", "w") && b.countsOn("b", "w")
 			})
 		}
 	})

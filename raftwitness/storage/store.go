@@ -174,7 +174,11 @@ func (s *Store) indexAt(seek func(*bolt.Cursor) (key, value []byte)) (index uint
 }
 
 // entryFormat encodes times as raft-boltdb does by default.
-var entryFormat = &codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}
+func entryFormat() *codec.MsgpackHandle {
+	var h codec.MsgpackHandle
+	h.TimeNotBuiltin = true
+	return &h
+}
 
 // GetLog reads an entry, or returns raft.ErrLogNotFound.
 func (s *Store) GetLog(index uint64, entry *raft.Log) error {
@@ -196,7 +200,7 @@ func (s *Store) StoreLogs(entries []*raft.Log) error {
 	return s.write(func(tx *bolt.Tx) error {
 		for _, entry := range entries {
 			var value []byte
-			if err := codec.NewEncoderBytes(&value, entryFormat).Encode(entry); err != nil {
+			if err := codec.NewEncoderBytes(&value, entryFormat()).Encode(entry); err != nil {
 				return err
 			}
 			if err := tx.Bucket(logBucket).Put(encodeUint64(entry.Index), value); err != nil {

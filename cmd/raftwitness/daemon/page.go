@@ -43,7 +43,7 @@ func (w *witness) history() map[string][]statuspage.Entry {
 	for _, v := range w.voters {
 		if v.node != nil {
 			r, _ := v.node.Record()
-			all[v.cluster] = statuspage.History(r.History)
+			all[v.cluster] = statuspage.History(r.Events())
 		}
 	}
 	return all

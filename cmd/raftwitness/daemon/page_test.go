@@ -42,17 +42,19 @@ func TestSeen_ShowsProbes(t *testing.T) {
 	paired := &record.Record{Epoch: 1, Primary: "a", InSync: []string{"a", "b"}, Members: []record.Member{
 		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
 	}}
+	type probe = raftwitness.Probe
 	for name, c := range map[string]struct {
-		own, standby raftwitness.Probe
+		own, standby probe
 		state, link  statuspage.State
 	}{
-		"volatile":    {raftwitness.Probe{Warning: "cause"}, raftwitness.Probe{Reachable: true}, statuspage.Good, statuspage.Good},
-		"unwritable":  {raftwitness.Probe{Problem: "cause"}, raftwitness.Probe{Reachable: true}, statuspage.Warn, statuspage.Good},
-		"unreachable": {raftwitness.Probe{}, raftwitness.Probe{Problem: "cause"}, statuspage.Warn, statuspage.Bad},
+		"volatile":    {probe{Warning: "cause"}, probe{Reachable: true}, statuspage.Good, statuspage.Good},
+		"unwritable":  {probe{Problem: "cause"}, probe{Reachable: true}, statuspage.Warn, statuspage.Good},
+		"unreachable": {probe{}, probe{Problem: "cause"}, statuspage.Warn, statuspage.Bad},
 	} {
-		s := raftwitness.Status{LeaderName: "a", Probes: map[string]raftwitness.Probe{"w": c.own, "b": c.standby}}
+		s := raftwitness.Status{LeaderName: "a", Probes: map[string]probe{"w": c.own, "b": c.standby}}
 		got := seen(statuspage.Cluster{}, paired, s, "w")
-		if got.State != c.state || got.Links[2].State != c.link || len(got.Why) != 1 || !strings.HasSuffix(got.Why[0], "cause") {
+		if got.State != c.state || got.Links[2].State != c.link ||
+			len(got.Why) != 1 || !strings.HasSuffix(got.Why[0], "cause") {
 			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, got.Why)
 		}
 	}

@@ -34,7 +34,8 @@ func (n *node) checkTrips(all []reached) []Finding {
 		low, high := slices.Min(r.trips), slices.Max(r.trips)
 		if r.member.witness() && limit < maxWitnessTrip {
 			// The best connection counts, because a lost packet adds a second, and elections allow for that.
-			text := fmt.Sprintf("%s: %s to %s, in %d connections", r.member.name, formatDuration(low), formatDuration(high), len(r.trips))
+			text := fmt.Sprintf("%s: %s to %s, in %d connections",
+				r.member.name, formatDuration(low), formatDuration(high), len(r.trips))
 			if low <= maxWitnessTrip {
 				f.ok("%s", text)
 			} else {
