@@ -1163,8 +1163,8 @@ type AuthorityPeerClient interface {
 	// Take sends the next authority with its key. When it returns, the node and its PostgreSQL trust the
 	// authority, durably.
 	Take(ctx context.Context, in *TakeAuthorityRequest, opts ...grpc.CallOption) (*TakeAuthorityResponse, error)
-	// TakePasswords sends the standby the passwords to which the primary is about to change PostgreSQL's
-	// roles.
+	// TakePasswords sends the standby the primary's secrets.json. Older versions use it to rotate
+	// PostgreSQL's passwords; this one only completes such a rotation, or updates the file's label.
 	TakePasswords(ctx context.Context, in *TakePasswordsRequest, opts ...grpc.CallOption) (*TakePasswordsResponse, error)
 }
 
@@ -1205,8 +1205,8 @@ type AuthorityPeerServer interface {
 	// Take sends the next authority with its key. When it returns, the node and its PostgreSQL trust the
 	// authority, durably.
 	Take(context.Context, *TakeAuthorityRequest) (*TakeAuthorityResponse, error)
-	// TakePasswords sends the standby the passwords to which the primary is about to change PostgreSQL's
-	// roles.
+	// TakePasswords sends the standby the primary's secrets.json. Older versions use it to rotate
+	// PostgreSQL's passwords; this one only completes such a rotation, or updates the file's label.
 	TakePasswords(context.Context, *TakePasswordsRequest) (*TakePasswordsResponse, error)
 	mustEmbedUnimplementedAuthorityPeerServer()
 }

@@ -88,7 +88,7 @@ func (s *lostSet) add(c *proto.LostChange) {
 	}
 	k := s.byKey[string(c.Key)]
 	if k == nil {
-		k = &lostKey{Key: c.Key, existed: !c.Created, State: lostUnknown}
+		k = &lostKey{Key: c.Key, existed: c.Deleted || !c.Created, State: lostUnknown}
 		s.byKey[string(c.Key)], s.Keys = k, append(s.Keys, k)
 	}
 	k.Change, k.Value, k.Revision, k.Lease, k.deleted = "put", c.Value, c.Revision, c.Lease, c.Deleted

@@ -197,8 +197,8 @@ func (a *Archive) readChanges(id string, each func(*pb.LostChange) error) error 
 	}
 }
 
-// discard deletes a set. Its description goes last but for the changes, so that an interrupted
-// discard leaves no data directory that nothing mentions.
+// discard deletes a set. The data directory goes first, so that an interrupted discard leaves none
+// that no description mentions.
 func (a *Archive) discard(id string) error {
 	dir := filepath.Join(a.dir, id)
 	for _, path := range []string{a.keptDir(id), filepath.Join(dir, aboutFile), dir} {

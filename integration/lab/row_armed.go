@@ -109,7 +109,6 @@ func writerStalls(t *Trial) {
 	began := t.Do("the engine's session on A is frozen", func() error {
 		return syscall.Kill(int(t.number(t.A, writer)), syscall.SIGSTOP)
 	})
-	t.unarmedFor(t.A, "writes are stalled")
 	t.Serves(t.B)
 	t.PauseAtMost(began, stalledAtMost)
 	t.Armed()

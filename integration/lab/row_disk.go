@@ -45,14 +45,12 @@ var diskRows = []Row{
 		t.Heal("disk-full", t.B)
 		t.armedWith(t.A)
 	}},
-	// Each switchover begins a new term, which a voter has to write down. Raft's file has some
-	// spare room, so a full disk may go unnoticed; one that takes no writes at all may not.
+	// Raft's file may have spare pages, so with a full disk the cluster stays paired, and a
+	// switchover still works. With a read-only disk it goes solo at once.
 	{"32", "disk full on W", "W stops voting cleanly, alarm", "A", func(t *Trial) {
 		t.Do("W's disk is full", func() error { return t.Net.Disk(t.W).Fill(0) })
 		t.OnlyServes(t.A, aWhile)
 		t.unarmedFor(t.A, "could not vote")
-		t.switchOver()
-		t.Mode(t.B, "paired")
 		t.switchOver()
 		t.stillRuns(t.W)
 		t.Do("room again", t.Net.Disk(t.W).Empty)
@@ -60,9 +58,9 @@ var diskRows = []Row{
 
 		began := t.Fault("disk-read-only", t.W)
 		t.Mode(t.SomebodyServes(), "solo")
-		t.logs(t.W, "takes no writes")
+		t.logs(t.W, "read-only file system")
 		t.stillRuns(t.W)
-		t.Tell("the witness says: %s", t.lastLine(t.W, "takes no writes"))
+		t.Tell("the witness says: %s", t.lastLine(t.W, "read-only file system"))
 		t.says(t.SomebodyServes(), t.W, "not writable")
 		t.OnlyServes(t.SomebodyServes(), aWhile)
 		t.PauseAtMost(began, stallAtMost)

@@ -76,7 +76,7 @@ func (e engine) StartEngine(ctx context.Context, s failover.Session) error {
 func (e engine) ChangesOf(ctx context.Context, xids []uint32, each func(*pb.LostChange) error) error {
 	table := kinetable.OpenReader(kinetable.Config{DSN: e.pg.KineDSN(e.socketDir), Log: e.log})
 	defer table.Close()
-	return table.WrittenBy(ctx, xids, func(r kinetable.HistoryRow) error {
+	return table.AppendedBy(ctx, xids, func(r kinetable.HistoryRow) error {
 		return each(&pb.LostChange{
 			Key: []byte(r.Key), Value: r.Value, Revision: r.Revision, Lease: r.Lease, Created: r.Created, Deleted: r.Deleted,
 		})
