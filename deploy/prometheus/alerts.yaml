@@ -52,6 +52,13 @@ groups:
         annotations:
           summary: Automatic failover has not been armed for 10 minutes.
           action: Run shimctl status. It says what is missing and what to do. Do not restart the primary meanwhile.
+      - alert: KineshimLostWrites
+        expr: kineshim_lost_writes == 1
+        for: 0s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has saved writes that the cluster lost in a power cut."
+          action: Run shimctl lost-writes list on that server, and then recover or discard them.
       - alert: KineshimPaused
         expr: max by (cluster) (kineshim_paused) == 1
         for: 4h
