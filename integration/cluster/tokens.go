@@ -89,7 +89,7 @@ func (c *Cluster) command(ctx context.Context, typed, node, verb string) (string
 	args := []string{"--advertise", c.plan.Hosts[node]}
 	if isDataNode(node) {
 		args = append(args, "--name", node, "--data-dir", c.DataDir(node),
-			"--client-listen", strings.TrimPrefix(c.ClientURL(node), "http://"), "--http-listen", strings.TrimPrefix(c.HTTPURL(node), "http://"))
+			"--client-listen", c.ClientURL(node), "--http-listen", strings.TrimPrefix(c.HTTPURL(node), "http://"))
 	}
 	return c.run(ctx, node, typed, verb, args...)
 }
