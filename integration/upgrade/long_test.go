@@ -158,6 +158,9 @@ func TestSnapshotsAreRestoredByBothVersions(t *testing.T) {
 			for _, verb := range [][]string{{"restore", "--replace", "--yes", s.file(file)}, save} {
 				_, err := output(ctx, with.Shimctl, append([]string{"--socket", r.SocketPath(primary), "snapshot"}, verb...)...)
 				must(t, err)
+				// A restore restarts the engine. A read waits for that, and a save doesn't.
+				_, err = r.clients[primary].Get(ctx, "any")
+				must(t, err)
 			}
 			r.waitArmed(t)
 			for _, node := range cluster.DataNodes {
