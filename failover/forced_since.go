@@ -20,7 +20,7 @@ func forcedSince(r *record.Record, epoch uint64) bool {
 		switch {
 		case e.Epoch <= epoch:
 			return false
-		case e.Kind == record.Force, e.Kind == record.Alone, e.Has(record.NoteUnverified):
+		case e.Kind == record.Force && !e.Has(record.NoteFallback), e.Kind == record.Alone, e.Has(record.NoteUnverified):
 			return true
 		case e.Kind == record.Init:
 			return false

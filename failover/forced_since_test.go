@@ -16,6 +16,12 @@ func TestForcedPromotionsAreRememberedUntilTheCopyIsNewer(t *testing.T) {
 		// Epoch 3.
 		record.Command{Kind: record.Pair, By: "b", Node: "a", Timeline: 3}, record.Command{Kind: record.Promote, By: "a", Node: "a", Timeline: 3})
 	migrated := recordAfter(record.Command{Kind: record.Raise, By: "a", Level: 2}, record.Command{Kind: record.Migrate, By: "a", Node: "b", ServerID: "b-1", SystemID: 8})
+	restart := func(notes string, more ...record.Command) *record.Record {
+		return recordAfter(append([]record.Command{
+			{Kind: record.Pair, By: "a", Node: "b", Timeline: 2}, {Kind: record.Promote, By: "a", Node: "a", Why: notes},
+		}, more...)...)
+	}
+	fallback := record.Command{Kind: record.Force, By: "b", Node: "b", Why: record.NoteFallback}
 	for _, c := range []struct {
 		name  string
 		rec   *record.Record
@@ -23,6 +29,8 @@ func TestForcedPromotionsAreRememberedUntilTheCopyIsNewer(t *testing.T) {
 		want  bool
 	}{
 		{"nothing was ever forced", failedOver(), 0, false},
+		{"a restart with unverified WAL", restart(record.NoteUnverified), 0, true},
+		{"a fallback, which loses nothing", restart(record.NoteProvisional, fallback), 0, false},
 		{"nothing was forced since", failedOver(), 1, false},
 		{"this epoch was forced", forced, 1, true},
 		{"this epoch was forced, and there is no copy", forced, 0, true},

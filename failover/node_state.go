@@ -19,7 +19,7 @@ func (a *Agent) nodeState() *pb.NodeState {
 		Role: role, RoleReason: why, SystemId: in.Local.SystemID, Timeline: in.Local.Timeline, FlushLsn: uint64(in.Local.LSN), ReplayLsn: uint64(a.local.obs.ReplayLSN),
 		DataComplete: in.Local.Role != decide.Absent && in.Local.Role != decide.Broken, Streaming: in.Local.Streaming,
 		PostgresMajor: uint32(a.pg.Major()), UpgradingTo: uint32(a.upgrade.to),
-		Progress: progressProto(a.local.progress),
+		Progress: progressProto(a.local.progress), StartFailed: in.Local.StartFailed,
 		GateOpen: a.gate.admits() || a.draining(&in), GateReason: a.raft.plan.Closed, StandbyGates: in.Local.Proven && !in.Local.Solo && in.Local.Role == decide.Primary, WantsRelief: a.raft.plan.Relief != "", ReliefReason: a.raft.plan.Relief,
 		UnknownOutcomes: a.cfg.Engine.UnknownOutcomes(), ClientUrls: a.cfg.ClientURLs,
 		Void: rs.Void, Leader: rs.Leader, Term: rs.Term, LeaseLeftMs: rs.LeaseLeft.Milliseconds(), CommitIndex: rs.CommitIndex, WitnessContactMs: -1,

@@ -33,7 +33,7 @@ func (w Watermark) Reached(lsn record.LSN) bool { return w.known && lsn >= w.lsn
 // Note updates the watermark from an input.
 func (w *Watermark) Note(in *Input) {
 	switch l := &in.Local; {
-	case l.Role == Primary && l.LSN != 0, l.Role == Standby && w.Reached(l.LSN):
+	case l.Role == Primary && l.LSN != 0, l.Role == Standby && (w.Reached(l.LSN) || in.hasAllOfOther()):
 		*w = Watermark{true, l.LSN}
 	// The primary's position may be lower after a rewind, or with a new database.
 	case l.Role == Standby && l.Streaming && in.PeerServes() && in.Peer.LSN != 0 && !w.Reached(in.Peer.LSN):
@@ -48,6 +48,11 @@ func (in *Input) walComparable() bool {
 	return in.peerFresh() && p.Role == Standby && p.SystemID == l.SystemID && p.Timeline == l.Timeline
 }
 
+// hasAllOfOther reports whether the other node is in sync and is seen to have no more WAL.
+func (in *Input) hasAllOfOther() bool {
+	return in.Record.Promotable(in.Other) && in.walComparable() && in.Peer.LSN <= in.Local.LSN
+}
+
 // awaitsOtherWAL reports whether this leader delays its promotion until it learns the other node's
 // WAL position. It doesn't wait for an unreachable node that the record no longer relies on.
 func (in *Input) awaitsOtherWAL() bool {
@@ -56,7 +61,7 @@ func (in *Input) awaitsOtherWAL() bool {
 	}
 	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
 	reliedOn := in.Record.Promotable(in.Other)
-	starting := in.peerFresh() && in.Peer.Role == Stopped
+	starting := in.peerFresh() && in.Peer.Role == Stopped && !in.Peer.StartFailed
 	if reliedOn && starting {
 		return waited < startingWaits*in.Timing.RestartWait
 	}
@@ -79,7 +84,7 @@ func (in *Input) walUnverified() bool {
 		return false
 	}
 	if in.Record.Promotable(in.Other) {
-		return !in.walComparable() || p.LSN > l.LSN
+		return !in.hasAllOfOther()
 	}
 	return in.walComparable() && p.ReplayLSN > l.LSN
 }

@@ -133,6 +133,7 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"standby down too long":       {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
 		"standby starting":            {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
 		"standby starting too long":   {[]func(*Input){starting, waited(time.Minute)}, unverified},
+		"standby fails to start":      {[]func(*Input){starting, func(in *Input) { in.Peer.StartFailed = true }}, unverified},
 		"majority only just back":     {[]func(*Input){otherUnreachable, waited(time.Hour), func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
 		"only PostgreSQL restarted":   {[]func(*Input){otherUnreachable, func(in *Input) { in.Local.Unverified = false }}, verified},
 		"paused, standby ahead":       {[]func(*Input){pause, ahead}, waits},
@@ -234,4 +235,7 @@ func TestWatermark(t *testing.T) {
 	expect("after a restart that lost WAL", 1500)
 	note(100, 200, true)
 	expect("after a clone of a new database", 200)
+	w = Watermark{}
+	w.Note(afterPowerCut())
+	expect("after comparing with the other node", 1000)
 }

@@ -136,7 +136,7 @@ func (l *Load) watchAll(what, name string) {
 	client := l.Clients[name]
 	s := watchcheck.NewStream(what, name, pb.NewWatchClient(client.ActiveConnection()), nil, func(int64, string) {})
 	s.StateAt = func(ctx context.Context, revision int64) (map[string]watchcheck.KV, error) {
-		if !l.Jumped.Load() && !l.Cluster.PromotedUnverifiedSince(ctx, l.began) {
+		if !l.HasJumped(ctx) {
 			return nil, errors.New("what nobody has compacted is reported as compacted")
 		}
 		resp, err := client.Get(ctx, l.Prefix, clientv3.WithPrefix(), clientv3.WithRev(revision))
@@ -152,6 +152,15 @@ func (l *Load) watchAll(what, name string) {
 	s.Add("", &pb.WatchCreateRequest{Key: []byte(l.Prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(l.Prefix)),
 		StartRevision: l.First, PrevKv: true})
 	l.Watch(s)
+}
+
+// HasJumped reports whether revisions may have jumped since the load began, which compacts all
+// earlier ones.
+func (l *Load) HasJumped(ctx context.Context) bool {
+	if !l.Jumped.Load() && l.Cluster.PromotedUnverifiedSince(ctx, l.began) {
+		l.Jumped.Store(true)
+	}
+	return l.Jumped.Load()
 }
 
 // Watch opens a stream, whose watches Check checks, too. They must be of the load's keys.

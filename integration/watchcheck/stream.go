@@ -36,6 +36,9 @@ type Stream struct {
 	// has a single watch, with an ID of the server's choice: kine accepts no other. Nil: such an
 	// end is a violation.
 	StateAt func(ctx context.Context, revision int64) (map[string]KV, error)
+	// MayCompact, if set, reports whether the server has a reason to end watches as compacted. They
+	// are then checked up to their end.
+	MayCompact func() bool
 
 	client pb.WatchClient
 	lives  *Lives
@@ -234,6 +237,8 @@ func (s *Stream) receive(r *pb.WatchResponse) {
 	}
 	t := s.watches[r.WatchId-1]
 	switch {
+	case r.Canceled && r.CompactRevision > 0 && s.MayCompact != nil && s.MayCompact():
+		t.canceled = true
 	case r.Canceled:
 		t.canceled = true
 		t.Broken = append(t.Broken, fmt.Sprintf("%s: canceled: %s, compacted revision %d", now(), r.CancelReason, r.CompactRevision))

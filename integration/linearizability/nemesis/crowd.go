@@ -129,7 +129,7 @@ var watchKinds = []struct {
 // requests progress; or a quiet one that only watches everything.
 func (c *crowd) watch(ctx context.Context, node, name string, all bool) {
 	s := watchcheck.NewStream(name, node, pb.NewWatchClient(c.connect(node)), c.Lives, c.Load.Saw)
-	s.AsksProgress = all
+	s.AsksProgress, s.MayCompact = all, func() bool { return c.Load.HasJumped(c.Context()) }
 	c.add(s, 0, c.Load.First)
 	if all {
 		for kind := range watchKinds[1:] {
@@ -176,6 +176,9 @@ func (c *crowd) addLate(ctx context.Context, s *watchcheck.Stream) {
 
 // lookBack watches and reads old revisions on each node.
 func (c *crowd) lookBack() {
+	if c.Load.HasJumped(c.Context()) {
+		return
+	}
 	rnd := rand.New(rand.NewPCG(c.seed, 300))
 	for _, s := range c.streams {
 		for range replays {
