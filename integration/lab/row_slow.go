@@ -44,12 +44,18 @@ var slowRows = []Row{
 			t.failsOverSlowly()
 		}},
 	{"79d", "W is 300 ms away, with 2% loss; then A loses power", "stays armed; B within 15 s", "B", func(t *Trial) {
-		defer t.farWitness()()
+		defer t.farWitness(farRoundTrip)()
 		t.failsOverSlowly()
 	}},
 	{"79e", "W is 300 ms away, with 2% loss; then B loses power", "solo", soloA, func(t *Trial) {
-		defer t.farWitness()()
+		defer t.farWitness(farRoundTrip)()
 		t.losesStandbySlowly()
+	}},
+	{"79f", "W is 600 ms away, with 2% loss; then A loses power", "the election takes longer, but ends", "B", func(t *Trial) {
+		defer t.farWitness(2 * farRoundTrip)()
+		t.Run(aWhile)
+		t.PowerOff(t.A)
+		t.Serves(t.B)
 	}},
 }
 
@@ -80,9 +86,9 @@ func (t *Trial) losesStandbySlowly() {
 	t.PauseAtMost(began, stallAtMost)
 }
 
-func (t *Trial) farWitness() (restore func()) {
-	t.Tell("FAULT the witness is %v away, with %v%% loss", farRoundTrip, 100*farLoss)
-	undo, err := t.Net.Delay(t.W, farRoundTrip, farLoss)
+func (t *Trial) farWitness(roundTrip time.Duration) (restore func()) {
+	t.Tell("FAULT the witness is %v away, with %v%% loss", roundTrip, 100*farLoss)
+	undo, err := t.Net.Delay(t.W, roundTrip, farLoss)
 	t.Must(err)
 	return func() { t.Must(undo()) }
 }
