@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"kineshim/failover/decide"
@@ -25,8 +26,9 @@ func (a *Agent) propose(ctx context.Context, c record.Command) error {
 	if c.Kind == record.Promote || c.Kind == record.Force {
 		relief := a.noteFailoverCause(c)
 		// With its reason, operators get an alarm. They need none about a switchover.
-		if c.Why == decide.WhyRelief && relief != "" && relief != decide.WhySwitchover {
-			c.Why += ": " + relief
+		notes, relieves := strings.CutPrefix(c.Why, decide.WhyRelief)
+		if relieves && relief != "" && relief != decide.WhySwitchover {
+			c.Why = decide.WhyRelief + ": " + relief + notes
 		}
 	}
 	outcome, err := a.store.Propose(ctx, c)
