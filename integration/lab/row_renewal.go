@@ -25,12 +25,6 @@ var renewalRows = []Row{
 	{"80e", "all three off for 13 months", "A or B serves; status names W's expired certificate", aOrB, offForAYear},
 }
 
-func init() {
-	ownClusters["80c"] = Settings("") // it raises the cluster's level
-	ownClusters["80d"] = fakeClocks
-	ownClusters["80e"] = fakeClocks
-}
-
 func powerCutAfterRenewal(t *Trial) {
 	// After the power cut, B accepts sessions long before it has replayed this WAL.
 	t.query(t.A, "CREATE TABLE lab_filler AS SELECT generate_series(1, 600000) AS n")

@@ -23,12 +23,6 @@ var spaceRows = []Row{
 		"the others follow; the member waits and says why", "A", addressChanges},
 }
 
-func init() {
-	ownClusters["81a"] = Settings("") // its WAL and its table start small
-	ownClusters["81b"] = ownResolver
-	ownClusters["81c"] = ownResolver
-}
-
 const (
 	// fillBytes is how far above the mark for NOSPACE the disks begin: less than max_wal_size.
 	fillBytes = 320 << 20
