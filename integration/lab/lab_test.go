@@ -67,13 +67,10 @@ func TestLab(t *testing.T) {
 // A row that is nil is left to the simulation.
 func TestEveryRowOfTheMatrixIsThere(t *testing.T) {
 	var want []string
-	for n := 1; n <= 78; n++ {
-		want = append(want, fmt.Sprint(n))
-		if n == 20 {
-			want = append(want, "20b")
-		}
-		if n == 53 {
-			want = append(want, "53a", "53b", "53c")
+	variants := map[int]string{20: ",b", 53: ",a,b,c", 79: "a,b,c,d,e,f", 80: "a,b,c,d,e", 81: "a,b,c"}
+	for n := 1; n <= 91; n++ {
+		for letter := range strings.SplitSeq(variants[n], ",") {
+			want = append(want, fmt.Sprint(n, letter))
 		}
 	}
 	var got, simulated []string

@@ -36,12 +36,18 @@ var quick = []string{"6", "13", "16", "19", "57"}
 
 // ownClusters are for rows that need a cluster made in a special way.
 var ownClusters = map[string]Change{
-	"36": fakeClocks,
-	"46": Settings("postgres: {slot_keep: 64MB, settings: {wal_keep_size: \"0\", max_wal_size: 64MB, min_wal_size: 32MB}}\n"),
-	"47": Settings("certificate_lifetime: " + certificateLife.String() + "\n"),
-	"78": ownPostgres,
-	"84": Settings(""), // it loses writes
-	"89": withClientNetwork,
+	"36":  fakeClocks,
+	"46":  Settings("postgres: {slot_keep: 64MB, settings: {wal_keep_size: \"0\", max_wal_size: 64MB, min_wal_size: 32MB}}\n"),
+	"47":  Settings("certificate_lifetime: " + certificateLife.String() + "\n"),
+	"78":  ownPostgres,
+	"80c": Settings(""), // it raises the cluster's level
+	"80d": fakeClocks,
+	"80e": fakeClocks,
+	"81a": Settings(""), // its WAL and its table start small
+	"81b": ownResolver,
+	"81c": ownResolver,
+	"84":  Settings(""), // it loses writes
+	"89":  withClientNetwork,
 }
 
 // Choose returns the rows with the given numbers, such as 19,53a; without any, all that can be run,
