@@ -206,7 +206,8 @@ func newAgent(t *testing.T, self string, rec *record.Record) agentFixture {
 	f.Agent = New(Config{
 		Self: self, Other: other, Witness: "w", Members: threeMembers, Founder: self == "a", Store: f.store, Postgres: &postgres.Server{}, Engine: f.engine, Peer: f.peer,
 		LostWrites: &lostwrites.Archive{},
-		Timing:     decide.Timing{Silence: 500 * time.Millisecond, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second}, PeerAddress: other + ":1", Log: slog.New(slog.DiscardHandler),
+		Timing: decide.Timing{Silence: 500 * time.Millisecond, ReplicationStall: time.Second,
+			WitnessLostAfter: 10 * time.Second}, PeerAddress: other + ":1", Log: slog.New(slog.DiscardHandler),
 	})
 	return f
 }

@@ -173,7 +173,8 @@ func (a *Agent) probe(ctx context.Context) {
 		// Not during a switchover: this write would be a tail that only this node has.
 		due := a.local.up && a.local.promotedEpoch != 0 && a.local.epochCommitted != 0 && a.request.switchTo == ""
 		stalled := a.noteStalledWrites()
-		if a.calm.Load() && stalled == nil && a.local.writesFailingSince.IsZero() && time.Since(last) < probeCalm-probeEvery/2 {
+		if a.calm.Load() && stalled == nil && a.local.writesFailingSince.IsZero() &&
+			time.Since(last) < probeCalm-probeEvery/2 {
 			due = false
 		}
 		generation := a.local.generation

@@ -89,9 +89,11 @@ func (a *Agent) rehearse(in *decide.Input, rs RaftStatus, vips []*pb.VipState) (
 	check(probed && !witness.Reachable, NeedWitnessLink,
 		"the standby %s can't reach the witness %s, whose vote it needs: %s", self, a.cfg.Witness, witness.Problem)
 	check(in.Raft.WitnessProblem != "", NeedWitnessVote, "%s", decide.WitnessCannotVote(in))
-	check(rs.Probes[self].Problem != "", NeedOwnVote, "the standby %s could not be elected: %s", self, rs.Probes[self].Problem)
+	check(rs.Probes[self].Problem != "", NeedOwnVote, "the standby %s could not be elected: %s", self,
+		rs.Probes[self].Problem)
 	if in.Local.Role == decide.Standby {
-		check(since(now, l.obsAt) > unreadyAfter, NeedPostgres, "PostgreSQL on the standby %s doesn't answer: check its disk and its log", self)
+		check(since(now, l.obsAt) > unreadyAfter, NeedPostgres,
+			"PostgreSQL on the standby %s doesn't answer: check its disk and its log", self)
 		check(since(now, l.prepare.since) > unreadyAfter, NeedPostgres,
 			"the standby %s can't open its database: check its log (%v)", self, l.prepare.last)
 		check(in.Local.Unverified, NeedWAL, "the standby %s has not caught up since its restart", self)

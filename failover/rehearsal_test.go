@@ -21,7 +21,8 @@ func readyStandby(t *testing.T) (agentFixture, *pb.VipState) {
 	l.up, l.unstreamedSince = true, time.Time{}
 	l.obs, l.obsAt = postgres.Observation{InRecovery: true, Timeline: 2, ReplayLSN: 500}, time.Now()
 	f.receiveState(&pb.NodeState{
-		Node: "a", Epoch: 1, Role: "primary", Timeline: 2, FlushLsn: 500, GateOpen: true, Vips: []*pb.VipState{{Address: vip.Address}},
+		Node: "a", Epoch: 1, Role: "primary", Timeline: 2, FlushLsn: 500, GateOpen: true,
+		Vips: []*pb.VipState{{Address: vip.Address}},
 	}, time.Now())
 	in := f.input()
 	l.watermark.Note(&in)
@@ -46,7 +47,8 @@ func TestRehearsal_EachFailedPreconditionDisarms(t *testing.T) {
 		"own disk slow": {NeedOwnVote, "too slow", func(f agentFixture, _ *pb.VipState) {
 			f.store.status.Probes["b"] = Probe{Reachable: true, Problem: "too slow"}
 		}},
-		"PostgreSQL hangs": {NeedPostgres, "doesn't answer", func(f agentFixture, _ *pb.VipState) { f.local.obsAt = longAgo }},
+		"PostgreSQL hangs": {NeedPostgres, "doesn't answer",
+			func(f agentFixture, _ *pb.VipState) { f.local.obsAt = longAgo }},
 		"no session": {NeedPostgres, errTest.Error(), func(f agentFixture, _ *pb.VipState) {
 			f.local.prepare.note(errTest, longAgo)
 		}},
@@ -54,7 +56,8 @@ func TestRehearsal_EachFailedPreconditionDisarms(t *testing.T) {
 		"interface renamed": {NeedVIP, "no eth0", func(_ agentFixture, v *pb.VipState) {
 			v.Unusable, v.Problem = true, "no eth0"
 		}},
-		"address not configured": {NeedVIP, "vips setting", func(_ agentFixture, v *pb.VipState) { v.Address = "192.0.2.51" }},
+		"address not configured": {NeedVIP, "vips setting",
+			func(_ agentFixture, v *pb.VipState) { v.Address = "192.0.2.51" }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, vip := readyStandby(t)

@@ -128,7 +128,8 @@ func stalledWrites(primary *pb.NodeStatus) []string {
 func warnings(nodes []*pb.NodeStatus, rs RaftStatus) (all []string) {
 	for _, n := range nodes {
 		if lost := n.GetState().GetLostWrites(); lost != "" {
-			all = append(all, fmt.Sprintf("WRITES WERE LOST: %s has saved %s. On %[1]s, run shimctl lost-writes list", n.Name, lost))
+			all = append(all, fmt.Sprintf("WRITES WERE LOST: %s has saved %s. On %[1]s, run shimctl lost-writes list",
+				n.Name, lost))
 		}
 		if w := rs.Probes[n.Name].Warning; w != "" {
 			all = append(all, n.Name+": "+w)

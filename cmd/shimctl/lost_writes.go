@@ -153,7 +153,8 @@ func (a *app) recoverLost(ctx context.Context, n *node, sets []*lostSet, keys []
 				continue
 			}
 			if err := k.recover(ctx, n.conn, set.firstRevision, overwrite); err != nil {
-				return fmt.Errorf("recover %s: %w; run the command again to continue", showKey(k.Key), explainCallError(n.socket, err))
+				return fmt.Errorf("recover %s: %w; run the command again to continue", showKey(k.Key),
+					explainCallError(n.socket, err))
 			}
 			if counts[k.State]++; k.State != lostPresent {
 				fmt.Fprintf(a.stdout, "%-9s  %s\n", k.State, showKey(k.Key))

@@ -110,7 +110,8 @@ func (k *lostKey) stateGiven(current *mvccpb.KeyValue, firstRevision int64) lost
 
 // compare sets State by what the cluster has now.
 func (k *lostKey) compare(ctx context.Context, conn grpc.ClientConnInterface, firstRevision int64) error {
-	r, err := etcdserverpb.NewKVClient(conn).Range(ctx, &etcdserverpb.RangeRequest{Key: k.Key}, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	r, err := etcdserverpb.NewKVClient(conn).Range(ctx, &etcdserverpb.RangeRequest{Key: k.Key},
+		grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return err
 	}
@@ -131,7 +132,8 @@ func (k *lostKey) compare(ctx context.Context, conn grpc.ClientConnInterface, fi
 
 // recover applies the change if it is missing, or in conflict and overwrite is set. A key that is
 // written between the comparison and the change is left alone, as a conflict.
-func (k *lostKey) recover(ctx context.Context, conn grpc.ClientConnInterface, firstRevision int64, overwrite bool) error {
+func (k *lostKey) recover(ctx context.Context, conn grpc.ClientConnInterface, firstRevision int64,
+	overwrite bool) error {
 	if err := k.compare(ctx, conn, firstRevision); err != nil {
 		return err
 	}
@@ -145,7 +147,8 @@ func (k *lostKey) recover(ctx context.Context, conn grpc.ClientConnInterface, fi
 		change.Request = &etcdserverpb.RequestOp_RequestDeleteRange{RequestDeleteRange: &etcdserverpb.DeleteRangeRequest{Key: k.Key}}
 	}
 	unchanged := &etcdserverpb.Compare{
-		Key: k.Key, Target: etcdserverpb.Compare_MOD, TargetUnion: &etcdserverpb.Compare_ModRevision{ModRevision: k.modRevision},
+		Key: k.Key, Target: etcdserverpb.Compare_MOD,
+		TargetUnion: &etcdserverpb.Compare_ModRevision{ModRevision: k.modRevision},
 	}
 	r, err := etcdserverpb.NewKVClient(conn).Txn(ctx, &etcdserverpb.TxnRequest{
 		Compare: []*etcdserverpb.Compare{unchanged}, Success: []*etcdserverpb.RequestOp{change},

@@ -74,7 +74,8 @@ func paused(r record.Record) record.Record {
 	return after(r, record.Command{Kind: record.Pause, By: "a"})
 }
 
-var timing = Timing{Silence: 500 * ms, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second, RestartWait: 20 * time.Second}
+var timing = Timing{Silence: 500 * ms, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second,
+	RestartWait: 20 * time.Second}
 
 // newInput is a node that knows nothing yet about its PostgreSQL, its peer and Raft.
 func newInput(self, other string, r record.Record) *Input {

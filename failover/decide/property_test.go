@@ -176,16 +176,18 @@ func TestWhateverIsSeenTheRulesOfSafetyHold(t *testing.T) {
 }
 
 var actionsOf = map[string][]Action{
-	"postgres": {InitDB, Start, Stop, Freeze, Follow, Promote, Rewind, Clone, OpenSession, CommitEpoch, StartEngine, Drain, StopWrites, Adopt, CheckTail},
-	"sync":     {ConnectSolo, DisconnectSolo, ProveSync, EnsureSlot, DropStale},
-	"raft":     {Propose, HandOver, Settle},
+	"postgres": {InitDB, Start, Stop, Freeze, Follow, Promote, Rewind, Clone, OpenSession, CommitEpoch,
+		StartEngine, Drain, StopWrites, Adopt, CheckTail},
+	"sync": {ConnectSolo, DisconnectSolo, ProveSync, EnsureSlot, DropStale},
+	"raft": {Propose, HandOver, Settle},
 }
 
 func checkPostgres(t *rapid.T, in *Input, p Plan) {
 	l, r := &in.Local, in.Record
 	switch p.Postgres.Action {
 	case Clone, Rewind:
-		if r.Promotable(in.Self) || r.Primary != in.Other || in.Peer.Role != Primary || in.Peer.Age > timing.Silence || in.Peer.Refused || in.Peer.Epoch != r.Epoch {
+		if r.Promotable(in.Self) || r.Primary != in.Other || in.Peer.Role != Primary ||
+			in.Peer.Age > timing.Silence || in.Peer.Refused || in.Peer.Epoch != r.Epoch {
 			t.Errorf("%s, in sync %v, primary %s, peer %+v", p.Postgres.Action, r.InSync, r.Primary, in.Peer)
 		}
 	case InitDB:

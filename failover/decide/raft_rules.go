@@ -43,7 +43,8 @@ var raftRules = []rule{
 	{
 		name: "record-timeline",
 		when: func(in *Input) bool {
-			return in.serves() && in.Raft.Leads() && in.Record.Solo() && in.Record.Timeline != in.Local.Timeline && !in.timelineTaken() &&
+			return in.serves() && in.Raft.Leads() && in.Record.Solo() && in.Record.Timeline != in.Local.Timeline &&
+				!in.timelineTaken() &&
 				(in.Local.Engine || !in.Record.Provisional())
 		},
 		do: func(in *Input) Step {

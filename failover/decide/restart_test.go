@@ -44,7 +44,8 @@ func waited(d time.Duration) func(*Input) { return func(in *Input) { in.Local.Up
 
 var restartCases = []ruleCase{
 	{
-		rule: "check-tail", name: "a former standby has WAL beyond the fork", in: oldPrimary, action: CheckTail, why: "primary lacks",
+		rule: "check-tail", name: "a former standby has WAL beyond the fork", in: oldPrimary, action: CheckTail,
+		why: "primary lacks",
 		set: func(in *Input) { in.Local.LSN, in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1001, 0, 0 },
 		not: map[string]func(*Input){
 			"it wrote that WAL as the primary": func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1, 2 },
@@ -53,7 +54,8 @@ var restartCases = []ruleCase{
 		},
 	},
 	{
-		rule: "check-tail", name: "a former primary's successor was unverified", in: oldPrimary, action: CheckTail, why: "primary lacks",
+		rule: "check-tail", name: "a former primary's successor was unverified", in: oldPrimary, action: CheckTail,
+		why: "primary lacks",
 		set: func(in *Input) {
 			c := promotionOf("b", 2)
 			c.Why = record.NoteUnverified
@@ -72,11 +74,13 @@ var restartCases = []ruleCase{
 		not: map[string]func(*Input){"all its writes were saved": func(in *Input) { in.Local.KeepData = false }},
 	},
 	{
-		rule: "record-timeline", name: "provisional", in: provisionalPrimary, action: Propose, kind: record.Timeline, why: "timeline 3",
+		rule: "record-timeline", name: "provisional", in: provisionalPrimary, action: Propose, kind: record.Timeline,
+		why: "timeline 3",
 		not: map[string]func(*Input){"the engine doesn't run": func(in *Input) { in.Local.Engine = false }},
 	},
 	{
-		rule: "relieve", name: "provisional, and the table can't be loaded", in: provisionalPrimary, action: HandOver, to: "b", why: "failing to load",
+		rule: "relieve", name: "provisional, and the table can't be loaded", in: provisionalPrimary, action: HandOver,
+		to: "b", why: "failing to load",
 		set: func(in *Input) { in.Local.Engine, in.Local.SetupFailingFor = false, writesFailingAfter+1 },
 		not: map[string]func(*Input){
 			"it has only just failed":  func(in *Input) { in.Local.SetupFailingFor = time.Second },
@@ -89,12 +93,16 @@ var restartCases = []ruleCase{
 		rule: "take-over", name: "as the fallback", in: bereaved, action: Propose, kind: record.Force, why: WhySilent,
 		set: func(in *Input) { setRecord(in, provisionalRecord()) },
 		not: map[string]func(*Input){
-			"the primary may have served": func(in *Input) { setRecord(in, after(provisionalRecord(), timelineOf("a", 3, 1000))) },
-			"it is on an older timeline":  func(in *Input) { in.Local.Timeline = 1 },
+			"the primary may have served": func(in *Input) {
+				setRecord(in,
+					after(provisionalRecord(), timelineOf("a", 3, 1000)))
+			},
+			"it is on an older timeline": func(in *Input) { in.Local.Timeline = 1 },
 		},
 	},
 	{
-		rule: "hand-back-unreachable", name: "only the witness hears the primary", in: bereaved, action: HandOver, to: "w", why: "may not take over",
+		rule: "hand-back-unreachable", name: "only the witness hears the primary", in: bereaved, action: HandOver,
+		to: "w", why: "may not take over",
 		set: func(in *Input) {
 			setRecord(in, soloRecord())
 			in.Raft.OtherHeard, in.Raft.WitnessHearsOther = Never, true
@@ -107,7 +115,8 @@ var restartCases = []ruleCase{
 		},
 	},
 	{
-		rule: "hand-back-unreachable", name: "paused, and only its voter answers", in: bereaved, action: HandOver, to: "a", why: "may not take over",
+		rule: "hand-back-unreachable", name: "paused, and only its voter answers", in: bereaved, action: HandOver,
+		to: "a", why: "may not take over",
 		set: func(in *Input) { setRecord(in, paused(pairedRecord())) },
 		not: map[string]func(*Input){"its voter is silent too": func(in *Input) { in.Raft.OtherHeard = Never }},
 	},
@@ -124,18 +133,20 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		set  []func(*Input)
 		want string // the promotion's notes, or what it does instead
 	}{
-		"same WAL":                    {nil, verified},
-		"standby behind":              {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
-		"standby one byte ahead":      {[]func(*Input){ahead}, yields},
-		"standby ahead but damaged":   {[]func(*Input){ahead, func(in *Input) { in.Peer.Disk.Damaged = true }}, unverified},
-		"standby without data":        {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
-		"standby down":                {[]func(*Input){otherUnreachable}, waits},
-		"standby down too long":       {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
-		"standby starting":            {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
-		"standby starting too long":   {[]func(*Input){starting, waited(time.Minute)}, unverified},
-		"standby fails to start":      {[]func(*Input){starting, func(in *Input) { in.Peer.StartFailed = true }}, unverified},
-		"majority only just back":     {[]func(*Input){otherUnreachable, waited(time.Hour), func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
-		"only PostgreSQL restarted":   {[]func(*Input){otherUnreachable, func(in *Input) { in.Local.Unverified = false }}, verified},
+		"same WAL":                  {nil, verified},
+		"standby behind":            {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
+		"standby one byte ahead":    {[]func(*Input){ahead}, yields},
+		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) { in.Peer.Disk.Damaged = true }}, unverified},
+		"standby without data":      {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
+		"standby down":              {[]func(*Input){otherUnreachable}, waits},
+		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
+		"standby starting":          {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
+		"standby starting too long": {[]func(*Input){starting, waited(time.Minute)}, unverified},
+		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.StartFailed = true }}, unverified},
+		"majority only just back": {[]func(*Input){otherUnreachable, waited(time.Hour),
+			func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
+		"only PostgreSQL restarted": {[]func(*Input){otherUnreachable,
+			func(in *Input) { in.Local.Unverified = false }}, verified},
 		"paused, standby ahead":       {[]func(*Input){pause, ahead}, waits},
 		"paused, half a record ahead": {[]func(*Input){pause, func(in *Input) { in.Peer.LSN = 1001 }}, unverified},
 		"solo, standby down":          {[]func(*Input){solo, otherUnreachable}, ""},

@@ -41,7 +41,8 @@ func ruleNamed(t *testing.T, name string) (rule, []rule) {
 
 func allRuleCases() []ruleCase {
 	var all []ruleCase
-	for _, c := range [][]ruleCase{voidCases, dataRuleCases, roleRuleCases, serveRuleCases, syncRuleCases, proposalCases, leadershipCases, replayCases, restartCases} {
+	for _, c := range [][]ruleCase{voidCases, dataRuleCases, roleRuleCases, serveRuleCases, syncRuleCases,
+		proposalCases, leadershipCases, replayCases, restartCases} {
 		all = append(all, c...)
 	}
 	return all

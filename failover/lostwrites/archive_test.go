@@ -38,7 +38,8 @@ func listing(incomplete string, err error, changes ...*pb.LostChange) Lister {
 	}
 }
 
-var binary = &pb.LostChange{Key: []byte("k\xff\n"), Value: []byte("\x00\n" + strings.Repeat("v", 2<<20)), Revision: 1 << 60}
+var binary = &pb.LostChange{Key: []byte("k\xff\n"), Value: []byte("\x00\n" + strings.Repeat("v", 2<<20)),
+	Revision: 1 << 60}
 
 func TestArchive_SurvivesARestartAndSavesASetOnce(t *testing.T) {
 	dir := t.TempDir()

@@ -36,7 +36,8 @@ func (s Server) Read(_ *pb.ReadLostWritesRequest, stream pb.LostWritesControl_Re
 // Discard deletes a set.
 func (s Server) Discard(_ context.Context, in *pb.DiscardLostWritesRequest) (*pb.DiscardLostWritesResponse, error) {
 	if s.Archive.Set(in.Id) == nil {
-		return nil, status.Errorf(codes.NotFound, "this node has no lost writes with the ID %q: see shimctl lost-writes list", in.Id)
+		return nil, status.Errorf(codes.NotFound,
+			"this node has no lost writes with the ID %q: see shimctl lost-writes list", in.Id)
 	}
 	if err := s.Archive.discard(in.Id); err != nil {
 		return nil, status.Errorf(codes.Internal, "discard the lost writes %s: %v", in.Id, err)

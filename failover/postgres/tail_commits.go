@@ -81,7 +81,8 @@ func (s *Server) ReadTailCommits(ctx context.Context, t Tail) (TailCommits, erro
 		Others bool
 	}
 	const query = `SELECT json_build_object('own', (SELECT oid::text FROM pg_database WHERE datname = '` + Database + `'),
-		'others', EXISTS (SELECT FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('postgres', '` + Database + `')))`
+		'others', EXISTS (SELECT FROM pg_database
+			WHERE NOT datistemplate AND datname NOT IN ('postgres', '` + Database + `')))`
 	err := s.withLocal(ctx, func(conn *pgconn.PgConn) error {
 		_, err := queryJSON(ctx, conn, query, &databases)
 		return err

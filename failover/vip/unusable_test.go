@@ -12,7 +12,8 @@ func TestStandby_ReportsAnAddressItCouldNotHold(t *testing.T) {
 	}{
 		"no carrier": {func(*Config) {}, func(h *fakeHost) { h.all[1].Up = false }},
 		"eth0":       {func(c *Config) { c.VIPs[0].Interface = "eth0" }, func(h *fakeHost) { h.all[1].Name = "enp1s0" }},
-		"hook":       {func(c *Config) { c.VIPs[0].Hook, c.VIPs[0].HookOnly = []string{"/missing"}, true }, func(*fakeHost) {}},
+		"hook": {func(c *Config) { c.VIPs[0].Hook, c.VIPs[0].HookOnly = []string{"/missing"}, true },
+			func(*fakeHost) {}},
 	} {
 		inBubble(t, func(t *testing.T, r *rig) {
 			r.host.set(c.fault)

@@ -94,7 +94,8 @@ type Load struct {
 
 // Start begins a load. The caller ends it with Halt and Check, or with Abandon.
 func Start(ctx context.Context, o Options) (*Load, error) {
-	l := &Load{Options: o, Prefix: fmt.Sprintf("/registry/load/%03d/", o.Number), done: make(chan error, 1), began: time.Now(),
+	l := &Load{Options: o, Prefix: fmt.Sprintf("/registry/load/%03d/", o.Number), done: make(chan error, 1),
+		began:  time.Now(),
 		Record: filepath.Join(o.Dir, fmt.Sprintf("requests-%03d.jsonl", o.Number))}
 	var err error
 	if l.Recorder, err = audit.NewRecorder(l.Record); err != nil {

@@ -21,7 +21,8 @@ import (
 func ownResolver(ctx context.Context, dir string, o *cluster.Options) error {
 	p := resolverPlace{o.Place, filepath.Join(dir, "resolv.conf")}
 	o.Place = p
-	return errors.Join(Settings("")(ctx, dir, o), os.WriteFile(p.conf, []byte("nameserver "+p.Address(foreign)+"\n"), 0o644))
+	return errors.Join(Settings("")(ctx, dir, o),
+		os.WriteFile(p.conf, []byte("nameserver "+p.Address(foreign)+"\n"), 0o644))
 }
 
 // resolverPlace gives each node a mount namespace with its own /etc/resolv.conf.

@@ -21,17 +21,19 @@ const (
 // armedRows are faults that the primary doesn't notice by itself, or that leave it running but
 // useless.
 var armedRows = []Row{
-	{"87", "B can't reach W; then A's PostgreSQL dies", "not armed, with the cause; B still takes over, with A's vote", "B", func(t *Trial) {
-		t.disarmedSince(t.Fault("cut", t.B+"-"+t.W), "can't reach the witness")
-		t.Fault("kill-postmaster", t.A)
-		t.Serves(t.B)
-	}},
-	{"88", "W's disk turns read-only in an idle cluster; then B is lost", "not armed, with the cause; A goes solo in time", "A", func(t *Trial) {
-		t.disarmedSince(t.Fault("disk-read-only", t.W), "")
-		t.unarmedFor(t.A, "not writable")
-		t.solo(t.A)
-		t.goesOnWithout(t.B, t.A)
-	}},
+	{"87", "B can't reach W; then A's PostgreSQL dies",
+		"not armed, with the cause; B still takes over, with A's vote", "B", func(t *Trial) {
+			t.disarmedSince(t.Fault("cut", t.B+"-"+t.W), "can't reach the witness")
+			t.Fault("kill-postmaster", t.A)
+			t.Serves(t.B)
+		}},
+	{"88", "W's disk turns read-only in an idle cluster; then B is lost",
+		"not armed, with the cause; A goes solo in time", "A", func(t *Trial) {
+			t.disarmedSince(t.Fault("disk-read-only", t.W), "")
+			t.unarmedFor(t.A, "not writable")
+			t.solo(t.A)
+			t.goesOnWithout(t.B, t.A)
+		}},
 	{"89", "the clients' network loses its link at B, at A, then at both",
 		"not armed; a switchover; no further one", "B", clientLinksFail},
 	{"90", "the engine's own PostgreSQL session hangs; later it waits for a lock while B is down",
@@ -116,7 +118,8 @@ func writerStalls(t *Trial) {
 	t.PowerOff(t.A)
 	t.solo(t.B)
 	t.Tell("DO a session on B locks the table for good")
-	t.asked.Go(func() { _, _ = t.SQL(t.B, "BEGIN; LOCK kine IN SHARE MODE; SELECT pg_sleep(600)") }) // fails with the restart
+	const lock = "BEGIN; LOCK kine IN SHARE MODE; SELECT pg_sleep(600)"
+	t.asked.Go(func() { _, _ = t.SQL(t.B, lock) }) // fails with the restart
 	t.unarmedFor(t.B, "writes are stalled")
 	t.Run(aWhile)
 	t.Serves(t.B)

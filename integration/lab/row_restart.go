@@ -30,12 +30,13 @@ var restartRows = []Row{
 	}},
 	{"84", "A's WAL is cut short in a power cut; B returns after A has stopped waiting",
 		"no revision reused; B saves the writes, warns, and the operator recovers them", "A", recoversLostWrites},
-	{"85", "a page of A's table is damaged; both return from a power cut", "A can't load it; B takes over", "B", func(t *Trial) {
-		t.crashWithDamagedPage()
-		t.Heal("kill-node", t.A, t.B)
-		t.Serves(t.B)
-		t.armedWith(t.B)
-	}},
+	{"85", "a page of A's table is damaged; both return from a power cut", "A can't load it; B takes over", "B",
+		func(t *Trial) {
+			t.crashWithDamagedPage()
+			t.Heal("kill-node", t.A, t.B)
+			t.Serves(t.B)
+			t.armedWith(t.B)
+		}},
 	{"86", "the same, but B returns only after A has begun a new epoch and died",
 		"B takes over without an operator, on a timeline of its own", "B", func(t *Trial) {
 			epoch := t.Epoch(t.A)
@@ -73,7 +74,8 @@ func (t *Trial) crashWithDamagedWAL(node string, write func()) {
 // crashWithDamagedPage kills both data nodes, and changes one byte of a page on A that no WAL would
 // restore.
 func (t *Trial) crashWithDamagedPage() {
-	t.untilSo("the load has filled some pages", serveWithin, func() bool { return t.number(t.A, "SELECT pg_relation_size('kine')") > 8<<13 })
+	t.untilSo("the load has filled some pages", serveWithin,
+		func() bool { return t.number(t.A, "SELECT pg_relation_size('kine')") > 8<<13 })
 	t.query(t.A, "VACUUM (FREEZE) kine") // or a later hint bit would put the whole page into the WAL
 	t.query(t.A, "CHECKPOINT")
 	file := t.query(t.A, "SELECT pg_relation_filepath('kine')")

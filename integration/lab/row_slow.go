@@ -51,12 +51,13 @@ var slowRows = []Row{
 		defer t.farWitness(farRoundTrip)()
 		t.losesStandbySlowly()
 	}},
-	{"79f", "W is 600 ms away, with 2% loss; then A loses power", "the election takes longer, but ends", "B", func(t *Trial) {
-		defer t.farWitness(2 * farRoundTrip)()
-		t.Run(aWhile)
-		t.PowerOff(t.A)
-		t.Serves(t.B)
-	}},
+	{"79f", "W is 600 ms away, with 2% loss; then A loses power", "the election takes longer, but ends", "B",
+		func(t *Trial) {
+			defer t.farWitness(2 * farRoundTrip)()
+			t.Run(aWhile)
+			t.PowerOff(t.A)
+			t.Serves(t.B)
+		}},
 }
 
 // failsOverSlowly checks that the cluster stays armed for a while, and then cuts the primary's power.

@@ -80,7 +80,8 @@ func emptiesFullDisks(t *Trial) {
 	t.readsGoOn(serveWithin)
 	t.PowerOn(primary)
 	t.call("defragment", func(ctx context.Context) error {
-		_, err := etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).Defragment(ctx, &etcdserverpb.DefragmentRequest{})
+		_, err := etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).Defragment(ctx,
+			&etcdserverpb.DefragmentRequest{})
 		return err
 	})
 	t.call("disarm", func(ctx context.Context) error {

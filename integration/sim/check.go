@@ -231,8 +231,10 @@ func (w *World) Serves() int {
 // destroys takes in that a node's data are about to be destroyed.
 func (c *checker) destroys(k *kine, what string) {
 	r := c.w.newest()
-	c.w.must(!r.Promotable(k.name) || k.pg.next.system == r.SystemID, "%s destroys its data (%s) while the record counts on them", k.name, what)
-	c.w.must(c.lost == 0 || !c.w.holds(k.pg.dir.tip, c.lost), "%s destroys the only copy of acknowledged writes (%s)", k.name, what)
+	c.w.must(!r.Promotable(k.name) || k.pg.next.system == r.SystemID,
+		"%s destroys its data (%s) while the record counts on them", k.name, what)
+	c.w.must(c.lost == 0 || !c.w.holds(k.pg.dir.tip, c.lost),
+		"%s destroys the only copy of acknowledged writes (%s)", k.name, what)
 }
 
 // saves takes in that a node has saved the writes that only it has.

@@ -49,7 +49,8 @@ func init() {
 		decide.ConnectSolo: {(*job).connectSolo, 10 * time.Second}, decide.DisconnectSolo: {(*job).disconnectSolo, 10 * time.Second},
 		decide.ProveSync: {(*job).proveSync, 5 * time.Second}, decide.EnsureSlot: {(*job).ensureSlot, 10 * time.Second},
 		decide.DropStale: {(*job).dropStale, 10 * time.Second}, decide.CheckTail: {(*job).checkTail, 10 * time.Minute},
-		decide.Propose: {(*job).proposeCommand, 0}, decide.Settle: {(*job).settle, 0}, decide.HandOver: {(*job).handOver, 3 * time.Second},
+		decide.Propose: {(*job).proposeCommand, 0}, decide.Settle: {(*job).settle, 0},
+		decide.HandOver: {(*job).handOver, 3 * time.Second},
 	}
 }
 

@@ -60,7 +60,8 @@ func New(opt Options) *World {
 	w := &World{opt: opt, rng: rand.New(rand.NewPCG(opt.Seed, 1)), wal: make([]walEntry, 1, 4096), timing: opt.Timing}
 	if w.timing == (decide.Timing{}) {
 		p := pick(w.rng, 300*ms, 500*ms, 500*ms, time.Second)
-		w.timing = decide.Timing{Silence: p, ReplicationStall: 2 * p, WitnessLostAfter: 10 * time.Second, RestartWait: 5 * time.Second}
+		w.timing = decide.Timing{Silence: p, ReplicationStall: 2 * p, WitnessLostAfter: 10 * time.Second,
+			RestartWait: 5 * time.Second}
 	}
 	w.promise = w.timing.Silence
 	w.clientEvery = pick(w.rng, 40*ms, 150*ms, 150*ms)

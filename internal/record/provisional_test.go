@@ -37,7 +37,8 @@ func TestProvisional_DerivedFromTheHistory(t *testing.T) {
 		"operator forces the fallback": {[]Command{pair, provisional, force}, state{skip: 1}},
 		"fallback too late":            {[]Command{pair, provisional, timeline, fallback}, state{late: true}},
 		"unverified":                   {[]Command{pair, unverified, timeline, restart}, state{unverified: true}},
-		"paired again":                 {[]Command{pair, unverified, timeline, {Kind: Pair, By: "a", Node: "b", Timeline: 3}}, state{}},
+		"paired again": {[]Command{pair, unverified, timeline,
+			{Kind: Pair, By: "a", Node: "b", Timeline: 3}}, state{}},
 	} {
 		r := founded(t, c.commands...)
 		got := state{r.Provisional(), r.FallbackTooLate(), r.UnverifiedSincePairing(), r.TimelinesToSkip()}
@@ -57,9 +58,11 @@ func TestProvisional_DerivedFromTheHistory(t *testing.T) {
 // founded returns the record after the commands, in a cluster in which a serves on timeline 2.
 func founded(t *testing.T, commands ...Command) (r Record) {
 	t.Helper()
-	members := []Member{{Name: "a", ServerID: "a-1", Role: Data}, {Name: "b", ServerID: "b-1", Role: Data}, {Name: "w", ServerID: "w-1", Role: Witness}}
+	members := []Member{{Name: "a", ServerID: "a-1", Role: Data}, {Name: "b", ServerID: "b-1", Role: Data},
+		{Name: "w", ServerID: "w-1", Role: Witness}}
 	for _, c := range append([]Command{
-		{Kind: Init, By: "a", Node: "a", ClusterID: "c", SystemID: 7, Members: members}, {Kind: Timeline, By: "a", Timeline: 2},
+		{Kind: Init, By: "a", Node: "a", ClusterID: "c", SystemID: 7, Members: members},
+		{Kind: Timeline, By: "a", Timeline: 2},
 	}, commands...) {
 		c.Epoch = r.Epoch
 		var err error

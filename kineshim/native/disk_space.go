@@ -132,7 +132,8 @@ func (e *Engine) checkSpace() {
 	cost := e.space.durable.Load() // first, so that the measurement includes it
 	r, err := e.cfg.freeSpace()
 	if err != nil && !e.space.failing {
-		e.log.Warn("free disk space can't be checked: NOSPACE won't protect PostgreSQL from a full disk", "dir", e.cfg.DataDir, "error", err)
+		e.log.Warn("free disk space can't be checked: NOSPACE won't protect PostgreSQL from a full disk", "dir",
+			e.cfg.DataDir, "error", err)
 	}
 	if e.space.failing = err != nil; e.space.failing {
 		e.space.limits.Store(nil)
@@ -144,6 +145,7 @@ func (e *Engine) checkSpace() {
 		e.log.Warn("the disk is nearly full: writes are refused (NOSPACE)", "dir", e.cfg.DataDir,
 			"freeBytes", r.Free, "neededBytes", lowMark(r.Total), "freeInodes", r.FreeInodes, "neededInodes", r.MinWriteInodes())
 	case spaceLowered:
-		e.log.Info("there is room on the disk again: writes are accepted", "dir", e.cfg.DataDir, "freeBytes", r.Free, "freeInodes", r.FreeInodes)
+		e.log.Info("there is room on the disk again: writes are accepted", "dir", e.cfg.DataDir, "freeBytes", r.Free,
+			"freeInodes", r.FreeInodes)
 	}
 }

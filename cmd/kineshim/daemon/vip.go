@@ -99,7 +99,8 @@ func (n *node) vipStates() []*pb.VipState {
 	var out []*pb.VipState
 	for _, s := range n.vips.Status() {
 		out = append(out, &pb.VipState{
-			Address: s.Address.Addr().String(), Interface: s.Interface, Mac: s.MAC, Held: s.Held, HookOnly: s.HookOnly, Problem: s.Problem, Unusable: s.Unusable,
+			Address: s.Address.Addr().String(), Interface: s.Interface, Mac: s.MAC, Held: s.Held, HookOnly: s.HookOnly,
+			Problem: s.Problem, Unusable: s.Unusable,
 			ForeignMac: s.ForeignMAC, Hook: s.Hook, HookFailing: s.HookFailing, HookMoved: s.HookMoved, Conflicts: s.Conflicts, Takeovers: s.Takeovers, HookFailures: s.HookFailures,
 		})
 	}

@@ -37,6 +37,9 @@ func (n *node) checkDaemon(statusErr error, version string) []Finding {
 	default:
 		f.ok("%s", st.Headline())
 	}
+	for _, w := range st.GetWarnings() {
+		f.warn("shimctl status shows the same until it is fixed", "%s", w)
+	}
 	n.judgeVersions(&f, version)
 	return f.all
 }

@@ -27,9 +27,10 @@ func full() Sample {
 	return Sample{
 		Node: "a", Version: "v1", Role: "primary", GateOpen: true, EndpointReady: true, Epoch: 3, Primary: "a", Paired: true, Armed: true, Synchronous: true,
 		RaftLeader: true, RaftHasLeader: true, RaftTerm: 7, Lease: 400 * time.Millisecond, PeerHeard: 50 * time.Millisecond, WitnessHeard: 20 * time.Millisecond,
-		Replication: &Replication{LagBytes: 4096, LagSeconds: 0.25, Streaming: true}, TakeoverBlocked: map[string]bool{"vip": true},
-		Failovers: map[string]uint64{"silence": 2},
-		Store:     &Store{Revision: 10, Compacted: -1, Queued: 1}, VIPs: []VIP{{Address: "192.0.2.1", Held: true}},
+		Replication:     &Replication{LagBytes: 4096, LagSeconds: 0.25, Streaming: true},
+		TakeoverBlocked: map[string]bool{"vip": true},
+		Failovers:       map[string]uint64{"silence": 2},
+		Store:           &Store{Revision: 10, Compacted: -1, Queued: 1}, VIPs: []VIP{{Address: "192.0.2.1", Held: true}},
 		Certificates: map[string]monitor.Certificate{"peer": {Begins: time.Unix(1000, 0), Ends: time.Unix(2000, 0)}},
 		Postgres:     Postgres{Up: true, Timeline: 2, WALFlushed: 1 << 30, WALReplayed: 1 << 30, Essentials: &Essentials{Sessions: 5}},
 		Disk:         &Disk{FreeBytes: 1, TotalBytes: 2, FreeInodes: 3, Inodes: 4},

@@ -60,8 +60,9 @@ var table = []sampled{
 		}
 	}, "primary"),
 	truth("kineshim_armed", "1 if the other node would take over if the primary were lost now", func(s *Sample) bool { return s.Armed }),
-	partly("kineshim_takeover_blocked", monitor.Gauge, "1 if the standby has found that a precondition of a takeover fails: "+
-		"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `vip`",
+	partly("kineshim_takeover_blocked", monitor.Gauge,
+		"1 if the standby has found that a precondition of a takeover fails: "+
+			"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `vip`",
 		"while the standby is reachable", func(s *Sample, e emit) {
 			for need, fails := range s.TakeoverBlocked {
 				e(monitor.BoolValue(fails), need)
