@@ -233,7 +233,8 @@ func (p *peer) input(now, started, leaderSince time.Time) decide.Peer {
 	in.Epoch, in.Timeline, in.SystemID, in.LSN = s.Epoch, s.Timeline, s.SystemId, record.LSN(s.FlushLsn)
 	in.DataComplete, in.Streaming, in.GateOpen, in.Relief, in.Leaving = s.DataComplete, s.Streaming, s.GateOpen, s.WantsRelief, s.Leaving
 	in.NotReadyFor = since(now, p.notReadySince)
-	in.Replay, in.ReplayLSN, in.StartFailed = s.ReplayTrouble, record.LSN(s.ReplayLsn), s.StartFailed
+	in.Replay, in.ReplayLSN = s.ReplayTrouble, record.LSN(s.ReplayLsn)
+	in.CannotStart = s.StartFailed || s.Void != ""
 	in.Unready, in.VIPsDown = joinReasons(s.TakeoverProblems), p.vips.down
 	in.Disk = decide.Disk{Low: s.DiskLow, Roomy: s.DiskRoomy, Full: s.DiskFull, Failing: s.DiskFailing, Damaged: s.DataDamaged}
 	switch s.Role {

@@ -206,8 +206,8 @@ type Peer struct {
 	SystemID uint64
 	// LSN is as in Local. On a standby it may be in the middle of a WAL record; ReplayLSN never is.
 	LSN, ReplayLSN record.LSN
-	// StartFailed: the last start of its PostgreSQL failed.
-	StartFailed bool
+	// CannotStart: the last start of its PostgreSQL failed, or it is void and keeps PostgreSQL stopped.
+	CannotStart bool
 	// DataComplete: its data directory is complete.
 	DataComplete bool
 	Streaming    bool

@@ -61,7 +61,7 @@ func (in *Input) awaitsOtherWAL() bool {
 	}
 	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
 	reliedOn := in.Record.Promotable(in.Other)
-	starting := in.peerFresh() && in.Peer.Role == Stopped && !in.Peer.StartFailed
+	starting := in.peerFresh() && in.Peer.Role == Stopped && !in.Peer.CannotStart
 	if reliedOn && starting {
 		return waited < startingWaits*in.Timing.RestartWait
 	}

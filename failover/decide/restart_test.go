@@ -142,7 +142,7 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
 		"standby starting":          {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
 		"standby starting too long": {[]func(*Input){starting, waited(time.Minute)}, unverified},
-		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.StartFailed = true }}, unverified},
+		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.CannotStart = true }}, unverified},
 		"majority only just back": {[]func(*Input){otherUnreachable, waited(time.Hour),
 			func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
 		"only PostgreSQL restarted": {[]func(*Input){otherUnreachable,
