@@ -202,7 +202,8 @@ func (g *Group) call(c net.Conn, server, address string, m Message) (Reply, erro
 			v.Refused(server, r)
 		}
 	}
-	if v != nil && (err == nil || r.Breach != "") {
+	// A replaced voter may still answer at the address. Its claim says nothing about its successor.
+	if v != nil && (err == nil && r.Server == server || r.Breach != "") {
 		err = errors.Join(err, v.Answered(server, r))
 	}
 	return r, err
