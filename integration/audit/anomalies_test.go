@@ -269,6 +269,14 @@ func TestWhatNoWatchHasShownBeforeAJumpIsExplained(t *testing.T) {
 	wantRules(t, in)
 }
 
+func TestWatchThatMissedAJumpAddsNoWriteTwice(t *testing.T) {
+	s, in := jumped()
+	late := *in.Watches[0]
+	late.Items = []watchcheck.Item{{Resumed: s.revision + 1, State: s.keys}}
+	in.Watches = slices.Insert(in.Watches, 0, &late)
+	wantRules(t, in)
+}
+
 func TestAWriteLostInAJumpIsFound(t *testing.T) {
 	for name, lose := range map[string]func(state map[string]watchcheck.KV){
 		"update": func(state map[string]watchcheck.KV) {

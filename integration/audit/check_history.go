@@ -63,12 +63,18 @@ func (c *checker) isUnseen(revision int64) bool {
 // bridgeJumps adds what happened before each jump of the revisions without a watch showing it: the
 // last writes before the old primary's end.
 func (c *checker) bridgeJumps() {
+	var jumps []watchcheck.Item
 	for _, w := range c.Watches {
 		for _, item := range w.Items {
 			if item.State != nil {
-				c.bridge(item.Resumed-1, item.State)
+				jumps = append(jumps, item)
 			}
 		}
+	}
+	// A watch may have missed a jump. Out of order, a write would be added before both.
+	slices.SortStableFunc(jumps, func(a, b watchcheck.Item) int { return cmp.Compare(a.Resumed, b.Resumed) })
+	for _, jump := range jumps {
+		c.bridge(jump.Resumed-1, jump.State)
 	}
 }
 
