@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/integration/lab/testnet"
+	"kineshim/raftwitness/incarnation/registry"
 )
 
 // beyondWitness exceeds the time after which the record no longer counts on a lost witness.
@@ -86,6 +87,7 @@ var lossRows = []Row{
 
 			t.PowerOff(t.B)
 			t.solo(t.A)
+			t.Run(2 * registry.WriteDelay) // until then, A's disk doesn't say that solo is committed
 			t.PowerOff(t.A, t.W)
 			t.PowerOn(t.A)
 			t.isDown(t.A)
