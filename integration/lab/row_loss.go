@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kineshim/integration/lab/testnet"
-	"kineshim/raftwitness/incarnation/registry"
 )
 
 // beyondWitness exceeds the time after which the record no longer counts on a lost witness.
@@ -87,7 +86,7 @@ var lossRows = []Row{
 
 			t.PowerOff(t.B)
 			t.solo(t.A)
-			t.Run(2 * registry.WriteDelay) // until then, A's disk doesn't say that solo is committed
+			t.Run(aWhile) // A notes on its disk only a second later that solo is committed
 			t.PowerOff(t.A, t.W)
 			t.PowerOn(t.A)
 			t.isDown(t.A)
