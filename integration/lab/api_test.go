@@ -308,8 +308,10 @@ func writeThrough(t *testing.T, r *Rig, primary string, strike func() error, dea
 		clients[2].turn.Lock()
 	}
 	began := time.Now()
+	asksSince := []time.Time{began, began, began}
 	err := strike()
 	if dead {
+		asksSince[2] = time.Now() // until now, the test has held it back
 		clients[2].turn.Unlock()
 	}
 	if err != nil {
@@ -318,8 +320,8 @@ func writeThrough(t *testing.T, r *Rig, primary string, strike func() error, dea
 	time.Sleep(2*clientTimeout - time.Since(began))
 	late := paused.Since(began)
 	var worst []time.Duration
-	for _, c := range clients {
-		gap, longest, errs := c.since(began)
+	for i, c := range clients {
+		gap, longest, errs := c.since(asksSince[i])
 		t.Logf("%s: %s without an answer, longest request %s, %d errors; this machine stood still for %s", c.name, gap.Round(time.Millisecond), longest.Round(time.Millisecond), len(errs), late)
 		for _, err := range errs[:min(len(errs), 5)] {
 			t.Log("   ", err)
