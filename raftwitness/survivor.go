@@ -103,7 +103,7 @@ func (n *Node) disowned(m record.Member, address string, err error) error {
 	if id, ok := transport.OtherAuthority(err); ok && id.Cluster == n.cfg.Identity.ClusterID && !n.replaced(id.Server) {
 		return fmt.Errorf("%s answers at %s, as a member of this cluster under a certificate authority that is unknown here: this node has probably been replaced", id.Server, address)
 	}
-	if transport.RefusesCertificate(err) {
+	if pki.RefusedByPeer(err) {
 		return fmt.Errorf("%s answers at %s, and refuses this node's certificate: it has expired, or one of the two has been replaced", m.Name, address)
 	}
 	return nil

@@ -30,10 +30,6 @@ func AnyMember(id pki.ID) error {
 	return nil
 }
 
-// RefusesCertificate reports whether the other end of a TLS connection has refused this member's
-// certificate.
-func RefusesCertificate(err error) bool { return pki.RefusedByPeer(err) }
-
 // OtherAuthority returns the member whose certificate was refused because it is from an authority
 // that isn't trusted here. Anybody can make such a certificate.
 func OtherAuthority(err error) (pki.ID, bool) {

@@ -89,7 +89,7 @@ func (n *node) explainAsk(m member, err error) (found, do string) {
 	case strings.Contains(text, unknownCluster):
 		return fmt.Sprintf("the program there is not a member of cluster %s: it has not joined yet, or is in another cluster", id.ClusterID),
 			fmt.Sprintf("on %s: %s join, with the command that kineshim init has printed, or with %s.json\nif it is not %s that answers: %s", m.name, programOf(m), m.name, m.name, elsewhere)
-	case transport.RefusesCertificate(err):
+	case pki.RefusedByPeer(err):
 		return "it refuses this node's certificate", n.certificateRefusedAdvice(m)
 	case strings.Contains(text, "no application protocol"):
 		return "the program there uses TLS, but not this version's protocol", "install the same version on all nodes: shimctl version"
