@@ -51,9 +51,11 @@ type RaftStatus struct {
 
 // Probe is the result of testing whether a voter could vote.
 type Probe struct {
-	Reachable, Unwritable bool
+	Reachable bool
 	// Problem is why its vote can't be counted on. Warning is a fault that doesn't prevent it yet.
 	Problem, Warning string
+	// Unwritable: it is known to be unable to store anything.
+	Unwritable bool
 	// Hears has the data nodes from which a witness has recently heard.
 	Hears []string
 }

@@ -34,8 +34,7 @@ func (s store) Status() failover.RaftStatus {
 	r := s.Node.Status()
 	probes := make(map[string]failover.Probe, len(r.Probes))
 	for name, p := range r.Probes {
-		probes[name] = failover.Probe{Reachable: p.Reachable, Unwritable: p.Unwritable, Problem: p.Problem,
-			Warning: p.Warning, Hears: p.Hears}
+		probes[name] = failover.Probe(p)
 	}
 	return failover.RaftStatus{
 		Leader: r.Leader, Barrier: r.Barrier, Forfeited: r.Forfeited, LeaderName: r.LeaderName,
