@@ -94,7 +94,7 @@ func (a *Agent) clone(ctx context.Context) error {
 	a.mu.Lock()
 	keepAt := a.keepDataAt()
 	a.mu.Unlock()
-	err := a.pg.CloneKeeping(ctx, keepAt, a.showProgress)
+	err := a.pg.Clone(ctx, keepAt, a.showProgress)
 	if err == nil {
 		a.mu.Lock()
 		a.local.failedStarts, a.local.startFailures, a.local.walMissing, a.local.tailID = 0, 0, false, ""

@@ -106,7 +106,7 @@ func TestSuccessorTakesOver(t *testing.T) {
 	check(t, "standby", err)
 	t.Cleanup(func() { closeServer(t, standby) })
 	check(t, "slot", p.EnsureSlot(ctx))
-	check(t, "clone", standby.Clone(ctx, nil))
+	check(t, "clone", standby.Clone(ctx, "", nil))
 	check(t, "start the standby", standby.Start(ctx, nil))
 	check(t, "follow", standby.Follow(ctx))
 	check(t, "pair", p.DisconnectSolo(ctx))

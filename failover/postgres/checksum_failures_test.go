@@ -49,7 +49,7 @@ func TestDamagedPagesAreNoticedAndRemembered(t *testing.T) {
 		t.Error("it is forgotten with the process")
 	}
 	b.lead(ctx, 2)
-	check(t, "clone", a.Clone(ctx, nil))
+	check(t, "clone", a.Clone(ctx, "", nil))
 	if damaged() {
 		t.Error("the clone still counts as damaged")
 	}

@@ -20,12 +20,8 @@ import (
 // be stopped here (ErrRunning otherwise). The copy is made beside the old directory, which is
 // removed only once the complete copy is in place; an incomplete old directory is removed first.
 // After an error the old data directory is unchanged, or Inspect reports it as incomplete.
-func (s *Server) Clone(ctx context.Context, progress func(Progress)) error {
-	return s.CloneKeeping(ctx, "", progress)
-}
-
-// CloneKeeping is Clone, but renames the old data directory to keepAt, unless that is "".
-func (s *Server) CloneKeeping(ctx context.Context, keepAt string, progress func(Progress)) error {
+// If keepAt isn't "", the old directory is renamed to that instead of being removed.
+func (s *Server) Clone(ctx context.Context, keepAt string, progress func(Progress)) error {
 	release, err := s.acquire(ctx)
 	if err != nil {
 		return fmt.Errorf("clone: %w", err)
@@ -232,6 +228,15 @@ func (s *Server) keepWhatClonesReplace(ctx context.Context, d DataState) error {
 		return fmt.Errorf("keep the WAL of the replaced data: %w", err)
 	}
 	return errors.Join(syncDir(filepath.Dir(dir)), pruneTails(dir))
+}
+
+// moveDataAside renames the stopped data directory, which is absent afterwards.
+func (s *Server) moveDataAside(to string) error {
+	if err := os.Rename(s.cfg.DataDir, to); err != nil {
+		return fmt.Errorf("set the old data directory aside: %w", err)
+	}
+	s.log.Warn("the old data directory is kept", "dir", to)
+	return syncDir(filepath.Dir(to))
 }
 
 // cloneName is the application_name of a running clone, which is not one of the synchronous

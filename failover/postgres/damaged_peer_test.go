@@ -22,8 +22,8 @@ func TestADamagedPrimaryCanBeCopied(t *testing.T) {
 	defer f.Close()
 	_, err = f.WriteAt([]byte("damage"), 8<<10+4000)
 	check(t, "damage a page", err)
-	check(t, "clone", b.Clone(ctx, nil))
-	if err := b.Clone(ctx, nil); err == nil || !strings.Contains(err.Error(), "may still have them whole") {
+	check(t, "clone", b.Clone(ctx, "", nil))
+	if err := b.Clone(ctx, "", nil); err == nil || !strings.Contains(err.Error(), "may still have them whole") {
 		t.Errorf("good data were replaced: %v", err)
 	}
 	check(t, "start", b.Start(ctx, nil))

@@ -141,7 +141,7 @@ func TestSecretsStayHidden(t *testing.T) {
 	a.sql(ctx, `CREATE TABLE t (n int)`)
 	failOver(t, ctx, a, b)
 	check(t, "rewind", a.Rewind(ctx, nil))
-	check(t, "clone", a.Clone(ctx, nil))
+	check(t, "clone", a.Clone(ctx, "", nil))
 	check(t, "start a", a.Start(ctx, nil))
 	check(t, "follow", a.Follow(ctx))
 	a.streams(ctx)

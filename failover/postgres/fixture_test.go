@@ -242,7 +242,7 @@ func pair(t *testing.T, ctx context.Context, change ...func(*Config)) (a, b *nod
 	portA, portB := freePort(t), freePort(t)
 	a, b = newNode(t, portA, portB, change...).withData(ctx), newNode(t, portB, portA, change...)
 	a.startPrimary(ctx, 1)
-	check(t, "clone", b.Clone(ctx, nil))
+	check(t, "clone", b.Clone(ctx, "", nil))
 	check(t, "start standby", b.Start(ctx, nil))
 	check(t, "follow", b.Follow(ctx))
 	check(t, "disconnect solo", a.DisconnectSolo(ctx))

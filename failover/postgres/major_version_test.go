@@ -45,7 +45,7 @@ func TestADatabaseOfAnotherMajorVersionIsNotCopied(t *testing.T) {
 	bin, copied := disguised(t, a.cfg.BinDir, other)
 	b := newNode(t, portB, portA, func(c *Config) { c.BinDir = bin })
 
-	err = b.Clone(ctx, nil)
+	err = b.Clone(ctx, "", nil)
 	if want := fmt.Sprintf("install postgresql-%d here", major); !errors.Is(err, ErrOtherMajor) || !strings.Contains(err.Error(), want) {
 		t.Errorf("clone: %v, want %q", err, want)
 	}
@@ -61,7 +61,7 @@ func TestADatabaseOfAnotherMajorVersionIsNotCopied(t *testing.T) {
 		}
 		return a.cfg.BinDir
 	}
-	check(t, "clone with what is installed", b.Clone(ctx, nil))
+	check(t, "clone with what is installed", b.Clone(ctx, "", nil))
 	check(t, "start", b.Start(ctx, nil))
 }
 
@@ -85,7 +85,7 @@ func TestDataOfAnotherMajorVersionAreReplacedByACopy(t *testing.T) {
 	check(t, "data of another version", os.WriteFile(filepath.Join(b.cfg.DataDir, "PG_VERSION"), fmt.Appendln(nil, other), 0o600))
 	b.cfg.BinDir, b.binDirGiven = old, false
 	b.installed = func(m int) string { return map[int]string{major: right, other: old}[m] }
-	check(t, "clone", b.Clone(ctx, nil))
+	check(t, "clone", b.Clone(ctx, "", nil))
 	if _, err := os.Stat(copied); err == nil {
 		t.Error("the old version's programs were to copy it")
 	}

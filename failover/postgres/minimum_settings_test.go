@@ -67,7 +67,7 @@ func TestAStandbyFollowsItsPrimarysSettings(t *testing.T) {
 	a := newNode(t, portA, portB, settingsAre(map[string]string{"max_connections": "300"})).withData(ctx)
 	b := newNode(t, portB, portA)
 	a.startPrimary(ctx, 1)
-	check(t, "clone", b.Clone(ctx, nil))
+	check(t, "clone", b.Clone(ctx, "", nil))
 	check(t, "start standby", b.Start(ctx, nil))
 	check(t, "follow", b.Follow(ctx))
 	b.streams(ctx)

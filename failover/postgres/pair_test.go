@@ -102,7 +102,7 @@ func (n *node) rejoin(ctx context.Context) string {
 	if err := n.Rewind(ctx, nil); err != nil {
 		n.t.Logf("rewind: %v", err)
 		how = "clone"
-		check(n.t, "clone", n.Clone(ctx, nil))
+		check(n.t, "clone", n.Clone(ctx, "", nil))
 	}
 	check(n.t, "start", n.Start(ctx, nil))
 	check(n.t, "follow", n.Follow(ctx))

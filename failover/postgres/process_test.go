@@ -213,7 +213,7 @@ func TestASecondServerIsRefused(t *testing.T) {
 	check(t, "new", err)
 	for name, err := range map[string]error{
 		"start": second.Start(ctx, nil), "stop": second.StopImmediate(ctx), "initdb": second.InitDB(ctx),
-		"clone": second.Clone(ctx, nil), "rewind": second.Rewind(ctx, nil),
+		"clone": second.Clone(ctx, "", nil), "rewind": second.Rewind(ctx, nil),
 	} {
 		if !errors.Is(err, ErrInUse) && !errors.Is(err, ErrExists) {
 			t.Errorf("%s: %v", name, err)

@@ -222,7 +222,7 @@ func TestAnInterruptedRewindIsRefusedAndRepairedByClone(t *testing.T) {
 
 	b.sql(ctx, fmt.Sprintf(`ALTER SYSTEM SET port = %d`, b.cfg.Port))
 	var copied bool
-	check(t, "clone", a.Clone(ctx, func(p Progress) { copied = copied || p.DoneBytes > 0 && p.DoneBytes <= p.TotalBytes }))
+	check(t, "clone", a.Clone(ctx, "", func(p Progress) { copied = copied || p.DoneBytes > 0 && p.DoneBytes <= p.TotalBytes }))
 	if !copied {
 		t.Error("the clone showed no progress")
 	}
@@ -253,7 +253,7 @@ func TestCloneForWhichThereIsNoRoomLeavesTheOldData(t *testing.T) {
 		"and 500 are free":    {Free: 1 << 40, Total: 1 << 40, FreeInodes: 500, Inodes: 12_000},
 	} {
 		b.space = func(string) (fsutil.Usage, error) { return room, nil }
-		if err := b.Clone(ctx, nil); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), "rm -r "+service.ShellQuote(b.cfg.DataDir)) || !strings.Contains(err.Error(), lacks) {
+		if err := b.Clone(ctx, "", nil); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), "rm -r "+service.ShellQuote(b.cfg.DataDir)) || !strings.Contains(err.Error(), lacks) {
 			t.Errorf("without room: %v; want %q", err, lacks)
 		}
 	}
@@ -265,7 +265,7 @@ func TestCloneForWhichThereIsNoRoomLeavesTheOldData(t *testing.T) {
 	}
 	b.fitting.Store(&programs)
 	b.space = fsutil.SpaceOf
-	check(t, "clone", b.Clone(ctx, nil))
+	check(t, "clone", b.Clone(ctx, "", nil))
 }
 
 // slowBaseBackup returns a directory of PostgreSQL's programs in which pg_basebackup takes a minute
@@ -302,7 +302,7 @@ func TestRewindAndCloneWithoutThePeerChangeNothing(t *testing.T) {
 	if err := a.Rewind(ctx, nil); !errors.Is(err, ErrRunning) {
 		t.Errorf("rewind while running: %v", err)
 	}
-	if err := a.Clone(ctx, nil); !errors.Is(err, ErrRunning) {
+	if err := a.Clone(ctx, "", nil); !errors.Is(err, ErrRunning) {
 		t.Errorf("clone while running: %v", err)
 	}
 	check(t, "stop", a.StopImmediate(ctx))
@@ -311,7 +311,7 @@ func TestRewindAndCloneWithoutThePeerChangeNothing(t *testing.T) {
 	if err := a.Rewind(ctx, nil); !errors.Is(err, ErrNoPeer) {
 		t.Errorf("rewind without a peer: %v", err)
 	}
-	if err := a.Clone(ctx, nil); err == nil {
+	if err := a.Clone(ctx, "", nil); err == nil {
 		t.Error("clone without a peer succeeded")
 	}
 	d, err := a.Inspect(ctx)
@@ -405,7 +405,7 @@ func TestACloneKeepsAllWALIfItCannotTellWhatOnlyItHas(t *testing.T) {
 	a, b := pair(t, ctx)
 	failOverWithTail(t, ctx, a, b)
 	check(t, "damage the history", os.WriteFile(filepath.Join(a.cfg.DataDir, "pg_wal", "00000002.history"), []byte("?"), 0o600))
-	check(t, "clone", a.Clone(ctx, nil))
+	check(t, "clone", a.Clone(ctx, "", nil))
 	files, err := filepath.Glob(filepath.Join(a.dir, "diverged", "*", "0000000200000000*"))
 	if err != nil || len(files) == 0 {
 		t.Errorf("kept: %q, %v", files, err)
@@ -426,7 +426,7 @@ func TestDataWhoseWALWasMovedAsideAreCopiedAnew(t *testing.T) {
 	if d, err := a.Inspect(ctx); err != nil || d.Complete {
 		t.Errorf("data without WAL: %+v, %v", d, err)
 	}
-	check(t, "clone", a.Clone(ctx, nil))
+	check(t, "clone", a.Clone(ctx, "", nil))
 	if files, err := filepath.Glob(filepath.Join(kept, "0000000200000000*")); err != nil || len(files) == 0 {
 		t.Errorf("kept: %q, %v", files, err)
 	}

@@ -225,7 +225,7 @@ func TestASlotThatLostWALIsFoundAndMadeAnew(t *testing.T) {
 		t.Errorf("check upstream: %v", err)
 	}
 	check(t, "stop b", b.StopImmediate(ctx))
-	check(t, "clone", b.Clone(ctx, nil))
+	check(t, "clone", b.Clone(ctx, "", nil))
 	check(t, "start b", b.Start(ctx, nil))
 	check(t, "check upstream", b.CheckUpstream(ctx))
 	check(t, "follow", b.Follow(ctx))

@@ -16,7 +16,7 @@ func TestCommitsDoNotWaitAfterAReloadWhileTheCheckpointerIsBusy(t *testing.T) {
 	a.startPlain(ctx)
 	a.sql(ctx, `CREATE TABLE t (n int)`)
 	check(t, "slot", a.EnsureSlot(ctx))
-	check(t, "clone", b.Clone(ctx, nil))
+	check(t, "clone", b.Clone(ctx, "", nil))
 	check(t, "start b", b.Start(ctx, nil))
 	check(t, "follow", b.Follow(ctx))
 	b.streams(ctx)

@@ -3,8 +3,6 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -130,13 +128,4 @@ func (c *commitScan) read(line string) {
 	} else if db := walDatabase.FindStringSubmatch(line); db != nil && db[1] == c.database {
 		c.inDatabase[xid] = true
 	}
-}
-
-// moveDataAside renames the stopped data directory, which is absent afterwards.
-func (s *Server) moveDataAside(to string) error {
-	if err := os.Rename(s.cfg.DataDir, to); err != nil {
-		return fmt.Errorf("set the old data directory aside: %w", err)
-	}
-	s.log.Warn("the old data directory is kept", "dir", to)
-	return syncDir(filepath.Dir(to))
 }

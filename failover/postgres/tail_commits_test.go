@@ -39,7 +39,7 @@ func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 
 	kept := a.cfg.DataDir + ".kept"
 	check(t, "stop", a.StopImmediate(ctx))
-	check(t, "clone", a.CloneKeeping(ctx, kept, nil))
+	check(t, "clone", a.Clone(ctx, kept, nil))
 	_, err = os.Stat(kept + "/pg_wal")
 	check(t, "the kept data directory", err)
 	check(t, "start", a.Start(ctx, nil))
