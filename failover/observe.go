@@ -213,7 +213,7 @@ func (a *Agent) noteStalledWrites() error {
 	if waited < writesStalledAfter || l.engine == 0 || !l.stalledSince.IsZero() && !a.pg.SoloConnected() {
 		return nil
 	}
-	l.writeTrouble = fmt.Sprintf("writes are stalled: none has completed for %v, because PostgreSQL hangs or waits for a lock",
-		waited.Round(time.Second))
+	l.writeTrouble = fmt.Sprintf("writes are stalled: none has completed for %v, "+
+		"because PostgreSQL hangs or waits for a lock", waited.Round(time.Second))
 	return errors.New(l.writeTrouble)
 }

@@ -85,7 +85,8 @@ func (a *Agent) notArmed(in *decide.Input, me, other *pb.NodeStatus, witnessApar
 	case decide.AwaitsOther(in) != "":
 		why = append(why, decide.AwaitsOther(in))
 	case !other.Reachable && in.Raft.WitnessHearsOther:
-		why = append(why, "the primary "+a.cfg.Other+" is not reachable from here, but the witness hears it: check its connection to "+a.cfg.Self)
+		why = append(why, "the primary "+a.cfg.Other+" is not reachable from here, but the witness hears it: "+
+			"check its connection to "+a.cfg.Self)
 	case !other.Reachable && witnessApart != "":
 		why = append(why, "there is no majority: the primary "+a.cfg.Other+" is not reachable from here, and failover needs the witness, "+a.cfg.Witness+": "+witnessApart+". Bring the primary back; "+lostForGood)
 	case !other.Reachable && in.Record.Paired() && !in.Record.Paused:

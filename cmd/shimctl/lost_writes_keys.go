@@ -144,7 +144,9 @@ func (k *lostKey) recover(ctx context.Context, conn grpc.ClientConnInterface, fi
 		RequestPut: &etcdserverpb.PutRequest{Key: k.Key, Value: k.Value, Lease: k.Lease},
 	}}
 	if k.deleted {
-		change.Request = &etcdserverpb.RequestOp_RequestDeleteRange{RequestDeleteRange: &etcdserverpb.DeleteRangeRequest{Key: k.Key}}
+		change.Request = &etcdserverpb.RequestOp_RequestDeleteRange{
+			RequestDeleteRange: &etcdserverpb.DeleteRangeRequest{Key: k.Key},
+		}
 	}
 	unchanged := &etcdserverpb.Compare{
 		Key: k.Key, Target: etcdserverpb.Compare_MOD,

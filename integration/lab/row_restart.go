@@ -61,7 +61,8 @@ func (t *Trial) crashWithDamagedWAL(node string, write func()) {
 	t.query(t.A, "CHECKPOINT")
 	var file string
 	var offset int64
-	at := t.query(t.A, "SELECT file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn() + 30)")
+	at := t.query(t.A, "SELECT file_name || ' ' || file_offset "+
+		"FROM pg_walfile_name_offset(pg_current_wal_insert_lsn() + 30)")
 	_, err := fmt.Sscan(at, &file, &offset)
 	t.Must(err)
 	write()
