@@ -142,7 +142,7 @@ proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler" >&2; exit 1; }
 	PATH="$(CURDIR)/$(TOOLS):$$PATH" protoc -I proto --go_out=proto --go_opt=paths=source_relative \
 		--go-grpc_out=proto --go-grpc_opt=paths=source_relative kineshim.proto alarms.proto lost_writes.proto api_servers.proto \
-		settings.proto workloads.proto shutdown.proto
+		settings.proto workloads.proto shutdown.proto backup.proto
 
 # One command builds all tools at the versions of scripts/tools/go.mod; staticcheck stands for them.
 $(TOOLS)/staticcheck: scripts/tools/go.mod scripts/tools/go.sum

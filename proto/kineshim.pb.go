@@ -2961,6 +2961,7 @@ type StatusResponse struct {
 	Warnings      []string               `protobuf:"bytes,21,rep,name=warnings,proto3" json:"warnings,omitempty"`                                // problems that need an operator, but don't prevent a failover
 	Synchronous   bool                   `protobuf:"varint,17,opt,name=synchronous,proto3" json:"synchronous,omitempty"`                         // every commit waits for the standby, even in solo mode: a forced promotion would lose nothing
 	AlarmFailures []*AlarmFailure        `protobuf:"bytes,22,rep,name=alarm_failures,json=alarmFailures,proto3" json:"alarm_failures,omitempty"` // of all reachable members; each is also in warnings
+	Backup        *BackupStatus          `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`                                    // absent if no backup is configured
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3149,6 +3150,130 @@ func (x *StatusResponse) GetAlarmFailures() []*AlarmFailure {
 	return nil
 }
 
+func (x *StatusResponse) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// BackupStatus is the same on both data nodes while they reach each other. Times are RFC 3339; "": never.
+type BackupStatus struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Destination      string                 `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"`
+	Uploader         string                 `protobuf:"bytes,2,opt,name=uploader,proto3" json:"uploader,omitempty"`                                    // the node that does the work
+	StoredRevision   int64                  `protobuf:"varint,3,opt,name=stored_revision,json=storedRevision,proto3" json:"stored_revision,omitempty"` // the newest that can be restored; 0: there is no backup yet
+	UnstoredMs       int64                  `protobuf:"varint,4,opt,name=unstored_ms,json=unstoredMs,proto3" json:"unstored_ms,omitempty"`             // age of the oldest change that isn't stored; 0: there is none
+	Verified         string                 `protobuf:"bytes,5,opt,name=verified,proto3" json:"verified,omitempty"`                                    // the last successful verification
+	VerifiedRevision int64                  `protobuf:"varint,6,opt,name=verified_revision,json=verifiedRevision,proto3" json:"verified_revision,omitempty"`
+	Snapshot         string                 `protobuf:"bytes,7,opt,name=snapshot,proto3" json:"snapshot,omitempty"`   // the newest snapshot
+	Databases        string                 `protobuf:"bytes,8,opt,name=databases,proto3" json:"databases,omitempty"` // the oldest of the application databases' newest dumps
+	Error            string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`         // why the last attempt failed; it is retried
+	Problems         []string               `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`  // what needs an operator, with the remedy; each is also in warnings
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_kineshim_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *BackupStatus) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetUploader() string {
+	if x != nil {
+		return x.Uploader
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetStoredRevision() int64 {
+	if x != nil {
+		return x.StoredRevision
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetUnstoredMs() int64 {
+	if x != nil {
+		return x.UnstoredMs
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetVerified() string {
+	if x != nil {
+		return x.Verified
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetVerifiedRevision() int64 {
+	if x != nil {
+		return x.VerifiedRevision
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetDatabases() string {
+	if x != nil {
+		return x.Databases
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
 // AlarmFailure is an alarm channel whose last delivery failed. It contains no secrets.
 type AlarmFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3164,7 +3289,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3301,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3314,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{37}
+	return file_kineshim_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -3242,7 +3367,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3379,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3392,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{38}
+	return file_kineshim_proto_rawDescGZIP(), []int{39}
 }
 
 type ReadIndexResponse struct {
@@ -3285,7 +3410,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3422,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3435,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{39}
+	return file_kineshim_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -3354,7 +3479,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3491,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3504,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{40}
+	return file_kineshim_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -3425,7 +3550,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3562,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3575,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{41}
+	return file_kineshim_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -3512,7 +3637,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3649,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3662,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{42}
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -3565,7 +3690,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3577,7 +3702,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3590,7 +3715,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -3616,7 +3741,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3628,7 +3753,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3641,7 +3766,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -3659,7 +3784,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3796,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3809,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 type TakeAuthorityRequest struct {
@@ -3696,7 +3821,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +3833,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +3846,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -3739,7 +3864,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +3876,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3889,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 type RenewAuthorityRequest struct {
@@ -3777,7 +3902,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +3914,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +3927,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -3828,7 +3953,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +3965,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +3978,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -4124,7 +4249,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\ain_sync\x18\n" +
 	" \x01(\bR\x06inSync\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\f \x01(\rR\x05level\"\x81\x05\n" +
+	"\x05level\x18\f \x01(\rR\x05level\"\xb4\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -4149,7 +4274,21 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05level\x18\x14 \x01(\rR\x05level\x12\x1a\n" +
 	"\bwarnings\x18\x15 \x03(\tR\bwarnings\x12 \n" +
 	"\vsynchronous\x18\x11 \x01(\bR\vsynchronous\x12@\n" +
-	"\x0ealarm_failures\x18\x16 \x03(\v2\x19.kineshim.v1.AlarmFailureR\ralarmFailures\"\x94\x01\n" +
+	"\x0ealarm_failures\x18\x16 \x03(\v2\x19.kineshim.v1.AlarmFailureR\ralarmFailures\x121\n" +
+	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\"\xcb\x02\n" +
+	"\fBackupStatus\x12 \n" +
+	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
+	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
+	"\x0fstored_revision\x18\x03 \x01(\x03R\x0estoredRevision\x12\x1f\n" +
+	"\vunstored_ms\x18\x04 \x01(\x03R\n" +
+	"unstoredMs\x12\x1a\n" +
+	"\bverified\x18\x05 \x01(\tR\bverified\x12+\n" +
+	"\x11verified_revision\x18\x06 \x01(\x03R\x10verifiedRevision\x12\x1a\n" +
+	"\bsnapshot\x18\a \x01(\tR\bsnapshot\x12\x1c\n" +
+	"\tdatabases\x18\b \x01(\tR\tdatabases\x12\x14\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x12\x1a\n" +
+	"\bproblems\x18\n" +
+	" \x03(\tR\bproblems\"\x94\x01\n" +
 	"\fAlarmFailure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +
@@ -4241,7 +4380,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -4280,19 +4419,20 @@ var file_kineshim_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 34: kineshim.v1.StatusRequest
 	(*NodeStatus)(nil),              // 35: kineshim.v1.NodeStatus
 	(*StatusResponse)(nil),          // 36: kineshim.v1.StatusResponse
-	(*AlarmFailure)(nil),            // 37: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 38: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 39: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 40: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 41: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 42: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 43: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 44: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 45: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 46: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 47: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 48: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 49: kineshim.v1.RenewAuthorityResponse
+	(*BackupStatus)(nil),            // 37: kineshim.v1.BackupStatus
+	(*AlarmFailure)(nil),            // 38: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 39: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 40: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 41: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 42: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 43: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 44: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 45: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 46: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 47: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 48: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 49: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 50: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -4305,64 +4445,65 @@ var file_kineshim_proto_depIdxs = []int32{
 	30, // 7: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
 	1,  // 8: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
 	35, // 9: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	37, // 10: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	42, // 11: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	43, // 12: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 13: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	5,  // 14: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	7,  // 15: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	11, // 16: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	13, // 17: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	15, // 18: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 19: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	17, // 20: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	38, // 21: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	40, // 22: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	34, // 23: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	7,  // 24: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	9,  // 25: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	11, // 26: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	13, // 27: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	15, // 28: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	19, // 29: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	21, // 30: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	23, // 31: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	27, // 32: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	29, // 33: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	32, // 34: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	46, // 35: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	44, // 36: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	48, // 37: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 38: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	6,  // 39: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	8,  // 40: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	12, // 41: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	14, // 42: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	16, // 43: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 44: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	18, // 45: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	39, // 46: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	41, // 47: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	36, // 48: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	8,  // 49: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	10, // 50: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	12, // 51: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	14, // 52: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	16, // 53: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	20, // 54: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	22, // 55: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	24, // 56: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	28, // 57: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	31, // 58: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	33, // 59: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	47, // 60: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	45, // 61: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	49, // 62: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	38, // [38:63] is the sub-list for method output_type
-	13, // [13:38] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	38, // 10: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	37, // 11: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	43, // 12: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	44, // 13: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 14: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	5,  // 15: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	7,  // 16: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	11, // 17: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	13, // 18: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	15, // 19: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 20: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	17, // 21: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	39, // 22: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	41, // 23: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	34, // 24: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	7,  // 25: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	9,  // 26: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	11, // 27: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	13, // 28: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	15, // 29: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	19, // 30: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	21, // 31: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	23, // 32: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	27, // 33: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	29, // 34: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	32, // 35: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	47, // 36: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	45, // 37: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	49, // 38: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 39: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	6,  // 40: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	8,  // 41: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	12, // 42: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	14, // 43: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	16, // 44: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 45: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	18, // 46: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	40, // 47: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	42, // 48: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	36, // 49: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	8,  // 50: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	10, // 51: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	12, // 52: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	14, // 53: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	16, // 54: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	20, // 55: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	22, // 56: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	24, // 57: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	28, // 58: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	31, // 59: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	33, // 60: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	48, // 61: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	46, // 62: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	50, // 63: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	39, // [39:64] is the sub-list for method output_type
+	14, // [14:39] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -4376,7 +4517,7 @@ func file_kineshim_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

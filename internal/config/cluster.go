@@ -20,7 +20,9 @@ import (
 const AlarmsSection = "alarms"
 
 // ClusterSections are the top-level keys that can be set for all members at once.
-var ClusterSections = []string{AlarmsSection, "vips", "vip_etcd", "apiserver", "applications"}
+var ClusterSections = []string{
+	AlarmsSection, "vips", "vip_etcd", "apiserver", "applications", BackupSection, BackupKeySection,
+}
 
 // machineKey matches the keys in those sections that only a machine's own file can set. Programs,
 // so that no member can make another one run something; and files that belong to the local k3s.
@@ -153,6 +155,7 @@ func (s *Sections) Override(file Node) Node {
 	n.setAPIServerDefaults()
 	n.Applications.Databases = slices.Clone(n.Applications.Databases)
 	n.Applications.setDefaults()
+	n.Backup.setDefaults()
 	return n
 }
 

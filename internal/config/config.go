@@ -59,6 +59,9 @@ type Node struct {
 	Limits       Limits       `yaml:"limits,omitempty"`
 	Alarms       Alarms       `yaml:"alarms,omitempty"`
 	Log          Log          `yaml:"log"`
+	Backup       Backup       `yaml:"backup,omitempty"`
+	// BackupKeyFile has the servers' key for backups.
+	BackupKeyFile string `yaml:"backup_key_file,omitempty"`
 
 	// enrolled means that Members is complete.
 	enrolled bool
@@ -245,6 +248,7 @@ func (n *Node) setDefaults() {
 	n.setAPIServerDefaults()
 	n.Applications.setDefaults()
 	n.Workloads.setDefaults()
+	n.Backup.setDefaults()
 	for i := range n.VIPs {
 		setDuration(&n.VIPs[i].HookTimeout, DefaultHookTimeout)
 	}

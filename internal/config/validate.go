@@ -49,6 +49,7 @@ func (n *Node) Validate() error {
 	m.apiServer(n.APIServer)
 	m.applications(n)
 	m.workloads(n)
+	m.backup(n)
 	m.listeners(n)
 	m.timing(n.Timing)
 	m.alarms(n.Alarms)

@@ -147,7 +147,7 @@ func (s Snapshot) override(file config.Node, validate func(config.Node) error) (
 		}
 	}
 	// Sections depend on each other, as applications.port does on vips, so try every combination,
-	// starting with all. There are at most 32.
+	// starting with all. There are at most 128.
 	best, chosen := file, uint(0)
 	var why error
 	for set := uint(1)<<len(usable) - 1; set > 0; set-- {

@@ -1,0 +1,44 @@
+// Package store is the contract between backups and the places that keep them. Each subpackage
+// implements it for one kind of destination.
+package store
+
+import (
+	"context"
+	"errors"
+	"io"
+)
+
+// Marker is the object that setup creates at the top of a destination. A directory without it is
+// probably an empty mount point, so stores with directories refuse to put any other object there.
+const Marker = "kineshim-backup.json"
+
+var (
+	// ErrNotFound is wrapped by Get's error for an object that doesn't exist.
+	ErrNotFound = errors.New("the object doesn't exist")
+	// ErrNoMarker is wrapped by errors about a destination that lacks Marker.
+	ErrNoMarker = errors.New(Marker + " is missing")
+)
+
+// Object is an entry of a listing.
+type Object struct {
+	Name string
+	Size int64
+}
+
+// Store holds objects that are written once. A name is "FILE" or "FOLDER/FILE".
+//
+// It is safe for concurrent use. Every call, and every read of a result, returns soon after its
+// context is done, even if the destination hangs. Errors never contain credentials.
+type Store interface {
+	// Put stores an object durably. After an error or a crash, the object is either complete or absent.
+	// Memory use doesn't depend on its size.
+	Put(ctx context.Context, name string, content io.ReaderAt, size int64) error
+	// Get opens an object. ErrNotFound comes from Get itself, never from a read.
+	Get(ctx context.Context, name string) (io.ReadCloser, error)
+	// List returns all complete objects, in any order, including those that aren't ours.
+	List(ctx context.Context) ([]Object, error)
+	// Delete removes an object. One that doesn't exist is no error.
+	Delete(ctx context.Context, name string) error
+	// Close releases connections.
+	Close() error
+}
