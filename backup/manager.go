@@ -1,10 +1,224 @@
-// Package backup keeps a continuous, encrypted backup of the datastore at another place.
+// Package backup keeps a continuous, encrypted backup of the datastore at another place. See
+// DESIGN.md.
 package backup
 
-import pb "kineshim/proto"
+import (
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
 
-// Manager runs on both data nodes.
-type Manager struct{}
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-// Status returns nil if no backup is configured. It doesn't block, and the result is the caller's.
-func (m *Manager) Status() *pb.BackupStatus { return nil }
+	"kineshim/backup/archive"
+	"kineshim/backup/catalog"
+	"kineshim/backup/journal"
+	"kineshim/internal/config"
+	"kineshim/internal/timers"
+	"kineshim/kineshim/snapshot"
+	pb "kineshim/proto"
+)
+
+const (
+	// maxTick is how precisely the time of a change is known.
+	maxTick = time.Second
+	// followerDelay is how old changes must be before the node that doesn't upload reads them. By then
+	// a busy cluster has stored them, and Kubernetes hasn't compacted them.
+	followerDelay = 90 * time.Second
+	// readTimeout limits filling the journal, so that times continue to be recorded.
+	readTimeout = 10 * time.Second
+)
+
+// Data is one history of the datastore; see export.Reader.
+type Data interface {
+	journal.Source
+	Lineage() int64
+	Snapshot() (_ *snapshot.Content, release func(), _ error)
+	Access() (*snapshot.Access, error)
+}
+
+// Databases are the application databases; see appdump.Databases.
+type Databases interface {
+	Dump(ctx context.Context, name string, to io.Writer) error
+	Restore(ctx context.Context, name string, from io.Reader) error
+}
+
+// Config connects a Manager to its node. All fields are required.
+type Config struct {
+	Node, Other, Cluster, DataDir string
+	// Settings returns the configuration that is in effect.
+	Settings func() config.Node
+	// Data returns false while the node has none.
+	Data    func() (Data, bool)
+	Primary func() bool
+	Leases  etcdserverpb.LeaseClient
+	Peer    pb.BackupPeerClient
+	// Describe returns the content of a config object, and a problem for the operator if that isn't
+	// enough to start k3s.
+	Describe  func(context.Context) (_ archive.Config, problem string, _ error)
+	Databases Databases
+	Log       *slog.Logger
+}
+
+// Manager runs on both data nodes, and uploads on one of them. It is safe for concurrent use.
+type Manager struct {
+	Config
+	// wake cuts the pause after a failure short.
+	wake chan struct{}
+
+	mu sync.Mutex // guards the fields below
+	// job is nil unless a backup is configured and the data is loaded.
+	job *job
+	// session is nil unless this node uploads and has listed the destination.
+	session   *session
+	uploading bool
+	peer      peerState
+	health    health
+}
+
+// job is a history, and where it is backed up. If either changes, it is replaced.
+type job struct {
+	settings config.Backup
+	keyFile  string
+	data     Data
+	history  catalog.History
+	journal  *journal.Journal
+	began    time.Time
+	// stored is this cluster's part of the last listing, with later uploads, and chain is what restores
+	// the newest moment. The manager's mu guards both, and they are replaced, never modified.
+	stored, chain catalog.Catalog
+}
+
+// New returns a manager. Call Run once.
+func New(c Config) *Manager { return &Manager{Config: c, wake: make(chan struct{}, 1)} }
+
+// Run runs until ctx is canceled.
+func (m *Manager) Run(ctx context.Context) {
+	var polling sync.WaitGroup
+	defer polling.Wait()
+	polling.Go(func() { m.pollPeer(ctx) })
+	var running *job
+	stop := func() {}
+	defer func() { stop() }()
+	for {
+		j, upload := m.plan(time.Now())
+		wanted := j
+		if !upload {
+			wanted = nil
+		}
+		if wanted != running {
+			stop()
+			running, stop = wanted, m.startUploading(ctx, wanted)
+		}
+		if j != nil {
+			m.record(ctx, j, upload)
+		}
+		if !timers.Sleep(ctx, timers.Align(tick(m.Settings().Backup))) {
+			return
+		}
+	}
+}
+
+// tick is how often the journal is read.
+func tick(b config.Backup) time.Duration {
+	if b.To == "" {
+		return maxTick
+	}
+	return min(maxTick, b.Interval/5)
+}
+
+// uploadAfter is how long a change waits for others. It is noticed a tick late, and so is the end
+// of the wait. That leaves a quarter of the interval for the upload.
+func uploadAfter(b config.Backup) time.Duration { return b.Interval*3/4 - 2*tick(b) }
+
+// plan returns the current job, and whether this node should upload.
+func (m *Manager) plan(now time.Time) (*job, bool) {
+	cfg := m.Settings()
+	data, loaded := m.Data()
+	primary := m.Primary()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch old := m.job; {
+	case cfg.Backup.To == "" || cfg.BackupKeyFile == "" || !loaded:
+		m.job = nil
+	case old == nil || old.data != data || old.settings != cfg.Backup || old.keyFile != cfg.BackupKeyFile:
+		revision, _ := data.Position()
+		m.job = &job{
+			settings: cfg.Backup, keyFile: cfg.BackupKeyFile, data: data, began: now,
+			history: catalog.HistoryOf(m.Cluster, data.Lineage()), journal: journal.New(revision, now),
+		}
+		if m.health = (health{}); old != nil && old.data == data {
+			m.job.journal = old.journal
+		}
+	}
+	m.uploading = m.job != nil && shouldUpload(m.report(now, primary), m.peer.recent(now), m.Node < m.Other,
+		now.Sub(m.job.began) < settleTime(m.job.settings))
+	return m.job, m.uploading
+}
+
+// record fills the journal, and discards what the other node has stored.
+func (m *Manager) record(ctx context.Context, j *job, uploading bool) {
+	j.journal.Mark(j.data, time.Now)
+	until := time.Now()
+	if !uploading {
+		until = until.Add(-followerDelay)
+	}
+	if peer := m.peerFor(j); peer != nil {
+		j.journal.Trim(peer.GetShipped())
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	err := j.journal.Read(ctx, j.data, until)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.health.read.set(err, time.Now())
+}
+
+// startUploading runs sessions for a job until stop is called. For nil, it does nothing.
+func (m *Manager) startUploading(ctx context.Context, j *job) (stop func()) {
+	if j == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var done sync.WaitGroup
+	done.Go(func() {
+		m.Log.Info("this node uploads the backup", "to", j.settings.To, "history", j.history)
+		for {
+			err := m.runSession(ctx, j)
+			if ctx.Err() != nil {
+				return
+			}
+			select {
+			case <-time.After(m.failed(j, err)):
+			case <-m.wake:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() { cancel(); done.Wait() }
+}
+
+// Each retry lists the destination, which some providers bill, so the pauses grow with the outage.
+const (
+	maxRetryPause = 5 * time.Minute
+	// maxSparePause applies while the other node does the work.
+	maxSparePause = 30 * time.Minute
+)
+
+// failed records why a session has ended, and returns the pause before the next one.
+func (m *Manager) failed(j *job, err error) time.Duration {
+	now := time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.health.upload.err == nil {
+		m.Log.Warn("backup failed; retrying", "to", j.settings.To, "error", err)
+	}
+	m.health.upload.set(err, now)
+	outage := now.Sub(m.health.upload.since)
+	if m.peer.recent(now).GetAble() {
+		return max(tick(j.settings), min(outage, maxSparePause))
+	}
+	return max(tick(j.settings), min(outage/10, maxRetryPause))
+}

@@ -406,14 +406,13 @@ func (*BackupReportRequest) Descriptor() ([]byte, []int) {
 
 type BackupReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Status        *BackupStatus          `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`   // as this node alone sees it; absent if it has no backup configured
-	History       string                 `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"` // "" while its replica isn't loaded
-	Revision      int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	Rank          uint32                 `protobuf:"varint,4,opt,name=rank,proto3" json:"rank,omitempty"` // of two nodes that are able, the one with the higher rank uploads
-	Able          bool                   `protobuf:"varint,5,opt,name=able,proto3" json:"able,omitempty"` // it can read its data, and its last attempt to upload didn't fail
-	Uploading     bool                   `protobuf:"varint,6,opt,name=uploading,proto3" json:"uploading,omitempty"`
-	JournalAfter  int64                  `protobuf:"varint,7,opt,name=journal_after,json=journalAfter,proto3" json:"journal_after,omitempty"` // it could upload the changes after this revision
-	Shipped       int64                  `protobuf:"varint,8,opt,name=shipped,proto3" json:"shipped,omitempty"`                               // the changes up to this revision are stored
+	Status        *BackupStatus          `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"` // as this node alone sees it; absent if it has no backup configured
+	Revision      int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Rank          uint32                 `protobuf:"varint,3,opt,name=rank,proto3" json:"rank,omitempty"` // of two nodes that are able, the one with the higher rank uploads
+	Able          bool                   `protobuf:"varint,4,opt,name=able,proto3" json:"able,omitempty"` // it can read its data, and its last attempt to upload didn't fail
+	Uploading     bool                   `protobuf:"varint,5,opt,name=uploading,proto3" json:"uploading,omitempty"`
+	JournalAfter  int64                  `protobuf:"varint,6,opt,name=journal_after,json=journalAfter,proto3" json:"journal_after,omitempty"` // it could upload the changes after this revision
+	Shipped       int64                  `protobuf:"varint,7,opt,name=shipped,proto3" json:"shipped,omitempty"`                               // the changes up to this revision are stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,13 +452,6 @@ func (x *BackupReport) GetStatus() *BackupStatus {
 		return x.Status
 	}
 	return nil
-}
-
-func (x *BackupReport) GetHistory() string {
-	if x != nil {
-		return x.History
-	}
-	return ""
 }
 
 func (x *BackupReport) GetRevision() int64 {
@@ -530,16 +522,15 @@ const file_backup_proto_rawDesc = "" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\"\x19\n" +
 	"\x17RestoreDatabaseResponse\"\x15\n" +
-	"\x13BackupReportRequest\"\xfc\x01\n" +
+	"\x13BackupReportRequest\"\xe2\x01\n" +
 	"\fBackupReport\x121\n" +
-	"\x06status\x18\x01 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06status\x12\x18\n" +
-	"\ahistory\x18\x02 \x01(\tR\ahistory\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
-	"\x04rank\x18\x04 \x01(\rR\x04rank\x12\x12\n" +
-	"\x04able\x18\x05 \x01(\bR\x04able\x12\x1c\n" +
-	"\tuploading\x18\x06 \x01(\bR\tuploading\x12#\n" +
-	"\rjournal_after\x18\a \x01(\x03R\fjournalAfter\x12\x18\n" +
-	"\ashipped\x18\b \x01(\x03R\ashipped2\xfd\x01\n" +
+	"\x06status\x18\x01 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06status\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +
+	"\x04rank\x18\x03 \x01(\rR\x04rank\x12\x12\n" +
+	"\x04able\x18\x04 \x01(\bR\x04able\x12\x1c\n" +
+	"\tuploading\x18\x05 \x01(\bR\tuploading\x12#\n" +
+	"\rjournal_after\x18\x06 \x01(\x03R\fjournalAfter\x12\x18\n" +
+	"\ashipped\x18\a \x01(\x03R\ashipped2\xfd\x01\n" +
 	"\rBackupControl\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12^\n" +

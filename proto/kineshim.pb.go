@@ -3170,6 +3170,7 @@ type BackupStatus struct {
 	Databases        string                 `protobuf:"bytes,8,opt,name=databases,proto3" json:"databases,omitempty"` // the oldest of the application databases' newest dumps
 	Error            string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`         // why the last attempt failed; it is retried
 	Problems         []string               `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`  // what needs an operator, with the remedy; each is also in warnings
+	History          string                 `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`    // the folder that is being written; "" while the data isn't loaded
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3272,6 +3273,13 @@ func (x *BackupStatus) GetProblems() []string {
 		return x.Problems
 	}
 	return nil
+}
+
+func (x *BackupStatus) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
 }
 
 // AlarmFailure is an alarm channel whose last delivery failed. It contains no secrets.
@@ -4275,7 +4283,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\bwarnings\x18\x15 \x03(\tR\bwarnings\x12 \n" +
 	"\vsynchronous\x18\x11 \x01(\bR\vsynchronous\x12@\n" +
 	"\x0ealarm_failures\x18\x16 \x03(\v2\x19.kineshim.v1.AlarmFailureR\ralarmFailures\x121\n" +
-	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\"\xcb\x02\n" +
+	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\"\xe5\x02\n" +
 	"\fBackupStatus\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
 	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
@@ -4288,7 +4296,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tdatabases\x18\b \x01(\tR\tdatabases\x12\x14\n" +
 	"\x05error\x18\t \x01(\tR\x05error\x12\x1a\n" +
 	"\bproblems\x18\n" +
-	" \x03(\tR\bproblems\"\x94\x01\n" +
+	" \x03(\tR\bproblems\x12\x18\n" +
+	"\ahistory\x18\v \x01(\tR\ahistory\"\x94\x01\n" +
 	"\fAlarmFailure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +

@@ -281,6 +281,9 @@ func decodeLease(b []byte) (Lease, bool) {
 	return l, f.over()
 }
 
+// AppendRow appends what DecodeRow decodes.
+func AppendRow(b []byte, r Row) []byte { return append(r.appendHead(b), r.Value...) }
+
 // DecodeRow decodes a row's payload, found at a Record's Offset. The row's value is part of b. ok
 // is false if b isn't a row.
 func DecodeRow(b []byte) (r Row, ok bool) {

@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/version"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/mvcc"
+	"kineshim/kineshim/native/export"
 	"kineshim/kineshim/native/maintenance"
 	"kineshim/kineshim/native/sequencer"
 	"kineshim/kineshim/snapshot"
@@ -118,11 +119,7 @@ func (m *Manager) snapshotPoint(ctx context.Context) (snapshotPoint, error) {
 	slices.SortFunc(c.leases, func(a, b snapshot.Lease) int { return cmp.Compare(a.ID, b.ID) })
 	c.header.Leases = int64(len(c.leases))
 	c.header.Keys = m.Keys.Index.Count(mvcc.Span{Open: true}, c.header.Revision)
-	if access.Empty() {
-		return c, nil
-	}
-	c.header.Access = &snapshot.Access{Enabled: access.Enabled(), Revision: access.Revision()}
-	c.header.Access.Users, c.header.Access.Roles, err = access.Export()
+	c.header.Access, err = export.Access(access)
 	return c, err
 }
 
@@ -130,7 +127,7 @@ func (m *Manager) writeSnapshot(ctx context.Context, out *blobWriter, c snapshot
 	source := etcddb.Source{
 		Header: c.header, Leases: c.leases,
 		Sizes: func(ctx context.Context, yield func(snapshot.Row, int) error) error {
-			return m.byRevision(ctx, c, out.heartbeat, func(i mvcc.Item, n int) error { return yield(snapshotRow(i, nil), n) })
+			return m.byRevision(ctx, c, out.heartbeat, func(i mvcc.Item, n int) error { return yield(export.Row(i, nil), n) })
 		},
 		Rows: func(ctx context.Context, yield func(snapshot.Row) error) error {
 			return m.withValues(ctx, c, out, yield)
@@ -148,10 +145,6 @@ func (m *Manager) writeSnapshot(ctx context.Context, out *blobWriter, c snapshot
 		return err // without the checksum, what has been sent is invalid
 	}
 	return out.end()
-}
-
-func snapshotRow(i mvcc.Item, value []byte) snapshot.Row {
-	return snapshot.Row{Key: i.Key, Value: value, Create: i.Create, Mod: i.Mod, Version: i.Version, Lease: i.Lease}
 }
 
 // byRevision calls f with each key that exists at the snapshot's revision and with the length of
@@ -196,7 +189,7 @@ func (m *Manager) withValues(ctx context.Context, c snapshotPoint, out *blobWrit
 			return m.Keys.Table().Fail(ctx, err)
 		}
 		for _, i := range chunk {
-			if err := f(snapshotRow(i, values[i.ID])); err != nil {
+			if err := f(export.Row(i, values[i.ID])); err != nil {
 				return err
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/native"
+	"kineshim/kineshim/native/export"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/native/kv"
 	"kineshim/kineshim/native/maintenance"
@@ -236,6 +237,12 @@ func (r *Replica) Compacted() (revision int64, ok bool) {
 		return k.Compacted(), true
 	}
 	return 0, false
+}
+
+// Export returns a reader of the replica's present history; ok is false if it isn't loaded.
+func (r *Replica) Export() (_ export.Reader, ok bool) {
+	k := r.keys.Load()
+	return export.Reader{Keys: k}, k != nil && k.Lineage.Load() != 0
 }
 
 // Watch serves one stream of watches.

@@ -1,0 +1,108 @@
+package catalog
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	day  = 24 * time.Hour
+	week = 7 * day
+)
+
+// Policy is config.Keep. Periods without a backup don't count, so neither a long outage nor a clock
+// that jumps ahead expires everything.
+type Policy struct{ Hours, Days, Weeks int }
+
+// Expired returns the objects of the current history's cluster that no kept moment needs, the
+// newest first: deleting them in that order never leaves changes without their predecessor.
+// Nothing expires until the current history has been verified.
+func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
+	all := c.OfCluster(current.Cluster())
+	dated := all.Until(now) // the others have false dates, and must not displace anything
+	verified := dated.In(current).Of(Verified)
+	if len(verified) == 0 {
+		return nil
+	}
+	keep := kept{}
+	keep.add(verified.Newest())
+	keep.from(all.In(current), verified.Newest().After)
+
+	data := dated.Where(Entry.isData)
+	since := data.startOfLast(p.Hours+1, time.Hour) // the newest hour is incomplete
+	before := data.Where(func(e Entry) bool { return e.Time.Before(since) })
+	for _, h := range dated.Histories() {
+		if data.In(h).Newest().Time.Before(since) && h != before.Newest().History {
+			continue
+		}
+		var base int64
+		if older := before.In(h).Snapshots(); len(older) > 0 {
+			base = older[0].Through
+		}
+		keep.from(all.In(h), base)
+	}
+	keep.onePerPeriod(dated.Of(Snapshot), p)
+	for _, name := range dated.Databases() {
+		keep.onePerPeriod(dated.Dumps(name), p)
+	}
+	for _, s := range all.Of(Snapshot) {
+		if config, ok := dated.ConfigAt(s.History, s.Time); ok && keep[s.Name()] {
+			keep.add(config)
+		}
+		if config, ok := dated.ConfigAt(s.History, since); ok && keep[s.Name()] {
+			keep.add(config)
+		}
+	}
+	expired := dated.Where(func(e Entry) bool {
+		return !keep[e.Name()] && (e.Time.Before(since) || e.Kind == Verified)
+	})
+	slices.SortFunc(expired, func(a, b Entry) int { return byTime(b, a) })
+	return expired
+}
+
+// startOfLast returns when the last n periods that have entries begin; the zero time if there are
+// fewer.
+func (c Catalog) startOfLast(n int, period time.Duration) time.Time {
+	starts := map[time.Time]bool{}
+	for _, e := range c {
+		starts[e.Time.UTC().Truncate(period)] = true
+	}
+	if len(starts) < n {
+		return time.Time{}
+	}
+	return slices.SortedFunc(maps.Keys(starts), time.Time.Compare)[len(starts)-n]
+}
+
+// kept is a set of names.
+type kept map[string]bool
+
+func (k kept) add(e Entry) { k[e.Name()] = true }
+
+// from keeps every moment of a history from the snapshot at a revision on.
+func (k kept) from(history Catalog, revision int64) {
+	for _, e := range history {
+		if e.Kind == Snapshot && e.Through >= revision || e.Kind == Changes && e.Through > revision {
+			k.add(e)
+		}
+	}
+}
+
+// onePerPeriod keeps each history's newest entry of the last days and weeks.
+func (k kept) onePerPeriod(c Catalog, p Policy) {
+	type slot struct {
+		history History
+		start   time.Time
+	}
+	for period, n := range map[time.Duration]int{day: p.Days, week: p.Weeks} {
+		since, newest := c.startOfLast(n, period), map[slot]Entry{}
+		for _, e := range slices.SortedFunc(slices.Values(c), byTime) {
+			if !e.Time.Before(since) {
+				newest[slot{e.History, e.Time.UTC().Truncate(period)}] = e
+			}
+		}
+		for _, e := range newest {
+			k.add(e)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"kineshim/backup/catalog"
+	"kineshim/internal/config"
+	"kineshim/internal/timers"
+	pb "kineshim/proto"
+)
+
+// The ranks of BackupReport.
+const (
+	// rankDetached is a node whose data may be outdated. It only uploads the changes that it has.
+	rankDetached = iota
+	rankPrimary
+	rankStandby
+)
+
+const (
+	maxPoll = 2 * time.Second
+	// peerTimeout is how long the other node may take to answer before this one does its work.
+	peerTimeout = 2 * time.Second
+	// lagTimeout is how long a standby may be behind, or unable to read, before it steps down.
+	lagTimeout = 3 * time.Second
+)
+
+func poll(b config.Backup) time.Duration { return 2 * tick(b) }
+
+// settleTime is enough for the nodes to learn of each other's new job.
+func settleTime(b config.Backup) time.Duration { return 2 * poll(b) }
+
+// shouldUpload decides which node uploads. Both may for a while: they only upload confirmed
+// writes, under different names. peer is nil if the other node is unreachable.
+func shouldUpload(own, peer *pb.BackupReport, winsTie, settling bool) bool {
+	switch {
+	case settling && own.GetRank() != rankStandby && peer != nil && !peer.GetAble():
+		return own.GetUploading()
+	case !peer.GetAble():
+		return true
+	case own.GetRank() != peer.GetRank():
+		return own.GetRank() > peer.GetRank()
+	case own.GetUploading() != peer.GetUploading():
+		return own.GetUploading()
+	}
+	return winsTie
+}
+
+// peerState is the outcome of asking the other node.
+type peerState struct {
+	// report is nil if the last call failed.
+	report *pb.BackupReport
+	at     time.Time
+	// caughtUp is the time of the last report whose revision this node has reached since.
+	caughtUp time.Time
+}
+
+func (p peerState) recent(now time.Time) *pb.BackupReport {
+	if now.Sub(p.at) > maxPoll+2*peerTimeout {
+		return nil
+	}
+	return p.report
+}
+
+// peerFor returns the other node's report if it is about the same history and destination.
+func (m *Manager) peerFor(j *job) *pb.BackupReport {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r := m.peer.recent(time.Now()); j.sharedWith(r) {
+		return r
+	}
+	return nil
+}
+
+func (j *job) sharedWith(r *pb.BackupReport) bool {
+	return r.GetStatus().GetHistory() == string(j.history) && r.GetStatus().GetDestination() == j.settings.To
+}
+
+func (m *Manager) pollPeer(ctx context.Context) {
+	for ; ctx.Err() == nil; timers.Sleep(ctx, timers.Align(poll(m.Settings().Backup))) {
+		if m.Settings().Backup.To == "" {
+			continue
+		}
+		call, cancel := context.WithTimeout(ctx, peerTimeout)
+		report, err := m.Peer.Report(call, &pb.BackupReportRequest{})
+		cancel()
+		if err != nil {
+			m.Log.Debug("can't get the other node's backup status", "error", err)
+		}
+		m.mu.Lock()
+		next := peerState{report: report, at: time.Now(), caughtUp: m.peer.caughtUp}
+		if j := m.job; j != nil {
+			revision, _ := j.data.Position()
+			for _, p := range []peerState{m.peer, next} {
+				if j.sharedWith(p.report) && revision >= p.report.GetRevision() {
+					next.caughtUp = p.at
+				}
+			}
+		}
+		m.peer = next
+		m.mu.Unlock()
+	}
+}
+
+// report describes this node for the other one. The caller holds mu.
+func (m *Manager) report(now time.Time, primary bool) *pb.BackupReport {
+	r := &pb.BackupReport{Status: m.ownStatus(now), Uploading: m.uploading}
+	j := m.job
+	if j == nil {
+		return r
+	}
+	r.Revision, _ = j.data.Position()
+	r.Able = m.health.upload.err == nil && !m.health.read.lasts(lagTimeout, now)
+	r.JournalAfter, r.Shipped = j.journal.State(0).After, j.shipped()
+	peer := m.peer.recent(now)
+	switch {
+	case primary:
+		r.Rank = rankPrimary
+	case j.sharedWith(peer) && peer.GetRank() == rankPrimary && m.peer.at.Sub(m.peer.caughtUp) < lagTimeout+maxPoll:
+		r.Rank = rankStandby
+	}
+	return r
+}
+
+// shipped is the revision up to which no journal is needed anymore. A snapshot doesn't replace the
+// changes before it. The caller holds the manager's mu.
+func (j *job) shipped() (revision int64) {
+	for _, e := range j.stored {
+		if e.History == j.history && e.Kind == catalog.Changes {
+			revision = max(revision, e.Through)
+		}
+	}
+	end := j.chain.Last().Through
+	return min(cmp.Or(revision, end), end)
+}
+
+// isCurrent reports whether this node has the cluster's newest data.
+func (m *Manager) isCurrent() bool {
+	primary := m.Primary()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.report(time.Now(), primary).GetRank() != rankDetached
+}
