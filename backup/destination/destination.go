@@ -4,8 +4,11 @@ package destination
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
 
 	"kineshim/backup/store"
+	"kineshim/backup/store/dirstore"
 	"kineshim/internal/config"
 )
 
@@ -26,7 +29,45 @@ type Options struct {
 }
 
 // Read reads the files that the configuration names.
-func Read(c config.Backup) (Options, error) { return Options{}, errors.ErrUnsupported }
+func Read(c config.Backup) (Options, error) {
+	o := Options{
+		To: c.To, Endpoint: c.Endpoint, Region: c.Region,
+		PathStyle: c.PathStyle, SignedPayload: c.SignedPayload, HostKey: c.HostKey,
+	}
+	var err error
+	if c.CredentialsFile != "" {
+		if o.Credentials, err = os.ReadFile(c.CredentialsFile); err != nil {
+			// The path isn't quoted: someone may have put the secret itself there.
+			return Options{}, fmt.Errorf("read the credentials file (backup.credentials_file): %w", errors.Unwrap(err))
+		}
+	}
+	if c.CAFile != "" {
+		if o.CA, err = os.ReadFile(c.CAFile); err != nil {
+			return Options{}, fmt.Errorf("read the CA file (backup.ca_file): %w", err)
+		}
+	}
+	return o, nil
+}
 
-// Open returns the store. Its calls fail if they make no progress for a while.
-func Open(ctx context.Context, o Options) (store.Store, error) { return nil, errors.ErrUnsupported }
+// Open returns the store, without accessing the destination. Its calls fail if they make no progress
+// for a while.
+func Open(_ context.Context, o Options) (store.Store, error) {
+	u, err := config.BackupURL(o.To)
+	if err != nil {
+		return nil, fmt.Errorf("the destination %w", err)
+	}
+	if o.Versions && u.Scheme != config.SchemeS3 {
+		return nil, errors.New("only s3:// destinations have versions")
+	}
+	var s store.Store
+	switch u.Scheme {
+	case config.SchemeDirectory:
+		s = dirstore.New(u.Path)
+	default:
+		err = errors.ErrUnsupported
+	}
+	if err != nil {
+		return nil, err
+	}
+	return stallGuard{s}, nil
+}

@@ -1,0 +1,119 @@
+package filestore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"strings"
+	"time"
+
+	"kineshim/backup/store"
+)
+
+const (
+	// tempPrefix starts the names of incomplete files. They are all in the top directory.
+	tempPrefix = ".kineshim-tmp-"
+	// tempLifetime is far longer than any writer pauses, and than clocks usually differ.
+	tempLifetime = 24 * time.Hour
+)
+
+// tree has the blocking operations on a destination.
+type tree struct {
+	FS
+	root string
+}
+
+func (t tree) path(name string) string { return path.Join(t.root, name) }
+
+func (t tree) checkMarker() error {
+	_, err := t.Stat(t.path(store.Marker))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w in %s: check that it is mounted, or run shimctl backup setup if it is new",
+			store.ErrNoMarker, t.root)
+	}
+	return err
+}
+
+// get copies an object to w, after a call of opened.
+func (t tree) get(name string, w io.Writer, opened func()) error {
+	info, err := t.Stat(t.path(name))
+	var f io.ReadCloser
+	if err == nil {
+		f, err = t.Open(t.path(name))
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := t.checkMarker(); errors.Is(err, store.ErrNoMarker) {
+			return fmt.Errorf("%w: %w", store.ErrNotFound, err)
+		} else if err != nil {
+			return err
+		}
+		return store.ErrNotFound
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	opened()
+	n, err := io.Copy(w, f)
+	// A lost connection can look like the end of the file.
+	if err == nil && n < info.Size() {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+func (t tree) list(ctx context.Context) ([]store.Object, error) {
+	if err := t.checkMarker(); err != nil {
+		return nil, err
+	}
+	top, err := t.ReadDir(t.root)
+	if err != nil {
+		return nil, err
+	}
+	var objects []store.Object
+	for _, entry := range top {
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		store.Progress(ctx)
+		switch {
+		case entry.IsDir():
+			files, err := t.ReadDir(t.path(entry.Name()))
+			// Our folders are readable by everyone, unlike lost+found or a NAS's recycle bin.
+			if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+			for _, f := range files {
+				if f.Mode().IsRegular() {
+					objects = append(objects, store.Object{Name: entry.Name() + "/" + f.Name(), Size: f.Size()})
+				}
+			}
+		case strings.HasPrefix(entry.Name(), tempPrefix):
+			if time.Since(entry.ModTime()) > tempLifetime {
+				_ = t.Remove(t.path(entry.Name())) // A restore must work with read-only access.
+			}
+		case entry.Mode().IsRegular():
+			objects = append(objects, store.Object{Name: entry.Name(), Size: entry.Size()})
+		}
+	}
+	// If the share was unmounted meanwhile, the listing is incomplete.
+	return objects, t.checkMarker()
+}
+
+func (t tree) delete(name string) error {
+	if name != store.Marker {
+		if err := t.checkMarker(); err != nil {
+			return err
+		}
+	}
+	if err := t.Remove(t.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if folder := path.Dir(name); folder != "." {
+		_ = t.RemoveDirectory(t.path(folder)) // It usually isn't empty, and SFTP has no error code for that.
+	}
+	return nil
+}
