@@ -60,6 +60,9 @@ func (c Catalog) Oldest() Entry {
 	return slices.MinFunc(c, byTime)
 }
 
+// ByTime returns the entries, the oldest first.
+func (c Catalog) ByTime() Catalog { return slices.SortedFunc(slices.Values(c), byTime) }
+
 // Size returns the size of all objects.
 func (c Catalog) Size() (bytes int64) {
 	for _, e := range c {
@@ -77,7 +80,7 @@ func byRevision(a, b Entry) int { return cmp.Or(cmp.Compare(a.Through, b.Through
 
 // Histories returns those that have a snapshot, in the order in which they began.
 func (c Catalog) Histories() (all []History) {
-	for _, e := range slices.SortedFunc(slices.Values(c.Of(Snapshot)), byTime) {
+	for _, e := range c.Of(Snapshot).ByTime() {
 		if !slices.Contains(all, e.History) {
 			all = append(all, e.History)
 		}

@@ -56,6 +56,19 @@ func (c Catalog) Bases(m Moment) (Catalog, error) {
 	return bases.In(h).Snapshots(), err
 }
 
+// DumpAt returns a database's last dump before the moment.
+func (c Catalog) DumpAt(database string, m Moment) (Entry, error) {
+	bases, err := c.Bases(m)
+	if err != nil {
+		return Entry{}, err
+	}
+	dumps := c.OfCluster(bases[0].History.Cluster()).Dumps(database).Until(m.Time)
+	if len(dumps) == 0 {
+		return Entry{}, fmt.Errorf("the backup has no dump of the database %q from that time: see shimctl backup list", database)
+	}
+	return dumps.Newest(), nil
+}
+
 // clockSkew is how far the clocks of two histories' writers may differ.
 const clockSkew = time.Minute
 
@@ -112,7 +125,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	switch {
 	case !ok:
 		return t, fmt.Errorf(`%q is not a time: write "2026-12-26 14:05", or how long ago, such as 10m, 3h or 2d`, text)
-	case t.After(now):
+	case t.After(now.Add(time.Second)): // shimctl backup list rounds up
 		return t, fmt.Errorf("%s is in the future: it is %s here", Format(t), Format(now))
 	}
 	return t, nil

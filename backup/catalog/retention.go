@@ -96,7 +96,7 @@ func (k kept) onePerPeriod(c Catalog, p Policy) {
 	}
 	for period, n := range map[time.Duration]int{day: p.Days, week: p.Weeks} {
 		since, newest := c.startOfLast(n, period), map[slot]Entry{}
-		for _, e := range slices.SortedFunc(slices.Values(c), byTime) {
+		for _, e := range c.ByTime() {
 			if !e.Time.Before(since) {
 				newest[slot{e.History, e.Time.UTC().Truncate(period)}] = e
 			}

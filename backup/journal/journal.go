@@ -28,6 +28,11 @@ var routineKeys = []string{
 	"compact_rev_key",
 }
 
+// IsRoutine reports whether a change of the key is no reason for an upload.
+func IsRoutine(key string) bool {
+	return slices.ContainsFunc(routineKeys, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+}
+
 // Source is one history of the datastore; see export.Reader.
 type Source interface {
 	Position() (revision, compacted int64)
@@ -158,7 +163,7 @@ func (j *Journal) read(ctx context.Context, s Source, after, through int64) (c c
 			c.leases = append(c.leases, row.Lease)
 		}
 		c.data = rec.Append(c.data)
-		if c.due.IsZero() && !slices.ContainsFunc(routineKeys, func(p string) bool { return strings.HasPrefix(row.Key, p) }) {
+		if c.due.IsZero() && !IsRoutine(row.Key) {
 			c.due = c.at
 		}
 	})

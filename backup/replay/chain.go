@@ -50,19 +50,30 @@ func (b *builder) isPast(revision changes.Record) bool {
 
 // explainEnd returns an error if the chain ends earlier than it should.
 func (b *builder) explainEnd(ctx context.Context, atLeast int64) error {
-	if orphan, ok := b.history.Orphan(b.revision); ok {
-		object, err := b.archive.Open(ctx, orphan)
-		if err != nil {
-			return fmt.Errorf("the changes after revision %d are %w, and: %w", b.revision, archive.ErrMissing, err)
-		}
-		object.Close()
-		return fmt.Errorf("%s is %w (revisions %d to %d)", object.Previous, archive.ErrMissing, b.revision+1, orphan.After)
+	if err := FindMissing(ctx, b.archive, b.history, b.revision); err != nil {
+		return err
 	}
 	if b.revision < max(atLeast, b.Revision) {
 		return fmt.Errorf("the changes after revision %d are %w", b.revision, archive.ErrMissing)
 	}
 	b.result.Incomplete = b.history.Chain().Last().Through > b.revision
 	return nil
+}
+
+// FindMissing returns an error that names the missing object, if a history continues after the end
+// of a chain.
+func FindMissing(ctx context.Context, a *archive.Archive, history catalog.Catalog, end int64) error {
+	orphan, ok := history.Orphan(end)
+	if !ok {
+		return nil
+	}
+	object, err := a.Open(ctx, orphan)
+	if err != nil {
+		return fmt.Errorf("the changes after revision %d are %w, and: %w", end, archive.ErrMissing, err)
+	}
+	object.Close()
+	return fmt.Errorf("%s is %w, so there is no backup of revisions %d to %d", object.Previous, archive.ErrMissing,
+		end+1, orphan.After)
 }
 
 // readObject reads the revisions that are new. passed means that it has found one after the moment.

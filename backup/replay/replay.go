@@ -55,6 +55,17 @@ type Result struct {
 	rows scratch.Buffer
 }
 
+// Warnings describes Damage and Incomplete.
+func (r *Result) Warnings() (all []string) {
+	for _, err := range r.Damage {
+		all = append(all, fmt.Sprintf("%v; this moment was restored without it", err))
+	}
+	if r.Incomplete {
+		all = append(all, "not every moment of that time is kept; the nearest earlier one is "+catalog.Format(r.Header.Taken))
+	}
+	return all
+}
+
 // Close discards the data.
 func (r *Result) Close() { r.rows.Close() }
 

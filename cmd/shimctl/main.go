@@ -170,7 +170,7 @@ unavailable (status), 5 refused as unsafe.`,
 		a.operatorCommand(), a.doctorCommand(), a.upgradeCheckCommand(), a.upgradeFinishCommand(),
 		a.postgresCommand(), a.certificatesCommand(), a.importCommand(), a.exportCommand(), a.notifyCommand(),
 		a.lostWritesCommand(), a.configCommand(), a.k3sCommand(), a.waitCommand(), a.workloadsCommand(),
-		a.maintenanceCommand())
+		a.maintenanceCommand(), a.backupCommand())
 	return root
 }
 

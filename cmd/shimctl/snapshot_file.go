@@ -25,6 +25,8 @@ type savedSnapshot struct {
 
 	file *os.File
 	etcd *etcddb.File // nil: the file has kineshim's format
+	// content is set instead of the file for a moment from a backup.
+	content *snapshot.Content
 	// source is where openSnapshot found file, if it was used.
 	source *opener.Source
 }
@@ -91,6 +93,9 @@ func (s *savedSnapshot) close() (err error) {
 func (s *savedSnapshot) write(ctx context.Context, to io.Writer) error {
 	if s.etcd != nil {
 		return s.etcd.Write(ctx, to)
+	}
+	if s.content != nil {
+		return s.content.Write(ctx, to)
 	}
 	if _, err := s.file.Seek(0, io.SeekStart); err != nil {
 		return err

@@ -76,19 +76,9 @@ func (a *app) restoreSnapshot(ctx context.Context, path string, o restoreOptions
 		return fmt.Errorf("%w\nnothing has changed", err)
 	}
 	defer func() { _ = found.close() }() // read-only
-	if err := a.requireLocal("a snapshot contains all of the cluster's data"); err != nil {
-		return err
-	}
-	n, err := a.connect(ctx, func(st *proto.StatusResponse) error {
-		if st.GetPrimary() != st.GetNode() {
-			return fmt.Errorf("this is %s: a snapshot is restored on the primary, %s; "+
-				"run shimctl there, or pass its socket with --socket",
-				st.GetNode(), orDash(st.GetPrimary()))
-		}
-		return nil
-	})
+	n, err := a.connectToPrimary(ctx)
 	if err != nil {
-		return fmt.Errorf("the primary is not reachable\n%s\nnothing has changed", indent(err.Error()))
+		return err
 	}
 	defer n.close()
 	fmt.Fprint(a.stdout, renderRestore(n.status, found.source.Name, found, o), renderWarnings(found.source.Warnings))
@@ -101,6 +91,25 @@ func (a *app) restoreSnapshot(ctx context.Context, path string, o restoreOptions
 		}
 	}
 	return a.uploadSnapshot(ctx, n, found, o)
+}
+
+// connectToPrimary connects to the node that restores.
+func (a *app) connectToPrimary(ctx context.Context) (*node, error) {
+	if err := a.requireLocal("a snapshot contains all of the cluster's data"); err != nil {
+		return nil, err
+	}
+	n, err := a.connect(ctx, func(st *proto.StatusResponse) error {
+		if st.GetPrimary() != st.GetNode() {
+			return fmt.Errorf("this is %s: a snapshot is restored on the primary, %s; "+
+				"run shimctl there, or pass its socket with --socket",
+				st.GetNode(), orDash(st.GetPrimary()))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the primary is not reachable\n%s\nnothing has changed", indent(err.Error()))
+	}
+	return n, nil
 }
 
 // renderRestore explains what is about to happen.

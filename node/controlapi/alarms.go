@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/backup"
 	"kineshim/failover/control"
 	"kineshim/internal/alarm"
 	"kineshim/internal/settings"
@@ -15,12 +16,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// controlWithAlarms adds problems with alarms, the configuration and pods to the agent's status.
+// controlWithAlarms adds problems with alarms, the configuration, pods and backups to the agent's status.
 type controlWithAlarms struct {
 	control.Server
 	alarms    *alarm.Service
 	settings  *settings.Server
 	workloads *workloads.Manager
+	backup    *backup.Manager
 }
 
 // Status also lists the failures as warnings, which every version of status and doctor shows.
@@ -36,7 +38,8 @@ func (c controlWithAlarms) Status(ctx context.Context, in *pb.StatusRequest) (*p
 			Since: f.Since.Format(time.RFC3339), Last: f.Last.Format(time.RFC3339),
 		})
 	}
-	st.Warnings = slices.Concat(st.Warnings, c.settings.Status(), c.workloads.Warnings())
+	st.Backup = c.backup.Status()
+	st.Warnings = slices.Concat(st.Warnings, c.settings.Status(), c.workloads.Warnings(), st.Backup.GetProblems())
 	return st, nil
 }
 

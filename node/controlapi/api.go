@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 
+	"kineshim/backup"
 	"kineshim/failover"
 	"kineshim/failover/control"
 	"kineshim/failover/lostwrites"
@@ -40,6 +41,7 @@ type API struct {
 	Settings      *settings.Server
 	Shutdown      *shutdown.Coordinator
 	Workloads     *workloads.Manager
+	Backup        *backup.Manager
 	// File returns the values of the configuration file that are in effect.
 	File       func() config.Node
 	SoleMember control.SoleMember
@@ -58,6 +60,7 @@ func (a *API) LocalServer() *grpc.Server {
 	pb.RegisterSettingsControlServer(s, settingsControl{settings: a.Settings, file: a.File})
 	pb.RegisterShutdownControlServer(s, shutdown.ControlServer{Coordinator: a.Shutdown})
 	pb.RegisterWorkloadsControlServer(s, workloads.Server{Manager: a.Workloads})
+	pb.RegisterBackupControlServer(s, backup.ControlServer{Manager: a.Backup})
 	pb.RegisterLostWritesControlServer(s, lostwrites.Server{Archive: a.Agent.LostWrites, Log: a.Log})
 	return s
 }
@@ -71,10 +74,13 @@ func (a *API) RemoteServer(conns *grpctls.PeerConns) *grpc.Server {
 }
 
 func (a *API) control() pb.ControlServer {
-	return controlWithAlarms{alarms: a.Alarms, settings: a.Settings, workloads: a.Workloads, Server: control.Server{
-		Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
-		ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
-	}}
+	return controlWithAlarms{
+		alarms: a.Alarms, settings: a.Settings, workloads: a.Workloads, backup: a.Backup,
+		Server: control.Server{
+			Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
+			ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
+		},
+	}
 }
 
 // restorer adapts the endpoint's restore to the control server. Snapshots are stored in the data

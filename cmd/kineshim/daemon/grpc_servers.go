@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kineshim/backup"
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover/control"
 	"kineshim/internal/config"
@@ -56,7 +57,7 @@ func (n *node) controlAPI() *controlapi.API {
 		Config: n.cfg, Identity: n.id,
 		ClientAddress: config.DialAddress(n.cfg.ClientAddresses()[0].HostPort),
 		Members:       n.members, Agent: n.agent, Endpoint: n.endpoint, Renewer: n.renewer, Alarms: n.alarms.Service,
-		Settings: n.settings, File: n.config.File, Workloads: n.workloads, Shutdown: n.shutdown,
+		Settings: n.settings, File: n.config.File, Workloads: n.workloads, Backup: n.backup, Shutdown: n.shutdown,
 		SoleMember: soleMember(n.cfg, n.raft, n.group), Enroller: n.enroller, Log: n.log,
 	}
 }
@@ -85,6 +86,7 @@ func (n *node) newPeerServer() serverswap.Successor {
 	pb.RegisterAuthorityPeerServer(peer, certs.PeerServer{Renewer: n.renewer})
 	pb.RegisterApiServerPeerServer(peer, n.watchReporter())
 	pb.RegisterShutdownPeerServer(peer, shutdown.PeerServer{Coordinator: n.shutdown})
+	pb.RegisterBackupPeerServer(peer, backup.PeerServer{Manager: n.backup})
 	if n.replica != nil {
 		pb.RegisterReadsServer(peer, n.endpoint.Reads())
 		pb.RegisterReplicationServer(peer, n.replica)

@@ -58,8 +58,9 @@ func (n *node) start(ctx context.Context) error {
 		g.Worker(func(ctx context.Context) { n.hosts.Run(ctx, n.dialedAddresses) }),
 		g.Task(func(ctx context.Context) error { return n.liveness.WatchRaft(ctx, n.raft.CheckLiveness) }),
 		n.startInterruptedJoins,
-		n.startEndpoint, // these two create the parts that are started below
+		n.startEndpoint, // these three create the parts that are started below
 		n.createWorkloads,
+		n.createBackup,
 	)
 	if err != nil {
 		return err
@@ -87,6 +88,7 @@ func (n *node) start(ctx context.Context) error {
 		g.Task(n.agent.Run),
 		g.Worker(func(ctx context.Context) { n.alarms.Watch(ctx, n.observed) }),
 		g.Worker(n.workloads.Run),
+		g.Worker(n.backup.Run),
 		n.startReloads,
 		n.config.Listen(n.cfg.DataDir, func(ln net.Listener) net.Listener { return controlapi.RefusePostgres(ln, n.log) }),
 		g.Worker(func(context.Context) { n.settings.Run(ctx) }), // ends when the shutdown begins

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/backup"
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover"
 	"kineshim/failover/gate"
@@ -204,6 +205,7 @@ type node struct {
 	endpoint   *kineshim.Endpoint
 	renewer    *certs.Renewer
 	workloads  *workloads.Manager
+	backup     *backup.Manager
 	enroller   *replacement.Service
 	shutdown   *shutdown.Coordinator
 	servers    servers

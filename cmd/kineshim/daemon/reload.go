@@ -116,8 +116,11 @@ func (n *node) addReloadableParts(context.Context) (stop func() error, err error
 			return n.certs.CoverAddresses(cfg, n.log)
 		}},
 		{Keys: []string{"vips"}, Apply: n.vips.Apply},
-		// The manager reads these when it uses them.
-		{Keys: []string{"workloads"}, Apply: func(context.Context, config.Node) error { return nil }},
+		// The managers read these when they use them.
+		{
+			Keys:  []string{"workloads", config.BackupSection, config.BackupKeySection},
+			Apply: func(context.Context, config.Node) error { return nil },
+		},
 		{Keys: []string{"applications.databases", postgresSettings}, Filter: n.needNoRestart, Apply: n.reloadPostgres},
 	} {
 		n.config.Add(p)

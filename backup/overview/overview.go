@@ -1,0 +1,142 @@
+// Package overview describes backups for an operator: what a destination has, and what a restore
+// would change.
+package overview
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"kineshim/backup/archive"
+	"kineshim/backup/catalog"
+	"kineshim/backup/replay"
+)
+
+// Overview is the output of shimctl backup list.
+type Overview struct {
+	Histories []History `json:"histories"`
+	Dumps     []Dump    `json:"dumps"`
+	Objects   int       `json:"objects"`
+	Bytes     int64     `json:"bytes"`
+}
+
+// History has the moments of one history.
+type History struct {
+	Name     catalog.History `json:"name"`
+	Current  bool            `json:"current"`
+	Verified time.Time       `json:"verified,omitzero"`
+	// K3sVersion is from its newest configuration.
+	K3sVersion string   `json:"k3sVersion,omitempty"`
+	Periods    []Period `json:"periods"`
+	// Problems name missing and damaged objects, as far as that needs no download of the data.
+	Problems []string `json:"problems,omitempty"`
+}
+
+// Period is a time of which every moment can be restored.
+type Period struct {
+	From         time.Time `json:"from"`
+	To           time.Time `json:"to"`
+	FromRevision int64     `json:"fromRevision"`
+	ToRevision   int64     `json:"toRevision"`
+}
+
+// Dump is a dump of an application database.
+type Dump struct {
+	Database string          `json:"database"`
+	History  catalog.History `json:"history"`
+	Time     time.Time       `json:"time"`
+	Bytes    int64           `json:"bytes"`
+}
+
+// Read lists a destination, and checks that the key fits.
+func Read(ctx context.Context, a *archive.Archive, current catalog.History) (*Overview, error) {
+	c, err := a.List(ctx)
+	if err == nil {
+		err = a.CheckKey(ctx, c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(c.Histories()) == 0 {
+		return nil, catalog.ErrEmpty
+	}
+	o := &Overview{Objects: len(c), Bytes: c.Size(), Dumps: []Dump{}}
+	for _, name := range c.Histories() {
+		h := readHistory(ctx, a, c, name)
+		h.Current = name == current
+		o.Histories = append(o.Histories, h)
+	}
+	for _, name := range c.Databases() {
+		for _, e := range c.Dumps(name).ByTime() {
+			o.Dumps = append(o.Dumps, Dump{Database: name, History: e.History, Time: e.Time, Bytes: e.Size})
+		}
+	}
+	return o, ctx.Err()
+}
+
+func readHistory(ctx context.Context, a *archive.Archive, c catalog.Catalog, name catalog.History) History {
+	own := c.In(name)
+	h := History{Name: name, Verified: own.Of(catalog.Verified).Newest().Time}
+	for _, s := range own.Spans() {
+		h.Periods = append(h.Periods, Period{s.First.Time, s.Last.Time, s.First.Through, s.Last.Through})
+		if err := replay.FindMissing(ctx, a, own, s.Last.Through); err != nil {
+			h.Problems = append(h.Problems, err.Error())
+		}
+	}
+	if e, ok := c.ConfigAt(name, time.Time{}); ok {
+		if config, err := a.ReadConfig(ctx, e); err != nil {
+			h.Problems = append(h.Problems, err.Error())
+		} else {
+			h.K3sVersion = config.K3sVersion
+		}
+	}
+	return h
+}
+
+// Write writes the overview as text.
+func (o *Overview) Write(to io.Writer) error {
+	w := tabwriter.NewWriter(to, 0, 0, 3, ' ', 0)
+	for _, h := range o.Histories {
+		fmt.Fprintf(w, "History %s (%s)\n  FROM\tTO\tREVISIONS\n", h.Name, h.facts())
+		for _, p := range h.Periods {
+			if p.FromRevision == p.ToRevision && p.From.Equal(p.To) {
+				fmt.Fprintf(w, "  %s\t(this moment)\t%d\n", after(p.From), p.FromRevision)
+			} else {
+				fmt.Fprintf(w, "  %s\t%s\t%d to %d\n", after(p.From), after(p.To), p.FromRevision, p.ToRevision)
+			}
+		}
+		for _, p := range h.Problems {
+			fmt.Fprintf(w, "  Warning: %s\n", p)
+		}
+		fmt.Fprintln(w)
+	}
+	if len(o.Dumps) > 0 {
+		fmt.Fprintln(w, "DATABASE\tDUMPED\tSIZE\tHISTORY")
+		for _, d := range o.Dumps {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Database, after(d.Time), catalog.FormatSize(d.Bytes), d.History)
+		}
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintf(w, "%d objects, %s. The files in volumes are not in the backup.\n", o.Objects, catalog.FormatSize(o.Bytes))
+	return w.Flush()
+}
+
+// after rounds up, so that --at with the printed time includes the moment.
+func after(t time.Time) string { return catalog.Format(t.Add(time.Second - 1).Truncate(time.Second)) }
+
+func (h History) facts() string {
+	var facts []string
+	if h.Current {
+		facts = append(facts, "current")
+	}
+	if h.K3sVersion != "" {
+		facts = append(facts, "k3s "+h.K3sVersion)
+	}
+	if h.Verified.IsZero() {
+		return strings.Join(append(facts, "not verified"), ", ")
+	}
+	return strings.Join(append(facts, "verified "+catalog.Format(h.Verified)), ", ")
+}

@@ -1,0 +1,39 @@
+package daemon
+
+import (
+	"context"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/backup"
+	"kineshim/internal/config"
+	"kineshim/node/appdump"
+	"kineshim/node/backupconfig"
+	pb "kineshim/proto"
+)
+
+// createBackup creates the manager of backups, which the servers and the monitor need.
+func (n *node) createBackup(context.Context) (stop func() error, err error) {
+	own := n.endpoint.OwnConn()
+	collector := &backupconfig.Collector{
+		Path: n.cfgPath, Current: n.config.Current, Datastore: etcdserverpb.NewKVClient(own),
+	}
+	n.backup = backup.New(backup.Config{
+		Node: n.cfg.Name, Other: n.cfg.Other(), Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
+		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
+		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
+		Databases: appdump.Databases{
+			Postgres: n.pg, IsPrimary: n.agent.Gate.Admits,
+			Applications: func() []config.Application { return n.config.Current().Applications.Databases },
+		},
+	})
+	n.observed.Backup = n.backup
+	return nil, nil
+}
+
+func (n *node) backupData() (backup.Data, bool) {
+	if n.replica == nil {
+		return nil, false
+	}
+	return n.replica.Export()
+}

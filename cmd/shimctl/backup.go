@@ -1,0 +1,212 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/backup/archive"
+	"kineshim/backup/backupflags"
+	"kineshim/backup/catalog"
+	"kineshim/backup/replay"
+	"kineshim/internal/config"
+	"kineshim/proto"
+)
+
+// flushTimeout is how long a command that reads the backup waits for the latest changes.
+const flushTimeout = 20 * time.Second
+
+func (a *app) backupCommand() *cobra.Command {
+	job := func(job proto.RunBackupRequest_Job) func(*cobra.Command, []string) error {
+		return a.withBackupNode(func(ctx context.Context, n *node, _ []string) error { return a.runBackup(ctx, n, job) })
+	}
+	now := &cobra.Command{
+		Use: "now", Short: "take a snapshot and dump the application databases now", Args: noArgs,
+		Long: `now stores the latest changes, a snapshot, the configuration and a dump of each application database.
+All of that also happens by itself. Use it before an upgrade of an application, for example.`,
+		Example: `  sudo shimctl backup now`, RunE: job(proto.RunBackupRequest_SNAPSHOT),
+	}
+	verify := &cobra.Command{
+		Use: "verify", Short: "restore the newest backup aside, and compare it with the live data", Args: noArgs,
+		Long: `verify does now what happens every night. A server downloads the newest backup, rebuilds the keys in
+a temporary file, and compares their hash with that of the live data at the same revision. If they
+are equal, expired backups are deleted. If not, it makes a new full backup, and exits with code 1.`,
+		Example: `  sudo shimctl backup verify`, RunE: job(proto.RunBackupRequest_VERIFY),
+	}
+	cmd := group("backup", "set up continuous off-site backups, and restore from them",
+		a.backupSetupCommand(), a.backupListCommand(), a.backupShowCommand(), a.backupRestoreCommand(), verify, now)
+	cmd.Long = `backup manages continuous, encrypted backups in S3, on an SFTP server or in a directory. They contain
+all Kubernetes objects, k3s's token and version, kineshim's configuration and the application
+databases. They don't contain the files in volumes.`
+	return cmd
+}
+
+// withBackupNode connects to the local node for f.
+func (a *app) withBackupNode(f func(context.Context, *node, []string) error) func(*cobra.Command, []string) error {
+	return command(func(ctx context.Context, args []string) error {
+		if err := a.requireLocal("a backup contains all of the cluster's data"); err != nil {
+			return err
+		}
+		n, err := a.open(ctx)
+		if err != nil {
+			return err
+		}
+		defer n.close()
+		return f(ctx, n, args)
+	})
+}
+
+// runBackup has the cluster do a job, and shows its progress.
+func (a *app) runBackup(ctx context.Context, n *node, job proto.RunBackupRequest_Job) error {
+	show := a.newProgress("")
+	defer show.end()
+	in, err := proto.NewBackupControlClient(n.conn).Run(ctx, &proto.RunBackupRequest{Job: job})
+	for err == nil {
+		var p *proto.BackupProgress
+		if p, err = in.Recv(); p.GetDone() != "" {
+			show.end()
+			fmt.Fprintln(a.stdout, p.GetDone())
+		}
+		show.say(p.GetDoing())
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return explainBackupError(n, err)
+}
+
+// explainBackupError is explainRefusal with the exit code of an ordinary error.
+func explainBackupError(n *node, err error) error {
+	if err = explainRefusal(n, err); err != nil {
+		return errors.New(err.Error())
+	}
+	return nil
+}
+
+// flushBackup stores the latest changes if it can. The backup can be read without them.
+func (a *app) flushBackup(ctx context.Context, n *node) {
+	if n == nil || n.status.GetBackup() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := a.runBackup(ctx, n, proto.RunBackupRequest_FLUSH); err != nil {
+		fmt.Fprintf(a.stderr, "shimctl: warning: the backup lacks the latest changes: %v\n", err)
+	}
+}
+
+// sharedConfig returns the node's values of the sections that can be cluster settings.
+func (a *app) sharedConfig(ctx context.Context, n *node) (config.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	r, err := proto.NewSettingsControlClient(n.conn).Get(ctx, &proto.GetSettingsRequest{})
+	if err != nil {
+		return config.Node{}, explainCallError(n.socket, err)
+	}
+	text := string(r.GetYaml()) + string(r.GetFileYaml())
+	if strings.TrimSpace(text) == "" {
+		return config.Node{}, nil
+	}
+	sections, err := config.ParseSections("the node's settings", []byte(text))
+	return sections.Override(config.Node{}), err
+}
+
+// backupSource has the flags of the commands that read a backup.
+type backupSource struct {
+	backupflags.Destination
+	moment backupflags.Moment
+}
+
+func (s *backupSource) addTo(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.To, "from", "", "read this `destination` instead of the cluster's; needs no running node")
+	s.Add(cmd.Flags())
+	s.AddVersions(cmd.Flags())
+}
+
+// openedBackup is a destination that is being read. Call close.
+type openedBackup struct {
+	*archive.Archive
+	to     string
+	moment catalog.Moment
+	// node is nil if the flags name both the destination and the key, and none was required.
+	node *node
+}
+
+func (b *openedBackup) close() {
+	if b.Archive != nil {
+		_ = b.Store.Close() // only read
+	}
+	if b.node != nil {
+		b.node.close()
+	}
+}
+
+// openBackup opens the destination that the flags name, or else the cluster's, after its latest
+// changes have been stored. It takes over n, which may be nil.
+func (a *app) openBackup(ctx context.Context, s backupSource, n *node) (_ *openedBackup, err error) {
+	b := &openedBackup{node: n}
+	defer func() {
+		if err != nil {
+			b.close()
+		}
+	}()
+	if b.moment, err = s.moment.Parse(time.Now()); err != nil {
+		return nil, exitWith(exitUsage, "%v", err)
+	}
+	var cfg config.Node
+	if s.To == "" || s.KeyFile == "" {
+		if cfg, err = a.clusterBackup(ctx, b); err != nil {
+			return nil, fmt.Errorf("%w\nTo read a backup without its cluster, add --from and --recovery-key-file", err)
+		}
+	}
+	settings, err := s.Over(cfg.Backup)
+	if err != nil {
+		return nil, exitWith(exitUsage, "%v", err)
+	}
+	s.KeyFile, b.to = cmp.Or(s.KeyFile, cfg.BackupKeyFile), settings.To
+	opened, err := s.Open(ctx, settings, a.stdin)
+	if err != nil {
+		return nil, err
+	}
+	b.Archive = opened
+	if b.node != nil {
+		b.moment.Current = catalog.History(b.node.status.GetBackup().GetHistory())
+	}
+	a.flushBackup(ctx, b.node)
+	return b, nil
+}
+
+// clusterBackup connects b to a node if it has none, and returns that node's settings.
+func (a *app) clusterBackup(ctx context.Context, b *openedBackup) (cfg config.Node, err error) {
+	if err := a.requireLocal("a backup contains all of the cluster's data"); err != nil {
+		return cfg, err
+	}
+	if b.node == nil {
+		if b.node, err = a.open(ctx); err != nil {
+			return cfg, err
+		}
+	}
+	if cfg, err = a.sharedConfig(ctx, b.node); err == nil && (cfg.Backup.To == "" || cfg.BackupKeyFile == "") {
+		err = errors.New("this cluster has no backup: run shimctl backup setup DESTINATION")
+	}
+	return cfg, err
+}
+
+// replayBackup builds the moment, and prints any warnings. The caller closes the result.
+func (a *app) replayBackup(ctx context.Context, b *openedBackup, wants func(string) bool) (*replay.Result, error) {
+	show := a.newProgress("reading the backup")
+	r, err := replay.Build(ctx, b.Archive, replay.Options{Moment: b.moment, Wants: wants, Progress: show.at})
+	if show.end(); err != nil {
+		return nil, err
+	}
+	for _, w := range r.Warnings() {
+		fmt.Fprintln(a.stderr, "shimctl: warning:", w)
+	}
+	return r, nil
+}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/backup/catalog"
+	"kineshim/backup/overview"
+	"kineshim/proto"
+)
+
+func (a *app) backupRestoreCommand() *cobra.Command {
+	var s backupSource
+	var database string
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "restore", Short: "put the cluster's keys, or one database, back to a moment", Args: noArgs,
+		Long: `restore replaces all keys with those of a moment in the backup, on both data nodes. Run it on the
+primary, with k3s stopped on both servers. It shows what will be lost, and asks first. The present
+state stays in the backup, so another restore can undo this one.
+
+It doesn't change application databases, volumes or settings. With --database, it replaces only
+that database, with its last dump before the moment.`,
+		Example: `  sudo shimctl backup restore --at "2026-12-26 14:05"
+  sudo shimctl backup restore --at 10m
+  sudo shimctl backup restore --database shop --at 2d`,
+		RunE: command(func(ctx context.Context, _ []string) error {
+			if s.KeyFile == "-" && !yes {
+				return exitWith(exitUsage, "standard input can't have both the key and the confirmation: add --yes")
+			}
+			n, err := a.connectToPrimary(ctx)
+			if err != nil {
+				return err
+			}
+			b, err := a.openBackup(ctx, s, n)
+			if err != nil {
+				return err
+			}
+			defer b.close()
+			if database != "" {
+				return a.restoreDatabase(ctx, b, database, yes)
+			}
+			return a.restoreBackup(ctx, b, yes)
+		}),
+	}
+	s.addTo(cmd)
+	s.moment.Add(cmd.Flags())
+	cmd.Flags().StringVar(&database, "database", "", "restore the application database with this `name` instead")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation")
+	cmd.MarkFlagsMutuallyExclusive("database", "revision")
+	return cmd
+}
+
+func (a *app) restoreBackup(ctx context.Context, b *openedBackup, yes bool) error {
+	r, err := a.replayBackup(ctx, b, nil)
+	if err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	defer r.Close()
+	fmt.Fprintf(a.stdout, "Restore the backup of %s: revision %d of history %s, with %d keys.\n",
+		catalog.Format(r.Header.Taken), r.Header.Revision, r.Base.History, r.Header.Keys)
+	loss, err := overview.Compare(ctx, &r.Content, etcdserverpb.NewKVClient(b.node.conn))
+	if err != nil {
+		return fmt.Errorf("compare it with the live data: %w\nnothing has changed", err)
+	}
+	fmt.Fprint(a.stdout, loss)
+	if access := r.Header.Access; access != nil {
+		fmt.Fprint(a.stdout, "  ", renderAccess(access))
+	}
+	fmt.Fprint(a.stdout, "  Volumes and application databases stay as they are.\n", clockWarning(r.Header, time.Now()))
+	if !yes {
+		if err := a.confirm(ctx, replacePhrase); err != nil {
+			return err
+		}
+	}
+	a.flushBackup(ctx, b.node) // so that this can be undone
+	saved := &savedSnapshot{header: r.Header, size: r.Size, content: &r.Content}
+	return a.uploadSnapshot(ctx, b.node, saved, restoreOptions{replace: true})
+}
+
+func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string, yes bool) error {
+	all, err := b.List(ctx)
+	if err != nil {
+		return err
+	}
+	e, err := all.DumpAt(name, b.moment)
+	if err != nil {
+		return err
+	}
+	dump, err := b.Open(ctx, e)
+	if err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	dump.Close() // the confirmation may take longer than the destination waits
+	fmt.Fprintf(a.stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
+		"and its connections closed.\n", name, catalog.Format(e.Time))
+	if !yes {
+		if err := a.confirm(ctx, "replace "+name); err != nil {
+			return err
+		}
+	}
+	if dump, err = b.Open(ctx, e); err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	defer dump.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // a canceled stream is rolled back
+	out, err := proto.NewBackupControlClient(b.node.conn).RestoreDatabase(ctx)
+	if err != nil {
+		return explainBackupError(b.node, err)
+	}
+	show := a.newProgress("restoring")
+	defer show.end()
+	for m := (&proto.RestoreDatabaseRequest{Name: name, Operator: operator()}); ; m = new(proto.RestoreDatabaseRequest) {
+		m.Data = make([]byte, restoreChunk)
+		n, err := dump.Read(m.Data)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return fmt.Errorf("%w\nnothing has changed", err)
+		}
+		show.at(dump.Downloaded, e.Size)
+		if m.Data = m.Data[:n]; out.Send(m) != nil || err != nil { // the stream's result has the reason
+			break
+		}
+	}
+	if _, err := out.CloseAndRecv(); err != nil {
+		return explainBackupError(b.node, err)
+	}
+	show.end()
+	fmt.Fprintf(a.stdout, "Restored the database %s.\n", name)
+	return nil
+}
