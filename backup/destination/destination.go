@@ -9,6 +9,8 @@ import (
 
 	"kineshim/backup/store"
 	"kineshim/backup/store/dirstore"
+	"kineshim/backup/store/s3store"
+	"kineshim/backup/store/sftpstore"
 	"kineshim/internal/config"
 )
 
@@ -63,8 +65,13 @@ func Open(_ context.Context, o Options) (store.Store, error) {
 	switch u.Scheme {
 	case config.SchemeDirectory:
 		s = dirstore.New(u.Path)
+	case config.SchemeSFTP:
+		s, err = sftpstore.New(u, o.HostKey, o.Credentials)
 	default:
-		err = errors.ErrUnsupported
+		s, err = s3store.New(s3store.Options{
+			Bucket: u.Host, Prefix: u.Path, Endpoint: o.Endpoint, Region: o.Region, PathStyle: o.PathStyle,
+			SignedPayload: o.SignedPayload, Versions: o.Versions, CA: o.CA, Credentials: o.Credentials,
+		})
 	}
 	if err != nil {
 		return nil, err

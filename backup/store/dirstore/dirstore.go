@@ -25,8 +25,10 @@ func (b backend) Use(_ context.Context, f func(filestore.FS) error) error {
 	err := f(local{})
 	switch {
 	case errors.Is(err, unix.EROFS):
-		return fmt.Errorf("%w: check that it is mounted read-write, and allow the service to write there: "+
-			"run systemctl edit kineshim, add ReadWritePaths=-%s under [Service], and restart it", err, b.dir)
+		// A share in ReadWritePaths= would keep the service from starting while its server is down.
+		return fmt.Errorf("%w: mount it read-write below /mnt, /media or /srv, where the service may write. For a "+
+			"local disk elsewhere, run systemctl edit kineshim, add ReadWritePaths=-%s under [Service], and restart",
+			err, b.dir)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: the service runs as user kineshim, which needs to write to %s on both data nodes "+
 			"(chown it, or mount CIFS with uid=kineshim), and can't access /home or /root", err, b.dir)

@@ -1,0 +1,199 @@
+// Package s3store keeps backups in a bucket of S3 or a compatible service.
+package s3store
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"sync"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"kineshim/backup/store"
+	"kineshim/internal/textinput"
+)
+
+const (
+	awsEndpoint = "https://s3.amazonaws.com"
+	// tries covers a connection that the server has closed while it was idle. Callers retry the rest.
+	tries = 2
+)
+
+// Options describe a place in a bucket. See destination.Options.
+type Options struct {
+	Bucket, Prefix string
+	Endpoint       string
+	// Region is requested from the service once if it is empty and not part of the endpoint.
+	Region                             string
+	PathStyle, SignedPayload, Versions bool
+	CA, Credentials                    []byte
+}
+
+// Store implements store.Store. Put replaces an object that exists: many services ignore or reject
+// conditional writes.
+type Store struct {
+	client    *minio.Core
+	transport *http.Transport
+	keys      keys
+	bucket    string
+	// prefix is empty or ends with a slash.
+	prefix           string
+	signed, versions bool
+	// oldest maps names to the version IDs that listings have found.
+	oldest sync.Map
+}
+
+// New returns the store, without sending a request.
+func New(o Options) (*Store, error) {
+	k, err := parseKeys(o.Credentials)
+	if err != nil {
+		return nil, err
+	}
+	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
+		return nil, fmt.Errorf("invalid bucket (the server's address belongs in backup.endpoint): %w", err)
+	}
+	endpoint, err := url.Parse(cmp.Or(o.Endpoint, awsEndpoint))
+	if err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http" {
+		return nil, errors.New("the endpoint must be a URL, such as https://s3.example.net")
+	}
+	s := &Store{keys: k, bucket: o.Bucket, signed: o.SignedPayload, versions: o.Versions}
+	if prefix := path.Clean("/" + o.Prefix); prefix != "/" {
+		s.prefix = prefix[1:] + "/"
+	}
+	secure := endpoint.Scheme == "https"
+	if s.transport, err = newTransport(secure, o.CA); err != nil {
+		return nil, err
+	}
+	options := &minio.Options{
+		Creds:  credentials.NewStaticV4(k.access, k.secret, k.token),
+		Secure: secure, Transport: s.transport, Region: o.Region, MaxRetries: tries,
+	}
+	if o.PathStyle {
+		options.BucketLookup = minio.BucketLookupPath
+	}
+	if s.client, err = minio.NewCore(endpoint.Host, options); err != nil {
+		return nil, fmt.Errorf("invalid endpoint: %w", err)
+	}
+	return s, nil
+}
+
+func newTransport(secure bool, ca []byte) (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil || len(ca) == 0 {
+		return transport, err
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(textinput.Lenient(ca)) {
+		return nil, errors.New("the CA file has no certificate in PEM format")
+	}
+	transport.TLSClientConfig = &tls.Config{RootCAs: roots}
+	return transport, nil
+}
+
+// Get implements store.Store.
+func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	if err := store.CheckName(name); err != nil {
+		return nil, err
+	}
+	var options minio.GetObjectOptions
+	var err error
+	if s.versions {
+		if options.VersionID, err = s.oldestVersion(ctx, name); err != nil {
+			return nil, s.explain(ctx, "read "+name, err)
+		}
+	}
+	// Unlike Client's, Core's GetObject sends its request at once, and no other.
+	body, _, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, options)
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+		err = store.ErrNotFound
+	}
+	return body, s.explain(ctx, "read "+name, err)
+}
+
+func (s *Store) oldestVersion(ctx context.Context, name string) (string, error) {
+	if _, known := s.oldest.Load(name); !known {
+		if _, err := s.list(ctx, name); err != nil {
+			return "", err
+		}
+	}
+	id, known := s.oldest.Load(name)
+	if !known {
+		return "", store.ErrNotFound
+	}
+	return id.(string), nil
+}
+
+// List implements store.Store.
+func (s *Store) List(ctx context.Context) ([]store.Object, error) {
+	objects, err := s.list(ctx, "")
+	return objects, s.explain(ctx, "list objects", err)
+}
+
+// list returns the objects whose names begin with start.
+func (s *Store) list(ctx context.Context, start string) ([]store.Object, error) {
+	type version struct {
+		id       string
+		size     int64
+		modified int64
+	}
+	found := map[string]version{}
+	options := minio.ListObjectsOptions{
+		Prefix: s.prefix + start, Recursive: true, WithVersions: s.versions, FetchOwner: new(false),
+	}
+	for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+		if o.Err != nil {
+			return nil, o.Err
+		}
+		store.Progress(ctx)
+		name, ours := strings.CutPrefix(o.Key, s.prefix)
+		// Web consoles represent folders as empty objects.
+		if !ours || name == "" || strings.HasSuffix(name, "/") || o.IsDeleteMarker {
+			continue
+		}
+		// Versions come newest first, which decides between those with the same time.
+		v := version{o.VersionID, o.Size, o.LastModified.UnixMilli()}
+		if other, has := found[name]; !has || v.modified <= other.modified {
+			found[name] = v
+		}
+	}
+	// A canceled listing ends without an error.
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	objects := make([]store.Object, 0, len(found))
+	for name, v := range found {
+		objects = append(objects, store.Object{Name: name, Size: v.size})
+		if s.versions {
+			s.oldest.Store(name, v.id)
+		}
+	}
+	return objects, nil
+}
+
+// Delete implements store.Store. In a versioned bucket it only adds a delete marker.
+func (s *Store) Delete(ctx context.Context, name string) error {
+	if err := store.CheckName(name); err != nil {
+		return err
+	}
+	err := s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey { // Google's answer
+		return nil
+	}
+	return s.explain(ctx, "delete "+name, err)
+}
+
+// Close implements store.Store.
+func (s *Store) Close() error {
+	s.transport.CloseIdleConnections()
+	return nil
+}
