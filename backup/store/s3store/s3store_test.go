@@ -82,7 +82,8 @@ func TestStore_Versions(t *testing.T) {
 }
 
 func TestStore_SendsPlainBodyWithMD5(t *testing.T) {
-	for signed, sum := range map[bool]string{false: "UNSIGNED-PAYLOAD", true: fmt.Sprintf("%x", sha256.Sum256([]byte("x")))} {
+	sums := map[bool]string{false: "UNSIGNED-PAYLOAD", true: fmt.Sprintf("%x", sha256.Sum256([]byte("x")))}
+	for signed, sum := range sums {
 		o, _ := mockOptions(t, (*httptest.Server).Start, func(_ http.ResponseWriter, r *http.Request) {
 			body, err := io.ReadAll(r.Body)
 			if err != nil || string(body) != "x" || r.Header.Get("Content-Md5") != "ndTkYSaMgDT1yFZOFVxnpg==" ||

@@ -57,7 +57,9 @@ func startServer(t *testing.T) *server {
 		return nil, nil
 	}
 	config := &ssh.ServerConfig{
-		PasswordCallback: func(_ ssh.ConnMetadata, p []byte) (*ssh.Permissions, error) { return login(string(p) == password) },
+		PasswordCallback: func(_ ssh.ConnMetadata, p []byte) (*ssh.Permissions, error) {
+			return login(string(p) == password)
+		},
 		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			return login(ssh.FingerprintSHA256(key) == ssh.FingerprintSHA256(user.PublicKey()))
 		},

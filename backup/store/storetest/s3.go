@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -30,7 +31,7 @@ type S3 struct {
 // StartS3 starts a server on loopback, until the test ends.
 func StartS3(t testing.TB) *S3 {
 	s := &S3{Bucket: "backups", Credentials: []byte("TESTACCESSKEY\ntest-secret-key\n"), requests: map[string]int{}}
-	backend := s3mem.New()
+	backend := s3mem.New(s3mem.WithTimeSource(&distinctTimes{start: time.Now()}))
 	Check(t, backend.CreateBucket(s.Bucket))
 	handler := gofakes3.New(backend).Server()
 	s.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -74,3 +75,16 @@ func (s *S3) Requests() map[string]int {
 	defer s.mu.Unlock()
 	return maps.Clone(s.requests)
 }
+
+// distinctTimes gives each version its own millisecond. Unlike S3, gofakes3 lists the oldest first,
+// so equal times would reverse their order.
+type distinctTimes struct {
+	start time.Time
+	calls atomic.Int64
+}
+
+func (d *distinctTimes) Now() time.Time {
+	return d.start.Add(time.Duration(d.calls.Add(1)) * time.Millisecond)
+}
+
+func (d *distinctTimes) Since(t time.Time) time.Duration { return d.Now().Sub(t) }
