@@ -64,6 +64,10 @@ postgres-test: ## the tests that use PostgreSQL, on VERSIONS="14 15 16 17 18", u
 postgres-upgrade-test: setup ## move databases, and as root whole clusters under load, from one major version of PostgreSQL to another: PAIRS="15:17 17:18 18:17 17:15"
 	@scripts/in-memory.sh scripts/postgres-upgrade-test.sh "$(or $(PAIRS),15:17 17:18 18:17 17:15)" $(TESTFLAGS)
 
+.PHONY: backup-test
+backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (or in BACKUP_SERVERS=prefix), and OpenSSH
+	@scripts/backup-test.sh $(TESTFLAGS)
+
 .PHONY: build
 build: $(MANUAL) ## build kineshim, raftwitness, shimctl, and devcluster and kv to try them with, into bin/
 	@mkdir -p $(BIN)
