@@ -100,21 +100,27 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 		return err
 	}
 	if !database {
-		err := pgsession.Execute(ctx, conn,
-			fmt.Sprintf(`CREATE DATABASE %s OWNER %s ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`, name,
-				owner))
-		if err != nil {
+		if err := pgsession.Execute(ctx, conn, fmt.Sprintf(createDatabase, name, owner)); err != nil {
 			return err
 		}
 		ad.log.Info("created application database", "database", a.Database, "owner", a.User)
 	}
+	return ad.restrictDatabase(ctx, conn, a.Database, a.User)
+}
+
+// createDatabase takes the quoted names of the database and its owner.
+const createDatabase = `CREATE DATABASE %s OWNER %s ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`
+
+// restrictDatabase admits only the user to the database, and applies noCancel.
+func (ad *Admin) restrictDatabase(ctx context.Context, conn *pgconn.PgConn, database, user string) error {
+	owner, name := `"`+user+`"`, `"`+database+`"`
 	if err := pgsession.Execute(ctx, conn, `REVOKE CONNECT, TEMPORARY ON DATABASE `+name+` FROM PUBLIC`); err != nil {
 		return err
 	}
 	if err := pgsession.Execute(ctx, conn, `GRANT CONNECT, TEMPORARY ON DATABASE `+name+` TO `+owner); err != nil {
 		return err
 	}
-	return ad.forbidCancel(ctx, a.Database)
+	return ad.forbidCancel(ctx, database)
 }
 
 // forbidCancel runs in the application's database. All names are qualified, because the application

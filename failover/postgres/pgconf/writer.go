@@ -172,6 +172,7 @@ func (w *Writer) renderHBA() []byte {
 		"local replication " + postgres.Superuser + "," + postgres.ReplicationRole + " scram-sha-256",
 		"local " + postgres.Database + ",postgres " + postgres.KineRole + " scram-sha-256",
 		"local postgres " + postgres.ReplicationRole + " scram-sha-256",
+		"local " + postgres.Staging + " " + postgres.Staging + " scram-sha-256",
 	}
 	return []byte(strings.Join(append(lines, w.applicationHBA()...), "\n") + "\n")
 }

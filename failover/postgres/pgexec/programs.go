@@ -136,7 +136,12 @@ type Program struct {
 	// In and Out may be nil.
 	In  io.Reader
 	Out io.Writer
+	// LowPriority gives the program the lowest CPU priority, instead of kineshim's raised one.
+	LowPriority bool
 }
+
+// lowestPriority is the highest niceness.
+const lowestPriority = 19
 
 // Run runs a program to completion, as the user who runs the server. It is killed when ctx is done.
 // The error contains the last lines of its standard error.
@@ -147,5 +152,13 @@ func (r *Runner) Run(ctx context.Context, p Program) error {
 		cmd.Args[0] = cmd.Path // it finds the others by this path
 	}
 	cmd.Stdin, cmd.Stdout = p.In, p.Out
-	return r.RunCommand(ctx, cmd, nil)
+	return r.runCommand(ctx, cmd, nil, func() {
+		if !p.LowPriority {
+			return
+		}
+		err := syscall.Setpriority(syscall.PRIO_PROCESS, cmd.Process.Pid, lowestPriority)
+		if err != nil && !errors.Is(err, syscall.ESRCH) { // it may have exited
+			r.log.Warn("can't lower a program's CPU priority", "program", p.Name, "error", err)
+		}
+	})
 }

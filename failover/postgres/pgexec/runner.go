@@ -111,6 +111,10 @@ var LinkerFailure = regexp.MustCompile(
 // Each line of its standard error goes to OnLine, unless that is nil. The error contains the last
 // lines.
 func (r *Runner) RunCommand(ctx context.Context, cmd *exec.Cmd, onLine func(string)) error {
+	return r.runCommand(ctx, cmd, onLine, func() {})
+}
+
+func (r *Runner) runCommand(ctx context.Context, cmd *exec.Cmd, onLine func(string), started func()) error {
 	name := filepath.Base(cmd.Path)
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -123,6 +127,7 @@ func (r *Runner) RunCommand(ctx context.Context, cmd *exec.Cmd, onLine func(stri
 	if err := r.Start(cmd, func(err error) { done <- err }); err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrNotStarted, name, err)
 	}
+	started()
 	var err error
 	select {
 	case err = <-done:

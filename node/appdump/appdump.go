@@ -1,0 +1,153 @@
+// Package appdump dumps and restores the applications' databases, in pg_dump's custom format.
+package appdump
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+
+	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgexec"
+	"kineshim/failover/postgres/pgserver"
+	"kineshim/internal/config"
+)
+
+const (
+	// applicationName identifies a dump's session in pg_stat_activity.
+	applicationName = "kineshim_dump"
+	// lockWait limits a dump's wait for a table. Meanwhile it holds locks on others, which would
+	// block the rest of an application's schema migration.
+	lockWait = "5s"
+)
+
+// Databases are the configured databases of a data node. It is safe for concurrent use.
+type Databases struct {
+	Postgres *pgserver.Server
+	// IsPrimary reports whether this node serves as the primary.
+	IsPrimary    func() bool
+	Applications func() []config.Application
+}
+
+func (d Databases) find(name string) (postgres.Application, error) {
+	for _, a := range d.Applications() {
+		if a.Name == name {
+			return postgres.Application{Database: a.Name, User: a.User, Connections: a.Connections}, nil
+		}
+	}
+	return postgres.Application{}, fmt.Errorf("database %q is not configured: add it to applications.databases", name)
+}
+
+// Dump writes an uncompressed dump to w. After an error, the output is incomplete. w must not block
+// once ctx is done.
+//
+// It always reads from the primary, because a long query on the standby would delay replay or be
+// canceled by it. So on the standby, the peer's relay must admit the superuser
+// (replication.Port.PeerDumps). A switchover or failover doesn't wait for a dump, which fails.
+func (d Databases) Dump(ctx context.Context, name string, w io.Writer) error {
+	if _, err := d.find(name); err != nil {
+		return err
+	}
+	if err := d.dump(ctx, name, w); err != nil {
+		return fmt.Errorf("dump database %s: %w", name, err)
+	}
+	return nil
+}
+
+func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
+	conninfo, peer, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
+	if err != nil {
+		return err
+	}
+	if !d.IsPrimary() {
+		conninfo = peer
+	}
+	// With a pipe of its own, Run would give up on a slow w a few seconds after pg_dump has exited.
+	output, out, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer output.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	exited := d.start(ctx, out, pgexec.Program{Name: "pg_dump", Out: out, LowPriority: true, Args: []string{
+		"--format=custom", "--compress=0", "--no-password", "--lock-wait-timeout=" + lockWait,
+		"--dbname=" + conninfo + " target_session_attrs=primary dbname=" + name,
+	}})
+	if _, err := io.Copy(w, output); err != nil {
+		cancel()
+		<-exited // killed
+		return err
+	}
+	return <-exited
+}
+
+// Restore replaces the content of a database with a dump, atomically; see admin.ReplaceDatabase. It
+// works on the primary only, and needs disk space for both contents. The configured user owns all
+// objects, and the dump's privileges are ignored. r must not block once ctx is done.
+func (d Databases) Restore(ctx context.Context, name string, r io.Reader) error {
+	a, err := d.find(name)
+	if err != nil {
+		return err
+	}
+	if !d.IsPrimary() {
+		return fmt.Errorf("restore database %s: %w: run this on the primary", name, postgres.ErrNotPrimary)
+	}
+	err = d.Postgres.ReplaceDatabase(ctx, a, func(conninfo string) error {
+		if err := d.load(ctx, conninfo, a.User, r); err != nil {
+			return err
+		}
+		if !d.IsPrimary() {
+			return fmt.Errorf("%w: run this again on the new primary", postgres.ErrNotPrimary)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("restore database %s: %w", name, err)
+	}
+	return nil
+}
+
+// load runs pg_restore, and reads r to its end. pg_restore sends the SQL to the server itself,
+// unlike psql, which would also run backslash commands.
+func (d Databases) load(ctx context.Context, conninfo, user string, r io.Reader) error {
+	in, input, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	exited := d.start(ctx, in, pgexec.Program{Name: "pg_restore", In: in, LowPriority: true, Args: []string{
+		"--format=custom", "--exit-on-error", "--no-password", "--role=" + user,
+		"--no-owner", "--no-privileges", "--no-tablespaces", "--no-subscriptions", "--dbname=" + conninfo,
+	}})
+	_, err = io.Copy(input, r)
+	var pipeErr *os.PathError
+	stoppedReading := errors.As(err, &pipeErr) && pipeErr.Path == input.Name() && errors.Is(err, syscall.EPIPE)
+	input.Close()
+	if err != nil && !stoppedReading {
+		cancel()
+		<-exited // killed
+		return fmt.Errorf("read the dump: %w", err)
+	}
+	if err := <-exited; err != nil || !stoppedReading {
+		return err
+	}
+	// A reader may report a failed authentication only at its end.
+	if _, err := io.Copy(io.Discard, r); err != nil {
+		return fmt.Errorf("read the dump: %w", err)
+	}
+	return nil
+}
+
+// start runs a program, and then closes its end of a pipe and delivers the result.
+func (d Databases) start(ctx context.Context, pipe *os.File, p pgexec.Program) <-chan error {
+	exited := make(chan error, 1)
+	go func() {
+		defer pipe.Close()
+		exited <- d.Postgres.Run(ctx, p)
+	}()
+	return exited
+}

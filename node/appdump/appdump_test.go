@@ -1,0 +1,259 @@
+package appdump
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/iotest"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/failover/postgres"
+	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/config"
+)
+
+func TestMain(m *testing.M) { Main(m) }
+
+const password = "correct horse"
+
+var (
+	shop  = postgres.Application{Database: "shop", User: "clerk", Connections: 9}
+	order = postgres.Application{Database: "order", User: "select", Connections: 9} // SQL keywords
+)
+
+func withApplications(c *postgres.Config) { c.Applications = []postgres.Application{shop, order} }
+
+func databases(n *Node, primary bool) Databases {
+	return Databases{Postgres: n.Server, IsPrimary: func() bool { return primary },
+		Applications: func() (all []config.Application) {
+			for _, a := range n.Config.Applications {
+				all = append(all, config.Application{Name: a.Database, User: a.User, Connections: a.Connections})
+			}
+			return all
+		}}
+}
+
+// login opens a session as the application, and runs statements in it.
+func login(t *testing.T, ctx context.Context, n *Node, a postgres.Application, sql string) *pgconn.PgConn {
+	t.Helper()
+	conn, err := pgsession.Connect(ctx, n.Config.SocketDir, n.Config.Port, a.User, password, a.Database, nil)
+	Check(t, "login", err)
+	t.Cleanup(func() { pgsession.CloseSession(conn) })
+	Check(t, sql, pgsession.Execute(ctx, conn, sql))
+	return conn
+}
+
+// primaryWithShop returns a primary whose table t has the number 1.
+func primaryWithShop(t *testing.T, ctx context.Context) *Node {
+	t.Helper()
+	n := NewNode(t, FreePort(t), 1, withApplications).WithData(ctx)
+	n.StartPrimary(ctx, 1)
+	Check(t, "create", n.EnsureApplication(ctx, shop, password))
+	login(t, ctx, n, shop, `CREATE TABLE t AS SELECT 1 AS n`)
+	return n
+}
+
+func dump(t *testing.T, ctx context.Context, d Databases) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	Check(t, "dump", d.Dump(ctx, shop.Database, &b))
+	return b.Bytes()
+}
+
+func expectNoStaging(t *testing.T, ctx context.Context, n *Node) {
+	t.Helper()
+	if got := n.Value(ctx, `SELECT concat((SELECT max(datname) FROM pg_database WHERE datname LIKE '%-%'),
+		(SELECT max(rolname) FROM pg_roles WHERE rolname LIKE '%-%'))`); got != "" {
+		t.Errorf("left behind: %s", got)
+	}
+}
+
+func TestRestore_ReplacesEverything(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	d := databases(n, true)
+	login(t, ctx, n, shop, `CREATE EXTENSION citext; CREATE SCHEMA extra; GRANT USAGE ON SCHEMA extra TO clerk;
+		CREATE TABLE extra.items (id serial PRIMARY KEY, name citext); INSERT INTO extra.items (name) VALUES ('Tea');
+		ALTER TABLE extra.items ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+		CREATE POLICY everyone ON extra.items USING (true); SELECT lo_from_bytea(4711, 'large')`)
+	saved := dump(t, ctx, d)
+
+	verifier, err := postgres.SCRAMVerifier(password)
+	Check(t, "verifier", err)
+	Check(t, "create", n.EnsureApplication(ctx, order, verifier))
+	n.SQL(ctx, `CREATE ROLE "`+postgres.Staging+`"`) // as after a crash
+	login(t, ctx, n, order, `CREATE TABLE later (); SELECT lo_create(4712); ALTER DATABASE "order" SET work_mem = '7MB'`)
+	busy := login(t, ctx, n, order, `BEGIN; LOCK later`)
+	Check(t, "restore for another user", d.Restore(ctx, order.Database, bytes.NewReader(saved)))
+
+	if pgsession.Execute(ctx, busy, `COMMIT`) == nil {
+		t.Error("the application's session is still open")
+	}
+	conn := login(t, ctx, n, order, ``)
+	for query, want := range map[string]string{
+		`SELECT id FROM extra.items WHERE name = 'TEA'`:                                      "1",
+		`SELECT nextval('extra.items_id_seq')`:                                               "2",
+		`SELECT string_agg(encode(lo_get(oid), 'escape'), ',') FROM pg_largeobject_metadata`: "large",
+		`SELECT to_regclass('later') IS NULL`:                                                "t",
+		`SELECT tableowner FROM pg_tables WHERE tablename = 'items'`:                         order.User,
+		`SHOW work_mem`: "7MB",
+		`SELECT has_function_privilege('pg_cancel_backend(integer)', 'EXECUTE')`: "f",
+		`SELECT has_database_privilege('clerk', 'order', 'CONNECT')`:             "f",
+	} {
+		if got := Value(t, ctx, conn, query); got != want {
+			t.Errorf("%s: %s, want %s", query, got, want)
+		}
+	}
+	expectNoStaging(t, ctx, n)
+}
+
+// readerFunc calls a function when it is read, and has no data.
+type readerFunc func()
+
+func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
+
+func TestRestore_FailureKeepsOldContent(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	d := databases(n, true)
+	// The statement is a placeholder for others of the same length.
+	comment := strings.Repeat("x", 60)
+	statement := "COMMENT ON TABLE public.t IS '" + comment + "';"
+	session := login(t, ctx, n, shop, statement)
+	saved := dump(t, ctx, d)
+	Check(t, "update", pgsession.Execute(ctx, session, `UPDATE t SET n = 2`))
+	running := func(sql string) io.Reader {
+		return bytes.NewReader(bytes.Replace(saved, []byte(statement),
+			[]byte(sql+strings.Repeat(" ", len(statement)-len(sql))), 1))
+	}
+	then := func(rest ...io.Reader) io.Reader {
+		return io.MultiReader(bytes.NewReader(saved), io.MultiReader(rest...))
+	}
+	damaged := iotest.ErrReader(errors.New("damaged"))
+	canceled, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	for _, c := range []struct {
+		name string
+		dump io.Reader
+		want string
+	}{
+		{"truncated", bytes.NewReader(saved[:len(saved)-10]), "end of file"},
+		{"error at the end", then(damaged), "damaged"},
+		{"error after pg_restore has exited", then(bytes.NewReader(make([]byte, 1<<20)), damaged), "damaged"},
+		{"superuser", running(`RESET ROLE; RESET SESSION AUTHORIZATION; ALTER ROLE clerk SUPERUSER`), "superuser"},
+		{"psql command", running(`\! true`), "syntax error"},
+		{"concurrent", io.MultiReader(readerFunc(func() {
+			if err := d.Restore(ctx, "shop", then()); err == nil || !strings.Contains(err.Error(), "another database") {
+				t.Errorf("a second restore: %v", err)
+			}
+		}), damaged), "damaged"},
+		{"canceled", then(readerFunc(cancel)), "canceled"},
+	} {
+		if err := d.Restore(canceled, "shop", c.dump); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.name, err, c.want)
+		}
+		if got := Value(t, ctx, session, `SELECT n FROM t`); got != "2" {
+			t.Fatalf("%s: the table has %s", c.name, got)
+		}
+		expectNoStaging(t, ctx, n)
+	}
+	if err := d.Restore(ctx, postgres.Database, then()); err == nil || !strings.Contains(err.Error(), "not configured") {
+		t.Errorf("Kubernetes' database: %v", err)
+	}
+}
+
+type writerFunc func() error
+
+func (f writerFunc) Write(p []byte) (int, error) { return len(p), f() }
+
+// dumpNiceness returns the niceness of the pg_dump that connects to the node.
+func dumpNiceness(t *testing.T, n *Node) int {
+	t.Helper()
+	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	Check(t, "list processes", err)
+	for _, f := range files {
+		args, _ := os.ReadFile(f) // it may have exited
+		if bytes.Contains(args, []byte("/pg_dump\x00")) && bytes.Contains(args, []byte(n.Root)) {
+			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(f)))
+			Check(t, "PID", err)
+			priority, err := syscall.Getpriority(syscall.PRIO_PROCESS, pid)
+			Check(t, "priority", err)
+			return 20 - priority
+		}
+	}
+	t.Fatal("pg_dump is not running")
+	return 0
+}
+
+func TestDatabases_OnAPair(t *testing.T) {
+	ctx := Context(t)
+	a, b := Pair(t, ctx, withApplications)
+	primary, standby := databases(a, true), databases(b, false)
+	Check(t, "create", a.EnsureApplication(ctx, shop, password))
+	login(t, ctx, a, shop, `CREATE TABLE t AS SELECT repeat('x', 1000) FROM generate_series(1, 1000)`) // exceeds a pipe
+	a.AdmitsSuperuser.Store(true)
+	saved := dump(t, ctx, standby)
+	login(t, ctx, a, shop, `DROP TABLE t`)
+
+	if err := databases(b, true).Dump(ctx, "shop", io.Discard); err == nil {
+		t.Error("dumped the standby's own database")
+	}
+	if err := standby.Restore(ctx, "shop", bytes.NewReader(saved)); !errors.Is(err, postgres.ErrNotPrimary) {
+		t.Errorf("restore on the standby: %v", err)
+	}
+
+	// The second call of IsPrimary directly precedes the exchange.
+	sender, calls, loaded, resume := a.Backend(ctx, "walsender"), 0, make(chan error, 2), make(chan struct{})
+	paused := primary
+	paused.IsPrimary = func() bool {
+		if calls++; calls == 2 {
+			loaded <- nil
+			<-resume
+		}
+		return true
+	}
+	go func() { loaded <- paused.Restore(ctx, "shop", bytes.NewReader(saved)) }()
+	Check(t, "load", MustReturn(t, ctx, loaded))
+	thaw := FreezeProcess(t, sender)
+	close(resume)
+	a.AwaitWaitingCommit(ctx)
+	if got := a.Value(ctx, `SELECT string_agg(query, ',') FROM pg_stat_activity WHERE wait_event = 'SyncRep'`); got !=
+		"COMMIT" {
+		t.Errorf("%q waits for the standby, not the exchange", got)
+	}
+	thaw()
+	Check(t, "restore", MustReturn(t, ctx, loaded))
+
+	full := errors.New("full")
+	if err := primary.Dump(ctx, "shop", writerFunc(func() error {
+		if got := dumpNiceness(t, a); got != 19 {
+			t.Errorf("pg_dump has niceness %d", got)
+		}
+		return full
+	})); !errors.Is(err, full) {
+		t.Errorf("dump to a full disk: %v", err)
+	}
+
+	// pg_dump is blocked in the first table, and has yet to request the second.
+	login(t, ctx, a, shop, `CREATE TABLE u AS TABLE t`)
+	if err := standby.Dump(ctx, "shop", writerFunc(func() error {
+		Check(t, "stop the primary", a.StopImmediate(ctx))
+		return nil
+	})); err == nil {
+		t.Error("a dump succeeded although the primary stopped")
+	}
+	b.MakePrimary(ctx, 2)
+	if got := Value(t, ctx, login(t, ctx, b, shop, ``), `SELECT count(*) FROM t`); got != "1000" {
+		t.Errorf("the new primary has %s rows", got)
+	}
+}
