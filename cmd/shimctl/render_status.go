@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
+	"kineshim/internal/termsafe"
 	"kineshim/proto"
 )
 
@@ -35,7 +37,11 @@ func renderStatus(st *proto.StatusResponse) string {
 	facts("why:", st.Reasons())
 	facts("do:", st.Advice())
 	facts("warn:", st.GetWarnings())
-	fmt.Fprintf(&b, "  %s\n\n", recordLine(st))
+	fmt.Fprintf(&b, "  %s\n", recordLine(st))
+	if st.GetBackup() != nil {
+		fmt.Fprintf(&b, "  %s\n", backupLine(st.GetBackup()))
+	}
+	b.WriteString("\n")
 	b.WriteString(nodeTable(st))
 	b.WriteString(vipTable(st))
 	for _, n := range st.GetNodes() {
@@ -69,6 +75,26 @@ func recordLine(st *proto.StatusResponse) string {
 		parts = append(parts, "no Raft leader")
 	}
 	return strings.Join(append(parts, "seen by "+orDash(st.GetNode())), ", ")
+}
+
+// backupLine summarizes the backup. Its problems are among the warnings.
+func backupLine(b *proto.BackupStatus) string {
+	stored := "all changes are stored"
+	switch {
+	case b.GetStoredRevision() == 0:
+		stored = "nothing is stored yet"
+	case b.GetUnstoredMs() > 0:
+		stored = "the oldest unstored change is " + showMillis(b.GetUnstoredMs()) + " old"
+	}
+	verified := "not verified yet"
+	if at, err := time.Parse(time.RFC3339, b.GetVerified()); err == nil {
+		verified = "verified " + at.UTC().Format("2006-01-02 15:04 MST")
+	}
+	line := fmt.Sprintf("backup to %s: %s, %s", b.GetDestination(), stored, verified)
+	if b.GetError() != "" {
+		line += "; retrying after an error: " + b.GetError()
+	}
+	return termsafe.Line(line)
 }
 
 func nodeTable(st *proto.StatusResponse) string {

@@ -21,6 +21,14 @@ func TestRenderStatus_Golden(t *testing.T) {
 		"armed":    paired(),
 		"cloning":  cloning(),
 		"orphaned": orphaned(),
+		"backup": variant(paired, func(st *proto.StatusResponse) {
+			st.Backup = &proto.BackupStatus{Destination: "s3://shop/c7", StoredRevision: 9,
+				Verified: "2026-01-02T03:00:05+01:00"}
+		}),
+		"backup-retrying": variant(paired, func(st *proto.StatusResponse) {
+			st.Backup = &proto.BackupStatus{Destination: "/mnt/nas", StoredRevision: 9, UnstoredMs: 185_000,
+				Error: "put: disk full\nclose: disk full"}
+		}),
 		"paused": variant(paired, func(st *proto.StatusResponse) {
 			st.Armed, st.Paused = false, true
 		}),

@@ -59,6 +59,28 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has saved writes that the cluster lost in a power cut."
           action: Run shimctl lost-writes list on that server, and then recover or discard them.
+      - alert: KineshimBackupProblem
+        expr: max by (cluster) (kineshim_backup_problems) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup needs attention.
+          action: Run shimctl status on either server. Its warnings name each problem and the remedy.
+      - alert: KineshimBackupBehind
+        # Twice the longest backup.interval.
+        expr: max by (cluster) (kineshim_backup_unstored_seconds) > 2 * 3600
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup lacks changes that are more than two hours old.
+          action: Run shimctl status on either server to see the error. Check the destination, its free space and the credentials.
+      - alert: KineshimBackupNotVerified
+        expr: time() - max by (cluster) (kineshim_backup_verified_timestamp_seconds) > 50 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup has not passed verification for two nights.
+          action: Run shimctl backup verify on either server to see why.
       - alert: KineshimAlarmDeliveryFailing
         expr: kineshim_alarm_delivery_failing == 1
         for: 10m

@@ -50,7 +50,7 @@ func (t takeover) facts() Facts {
 }
 
 // compose creates the message about a condition. now describes the cluster's current state, which a
-// resolution includes unless it is about a machine's own disk or certificate.
+// resolution includes if it is about availability or failover.
 func compose(k Kind, m condition, now Facts) Message {
 	msg := Message{Kind: k, State: stateFiring, Headline: m.Facts.Headline, Why: m.Facts.Why, Do: m.Facts.Do,
 		Since: m.From, Until: m.Until}
@@ -58,7 +58,7 @@ func compose(k Kind, m condition, now Facts) Message {
 	case k == FailedOver:
 		msg.State, msg.Until = stateInfo, time.Time{}
 	case !m.Open:
-		if !k.isShared() {
+		if !k.isAboutFailover() {
 			now = Facts{}
 		}
 		msg.State, msg.Headline, msg.Why, msg.Do = stateResolved, over(k, now.Headline), now.Why, now.Do
@@ -85,6 +85,8 @@ func over(k Kind, headline string) string {
 		return "An operator has discarded the saved lost writes."
 	case Workloads:
 		return "Resolved: no pods are waiting, and kineshim can move them."
+	case Backup:
+		return "Resolved: the backup no longer needs attention."
 	case Disk:
 		return "The disk has free space again."
 	}

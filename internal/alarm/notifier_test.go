@@ -58,6 +58,11 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.pass(3 * time.Minute)
 			w.revive("a")
 		}, []string{"w failed_over news"}},
+		{"the backup has a problem", "abw", func(w *world) {
+			w.backup = &Facts{Headline: "behind"}
+			w.pass(10 * time.Minute)
+			w.backup = nil
+		}, []string{"a backup wrong", "a backup well"}},
 		{"an operator switches over", "abw", func(w *world) { w.takeOver("b", record.WhyRelieved) }, nil},
 		{"both servers die", "abw", func(w *world) {
 			w.armed = false

@@ -135,6 +135,7 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 	a.update(Certificate, v.Certificate, after, now)
 	a.update(LostWrites, v.LostWrites, after, now)
 	a.update(Workloads, v.Workloads, after, now)
+	a.update(Backup, v.Backup, after, now)
 	a.updateTakeovers(takeoversIn(v.Record), now)
 }
 

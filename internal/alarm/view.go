@@ -20,15 +20,19 @@ const (
 	Certificate  Kind = "certificate"
 	LostWrites   Kind = "lost_writes"
 	Workloads    Kind = "workloads"
+	Backup       Kind = "backup"
 	// Trial is a test message.
 	Trial Kind = "test"
 )
 
 // kinds are those that alarmState tracks, in the order in which they are sent.
-var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Disk, Certificate, LostWrites, Workloads}
+var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Disk, Certificate, LostWrites, Workloads, Backup}
 
-// isShared reports whether all members see this kind of problem, so that only one reports it.
-func (k Kind) isShared() bool { return k == NobodyServes || k == FailedOver || k == NotArmed }
+// isShared reports whether several members see this kind of problem, so that only one reports it.
+func (k Kind) isShared() bool { return k.isAboutFailover() || k == Backup }
+
+// isAboutFailover reports whether the texts of Cluster describe this kind of problem.
+func (k Kind) isAboutFailover() bool { return k == NobodyServes || k == FailedOver || k == NotArmed }
 
 // Facts are texts for operators: what is wrong, why, and what to do.
 type Facts struct {
@@ -63,6 +67,8 @@ type View struct {
 	LostWrites *Facts
 	// Workloads is why pods can't move; nil if they can.
 	Workloads *Facts
+	// Backup is what is wrong with the backup; nil if nothing is, and on a witness.
+	Backup *Facts
 }
 
 // ClusterFrom returns the cluster's state for a witness, from the data nodes' answers. The

@@ -22,6 +22,7 @@ type world struct {
 	// members, by name. armed is what the data nodes report while the datastore is available.
 	members map[string]*simulated
 	armed   bool
+	backup  *Facts // as both data nodes see it
 	// got are the messages, such as "a not_armed wrong".
 	got      []string
 	messages []Message
@@ -106,6 +107,7 @@ func (s *simulated) update(context.Context) (View, bool) {
 		v.Cluster = ClusterFrom(rec.Primary, data)
 		return v, true
 	}
+	v.Backup = w.backup
 	serving := false
 	for _, o := range w.members {
 		serving = serving || o.serves && !o.dead && (o == s || s.reaches(o))

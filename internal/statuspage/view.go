@@ -50,6 +50,8 @@ type Cluster struct {
 	IfLost []Outcome `json:"ifLost"`
 	// Applications has the same for each server's pods, if kineshim moves them.
 	Applications []Forecast `json:"applications,omitempty"`
+	// Backup describes the backup, if one is configured.
+	Backup []Fact `json:"backup,omitempty"`
 	// Facts are further details.
 	Facts []Fact `json:"facts"`
 }

@@ -84,7 +84,7 @@ func (a *Alarms) view(context.Context) (alarm.View, bool) {
 	}
 	v.Workloads = n.Workloads.Problem()
 	if v.Out = n.Voter.Void() != nil; !v.Out {
-		v.Cluster = clusterForAlarms(m.Status)
+		v.Cluster, v.Backup = clusterForAlarms(m.Status), backupAlarm(n.Backup.Status())
 	}
 	return v, true
 }

@@ -97,6 +97,7 @@ func (n *Node) Sample() nodemetrics.Sample {
 		Requests: nodemetrics.Requests{Waiting: n.Endpoint.Waiting(), UnknownOutcomes: n.Endpoint.UnknownOutcomes(),
 			BytesReceived: received, BytesSent: sent},
 		Store: n.storeSample(), Connections: n.Limits.Sample(), AlarmChannels: n.Alarms.Channels(),
+		Backup: backupSample(n.Backup.Status()),
 	}
 	open, refused := n.RaftPort.Greeting()
 	s.Connections["raft"] = nodemetrics.Connections{Open: open, Refused: refused}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 
+	"kineshim/backup"
 	"kineshim/failover"
 	"kineshim/internal/alarm"
 	"kineshim/internal/config"
@@ -44,6 +45,7 @@ type Node struct {
 	ApplicationTLS func() *tlsfiles.Source
 	Alarms         *alarm.Service
 	Workloads      *workloads.Manager
+	Backup         *backup.Manager
 	Metrics        *nodemetrics.Registry
 	// VerifyOperator returns nil if the certificate's owner may read the status page.
 	VerifyOperator func(*x509.Certificate) error

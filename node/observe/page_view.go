@@ -29,6 +29,7 @@ func (n *Node) view() statuspage.View {
 		c.Why = append(c.Why, f.String())
 	}
 	c.Why, c.Applications = append(c.Why, n.Workloads.Warnings()...), applicationsView(n.Workloads.Forecast())
+	addBackupView(&c, n.Backup.Status())
 	for i := range c.Machines {
 		m := &c.Machines[i]
 		if own, ok := certificates[m.Name]; ok {

@@ -117,6 +117,7 @@ func Run(ctx context.Context, path string, p Probes) Report {
 		{fenceCheck, func(ctx context.Context) []Finding { return n.checkSwitches(ctx, p.Files) }},
 		{bindCheck, func(context.Context) []Finding { return n.checkOwnPorts(p.Ports) }},
 		{systemdCheck, func(context.Context) []Finding { return n.checkSystemd(kubernetes, unitErr) }},
+		{backupCheck, func(context.Context) []Finding { return n.checkBackup() }},
 		{daemonCheck, func(context.Context) []Finding { return n.checkDaemon(statusErr, p.Version) }},
 	}) {
 		r.Findings = append(r.Findings, found...)

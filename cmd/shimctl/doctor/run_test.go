@@ -40,7 +40,7 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 		order = append(order, f.Check)
 	}
 	want := []string{configCheck, enrollmentCheck, portsCheck, clocksCheck, diskCheck, postgresCheck,
-		vipCheck, bindCheck, systemdCheck, daemonCheck}
+		vipCheck, bindCheck, systemdCheck, backupCheck, daemonCheck}
 	if got := slices.Compact(order); !slices.Equal(got, want) {
 		t.Errorf("order of the checks: %v, want %v", got, want)
 	}

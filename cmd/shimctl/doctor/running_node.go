@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"kineshim/internal/version"
@@ -10,6 +11,9 @@ import (
 )
 
 const daemonCheck = "kineshim"
+
+// untilFixed is the advice for a warning of the running kineshim, which includes its own remedy.
+const untilFixed = "shimctl status shows this warning until it is fixed"
 
 // StatusOf requests the status of the kineshim behind a control socket. It returns ErrNotRunning if
 // none listens there.
@@ -40,7 +44,9 @@ func (n *node) checkDaemon(statusErr error, version string) []Finding {
 		f.ok("%s", st.Headline())
 	}
 	for _, w := range st.GetWarnings() {
-		f.warn("shimctl status shows this warning until it is fixed", "%s", w)
+		if !slices.Contains(st.GetBackup().GetProblems(), w) { // checkBackup reports those
+			f.warn(untilFixed, "%s", w)
+		}
 	}
 	n.evaluateVersions(&f, version)
 	return f.all

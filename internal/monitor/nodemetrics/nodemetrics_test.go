@@ -39,6 +39,7 @@ func full() Sample {
 		Disk:          &Disk{FreeBytes: 1, TotalBytes: 2, FreeInodes: 3, Inodes: 4},
 		Connections:   map[string]Connections{"client": {Open: 3, Refused: 1}},
 		AlarmChannels: []monitor.AlarmChannel{{Name: "mail.0", LastFailure: time.Unix(1500, 0), Failures: 2}},
+		Backup:        &Backup{Verified: time.Unix(1, 0), Snapshot: time.Unix(2, 0), Databases: time.Unix(3, 0)},
 	}
 }
 
@@ -100,13 +101,15 @@ func TestRegistry_MatchesDocumentation(t *testing.T) {
 // What is not known has no value, rather than a wrong one.
 func TestRegistry_OmitsUnknownValues(t *testing.T) {
 	all := families(t, New(func() Sample {
-		return Sample{PeerHeard: -1, WitnessHeard: -1, Replication: &Replication{LagBytes: -1, LagSeconds: -1}}
+		return Sample{PeerHeard: -1, WitnessHeard: -1, Replication: &Replication{LagBytes: -1, LagSeconds: -1},
+			Backup: &Backup{}}
 	}))
 	for _, name := range []string{
 		"kineshim_replication_lag_bytes", "kineshim_replication_lag_seconds", "kineshim_peer_heard_seconds",
 		"kineshim_witness_heard_seconds", "kineshim_revision",
 		"kineshim_queued_operations", "kineshim_postgres_sessions", "kineshim_disk_free_bytes",
 		"kineshim_primary_info", "kineshim_certificate_expiry_timestamp_seconds",
+		"kineshim_backup_verified_timestamp_seconds",
 	} {
 		if f := all[name]; f != nil {
 			t.Errorf("%s has the value %v", name, f.Metric)

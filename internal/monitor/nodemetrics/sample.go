@@ -52,6 +52,17 @@ type Sample struct {
 	Postgres      Postgres
 	Disk          *Disk
 	AlarmChannels []monitor.AlarmChannel
+	// Backup is nil if none is configured.
+	Backup *Backup
+}
+
+// Backup is the state of the cluster's backup. A zero time means never.
+type Backup struct {
+	// Unstored is the age of the oldest change that isn't stored; 0: there is none.
+	Unstored                      time.Duration
+	StoredRevision                int64
+	Verified, Snapshot, Databases time.Time
+	Problems                      int
 }
 
 // Replication describes the standby's lag. Both nodes can know it.

@@ -88,6 +88,7 @@ function details(cluster) {
     cluster.applications ? [make("h2", {}, "Applications"), list("card-list", cluster.applications.map(forecast))] : [],
     make("h2", {}, "Machines"), make("div", { class: "cards" }, some(cluster.machines).map(machine)),
     some(cluster.addresses).length ? [make("h2", {}, "Virtual addresses"), facts(cluster.addresses)] : [],
+    cluster.backup ? [make("h2", {}, "Backup"), facts(cluster.backup)] : [],
     make("h2", {}, "History"), make("ol", { class: "history", id: "history-" + cluster.id }),
     make("h2", {}, "Details"), facts(cluster.facts),
   ].flat(2);

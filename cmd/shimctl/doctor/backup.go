@@ -1,0 +1,50 @@
+package doctor
+
+import (
+	"time"
+
+	"kineshim/internal/config"
+	"kineshim/proto"
+)
+
+const backupCheck = "backup"
+
+// checkBackup checks that there is a backup, and reports its problems.
+func (n *node) checkBackup() []Finding {
+	f := findings{check: backupCheck}
+	switch b := n.status.GetBackup(); {
+	case len(b.GetProblems()) > 0:
+		for _, p := range b.GetProblems() {
+			f.warn(untilFixed, "%s", p)
+		}
+	case b.GetStoredRevision() > 0:
+		f.ok("%s", describeBackup(b, n.now))
+	case b != nil:
+		f.warn("shimctl status shows when the first backup is stored, or the error",
+			"nothing is stored in %s yet", b.GetDestination())
+	case n.cfg.Engine == config.EngineKine: // backups need the native engine
+	case n.cfg.Backup.To == "":
+		f.warn("sudo shimctl backup setup DESTINATION",
+			"no backup is configured: replication doesn't protect against a deletion, or the loss of both servers")
+	case n.status != nil: // checkDaemon reports a kineshim that doesn't respond
+		f.warn("systemctl reload kineshim; journalctl -u kineshim -n 50",
+			"a backup is configured, but the running kineshim doesn't use it")
+	}
+	return f.all
+}
+
+func describeBackup(b *proto.BackupStatus, now time.Time) string {
+	text := b.GetDestination() + ": all changes are stored"
+	if age := time.Duration(b.GetUnstoredMs()) * time.Millisecond; age > 0 {
+		text = b.GetDestination() + ": the oldest unstored change is " + age.Round(time.Second).String() + " old"
+	}
+	if at, err := time.Parse(time.RFC3339, b.GetVerified()); err == nil {
+		text += ", verified " + max(0, now.Sub(at)).Round(time.Second).String() + " ago"
+	} else {
+		text += ", not verified yet"
+	}
+	if b.GetError() != "" {
+		text += "\nretrying after an error: " + b.GetError()
+	}
+	return text
+}

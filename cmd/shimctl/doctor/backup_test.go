@@ -1,0 +1,42 @@
+package doctor
+
+import (
+	"testing"
+
+	"kineshim/internal/config"
+	"kineshim/proto"
+)
+
+func TestBackup_Findings(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(*node)
+		want   []string
+	}{
+		"none":        {func(*node) {}, []string{"warn no backup is configured // shimctl backup setup DESTINATION"}},
+		"kine":        {func(n *node) { n.cfg.Engine = config.EngineKine }, nil},
+		"not running": {func(n *node) { n.cfg.Backup.To, n.status = "/nas", nil }, nil},
+		"not applied": {func(n *node) { n.cfg.Backup.To = "/nas" }, []string{"warn doesn't use it // reload"}},
+		"empty": {func(n *node) { n.status.Backup = &proto.BackupStatus{Destination: "/nas"} },
+			[]string{"warn nothing is stored in /nas yet // shimctl status"}},
+		"healthy": {func(n *node) {
+			n.status.Backup = &proto.BackupStatus{Destination: "/nas", StoredRevision: 9, UnstoredMs: 12_300,
+				Verified: "2026-11-30T03:00:00Z"}
+		}, []string{"ok /nas: the oldest unstored change is 12s old, verified 9h0m0s ago"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.status = runningStatus()
+			tc.change(n)
+			expect(t, n.checkBackup(), tc.want...)
+		})
+	}
+}
+
+func TestBackup_ProblemsAppearOnce(t *testing.T) {
+	n := newNode(t)
+	n.status = runningStatus()
+	n.status.Backup = &proto.BackupStatus{StoredRevision: 9, Problems: []string{"the backup is behind"}}
+	n.status.Warnings = []string{"something else", "the backup is behind"}
+	expect(t, append(n.checkBackup(), n.checkDaemon(nil, "v1")...),
+		"warn the backup is behind", "ok a is the primary", "warn something else", "ok kineshim v1")
+}
