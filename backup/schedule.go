@@ -92,27 +92,6 @@ func (s *session) storeConfig(ctx context.Context) error {
 	return s.succeeded(err)
 }
 
-// dumpDatabases dumps those whose last dump is at least that old.
-func (s *session) dumpDatabases(ctx context.Context, age time.Duration, p progress) error {
-	var errs []error
-	for _, d := range s.m.Settings().Applications.Databases {
-		now := time.Now()
-		if stored, _ := s.known(); now.Sub(stored.Dumps(d.Name).Until(now).Newest().Time) < age {
-			continue
-		}
-		p.doing("dumping the database " + d.Name)
-		e, err := s.put(ctx, catalog.Entry{Kind: catalog.Database, Time: now, Database: d.Name},
-			func(w io.Writer) error { return s.m.Databases.Dump(ctx, d.Name, w) })
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", d.Name, err))
-			continue
-		}
-		s.m.Log.Info("backed up a database", "database", d.Name, "bytes", e.Size)
-		p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", d.Name, catalog.FormatSize(e.Size)))
-	}
-	return errors.Join(errs...)
-}
-
 // lastNight returns the last time of day that verify_at names.
 func lastNight(verifyAt string, now time.Time) time.Time {
 	at, _ := time.Parse(config.VerifyAtLayout, verifyAt) // the configuration has been validated

@@ -157,37 +157,6 @@ func (m *Manager) primaryRevision(ctx context.Context, j *job) int64 {
 	return 0
 }
 
-// RestoreDatabase implements BackupControl.
-func (c ControlServer) RestoreDatabase(in pb.BackupControl_RestoreDatabaseServer) error {
-	first, err := in.Recv()
-	if err != nil {
-		return err
-	}
-	c.Manager.Log.Warn("restoring a database", "database", first.GetName(), "operator", first.GetOperator())
-	if err := c.Manager.Databases.Restore(in.Context(), first.GetName(), &dumpReader{in, first.GetData()}); err != nil {
-		return refuse(err)
-	}
-	return in.SendAndClose(&pb.RestoreDatabaseResponse{})
-}
-
-type dumpReader struct {
-	in   pb.BackupControl_RestoreDatabaseServer
-	rest []byte
-}
-
-func (d *dumpReader) Read(p []byte) (int, error) {
-	for len(d.rest) == 0 {
-		m, err := d.in.Recv()
-		if err != nil {
-			return 0, err
-		}
-		d.rest = m.GetData()
-	}
-	n := copy(p, d.rest)
-	d.rest = d.rest[n:]
-	return n, nil
-}
-
 func refuse(err error) error { return status.Error(codes.FailedPrecondition, err.Error()) }
 
 // progress receives the steps and the results of slow work.

@@ -69,7 +69,95 @@ func (x RunBackupRequest_Job) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RunBackupRequest_Job.Descriptor instead.
 func (RunBackupRequest_Job) EnumDescriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{2, 0}
+	return file_backup_proto_rawDescGZIP(), []int{4, 0}
+}
+
+type DumpRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DumpRequest) Reset() {
+	*x = DumpRequest{}
+	mi := &file_backup_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DumpRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DumpRequest) ProtoMessage() {}
+
+func (x *DumpRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_backup_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
+func (*DumpRequest) Descriptor() ([]byte, []int) {
+	return file_backup_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *DumpRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type DumpResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DumpResponse) Reset() {
+	*x = DumpResponse{}
+	mi := &file_backup_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DumpResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DumpResponse) ProtoMessage() {}
+
+func (x *DumpResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_backup_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
+func (*DumpResponse) Descriptor() ([]byte, []int) {
+	return file_backup_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DumpResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
 }
 
 type TestBackupRequest struct {
@@ -83,7 +171,7 @@ type TestBackupRequest struct {
 
 func (x *TestBackupRequest) Reset() {
 	*x = TestBackupRequest{}
-	mi := &file_backup_proto_msgTypes[0]
+	mi := &file_backup_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -95,7 +183,7 @@ func (x *TestBackupRequest) String() string {
 func (*TestBackupRequest) ProtoMessage() {}
 
 func (x *TestBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[0]
+	mi := &file_backup_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -108,7 +196,7 @@ func (x *TestBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestBackupRequest.ProtoReflect.Descriptor instead.
 func (*TestBackupRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{0}
+	return file_backup_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TestBackupRequest) GetDestination() []byte {
@@ -141,7 +229,7 @@ type TestBackupResponse struct {
 
 func (x *TestBackupResponse) Reset() {
 	*x = TestBackupResponse{}
-	mi := &file_backup_proto_msgTypes[1]
+	mi := &file_backup_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -153,7 +241,7 @@ func (x *TestBackupResponse) String() string {
 func (*TestBackupResponse) ProtoMessage() {}
 
 func (x *TestBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[1]
+	mi := &file_backup_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -166,7 +254,7 @@ func (x *TestBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestBackupResponse.ProtoReflect.Descriptor instead.
 func (*TestBackupResponse) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{1}
+	return file_backup_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TestBackupResponse) GetNotes() []string {
@@ -185,7 +273,7 @@ type RunBackupRequest struct {
 
 func (x *RunBackupRequest) Reset() {
 	*x = RunBackupRequest{}
-	mi := &file_backup_proto_msgTypes[2]
+	mi := &file_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -197,7 +285,7 @@ func (x *RunBackupRequest) String() string {
 func (*RunBackupRequest) ProtoMessage() {}
 
 func (x *RunBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[2]
+	mi := &file_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -210,7 +298,7 @@ func (x *RunBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBackupRequest.ProtoReflect.Descriptor instead.
 func (*RunBackupRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{2}
+	return file_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RunBackupRequest) GetJob() RunBackupRequest_Job {
@@ -230,7 +318,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_backup_proto_msgTypes[3]
+	mi := &file_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +330,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[3]
+	mi := &file_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +343,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{3}
+	return file_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BackupProgress) GetDoing() string {
@@ -283,7 +371,7 @@ type RestoreDatabaseRequest struct {
 
 func (x *RestoreDatabaseRequest) Reset() {
 	*x = RestoreDatabaseRequest{}
-	mi := &file_backup_proto_msgTypes[4]
+	mi := &file_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -295,7 +383,7 @@ func (x *RestoreDatabaseRequest) String() string {
 func (*RestoreDatabaseRequest) ProtoMessage() {}
 
 func (x *RestoreDatabaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[4]
+	mi := &file_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -308,7 +396,7 @@ func (x *RestoreDatabaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDatabaseRequest.ProtoReflect.Descriptor instead.
 func (*RestoreDatabaseRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{4}
+	return file_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RestoreDatabaseRequest) GetName() string {
@@ -340,7 +428,7 @@ type RestoreDatabaseResponse struct {
 
 func (x *RestoreDatabaseResponse) Reset() {
 	*x = RestoreDatabaseResponse{}
-	mi := &file_backup_proto_msgTypes[5]
+	mi := &file_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +440,7 @@ func (x *RestoreDatabaseResponse) String() string {
 func (*RestoreDatabaseResponse) ProtoMessage() {}
 
 func (x *RestoreDatabaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[5]
+	mi := &file_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +453,7 @@ func (x *RestoreDatabaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDatabaseResponse.ProtoReflect.Descriptor instead.
 func (*RestoreDatabaseResponse) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{5}
+	return file_backup_proto_rawDescGZIP(), []int{7}
 }
 
 type BackupReportRequest struct {
@@ -376,7 +464,7 @@ type BackupReportRequest struct {
 
 func (x *BackupReportRequest) Reset() {
 	*x = BackupReportRequest{}
-	mi := &file_backup_proto_msgTypes[6]
+	mi := &file_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -388,7 +476,7 @@ func (x *BackupReportRequest) String() string {
 func (*BackupReportRequest) ProtoMessage() {}
 
 func (x *BackupReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[6]
+	mi := &file_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -401,7 +489,7 @@ func (x *BackupReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReportRequest.ProtoReflect.Descriptor instead.
 func (*BackupReportRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{6}
+	return file_backup_proto_rawDescGZIP(), []int{8}
 }
 
 type BackupReport struct {
@@ -419,7 +507,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_backup_proto_msgTypes[7]
+	mi := &file_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -431,7 +519,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[7]
+	mi := &file_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -444,7 +532,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{7}
+	return file_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BackupReport) GetStatus() *BackupStatus {
@@ -500,7 +588,11 @@ var File_backup_proto protoreflect.FileDescriptor
 
 const file_backup_proto_rawDesc = "" +
 	"\n" +
-	"\fbackup.proto\x12\vkineshim.v1\x1a\x0ekineshim.proto\"d\n" +
+	"\fbackup.proto\x12\vkineshim.v1\x1a\x0ekineshim.proto\"!\n" +
+	"\vDumpRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\"\n" +
+	"\fDumpResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"d\n" +
 	"\x11TestBackupRequest\x12 \n" +
 	"\vdestination\x18\x01 \x01(\fR\vdestination\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
@@ -534,12 +626,13 @@ const file_backup_proto_rawDesc = "" +
 	"\rBackupControl\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12^\n" +
-	"\x0fRestoreDatabase\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x012\xe1\x01\n" +
+	"\x0fRestoreDatabase\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x012\xa0\x02\n" +
 	"\n" +
 	"BackupPeer\x12E\n" +
 	"\x06Report\x12 .kineshim.v1.BackupReportRequest\x1a\x19.kineshim.v1.BackupReport\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
-	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01B\x10Z\x0ekineshim/protob\x06proto3"
+	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12=\n" +
+	"\x04Dump\x12\x18.kineshim.v1.DumpRequest\x1a\x19.kineshim.v1.DumpResponse0\x01B\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_backup_proto_rawDescOnce sync.Once
@@ -554,39 +647,43 @@ func file_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_backup_proto_goTypes = []any{
 	(RunBackupRequest_Job)(0),       // 0: kineshim.v1.RunBackupRequest.Job
-	(*TestBackupRequest)(nil),       // 1: kineshim.v1.TestBackupRequest
-	(*TestBackupResponse)(nil),      // 2: kineshim.v1.TestBackupResponse
-	(*RunBackupRequest)(nil),        // 3: kineshim.v1.RunBackupRequest
-	(*BackupProgress)(nil),          // 4: kineshim.v1.BackupProgress
-	(*RestoreDatabaseRequest)(nil),  // 5: kineshim.v1.RestoreDatabaseRequest
-	(*RestoreDatabaseResponse)(nil), // 6: kineshim.v1.RestoreDatabaseResponse
-	(*BackupReportRequest)(nil),     // 7: kineshim.v1.BackupReportRequest
-	(*BackupReport)(nil),            // 8: kineshim.v1.BackupReport
-	(*BackupStatus)(nil),            // 9: kineshim.v1.BackupStatus
+	(*DumpRequest)(nil),             // 1: kineshim.v1.DumpRequest
+	(*DumpResponse)(nil),            // 2: kineshim.v1.DumpResponse
+	(*TestBackupRequest)(nil),       // 3: kineshim.v1.TestBackupRequest
+	(*TestBackupResponse)(nil),      // 4: kineshim.v1.TestBackupResponse
+	(*RunBackupRequest)(nil),        // 5: kineshim.v1.RunBackupRequest
+	(*BackupProgress)(nil),          // 6: kineshim.v1.BackupProgress
+	(*RestoreDatabaseRequest)(nil),  // 7: kineshim.v1.RestoreDatabaseRequest
+	(*RestoreDatabaseResponse)(nil), // 8: kineshim.v1.RestoreDatabaseResponse
+	(*BackupReportRequest)(nil),     // 9: kineshim.v1.BackupReportRequest
+	(*BackupReport)(nil),            // 10: kineshim.v1.BackupReport
+	(*BackupStatus)(nil),            // 11: kineshim.v1.BackupStatus
 }
 var file_backup_proto_depIdxs = []int32{
-	0, // 0: kineshim.v1.RunBackupRequest.job:type_name -> kineshim.v1.RunBackupRequest.Job
-	9, // 1: kineshim.v1.BackupReport.status:type_name -> kineshim.v1.BackupStatus
-	1, // 2: kineshim.v1.BackupControl.Test:input_type -> kineshim.v1.TestBackupRequest
-	3, // 3: kineshim.v1.BackupControl.Run:input_type -> kineshim.v1.RunBackupRequest
-	5, // 4: kineshim.v1.BackupControl.RestoreDatabase:input_type -> kineshim.v1.RestoreDatabaseRequest
-	7, // 5: kineshim.v1.BackupPeer.Report:input_type -> kineshim.v1.BackupReportRequest
-	1, // 6: kineshim.v1.BackupPeer.Test:input_type -> kineshim.v1.TestBackupRequest
-	3, // 7: kineshim.v1.BackupPeer.Run:input_type -> kineshim.v1.RunBackupRequest
-	2, // 8: kineshim.v1.BackupControl.Test:output_type -> kineshim.v1.TestBackupResponse
-	4, // 9: kineshim.v1.BackupControl.Run:output_type -> kineshim.v1.BackupProgress
-	6, // 10: kineshim.v1.BackupControl.RestoreDatabase:output_type -> kineshim.v1.RestoreDatabaseResponse
-	8, // 11: kineshim.v1.BackupPeer.Report:output_type -> kineshim.v1.BackupReport
-	2, // 12: kineshim.v1.BackupPeer.Test:output_type -> kineshim.v1.TestBackupResponse
-	4, // 13: kineshim.v1.BackupPeer.Run:output_type -> kineshim.v1.BackupProgress
-	8, // [8:14] is the sub-list for method output_type
-	2, // [2:8] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	0,  // 0: kineshim.v1.RunBackupRequest.job:type_name -> kineshim.v1.RunBackupRequest.Job
+	11, // 1: kineshim.v1.BackupReport.status:type_name -> kineshim.v1.BackupStatus
+	3,  // 2: kineshim.v1.BackupControl.Test:input_type -> kineshim.v1.TestBackupRequest
+	5,  // 3: kineshim.v1.BackupControl.Run:input_type -> kineshim.v1.RunBackupRequest
+	7,  // 4: kineshim.v1.BackupControl.RestoreDatabase:input_type -> kineshim.v1.RestoreDatabaseRequest
+	9,  // 5: kineshim.v1.BackupPeer.Report:input_type -> kineshim.v1.BackupReportRequest
+	3,  // 6: kineshim.v1.BackupPeer.Test:input_type -> kineshim.v1.TestBackupRequest
+	5,  // 7: kineshim.v1.BackupPeer.Run:input_type -> kineshim.v1.RunBackupRequest
+	1,  // 8: kineshim.v1.BackupPeer.Dump:input_type -> kineshim.v1.DumpRequest
+	4,  // 9: kineshim.v1.BackupControl.Test:output_type -> kineshim.v1.TestBackupResponse
+	6,  // 10: kineshim.v1.BackupControl.Run:output_type -> kineshim.v1.BackupProgress
+	8,  // 11: kineshim.v1.BackupControl.RestoreDatabase:output_type -> kineshim.v1.RestoreDatabaseResponse
+	10, // 12: kineshim.v1.BackupPeer.Report:output_type -> kineshim.v1.BackupReport
+	4,  // 13: kineshim.v1.BackupPeer.Test:output_type -> kineshim.v1.TestBackupResponse
+	6,  // 14: kineshim.v1.BackupPeer.Run:output_type -> kineshim.v1.BackupProgress
+	2,  // 15: kineshim.v1.BackupPeer.Dump:output_type -> kineshim.v1.DumpResponse
+	9,  // [9:16] is the sub-list for method output_type
+	2,  // [2:9] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_backup_proto_init() }
@@ -601,7 +698,7 @@ func file_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_backup_proto_rawDesc), len(file_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -209,6 +209,7 @@ const (
 	BackupPeer_Report_FullMethodName = "/kineshim.v1.BackupPeer/Report"
 	BackupPeer_Test_FullMethodName   = "/kineshim.v1.BackupPeer/Test"
 	BackupPeer_Run_FullMethodName    = "/kineshim.v1.BackupPeer/Run"
+	BackupPeer_Dump_FullMethodName   = "/kineshim.v1.BackupPeer/Dump"
 )
 
 // BackupPeerClient is the client API for BackupPeer service.
@@ -220,6 +221,8 @@ type BackupPeerClient interface {
 	Report(ctx context.Context, in *BackupReportRequest, opts ...grpc.CallOption) (*BackupReport, error)
 	Test(ctx context.Context, in *TestBackupRequest, opts ...grpc.CallOption) (*TestBackupResponse, error)
 	Run(ctx context.Context, in *RunBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupProgress], error)
+	// Dump runs pg_dump on the primary, for a standby that uploads.
+	Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DumpResponse], error)
 }
 
 type backupPeerClient struct {
@@ -269,6 +272,25 @@ func (c *backupPeerClient) Run(ctx context.Context, in *RunBackupRequest, opts .
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupPeer_RunClient = grpc.ServerStreamingClient[BackupProgress]
 
+func (c *backupPeerClient) Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DumpResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &BackupPeer_ServiceDesc.Streams[1], BackupPeer_Dump_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[DumpRequest, DumpResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type BackupPeer_DumpClient = grpc.ServerStreamingClient[DumpResponse]
+
 // BackupPeerServer is the server API for BackupPeer service.
 // All implementations must embed UnimplementedBackupPeerServer
 // for forward compatibility.
@@ -278,6 +300,8 @@ type BackupPeerServer interface {
 	Report(context.Context, *BackupReportRequest) (*BackupReport, error)
 	Test(context.Context, *TestBackupRequest) (*TestBackupResponse, error)
 	Run(*RunBackupRequest, grpc.ServerStreamingServer[BackupProgress]) error
+	// Dump runs pg_dump on the primary, for a standby that uploads.
+	Dump(*DumpRequest, grpc.ServerStreamingServer[DumpResponse]) error
 	mustEmbedUnimplementedBackupPeerServer()
 }
 
@@ -296,6 +320,9 @@ func (UnimplementedBackupPeerServer) Test(context.Context, *TestBackupRequest) (
 }
 func (UnimplementedBackupPeerServer) Run(*RunBackupRequest, grpc.ServerStreamingServer[BackupProgress]) error {
 	return status.Error(codes.Unimplemented, "method Run not implemented")
+}
+func (UnimplementedBackupPeerServer) Dump(*DumpRequest, grpc.ServerStreamingServer[DumpResponse]) error {
+	return status.Error(codes.Unimplemented, "method Dump not implemented")
 }
 func (UnimplementedBackupPeerServer) mustEmbedUnimplementedBackupPeerServer() {}
 func (UnimplementedBackupPeerServer) testEmbeddedByValue()                    {}
@@ -365,6 +392,17 @@ func _BackupPeer_Run_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupPeer_RunServer = grpc.ServerStreamingServer[BackupProgress]
 
+func _BackupPeer_Dump_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DumpRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(BackupPeerServer).Dump(m, &grpc.GenericServerStream[DumpRequest, DumpResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type BackupPeer_DumpServer = grpc.ServerStreamingServer[DumpResponse]
+
 // BackupPeer_ServiceDesc is the grpc.ServiceDesc for BackupPeer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -385,6 +423,11 @@ var BackupPeer_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Run",
 			Handler:       _BackupPeer_Run_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Dump",
+			Handler:       _BackupPeer_Dump_Handler,
 			ServerStreams: true,
 		},
 	},

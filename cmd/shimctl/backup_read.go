@@ -15,7 +15,7 @@ import (
 
 func (a *app) backupListCommand() *cobra.Command {
 	var s backupSource
-	format := asText
+	format := asTable
 	cmd := &cobra.Command{
 		Use: "list", Short: "show which moments can be restored", Args: noArgs,
 		Long: `list shows the periods of which every moment can be restored, the older single moments, and the

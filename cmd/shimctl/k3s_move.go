@@ -120,7 +120,7 @@ conflicts with them: newer files in server/tls and server/cred, the cached servi
 its Secret, and another machine's node password. k3s recreates all of these, and copies are kept.
 It also removes embedded etcd's finalizer and role from Nodes.
 
-A running k3s is restarted if necessary. See docs/backup.md.`,
+A running k3s is restarted if necessary. See docs/snapshots.md.`,
 		Example: `  sudo shimctl k3s repair
   sudo shimctl k3s repair --token-file /root/token    the data is from a cluster with another token`,
 		Args: noArgs,

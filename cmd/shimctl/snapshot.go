@@ -85,7 +85,6 @@ Version 0.1.0 can't restore FILE. Before downgrading to it, save with
 
 Store the file on another machine, and protect it like the cluster itself: it contains every Secret.`,
 		Example: `  shimctl snapshot save /backup/today.snap
-  shimctl snapshot save "/backup/$(date +%F).snap" && find /backup -name '*.snap' -mtime +14 -delete
   shimctl snapshot save - | zstd | ssh backup 'cat > today.snap.zst'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if format != formatEtcd && format != formatFirst {
@@ -319,7 +318,7 @@ func explainSnapshotError(socket string, err error) error {
 		return explainCallError(socket, err)
 	case s.Code() == codes.Unimplemented:
 		return fmt.Errorf("%s: the running engine doesn't support snapshots: with engine: "+
-			"kine, use pg_dump (see docs/backup.md)", socket)
+			"kine, use pg_dump (see docs/snapshots.md)", socket)
 	case s.Code() == codes.Unavailable:
 		return fmt.Errorf("%s: %s; see shimctl status", socket, s.Message())
 	default:

@@ -43,9 +43,8 @@ func (d Databases) find(name string) (postgres.Application, error) {
 // Dump writes an uncompressed dump to w. After an error, the output is incomplete. w must not block
 // once ctx is done.
 //
-// It always reads from the primary, because a long query on the standby would delay replay or be
-// canceled by it. So on the standby, the peer's relay must admit the superuser
-// (replication.Port.PeerDumps). A switchover or failover doesn't wait for a dump, which fails.
+// It works on the primary only, because a long query on the standby would delay replay or be
+// canceled by it. A switchover or failover doesn't wait for a dump, which fails.
 func (d Databases) Dump(ctx context.Context, name string, w io.Writer) error {
 	if _, err := d.find(name); err != nil {
 		return err
@@ -57,12 +56,12 @@ func (d Databases) Dump(ctx context.Context, name string, w io.Writer) error {
 }
 
 func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
-	conninfo, peer, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
+	if !d.IsPrimary() {
+		return postgres.ErrNotPrimary
+	}
+	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
 	if err != nil {
 		return err
-	}
-	if !d.IsPrimary() {
-		conninfo = peer
 	}
 	// With a pipe of its own, Run would give up on a slow w a few seconds after pg_dump has exited.
 	output, out, err := os.Pipe()

@@ -201,8 +201,7 @@ func TestDatabases_OnAPair(t *testing.T) {
 	primary, standby := databases(a, true), databases(b, false)
 	Check(t, "create", a.EnsureApplication(ctx, shop, password))
 	login(t, ctx, a, shop, `CREATE TABLE t AS SELECT repeat('x', 1000) FROM generate_series(1, 1000)`) // exceeds a pipe
-	a.AdmitsSuperuser.Store(true)
-	saved := dump(t, ctx, standby)
+	saved := dump(t, ctx, primary)
 	login(t, ctx, a, shop, `DROP TABLE t`)
 
 	if err := databases(b, true).Dump(ctx, "shop", io.Discard); err == nil {
@@ -246,7 +245,7 @@ func TestDatabases_OnAPair(t *testing.T) {
 
 	// pg_dump is blocked in the first table, and has yet to request the second.
 	login(t, ctx, a, shop, `CREATE TABLE u AS TABLE t`)
-	if err := standby.Dump(ctx, "shop", writerFunc(func() error {
+	if err := primary.Dump(ctx, "shop", writerFunc(func() error {
 		Check(t, "stop the primary", a.StopImmediate(ctx))
 		return nil
 	})); err == nil {

@@ -50,14 +50,6 @@ type Port struct {
 	Hosts     *hostcache.Cache
 	Limits    *ports.Limits
 	Log       *slog.Logger
-	// PeerDumps reports whether the other node may currently dump the applications' databases, for
-	// which it connects as the superuser; nil: never.
-	PeerDumps func() bool
-}
-
-// admitsEverywhere reports whether the other node may connect to every database as this user.
-func (p *Port) admitsEverywhere(user string) bool {
-	return user == postgres.Superuser && (p.Agent.Copied() || p.PeerDumps != nil && p.PeerDumps())
 }
 
 // replicationRelay forwards connections of the other node's PostgreSQL to this node's.
@@ -66,7 +58,7 @@ func (p *Port) replicationRelay() (*pgproxy.Relay, error) {
 		For: "replication", Hint: "This port is for the other data node's PostgreSQL.", Gate: pgproxy.Always{},
 		Accounts:   []pgproxy.Account{{Database: "postgres", User: postgres.ReplicationRole}},
 		Replicator: postgres.ReplicationRole,
-		Everywhere: p.admitsEverywhere,
+		Everywhere: func(user string) bool { return user == postgres.Superuser && p.Agent.Copied() },
 		From:       p.replicatesFrom(), Proven: true, TLS: p.replicationTLS(), NoPlainText: true,
 		Socket: p.Postgres.SocketPath(), MaxConnections: replicationConnections, Linger: replicationLinger, Log: p.Log,
 	})

@@ -254,7 +254,7 @@ const SnapshotsStop = "k3s no longer takes scheduled or S3 snapshots, which only
 func (h *Host) reportMigrated(j *journal) {
 	h.say("\nk3s on this server now uses kineshim, with the same cluster.")
 	if j.Etcd {
-		h.say("\nWarning: %s.\nSchedule shimctl snapshot save instead: see docs/backup.md.", SnapshotsStop)
+		h.say("\nWarning: %s.\nUse shimctl backup setup instead: see docs/backup.md.", SnapshotsStop)
 	}
 	h.say("\nNext:")
 	if len(j.Others) > 0 {

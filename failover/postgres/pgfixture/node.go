@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -51,8 +50,6 @@ type Node struct {
 	*pgserver.Server
 	T    *testing.T
 	Root string
-	// AdmitsSuperuser lets the peer connect as the superuser, as during an upgrade or a dump.
-	AdmitsSuperuser atomic.Bool
 }
 
 func NewConfig(dir string, port, peerPort int) postgres.Config {
@@ -83,8 +80,8 @@ func NewNode(t *testing.T, port, peerPort int, change ...func(*postgres.Config))
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{Server: s, T: t, Root: dir}
-	relay(t, n)
+	relay(t, s)
+	n := &Node{s, t, dir}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 		defer cancel()

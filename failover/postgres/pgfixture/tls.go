@@ -13,6 +13,7 @@ import (
 
 	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgserver"
 	"kineshim/internal/pki"
 )
 
@@ -40,7 +41,7 @@ func NewTLS(a *pki.Authority) *postgres.TLS {
 }
 
 // relay admits the peer, as kineshim does.
-func relay(t *testing.T, s *Node) {
+func relay(t *testing.T, s *pgserver.Server) {
 	t.Helper()
 	pair, err := CA().ServerPair([]string{PeerName}, time.Hour, time.Now())
 	Check(t, "certificate", err)
@@ -52,7 +53,6 @@ func relay(t *testing.T, s *Node) {
 		For: "replication", Gate: pgproxy.Always{},
 		Accounts:   []pgproxy.Account{{Database: "postgres", User: postgres.ReplicationRole}},
 		Replicator: postgres.ReplicationRole,
-		Everywhere: func(user string) bool { return user == postgres.Superuser && s.AdmitsSuperuser.Load() },
 		Socket:     s.SocketPath(), MaxConnections: 20, NoPlainText: true, Log: slog.New(slog.DiscardHandler),
 		TLS: &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAndVerifyClientCert,
