@@ -60,6 +60,7 @@ hands over the primary's role, then stops. Commands for a running cluster are in
 }
 
 func (o *options) initCommand() *cobra.Command {
+	backup := pflag.NewFlagSet("", pflag.ContinueOnError)
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "create a cluster, with this machine as its first server",
@@ -71,22 +72,34 @@ token and agent token. To recover a k3s cluster on new machines, pass its old se
 --k3s-token-file or K3S_TOKEN. A k3s that already has data keeps its tokens and its configuration,
 until shimctl k3s migrate moves it.
 
+With --from, the new cluster restores a backup: its keys, alarms, application databases and virtual
+addresses. If the backup has k3s's tokens, that implies --k3s. init first downloads and verifies
+all of it. The cluster then continues to back up to the same place, in a new history.
+
 With --enrolments, it uses no tokens: the configuration must name all members, and init writes an
 enrolment file for each of the other two.`,
 		Example: `  kineshim init                        at the address of the default route
   kineshim init --k3s --vip 192.168.1.50
   kineshim init --advertise 192.168.1.10 --vip 192.168.1.50/24
+  kineshim init --from /mnt/nas/kineshim --recovery-key-file FILE
   kineshim init --config FILE --enrolments DIR`,
 		Args: func(_ *cobra.Command, args []string) error {
+			if err := o.checkBackupFlags(backup); err != nil {
+				return err
+			}
 			if o.DryRun && o.Enrolments != "" {
 				return errDryRun
 			}
-			if !o.K3s && o.K3sTokenFile+o.K3sAgentTokenFile != "" {
+			if !o.K3s && o.From.To == "" && o.K3sTokenFile+o.K3sAgentTokenFile != "" {
 				return errors.New("--k3s-token-file and --k3s-agent-token-file need --k3s")
 			}
 			return cmp.Or(refuseArguments(args), o.checkValidFor(join.DefaultValidFor, join.MaxValidFor))
 		},
 		RunE: o.enrolAction(func(cmd *cobra.Command) error {
+			if o.From.To != "" {
+				o.VIPGiven = cmd.Flags().Changed("vip")
+				return o.InitFromBackup(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			}
 			if o.Enrolments == "" {
 				return o.InitWithTokens(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
 			}
@@ -104,7 +117,25 @@ enrolment file for each of the other two.`,
 	f.StringVar(&o.K3sAgentTokenFile, "k3s-agent-token-file", "", "`file` with an existing agent token for k3s "+
 		"(default $K3S_AGENT_TOKEN)")
 	f.StringVar(&o.Enrolments, "enrolments", "", "write enrolment files to this `directory` instead of printing tokens")
+	backup.StringVar(&o.From.To, "from", "", "restore the backup at this `destination`")
+	o.From.Add(backup)
+	o.From.AddVersions(backup)
+	o.Moment.Add(backup)
+	f.AddFlagSet(backup)
 	return cmd
+}
+
+// checkBackupFlags keeps init from creating an empty cluster for someone who wants a restored one.
+func (o *options) checkBackupFlags(backup *pflag.FlagSet) (err error) {
+	backup.VisitAll(func(f *pflag.Flag) {
+		if f.Changed && o.From.To == "" {
+			err = fmt.Errorf("--%s needs --from DESTINATION", f.Name)
+		}
+	})
+	if o.From.To != "" && o.Enrolments != "" {
+		return errors.New("--from only works with tokens: omit --enrolments")
+	}
+	return err
 }
 
 func (o *options) joinCommand() *cobra.Command {

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/k3sdata"
 	"kineshim/internal/k3ssetup"
 	"kineshim/internal/timers"
+	"kineshim/node/recovery"
 )
 
 func (a *app) k3sInstallCommandCommand() *cobra.Command {
@@ -46,14 +47,20 @@ With --agent, it prints the command for an additional worker machine, which cont
 // registerTimeout is how long after its installer has returned a server may take to create its Node.
 const registerTimeout = time.Minute
 
-// readRegisteredK3s waits for a k3s that has just started to report its version.
+// readRegisteredK3s waits for a k3s that has just started to report its version, and for a recovery.
 func (a *app) readRegisteredK3s(ctx context.Context, configPath string) (k3sHost, *k3sdata.Cluster, error) {
 	for waited := time.Duration(0); ; waited += time.Second {
 		h, c, err := a.readK3sCluster(ctx, configPath)
-		if err != nil || c.UID == "" || c.ServerVersion() != "" || waited >= registerTimeout {
+		if err != nil || waited >= registerTimeout {
 			return h, c, err
 		}
-		if waited == 0 {
+		switch restoring := awaitsBackup(h, c); {
+		case !restoring && (c.UID == "" || c.ServerVersion() != ""):
+			return h, c, nil
+		case waited > 0:
+		case restoring:
+			fmt.Fprintln(a.stderr, "shimctl: waiting for the cluster to restore its backup")
+		default:
 			fmt.Fprintln(a.stderr, "shimctl: waiting for the first k3s server to report its version")
 		}
 		if !timers.Sleep(ctx, time.Second) {
@@ -62,10 +69,18 @@ func (a *app) readRegisteredK3s(ctx context.Context, configPath string) (k3sHost
 	}
 }
 
+// awaitsBackup reports whether k3s, or its applications, would start without their restored data.
+func awaitsBackup(h k3sHost, c *k3sdata.Cluster) bool {
+	return h.settings != nil && h.settings.RestoreOn != "" && (c.UID == "" || recovery.Restoring(h.cfg.DataDir))
+}
+
 func (a *app) printServerInstall(h k3sHost, c *k3sdata.Cluster) error {
 	tokens := h.k3s.EffectiveTokens()
 	b, err := c.Bootstrap(tokens.Server)
 	switch {
+	case awaitsBackup(h, c):
+		return exitWith(exitUnsafe, "the backup has not been restored yet. Run this again when shimctl status on %s "+
+			"no longer warns of that", h.settings.RestoreOn)
 	case h.k3s.HasData && h.k3s.Endpoint == "":
 		return exitWith(exitUnsafe, "the k3s in %s has data in another datastore. To move it into kineshim: "+
 			"shimctl k3s migrate", h.k3s.ServerDir)

@@ -64,6 +64,8 @@ type Options struct {
 	// Network makes the members join by tokens, and leaves their configurations to init and join.
 	// The cluster then runs when New returns. Not for clusters with a Place.
 	Network Network
+	// InitFlags are added to kineshim init, such as --from. Only for clusters with a Network.
+	InitFlags []string
 	// AfterInit are binaries that nodes use once init has generated the tokens.
 	AfterInit map[string]Binaries
 }

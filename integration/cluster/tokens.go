@@ -91,6 +91,9 @@ func (c *Cluster) command(ctx context.Context, typed, node, verb string) (string
 		args = append(args, "--name", node, "--data-dir", c.DataDir(node),
 			"--client-listen", c.ClientURL(node), "--http-listen", strings.TrimPrefix(c.HTTPURL(node), "http://"))
 	}
+	if verb == "init" {
+		args = append(args, c.opts.InitFlags...)
+	}
 	return c.run(ctx, node, typed, verb, args...)
 }
 

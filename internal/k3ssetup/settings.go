@@ -41,6 +41,9 @@ type Settings struct {
 	// MigrateFrom names the server that had a k3s with data when it became a member. While the
 	// datastore is empty, no other k3s may start, because it would create a new cluster.
 	MigrateFrom string `json:"migrateFrom,omitempty"`
+	// RestoreOn names the server that restores a backup after kineshim init --from. No k3s may start
+	// before that either.
+	RestoreOn string `json:"restoreOn,omitempty"`
 }
 
 // tokenBytes is the entropy of a generated token.

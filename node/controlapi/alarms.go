@@ -9,6 +9,7 @@ import (
 	"kineshim/failover/control"
 	"kineshim/internal/alarm"
 	"kineshim/internal/settings"
+	"kineshim/node/recovery"
 	pb "kineshim/proto"
 	"kineshim/workloads"
 
@@ -23,6 +24,7 @@ type controlWithAlarms struct {
 	settings  *settings.Server
 	workloads *workloads.Manager
 	backup    *backup.Manager
+	recovery  *recovery.Worker
 }
 
 // Status also lists the failures as warnings, which every version of status and doctor shows.
@@ -39,7 +41,8 @@ func (c controlWithAlarms) Status(ctx context.Context, in *pb.StatusRequest) (*p
 		})
 	}
 	st.Backup = c.backup.Status()
-	st.Warnings = slices.Concat(st.Warnings, c.settings.Status(), c.workloads.Warnings(), st.Backup.GetProblems())
+	st.Warnings = slices.Concat(st.Warnings, c.recovery.Warnings(), c.settings.Status(), c.workloads.Warnings(),
+		st.Backup.GetProblems())
 	return st, nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"kineshim/kineshim/engine"
 	"kineshim/node/certs"
 	"kineshim/node/members"
+	"kineshim/node/recovery"
 	"kineshim/node/shutdown"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
@@ -42,6 +43,7 @@ type API struct {
 	Shutdown      *shutdown.Coordinator
 	Workloads     *workloads.Manager
 	Backup        *backup.Manager
+	Recovery      *recovery.Worker
 	// File returns the values of the configuration file that are in effect.
 	File       func() config.Node
 	SoleMember control.SoleMember
@@ -75,7 +77,7 @@ func (a *API) RemoteServer(conns *grpctls.PeerConns) *grpc.Server {
 
 func (a *API) control() pb.ControlServer {
 	return controlWithAlarms{
-		alarms: a.Alarms, settings: a.Settings, workloads: a.Workloads, backup: a.Backup,
+		alarms: a.Alarms, settings: a.Settings, workloads: a.Workloads, backup: a.Backup, recovery: a.Recovery,
 		Server: control.Server{
 			Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
 			ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,

@@ -22,13 +22,17 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 		Node: n.cfg.Name, Other: n.cfg.Other(), Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
 		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
-		Databases: appdump.Databases{
-			Postgres: n.pg, IsPrimary: n.agent.Gate.Admits,
-			Applications: func() []config.Application { return n.config.Current().Applications.Databases },
-		},
+		Databases: n.databases(),
 	})
 	n.observed.Backup = n.backup
 	return nil, nil
+}
+
+func (n *node) databases() appdump.Databases {
+	return appdump.Databases{
+		Postgres: n.pg, IsPrimary: n.agent.Gate.Admits,
+		Applications: func() []config.Application { return n.config.Current().Applications.Databases },
+	}
 }
 
 func (n *node) backupData() (backup.Data, bool) {

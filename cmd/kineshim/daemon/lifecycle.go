@@ -58,9 +58,10 @@ func (n *node) start(ctx context.Context) error {
 		g.Worker(func(ctx context.Context) { n.hosts.Run(ctx, n.dialedAddresses) }),
 		g.Task(func(ctx context.Context) error { return n.liveness.WatchRaft(ctx, n.raft.CheckLiveness) }),
 		n.startInterruptedJoins,
-		n.startEndpoint, // these three create the parts that are started below
+		n.startEndpoint, // these four create the parts that are started below
 		n.createWorkloads,
 		n.createBackup,
+		n.createRecovery,
 	)
 	if err != nil {
 		return err
@@ -92,6 +93,7 @@ func (n *node) start(ctx context.Context) error {
 		n.startReloads,
 		n.config.Listen(n.cfg.DataDir, func(ln net.Listener) net.Listener { return controlapi.RefusePostgres(ln, n.log) }),
 		g.Worker(func(context.Context) { n.settings.Run(ctx) }), // ends when the shutdown begins
+		g.Worker(func(context.Context) { n.recovery.Run(ctx) }),
 	)
 }
 

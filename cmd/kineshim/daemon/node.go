@@ -32,6 +32,7 @@ import (
 	"kineshim/node/observe"
 	"kineshim/node/passwords"
 	"kineshim/node/ports"
+	"kineshim/node/recovery"
 	"kineshim/node/replacement"
 	"kineshim/node/shutdown"
 	"kineshim/node/vips"
@@ -206,6 +207,7 @@ type node struct {
 	renewer    *certs.Renewer
 	workloads  *workloads.Manager
 	backup     *backup.Manager
+	recovery   *recovery.Worker
 	enroller   *replacement.Service
 	shutdown   *shutdown.Coordinator
 	servers    servers

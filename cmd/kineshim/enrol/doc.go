@@ -6,7 +6,10 @@ package enrol
 import (
 	"time"
 
+	"kineshim/backup/backupflags"
 	"kineshim/internal/config"
+	"kineshim/internal/k3sconfig"
+	"kineshim/node/recovery"
 )
 
 // Options are the command line's flags and arguments.
@@ -29,6 +32,11 @@ type Options struct {
 	// K3s makes init configure k3s. K3sTokenFile and K3sAgentTokenFile have existing tokens for it.
 	K3s                             bool
 	K3sTokenFile, K3sAgentTokenFile string
+	// From and Moment name the backup that init restores. VIPGiven means that VIP, even if it is
+	// empty, replaces the backup's addresses.
+	From     backupflags.Destination
+	Moment   backupflags.Moment
+	VIPGiven bool
 	// SystemRoot is the directory below which k3s's files are; "" is /.
 	SystemRoot string
 	// Check makes init and join stop after the validation.
@@ -37,4 +45,8 @@ type Options struct {
 	config.Flags
 	// Warn prints a warning.
 	Warn func(string)
+
+	// backup and backupTokens are set by InitFromBackup.
+	backup       *recovery.Source
+	backupTokens k3sconfig.Tokens
 }

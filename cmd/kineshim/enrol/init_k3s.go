@@ -36,6 +36,9 @@ func (o Options) newK3sSettings(cfg config.Node) (*k3ssetup.Settings, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.backup != nil && (o.backupTokens.Server != "" || o.backup.K3s.UID != "" || k.HasData) {
+		return o.k3sSettingsFromBackup(cfg, k)
+	}
 	given, err := o.givenK3sTokens()
 	if err != nil {
 		return nil, err
@@ -83,18 +86,21 @@ func (o Options) givenK3sTokens() (t k3sconfig.Tokens, err error) {
 	return t.Short(), nil
 }
 
-// saveNewK3sSettings stores the result of newK3sSettings. For nil, it removes what an interrupted
+// saveNewK3sSettings stores the result of newK3sSettings. It first removes what an interrupted
 // init --k3s may have left.
 func saveNewK3sSettings(dataDir string, s *k3ssetup.Settings) error {
-	if s != nil {
-		return errors.Join(s.Save(dataDir), k3ssetup.RequestWorkloads(dataDir))
-	}
 	for _, name := range []string{k3ssetup.SettingsFile, k3ssetup.WorkloadsRequestFile} {
 		if err := fsutil.Remove(filepath.Join(dataDir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return nil
+	switch {
+	case s == nil:
+		return nil
+	case s.RestoreOn != "": // the restored keys say whether pods move
+		return s.Save(dataDir)
+	}
+	return errors.Join(s.Save(dataDir), k3ssetup.RequestWorkloads(dataDir))
 }
 
 // printK3sPlan prints what init --k3s would do, for --dry-run.

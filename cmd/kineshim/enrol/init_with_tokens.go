@@ -83,7 +83,7 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	if o.DryRun {
 		return o.printInitPlan(ctx, s, self, stdout)
 	}
-	tokens, err := o.bootstrap(s, self, k3s)
+	tokens, err := o.bootstrap(ctx, s, self, k3s)
 	if err != nil {
 		return err
 	}
@@ -94,6 +94,7 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 		err = fmt.Errorf("%w. The cluster has been created nevertheless. Fix that, then: systemctl start kineshim", err)
 	}
 	fmt.Fprint(stdout, instructions(tokens)) // the tokens can't be shown again
+	o.printRecoverySteps(stdout)
 	o.finishK3s(ctx, s.withMember(self).cfg, stdout)
 	if s.Text != nil && clients == config.AcceptPlainText {
 		open := strings.Split(o.ClientListen, ",")
@@ -120,6 +121,9 @@ func (o Options) printInitPlan(ctx context.Context, s nodeSetup, self member.Pee
 		"PostgreSQL %d at %s\n", self.Name, join.HostOf(self.Raft), self.Raft, self.Peer, major, self.Postgres)
 	fmt.Fprintf(stdout, "  keep its identity, its certificate authority and its data in %s\n", s.cfg.DataDir)
 	fmt.Fprintf(stdout, "  print a command for the other server and one for the witness, valid for %s\n", o.ValidFor)
+	if o.backup != nil {
+		fmt.Fprintln(stdout, "  restore that backup when both have joined, and continue to back up to the same place")
+	}
 	return o.printK3sPlan(stdout)
 }
 
@@ -143,7 +147,8 @@ func (o Options) apiServer() string {
 
 // bootstrap writes the first node's files. The list of invitations comes last: until it exists,
 // init can be repeated.
-func (o Options) bootstrap(s nodeSetup, self member.Peer, k3s *k3ssetup.Settings) ([]join.Token, error) {
+func (o Options) bootstrap(ctx context.Context, s nodeSetup, self member.Peer,
+	k3s *k3ssetup.Settings) ([]join.Token, error) {
 	cluster := member.NewClusterID()
 	self.ServerID = member.NewServerID(self.Name)
 	now := time.Now()
@@ -185,6 +190,9 @@ func (o Options) bootstrap(s nodeSetup, self member.Peer, k3s *k3ssetup.Settings
 		return nil, err
 	}
 	if err := o.prepareK3s(s.withMember(self).cfg); err != nil {
+		return nil, err
+	}
+	if err := o.stageBackup(ctx, s, cluster); err != nil {
 		return nil, err
 	}
 	if err := (join.Store{Dir: s.cfg.DataDir}).Save(f); err != nil {

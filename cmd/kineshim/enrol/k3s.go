@@ -150,6 +150,9 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 	case k.HasData:
 		fmt.Fprintf(stdout, "\nThe k3s on this machine already uses kineshim, and its configuration is unchanged. "+
 			"If the datastore is empty, restore a backup before you start k3s: see backup.md.\n")
+	case s.RestoreOn != "":
+		fmt.Fprintf(stdout, "\nk3s is configured in %s, with the backup's tokens.\n%s", k.DropIn,
+			installSteps(*s, readK3sCluster(ctx, cfg.ControlSocket)))
 	default:
 		fmt.Fprintf(stdout, "\nk3s is configured in %s.\nKeep a copy of that file: a backup can't be restored "+
 			"without the token in it.\n%s", k.DropIn, installSteps(*s, readK3sCluster(ctx, cfg.ControlSocket)))
@@ -163,6 +166,9 @@ func installSteps(s k3ssetup.Settings, c *k3sdata.Cluster) string {
 	case s.MigrateFrom != "" && (c == nil || c.UID == ""):
 		return "Don't install k3s here before shimctl k3s migrate has finished on " + s.MigrateFrom + ". Then, as root:" +
 			pinned
+	case s.RestoreOn != "":
+		return "Install it only with this command, as root, on one server after the other. It waits for the\n" +
+			"restored data, and installs the cluster's version:" + pinned
 	case c == nil:
 		return "When the cluster is running, install k3s on one server after the other, as root. Both get the same " +
 			"version:" + pinned

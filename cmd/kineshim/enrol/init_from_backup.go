@@ -1,0 +1,195 @@
+package enrol
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"kineshim/failover/vip"
+	"kineshim/internal/config"
+	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3ssetup"
+	"kineshim/internal/termsafe"
+	"kineshim/node/recovery"
+	"kineshim/raftwitness/join"
+)
+
+// oldConfigSuffix follows the configuration's path, for the copy from the backup.
+const oldConfigSuffix = ".from-backup"
+
+// InitFromBackup is InitWithTokens for a cluster that restores a backup once it is complete.
+func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer) error {
+	s, err := o.newSetup("kineshim init", "")
+	if err != nil {
+		return err
+	}
+	if err := checkNotMember(s.cfg.DataDir); err != nil { // before the download
+		return err
+	}
+	if s.cfg.Engine == config.EngineKine {
+		return errors.New("--from requires engine: native")
+	}
+	if o.backup, err = o.readBackup(ctx, stdin, stderr); err != nil {
+		return fmt.Errorf("%w\nnothing was changed", err)
+	}
+	defer o.backup.Close()
+	fmt.Fprint(stdout, o.backup)
+	for _, w := range o.backup.Warnings {
+		o.Warn(w)
+	}
+	if err := o.backup.CheckSpace(s.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := o.adoptTokens(); err != nil {
+		return err
+	}
+	if !o.VIPGiven && s.Text != nil {
+		if err := o.adoptVIPs(ctx, stdout); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintln(stdout)
+	return o.InitWithTokens(ctx, stdin, stdout)
+}
+
+func (o Options) readBackup(ctx context.Context, stdin io.Reader, stderr io.Writer) (*recovery.Source, error) {
+	moment, err := o.Moment.Parse(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	destination, err := o.From.Over(config.Backup{})
+	if err != nil {
+		return nil, err
+	}
+	a, err := o.From.Open(ctx, destination, stdin)
+	if err != nil {
+		return nil, err
+	}
+	defer a.Store.Close()
+	show := progressOn(stderr)
+	defer show("")
+	return recovery.Read(ctx, a, destination, moment, show)
+}
+
+// progressOn returns a function that replaces the last line of a terminal, and does nothing elsewhere.
+func progressOn(w io.Writer) func(string) {
+	terminal, ok := termsafe.Raw(w).(*os.File)
+	if ok {
+		_, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
+		ok = err == nil
+	}
+	last := ""
+	return func(text string) {
+		if ok && text != last {
+			last = text
+			fmt.Fprintf(terminal, "\r%s\x1b[K", termsafe.Line(text))
+		}
+	}
+}
+
+// adoptTokens chooses k3s's tokens. The keys decide, because the backup's tokens may be from before
+// a rotation.
+func (o *Options) adoptTokens() error {
+	given, err := o.givenK3sTokens()
+	if err != nil {
+		return err
+	}
+	if o.backup.Tokens == nil && !o.K3s && o.K3sTokenFile == "" {
+		if o.backup.K3s.ServerVersion() != "" {
+			o.Warn("the backup lacks k3s's token. Before you install k3s, run this on both servers: " +
+				"shimctl k3s configure --token-file FILE")
+		}
+		return nil
+	}
+	o.K3s, o.backupTokens = true, *cmp.Or(o.backup.Tokens, &given)
+	switch b, err := o.backup.K3s.Bootstrap(o.backupTokens.Server, given.Server); {
+	case errors.Is(err, k3sdata.ErrWrongToken) && given.Server == "":
+		o.Warn("the backup lacks the token that k3s's keys are encrypted with. Before you install k3s, run this on both " +
+			"servers: shimctl k3s repair --token-file FILE")
+	case err != nil:
+		return fmt.Errorf("%w than the given one: it must be the server token from the time of the backup", err)
+	case b != nil:
+		o.backupTokens = b.Tokens
+	}
+	if t := o.backupTokens; cmp.Or(given.Server, t.Server) != t.Server || cmp.Or(given.Agent, t.Agent) != t.Agent {
+		return errors.New("the backup has other tokens for k3s than the given ones: omit --k3s-token-file, " +
+			"--k3s-agent-token-file, K3S_TOKEN and K3S_AGENT_TOKEN")
+	}
+	return nil
+}
+
+// k3sSettingsFromBackup is newK3sSettings for a backup that has a cluster or tokens.
+func (o Options) k3sSettingsFromBackup(cfg config.Node, k k3sconfig.Server) (*k3ssetup.Settings, error) {
+	if needsMigration(k) || k.HasData && k.Tokens() != o.backupTokens {
+		return nil, fmt.Errorf("the k3s in %s has another cluster's data: uninstall it first", k.ServerDir)
+	}
+	s := &k3ssetup.Settings{Tokens: o.backupTokens.Short()}
+	if s.Server == "" {
+		s.Tokens = k3ssetup.NewTokens()
+	}
+	if o.backup.K3s.UID != "" {
+		s.RestoreOn = cfg.Name
+	}
+	return s, s.Check()
+}
+
+// adoptVIPs takes the backup's virtual addresses, unless another machine has one of them.
+func (o *Options) adoptVIPs(ctx context.Context, stdout io.Writer) error {
+	const remedy = `choose another address with --vip, or none with --vip ""`
+	var kernel vip.Kernel
+	defer kernel.Close()
+	for _, v := range o.backup.Old.VIPs {
+		p, err := v.Prefix()
+		if err != nil {
+			return fmt.Errorf("the backup's virtual address: %w: %s", err, remedy)
+		}
+		switch found, err := vip.Inspect(ctx, &kernel, vip.VIP{Address: p}); {
+		case found.Held || len(found.Claims) > 0:
+			return fmt.Errorf("the backup's virtual address %s is in use by %s, so the old cluster may still be running. "+
+				"Stop it, or %s", v.Address, cmp.Or(strings.Join(found.Claims, " and "), "this machine"), remedy)
+		case errors.Is(err, vip.ErrNoInterface) || errors.Is(err, vip.ErrNotOurs):
+			return fmt.Errorf("the backup's virtual address %s doesn't suit this machine: %w\nInstead, %s", v.Address, err, remedy)
+		case err != nil:
+			o.Warn(fmt.Sprintf("can't check that no other machine has %s: %v", v.Address, err))
+		}
+	}
+	if o.VIP = vipsOf(o.backup.Old); o.VIP != "" {
+		fmt.Fprintf(stdout, "The new cluster takes over the virtual address %s.\n", o.VIP)
+	}
+	if old := o.backup.Old.APIServer.Listen; strings.HasPrefix(old, ":") { // a host would be the old machine
+		o.APIServerListen = cmp.Or(o.APIServerListen, old)
+	}
+	return nil
+}
+
+// stageBackup stores the backup for the service. Without one, it only removes what an interrupted
+// init --from may have left.
+func (o Options) stageBackup(ctx context.Context, s nodeSetup, cluster string) error {
+	if err := recovery.Discard(s.cfg.DataDir); err != nil || o.backup == nil {
+		return err
+	}
+	if err := o.backup.Stage(ctx, s.cfg.DataDir, cluster); err != nil || o.backup.File == "" {
+		return err
+	}
+	return join.ConfigFile{Path: s.Path + oldConfigSuffix, Text: []byte(o.backup.File)}.Save(s.cfg.DataDir)
+}
+
+// printRecoverySteps explains what happens with the backup.
+func (o Options) printRecoverySteps(stdout io.Writer) {
+	if o.backup == nil {
+		return
+	}
+	fmt.Fprint(stdout, "\nWhen both have joined, the cluster restores the backup, and then continues to back up to the same\n"+
+		"place. Until it is done, shimctl status on this machine shows a warning.\n")
+	if o.backup.File != "" {
+		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
+	}
+}
