@@ -65,8 +65,12 @@ postgres-upgrade-test: setup ## move databases, and as root whole clusters under
 	@scripts/in-memory.sh scripts/postgres-upgrade-test.sh "$(or $(PAIRS),15:17 17:18 18:17 17:15)" $(TESTFLAGS)
 
 .PHONY: backup-test
-backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (or in BACKUP_SERVERS=prefix), and OpenSSH
-	@scripts/backup-test.sh $(TESTFLAGS)
+backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (or in BACKUP_SERVERS=prefix), and OpenSSH; ROUNDS=n of random faults, from SEED=n; COST=1 measures instead
+ifneq ($(filter-out 0,$(COST)),)
+	@KINESHIM_COST=1 go test ./integration -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+else
+	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/backup-test.sh $(TESTFLAGS)
+endif
 
 .PHONY: build
 build: $(MANUAL) ## build kineshim, raftwitness, shimctl, and devcluster and kv to try them with, into bin/

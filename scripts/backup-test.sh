@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# backup-test.sh [go test's flags]: runs integration/backupservers against SeaweedFS, rclone and
-# OpenSSH, on loopback.
+# backup-test.sh [go test's flags]: tests the stores, and then whole clusters, against SeaweedFS,
+# rclone and OpenSSH, on loopback.
 #
 # SeaweedFS and rclone come from conda-forge and stay in /var/tmp/kineshim-backup-servers, for the
 # next run. BACKUP_SERVERS names a prefix that already has bin/weed and bin/rclone.
@@ -27,5 +27,6 @@ fi
 # Not installed from here, because the package starts a server that listens on all addresses.
 sshd=$(PATH=$PATH:/usr/sbin command -v sshd) || die "sshd is missing: apt-get install openssh-server"
 
-KINESHIM_WEED=$prefix/bin/weed KINESHIM_RCLONE=$prefix/bin/rclone KINESHIM_SSHD=$sshd \
-	go test -count=1 -timeout 20m "$@" ./integration/backupservers
+export KINESHIM_WEED=$prefix/bin/weed KINESHIM_RCLONE=$prefix/bin/rclone KINESHIM_SSHD=$sshd KINESHIM_LONG=1
+go test -count=1 -timeout 20m "$@" ./integration/backupservers
+go test -count=1 -timeout 3h -run '^TestBackup(_|Servers_)' "$@" ./integration
