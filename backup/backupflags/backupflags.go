@@ -57,7 +57,8 @@ func (d *Destination) Over(c config.Backup) (config.Backup, error) {
 		c.To, c.CredentialsFile, c.Endpoint, c.Region, c.CAFile, c.HostKey = to, "", "", "", "", ""
 		c.PathStyle, c.SignedPayload = false, false
 	}
-	c.Endpoint, c.Region, c.HostKey = cmp.Or(d.Endpoint, c.Endpoint), cmp.Or(d.Region, c.Region), cmp.Or(d.HostKey, c.HostKey)
+	c.Endpoint, c.Region = cmp.Or(d.Endpoint, c.Endpoint), cmp.Or(d.Region, c.Region)
+	c.HostKey = cmp.Or(d.HostKey, c.HostKey)
 	c.PathStyle, c.SignedPayload = c.PathStyle || d.PathStyle, c.SignedPayload || d.SignedPayload
 	for to, given := range map[*string]string{&c.CredentialsFile: d.CredentialsFile, &c.CAFile: d.CAFile} {
 		if given == "" {

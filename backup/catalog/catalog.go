@@ -10,8 +10,13 @@ import (
 type Catalog []Entry
 
 // Where returns the entries for which keep is true.
-func (c Catalog) Where(keep func(Entry) bool) Catalog {
-	return slices.DeleteFunc(slices.Clone(c), func(e Entry) bool { return !keep(e) })
+func (c Catalog) Where(keep func(Entry) bool) (kept Catalog) {
+	for _, e := range c {
+		if keep(e) {
+			kept = append(kept, e)
+		}
+	}
+	return kept
 }
 
 // In returns the entries of a history.
@@ -52,6 +57,15 @@ func (c Catalog) Newest() Entry {
 	return slices.MaxFunc(c, byTime)
 }
 
+// Latest returns the entry that was written last, even if a clock was wrong; the zero Entry if there
+// is none.
+func (c Catalog) Latest() Entry {
+	if len(c) == 0 {
+		return Entry{}
+	}
+	return slices.MaxFunc(c, byRevision)
+}
+
 // Oldest returns the earliest entry; the zero Entry if there is none.
 func (c Catalog) Oldest() Entry {
 	if len(c) == 0 {
@@ -79,8 +93,11 @@ func byTime(a, b Entry) int {
 func byRevision(a, b Entry) int { return cmp.Or(cmp.Compare(a.Through, b.Through), byTime(a, b)) }
 
 // Histories returns those that have a snapshot, in the order in which they began.
-func (c Catalog) Histories() (all []History) {
-	for _, e := range c.Of(Snapshot).ByTime() {
+func (c Catalog) Histories() []History { return c.Of(Snapshot).ByTime().folders() }
+
+// folders returns the histories of all entries.
+func (c Catalog) folders() (all []History) {
+	for _, e := range c {
 		if !slices.Contains(all, e.History) {
 			all = append(all, e.History)
 		}
@@ -96,7 +113,7 @@ func (c Catalog) ConfigAt(h History, t time.Time) (Entry, bool) {
 		all = own
 	}
 	if before := all.Until(t); len(before) > 0 {
-		return before.Newest(), true
+		return before.Latest(), true
 	}
 	return all.Oldest(), len(all) > 0
 }

@@ -61,6 +61,23 @@ func (c Catalog) Orphan(end int64) (Entry, bool) {
 	})
 }
 
+// Headless returns the first entry of each history whose snapshot is missing. Unlike the other methods
+// here, it takes several histories.
+func (c Catalog) Headless() (first Catalog) {
+	for _, h := range c.folders() {
+		own := c.In(h)
+		oldest := own.Snapshots().Last()
+		before := own.Where(func(e Entry) bool {
+			return e.Kind == Changes && (oldest.Kind == "" || e.Through <= oldest.Through) ||
+				e.Kind == Verified && oldest.Kind == ""
+		})
+		if len(before) > 0 {
+			first = append(first, slices.MinFunc(before, byRevision))
+		}
+	}
+	return first
+}
+
 // Span is a period of which every moment can be restored.
 type Span struct{ First, Last Entry }
 

@@ -18,9 +18,9 @@ const (
 	Snapshot Kind = "snapshot"
 	// Changes has the revisions after After, up to Through.
 	Changes Kind = "changes"
-	// Config has what a new cluster needs besides the keys.
+	// Config has what a new cluster needs besides the keys. Through is the revision at that time.
 	Config Kind = "config"
-	// Database is a dump of an application database.
+	// Database is a dump of an application database. Through is as for Config.
 	Database Kind = "database"
 	// Verified is empty. It records that Through was restored correctly, from the snapshot at After.
 	Verified Kind = "verified"

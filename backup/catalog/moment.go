@@ -62,11 +62,17 @@ func (c Catalog) DumpAt(database string, m Moment) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
-	dumps := c.OfCluster(bases[0].History.Cluster()).Dumps(database).Until(m.Time)
-	if len(dumps) == 0 {
-		return Entry{}, fmt.Errorf("the backup has no dump of the database %q from that time: see shimctl backup list", database)
+	dumps := c.OfCluster(bases[0].History.Cluster()).Dumps(database).Until(m.Time).Where(func(e Entry) bool {
+		return m.Revision == 0 || e.Through <= m.Revision
+	})
+	if own := dumps.In(bases[0].History); len(own) > 0 {
+		dumps = own
 	}
-	return dumps.Newest(), nil
+	if len(dumps) == 0 {
+		return Entry{}, fmt.Errorf("the backup has no dump of the database %q from that time: see shimctl backup list",
+			database)
+	}
+	return dumps.Latest(), nil
 }
 
 // clockSkew is how far the clocks of two histories' writers may differ.
@@ -85,7 +91,9 @@ func (c Catalog) choose(candidates []History, m Moment) (History, error) {
 	}
 	youngest := candidates[len(candidates)-1]
 	replaced := data.In(youngest).Of(Snapshot).Oldest().Time.Add(clockSkew)
-	rivals := slices.DeleteFunc(candidates, func(h History) bool { return h != youngest && end(h).Before(replaced) })
+	rivals := slices.DeleteFunc(candidates, func(h History) bool {
+		return h != youngest && data.In(h).Newest().Time.Before(replaced)
+	})
 	outlasts := func(h History) bool { return end(rivals[0]).Sub(end(h)) > day }
 	if !slices.ContainsFunc(rivals[1:], func(h History) bool { return !outlasts(h) }) {
 		return rivals[0], nil

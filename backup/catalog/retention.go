@@ -15,50 +15,63 @@ const (
 // that jumps ahead expires everything.
 type Policy struct{ Hours, Days, Weeks int }
 
-// Expired returns the objects of the current history's cluster that no kept moment needs, the
-// newest first: deleting them in that order never leaves changes without their predecessor.
+// Expired returns the objects of the current history's cluster that no kept moment needs, the highest
+// revision first: deleting them in that order never leaves changes without their predecessor.
 // Nothing expires until the current history has been verified.
 func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 	all := c.OfCluster(current.Cluster())
-	dated := all.Until(now) // the others have false dates, and must not displace anything
-	verified := dated.In(current).Of(Verified)
-	if len(verified) == 0 {
+	dated := all.Until(now) // the others may have false dates, and must not displace anything
+	verified := dated.In(current).Of(Verified).Latest()
+	if verified.Kind == "" {
 		return nil
 	}
 	keep := kept{}
-	keep.add(verified.Newest())
-	keep.from(all.In(current), verified.Newest().After)
+	keep.add(verified)
+	keep.from(all.In(current), verified.After)
 
 	data := dated.Where(Entry.isData)
 	since := data.startOfLast(p.Hours+1, time.Hour) // the newest hour is incomplete
 	before := data.Where(func(e Entry) bool { return e.Time.Before(since) })
-	for _, h := range dated.Histories() {
-		if data.In(h).Newest().Time.Before(since) && h != before.Newest().History {
-			continue
+	for _, h := range all.folders() {
+		if !all.In(h).Where(Entry.isData).Newest().Time.Before(since) || h == before.Newest().History {
+			keep.from(all.In(h), data.In(h).baseFor(since))
 		}
-		var base int64
-		if older := before.In(h).Snapshots(); len(older) > 0 {
-			base = older[0].Through
-		}
-		keep.from(all.In(h), base)
 	}
 	keep.onePerPeriod(dated.Of(Snapshot), p)
 	for _, name := range dated.Databases() {
 		keep.onePerPeriod(dated.Dumps(name), p)
+		keep.add(dated.Dumps(name).Until(since).Latest())
 	}
+	for _, e := range all { // changes go by their revisions alone, so that a false date leaves no gap
+		if e.Kind != Changes && e.Kind != Verified && !e.Time.Before(since) {
+			keep.add(e)
+		}
+	}
+	configs := all.Of(Config)
 	for _, s := range all.Of(Snapshot) {
-		if config, ok := dated.ConfigAt(s.History, s.Time); ok && keep[s.Name()] {
-			keep.add(config)
-		}
-		if config, ok := dated.ConfigAt(s.History, since); ok && keep[s.Name()] {
-			keep.add(config)
+		for _, t := range []time.Time{s.Time, since} {
+			if config, ok := configs.ConfigAt(s.History, t); ok && keep[s.Name()] {
+				keep.add(config)
+			}
 		}
 	}
-	expired := dated.Where(func(e Entry) bool {
-		return !keep[e.Name()] && (e.Time.Before(since) || e.Kind == Verified)
-	})
-	slices.SortFunc(expired, func(a, b Entry) int { return byTime(b, a) })
+	expired := all.Where(func(e Entry) bool { return !keep[e.Name()] })
+	slices.SortFunc(expired, func(a, b Entry) int { return byRevision(b, a) })
 	return expired
+}
+
+// baseFor returns the revision of the snapshot that a history's moments since a time need; 0 if all
+// are needed. A snapshot with an earlier date that follows some of them is from a wrong clock.
+func (c Catalog) baseFor(since time.Time) (revision int64) {
+	for _, e := range slices.SortedFunc(slices.Values(c), byRevision) {
+		if !e.Time.Before(since) {
+			break
+		}
+		if e.Kind == Snapshot {
+			revision = e.Through
+		}
+	}
+	return revision
 }
 
 // startOfLast returns when the last n periods that have entries begin; the zero time if there are

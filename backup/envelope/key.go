@@ -56,7 +56,7 @@ func ParseKey(file []byte) (*Key, error) {
 		return nil, errors.New("the key is incomplete or has a typo: it must have 74 characters, on one line")
 	}
 	comment := recipientLine.FindStringSubmatch(text)
-	if comment == nil {
+	if comment == nil || comment[1] == identity.Recipient().String() { // a note may have both keys
 		return derive(identity)
 	}
 	recovery, err := age.ParseX25519Recipient(comment[1])

@@ -80,7 +80,9 @@ func (l *liveKeys) fill(ctx context.Context) error {
 	if len(l.page) > 0 || l.from == nil {
 		return nil
 	}
-	r, err := l.kv.Range(ctx, &etcdserverpb.RangeRequest{Key: l.from, RangeEnd: []byte{0}, Limit: pageKeys, KeysOnly: true})
+	r, err := l.kv.Range(ctx, &etcdserverpb.RangeRequest{
+		Key: l.from, RangeEnd: []byte{0}, Limit: pageKeys, KeysOnly: true,
+	})
 	if err != nil {
 		return err
 	}

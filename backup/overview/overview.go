@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -60,13 +61,21 @@ func Read(ctx context.Context, a *archive.Archive, current catalog.History) (*Ov
 	if err != nil {
 		return nil, err
 	}
-	if len(c.Histories()) == 0 {
+	missing, err := replay.MissingSnapshots(ctx, a, c)
+	if err != nil {
+		return nil, err
+	}
+	histories := slices.Concat(c, missing).Histories()
+	if len(histories) == 0 {
 		return nil, catalog.ErrEmpty
 	}
 	o := &Overview{Objects: len(c), Bytes: c.Size(), Dumps: []Dump{}}
-	for _, name := range c.Histories() {
+	for _, name := range histories {
 		h := readHistory(ctx, a, c, name)
 		h.Current = name == current
+		for _, e := range missing.In(name) {
+			h.Problems = append(h.Problems, e.Name()+" is missing")
+		}
 		o.Histories = append(o.Histories, h)
 	}
 	for _, name := range c.Databases() {
@@ -79,7 +88,7 @@ func Read(ctx context.Context, a *archive.Archive, current catalog.History) (*Ov
 
 func readHistory(ctx context.Context, a *archive.Archive, c catalog.Catalog, name catalog.History) History {
 	own := c.In(name)
-	h := History{Name: name, Verified: own.Of(catalog.Verified).Newest().Time}
+	h := History{Name: name, Verified: own.Of(catalog.Verified).Latest().Time, Periods: []Period{}}
 	for _, s := range own.Spans() {
 		h.Periods = append(h.Periods, Period{s.First.Time, s.Last.Time, s.First.Through, s.Last.Through})
 		if err := replay.FindMissing(ctx, a, own, s.Last.Through); err != nil {

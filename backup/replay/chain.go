@@ -56,7 +56,11 @@ func (b *builder) explainEnd(ctx context.Context, atLeast int64) error {
 	if b.revision < max(atLeast, b.Revision) {
 		return fmt.Errorf("the changes after revision %d are %w", b.revision, archive.ErrMissing)
 	}
-	b.result.Incomplete = b.history.Chain().Last().Through > b.revision
+	r := b.result
+	// Of a history that has ended, retention may have left only snapshots.
+	thinned := !b.Time.IsZero() && b.revision == r.Base.Through &&
+		r.Catalog.OfCluster(r.Base.History.Cluster()).Of(catalog.Snapshot).Latest().History != r.Base.History
+	r.Incomplete = thinned || b.history.Chain().Last().Through > b.revision
 	return nil
 }
 
@@ -64,8 +68,13 @@ func (b *builder) explainEnd(ctx context.Context, atLeast int64) error {
 // of a chain.
 func FindMissing(ctx context.Context, a *archive.Archive, history catalog.Catalog, end int64) error {
 	orphan, ok := history.Orphan(end)
+	through := orphan.After
 	if !ok {
-		return nil
+		// Only a verification shows that the last objects are missing.
+		orphan = history.Of(catalog.Verified).Latest()
+		if through = orphan.Through; through <= end || history.Chain().Last().Through > end {
+			return nil
+		}
 	}
 	object, err := a.Open(ctx, orphan)
 	if err != nil {
@@ -73,7 +82,26 @@ func FindMissing(ctx context.Context, a *archive.Archive, history catalog.Catalo
 	}
 	object.Close()
 	return fmt.Errorf("%s is %w, so there is no backup of revisions %d to %d", object.Previous, archive.ErrMissing,
-		end+1, orphan.After)
+		end+1, through)
+}
+
+// MissingSnapshots returns the snapshots that histories should begin with, but don't.
+func MissingSnapshots(ctx context.Context, a *archive.Archive, c catalog.Catalog) (missing catalog.Catalog, _ error) {
+	for _, first := range c.Headless() {
+		e := catalog.Entry{
+			History: first.History, Kind: catalog.Snapshot, Time: first.Time, Through: first.After, ID: "unknown",
+		}
+		if object, err := a.Open(ctx, first); err == nil {
+			object.Close()
+			if named, ok := catalog.Parse(object.Previous, 0); ok && named.Kind == catalog.Snapshot {
+				e = named
+			}
+		} else if !archive.IsLost(err) {
+			return nil, err
+		}
+		missing = append(missing, e)
+	}
+	return missing, nil
 }
 
 // readObject reads the revisions that are new. passed means that it has found one after the moment.

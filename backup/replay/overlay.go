@@ -38,10 +38,13 @@ func (o *overlay) add(r changes.Record) error {
 	if o.bytes += size(r); o.bytes < o.limit {
 		return nil
 	}
-	return o.spill()
+	if err := o.endRun(); err != nil {
+		return err
+	}
+	return o.runs[len(o.runs)-1].Spill()
 }
 
-func (o *overlay) spill() error {
+func (o *overlay) endRun() error {
 	run := &scratch.Buffer{Dir: o.dir}
 	o.runs = append(o.runs, run)
 	var encoded []byte
@@ -53,13 +56,12 @@ func (o *overlay) spill() error {
 	}
 	clear(o.recent)
 	o.bytes = 0
-	_, err := run.Reader() // releases its memory
-	return err
+	return nil
 }
 
 // onto returns base with the changes applied. Deletions are included.
 func (o *overlay) onto(base sorted) (sorted, error) {
-	if err := o.spill(); err != nil {
+	if err := o.endRun(); err != nil {
 		return nil, err
 	}
 	layers := []sorted{base}

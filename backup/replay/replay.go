@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// listings is how often the destination is listed while objects disappear, because the cluster has
-	// merged them.
+	// listings is how often the destination is listed while objects are missing and it keeps changing:
+	// the cluster may be merging them.
 	listings = 3
 	// unknownTTL is for a lease that expired before it could be recorded, in seconds.
 	unknownTTL = 60
@@ -73,30 +73,33 @@ func (r *Result) Close() { r.rows.Close() }
 // uses others where it can. Otherwise the error names the object and the last moment before it,
 // and archive.IsLost is true.
 func Build(ctx context.Context, a *archive.Archive, o Options) (r *Result, err error) {
-	var previous catalog.Catalog
-	for range listings {
-		c, listErr := a.List(ctx)
+	var c catalog.Catalog
+	for i := range listings {
+		listed, listErr := a.List(ctx)
 		if listErr != nil {
 			return nil, listErr
 		}
-		if previous != nil && !slices.ContainsFunc(previous, func(e catalog.Entry) bool { return !slices.Contains(c, e) }) {
+		if listed = listed.ByTime(); i > 0 && slices.Equal(listed, c) {
 			break
 		}
+		c = listed
 		if r, err = buildFrom(ctx, a, c, o); !errors.Is(err, archive.ErrMissing) {
 			break
 		}
-		previous = c
 	}
-	if archive.IsLost(err) && previous == nil {
-		if c, listErr := a.List(ctx); listErr == nil && errors.Is(a.CheckKey(ctx, c), archive.ErrWrongKey) {
-			return nil, archive.ErrWrongKey
-		}
+	if archive.IsLost(err) && errors.Is(a.CheckKey(ctx, c), archive.ErrWrongKey) {
+		return nil, archive.ErrWrongKey
 	}
 	return r, err
 }
 
 func buildFrom(ctx context.Context, a *archive.Archive, c catalog.Catalog, o Options) (*Result, error) {
-	bases, err := c.Bases(o.Moment)
+	// Without these, an older history would silently take the place of one that has lost its snapshot.
+	missing, err := MissingSnapshots(ctx, a, c)
+	if err != nil {
+		return nil, err
+	}
+	bases, err := slices.Concat(c, missing).Bases(o.Moment)
 	if err != nil {
 		return nil, err
 	}
@@ -113,10 +116,11 @@ func buildFrom(ctx context.Context, a *archive.Archive, c catalog.Catalog, o Opt
 		}
 		b.result.Close()
 		if damage = append(damage, err); !baseLost {
-			break
+			return nil, errors.Join(damage...)
 		}
 	}
-	return nil, errors.Join(damage...)
+	return nil, fmt.Errorf("%w\nThis history has no earlier snapshot: see shimctl backup list for other moments",
+		errors.Join(damage...))
 }
 
 // builder is one attempt, from one snapshot.

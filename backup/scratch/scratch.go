@@ -40,9 +40,17 @@ func (b *Buffer) Reader() (*io.SectionReader, error) {
 	if b.file == nil {
 		return io.NewSectionReader(bytes.NewReader(b.pending), 0, int64(len(b.pending))), nil
 	}
-	err := b.flush()
-	b.pending = nil
+	err := b.Spill()
 	return io.NewSectionReader(b.file, 0, b.written), err
+}
+
+// Spill moves all data to the file, and releases the memory.
+func (b *Buffer) Spill() error {
+	err := b.flush()
+	if err == nil {
+		b.pending = nil
+	}
+	return err
 }
 
 // Close discards the data.

@@ -47,7 +47,9 @@ type k3sState struct {
 // Describe implements backup.Config.Describe.
 func (c *Collector) Describe(ctx context.Context) (_ archive.Config, problem string, _ error) {
 	cfg := c.Current()
-	d := archive.Config{Node: cfg.Name, Software: version.Version, Sections: map[string]string{}, Files: map[string][]byte{}}
+	d := archive.Config{
+		Node: cfg.Name, Software: version.Version, Sections: map[string]string{}, Files: map[string][]byte{},
+	}
 	// The service runs without its file and some of its secrets, and reports that. So does the backup.
 	if file, err := config.Read(c.Path); err == nil {
 		d.File = string(file)
