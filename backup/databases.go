@@ -98,4 +98,3 @@ func (d *dumpReader) Read(p []byte) (int, error) {
 	d.rest = d.rest[n:]
 	return n, nil
 }
-

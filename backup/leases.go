@@ -50,8 +50,8 @@ func (m *Manager) readLeases(ctx context.Context, ids []int64) (found []snapshot
 			return found, fmt.Errorf("read a lease: %w", err)
 		}
 		if r.GrantedTTL > 0 {
-			left := min(r.TTL+1, r.GrantedTTL) // TTL is rounded down
-			found = append(found, snapshot.Lease{ID: id, TTL: r.GrantedTTL, Remaining: time.Duration(max(left, 0)) * time.Second})
+			left := time.Duration(max(min(r.TTL+1, r.GrantedTTL), 0)) * time.Second // TTL is rounded down
+			found = append(found, snapshot.Lease{ID: id, TTL: r.GrantedTTL, Remaining: left})
 		}
 	}
 	return found, nil

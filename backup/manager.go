@@ -66,6 +66,8 @@ type Manager struct {
 	Config
 	// wake cuts the pause after a failure short.
 	wake chan struct{}
+	// open is archive.FromConfig, except in tests.
+	open func(_ context.Context, _ config.Backup, keyFile, tempDir string) (*archive.Archive, error)
 
 	mu sync.Mutex // guards the fields below
 	// job is nil unless a backup is configured and the data is loaded.
@@ -88,10 +90,24 @@ type job struct {
 	// stored is this cluster's part of the last listing, with later uploads, and chain is what restores
 	// the newest moment. The manager's mu guards both, and they are replaced, never modified.
 	stored, chain catalog.Catalog
+	// handover is the other node's last report as the uploader, and listed means that this node has
+	// listed the destination since. The manager's mu guards both.
+	handover peerState
+	listed   bool
 }
 
 // New returns a manager. Call Run once.
-func New(c Config) *Manager { return &Manager{Config: c, wake: make(chan struct{}, 1)} }
+func New(c Config) *Manager {
+	return &Manager{Config: c, wake: make(chan struct{}, 1), open: archive.FromConfig}
+}
+
+// retryNow cuts the pause after a failure short.
+func (m *Manager) retryNow() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
 
 // Run runs until ctx is canceled.
 func (m *Manager) Run(ctx context.Context) {
@@ -141,38 +157,57 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 	defer m.mu.Unlock()
 	switch old := m.job; {
 	case cfg.Backup.To == "" || cfg.BackupKeyFile == "" || !loaded:
-		m.job = nil
-	case old == nil || old.data != data || old.settings != cfg.Backup || old.keyFile != cfg.BackupKeyFile:
+		m.job, m.uploading = nil, false
+		return nil, false
+	case old == nil || old.data != data || old.history != catalog.HistoryOf(m.Cluster, data.Lineage()) ||
+		old.settings != cfg.Backup || old.keyFile != cfg.BackupKeyFile:
 		revision, _ := data.Position()
-		m.job = &job{
+		j := &job{
 			settings: cfg.Backup, keyFile: cfg.BackupKeyFile, data: data, began: now,
 			history: catalog.HistoryOf(m.Cluster, data.Lineage()), journal: journal.New(revision, now),
 		}
-		if m.health = (health{}); old != nil && old.data == data {
-			m.job.journal = old.journal
+		if old != nil && old.data == data && old.history == j.history && old.settings.To == j.settings.To {
+			j.journal = old.journal
 		}
+		m.job, m.health, m.uploading = j, health{}, false
 	}
-	m.uploading = m.job != nil && shouldUpload(m.report(now, primary), m.peer.recent(now), m.Node < m.Other,
-		now.Sub(m.job.began) < settleTime(m.job.settings))
-	return m.job, m.uploading
+	j, peer := m.job, m.peer.recent(now)
+	if peer != nil && !j.sharedWith(peer) {
+		peer = &pb.BackupReport{} // it is reachable, but of no help with this job
+	}
+	if peer.GetUploading() && (!m.uploading || m.health.upload.err != nil && peer.GetAble()) {
+		j.handover, j.listed = m.peer, false
+		m.health.adopt(peer.GetStatus().GetProblems(), now)
+	}
+	asked := !m.peer.at.Before(j.began)
+	settling := now.Sub(j.began) < settleTime(j.settings)
+	if m.uploading = asked && shouldUpload(m.report(now, primary), peer, m.Node < m.Other, settling); !m.uploading {
+		m.health.upload, m.health.alone = failure{}, failure{} // only another attempt could clear them
+	}
+	return j, m.uploading
 }
 
 // record fills the journal, and discards what the other node has stored.
 func (m *Manager) record(ctx context.Context, j *job, uploading bool) {
-	j.journal.Mark(j.data, time.Now)
-	until := time.Now()
-	if !uploading {
-		until = until.Add(-followerDelay)
+	delay := followerDelay
+	if uploading {
+		delay = 0
 	}
-	if peer := m.peerFor(j); peer != nil {
+	if peer := m.peerFor(j); peer.GetUploading() {
 		j.journal.Trim(peer.GetShipped())
 	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	err := j.journal.Read(ctx, j.data, until)
+	err := j.fill(ctx, delay)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.health.read.set(err, time.Now())
+}
+
+// fill records the time of new changes, and reads those of at least that age into the journal.
+func (j *job) fill(ctx context.Context, age time.Duration) error {
+	j.journal.Mark(j.data, time.Now)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	return j.journal.Read(ctx, j.data, time.Now().Add(-age))
 }
 
 // startUploading runs sessions for a job until stop is called. For nil, it does nothing.
@@ -216,9 +251,10 @@ func (m *Manager) failed(j *job, err error) time.Duration {
 		m.Log.Warn("backup failed; retrying", "to", j.settings.To, "error", err)
 	}
 	m.health.upload.set(err, now)
-	outage := now.Sub(m.health.upload.since)
-	if m.peer.recent(now).GetAble() {
-		return max(tick(j.settings), min(outage, maxSparePause))
+	if j.sharedWith(m.peer.recent(now)) && m.peer.report.GetAble() {
+		m.health.alone.set(err, now)
+		return max(tick(j.settings), min(now.Sub(m.health.alone.since), maxSparePause))
 	}
-	return max(tick(j.settings), min(outage/10, maxRetryPause))
+	m.health.alone = failure{}
+	return max(tick(j.settings), min(now.Sub(m.health.upload.since)/10, maxRetryPause))
 }

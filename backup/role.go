@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -29,23 +28,32 @@ const (
 
 func poll(b config.Backup) time.Duration { return 2 * tick(b) }
 
-// settleTime is enough for the nodes to learn of each other's new job.
-func settleTime(b config.Backup) time.Duration { return 2 * poll(b) }
+// settleTime is enough for the nodes to learn of each other's new job, and then of the ranks.
+func settleTime(b config.Backup) time.Duration { return 3 * poll(b) }
 
 // shouldUpload decides which node uploads. Both may for a while: they only upload confirmed
 // writes, under different names. peer is nil if the other node is unreachable.
 func shouldUpload(own, peer *pb.BackupReport, winsTie, settling bool) bool {
 	switch {
-	case settling && own.GetRank() != rankStandby && peer != nil && !peer.GetAble():
+	case settling && own.GetRank() != rankStandby && peer != nil: // it would soon have to hand over
 		return own.GetUploading()
 	case !peer.GetAble():
 		return true
+	case bridges(own, peer) || bridges(peer, own):
+		return bridges(own, peer)
 	case own.GetRank() != peer.GetRank():
 		return own.GetRank() > peer.GetRank()
 	case own.GetUploading() != peer.GetUploading():
 		return own.GetUploading()
 	}
 	return winsTie
+}
+
+// bridges reports whether a node has changes that aren't stored, and that the other one's journal
+// lacks, usually since a restart. Kubernetes may have compacted them.
+func bridges(r, other *pb.BackupReport) bool {
+	stored, needed := max(r.GetShipped(), other.GetShipped()), other.GetJournalAfter()
+	return r.GetJournalAfter() <= stored && stored < needed && needed <= r.GetRevision()
 }
 
 // peerState is the outcome of asking the other node.
@@ -99,20 +107,23 @@ func (m *Manager) pollPeer(ctx context.Context) {
 				}
 			}
 		}
+		if m.health.upload.err != nil && report.GetAble() != m.peer.report.GetAble() {
+			m.retryNow() // the destination may be back, or this node is the only one left
+		}
 		m.peer = next
 		m.mu.Unlock()
 	}
 }
 
-// report describes this node for the other one. The caller holds mu.
+// report describes this node for the other one, without the status. The caller holds mu.
 func (m *Manager) report(now time.Time, primary bool) *pb.BackupReport {
-	r := &pb.BackupReport{Status: m.ownStatus(now), Uploading: m.uploading}
+	r := &pb.BackupReport{Uploading: m.uploading}
 	j := m.job
 	if j == nil {
 		return r
 	}
 	r.Revision, _ = j.data.Position()
-	r.Able = m.health.upload.err == nil && !m.health.read.lasts(lagTimeout, now)
+	r.Able = m.health.able(now)
 	r.JournalAfter, r.Shipped = j.journal.State(0).After, j.shipped()
 	peer := m.peer.recent(now)
 	switch {
@@ -126,14 +137,21 @@ func (m *Manager) report(now time.Time, primary bool) *pb.BackupReport {
 
 // shipped is the revision up to which no journal is needed anymore. A snapshot doesn't replace the
 // changes before it. The caller holds the manager's mu.
-func (j *job) shipped() (revision int64) {
+func (j *job) shipped() int64 {
+	if !j.listed {
+		return j.handover.report.GetShipped()
+	}
+	var changes int64
+	end := j.chain.Last().Through
+	first := end
 	for _, e := range j.stored {
 		if e.History == j.history && e.Kind == catalog.Changes {
-			revision = max(revision, e.Through)
+			changes = max(changes, e.Through)
+		} else if e.History == j.history && e.Kind == catalog.Snapshot {
+			first = min(first, e.Through)
 		}
 	}
-	end := j.chain.Last().Through
-	return min(cmp.Or(revision, end), end)
+	return min(max(changes, first), end)
 }
 
 // isCurrent reports whether this node has the cluster's newest data.

@@ -31,17 +31,16 @@ const (
 // runSchedule does the slow work, until ctx is done.
 func (s *session) runSchedule(ctx context.Context) {
 	for ; ctx.Err() == nil; timers.Sleep(ctx, timers.Align(min(scheduleEvery, s.settings.Interval))) {
-		if _, chain := s.known(); len(chain) == 0 || !s.m.isCurrent() {
+		if _, chain := s.known(); len(chain) == 0 || !s.m.isCurrent() || s.working.take(ctx) != nil {
 			continue
 		}
-		s.working.Lock()
 		s.attempt(ctx, &s.m.health.config, retryAfter, s.storeConfig)
 		s.attempt(ctx, &s.m.health.dump, retryAfter, func(ctx context.Context) error {
 			return s.dumpDatabases(ctx, s.settings.DatabasesEvery, quiet{})
 		})
 		s.attempt(ctx, &s.m.health.verify, retryAfter, s.verifyIfDue)
 		s.attempt(ctx, &s.m.health.maintain, retryAfter, s.maintain)
-		s.working.Unlock()
+		s.working.release()
 	}
 }
 
@@ -126,7 +125,9 @@ func (s *session) maintain(ctx context.Context) error {
 		return nil
 	}
 	base, later := chain[0], chain[1:]
-	nightly := len(later) > 0 && base.Time.Before(lastNight(s.settings.VerifyAt, time.Now()))
+	now := time.Now()
+	misdated := base.Time.Sub(now) > time.Hour // it would prevent snapshots until its date
+	nightly := len(later) > 0 && (misdated || base.Time.Before(lastNight(s.settings.VerifyAt, now)))
 	if nightly || later.Size() > max(base.Size, minReplayBytes) {
 		_, err := s.snapshot(ctx)
 		return err

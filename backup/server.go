@@ -39,7 +39,10 @@ func (p PeerServer) Report(context.Context, *pb.BackupReportRequest) (*pb.Backup
 	primary := m.Primary()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.report(time.Now(), primary), nil
+	now := time.Now()
+	r := m.report(now, primary)
+	r.Status = m.ownStatus(now)
+	return r, nil
 }
 
 // Run implements BackupPeer.
@@ -60,10 +63,7 @@ func (m *Manager) run(r *pb.RunBackupRequest, out progressStream, mayForward boo
 	if cfg := m.Settings(); cfg.Backup.To == "" || cfg.BackupKeyFile == "" {
 		return refuse(errors.New("no backup is configured: run shimctl backup setup DESTINATION"))
 	}
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	m.retryNow()
 	ctx, began := out.Context(), time.Now()
 	for deadline := began.Add(sessionTimeout); ; {
 		m.mu.Lock()
@@ -128,12 +128,15 @@ func (s *session) serve(caller context.Context, job pb.RunBackupRequest_Job, p p
 func (s *session) do(ctx context.Context, job pb.RunBackupRequest_Job, p progress) error {
 	p.doing("storing the latest changes")
 	revision, _ := s.data.Position()
-	if err := s.flush(ctx, max(revision, s.m.primaryRevision(ctx, s.job))); err != nil || job == pb.RunBackupRequest_FLUSH {
+	revision = max(revision, s.m.primaryRevision(ctx, s.job))
+	if err := s.flush(ctx, revision); err != nil || job == pb.RunBackupRequest_FLUSH {
 		return err
 	}
 	p.doing("waiting for scheduled work")
-	s.working.Lock()
-	defer s.working.Unlock()
+	if err := s.working.take(ctx); err != nil {
+		return err
+	}
+	defer s.working.release()
 	if job == pb.RunBackupRequest_SNAPSHOT {
 		return s.backUpAll(ctx, p)
 	}

@@ -29,20 +29,36 @@ type session struct {
 	archive *archive.Archive
 	// ctx is done when the session ends.
 	ctx context.Context
+	// expected is what the other node had shipped before the last listing. It belongs to runSession.
+	expected int64
 	// shipping is held while changes are uploaded, and while the listing is replaced.
-	shipping sync.Mutex
+	shipping turn
 	// working is held by slow work, which never delays the changes. It guards configDigest, which
 	// identifies the session's last config object.
-	working      sync.Mutex
+	working      turn
 	configDigest [sha256.Size]byte
 }
+
+// turn is a lock that is held during slow calls, so waiting for it can be canceled. Its capacity is 1.
+type turn chan struct{}
+
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t turn) release() { <-t }
 
 // runSession returns why the session has ended.
 func (m *Manager) runSession(ctx context.Context, j *job) error {
 	if time.Now().UnixMicro() < snapshot.FirstClockRevision {
 		return errors.New("the clock is not set, so backups would have false dates")
 	}
-	a, err := archive.FromConfig(ctx, j.settings, j.keyFile, m.DataDir)
+	a, err := m.open(ctx, j.settings, j.keyFile, m.DataDir)
 	if err != nil {
 		return err
 	}
@@ -51,8 +67,8 @@ func (m *Manager) runSession(ctx context.Context, j *job) error {
 	defer scheduled.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := &session{job: j, m: m, archive: a, ctx: ctx}
-	if err := s.list(ctx); err != nil {
+	s := &session{job: j, m: m, archive: a, ctx: ctx, shipping: make(turn, 1), working: make(turn, 1)}
+	if err := s.resume(ctx); err != nil {
 		return err
 	}
 	if err := s.ship(ctx, 0); err != nil { // they may have waited on the other node already
@@ -62,7 +78,37 @@ func (m *Manager) runSession(ctx context.Context, j *job) error {
 	defer m.setSession(nil)
 	scheduled.Go(func() { s.runSchedule(ctx) })
 	for err == nil && timers.Sleep(ctx, timers.Align(tick(j.settings))) {
-		err = s.ship(ctx, uploadAfter(j.settings))
+		if s.outdated() {
+			err = s.resume(ctx)
+		}
+		if err == nil {
+			err = s.ship(ctx, uploadAfter(j.settings))
+		}
+	}
+	return err
+}
+
+// outdated reports whether the other node has uploaded too, as it does while it is unreachable.
+func (s *session) outdated() bool {
+	_, chain := s.known()
+	return s.m.peerFor(s.job).GetShipped() > max(chain.Last().Through, s.expected)
+}
+
+// resume lists the destination, and reports it if the backup ends earlier than it did. Shipping
+// repairs that.
+func (s *session) resume(ctx context.Context) error {
+	s.expected = s.m.peerFor(s.job).GetShipped()
+	s.m.mu.Lock()
+	stored := s.shipped()
+	s.m.mu.Unlock()
+	listed, err := s.list(ctx)
+	if err != nil {
+		return err
+	}
+	if err = s.checkEnd(ctx, listed, stored); errors.Is(err, errBroken) {
+		s.m.Log.Error("backup objects are missing", "error", err)
+		s.setDamage(fmt.Sprintf("%v. Check the destination, then run shimctl backup verify", err))
+		return nil
 	}
 	return err
 }
@@ -73,21 +119,25 @@ func (m *Manager) setSession(s *session) {
 	m.session = s
 }
 
-// list replaces what is known about the destination.
-func (s *session) list(ctx context.Context) error {
-	s.shipping.Lock()
-	defer s.shipping.Unlock()
-	all, err := s.archive.List(ctx)
-	if err == nil {
-		s.update(func(catalog.Catalog) catalog.Catalog { return all.OfCluster(s.m.Cluster) })
+// list replaces what is known about the destination, and returns it.
+func (s *session) list(ctx context.Context) (catalog.Catalog, error) {
+	if err := s.shipping.take(ctx); err != nil {
+		return nil, err
 	}
-	return err
+	defer s.shipping.release()
+	all, err := s.archive.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = all.OfCluster(s.m.Cluster)
+	s.update(func(catalog.Catalog) catalog.Catalog { return all })
+	return all, nil
 }
 
 func (s *session) update(change func(catalog.Catalog) catalog.Catalog) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	s.stored = change(s.stored)
+	s.stored, s.listed = change(s.stored), true
 	s.chain = s.stored.In(s.history).Chain()
 }
 
@@ -104,7 +154,9 @@ func (s *session) put(ctx context.Context, e catalog.Entry, write func(io.Writer
 	if _, chain := s.known(); len(chain) > 0 {
 		previous = chain.Last().Name()
 	}
-	e.History = s.history
+	if e.History = s.history; e.Through == 0 {
+		e.Through, _ = s.data.Position() // orders configs and dumps, whatever the clock says
+	}
 	e, err := s.archive.Put(ctx, e, previous, write)
 	if err == nil {
 		s.add(e)
@@ -118,13 +170,15 @@ func (s *session) add(e catalog.Entry) {
 
 // remove deletes objects, in order, and stops at the first error.
 func (s *session) remove(ctx context.Context, all catalog.Catalog) error {
+	gone := map[catalog.Entry]bool{}
+	defer s.update(func(c catalog.Catalog) catalog.Catalog {
+		return c.Where(func(e catalog.Entry) bool { return !gone[e] })
+	})
 	for _, e := range all {
 		if err := s.archive.Store.Delete(ctx, e.Name()); err != nil {
 			return fmt.Errorf("delete %s: %w", e.Name(), err)
 		}
-		s.update(func(c catalog.Catalog) catalog.Catalog {
-			return c.Where(func(other catalog.Entry) bool { return other != e })
-		})
+		gone[e] = true
 	}
 	return nil
 }
@@ -132,20 +186,24 @@ func (s *session) remove(ctx context.Context, all catalog.Catalog) error {
 // ship uploads the journal if its oldest change has waited that long, or for a negative wait, if it
 // has any. If the journal doesn't continue the backup, it takes a snapshot instead.
 func (s *session) ship(ctx context.Context, wait time.Duration) error {
-	s.shipping.Lock()
-	defer s.shipping.Unlock()
+	if err := s.shipping.take(ctx); err != nil {
+		return err
+	}
+	defer s.shipping.release()
 	s.m.mu.Lock()
 	end, shipped := s.chain.Last().Through, s.shipped()
 	s.m.mu.Unlock()
 	s.journal.Trim(shipped)
 	connected := s.journal.Connect(s.data, end)
 	if connected && wait <= 0 {
-		s.journal.Mark(s.data, time.Now)
-		if err := s.journal.Read(ctx, s.data, time.Now()); err != nil && wait < 0 {
+		if err := s.fill(ctx, 0); err != nil && wait < 0 {
 			return fmt.Errorf("read the changes: %w", err) // otherwise, the manager reports it
 		}
 	}
 	state := s.journal.State(end)
+	if state.After < end { // the moments before a snapshot are due too
+		state = s.journal.State(max(state.After, shipped))
+	}
 	due := wait < 0 || state.Full || !state.Oldest.IsZero() && time.Since(state.Oldest) >= wait
 	if !connected {
 		if end > 0 && !due || wait >= 0 && !s.m.isCurrent() {
@@ -156,7 +214,7 @@ func (s *session) ship(ctx context.Context, wait time.Duration) error {
 		return s.succeeded(err)
 	}
 	// After a restart, the other node can only take over from a later revision.
-	if !due && s.m.peerFor(s.job).GetJournalAfter() <= end {
+	if !due && s.m.peerFor(s.job).GetJournalAfter() <= shipped {
 		return nil
 	}
 	return s.uploadChanges(ctx, end)
@@ -192,24 +250,26 @@ func (s *session) succeeded(err error) error {
 	defer s.m.mu.Unlock()
 	if f := &s.m.health.upload; err == nil && f.err != nil {
 		s.m.Log.Info("backups work again", "after", time.Since(f.since).Round(time.Second))
-		f.set(nil, time.Now())
+		*f, s.m.health.alone = failure{}, failure{}
 	}
 	return err
 }
 
 // flush returns when a revision is stored.
 func (s *session) flush(ctx context.Context, revision int64) error {
-	for {
-		if _, chain := s.known(); chain.Last().Through >= revision {
-			return nil
-		}
+	stored := func() bool {
+		_, chain := s.known()
+		return chain.Last().Through >= revision
+	}
+	for !stored() {
 		if err := s.ship(ctx, -1); err != nil {
 			return err
 		}
-		if own, _ := s.data.Position(); ctx.Err() != nil || own < revision && !timers.Sleep(ctx, timers.Every) {
+		if !stored() && !timers.Sleep(ctx, timers.Every) {
 			return ctx.Err()
 		}
 	}
+	return nil
 }
 
 // snapshot uploads all keys. After an error, the entry is zero.

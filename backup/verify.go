@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,6 +53,9 @@ func (s *session) setDamage(text string) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	s.m.health.damage, s.m.health.damageFound = text, time.Now()
+	if text == "" {
+		s.m.health.unverified = ""
+	}
 }
 
 // backUpAll uploads a snapshot, the configuration and all databases, whether or not they are due.
@@ -82,14 +86,28 @@ func (s *session) compare(ctx context.Context, p progress) (marker catalog.Entry
 	if err != nil {
 		return marker, err
 	}
-	if err := s.list(ctx); err != nil {
+	known, chain := s.known()
+	if len(chain) == 0 || chain[0].Through > revision {
+		return marker, errors.New("a new snapshot was taken during the verification: try again")
+	}
+	stored, err := s.list(ctx)
+	if err != nil {
 		return marker, err
 	}
-	stored, _ := s.known()
-	moment := catalog.Moment{History: string(s.history), Revision: revision}
-	if _, err := stored.Bases(moment); err != nil {
-		return marker, broken(fmt.Errorf("objects are missing, so it doesn't have revision %d", revision))
+	// Older objects would silently take the place of these.
+	needed := catalog.Catalog{chain[0], known.In(s.history).Of(catalog.Config).Latest()}
+	for _, d := range s.m.Settings().Applications.Databases {
+		needed = append(needed, known.Dumps(d.Name).Latest())
 	}
+	for _, e := range needed {
+		if e.Kind != "" && !slices.Contains(stored, e) {
+			return marker, broken(fmt.Errorf("%s is missing", e.Name()))
+		}
+	}
+	if err := s.checkEnd(ctx, stored, revision); err != nil {
+		return marker, err
+	}
+	moment := catalog.Moment{History: string(s.history), Revision: revision}
 	restored, err := replay.Build(ctx, s.archive, replay.Options{Moment: moment, Progress: percent(p, "restoring aside")})
 	if archive.IsLost(err) {
 		return marker, broken(err)
@@ -117,6 +135,21 @@ func (s *session) compare(ctx context.Context, p progress) (marker catalog.Entry
 	return catalog.Entry{Kind: catalog.Verified, Time: time.Now(), After: restored.Base.Through, Through: revision}, nil
 }
 
+// checkEnd returns errBroken if a listing has a gap after its newest snapshot, or lacks a revision that
+// was stored.
+func (s *session) checkEnd(ctx context.Context, listed catalog.Catalog, revision int64) error {
+	own := listed.In(s.history)
+	end := own.Chain().Last().Through
+	err := replay.FindMissing(ctx, s.archive, own, end)
+	if err == nil && end < revision {
+		err = fmt.Errorf("the objects with the revisions %d to %d are %w", end+1, revision, archive.ErrMissing)
+	}
+	if archive.IsLost(err) {
+		return broken(err)
+	}
+	return err
+}
+
 // readDumps authenticates the newest dump of each database.
 func (s *session) readDumps(ctx context.Context, stored catalog.Catalog, p progress) error {
 	for _, d := range s.m.Settings().Applications.Databases {
@@ -125,7 +158,7 @@ func (s *session) readDumps(ctx context.Context, stored catalog.Catalog, p progr
 			continue // it is new, or dumping it fails, which is reported
 		}
 		p.doing("reading the dump of " + d.Name)
-		if err := s.archive.Copy(ctx, io.Discard, dumps.Newest()); archive.IsLost(err) {
+		if err := s.archive.Copy(ctx, io.Discard, dumps.Latest()); archive.IsLost(err) {
 			return broken(err)
 		} else if err != nil {
 			return err

@@ -19,6 +19,8 @@ const (
 	maxBytes = 8 << 20
 	// maxMarks limits the recorded times. Beyond it, they become less precise.
 	maxMarks = 8192
+	// joinBytes is up to what size routine changes share a chunk. An idle cluster collects them for hours.
+	joinBytes = 64 << 10
 )
 
 // routineKeys are the prefixes of keys that change all the time in an idle Kubernetes, and that
@@ -61,7 +63,7 @@ type mark struct {
 	at       time.Time
 }
 
-// chunk is the result of one read.
+// chunk is the result of one read, or of several that are all routine.
 type chunk struct {
 	through int64
 	// at is the time of its last change, and due that of the first that isn't routine; zero for none.
@@ -114,12 +116,23 @@ func (j *Journal) Read(ctx context.Context, s Source, until time.Time) error {
 		} else if err != nil {
 			return err
 		}
-		j.mu.Lock()
-		if j.end < c.through { // otherwise, it was trimmed meanwhile
-			j.chunks, j.end, j.bytes = append(j.chunks, c), c.through, j.bytes+len(c.data)
-		}
-		j.mu.Unlock()
+		j.add(c)
 	}
+}
+
+func (j *Journal) add(c chunk) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if c.through <= j.end { // it was stored meanwhile
+		return
+	}
+	j.end, j.bytes = c.through, j.bytes+len(c.data)
+	n := len(j.chunks) - 1
+	if n >= 0 && c.due.IsZero() && j.chunks[n].due.IsZero() && len(j.chunks[n].data) < joinBytes {
+		c.data, c.leases = append(j.chunks[n].data, c.data...), append(j.chunks[n].leases, c.leases...)
+		j.chunks = j.chunks[:n]
+	}
+	j.chunks = append(j.chunks, c)
 }
 
 // next returns the revisions to read.
@@ -177,10 +190,13 @@ func (j *Journal) Trim(stored int64) {
 	defer j.mu.Unlock()
 	for len(j.chunks) > 0 && j.chunks[0].through <= stored {
 		j.after, j.bytes = j.chunks[0].through, j.bytes-len(j.chunks[0].data)
-		j.chunks = slices.Delete(j.chunks, 0, 1)
+		j.chunks[0], j.chunks = chunk{}, j.chunks[1:]
 	}
 	if stored >= j.end {
 		j.after, j.end = stored, stored
+	}
+	if stored >= j.after {
+		j.since = time.Time{}
 	}
 	for len(j.marks) > 1 && j.marks[0].revision <= min(stored, j.after) {
 		j.marks = j.marks[1:]
