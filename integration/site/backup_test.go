@@ -1,79 +1,151 @@
 package site
 
-import "testing"
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
 
-// It follows backup.md through a restore and a disaster, and then remove.md.
-func TestBackup_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
-	page := ReadPage(t, "backup.md")
+// shopNamespace is what backup.md's examples delete and bring back.
+const shopNamespace = `apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: prices, namespace: shop}
+data: {index.html: tea costs 3}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: prices, namespace: shop}
+spec: {type: NodePort, selector: {app: prices}, ports: [{port: 80, nodePort: 30081}]}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: prices, namespace: shop}
+spec:
+  selector: {matchLabels: {app: prices}}
+  template:
+    metadata: {labels: {app: prices}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      nodeSelector: {kubernetes.io/hostname: node1}
+      volumes: [{name: page, configMap: {name: prices}}]
+      containers:
+      - name: web
+        image: ` + ContainerImage + `
+        args: [httpd, -f, -h, /www]
+        volumeMounts: [{name: page, mountPath: /www}]
+`
+
+// exampleMoment matches the times in backup.md's commands.
+var exampleMoment = regexp.MustCompile(`--at ("[^"]+"|\w+)`)
+
+// now returns a function that puts the present into a command, in place of its example.
+func (h *Host) now() func(command string) string {
+	h.site.t.Helper()
+	time.Sleep(3 * time.Second) // a change's time is known to about a second
+	at := h.Run("date '+%F %T'; sleep 1")
+	return func(command string) string { return exampleMoment.ReplaceAllLiteralString(command, `--at "`+at+`"`) }
+}
+
+// mountNAS mounts the share where backup.md has it.
+func (s *Site) mountNAS() {
+	s.t.Helper()
+	for _, h := range s.Servers() {
+		h.Run("mkdir /mnt/nas; mount --bind /lab/nas /mnt/nas; chown kineshim /mnt/nas")
+	}
+}
+
+func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
+	page, applications := ReadPage(t, "backup.md"), ReadPage(t, "applications.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Node1)
-	s.Node1.Deploy()
-	uid := s.Node1.Run(clusterUID)
-	s.Node1.Run(page.Block("snapshot save /backup/today.snap"))
-	s.Node1.Run(page.Command("snapshot status"))
-	s.Node1.Run("cp /backup/today.snap /lab/share/")
-	token := s.Node1.Run(page.Command("server/token"))
-	s.Node1.Write("/root/nightly", page.File("-mtime"))
-	s.Node1.Run("sh /root/nightly; ls /backup/$(date +%F).snap")
-
-	restore := func() string {
+	s.InstallK3s(s.Servers()...)
+	s.Node1.Write("/root/shop.yaml", shopNamespace)
+	s.Node1.Run("k3s kubectl apply -f /root/shop.yaml")
+	awaitShop := func() {
 		t.Helper()
-		s.makePrimary(s.Node1)
-		s.Node1.Run(page.Command("stop k3s"))
-		return s.Node1.Run(answer("replace all keys", page.Command("restore --replace")), "on the other server")
+		s.Node1.Until("curl -sf -m 2 http://"+s.Node1.Address+":30081", "tea costs 3")
 	}
-	s.Node1.Run("k3s kubectl delete daemonset shop")
-	restore()
-	s.Node2.Run(page.Exactly("sudo shimctl k3s repair"))
-	s.Node1.Run(page.Command("start k3s"))
-	s.Node1.Run("k3s kubectl get daemonset shop")
+	s.Node1.Run(applications.Block("shop.password"))
+	psql := "PGPASSWORD=" + s.Node1.Run("cat /etc/kineshim/shop.password") + " " + applications.Command("psql")
+	s.Node1.Run(psql + " -c 'CREATE TABLE sold AS SELECT 4711'")
+	uid := s.Node1.Run(clusterUID)
+	s.Node1.Until("shimctl workloads", "Pods move")
+	awaitShop()
 
-	s.Logf("all machines are lost, and k3s starts once on the new ones")
+	s.mountNAS()
+	key := regexp.MustCompile(`AGE-SECRET-KEY-\S+`).FindString(s.Node2.Run(page.Command("setup /mnt/nas"), "Verified"))
+	s.Node1.Run("shimctl status", "ackup")
+	s.Node1.Run("shimctl doctor || true", "ackup")
+	s.Node1.Run(page.Block("backup verify"), "History", "shop", "Verified")
+
+	s.Logf("undo deletions")
+	then := s.Node1.now()
+	s.Node1.Run("k3s kubectl delete configmap -n shop prices")
+	s.Node1.Run(then(page.Block("configmap/shop/prices")), "configmap/prices created")
+	s.Node1.Run("k3s kubectl delete namespace shop")
+	s.Node1.Run(then("shimctl backup show --at 10m "+page.Command("--namespace"))+" | k3s kubectl apply -f -",
+		"namespace/shop created", "deployment.apps/prices created", "service/prices created")
+	awaitShop()
+
+	s.Logf("go back to a moment")
+	then = s.Node1.now()
+	s.Node1.Run("k3s kubectl create configmap later; k3s kubectl delete deployment -n shop prices")
+	s.makePrimary(s.Node1)
+	Wait(s.Node1.Start(page.Command("stop k3s")), s.Node2.Start(page.Command("stop k3s")))
+	s.Node1.Run(answer("replace all keys", then(page.Command(`restore --at "`))), "Restored")
+	s.Node2.Run(page.Command("k3s repair"))
+	Wait(s.Node1.Start(page.Command("start k3s")), s.Node2.Start(page.Command("start k3s")))
+	s.Node1.Until("k3s kubectl get deployment -n shop prices && ! k3s kubectl get configmap later")
+	awaitShop()
+
+	s.Logf("restore a database")
+	s.Node1.Run(psql + " -c 'DROP TABLE sold'")
+	s.makePrimary(s.Node1)
+	s.Node1.Run(answer("replace shop", then(page.Command("--database shop"))), "Restored")
+	s.Node1.Run(psql+" -c 'TABLE sold' -c 'INSERT INTO sold VALUES (815)'", "4711")
+	s.Node1.Run(page.Command("backup now"), "dump of the database shop")
+
+	s.Logf("a trial beside the cluster needs another address")
+	s.Node1.Run("shimctl wait")
+	s.PowerOn(s.Spare)
+	s.Spare.Install("kineshim")()
+	s.Spare.Write("/root/recovery-key", key+"\n")
+	s.Spare.Run("mkdir /mnt/nas; mount --bind /lab/nas /mnt/nas")
+	s.Spare.fails(1, page.Command("init --from"), "is in use", "--vip")
+	s.Spare.Run(page.Command("init --from")+" --vip 192.168.1.51 --dry-run; test ! -e /var/lib/kineshim/recovery", "would")
+
+	s.Logf("all machines are lost")
 	for _, h := range []*Host{s.Node1, s.Node2, s.Witness} {
 		h.Reinstall()
 	}
 	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Servers()...)
-	s.Node1.Run("mkdir /backup; cp /lab/share/today.snap /backup/")
-	s.Node2.Run(page.Command("stop k3s"))
-	s.must(contains(restore(), []string{"don't start k3s yet", "different token"}))
-	s.Node2.Run("shimctl doctor || true", "encrypted with a different token")
-	s.Node1.fails(1, "echo wrong >/root/k3s-token; "+page.Command("repair --token-file"), "the one in --token-file")
+	s.mountNAS()
+	s.Node1.Run("find /mnt/nas -type f -exec sha256sum {} + >/root/before")
+	s.Node1.Write("/root/recovery-key", key+"\n")
+	s.Join(s.Node1.Run(page.Block("init --from"), "database  shop", VIP, "install-command"))
 	for _, h := range s.Servers() {
-		h.Write("/root/k3s-token", token+"\n")
-		h.Run(page.Block("repair --token-file"), "newer than datastore", "dynamic-cert.json", "Repaired")
 		h.Run(page.Command("install-command"))
 	}
 	s.AwaitNodes(s.Servers()...)
 	for _, h := range s.Servers() {
 		h.Run(clusterUID, uid)
-		h.requireK3sPassesDoctor() // so it would also start a second time
-		h.CheckApplication()
+		h.requireK3sPassesDoctor()
+		h.Run("! grep -rqsF " + key + " /var/lib/kineshim /etc/kineshim")
 	}
-	// The others are for a cluster on one machine, or need zstd or a second PostgreSQL.
-	page.RequireAllUsed("bin/", ".zst", "umask", "kubernetes.dump", "restored")
-
-	uninstall(t, s)
-}
-
-func uninstall(t *testing.T, s *Site) {
-	page := ReadPage(t, "remove.md")
-	s.makePrimary(s.Node2)
-	s.Node1.Run(page.Block("promote node1"))
-	s.Node2.Run(page.Command("disable --now k3s"))
-	s.Node2.Run(answer("y", page.Command("remove kineshim")) + "; test -d /var/lib/kineshim/pgdata")
-	s.Witness.Run(answer("y", page.Command("remove raftwitness")))
-	s.Node1.Until(answer("serve alone", page.Command("serve --alone")))
-	s.Node1.Until("k3s kubectl get node node2")
-	s.Node1.Run(page.Command("delete node"))
-	s.Node1.Run(answer("leave", page.Command("k3s leave")), "now uses SQLite")
-
-	s.Node2.Run(answer("y", page.Exactly("sudo apt-get purge kineshim")) + "\ntest -d /var/lib/kineshim/pgdata")
-	s.Node1.Run(answer("y", page.Command("KINESHIM_PURGE_DATA")) + "\ntest ! -e /var/lib/kineshim")
-	s.Node1.Run("systemctl restart k3s")
-	s.Node1.CheckApplication()
-	page.RequireAllUsed("delete-on-purge") // make packages-test covers it
+	awaitShop()
+	s.Node1.Run(psql+" -c 'TABLE sold'", "4711", "815")
+	s.Node2.Until("shimctl workloads", "Pods move", "Deployment shop/prices")
+	s.Node1.Run("test ! -e /var/lib/kineshim/recovery; test -s /etc/kineshim/kineshim.yaml.from-backup")
+	s.Node2.Run(page.Command("backup verify"), "Verified")
+	if list := s.Node1.Run(page.Command("backup list"), "current"); strings.Count(list, "History ") != 3 {
+		t.Error("want the first history, the restored one, and the new cluster's")
+	}
+	s.Node1.Run("sha256sum --quiet -c /root/before; shimctl status")
+	page.RequireAllUsed("s3://", "sftp://") // make backup-test has those servers
 }

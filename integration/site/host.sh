@@ -45,7 +45,7 @@ init() {
 		name=lab/${source##*/}
 		mkdir -p "$name"
 		mount --bind "$source" "$name"
-		[[ $name == lab/share ]] || mount -o remount,bind,ro "$name"
+		[[ $name == lab/share || $name == lab/nas ]] || mount -o remount,bind,ro "$name"
 	done
 	pivot_root . mnt
 	umount --lazy /mnt

@@ -82,9 +82,15 @@ func (s *Site) Share() string { return filepath.Join(s.Net.Dir(), "lab/share") }
 
 // createLabDir collects what hosts see in /lab.
 func (s *Site) createLabDir() error {
-	err := os.MkdirAll(s.Share(), 0o755)
+	// /lab/nas is like the share, but on another file system than the hosts' disks.
+	nas, err := os.MkdirTemp("/dev/shm", "kineshim-site-")
+	if err != nil {
+		return err
+	}
+	s.t.Cleanup(func() { s.must(os.RemoveAll(nas)) })
+	err = os.MkdirAll(s.Share(), 0o755)
 	for name, target := range map[string]string{
-		"files": s.files, "bin": filepath.Join(s.build, "bin"), "dist": filepath.Join(s.build, "dist"),
+		"files": s.files, "bin": filepath.Join(s.build, "bin"), "dist": filepath.Join(s.build, "dist"), "nas": nas,
 	} {
 		err = errors.Join(err, os.Symlink(target, filepath.Join(s.Net.Dir(), "lab", name)))
 	}

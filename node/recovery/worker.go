@@ -82,8 +82,10 @@ func (w *Worker) Run(ctx context.Context) {
 	for retry := firstRetry; ; {
 		pause := pollEvery
 		switch done, problems := w.pass(ctx); {
-		case done || ctx.Err() != nil:
+		case done:
 			w.report()
+			return
+		case ctx.Err() != nil:
 			return
 		case !w.Primary():
 			w.report(fmt.Sprintf("waiting until %s is the primary. If the other server is, run: shimctl promote %[1]s", w.Node))

@@ -1,0 +1,211 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kineshim/backup/archive"
+	"kineshim/backup/catalog"
+	"kineshim/backup/envelope"
+	"kineshim/backup/store/dirstore"
+	"kineshim/internal/config"
+	"kineshim/internal/settings"
+	"kineshim/kineshim/snapshot"
+)
+
+const oldConfig = `{"sections": {
+	"alarms": "alarms: {ca_file: /old/ca}",
+	"applications": "applications: {port: 5432, databases: [{name: shop, password_file: /old/password}]}",
+	"backup": "backup: {to: 's3://old/x', credentials_file: /old/s3, keep: {days: 3}}"},
+	"files": {"/old/password": "c2VjcmV0", "/old/ca": "eA=="}}`
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// readBackup reads a backup with one key, and two dumps of which the newer one is damaged.
+func readBackup(t *testing.T) *Source {
+	dir, ctx := t.TempDir(), t.Context()
+	_, key, err := envelope.Generate()
+	must(t, err)
+	a := &archive.Archive{Store: dirstore.New(dir), Key: key, TempDir: t.TempDir()}
+	must(t, a.PutMarker(ctx))
+	at := time.Date(2026, 12, 26, 0, 0, 0, 0, time.UTC)
+	put := func(e catalog.Entry, write func(io.Writer) error) string {
+		at = at.Add(time.Second)
+		e.History, e.Time = catalog.HistoryOf("ab", 1), at
+		e, err := a.Put(ctx, e, "", write)
+		must(t, err)
+		return filepath.Join(dir, e.Name())
+	}
+	text := func(s string) func(io.Writer) error {
+		return func(w io.Writer) error { _, err := io.WriteString(w, s); return err }
+	}
+	keys := snapshot.Content{Header: snapshot.Header{Revision: 7, Compacted: -1, Keys: 1, Taken: at},
+		Rows: func(_ context.Context, yield func(snapshot.Row) error) error {
+			return yield(snapshot.Row{Key: "k", Create: 7, Mod: 7, Version: 1})
+		}}
+	put(catalog.Entry{Kind: catalog.Snapshot, Through: 7}, func(w io.Writer) error { return keys.Write(ctx, w) })
+	put(catalog.Entry{Kind: catalog.Config}, text(oldConfig))
+	put(catalog.Entry{Kind: catalog.Database, Database: "shop"}, text("older"))
+	must(t, os.Truncate(put(catalog.Entry{Kind: catalog.Database, Database: "shop"}, text("newer")), 100))
+	src, err := Read(ctx, a, config.Backup{To: dir}, catalog.Moment{}, func(string) {})
+	must(t, err)
+	t.Cleanup(src.Close)
+	return src
+}
+
+// fakeCluster records its effects. The one named by crashAfter takes effect, and then kills the worker.
+type fakeCluster struct {
+	dir                string
+	standby            bool
+	keys, revision     int64
+	cfg                config.Node
+	files              []string
+	databaseID, tables string
+	effects            []string
+	refuse, crashAfter string
+}
+
+func newCluster(t *testing.T) *fakeCluster {
+	c := &fakeCluster{dir: t.TempDir(), databaseID: "1"}
+	must(t, readBackup(t).Stage(t.Context(), c.dir, "new"))
+	return c
+}
+
+var errCrash = errors.New("crash")
+
+func (c *fakeCluster) effect(name string, apply func()) error {
+	if name == c.refuse {
+		return errors.New("refused")
+	}
+	apply()
+	if c.effects = append(c.effects, name); name == c.crashAfter {
+		panic(errCrash)
+	}
+	return nil
+}
+
+func (c *fakeCluster) Inspect(context.Context, string) (string, bool, error) {
+	if len(c.cfg.Applications.Databases) == 0 {
+		return "", false, errors.New("not configured")
+	}
+	return c.databaseID, c.tables != "", nil
+}
+
+func (c *fakeCluster) Restore(_ context.Context, name string, r io.Reader) error {
+	dump, err := io.ReadAll(r)
+	return errors.Join(err, c.effect(name, func() { c.databaseID, c.tables = c.databaseID+"1", string(dump) }))
+}
+
+func (c *fakeCluster) worker() *Worker {
+	return &Worker{
+		Node: "node1", Cluster: "new", DataDir: c.dir, Log: slog.New(slog.DiscardHandler), Databases: c,
+		Primary: func() bool { return !c.standby }, Settings: func() config.Node { return c.cfg },
+		Count: func(context.Context) (int64, int64, error) { return c.keys, c.revision, nil },
+		RestoreKeys: func(_ context.Context, r io.Reader) error {
+			h, err := snapshot.Verify(r)
+			return errors.Join(err, c.effect("keys", func() { c.keys, c.revision = h.Keys, snapshot.FirstClockRevision }))
+		},
+		Change: func(_ context.Context, change settings.Change) error {
+			s, err := config.ParseSections("change", change.YAML)
+			for _, content := range change.Files {
+				c.files = append(c.files, string(content))
+			}
+			return errors.Join(err, c.effect(s.Names[0], func() { c.cfg = s.Override(c.cfg) }))
+		},
+	}
+}
+
+// run runs a new worker until it is done, has crashed or is stuck, and returns its warnings.
+func (c *fakeCluster) run(t *testing.T) (warnings string) {
+	synctest.Test(t, func(t *testing.T) {
+		w := c.worker()
+		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second+time.Millisecond)
+		defer cancel()
+		defer func() {
+			if r := recover(); r != nil && r != errCrash {
+				panic(r)
+			}
+		}()
+		w.Run(ctx)
+		warnings = strings.Join(w.Warnings(), "\n")
+	})
+	return warnings
+}
+
+var allEffects = []string{"keys", "alarms", "applications", "shop", "backup"}
+
+func TestWorker_ResumesAfterEachStep(t *testing.T) {
+	for _, step := range append(allEffects, "none") {
+		c := newCluster(t)
+		c.crashAfter = step
+		c.run(t)
+		if w := c.run(t); w != "" || !slices.Equal(c.effects, allEffects) || stageIn(c.dir).has("") {
+			t.Errorf("crash after %s: effects %v, warnings %q", step, c.effects, w)
+		}
+		if b := c.cfg.Backup; c.tables != "older" || b.Keep.Days != 3 || !filepath.IsAbs(b.To) || b.CredentialsFile != "" ||
+			c.cfg.BackupKeyFile == "" || !slices.Contains(c.files, "secret") {
+			t.Errorf("crash after %s: tables %q, backup %+v", step, c.tables, b)
+		}
+	}
+}
+
+func TestWorker_Obstacles(t *testing.T) {
+	for _, tc := range []struct {
+		name, effects, warning string
+		prepare                func(*fakeCluster)
+	}{
+		{"standby", "", "shimctl promote node1", func(c *fakeCluster) { c.standby = true }},
+		{"other keys", "", "shimctl backup restore --from", func(c *fakeCluster) { c.keys, c.revision = 9, 10 }},
+		{"keys fail", "", "don't start k3s", func(c *fakeCluster) { c.refuse = "keys" }},
+		{"forced promotion", "keys alarms applications shop backup", "", func(c *fakeCluster) { c.revision = 1 << 37 }},
+		{"unfit section", "keys applications shop backup", "alarms.yaml", func(c *fakeCluster) { c.refuse = "alarms" }},
+		{"failing database", "keys alarms applications backup", "--database shop", func(c *fakeCluster) { c.refuse = "shop" }},
+		{"used database", "keys alarms applications backup", "in use", func(c *fakeCluster) { c.tables = "new" }},
+		{"operator's backup", "keys alarms applications shop", "", func(c *fakeCluster) { c.cfg.BackupKeyFile = "/own" }},
+	} {
+		c := newCluster(t)
+		tc.prepare(c)
+		w := c.run(t)
+		if strings.Join(c.effects, " ") != tc.effects || !strings.Contains(w, tc.warning) || (w == "") != (tc.warning == "") {
+			t.Errorf("%s: effects %v, warnings %q", tc.name, c.effects, w)
+		}
+		if got, want := Restoring(c.dir), tc.effects == ""; got != want {
+			t.Errorf("%s: Restoring is %t", tc.name, got)
+		}
+	}
+}
+
+func TestWorker_DiscardsUnusableStage(t *testing.T) {
+	for name, spoil := range map[string]func(plan string) error{
+		"incomplete":      os.Remove,
+		"another cluster": func(plan string) error { return os.WriteFile(plan, []byte(`{"cluster": "other"}`), 0o600) },
+	} {
+		c := newCluster(t)
+		must(t, spoil(stageIn(c.dir).path(planFile)))
+		if c.run(t); len(c.effects) > 0 || stageIn(c.dir).has("") {
+			t.Errorf("%s: effects %v", name, c.effects)
+		}
+	}
+}
+
+func TestSource_CheckSpace(t *testing.T) {
+	src, dir := readBackup(t), filepath.Join(t.TempDir(), "not/yet")
+	must(t, src.CheckSpace(dir))
+	if src.dumps[0].size = 1 << 55; src.CheckSpace(dir) == nil {
+		t.Error("a dump of 32 PB fits")
+	}
+}
