@@ -108,7 +108,7 @@ func (src *Source) readConfig() {
 	c := src.data.Config
 	if c == nil {
 		src.warn("the backup has no configuration, so only the keys are restored. Set the alarms, addresses and " +
-			"applications again, and restore each database with shimctl backup restore --database NAME --history " +
+			"applications again, and restore each database with shimctl backup restore --database NAME --history %s",
 			string(src.data.Base.History))
 		return
 	}
