@@ -112,7 +112,9 @@ func cluster(t *testing.T) map[string]string {
 		"persistentvolumeclaims/shop/data": {"v1 PersistentVolumeClaim"},
 		"pods/shop/web-1":                  {"v1 Pod", "metadata: {ownerReferences: [{name: web, controller: true}]}"},
 		"secrets/shop/plain":               {"v1 Secret"},
-		"serviceaccounts/shop/default":     {"v1 ServiceAccount"},
+		"serviceaccounts/shop/default":     {"v1 ServiceAccount", "imagePullSecrets: [{name: registry}]"},
+		"serviceaccounts/blank/default":    {"v1 ServiceAccount"},
+		"configmaps/blank/c":               {"v1 ConfigMap"},
 		"services/specs/shop/web":          {"v1 Service", "spec: {selector: {app: web}}"},
 		"services/endpoints/shop/web":      {"v1 Endpoints"},
 		"services/endpoints/shop/manual":   {"v1 Endpoints"},
@@ -178,6 +180,13 @@ func TestSelection_Namespace(t *testing.T) {
 		if !strings.Contains(notes, want) {
 			t.Errorf("no %q in:\n%s", want, notes)
 		}
+	}
+}
+
+func TestSelection_NamespaceWithoutBlankServiceAccount(t *testing.T) {
+	out, _, err := show(t, cluster(t), "blank")
+	if check(t, err); names(t, out) != "ConfigMap/c" {
+		t.Errorf("got %s", names(t, out))
 	}
 }
 

@@ -35,11 +35,21 @@ func withoutManaged(all []entry, omitted map[string]int) []entry {
 		case e.ref.builtin() == "endpoints" &&
 			(hasSelector[e.ref.name] || e.object.GetLabels()["endpoints.kubernetes.io/managed-by"] != ""):
 			omitted["endpoints that a controller manages"]++
+		// Kubernetes creates it with the namespace, and kubectl apply fails if it loses that race.
+		case e.ref.builtin() == "serviceaccounts" && e.ref.name == "default" && isBlank(e):
+			omitted["the default service account"]++
 		default:
 			return false
 		}
 		return true
 	})
+}
+
+// isBlank reports whether a service account has nothing but its name.
+func isBlank(e entry) bool {
+	o := e.object
+	return len(o.GetLabels())+len(o.GetAnnotations()) == 0 && o.Object["secrets"] == nil &&
+		o.Object["imagePullSecrets"] == nil && o.Object["automountServiceAccountToken"] == nil
 }
 
 // applyOrder puts objects after those that they need. "" stands for all other resources.
