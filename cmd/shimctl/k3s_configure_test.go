@@ -137,6 +137,16 @@ func TestK3sCommands_WaitForTheMigration(t *testing.T) {
 	second.expect(exitFine, pinnedInstall, installing(runningK3s(t, "old", "old")))
 }
 
+func TestK3sInstallCommand_WaitsForTheRecovery(t *testing.T) {
+	empty, m := &k3sdata.Cluster{}, newK3sMachine(t, nil)
+	k3stest.Must(t, k3ssetup.Settings{Tokens: k3sconfig.Tokens{Server: "old"}, RestoreOn: "node2"}.Save(m.cfg.DataDir))
+	m.expect(exitFine, "Wrote", configuring(empty, ""))
+	m.expect(exitUnsafe, "shimctl status on node2", installing(empty))
+	restored := runningK3s(t, "old", "old")
+	restored.UID = "uid"
+	m.expect(exitFine, pinnedInstall, installing(restored))
+}
+
 func TestK3sInstallCommand_ForAgents(t *testing.T) {
 	forAgent := func(a *app, h k3sHost) error { return a.printAgentInstall(h, runningK3s(t, "servers", "it's")) }
 	newK3sMachine(t, nil).expect(exitFailed, "hasn't started", forAgent)

@@ -118,7 +118,8 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.Spare.Write("/root/recovery-key", key+"\n")
 	s.Spare.Run("mkdir /mnt/nas; mount --bind /lab/nas /mnt/nas")
 	s.Spare.fails(1, page.Command("init --from"), "is in use", "--vip")
-	s.Spare.Run(page.Command("init --from")+" --vip 192.168.1.51 --dry-run; test ! -e /var/lib/kineshim/recovery", "would")
+	s.Spare.Run(page.Command("init --from")+" --vip 192.168.1.51 --dry-run; test ! -e /var/lib/kineshim/recovery",
+		"would")
 
 	s.Logf("all machines are lost")
 	for _, h := range []*Host{s.Node1, s.Node2, s.Witness} {

@@ -91,10 +91,17 @@ func TestRestore_ReplacesEverything(t *testing.T) {
 	Check(t, "verifier", err)
 	Check(t, "create", n.EnsureApplication(ctx, order, verifier))
 	n.SQL(ctx, `CREATE ROLE "`+postgres.Staging+`"`) // as after a crash
+	empty, used, err := d.Inspect(ctx, order.Database)
+	if Check(t, "inspect", err); used {
+		t.Error("a new database has tables")
+	}
 	login(t, ctx, n, order, `CREATE TABLE later (); SELECT lo_create(4712); ALTER DATABASE "order" SET work_mem = '7MB'`)
 	busy := login(t, ctx, n, order, `BEGIN; LOCK later`)
 	Check(t, "restore for another user", d.Restore(ctx, order.Database, bytes.NewReader(saved)))
 
+	if id, used, err := d.Inspect(ctx, order.Database); id == empty || !used || err != nil {
+		t.Errorf("after the restore: ID %s, tables %t, %v", id, used, err)
+	}
 	if pgsession.Execute(ctx, busy, `COMMIT`) == nil {
 		t.Error("the application's session is still open")
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
@@ -22,6 +23,8 @@ import (
 
 const (
 	applicationsSection = "applications"
+	// clockSkew is how far the old servers' clocks may have been ahead.
+	clockSkew = time.Minute
 	// keyPath stands for the servers' key until that has a file.
 	keyPath = "/backup-key"
 )
@@ -74,6 +77,10 @@ func Read(ctx context.Context, a *archive.Archive, destination config.Backup, m 
 		return nil, err
 	}
 	src := &Source{from: destination.To, data: data, Warnings: data.Warnings(), settings: map[string]staged{}}
+	if time.Until(data.Header.Taken) > clockSkew {
+		src.warn("this machine's clock is behind the backup. Set it before the other machines join: the new revision " +
+			"and the times of new backups are derived from it")
+	}
 	src.readConfig()
 	if m.History = string(data.Base.History); m.Revision != 0 {
 		m.Time, m.Revision = data.Header.Taken, 0
@@ -107,7 +114,7 @@ func (src *Source) warn(format string, args ...any) {
 func (src *Source) readConfig() {
 	c := src.data.Config
 	if c == nil {
-		src.warn("the backup has no configuration, so only the keys are restored. Set the alarms, addresses and " +
+		src.warn("the backup has no configuration, so only the keys are restored. Set the alarms, addresses and "+
 			"applications again, and restore each database with shimctl backup restore --database NAME --history %s",
 			string(src.data.Base.History))
 		return
@@ -130,7 +137,8 @@ func (src *Source) readConfig() {
 func (src *Source) continueBackups(a *archive.Archive, b config.Backup) error {
 	old := src.Old.Backup
 	b.Interval, b.VerifyAt, b.DatabasesEvery, b.Keep = old.Interval, old.VerifyAt, old.DatabasesEvery, old.Keep
-	x := staged{config.SectionsOf(config.Node{Backup: b, BackupKeyFile: keyPath}), map[string][]byte{keyPath: a.Key.Encode()}}
+	sections := config.SectionsOf(config.Node{Backup: b, BackupKeyFile: keyPath})
+	x := staged{sections, map[string][]byte{keyPath: a.Key.Encode()}}
 	src.settings[config.BackupSection] = x
 	return x.ReplacePaths(config.BackupSection, func(_, path string) (_ string, err error) {
 		x.files[path], err = os.ReadFile(path)

@@ -233,7 +233,8 @@ func (w *Worker) restoreDatabases(ctx context.Context, s stage) (left []error) {
 	}
 	fail := func(name string, err error) {
 		left = append(left, fmt.Errorf("the database %s is not restored: %w. To do it yourself: shimctl backup restore "+
-			"--database %[1]s --history %[3]s. To do without it, delete %[4]s", name, err, w.plan.History, s.path(name+dumpSuffix)))
+			"--database %[1]s --history %[3]s. To do without it, delete %[4]s",
+			name, err, w.plan.History, s.path(name+dumpSuffix)))
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		due, err := w.examine(ctx, s, name)

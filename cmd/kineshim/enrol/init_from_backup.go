@@ -156,7 +156,8 @@ func (o *Options) adoptVIPs(ctx context.Context, stdout io.Writer) error {
 			return fmt.Errorf("the backup's virtual address %s is in use by %s, so the old cluster may still be running. "+
 				"Stop it, or %s", v.Address, cmp.Or(strings.Join(found.Claims, " and "), "this machine"), remedy)
 		case errors.Is(err, vip.ErrNoInterface) || errors.Is(err, vip.ErrNotOurs):
-			return fmt.Errorf("the backup's virtual address %s doesn't suit this machine: %w\nInstead, %s", v.Address, err, remedy)
+			return fmt.Errorf("the backup's virtual address %s doesn't suit this machine: %w\nInstead, %s",
+				v.Address, err, remedy)
 		case err != nil:
 			o.Warn(fmt.Sprintf("can't check that no other machine has %s: %v", v.Address, err))
 		}
