@@ -156,8 +156,8 @@ func TestWorker_ResumesAfterEachStep(t *testing.T) {
 		if w := c.run(t); w != "" || !slices.Equal(c.effects, allEffects) || stageIn(c.dir).has("") {
 			t.Errorf("crash after %s: effects %v, warnings %q", step, c.effects, w)
 		}
-		if b := c.cfg.Backup; c.tables != "older" || b.Keep.Days != 3 || !filepath.IsAbs(b.To) || b.CredentialsFile != "" ||
-			c.cfg.BackupKeyFile == "" || !slices.Contains(c.files, "secret") {
+		if b := c.cfg.Backup; c.tables != "older" || b.Keep.Days != 3 || !filepath.IsAbs(b.To) ||
+			b.CredentialsFile != "" || c.cfg.BackupKeyFile == "" || !slices.Contains(c.files, "secret") {
 			t.Errorf("crash after %s: tables %q, backup %+v", step, c.tables, b)
 		}
 	}

@@ -188,8 +188,8 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 	if o.backup == nil {
 		return
 	}
-	fmt.Fprint(stdout, "\nWhen both have joined, the cluster restores the backup, and then continues to back up to the same\n"+
-		"place. Until it is done, shimctl status on this machine shows a warning.\n")
+	fmt.Fprint(stdout, "\nWhen both have joined, the cluster restores the backup, and then continues to back up to\n"+
+		"the same place. Until it is done, shimctl status on this machine shows a warning.\n")
 	if o.backup.File != "" {
 		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
 	}
