@@ -173,7 +173,7 @@ func TestWorker_Obstacles(t *testing.T) {
 		{"keys fail", "", "don't start k3s", func(c *fakeCluster) { c.refuse = "keys" }},
 		{"forced promotion", "keys alarms applications shop backup", "", func(c *fakeCluster) { c.revision = 1 << 37 }},
 		{"unfit section", "keys applications shop backup", "alarms.yaml", func(c *fakeCluster) { c.refuse = "alarms" }},
-		{"failing database", "keys alarms applications backup", "--database shop", func(c *fakeCluster) { c.refuse = "shop" }},
+		{"database fails", "keys alarms applications backup", "--database shop", func(c *fakeCluster) { c.refuse = "shop" }},
 		{"used database", "keys alarms applications backup", "in use", func(c *fakeCluster) { c.tables = "new" }},
 		{"operator's backup", "keys alarms applications shop", "", func(c *fakeCluster) { c.cfg.BackupKeyFile = "/own" }},
 	} {
