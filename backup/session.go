@@ -214,8 +214,11 @@ func (s *session) flush(ctx context.Context, revision int64) error {
 
 // snapshot uploads all keys. After an error, the entry is zero.
 func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
-	if !s.m.isCurrent() {
-		return catalog.Entry{}, errDetached
+	// Right after setup, a standby has yet to hear from the primary.
+	for end := time.Now().Add(2*maxPoll + peerTimeout); !s.m.isCurrent(); {
+		if time.Now().After(end) || !timers.Sleep(ctx, timers.Every) {
+			return catalog.Entry{}, errDetached
+		}
 	}
 	began := time.Now()
 	content, release, err := s.data.Snapshot()
