@@ -82,8 +82,10 @@ func (w *Worker) Run(ctx context.Context) {
 	for retry := firstRetry; ; {
 		pause := pollEvery
 		switch done, problems := w.pass(ctx); {
-		case done || ctx.Err() != nil:
+		case done:
 			w.report()
+			return
+		case ctx.Err() != nil:
 			return
 		case !w.Primary():
 			w.report(fmt.Sprintf("waiting until %s is the primary. If the other server is, run: shimctl promote %[1]s", w.Node))
@@ -231,7 +233,8 @@ func (w *Worker) restoreDatabases(ctx context.Context, s stage) (left []error) {
 	}
 	fail := func(name string, err error) {
 		left = append(left, fmt.Errorf("the database %s is not restored: %w. To do it yourself: shimctl backup restore "+
-			"--database %[1]s --history %[3]s. To do without it, delete %[4]s", name, err, w.plan.History, s.path(name+dumpSuffix)))
+			"--database %[1]s --history %[3]s. To do without it, delete %[4]s",
+			name, err, w.plan.History, s.path(name+dumpSuffix)))
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		due, err := w.examine(ctx, s, name)

@@ -156,7 +156,8 @@ func (o *Options) adoptVIPs(ctx context.Context, stdout io.Writer) error {
 			return fmt.Errorf("the backup's virtual address %s is in use by %s, so the old cluster may still be running. "+
 				"Stop it, or %s", v.Address, cmp.Or(strings.Join(found.Claims, " and "), "this machine"), remedy)
 		case errors.Is(err, vip.ErrNoInterface) || errors.Is(err, vip.ErrNotOurs):
-			return fmt.Errorf("the backup's virtual address %s doesn't suit this machine: %w\nInstead, %s", v.Address, err, remedy)
+			return fmt.Errorf("the backup's virtual address %s doesn't suit this machine: %w\nInstead, %s",
+				v.Address, err, remedy)
 		case err != nil:
 			o.Warn(fmt.Sprintf("can't check that no other machine has %s: %v", v.Address, err))
 		}
@@ -187,8 +188,8 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 	if o.backup == nil {
 		return
 	}
-	fmt.Fprint(stdout, "\nWhen both have joined, the cluster restores the backup, and then continues to back up to the same\n"+
-		"place. Until it is done, shimctl status on this machine shows a warning.\n")
+	fmt.Fprint(stdout, "\nWhen both have joined, the cluster restores the backup, and then continues to back up to\n"+
+		"the same place. Until it is done, shimctl status on this machine shows a warning.\n")
 	if o.backup.File != "" {
 		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
 	}
