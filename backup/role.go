@@ -88,31 +88,34 @@ func (j *job) sharedWith(r *pb.BackupReport) bool {
 
 func (m *Manager) pollPeer(ctx context.Context) {
 	for ; ctx.Err() == nil; timers.Sleep(ctx, timers.Align(poll(m.Settings().Backup))) {
-		if m.Settings().Backup.To == "" {
-			continue
+		if m.Settings().Backup.To != "" {
+			m.askPeer(ctx)
 		}
-		call, cancel := context.WithTimeout(ctx, peerTimeout)
-		report, err := m.Peer.Report(call, &pb.BackupReportRequest{})
-		cancel()
-		if err != nil {
-			m.Log.Debug("can't get the other node's backup status", "error", err)
-		}
-		m.mu.Lock()
-		next := peerState{report: report, at: time.Now(), caughtUp: m.peer.caughtUp}
-		if j := m.job; j != nil {
-			revision, _ := j.data.Position()
-			for _, p := range []peerState{m.peer, next} {
-				if j.sharedWith(p.report) && revision >= p.report.GetRevision() {
-					next.caughtUp = p.at
-				}
+	}
+}
+
+func (m *Manager) askPeer(ctx context.Context) {
+	call, cancel := context.WithTimeout(ctx, peerTimeout)
+	report, err := m.Peer.Report(call, &pb.BackupReportRequest{})
+	cancel()
+	if err != nil {
+		m.Log.Debug("can't get the other node's backup status", "error", err)
+	}
+	m.mu.Lock()
+	next := peerState{report: report, at: time.Now(), caughtUp: m.peer.caughtUp}
+	if j := m.job; j != nil {
+		revision, _ := j.data.Position()
+		for _, p := range []peerState{m.peer, next} {
+			if j.sharedWith(p.report) && revision >= p.report.GetRevision() {
+				next.caughtUp = p.at
 			}
 		}
-		if m.health.upload.err != nil && report.GetAble() != m.peer.report.GetAble() {
-			m.retryNow() // the destination may be back, or this node is the only one left
-		}
-		m.peer = next
-		m.mu.Unlock()
 	}
+	if m.health.upload.err != nil && report.GetAble() != m.peer.report.GetAble() {
+		m.retryNow() // the destination may be back, or this node is the only one left
+	}
+	m.peer = next
+	m.mu.Unlock()
 }
 
 // report describes this node for the other one, without the status. The caller holds mu.

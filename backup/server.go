@@ -104,6 +104,7 @@ func (m *Manager) forward(r *pb.RunBackupRequest, out progressStream) error {
 	}
 	switch {
 	case err == io.EOF:
+		m.askPeer(out.Context()) // so that this node's status has the result
 		return nil
 	case status.Code(err) == codes.Unavailable:
 		return errHandedOver

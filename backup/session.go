@@ -274,11 +274,8 @@ func (s *session) flush(ctx context.Context, revision int64) error {
 
 // snapshot uploads all keys. After an error, the entry is zero.
 func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
-	// Right after setup, a standby has yet to hear from the primary.
-	for end := time.Now().Add(2*maxPoll + peerTimeout); !s.m.isCurrent(); {
-		if time.Now().After(end) || !timers.Sleep(ctx, timers.Every) {
-			return catalog.Entry{}, errDetached
-		}
+	if !s.m.isCurrent() {
+		return catalog.Entry{}, errDetached
 	}
 	began := time.Now()
 	content, release, err := s.data.Snapshot()

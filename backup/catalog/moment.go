@@ -105,8 +105,11 @@ func (c Catalog) choose(candidates []History, m Moment) (History, error) {
 	return "", fmt.Errorf("several histories were written at the same time; choose one with --history:%s", &list)
 }
 
-// Format returns a local time in a form that ParseTime accepts.
-func Format(t time.Time) string { return t.Local().Format(time.DateTime + " -0700") }
+// Format returns a local time in a form that ParseTime accepts. It rounds up, so that the result
+// includes the moment.
+func Format(t time.Time) string {
+	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
+}
 
 // FormatSize returns a number of bytes for an operator.
 func FormatSize(bytes int64) string {
@@ -133,7 +136,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	switch {
 	case !ok:
 		return t, fmt.Errorf(`%q is not a time: write "2026-12-26 14:05", or how long ago, such as 10m, 3h or 2d`, text)
-	case t.After(now.Add(time.Second)): // shimctl backup list rounds up
+	case t.After(now.Add(time.Second)): // Format rounds up
 		return t, fmt.Errorf("%s is in the future: it is %s here", Format(t), Format(now))
 	}
 	return t, nil

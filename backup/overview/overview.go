@@ -109,12 +109,13 @@ func readHistory(ctx context.Context, a *archive.Archive, c catalog.Catalog, nam
 func (o *Overview) Write(to io.Writer) error {
 	w := tabwriter.NewWriter(to, 0, 0, 3, ' ', 0)
 	for _, h := range o.Histories {
-		fmt.Fprintf(w, "History %s (%s)\n  FROM\tTO\tREVISIONS\n", h.Name, h.facts())
+		fmt.Fprintf(w, "History %s%s\n  FROM\tTO\tREVISIONS\n", h.Name, h.facts())
 		for _, p := range h.Periods {
 			if p.FromRevision == p.ToRevision && p.From.Equal(p.To) {
-				fmt.Fprintf(w, "  %s\t(this moment)\t%d\n", after(p.From), p.FromRevision)
+				fmt.Fprintf(w, "  %s\t(this moment)\t%d\n", catalog.Format(p.From), p.FromRevision)
 			} else {
-				fmt.Fprintf(w, "  %s\t%s\t%d to %d\n", after(p.From), after(p.To), p.FromRevision, p.ToRevision)
+				fmt.Fprintf(w, "  %s\t%s\t%d to %d\n", catalog.Format(p.From), catalog.Format(p.To),
+					p.FromRevision, p.ToRevision)
 			}
 		}
 		for _, p := range h.Problems {
@@ -125,16 +126,14 @@ func (o *Overview) Write(to io.Writer) error {
 	if len(o.Dumps) > 0 {
 		fmt.Fprintln(w, "DATABASE\tDUMPED\tSIZE\tHISTORY")
 		for _, d := range o.Dumps {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Database, after(d.Time), catalog.FormatSize(d.Bytes), d.History)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Database, catalog.Format(d.Time),
+				catalog.FormatSize(d.Bytes), d.History)
 		}
 		fmt.Fprintln(w)
 	}
 	fmt.Fprintf(w, "%d objects, %s. The files in volumes are not in the backup.\n", o.Objects, catalog.FormatSize(o.Bytes))
 	return w.Flush()
 }
-
-// after rounds up, so that --at with the printed time includes the moment.
-func after(t time.Time) string { return catalog.Format(t.Add(time.Second - 1).Truncate(time.Second)) }
 
 func (h History) facts() string {
 	var facts []string
@@ -144,8 +143,11 @@ func (h History) facts() string {
 	if h.K3sVersion != "" {
 		facts = append(facts, "k3s "+h.K3sVersion)
 	}
-	if h.Verified.IsZero() {
-		return strings.Join(append(facts, "not verified"), ", ")
+	if !h.Verified.IsZero() {
+		facts = append(facts, "verified "+catalog.Format(h.Verified))
 	}
-	return strings.Join(append(facts, "verified "+catalog.Format(h.Verified)), ", ")
+	if len(facts) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(facts, ", ") + ")"
 }
