@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"syscall"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -62,7 +60,7 @@ func (m *Manager) test(ctx context.Context, r *pb.TestBackupRequest, first bool)
 	if a.Key, err = envelope.ParseKey(r.GetKey()); err != nil {
 		return nil, err
 	}
-	if filepath.IsAbs(o.To) && !r.GetSameDisk() && (sameFileSystem(o.To, "/") || sameFileSystem(o.To, m.DataDir)) {
+	if !r.GetSameDisk() && destination.OnOwnDisk(o.To, m.DataDir) {
 		return nil, fmt.Errorf("%s is on this server's own disk, so it would be lost with the server: "+
 			"mount the NAS there, or add --same-disk", o.To)
 	}
@@ -89,13 +87,4 @@ func (m *Manager) test(ctx context.Context, r *pb.TestBackupRequest, first bool)
 		notes = append(notes, fmt.Sprintf("Objects can't be deleted, so old backups will accumulate: %v", undeletable))
 	}
 	return notes, err
-}
-
-// sameFileSystem reports whether dir is, or would be created, on the file system of other.
-func sameFileSystem(dir, other string) bool {
-	var a, b syscall.Stat_t
-	for syscall.Stat(dir, &a) != nil && dir != "/" {
-		dir = filepath.Dir(dir)
-	}
-	return syscall.Stat(other, &b) == nil && a.Dev == b.Dev
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -71,45 +70,5 @@ func TestBackupCost_BySize(t *testing.T) {
 			b.timed(t, "verify")
 			b.timed(t, "restore", "--yes")
 		})
-	}
-}
-
-// Periods with and without the backup take turns. All members and the load share the machine, so at
-// saturation the standby's work slows the primary down too.
-func TestBackupCost_ToWriters(t *testing.T) {
-	b, server := startForCost(t)
-	const keysPerWorker, turns = 500, 5
-	for _, workers := range []int{1, 16} {
-		keys := make([]benchmark.Key, workers*keysPerWorker)
-		must(t, server.Fill(t.Context(), len(keys), costValueBytes, func(i int) *benchmark.Key {
-			keys[i].Name = fmt.Sprintf("/registry/configmaps/%d/%d", workers, i)
-			return &keys[i]
-		}))
-		next := make([]int, workers)
-		rate := func() float64 {
-			r := benchmark.Load{
-				Server: server, Workers: workers, Warm: time.Second / 2, Window: 5 * time.Second, Grace: time.Second,
-				Do: func(ctx context.Context, w *benchmark.Worker) error {
-					next[w.Index]++
-					return keys[w.Index*keysPerWorker+next[w.Index]%keysPerWorker].Put(ctx, w.KV,
-						benchmark.RandomValue(costValueBytes))
-				},
-			}.Run(t.Context())
-			if r.Errors > 0 {
-				t.Fatal(r.FirstError)
-			}
-			return r.PerSecond()
-		}
-		var ratios []float64
-		for range turns {
-			without := rate()
-			must(t, prints(b.shimctlCommand(t.Context(), cluster.A, "backup", "setup", b.to, "--same-disk"), 0))
-			with := rate()
-			must(t, prints(b.shimctlCommand(t.Context(), cluster.A, "config", "unset", "backup"), 0))
-			ratios = append(ratios, with/without)
-		}
-		slices.Sort(ratios)
-		t.Logf("%d writers: the rate with the backup is %.3f times that without; all turns: %.3f", workers,
-			ratios[turns/2], ratios)
 	}
 }

@@ -25,6 +25,7 @@ const (
 
 type GetSettingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	BackupFiles   bool                   `protobuf:"varint,1,opt,name=backup_files,json=backupFiles,proto3" json:"backup_files,omitempty"` // include the content of the files that the backup sections name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -59,10 +60,18 @@ func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
 	return file_settings_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *GetSettingsRequest) GetBackupFiles() bool {
+	if x != nil {
+		return x.BackupFiles
+	}
+	return false
+}
+
 type GetSettingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Yaml          []byte                 `protobuf:"bytes,1,opt,name=yaml,proto3" json:"yaml,omitempty"`                         // the sections that are set; they name this node's copies of files
-	FileYaml      []byte                 `protobuf:"bytes,2,opt,name=file_yaml,json=fileYaml,proto3" json:"file_yaml,omitempty"` // the other shareable sections, as in this node's configuration file
+	Yaml          []byte                 `protobuf:"bytes,1,opt,name=yaml,proto3" json:"yaml,omitempty"`                                                                             // the sections that are set; they name this node's copies of files
+	FileYaml      []byte                 `protobuf:"bytes,2,opt,name=file_yaml,json=fileYaml,proto3" json:"file_yaml,omitempty"`                                                     // the other shareable sections, as in this node's configuration file
+	Files         map[string][]byte      `protobuf:"bytes,3,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by path; those that the node can't read are missing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -107,6 +116,13 @@ func (x *GetSettingsResponse) GetYaml() []byte {
 func (x *GetSettingsResponse) GetFileYaml() []byte {
 	if x != nil {
 		return x.FileYaml
+	}
+	return nil
+}
+
+func (x *GetSettingsResponse) GetFiles() map[string][]byte {
+	if x != nil {
+		return x.Files
 	}
 	return nil
 }
@@ -235,11 +251,17 @@ var File_settings_proto protoreflect.FileDescriptor
 
 const file_settings_proto_rawDesc = "" +
 	"\n" +
-	"\x0esettings.proto\x12\vkineshim.v1\"\x14\n" +
-	"\x12GetSettingsRequest\"F\n" +
+	"\x0esettings.proto\x12\vkineshim.v1\"7\n" +
+	"\x12GetSettingsRequest\x12!\n" +
+	"\fbackup_files\x18\x01 \x01(\bR\vbackupFiles\"\xc3\x01\n" +
 	"\x13GetSettingsResponse\x12\x12\n" +
 	"\x04yaml\x18\x01 \x01(\fR\x04yaml\x12\x1b\n" +
-	"\tfile_yaml\x18\x02 \x01(\fR\bfileYaml\"\xc0\x01\n" +
+	"\tfile_yaml\x18\x02 \x01(\fR\bfileYaml\x12A\n" +
+	"\x05files\x18\x03 \x03(\v2+.kineshim.v1.GetSettingsResponse.FilesEntryR\x05files\x1a8\n" +
+	"\n" +
+	"FilesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xc0\x01\n" +
 	"\x15ChangeSettingsRequest\x12\x12\n" +
 	"\x04yaml\x18\x01 \x01(\fR\x04yaml\x12C\n" +
 	"\x05files\x18\x02 \x03(\v2-.kineshim.v1.ChangeSettingsRequest.FilesEntryR\x05files\x12\x14\n" +
@@ -268,25 +290,27 @@ func file_settings_proto_rawDescGZIP() []byte {
 	return file_settings_proto_rawDescData
 }
 
-var file_settings_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_settings_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_settings_proto_goTypes = []any{
 	(*GetSettingsRequest)(nil),     // 0: kineshim.v1.GetSettingsRequest
 	(*GetSettingsResponse)(nil),    // 1: kineshim.v1.GetSettingsResponse
 	(*ChangeSettingsRequest)(nil),  // 2: kineshim.v1.ChangeSettingsRequest
 	(*ChangeSettingsResponse)(nil), // 3: kineshim.v1.ChangeSettingsResponse
-	nil,                            // 4: kineshim.v1.ChangeSettingsRequest.FilesEntry
+	nil,                            // 4: kineshim.v1.GetSettingsResponse.FilesEntry
+	nil,                            // 5: kineshim.v1.ChangeSettingsRequest.FilesEntry
 }
 var file_settings_proto_depIdxs = []int32{
-	4, // 0: kineshim.v1.ChangeSettingsRequest.files:type_name -> kineshim.v1.ChangeSettingsRequest.FilesEntry
-	0, // 1: kineshim.v1.SettingsControl.Get:input_type -> kineshim.v1.GetSettingsRequest
-	2, // 2: kineshim.v1.SettingsControl.Change:input_type -> kineshim.v1.ChangeSettingsRequest
-	1, // 3: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
-	3, // 4: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4, // 0: kineshim.v1.GetSettingsResponse.files:type_name -> kineshim.v1.GetSettingsResponse.FilesEntry
+	5, // 1: kineshim.v1.ChangeSettingsRequest.files:type_name -> kineshim.v1.ChangeSettingsRequest.FilesEntry
+	0, // 2: kineshim.v1.SettingsControl.Get:input_type -> kineshim.v1.GetSettingsRequest
+	2, // 3: kineshim.v1.SettingsControl.Change:input_type -> kineshim.v1.ChangeSettingsRequest
+	1, // 4: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
+	3, // 5: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
+	4, // [4:6] is the sub-list for method output_type
+	2, // [2:4] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_settings_proto_init() }
@@ -300,7 +324,7 @@ func file_settings_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_settings_proto_rawDesc), len(file_settings_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -17,6 +17,8 @@ type Config struct {
 	// Node wrote it, with this version of kineshim.
 	Node     string `json:"node"`
 	Software string `json:"software"`
+	// Postgres is the major version that made the dumps; 0 if it is unknown.
+	Postgres int `json:"postgres,omitempty"`
 	// File is that node's configuration file.
 	File string `json:"file"`
 	// Sections has the YAML of each of config.ClusterSections that is in effect, whether it comes from

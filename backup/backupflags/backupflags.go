@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,6 +32,30 @@ type Destination struct {
 	KeyFile string
 	// Versions is that of destination.Options.
 	Versions bool
+	// NodeFiles has the content of the files that a node's settings name, from the node.
+	NodeFiles map[string][]byte
+}
+
+// ReadFile reads a file of the result of Over. Only those that flags name come from the disk: root
+// must not read whatever an unprivileged service names.
+func (d *Destination) ReadFile(path string) ([]byte, error) {
+	for _, given := range []string{d.CredentialsFile, d.CAFile, d.K3sTokenFile} {
+		if abs, err := filepath.Abs(given); given != "" && err == nil && abs == path {
+			return os.ReadFile(path)
+		}
+	}
+	if content, ok := d.NodeFiles[path]; ok {
+		return content, nil
+	}
+	return nil, &fs.PathError{Op: "read", Path: path, Err: errors.New("kineshim can't read it: name it with a flag")}
+}
+
+// Key returns the key in KeyFile, or else the one in a file of NodeFiles.
+func (d *Destination) Key(stdin io.Reader, nodeKeyFile string) (*envelope.Key, error) {
+	if text, ok := d.NodeFiles[nodeKeyFile]; ok && d.KeyFile == "" {
+		return envelope.ParseKey(text)
+	}
+	return d.readKey(stdin)
 }
 
 // Add adds the flags that describe the destination.
@@ -78,8 +103,7 @@ func (d *Destination) Over(c config.Backup) (config.Backup, error) {
 var flagNames = strings.NewReplacer("backup.to:", "it", "backup.credentials_file:", "--credentials-file",
 	"backup.endpoint:", "--endpoint")
 
-// ReadKey reads KeyFile.
-func (d *Destination) ReadKey(stdin io.Reader) (*envelope.Key, error) {
+func (d *Destination) readKey(stdin io.Reader) (*envelope.Key, error) {
 	if d.KeyFile == "" {
 		return nil, errors.New("the backup is encrypted: name a file that has the recovery key with --recovery-key-file")
 	}
@@ -107,14 +131,9 @@ func (d *Destination) ReadKey(stdin io.Reader) (*envelope.Key, error) {
 }
 
 // Open opens the result of Over. The caller closes the store.
-func (d *Destination) Open(ctx context.Context, c config.Backup, stdin io.Reader) (*archive.Archive, error) {
-	// /tmp is often in memory.
-	a := &archive.Archive{TempDir: cmp.Or(os.Getenv("TMPDIR"), "/var/tmp")}
-	var err error
-	if a.Key, err = d.ReadKey(stdin); err != nil {
-		return nil, err
-	}
-	o, err := destination.Read(c)
+func (d *Destination) Open(ctx context.Context, c config.Backup, key *envelope.Key) (*archive.Archive, error) {
+	a := &archive.Archive{Key: key, TempDir: cmp.Or(os.Getenv("TMPDIR"), "/var/tmp")} // /tmp is often in memory
+	o, err := destination.ReadWith(c, d.ReadFile)
 	if err != nil {
 		return nil, err
 	}

@@ -31,20 +31,23 @@ type Options struct {
 }
 
 // Read reads the files that the configuration names.
-func Read(c config.Backup) (Options, error) {
+func Read(c config.Backup) (Options, error) { return ReadWith(c, os.ReadFile) }
+
+// ReadWith is Read with another source of the files, whose errors are *fs.PathError.
+func ReadWith(c config.Backup, readFile func(path string) ([]byte, error)) (Options, error) {
 	o := Options{
 		To: c.To, Endpoint: c.Endpoint, Region: c.Region,
 		PathStyle: c.PathStyle, SignedPayload: c.SignedPayload, HostKey: c.HostKey,
 	}
 	var err error
 	if c.CredentialsFile != "" {
-		if o.Credentials, err = os.ReadFile(c.CredentialsFile); err != nil {
+		if o.Credentials, err = readFile(c.CredentialsFile); err != nil {
 			// The path isn't quoted: someone may have put the secret itself there.
 			return Options{}, fmt.Errorf("read the credentials file (backup.credentials_file): %w", errors.Unwrap(err))
 		}
 	}
 	if c.CAFile != "" {
-		if o.CA, err = os.ReadFile(c.CAFile); err != nil {
+		if o.CA, err = readFile(c.CAFile); err != nil {
 			return Options{}, fmt.Errorf("read the CA file (backup.ca_file): %w", err)
 		}
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,26 +88,23 @@ func explainBackupError(n *node, err error) error {
 	return nil
 }
 
-// flushBackup stores the latest changes if it can. The backup can be read without them.
-func (a *app) flushBackup(ctx context.Context, n *node) {
+// updateBackup is runBackup for a node that may be nil, or have no backup.
+func (a *app) updateBackup(ctx context.Context, n *node, job proto.RunBackupRequest_Job) error {
 	if n == nil || n.status.GetBackup() == nil {
-		return
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
-	defer cancel()
-	if err := a.runBackup(ctx, n, proto.RunBackupRequest_FLUSH); err != nil {
-		fmt.Fprintf(a.stderr, "shimctl: warning: the backup lacks the latest changes: %v\n", err)
-	}
+	return a.runBackup(ctx, n, job)
 }
 
-// sharedConfig returns the node's values of the sections that can be cluster settings.
-func (a *app) sharedConfig(ctx context.Context, n *node) (config.Node, error) {
+// backupSettings returns the node's backup sections, and gives d the content of their files.
+func (a *app) backupSettings(ctx context.Context, n *node, d *backupflags.Destination) (config.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	r, err := proto.NewSettingsControlClient(n.conn).Get(ctx, &proto.GetSettingsRequest{})
+	r, err := proto.NewSettingsControlClient(n.conn).Get(ctx, &proto.GetSettingsRequest{BackupFiles: true})
 	if err != nil {
 		return config.Node{}, explainCallError(n.socket, err)
 	}
+	d.NodeFiles = r.GetFiles()
 	text := string(r.GetYaml()) + string(r.GetFileYaml())
 	if strings.TrimSpace(text) == "" {
 		return config.Node{}, nil
@@ -132,7 +128,6 @@ func (s *backupSource) addTo(cmd *cobra.Command) {
 // openedBackup is a destination that is being read. Call close.
 type openedBackup struct {
 	*archive.Archive
-	to     string
 	moment catalog.Moment
 	// node is nil if the flags name both the destination and the key, and none was required.
 	node *node
@@ -161,7 +156,7 @@ func (a *app) openBackup(ctx context.Context, s backupSource, n *node) (_ *opene
 	}
 	var cfg config.Node
 	if s.To == "" || s.KeyFile == "" {
-		if cfg, err = a.clusterBackup(ctx, b); err != nil {
+		if cfg, err = a.clusterBackup(ctx, b, &s.Destination); err != nil {
 			return nil, fmt.Errorf("%w\nTo read a backup without its cluster, add --from and --recovery-key-file", err)
 		}
 	}
@@ -169,8 +164,11 @@ func (a *app) openBackup(ctx context.Context, s backupSource, n *node) (_ *opene
 	if err != nil {
 		return nil, exitWith(exitUsage, "%v", err)
 	}
-	s.KeyFile, b.to = cmp.Or(s.KeyFile, cfg.BackupKeyFile), settings.To
-	opened, err := s.Open(ctx, settings, a.stdin)
+	key, err := s.Key(a.stdin, cfg.BackupKeyFile)
+	if err != nil {
+		return nil, err
+	}
+	opened, err := s.Open(ctx, settings, key)
 	if err != nil {
 		return nil, err
 	}
@@ -178,12 +176,17 @@ func (a *app) openBackup(ctx context.Context, s backupSource, n *node) (_ *opene
 	if b.node != nil {
 		b.moment.Current = catalog.History(b.node.status.GetBackup().GetHistory())
 	}
-	a.flushBackup(ctx, b.node)
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := a.updateBackup(ctx, b.node, proto.RunBackupRequest_FLUSH); err != nil {
+		fmt.Fprintf(a.stderr, "shimctl: warning: the backup lacks the latest changes: %v\n", err)
+	}
 	return b, nil
 }
 
 // clusterBackup connects b to a node if it has none, and returns that node's settings.
-func (a *app) clusterBackup(ctx context.Context, b *openedBackup) (cfg config.Node, err error) {
+func (a *app) clusterBackup(ctx context.Context, b *openedBackup,
+	d *backupflags.Destination) (cfg config.Node, err error) {
 	if err := a.requireLocal("a backup contains all of the cluster's data"); err != nil {
 		return cfg, err
 	}
@@ -192,7 +195,8 @@ func (a *app) clusterBackup(ctx context.Context, b *openedBackup) (cfg config.No
 			return cfg, err
 		}
 	}
-	if cfg, err = a.sharedConfig(ctx, b.node); err == nil && (cfg.Backup.To == "" || cfg.BackupKeyFile == "") {
+	cfg, err = a.backupSettings(ctx, b.node, d)
+	if err == nil && (cfg.Backup.To == "" || cfg.BackupKeyFile == "") {
 		err = errors.New("this cluster has no backup: run shimctl backup setup DESTINATION")
 	}
 	return cfg, err

@@ -15,10 +15,12 @@ import (
 	"kineshim/proto"
 )
 
+type backupRestoreOptions struct{ yes, noUndo bool }
+
 func (a *app) backupRestoreCommand() *cobra.Command {
 	var s backupSource
 	var database string
-	var yes bool
+	var o backupRestoreOptions
 	cmd := &cobra.Command{
 		Use: "restore", Short: "put the cluster's keys, or one database, back to a moment", Args: noArgs,
 		Long: `restore replaces all keys with those of a moment in the backup, on both data nodes. Run it on the
@@ -31,7 +33,7 @@ that database, with its last dump before the moment.`,
   sudo shimctl backup restore --at 10m
   sudo shimctl backup restore --database shop --at 2d`,
 		RunE: command(func(ctx context.Context, _ []string) error {
-			if s.KeyFile == "-" && !yes {
+			if s.KeyFile == "-" && !o.yes {
 				return exitWith(exitUsage, "standard input can't have both the key and the confirmation: add --yes")
 			}
 			n, err := a.connectToPrimary(ctx)
@@ -44,20 +46,38 @@ that database, with its last dump before the moment.`,
 			}
 			defer b.close()
 			if database != "" {
-				return a.restoreDatabase(ctx, b, database, yes)
+				return a.restoreDatabase(ctx, b, database, o)
 			}
-			return a.restoreBackup(ctx, b, yes)
+			return a.restoreBackup(ctx, b, o)
 		}),
 	}
 	s.addTo(cmd)
 	s.moment.Add(cmd.Flags())
 	cmd.Flags().StringVar(&database, "database", "", "restore the application database with this `name` instead")
-	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation")
-	cmd.MarkFlagsMutuallyExclusive("database", "revision")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation")
+	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "don't back up the present state first")
 	return cmd
 }
 
-func (a *app) restoreBackup(ctx context.Context, b *openedBackup, yes bool) error {
+// prepareRestore asks for the phrase, and then runs the job that makes the restore reversible.
+func (a *app) prepareRestore(ctx context.Context, n *node, o backupRestoreOptions, phrase string,
+	job proto.RunBackupRequest_Job) error {
+	if !o.yes {
+		if err := a.confirm(ctx, phrase); err != nil {
+			return err
+		}
+	}
+	if o.noUndo {
+		return nil
+	}
+	if err := a.updateBackup(ctx, n, job); err != nil {
+		return exitWith(exitUnsafe, "can't back up the present state: %v\nnothing has changed. "+
+			"To restore anyway, add --no-undo", err)
+	}
+	return nil
+}
+
+func (a *app) restoreBackup(ctx context.Context, b *openedBackup, o backupRestoreOptions) error {
 	r, err := a.replayBackup(ctx, b, nil)
 	if err != nil {
 		return fmt.Errorf("%w\nnothing has changed", err)
@@ -74,17 +94,14 @@ func (a *app) restoreBackup(ctx context.Context, b *openedBackup, yes bool) erro
 		fmt.Fprint(a.stdout, "  ", renderAccess(access))
 	}
 	fmt.Fprint(a.stdout, "  Volumes and application databases stay as they are.\n", clockWarning(r.Header, time.Now()))
-	if !yes {
-		if err := a.confirm(ctx, replacePhrase); err != nil {
-			return err
-		}
+	if err := a.prepareRestore(ctx, b.node, o, replacePhrase, proto.RunBackupRequest_FLUSH); err != nil {
+		return err
 	}
-	a.flushBackup(ctx, b.node) // so that this can be undone
 	saved := &savedSnapshot{header: r.Header, size: r.Size, content: &r.Content}
 	return a.uploadSnapshot(ctx, b.node, saved, restoreOptions{replace: true})
 }
 
-func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string, yes bool) error {
+func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string, o backupRestoreOptions) error {
 	all, err := b.List(ctx)
 	if err != nil {
 		return err
@@ -100,12 +117,23 @@ func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string,
 	dump.Close() // the confirmation may take longer than the destination waits
 	fmt.Fprintf(a.stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
 		"and its connections closed.\n", name, catalog.Format(e.Time))
-	if !yes {
-		if err := a.confirm(ctx, "replace "+name); err != nil {
-			return err
-		}
+	if err := a.prepareRestore(ctx, b.node, o, "replace "+name, proto.RunBackupRequest_SNAPSHOT); err != nil {
+		return err
 	}
-	if dump, err = b.Open(ctx, e); err != nil {
+	if err := a.uploadDump(ctx, b, e); err != nil {
+		return err
+	}
+	fmt.Fprintf(a.stdout, "Restored the database %s.\n", name)
+	// Otherwise, a recovery on new machines would bring the replaced content back.
+	if err := a.updateBackup(ctx, b.node, proto.RunBackupRequest_SNAPSHOT); err != nil {
+		return fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err)
+	}
+	return nil
+}
+
+func (a *app) uploadDump(ctx context.Context, b *openedBackup, e catalog.Entry) error {
+	dump, err := b.Open(ctx, e)
+	if err != nil {
 		return fmt.Errorf("%w\nnothing has changed", err)
 	}
 	defer dump.Close()
@@ -117,7 +145,8 @@ func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string,
 	}
 	show := a.newProgress("restoring")
 	defer show.end()
-	for m := (&proto.RestoreDatabaseRequest{Name: name, Operator: operator()}); ; m = new(proto.RestoreDatabaseRequest) {
+	first := &proto.RestoreDatabaseRequest{Name: e.Database, Operator: operator()}
+	for m := first; ; m = new(proto.RestoreDatabaseRequest) {
 		m.Data = make([]byte, restoreChunk)
 		n, err := dump.Read(m.Data)
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -128,10 +157,6 @@ func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string,
 			break
 		}
 	}
-	if _, err := out.CloseAndRecv(); err != nil {
-		return explainBackupError(b.node, err)
-	}
-	show.end()
-	fmt.Fprintf(a.stdout, "Restored the database %s.\n", name)
-	return nil
+	_, err = out.CloseAndRecv()
+	return explainBackupError(b.node, err)
 }

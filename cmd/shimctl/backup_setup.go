@@ -65,7 +65,7 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 }
 
 func (a *app) configureBackup(ctx context.Context, n *node, o backupSetupOptions) error {
-	cfg, err := a.sharedConfig(ctx, n)
+	cfg, err := a.backupSettings(ctx, n, &o.Destination)
 	if err != nil {
 		return err
 	}
@@ -76,15 +76,16 @@ func (a *app) configureBackup(ctx context.Context, n *node, o backupSetupOptions
 		return exitWith(exitUsage, "%v", err)
 	}
 	cfg.Backup.Interval = cmp.Or(o.Interval, cfg.Backup.Interval)
-	cfg.Backup.K3sTokenFile = cmp.Or(k3sTokenFile(), cfg.Backup.K3sTokenFile)
+	o.K3sTokenFile = k3sTokenFile()
+	cfg.Backup.K3sTokenFile = cmp.Or(o.K3sTokenFile, cfg.Backup.K3sTokenFile)
 	recoveryKey, key, err := a.chooseBackupKey(o, cfg.BackupKeyFile)
 	if err != nil {
 		return err
 	}
-	if err := a.testDestination(ctx, n, cfg.Backup, key, o.sameDisk); err != nil {
+	if err := a.testDestination(ctx, n, cfg.Backup, key, o); err != nil {
 		return fmt.Errorf("%w\nnothing has changed", err)
 	}
-	request, err := requestToSet(config.SectionsOf(config.Node{Backup: cfg.Backup}))
+	request, err := requestToSet(config.SectionsOf(config.Node{Backup: cfg.Backup}), o.ReadFile)
 	if err != nil {
 		return err
 	}
@@ -113,11 +114,11 @@ and credentials. It is not shown again, and no backup can be restored on new mac
 
 // chooseBackupKey returns the servers' key, and the recovery key if that is new.
 func (a *app) chooseBackupKey(o backupSetupOptions, current string) (string, *envelope.Key, error) {
-	if o.KeyFile = cmp.Or(o.KeyFile, current); o.KeyFile == "" || o.newKey {
+	if o.KeyFile == "" && current == "" || o.newKey {
 		return envelope.Generate()
 	}
-	key, err := o.ReadKey(a.stdin)
-	if err == nil && o.KeyFile == current {
+	key, err := o.Key(a.stdin, current)
+	if err == nil && o.KeyFile == "" {
 		fmt.Fprintln(a.stdout, "The recovery key stays the same. If you have lost it, use --new-key and another path.")
 	}
 	return "", key, err
@@ -138,8 +139,9 @@ func k3sTokenFile() string {
 	return ""
 }
 
-func (a *app) testDestination(ctx context.Context, n *node, c config.Backup, key *envelope.Key, sameDisk bool) error {
-	options, err := destination.Read(c)
+func (a *app) testDestination(ctx context.Context, n *node, c config.Backup, key *envelope.Key,
+	o backupSetupOptions) error {
+	options, err := destination.ReadWith(c, o.ReadFile)
 	if err != nil {
 		return err
 	}
@@ -150,7 +152,7 @@ func (a *app) testDestination(ctx context.Context, n *node, c config.Backup, key
 	show := a.newProgress("")
 	show.say("testing the destination")
 	r, err := proto.NewBackupControlClient(n.conn).Test(ctx,
-		&proto.TestBackupRequest{Destination: encoded, Key: key.Encode(), SameDisk: sameDisk})
+		&proto.TestBackupRequest{Destination: encoded, Key: key.Encode(), SameDisk: o.sameDisk})
 	if show.end(); err != nil {
 		return explainBackupError(n, err)
 	}

@@ -130,7 +130,7 @@ func (a *app) setSettings(ctx context.Context, n *node, args []string) error {
 	if len(sections.Names) == 0 {
 		return fmt.Errorf("%s has no settings: it needs one of %s", source, strings.Join(config.ClusterSections, ", "))
 	}
-	request, err := requestToSet(sections)
+	request, err := requestToSet(sections, readNamedFile)
 	if err != nil {
 		return err
 	}
@@ -138,12 +138,12 @@ func (a *app) setSettings(ctx context.Context, n *node, args []string) error {
 }
 
 // requestToSet returns a request with the sections, and the files that they name.
-func requestToSet(sections config.Sections) (*proto.ChangeSettingsRequest, error) {
+func requestToSet(sections config.Sections, read func(string) ([]byte, error)) (*proto.ChangeSettingsRequest, error) {
 	request := &proto.ChangeSettingsRequest{Files: map[string][]byte{}}
 	for _, name := range sections.Names {
 		size := 0
 		err := sections.ReplacePaths(name, func(_, path string) (_ string, err error) {
-			request.Files[path], err = readNamedFile(path)
+			request.Files[path], err = read(path)
 			if size += len(request.Files[path]); size > settings.MaxSectionBytes {
 				return path, errTooLarge
 			}

@@ -72,7 +72,7 @@ func (a *app) applyEdit(ctx context.Context, n *node, before config.Sections, pa
 	after.Names = slices.DeleteFunc(after.Names, func(name string) bool {
 		return slices.Contains(before.Names, name) && after.Text(name) == before.Text(name)
 	})
-	request, err := requestToSet(after)
+	request, err := requestToSet(after, readNamedFile)
 	if err != nil {
 		return err
 	}

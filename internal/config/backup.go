@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -104,20 +105,19 @@ func (b *Backup) setDefaults() {
 	setInt(&b.Keep.Weeks, DefaultKeepWeeks)
 }
 
-func (n *Node) backupFiles() []File {
-	return []File{
+// BackupFiles returns the files that the backup sections name.
+func (n *Node) BackupFiles() []File {
+	return slices.DeleteFunc([]File{
 		{Key: "backup.credentials_file", Path: n.Backup.CredentialsFile},
 		{Key: "backup.ca_file", Path: n.Backup.CAFile},
 		{Key: "backup.k3s_token_file", Path: n.Backup.K3sTokenFile},
 		{Key: BackupKeySection, Path: n.BackupKeyFile},
-	}
+	}, File.unset)
 }
 
 func (m *fieldErrors) backup(n *Node) {
-	for _, f := range n.backupFiles() {
-		if !f.unset() {
-			m.dir(f.Key, f.Path)
-		}
+	for _, f := range n.BackupFiles() {
+		m.dir(f.Key, f.Path)
 	}
 	b := n.Backup
 	if b == (Backup{}) {

@@ -29,7 +29,7 @@ func (n *Node) Files() []File {
 		all = append(all, File{Key: fmt.Sprintf("applications.databases.%d.password_file", i), Path: d.PasswordFile})
 	}
 	all = append(all, commonFiles(n.Page, n.Alarms)...)
-	all = slices.Concat(all, n.Workloads.files(), n.backupFiles())
+	all = slices.Concat(all, n.Workloads.files(), n.BackupFiles())
 	for i, v := range n.VIPs {
 		if len(v.Hook) > 0 {
 			all = append(all, File{Key: fmt.Sprintf("vips.%d.hook", i), Path: v.Hook[0], Program: true})

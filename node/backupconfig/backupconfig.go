@@ -6,7 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,6 +57,9 @@ func (c *Collector) Describe(ctx context.Context) (_ archive.Config, problem str
 	// The service runs without its file and some of its secrets, and reports that. So does the backup.
 	if file, err := config.Read(c.Path); err == nil {
 		d.File = string(file)
+	}
+	if major, err := os.ReadFile(filepath.Join(cfg.DataDir, "pgdata", "PG_VERSION")); err == nil {
+		d.Postgres, _ = strconv.Atoi(strings.TrimSpace(string(major))) // PostgreSQL runs, so it is valid
 	}
 	sections := config.SectionsOf(cfg)
 	for _, name := range sections.Names {

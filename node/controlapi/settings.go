@@ -17,12 +17,21 @@ type settingsControl struct {
 }
 
 // Get returns the cluster settings, and the sections that still come from this node's file.
-func (c settingsControl) Get(context.Context, *pb.GetSettingsRequest) (*pb.GetSettingsResponse, error) {
+func (c settingsControl) Get(_ context.Context, in *pb.GetSettingsRequest) (*pb.GetSettingsResponse, error) {
 	stored, own := c.settings.Store.Snapshot(), config.SectionsOf(c.file())
 	r := &pb.GetSettingsResponse{Yaml: []byte(stored.Text())}
 	for _, name := range own.Names {
 		if !stored.Has(name) {
 			r.FileYaml = append(r.FileYaml, own.Text(name)...)
+		}
+	}
+	if in.GetBackupFiles() {
+		cfg, _ := stored.Override(c.file())
+		r.Files = map[string][]byte{}
+		for _, f := range cfg.BackupFiles() {
+			if content, err := config.Read(f.Path); err == nil { // the caller reports a file that it needs
+				r.Files[f.Path] = content
+			}
 		}
 	}
 	return r, nil

@@ -42,12 +42,6 @@ func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, st
 	}
 	defer o.backup.Close()
 	fmt.Fprint(stdout, o.backup)
-	for _, w := range o.backup.Warnings {
-		o.Warn(w)
-	}
-	if err := o.backup.CheckSpace(s.cfg.DataDir); err != nil {
-		return err
-	}
 	if err := o.adoptTokens(); err != nil {
 		return err
 	}
@@ -55,6 +49,16 @@ func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, st
 		if err := o.adoptVIPs(ctx, stdout); err != nil {
 			return err
 		}
+	}
+	target := recovery.Target{DataDir: s.cfg.DataDir, HasVIP: len(s.cfg.VIPs) > 0 || s.Text != nil && o.VIP != ""}
+	if target.PostgresMajor, err = s.postgresMajor(ctx); err != nil {
+		return err
+	}
+	if err := o.backup.Fit(target); err != nil {
+		return err
+	}
+	for _, w := range o.backup.Warnings {
+		o.Warn(w)
 	}
 	fmt.Fprintln(stdout)
 	return o.InitWithTokens(ctx, stdin, stdout)
@@ -69,7 +73,11 @@ func (o Options) readBackup(ctx context.Context, stdin io.Reader, stderr io.Writ
 	if err != nil {
 		return nil, err
 	}
-	a, err := o.From.Open(ctx, destination, stdin)
+	key, err := o.From.Key(stdin, "")
+	if err != nil {
+		return nil, err
+	}
+	a, err := o.From.Open(ctx, destination, key)
 	if err != nil {
 		return nil, err
 	}
