@@ -3,6 +3,7 @@ package backup
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -403,4 +404,23 @@ func (c *cluster) randomFault(r *rand.Rand, round int64) {
 		c.data.Store(backuptest.NewData(revision, revision+1000))
 		c.write()
 	}
+}
+
+// Each of two kubelets reports its Node's status every five minutes, which is no routine change.
+func TestBackupCost_IdleDay(t *testing.T) {
+	if os.Getenv("KINESHIM_COST") != "1" {
+		t.Skip("make backup-test COST=1 runs it")
+	}
+	simulate(t, farAway, func(c *cluster) {
+		const every = 150 * time.Second
+		for day := range 2 { // nothing expires on the first
+			c.counts()
+			for range 24 * time.Hour / every {
+				c.write()
+				c.wait(every)
+			}
+			c.Logf("requests on day %d: %v", day+1, c.counts())
+		}
+		c.healthy()
+	})
 }
