@@ -177,10 +177,10 @@ failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-gr
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/failoverbench --rounds $(or $(ROUNDS),50) --out $(or $(OUT),failover.jsonl) $(if $(KINDS),--kinds $(KINDS)) $(if $(KEYS),--keys $(KEYS)) $(if $(BUSY),--busy $(BUSY))
 
 .PHONY: bench
-bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be reached, in 6 minutes; BEFORE=commit beside that version instead; results in OUT=bench.jsonl
+bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be reached, in 6 minutes; FLUSH=5ms with that delay for each fsync; STEADY=30m with a Kubernetes-shaped load; BEFORE=commit beside that version instead; results in OUT=bench.jsonl
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/peerbench ./integration/cmd/kineserver
 	@$(if $(BEFORE),scripts/build-commit.sh "$(BEFORE)" "$(BIN)/before",go -C integration/peers build -buildvcs=false -ldflags "-s -w" -o "$(abspath $(BIN))/etcd" go.etcd.io/etcd/server/v3)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(BEFORE),--before "$(abspath $(BIN))/before") $(BENCHFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) $(if $(FLUSH),--flush $(FLUSH)) $(if $(STEADY),--steady $(STEADY)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(BEFORE),--before "$(abspath $(BIN))/before") $(BENCHFLAGS)
 
 .PHONY: sim
 sim: ## run the real agent and voter through random faults for MINUTES=1, from FROM=seed; SEED=n repeats one schedule; MUTANTS=1 breaks each rule in turn; COVER=1 measures coverage

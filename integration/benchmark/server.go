@@ -39,6 +39,9 @@ func (s *Server) KV(worker int) etcdserverpb.KVClient {
 	return etcdserverpb.NewKVClient(s.conns[worker%connections])
 }
 
+// Leases is a client of the lease API.
+func (s *Server) Leases() etcdserverpb.LeaseClient { return etcdserverpb.NewLeaseClient(s.conns[0]) }
+
 // Close closes all connections.
 func (s *Server) Close() {
 	for _, conn := range s.conns {
@@ -51,6 +54,8 @@ type Key struct {
 	Name string
 	// Revision is that of the last write. 0: there was none, or its outcome is unknown.
 	Revision int64
+	// Lease is attached by each put; 0 is none.
+	Lease int64
 }
 
 // errRefused is unexpected, because no other client writes the key.
@@ -75,7 +80,7 @@ func (k *Key) Put(ctx context.Context, kv etcdserverpb.KVClient, value []byte) e
 // current revision.
 func (k *Key) TryPut(ctx context.Context, kv etcdserverpb.KVClient, value []byte) (bool, error) {
 	return k.change(ctx, kv, &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{
-		RequestPut: &etcdserverpb.PutRequest{Key: []byte(k.Name), Value: value}}})
+		RequestPut: &etcdserverpb.PutRequest{Key: []byte(k.Name), Value: value, Lease: k.Lease}}})
 }
 
 // Delete is Kubernetes' OptimisticDelete.

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -25,6 +27,8 @@ type bench struct {
 	timing      timing
 	// deadline is when the last slice must be over; the zero time means no deadline.
 	deadline time.Time
+	// countsWrites gives each system a disk of its own.
+	countsWrites bool
 }
 
 // contestant is one of the compared systems, with its keys.
@@ -32,29 +36,41 @@ type contestant struct {
 	system
 	name string
 	keys keys
+	// disk is nil unless the bench counts writes.
+	disk *disk
 }
 
-// start starts all systems and writes their first keys. Call close even after an error.
+// start starts all systems. Call close even after an error.
 func (b *bench) start(ctx context.Context, systems []string) error {
 	if err := os.Chmod(b.dir, 0o755); err != nil { // PostgreSQL's OS user must be able to enter
 		return err
 	}
 	for _, name := range systems {
+		if starters[name] == nil {
+			return fmt.Errorf("unknown system %q: there are %v", name, slices.Sorted(maps.Keys(starters)))
+		}
 		b.contestants = append(b.contestants, &contestant{name: name})
 	}
 	return b.each(func(c *contestant) error {
 		home := filepath.Join(b.dir, c.name)
 		err := os.Mkdir(home, 0o755)
+		if err == nil && b.countsWrites {
+			c.disk, err = mountDisk(home)
+			home = filepath.Join(home, "data") // a cluster's directory must be empty
+			err = errors.Join(err, os.Mkdir(home, 0o755))
+		}
 		if err == nil {
 			c.system, err = starters[c.name](ctx, home)
 		}
-		if err == nil {
-			err = c.fill(ctx, poolKeys, func(i int) *benchmark.Key {
-				c.keys.pool[i].Name = poolKey(i)
-				return &c.keys.pool[i]
-			})
-		}
 		return err
+	})
+}
+
+// fillPool writes the keys that are updated.
+func (c *contestant) fillPool(ctx context.Context) error {
+	return c.fill(ctx, poolKeys, func(i int) *benchmark.Key {
+		c.keys.pool[i].Name = poolKey(i)
+		return &c.keys.pool[i]
 	})
 }
 
@@ -75,11 +91,14 @@ func (b *bench) each(do func(c *contestant) error) error {
 
 // close stops all processes. Removing the directory is up to the caller.
 func (b *bench) close() error {
-	return b.each(func(c *contestant) error {
-		if c.system == nil {
-			return nil
+	return b.each(func(c *contestant) (err error) {
+		if c.system != nil {
+			err = c.system.close()
 		}
-		return c.system.close()
+		if c.disk != nil {
+			err = errors.Join(err, c.disk.unmount())
+		}
+		return err
 	})
 }
 

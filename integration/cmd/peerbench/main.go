@@ -38,12 +38,21 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		"compare with the version whose binaries are in this directory, and not with etcd and kine")
 	// /tmp may be in memory, where fsync costs nothing.
 	parent := flags.String("dir", "/var/tmp", "directory for all data")
-	only := flags.String("only", "", "only these operations, comma-separated, such as create,get:64 (workers),idle")
+	only := flags.String("only", "",
+		"only these operations, comma-separated, such as create,get:64 (workers),idle,start,expire")
+	chosen := flags.String("systems", "", "only these systems, comma-separated, such as kineshim,etcd-3")
+	flush := flags.Duration("flush", 0, "delay each fsync by this much, and measure few writers and the start")
+	steady := flags.Duration("steady", 0, "run a Kubernetes-shaped load for this long instead")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if os.Getenv(cluster.BinDirEnv) == "" {
 		return errors.New("run it with `make bench`, which builds the systems")
+	}
+	if *flush > 0 {
+		if err := benchmark.DelayFlushes(*flush); err != nil {
+			return err
+		}
 	}
 	debug.SetGCPercent(garbagePercent)
 	begun := time.Now()
@@ -56,7 +65,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	b := &bench{dir: dir, out: out, enc: json.NewEncoder(results), timing: longTiming}
+	b := &bench{dir: dir, out: out, enc: json.NewEncoder(results), timing: longTiming, countsWrites: *steady > 0}
 	lines := longLines()
 	if *quick {
 		lines, b.timing, b.deadline = quickLines(), quickTiming, begun.Add(quickBudget)
@@ -74,28 +83,52 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		systems = []string{kineshim, former}
 		starters[former] = func(ctx context.Context, dir string) (system, error) { return startKineshim(ctx, dir, *before) }
 	}
+	if *chosen != "" {
+		systems = strings.Split(*chosen, ",")
+	}
 	if err := b.start(ctx, systems); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "all systems are ready after %.0f s\n", time.Since(begun).Seconds())
-	idle := true
+	defer func() { fmt.Fprintf(out, "results are in %s; %.0f s in total\n", *path, time.Since(begun).Seconds()) }()
+	if *steady > 0 {
+		return b.runSteady(ctx, *steady)
+	}
+	ops := []string{opIdle}
+	if *flush > 0 {
+		lines, ops = slowFlushLines(), []string{opStart}
+	} else if !*quick {
+		ops = append(ops, opStart, opExpire)
+	}
 	if *only != "" {
-		ops := strings.Split(*only, ",")
-		lines, idle = selected(lines, ops), slices.Contains(ops, opIdle)
+		ops = strings.Split(*only, ",")
+		lines = selected(lines, ops)
 	}
-	if idle {
-		if err := b.runIdle(ctx, b.timing.idle); err != nil {
-			return err
-		}
-	}
-	err = b.runAll(ctx, lines)
+	err = b.measure(ctx, lines, ops)
 	b.printTable()
 	b.printMemory()
 	if *before != "" {
 		b.printChange()
-	} else {
+	} else if *flush == 0 {
 		benchmark.PrintGoals(out, findGoals(b.results))
 	}
-	fmt.Fprintf(out, "results are in %s; %.0f s in total\n", *path, time.Since(begun).Seconds())
+	return err
+}
+
+// measure runs the lines, and those of the other operations that are in ops.
+func (b *bench) measure(ctx context.Context, lines []line, ops []string) error {
+	err := b.each(func(c *contestant) error { return c.fillPool(ctx) })
+	if err == nil && slices.Contains(ops, opIdle) {
+		err = b.runIdle(ctx, b.timing.idle)
+	}
+	if err == nil && slices.Contains(ops, opStart) { // before the lines have added their keys
+		err = b.runPauses(ctx, opStart)
+	}
+	if err == nil {
+		err = b.runAll(ctx, lines)
+	}
+	if err == nil && slices.Contains(ops, opExpire) {
+		err = b.runPauses(ctx, opExpire)
+	}
 	return err
 }

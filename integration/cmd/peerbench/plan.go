@@ -101,6 +101,9 @@ func quickLines() []line {
 		watchLines(), linesOf(opHot, 64))
 }
 
+// slowFlushLines are for a slow disk, with as many writers as k3s has.
+func slowFlushLines() []line { return linesOf(opCreate, 1, 4, 16, 64) }
+
 // longLines are all lines.
 func longLines() []line {
 	var out []line

@@ -31,6 +31,8 @@ type result struct {
 	Amiss      string             `json:"amiss,omitempty"` // why this line does not count
 	// Memory is in MB by process. What several of them share counts once.
 	Memory map[string]float64 `json:"memoryMB"`
+	// Written is in GB per day by all servers, for the steady load only.
+	Written float64 `json:"writtenGBPerDay,omitempty"`
 }
 
 func (m *measurement) result(ctx context.Context) result {

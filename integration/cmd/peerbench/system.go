@@ -27,18 +27,21 @@ var starters = map[string]func(ctx context.Context, dir string) (system, error){
 	kineshim: func(ctx context.Context, dir string) (system, error) {
 		return startKineshim(ctx, dir, os.Getenv(cluster.BinDirEnv))
 	},
-	etcd1:    func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 1) },
-	etcd3:    func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 3) },
-	kineSync: startKine,
+	etcd1:      func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 1) },
+	etcd3:      func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 3) },
+	kineSync:   startKine,
+	withBackup: startWithBackup,
 }
 
 const (
 	kineshim = "kineshim"
 	// former is another version of kineshim.
-	former   = "before"
-	etcd1    = "etcd-1"
-	etcd3    = "etcd-3"
-	kineSync = "kine-sync"
+	former = "before"
+	// withBackup is kineshim with a continuous backup to a directory. It only runs on request.
+	withBackup = "with-backup"
+	etcd1      = "etcd-1"
+	etcd3      = "etcd-3"
+	kineSync   = "kine-sync"
 )
 
 // peers are the systems that kineshim is compared with.

@@ -1,8 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -25,6 +30,24 @@ func startKineshim(ctx context.Context, dir, binDir string) (system, error) {
 		err = c.WaitArmed(ctx)
 	}
 	return &shim{c}, err
+}
+
+func startWithBackup(ctx context.Context, dir string) (system, error) {
+	binDir := os.Getenv(cluster.BinDirEnv)
+	s, err := startKineshim(ctx, dir, binDir)
+	if err != nil {
+		return s, err
+	}
+	to := dir + "-backup"
+	if err := cmp.Or(os.Mkdir(to, 0o777), os.Chmod(to, 0o777)); err != nil { // for the nodes' user
+		return s, err
+	}
+	out, err := exec.CommandContext(ctx, filepath.Join(binDir, "shimctl"), "--socket", s.(*shim).c.SocketPath(cluster.A),
+		"backup", "setup", to, "--same-disk").CombinedOutput()
+	if err != nil {
+		return s, fmt.Errorf("set up the backup: %w: %s", err, out)
+	}
+	return s, nil
 }
 
 func (h *shim) address(ctx context.Context) (string, error) {
@@ -59,6 +82,20 @@ func (h *shim) problem(ctx context.Context) string {
 		return "not armed: " + strings.Join(s.GetNotArmed(), "; ")
 	}
 	return ""
+}
+
+// kill freezes all members first, so that none notices the loss of another.
+func (h *shim) kill() (err error) {
+	for _, strike := range []func(string) error{h.c.FreezeNode, h.c.KillNode} {
+		for _, node := range cluster.Nodes {
+			err = errors.Join(err, strike(node))
+		}
+	}
+	return err
+}
+
+func (h *shim) restart(ctx context.Context) (string, error) {
+	return fmt.Sprintf("127.0.0.1:%d", h.c.ClientPort(cluster.A)), h.c.StartAll(ctx)
 }
 
 // close leaves the directory, which is part of the bench's directory.

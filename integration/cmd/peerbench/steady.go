@@ -1,0 +1,110 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"kineshim/integration/benchmark"
+	"kineshim/integration/wait"
+)
+
+const opSteady = "steady"
+
+// steadyWarm lets the systems write out the objects. PostgreSQL's first checkpoint may come later.
+const steadyWarm = 30 * time.Second
+
+// runSteady runs a Kubernetes-shaped load on all systems at once. It is light enough for that.
+func (b *bench) runSteady(ctx context.Context, window time.Duration) error {
+	var prepared sync.WaitGroup
+	prepared.Add(len(b.contestants))
+	results := make([]result, len(b.contestants))
+	err := b.each(func(c *contestant) error {
+		load, release, err := c.prepareSteady(ctx)
+		defer release()
+		prepared.Done()
+		if prepared.Wait(); err != nil {
+			return err
+		}
+		if c == b.contestants[0] {
+			fmt.Fprintf(b.out, "the objects are written; the load ends at %s\n",
+				time.Now().Add(steadyWarm+window).Format(time.TimeOnly))
+		}
+		wait.For(ctx, steadyWarm)
+		before, err := c.disk.written()
+		if err != nil {
+			return err
+		}
+		used := c.used()
+		m := &measurement{contestant: c, l: line{op: opSteady, keys: listKeys}, sum: load.Run(ctx, window)}
+		m.cpu = since(used, c.used())
+		r := m.result(ctx)
+		after, err := c.disk.written()
+		r.Written = (after - before) / 1e9 * (24 * time.Hour).Seconds() / window.Seconds()
+		results[slices.Index(b.contestants, c)] = r
+		return cmp.Or(err, ctx.Err())
+	})
+	if err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(b.out, 0, 4, 2, ' ', 0)
+	defer w.Flush()
+	fmt.Fprintln(w, "\nsystem\twrite p50, ms\tp99\tGB per day, all servers\tserver\tmemory, MB\tCPU, % of a core\t")
+	for _, r := range results {
+		memory, cpu := byServer(r.Memory), byServer(r.Processes)
+		for _, server := range slices.Sorted(maps.Keys(memory)) {
+			fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.1f\t%s\t%.0f\t%.1f\t%s\n", r.System, r.Latency.P50, r.Latency.P99, r.Written,
+				server, memory[server], cpu[server]*r.OpsPerSec/1e4, strings.TrimSpace(r.FirstError+" "+r.Amiss))
+		}
+		if err := b.enc.Encode(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepareSteady connects to two servers, as two API servers would. Call release even after an error.
+func (c *contestant) prepareSteady(ctx context.Context) (_ *benchmark.Steady, release func(), err error) {
+	load := &benchmark.Steady{}
+	other, stopOther, err := c.other(ctx)
+	release = func() {
+		for _, s := range load.Servers {
+			s.Close()
+		}
+		if stopOther != nil {
+			stopOther()
+		}
+	}
+	if err != nil {
+		return nil, release, err
+	}
+	first, err := c.address(ctx)
+	for _, address := range []string{first, other} {
+		if err == nil && address != "" {
+			var s *benchmark.Server
+			if s, err = benchmark.Dial(address); err == nil {
+				load.Servers = append(load.Servers, s)
+			}
+		}
+	}
+	if err == nil {
+		err = load.Prepare(ctx)
+	}
+	return load, release, err
+}
+
+// byServer adds up the processes that would share a machine.
+func byServer(processes map[string]float64) map[string]float64 {
+	servers := strings.NewReplacer("PostgreSQL ", "node ", "postgres primary", "kine", "postgres standby", "other-kine")
+	sum := map[string]float64{}
+	for process, value := range processes {
+		sum[servers.Replace(process)] += value
+	}
+	return sum
+}
