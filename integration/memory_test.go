@@ -40,10 +40,10 @@ func (r *rig) collect(t *testing.T, node string) int64 {
 	const cycles = 2                                           // one may have started earlier
 	ctx, cancel := context.WithTimeout(t.Context(), armWithin) // a busy machine needs a while for ten megabytes
 	defer cancel()
-	collected := func() (count uint64, goal float64) {
+	collected := func() (count uint64, live float64) {
 		all := seen{r}.metrics(t, node)
 		return all["go_gc_duration_seconds"].GetMetric()[0].GetSummary().GetSampleCount(),
-			value(t, all, "go_memstats_next_gc_bytes", "")
+			value(t, all, "go_memstats_next_gc_bytes", "") / (1 + value(t, all, "go_gc_gogc_percent", "")/100)
 	}
 	// The compare fails, so nothing is written, but the node has to read the request.
 	never := clientv3.Compare(clientv3.CreateRevision("hardness/never"), "=", -1)
@@ -53,8 +53,8 @@ func (r *rig) collect(t *testing.T, node string) int64 {
 			_, err := r.clients[node].Txn(ctx).If(never).Then(garbage).Commit()
 			must(t, err)
 		}
-		if count, goal := collected(); count >= before+cycles {
-			return int64(goal / 2) // with GOGC=100, the next collection is due at twice the size
+		if count, live := collected(); count >= before+cycles {
+			return int64(live)
 		}
 	}
 }

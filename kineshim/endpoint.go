@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/memory"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/forward"
 	"kineshim/kineshim/membudget"
@@ -105,7 +106,7 @@ func New(opt Options) (*Endpoint, error) {
 	if opt.MaxWait == 0 {
 		opt.MaxWait = DefaultMaxWait
 	}
-	e := &Endpoint{opt: opt, budget: membudget.New(membudget.DefaultLimit, membudget.DefaultStall)}
+	e := &Endpoint{opt: opt, budget: membudget.New(memory.Here().Responses, membudget.DefaultStall)}
 	e.life, e.endLife = context.WithCancel(context.Background())
 	d := &e.dispatcher
 	*d = dispatcher{

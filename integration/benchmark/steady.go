@@ -144,8 +144,8 @@ func (s *Steady) nextWrite(n int, lease int64) func(context.Context) error {
 	case dice < leaseShare:
 		return update(s.leases, objectValue(leaseBytes))
 	case dice < leaseShare+eventShare:
-		k := &Key{Name: fmt.Sprintf("/registry/events/ns-%02d/object-%05d.%x", n%37, rand.IntN(steadyObjects), n), Lease: lease}
-		value := objectValue(eventBytes)
+		name := fmt.Sprintf("/registry/events/ns-%02d/object-%05d.%x", n%37, rand.IntN(steadyObjects), n)
+		k, value := &Key{Name: name, Lease: lease}, objectValue(eventBytes)
 		return func(ctx context.Context) error { return k.Put(ctx, kv, value) }
 	}
 	return update(s.objects, anyObject())

@@ -61,6 +61,8 @@ type Options struct {
 	Extra map[string]string
 	// Env is added to the environment of the nodes' processes, by node.
 	Env map[string][]string
+	// Cgroups are the directories of the cgroups in which nodes run, by node.
+	Cgroups map[string]string
 	// Network makes the members join by tokens, and leaves their configurations to init and join.
 	// The cluster then runs when New returns. Not for clusters with a Place.
 	Network Network

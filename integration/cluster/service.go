@@ -41,6 +41,9 @@ func (c *Cluster) serviceCommand(node string) (*exec.Cmd, error) {
 		}
 		args = append(prefix, args...)
 	}
+	if dir := c.opts.Cgroups[node]; dir != "" {
+		args = append([]string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir}, args...)
+	}
 	return exec.Command(args[0], args[1:]...), nil
 }
 

@@ -94,7 +94,7 @@ type Postgres struct {
 
 // Native configures the native engine. Zero values are defaults.
 type Native struct {
-	// CacheBytes limits the memory for cached values.
+	// CacheBytes limits the memory for cached values; 0 depends on the machine.
 	CacheBytes int64 `yaml:"cache_bytes,omitempty"`
 	// MaxRequestBytes and MaxTxnOps are etcd's limits with those names.
 	MaxRequestBytes int `yaml:"max_request_bytes,omitempty"`
@@ -162,7 +162,6 @@ const (
 	DefaultClientListen     = "http://127.0.0.1:2379"
 	DefaultCertifiedListen  = "https://127.0.0.1:2379" // with accept_plain_text: false
 	DefaultSlotKeep         = "2GB"
-	DefaultCacheBytes       = 128 << 20
 	DefaultMaxRequestBytes  = 3 * 1024 * 1024 / 2
 	DefaultMaxTxnOps        = 128
 	// DefaultCertificateLifetime allows a machine to be switched off for months.
@@ -235,7 +234,6 @@ func (n *Node) setDefaults() {
 	if n.Postgres.SlotKeep == "" {
 		n.Postgres.SlotKeep = DefaultSlotKeep
 	}
-	setInt(&n.Native.CacheBytes, DefaultCacheBytes)
 	setInt(&n.Native.MaxRequestBytes, DefaultMaxRequestBytes)
 	setInt(&n.Native.MaxTxnOps, DefaultMaxTxnOps)
 	setInt(&n.Limits.MaxConnections, DefaultMaxConnections)

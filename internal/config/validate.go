@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -166,7 +167,7 @@ func (m *fieldErrors) native(n Native) {
 		key         string
 		v, from, to int64
 	}{
-		{"native.cache_bytes", n.CacheBytes, minCache, maxCache},
+		{"native.cache_bytes", cmp.Or(n.CacheBytes, minCache), minCache, maxCache},
 		{"native.max_request_bytes", int64(n.MaxRequestBytes), minRequest, maxRequest},
 		{"native.max_txn_ops", int64(n.MaxTxnOps), minOps, maxOps},
 	} {

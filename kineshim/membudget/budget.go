@@ -23,9 +23,6 @@ const (
 	// LargeResponse is the size from which responses are counted. There are never more responses than
 	// streams, so smaller ones can't add up.
 	LargeResponse = 64 << 10
-	// DefaultLimit limits the bytes of large responses that clients haven't read yet. Further
-	// responses are built when there is capacity. A single response may exceed it.
-	DefaultLimit = 512 << 20
 	// shares limits one connection to 1/shares of the budget, so that a client that doesn't read
 	// can't block the others.
 	shares = 4
@@ -296,7 +293,9 @@ func (h *heldResponse) Put(*[]byte) {
 	h.inner.Free()
 }
 
-// New returns a budget of limit bytes. A read fails if it waits for stall without any progress.
+// New returns a budget for large responses that clients haven't read yet. Further ones are built when
+// there is capacity, and a single one may exceed the limit. A read fails if it waits for stall
+// without any progress.
 func New(limit int64, stall time.Duration) *Budget { return &Budget{limit: limit, stall: stall} }
 
 // Share returns how many bytes one connection may hold.

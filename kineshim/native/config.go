@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
+	"kineshim/internal/memory"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/lease"
 	"kineshim/kineshim/native/keyspace"
@@ -16,8 +17,6 @@ import (
 )
 
 const (
-	// defaultCacheBytes is enough for the values of a Kubernetes cluster of a few hundred nodes.
-	defaultCacheBytes = 128 << 20
 	// defaultMaxTxnOps is etcd's --max-txn-ops.
 	defaultMaxTxnOps = 128
 )
@@ -27,7 +26,7 @@ const (
 type Config struct {
 	// Cluster lists the members; nil is a single member that leads.
 	Cluster membership.Cluster
-	// CacheBytes limits the values kept in memory; 0 is 128 MiB.
+	// CacheBytes limits the values kept in memory; 0 depends on the machine.
 	CacheBytes int64
 	// MaxRequestBytes limits a write request as etcd's --max-request-bytes does; 0 is 1.5 MiB.
 	MaxRequestBytes int
@@ -58,7 +57,7 @@ type Config struct {
 // SetDefaults replaces zero values with the defaults.
 func (c *Config) SetDefaults() {
 	if c.CacheBytes == 0 {
-		c.CacheBytes = defaultCacheBytes
+		c.CacheBytes = memory.Here().Cache
 	}
 	if c.MaxRequestBytes == 0 {
 		c.MaxRequestBytes = engine.DefaultMaxRequestBytes

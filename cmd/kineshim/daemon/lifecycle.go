@@ -13,6 +13,7 @@ import (
 	"kineshim/failover/control"
 	"kineshim/internal/hostcache"
 	"kineshim/internal/lifecycle"
+	"kineshim/internal/memory"
 	"kineshim/internal/service"
 	"kineshim/internal/tlsfiles"
 	"kineshim/internal/version"
@@ -51,6 +52,7 @@ func (n *node) start(ctx context.Context) error {
 	g := n.group
 	err := g.Start(ctx,
 		g.RaisePriority, // first, because everything started later inherits it
+		g.Worker(func(ctx context.Context) { memory.TuneHeap(ctx, memory.Here().Heap) }),
 		n.awaitOwnAddresses,
 		n.startRaftPort,
 		n.startDeathwatch,

@@ -105,10 +105,10 @@ func (w *Writer) ownSettings() [][2]string {
 // defaultSettings may be changed by the operator.
 var defaultSettings = [][2]string{
 	{"max_connections", "200"},
-	// As initdb would have written it; PostgreSQL 14's own default is 8 MB.
-	{"shared_buffers", "128MB"},
 	{"wal_keep_size", "64MB"},
 	{"jit", "off"},
+	// It saves 8% of all that a server writes. The standby may lack the other methods.
+	{"wal_compression", "on"},
 	{"timezone", "UTC"},
 	{"log_timezone", "UTC"},
 	{LanguageSetting, "C"},
@@ -136,7 +136,7 @@ func (w *Writer) renderConf(started bool) []byte {
 	b.WriteString(
 		"# Written by kineshim at every start; changes are lost. Use postgres.settings in kineshim's configuration.\n")
 	put := func(name, value string) { fmt.Fprintf(&b, "%s = %s\n", name, confQuote(value)) }
-	for _, kv := range defaultSettings {
+	for _, kv := range slices.Concat(defaultSettings, w.machineSettings()) {
 		put(kv[0], kv[1])
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.settings())) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/internal/memory"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/kinetable"
@@ -86,6 +87,7 @@ func New(c Config) *Keyspace {
 	k.watchCfg = watch.Config{
 		Source: k.WatchSource(), Committed: k.Committed, Permit: k.permitWatch, Log: c.Log,
 		ProgressEvery: c.WatchProgressEvery, MaxRequestBytes: c.MaxRequestBytes, Lag: c.WatchLag,
+		RingBytes: int(memory.Here().RecentChanges), Limits: watch.Limits{HubPending: int(memory.Here().Responses / 2)},
 	}
 	return k
 }

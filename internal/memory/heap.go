@@ -1,0 +1,73 @@
+package memory
+
+import (
+	"context"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+
+	"kineshim/internal/timers"
+)
+
+const (
+	tuneEvery = 2 * time.Second
+	// busyBytes of allocations in that time are a burst: about 500 writes a second.
+	busyBytes = 16 << 20
+	// quietRounds without a burst end one.
+	quietRounds = 5
+	// The heap may grow by these percentages between two collections. A collection costs the same
+	// each time, so frequent ones are only expensive in a burst.
+	busyPercent, quietPercent = 100, 30
+	// runtimeBytes is about what the runtime needs besides the heap.
+	runtimeBytes = 32 << 20
+)
+
+// TuneHeap trades memory for speed only during bursts, and gives it back afterwards. It returns
+// when ctx is done. GOGC and GOMEMLIMIT in the environment keep their meaning.
+func TuneHeap(ctx context.Context, limit int64) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
+	}
+	t := tuner{limit: limit}
+	for before := (setting{}); ; {
+		metrics.Read(samples)
+		next := t.next(int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64()+samples[2].Value.Uint64()))
+		if next.limit != before.limit && os.Getenv("GOMEMLIMIT") == "" {
+			debug.SetMemoryLimit(next.limit)
+		}
+		if next.percent != before.percent && os.Getenv("GOGC") == "" {
+			if debug.SetGCPercent(next.percent); next.percent == quietPercent {
+				debug.FreeOSMemory()
+			}
+		}
+		if before = next; !timers.Sleep(ctx, timers.Align(tuneEvery)) {
+			return
+		}
+	}
+}
+
+type setting struct {
+	percent int
+	limit   int64
+}
+
+// tuner has the decisions of TuneHeap.
+type tuner struct {
+	limit     int64
+	allocated int64
+	quiet     int
+}
+
+func (t *tuner) next(allocated, live int64) setting {
+	if t.quiet++; allocated-t.allocated > busyBytes {
+		t.quiet = 0
+	}
+	t.allocated = allocated
+	// The keys must be in memory, whatever the limit. Too close to it, Go would collect continuously.
+	s := setting{percent: busyPercent, limit: max(t.limit, live+live*quietPercent/100+runtimeBytes)}
+	if t.quiet >= quietRounds {
+		s.percent = quietPercent
+	}
+	return s
+}
