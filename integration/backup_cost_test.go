@@ -62,7 +62,9 @@ func TestBackupCost_BySize(t *testing.T) {
 	for _, keys := range []int{100_000, 1_000_000} {
 		t.Run(fmt.Sprint(keys), func(t *testing.T) {
 			b, server := startForCost(t)
-			key := func(i int) *benchmark.Key { return &benchmark.Key{Name: fmt.Sprintf("/registry/configmaps/shop/%08d", i)} }
+			key := func(i int) *benchmark.Key {
+				return &benchmark.Key{Name: fmt.Sprintf("/registry/configmaps/shop/%08d", i)}
+			}
 			must(t, server.Fill(t.Context(), keys, costValueBytes, key))
 			b.timed(t, "setup", b.to, "--same-disk")
 			b.timed(t, "now")

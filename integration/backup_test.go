@@ -273,4 +273,3 @@ func TestBackupServers_RecoverOnNewMachines(t *testing.T) {
 		})
 	}
 }
-
