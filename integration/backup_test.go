@@ -62,7 +62,23 @@ func startBackedUp(t *testing.T, d config.Backup, interval time.Duration) *backe
 	b.keyFile = filepath.Join(sharedDir(t), "recovery-key")
 	must(t, os.WriteFile(b.keyFile, key, 0o644))
 	b.waitStored(t, cluster.Other(r.primary(t)))
+	b.checkMetrics(t, cluster.Other(r.primary(t)))
 	return b
+}
+
+// checkMetrics checks those that only a cluster with a backup has.
+func (b *backedUp) checkMetrics(t *testing.T, uploader string) {
+	t.Helper()
+	all, now := seen{b.rig}.metrics(t, uploader), float64(time.Now().Unix())
+	recent := within(now-armWithin.Seconds(), now+1)
+	for name, ok := range map[string]func(float64) bool{
+		"configured": is(1), "problems": is(0), "stored_revision": within(2, 1e6), "unstored_seconds": within(0, 60),
+		"verified_timestamp_seconds": recent, "snapshot_timestamp_seconds": recent,
+	} {
+		if v := value(t, all, "kineshim_backup_"+name, ""); !ok(v) {
+			t.Errorf("kineshim_backup_%s is %v", name, v)
+		}
+	}
 }
 
 // sharedDir returns a directory that the nodes' user can write to.

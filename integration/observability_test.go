@@ -292,9 +292,10 @@ func value(t *testing.T, all map[string]*dto.MetricFamily, name, label string) f
 	return -1
 }
 
-// notAlways are the metrics that a small, healthy cluster without virtual addresses, certificates
-// and alarm channels lacks, or that take a minute.
-var notAlways = regexp.MustCompile(`_vip_|_certificate_|_alarm_delivery_`)
+// notAlways are the metrics that a small, healthy cluster without virtual addresses, certificates,
+// alarm channels and a backup lacks, or that take a minute.
+var notAlways = regexp.MustCompile(
+	`_vip_|_certificate_|_alarm_delivery_|_backup_(unstored_|stored_|problems|\w+_timestamp_)`)
 
 // Systemd, load balancers and Prometheus monitor a cluster through a switchover and the death of
 // its primary.
