@@ -15,6 +15,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/settings"
+	"kineshim/internal/termsafe"
 	"kineshim/proto"
 )
 
@@ -116,7 +117,7 @@ func (a *app) setSettings(ctx context.Context, n *node, args []string) error {
 	source, read := "standard input", func(string) ([]byte, error) { return readLimited(a.stdin) }
 	if len(args) > 0 && args[0] != "-" {
 		source, read = args[0], config.Read
-	} else if isTerminal(a.stdin) {
+	} else if termsafe.IsTerminal(a.stdin) {
 		return exitWith(exitUsage, "set needs a file, or YAML on standard input; for an editor, run shimctl config edit")
 	}
 	text, err := read(source)

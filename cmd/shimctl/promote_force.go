@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/internal/termsafe"
 	"kineshim/proto"
 )
 
@@ -126,13 +127,13 @@ func (a *app) confirm(ctx context.Context, phrase string) error {
 		return errors.New("interrupted; nothing has changed")
 	case got = <-answers:
 	}
-	if !isTerminal(a.stdin) {
+	if !termsafe.IsTerminal(a.stdin) {
 		fmt.Fprintln(a.stdout) // on a terminal, the operator has already typed the newline
 	}
 	switch {
 	case strings.TrimSpace(got.line) == phrase:
 		return nil
-	case got.line == "" && !isTerminal(a.stdin):
+	case got.line == "" && !termsafe.IsTerminal(a.stdin):
 		return fmt.Errorf("confirmation required: type %q in a terminal, or pass that line on stdin; nothing has changed",
 			phrase)
 	case got.err != nil && !errors.Is(got.err, io.EOF):

@@ -343,7 +343,7 @@ const progressEvery = 100 * time.Millisecond
 
 func (a *app) newProgress(what string) *progress {
 	p := &progress{what: what}
-	if isTerminal(a.stderr) {
+	if termsafe.IsTerminal(a.stderr) {
 		p.to = termsafe.Raw(a.stderr)
 	}
 	return p

@@ -13,7 +13,7 @@ import (
 // saveToStdout writes a snapshot to standard output. It verifies a temporary copy first, so that a
 // failure writes nothing, and a slow reader doesn't hold up the node.
 func (a *app) saveToStdout(ctx context.Context, forFirst bool) error {
-	if isTerminal(a.stdout) {
+	if termsafe.IsTerminal(a.stdout) {
 		return exitWith(exitUsage, "standard output is a terminal: redirect it, or specify a file")
 	}
 	n, err := a.open(ctx)

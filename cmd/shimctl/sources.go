@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/internal/termsafe"
 	"kineshim/kineshim/snapshot/opener"
 )
 
@@ -29,7 +30,7 @@ func checkStdinIsFree(name string, asks bool) error {
 // openSource opens a file, an archive, a directory or a pipe.
 func (a *app) openSource(ctx context.Context, name string, snapshotsOnly bool) (*opener.Source, error) {
 	if isStdin(name) {
-		if name = "-"; isTerminal(a.stdin) {
+		if name = "-"; termsafe.IsTerminal(a.stdin) {
 			return nil, exitWith(exitUsage, "standard input is a terminal: pipe the data in, or specify a file")
 		}
 	}

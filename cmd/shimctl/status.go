@@ -96,7 +96,7 @@ func statusExit(st *proto.StatusResponse) error {
 // watchStatus prints the status repeatedly until ctx is canceled. The exit code is that of the last
 // status.
 func (a *app) watchStatus(ctx context.Context, every time.Duration, format outputFormat) error {
-	s := &screen{out: a.stdout, redraw: isTerminal(a.stdout) && format == asTable, every: every}
+	s := &screen{out: a.stdout, redraw: termsafe.IsTerminal(a.stdout) && format == asTable, every: every}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	var n *node

@@ -11,19 +11,6 @@ import (
 	"kineshim/internal/termsafe"
 )
 
-// isTerminal reports whether the stream is a terminal.
-func isTerminal(stream any) bool {
-	if w, ok := stream.(io.Writer); ok {
-		stream = termsafe.Raw(w)
-	}
-	f, ok := stream.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
-}
-
 // terminalSize returns the columns and rows of a terminal; 0 if they aren't known.
 func terminalSize(out io.Writer) (columns, rows int) {
 	f, ok := termsafe.Raw(out).(*os.File)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/termsafe"
 )
 
 // terminal is a pseudo-terminal: tty is what shimctl gets, and the test holds the other end.
@@ -63,7 +65,7 @@ func (t *terminal) enter(test *testing.T, line string) {
 }
 
 func TestIsTerminal(t *testing.T) {
-	if isTerminal(&syncBuffer{}) {
+	if termsafe.IsTerminal(&syncBuffer{}) {
 		t.Error("a buffer is not a terminal")
 	}
 	null, err := os.Open(os.DevNull)
@@ -71,10 +73,10 @@ func TestIsTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = null.Close() }()
-	if isTerminal(null) {
+	if termsafe.IsTerminal(null) {
 		t.Error("/dev/null is not a terminal")
 	}
-	if !isTerminal(openTerminal(t).tty) {
+	if !termsafe.IsTerminal(openTerminal(t).tty) {
 		t.Error("a pseudo-terminal is one")
 	}
 }

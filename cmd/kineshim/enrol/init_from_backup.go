@@ -6,11 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
@@ -89,16 +86,11 @@ func (o Options) readBackup(ctx context.Context, stdin io.Reader, stderr io.Writ
 
 // progressOn returns a function that replaces the last line of a terminal, and does nothing elsewhere.
 func progressOn(w io.Writer) func(string) {
-	terminal, ok := termsafe.Raw(w).(*os.File)
-	if ok {
-		_, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
-		ok = err == nil
-	}
-	last := ""
+	shown, last := termsafe.IsTerminal(w), ""
 	return func(text string) {
-		if ok && text != last {
+		if shown && text != last {
 			last = text
-			fmt.Fprintf(terminal, "\r%s\x1b[K", termsafe.Line(text))
+			fmt.Fprintf(termsafe.Raw(w), "\r%s\x1b[K", termsafe.Line(text))
 		}
 	}
 }

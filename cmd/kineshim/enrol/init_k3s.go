@@ -13,12 +13,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3sconfig"
 	"kineshim/internal/k3ssetup"
+	"kineshim/internal/termsafe"
 )
 
 // newK3sSettings returns the settings of a cluster that is created with --k3s; nil without it.
@@ -124,10 +123,7 @@ func (o Options) printK3sPlan(stdout io.Writer) error {
 // cluster is complete, and does so.
 func (o Options) offerMigration(ctx context.Context, cfg config.Node, stdin io.Reader, stdout io.Writer) error {
 	terminal, ok := stdin.(*os.File)
-	if !ok {
-		return nil
-	}
-	if _, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS); err != nil {
+	if !ok || !termsafe.IsTerminal(terminal) {
 		return nil
 	}
 	fmt.Fprint(stdout, "\nWait here for the other two machines, and then run that command? [y/N] ")
