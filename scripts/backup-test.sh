@@ -15,12 +15,14 @@ die() {
 prefix=$(realpath -m "${BACKUP_SERVERS:-/var/tmp/kineshim-backup-servers}")
 if [[ ! -x $prefix/bin/weed || ! -x $prefix/bin/rclone ]]; then
 	[[ -z ${BACKUP_SERVERS:-} ]] || die "$prefix lacks bin/weed or bin/rclone"
-	command -v micromamba >/dev/null || die "SeaweedFS and rclone come from conda-forge: install micromamba (https://mamba.readthedocs.io)"
+	command -v micromamba >/dev/null ||
+		die "SeaweedFS and rclone come from conda-forge: install micromamba (https://mamba.readthedocs.io)"
 	echo "backup-test: SeaweedFS and rclone from conda-forge, into $prefix" >&2
 	cache=$(mktemp -d "$prefix.XXXXXX")
 	trap 'rm -rf "$cache"' EXIT
 	rm -rf "$prefix"
-	MAMBA_ROOT_PREFIX=$cache micromamba create -y -q -p "$prefix" --override-channels -c conda-forge seaweedfs rclone >&2 ||
+	MAMBA_ROOT_PREFIX=$cache micromamba create -y -q -p "$prefix" \
+		--override-channels -c conda-forge seaweedfs rclone >&2 ||
 		die "SeaweedFS and rclone were not installed"
 fi
 

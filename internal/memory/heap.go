@@ -12,7 +12,7 @@ import (
 
 const (
 	tuneEvery = 2 * time.Second
-	// busyBytes of allocations in that time are a burst: about 500 writes a second.
+	// busyBytes of allocations in that time are a burst.
 	busyBytes = 16 << 20
 	// quietRounds without a burst end one.
 	quietRounds = 5
