@@ -1,0 +1,54 @@
+// Package testenv is what tests of any package need from the machine that runs them: checks for
+// root and programs, polling, and TCP ports. Only tests and their fixtures import it, and it imports
+// only the standard library.
+package testenv
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// strictVariable, set to 1, says that the machine is meant to have everything that tests need.
+const strictVariable = "KINESHIM_TEST_STRICT"
+
+// Lacks skips the test because this machine lacks root, a program or a kernel feature. The message
+// completes "needs ...". With KINESHIM_TEST_STRICT=1 it fails the test instead.
+//
+// It is for what root on a fresh Debian has or can install. A test that is opt-in, or that depends
+// on the kernel's version, calls t.Skip.
+func Lacks(t testing.TB, format string, args ...any) {
+	t.Helper()
+	what := fmt.Sprintf(format, args...)
+	if os.Getenv(strictVariable) == "1" {
+		t.Fatalf("needs %s (%s=1 forbids skipping)", what, strictVariable)
+	}
+	t.Skipf("needs %s", what)
+}
+
+// Root calls Lacks unless the test runs as root.
+func Root(t testing.TB) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		Lacks(t, "root")
+	}
+}
+
+// Program returns the path of a program in PATH, or calls Lacks.
+func Program(t testing.TB, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		Lacks(t, "the program %s", name)
+	}
+	return path
+}
+
+// Slow skips the test under -short. The reason is a phrase such as "starts PostgreSQL".
+func Slow(t testing.TB, why string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skipf("not with -short: %s", why)
+	}
+}
