@@ -239,7 +239,15 @@ func TestManager_SnapshotAfterLostChanges(t *testing.T) {
 				fault(c)
 				c.works(2)
 				c.works(2)
-				c.expect(map[string]int{"snapshot": 1})
+				// During an outage both nodes become uploaders, so each may begin a snapshot when it
+				// ends (invariant 1 in DESIGN.md).
+				most := 1
+				if name == "journal overflow" {
+					most = 2
+				}
+				if calls := c.counts(); calls["snapshot"] < 1 || calls["snapshot"] > most {
+					c.Fatalf("calls %v, want 1 to %d snapshots", calls, most)
+				}
 				c.healthy()
 			})
 		})
