@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -69,7 +70,7 @@ func TestStore_HungMount(t *testing.T) {
 		if n := blocked.Load(); n != maxStuck {
 			t.Errorf("%d calls are blocked", n)
 		}
-		f.content = io.NopCloser(io.MultiReader())
+		f.content = io.NopCloser(iotest.ErrReader(io.EOF)) // stateless, because all blocked calls read it at once
 		close(back)
 		storetest.WantList(t, s, map[string]int64{"a/b": 2, "lost+found/c": 0})
 	})

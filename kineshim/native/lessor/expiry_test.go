@@ -83,12 +83,12 @@ func TestExpiry_PausedWhileGateIsClosed(t *testing.T) {
 		k := keeper()
 		var closed atomic.Bool
 		k.serves = func() bool { return !closed.Load() }
-		revoked := 0
+		var revoked atomic.Int32
 		k.expire = func(_ context.Context, id int64) error {
 			if closed.Load() {
 				t.Error("a lease was revoked while the gate was closed")
 			}
-			revoked++
+			revoked.Add(1)
 			return k.leases.Revoke(id)
 		}
 		defer k.start(t)()
@@ -101,14 +101,14 @@ func TestExpiry_PausedWhileGateIsClosed(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		closed.Store(true)
 		time.Sleep(time.Hour)
-		if _, remaining, ok := k.leases.Get(2); revoked != 0 || !ok ||
+		if _, remaining, ok := k.leases.Get(2); revoked.Load() != 0 || !ok ||
 			remaining < 5*time.Second-lease.MaxUnconfirmed-confirmInterval {
-			t.Fatalf("after an hour %v remain, %v; %d revoked", remaining, ok, revoked)
+			t.Fatalf("after an hour %v remain, %v; %d revoked", remaining, ok, revoked.Load())
 		}
 		closed.Store(false)
 		time.Sleep(10 * time.Second)
-		if revoked != 2 {
-			t.Errorf("%d revoked after the gate was open again", revoked)
+		if revoked.Load() != 2 {
+			t.Errorf("%d revoked after the gate was open again", revoked.Load())
 		}
 	})
 }
