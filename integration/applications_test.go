@@ -15,16 +15,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/integration/cluster"
-	"kineshim/integration/program"
+	"kineshim/internal/testenv"
 )
-
-// freePort returns a port that stays free while its node is down.
-func freePort(t *testing.T) int {
-	t.Helper()
-	port, err := program.ReservePort(0)
-	must(t, err)
-	return port
-}
 
 const clerkPassword = "correct horse"
 
@@ -45,7 +37,7 @@ func newShop(t *testing.T) *shop {
 	writePair(t, file("crt"), file("key"), ca.issue(t, "kineshim"))
 	s := &shop{ports: map[string]int{}, caFile: file("ca"), settings: map[string]string{}}
 	for _, node := range cluster.DataNodes {
-		s.ports[node] = freePort(t)
+		s.ports[node] = testenv.Port(t)
 		s.settings[node] = fmt.Sprintf(
 			"applications: {listen: [\"127.0.0.1:%d\"], cert_file: %s, key_file: %s, databases: [{name: shop, user: "+
 				"clerk, password_file: %s}]}\n",

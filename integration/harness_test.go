@@ -25,6 +25,7 @@ import (
 	"kineshim/integration/audit"
 	"kineshim/integration/cluster"
 	"kineshim/integration/clusterload"
+	"kineshim/internal/testenv"
 )
 
 // These are timeouts. A test that exceeds one has failed; they aren't performance targets.
@@ -117,7 +118,7 @@ func armed(t *testing.T) *rig {
 		shared.rig = newRig(t, func(o *cluster.Options) {
 			o.Extra = map[string]string{}
 			for _, node := range cluster.DataNodes {
-				remoteAddrs[node] = fmt.Sprintf("127.0.0.1:%d", freePort(t))
+				remoteAddrs[node] = fmt.Sprintf("127.0.0.1:%d", testenv.Port(t))
 				o.Extra[node] = "control_listen: " + remoteAddrs[node] + "\n"
 			}
 		})

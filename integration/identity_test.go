@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/integration/cluster"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -200,10 +200,7 @@ func TestCopiedWitness_IsRefused(t *testing.T) {
 // path of its log.
 func (r *rig) startCopy(t *testing.T, dir string) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	address := ln.Addr().String()
-	must(t, ln.Close())
+	address := testenv.Address(t)
 	config, out := filepath.Join(t.TempDir(), "copy.yaml"), filepath.Join(t.TempDir(), "copy.log")
 	must(t, os.WriteFile(config, fmt.Appendf(nil, "node: %s\ndata_dir: %s\nlisten: %s\nlog: {format: json}\n",
 		cluster.Witness, dir, address), 0o644))

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/cluster"
+	"kineshim/internal/testenv"
 )
 
 func (r *rig) configFile(node string) string { return filepath.Join(r.Dir(), node+".yaml") }
@@ -141,7 +142,7 @@ func TestSettings_SurviveOutagesAndReplacements(t *testing.T) {
 		t.Skip("set KINESHIM_LONG=1")
 	}
 	t.Parallel()
-	ports := map[string]int{cluster.A: freePort(t), cluster.B: freePort(t)}
+	ports := map[string]int{cluster.A: testenv.Port(t), cluster.B: testenv.Port(t)}
 	r, ctx := ownCluster(t, func(o *cluster.Options) {
 		o.Extra = map[string]string{}
 		for node, port := range ports { // on one machine, each needs its own port

@@ -10,6 +10,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // The followers answer heartbeats but store no entries. So the leader doesn't know what was
@@ -32,7 +34,7 @@ func TestLeaderHasNoLeaseBeforeItsBarrier(t *testing.T) {
 		wg.Go(func() { s.AnswerVotes(ctx, grant, nil) })
 	}
 	a := c.node("a")
-	votertest.Eventually(t, "a leads and is heard", func() bool { s := a.Status(); return s.Leader && len(s.Heard) == 2 })
+	testenv.Until(t, "a leads and is heard", func() bool { s := a.Status(); return s.Leader && len(s.Heard) == 2 })
 	term := a.Status().Term
 	votertest.Steadily(t, "no lease", 2*votertest.Promise, func() bool {
 		s := a.Status()
@@ -41,7 +43,7 @@ func TestLeaderHasNoLeaseBeforeItsBarrier(t *testing.T) {
 	mu.Lock()
 	store = true
 	mu.Unlock()
-	votertest.Eventually(t, "the lease comes with the barrier", func() bool { return a.LeaseLeft() > 0 })
+	testenv.Until(t, "the lease comes with the barrier", func() bool { return a.LeaseLeft() > 0 })
 	if s := a.Status(); s.Term == term && !s.Barrier {
 		t.Errorf("%+v", s)
 	}
@@ -63,7 +65,7 @@ func TestPropose_LimitsPendingEntriesWithoutMajority(t *testing.T) {
 		wg.Go(func() { s.AnswerVotes(ctx, full, nil) })
 	}
 	a := c.node("a")
-	votertest.Eventually(t, "a leads", func() bool { return a.Status().Leader })
+	testenv.Until(t, "a leads", func() bool { return a.Status().Leader })
 	term, first := a.Status().Term, a.raft.LastIndex()
 	for range 3 * maxPendingEntries {
 		short, done := context.WithTimeout(ctx, 10*time.Millisecond)

@@ -11,6 +11,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // If a hashicorp/raft voter campaigns on an offer of leadership and another wins that term, it
@@ -59,7 +61,7 @@ func TestCandidateKeepsItsPromiseToTheWinner(t *testing.T) {
 		if err := b.Offer(a, term); err != nil {
 			t.Fatal(err)
 		}
-		votertest.Eventually(t, "a campaigns", func() bool { return c.node("a").raft.CurrentTerm() == term+1 })
+		testenv.Until(t, "a campaigns", func() bool { return c.node("a").raft.CurrentTerm() == term+1 })
 		// Just before its first election timeout, it hears from the winner of that term.
 		time.Sleep(votertest.Promise * 9 / 10)
 		sent := election.BootTime()
@@ -70,7 +72,7 @@ func TestCandidateKeepsItsPromiseToTheWinner(t *testing.T) {
 		if err != nil || !resp.Success || resp.Term != term+1 {
 			continue // no lease rests on that
 		}
-		votertest.Eventually(t, "a campaigns again", func() bool { mu.Lock(); defer mu.Unlock(); return len(after) > 0 })
+		testenv.Until(t, "a campaigns again", func() bool { mu.Lock(); defer mu.Unlock(); return len(after) > 0 })
 		mu.Lock()
 		if d := after[0] - sent; d < lease {
 			t.Errorf("%v after it had answered a heartbeat, the voter asked for votes: the leader's lease is %v; "+
@@ -118,7 +120,7 @@ func TestFormerLeaderGivesItsSuccessorTimeToBeHeard(t *testing.T) {
 	if err := peers["b"].Offer(a, 50); err != nil {
 		t.Fatal(err)
 	}
-	votertest.Eventually(t, "a leads", func() bool { return c.node("a").raft.State() == raft.Leader })
+	testenv.Until(t, "a leads", func() bool { return c.node("a").raft.State() == raft.Leader })
 	time.Sleep(votertest.Promise) // its promise to b is over
 	term := c.node("a").raft.CurrentTerm()
 	successor := raft.RequestVoteRequest{
@@ -134,7 +136,7 @@ func TestFormerLeaderGivesItsSuccessorTimeToBeHeard(t *testing.T) {
 		!vote.Granted {
 		t.Fatalf("a does not step down for its successor: %+v, %v", vote, err)
 	}
-	votertest.Eventually(t, "a campaigns again", func() bool { mu.Lock(); defer mu.Unlock(); return asked != 0 })
+	testenv.Until(t, "a campaigns again", func() bool { mu.Lock(); defer mu.Unlock(); return asked != 0 })
 	mu.Lock()
 	defer mu.Unlock()
 	if waited := asked - stepped; waited < votertest.Promise {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
 )
@@ -29,7 +30,7 @@ func TestStatus_NamesExpiredWitnessCertificate(t *testing.T) {
 		c.start(name)
 	}
 	for via, about := range map[string]string{"a": "w", "b": "w", "w": "a"} {
-		votertest.Eventually(t, via+" names the cause", func() bool {
+		testenv.Until(t, via+" names the cause", func() bool {
 			why := c.node(via).Status().Apart[about]
 			return strings.Contains(why, "expired on") && strings.Contains(why, "shimctl witness replace")
 		})

@@ -16,6 +16,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // testNode is a voter that can be stopped and started again.
@@ -132,7 +134,7 @@ func (c *testCluster) node(name string) *Node {
 func (c *testCluster) leader() string {
 	c.t.Helper()
 	var leader string
-	votertest.Eventually(c.t, "a data node leads with a lease", func() bool {
+	testenv.Until(c.t, "a data node leads with a lease", func() bool {
 		for _, name := range []string{"a", "b"} {
 			if n := c.node(name); n != nil && n.LeaseLeft() > 0 {
 				leader = name
@@ -147,7 +149,7 @@ func (c *testCluster) leader() string {
 // lead makes the named data node lead with a lease.
 func (c *testCluster) lead(name string) {
 	c.t.Helper()
-	votertest.Eventually(c.t, name+" leads with a lease", func() bool {
+	testenv.Until(c.t, name+" leads with a lease", func() bool {
 		c.offer(name)
 		return c.node(name).LeaseLeft() > 0
 	})
@@ -171,7 +173,7 @@ func (c *testCluster) offer(to string) {
 func (c *testCluster) propose(cmd record.Command) {
 	c.t.Helper()
 	unknown := false
-	votertest.Eventually(c.t, "commit "+string(cmd.Kind), func() bool {
+	testenv.Until(c.t, "commit "+string(cmd.Kind), func() bool {
 		n := c.node(c.leader())
 		r, _ := n.Record()
 		cmd.Epoch = r.Epoch
@@ -204,7 +206,7 @@ func (c *testCluster) initialize() {
 func (c *testCluster) agree() record.Record {
 	c.t.Helper()
 	var got record.Record
-	votertest.Eventually(c.t, "all voters hold the same log", func() bool {
+	testenv.Until(c.t, "all voters hold the same log", func() bool {
 		leader := c.node(c.leader())
 		r, index := leader.Record()
 		got = *r
@@ -226,7 +228,7 @@ func (c *testCluster) agree() record.Record {
 // agreeUnder waits until all voters agree and the named node leads.
 func (c *testCluster) agreeUnder(name string) (r record.Record) {
 	c.t.Helper()
-	votertest.Eventually(c.t, "all agree while "+name+" leads", func() bool {
+	testenv.Until(c.t, "all agree while "+name+" leads", func() bool {
 		c.lead(name)
 		r = c.agree()
 		return c.node(name).LeaseLeft() > 0

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/election"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
@@ -55,7 +56,7 @@ func watchedCluster(t *testing.T, promise time.Duration, watched bool) (*testClu
 	c.start("w")
 	c.leadChild(a)
 	if watched {
-		votertest.Eventually(t, "the child has a deathwatch", func() bool { return deathwatchOf(t, a.cmd.Process.Pid) != 0 })
+		testenv.Until(t, "the child has a deathwatch", func() bool { return deathwatchOf(t, a.cmd.Process.Pid) != 0 })
 	}
 	votertest.Steadily(t, "until no voter is silent", promise, func() bool { return true })
 	c.leadChild(a)
@@ -70,7 +71,7 @@ func (c *testCluster) restartChild(a *child, watched bool) *child {
 	n := c.nodes["a"]
 	address := n.cfg.Listener.Addr().String()
 	var ln net.Listener
-	votertest.Eventually(t, "the port is free", func() (free bool) {
+	testenv.Until(t, "the port is free", func() (free bool) {
 		var err error
 		ln, err = net.Listen("tcp", address)
 		return err == nil
@@ -79,7 +80,7 @@ func (c *testCluster) restartChild(a *child, watched bool) *child {
 	a = c.startChild("a", watched)
 	c.leadChild(a)
 	if watched {
-		votertest.Eventually(t, "the child has a deathwatch", func() bool { return deathwatchOf(t, a.cmd.Process.Pid) != 0 })
+		testenv.Until(t, "the child has a deathwatch", func() bool { return deathwatchOf(t, a.cmd.Process.Pid) != 0 })
 	}
 	votertest.Steadily(t, "until no voter is silent", n.cfg.Identity.Promise, func() bool { return true })
 	c.leadChild(a)
@@ -110,7 +111,7 @@ func TestKilledLeaderWithADeathwatchIsReplacedAtOnce(t *testing.T) {
 			if !watched {
 				continue
 			}
-			votertest.Eventually(t, "the deathwatch has exited", func() bool { return gone(watch) })
+			testenv.Until(t, "the deathwatch has exited", func() bool { return gone(watch) })
 			if d := time.Since(killed); d > 5*time.Second {
 				t.Errorf("the deathwatch ended %v after the process", d)
 			}
@@ -135,7 +136,7 @@ func TestDeathwatchIgnoresAFrozenLeader(t *testing.T) {
 	frozen := time.Now()
 	a.signal(t, syscall.SIGSTOP)
 	var before time.Duration // b had no lease yet
-	votertest.Eventually(t, "b leads", func() bool {
+	testenv.Until(t, "b leads", func() bool {
 		at := election.BootTime()
 		if c.node("b").LeaseLeft() > 0 {
 			return true
@@ -149,7 +150,7 @@ func TestDeathwatchIgnoresAFrozenLeader(t *testing.T) {
 		t.Error("the deathwatch has spoken")
 	}
 	a.signal(t, syscall.SIGCONT)
-	votertest.Eventually(t, "the child follows b", func() bool { _, ok := c.node("b").Status().Heard["a"]; return ok })
+	testenv.Until(t, "the child follows b", func() bool { _, ok := c.node("b").Status().Heard["a"]; return ok })
 	if looks := a.leasesSince(before); len(looks) > 0 && c.node("b").LeaseLeft() > 0 {
 		t.Errorf("b had no lease yet at %v; the frozen leader had one at %v", before, looks)
 	}
@@ -184,14 +185,14 @@ func TestDeathwatch_ReplacementReportsTheTerm(t *testing.T) {
 	if err := syscall.Kill(first, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	votertest.Eventually(t, "another deathwatch", func() bool {
+	testenv.Until(t, "another deathwatch", func() bool {
 		pid := deathwatchOf(t, a.cmd.Process.Pid)
 		return pid != 0 && pid != first
 	})
 	c.leadChild(a)
 	term := c.node("b").Term()
 	a.signal(t, syscall.SIGKILL)
-	votertest.Eventually(t, "b is told", func() bool {
+	testenv.Until(t, "b is told", func() bool {
 		return c.node("b").voter.DepartedUpTo(c.ids["a"].ServerID) >= term
 	})
 	c.takeover("b", time.Now())

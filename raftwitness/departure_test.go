@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/election"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
@@ -62,7 +63,7 @@ func TestLateDepartureOfARestartedLeaderHasNoEffect(t *testing.T) {
 	c.start("a")
 	// The leader's name isn't enough: w may still follow the first run, in its term.
 	var term uint64
-	votertest.Eventually(t, "both others have answered a's next run", func() bool {
+	testenv.Until(t, "both others have answered a's next run", func() bool {
 		c.lead("a")
 		s := c.node("a").Status()
 		term = s.Term

@@ -15,6 +15,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // electionTest is a real voter whose two peers are scripted. Its transcript has who asks whom for
@@ -107,7 +109,7 @@ func (e *electionTest) line(format string, args ...any) {
 // answered waits until the real voter has asked for all of this.
 func (e *electionTest) answered(requests ...string) {
 	e.t.Helper()
-	votertest.Eventually(e.t, strings.Join(requests, ", "), func() bool {
+	testenv.Until(e.t, strings.Join(requests, ", "), func() bool {
 		e.asked.Lock()
 		defer e.asked.Unlock()
 		return !slices.ContainsFunc(requests, func(r string) bool { return !slices.Contains(e.noted, e.real+" asks "+r) })
@@ -222,7 +224,7 @@ func TestElectionOfADataNode(t *testing.T) {
 		e.departs("b", 5)
 		e.answered("b: vote in term 6", "w: vote in term 6", "b: follow in term 6", "w: follow in term 6")
 		e.line("%s", e.newRequests())
-		votertest.Eventually(e.t, "a has a lease", func() bool { return e.node.LeaseLeft() > 0 })
+		testenv.Until(e.t, "a has a lease", func() bool { return e.node.LeaseLeft() > 0 })
 
 		e.title("a hands its leadership to b, which is elected")
 		if err := e.node.HandOver(e.t.Context(), "b"); err == nil {

@@ -12,6 +12,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // other is the data node that is not name.
@@ -25,7 +27,7 @@ func other(name string) string {
 // takeover waits until the named node has a lease, and returns how long that took.
 func (c *testCluster) takeover(name string, since time.Time) time.Duration {
 	c.t.Helper()
-	votertest.Eventually(c.t, name+" has taken over", func() bool { return c.node(name).LeaseLeft() > 0 })
+	testenv.Until(c.t, name+" has taken over", func() bool { return c.node(name).LeaseLeft() > 0 })
 	return time.Since(since)
 }
 
@@ -54,11 +56,11 @@ func TestBrokenConnectionsDoNotDelayATakeover(t *testing.T) {
 	var took []time.Duration
 	for range 3 {
 		c.lead("b") // b gets connections to w, and keeps them
-		votertest.Eventually(t, "b has heard from w", func() bool { _, ok := c.node("b").Status().Heard["w"]; return ok })
+		testenv.Until(t, "b has heard from w", func() bool { _, ok := c.node("b").Status().Heard["w"]; return ok })
 		c.lead("a")
 		c.stop("w")
 		c.start("w")
-		votertest.Eventually(t, "w follows a", func() bool { return c.node("w").Status().LeaderName == "a" })
+		testenv.Until(t, "w follows a", func() bool { return c.node("w").Status().LeaderName == "a" })
 		votertest.Steadily(t, "a leads until w's silence is over", votertest.Promise*3/2, func() bool {
 			return c.node("a").raft.State().String() == "Leader"
 		})
@@ -85,7 +87,7 @@ func TestWitnessHandsLeadershipToTheRecordsPrimary(t *testing.T) {
 			c.propose(record.Command{Kind: record.Promote, By: want, Node: want, Timeline: r.Timeline})
 		}
 		c.agree()
-		votertest.Eventually(t, want+" leads by the grace of the witness", func() bool { // a busy machine may answer too late
+		testenv.Until(t, want+" leads by the grace of the witness", func() bool { // a busy machine may answer too late
 			leader := c.leader()
 			term := c.node(leader).Status().Term
 			if err := c.node(leader).HandOver(t.Context(), "w"); err != nil {
@@ -146,7 +148,7 @@ func TestWitness_WaitsBrieflyForThePrimary(t *testing.T) {
 func TestStoppedNodeHasNoLease(t *testing.T) {
 	c, leader := startCluster(t, votertest.Promise)
 	n := c.node(leader)
-	votertest.Eventually(t, "a fresh lease", func() bool {
+	testenv.Until(t, "a fresh lease", func() bool {
 		return n.LeaseLeft() > votertest.Promise*election.LeasePerMille/2000
 	})
 	c.stop(leader)

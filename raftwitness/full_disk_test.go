@@ -10,6 +10,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // flakyStore is a store whose disk is full now and then.
@@ -42,7 +44,7 @@ func TestWitnessWithFullDiskDoesNotVote(t *testing.T) {
 	w := c.node("w")
 	disk.full.Store(true)
 	c.lead("b") // in a new term, which w cannot store
-	votertest.Eventually(t, "w waits for its disk", w.stable.Stuck)
+	testenv.Until(t, "w waits for its disk", w.stable.Stuck)
 	c.stop("a")
 	time.Sleep(votertest.Promise)
 	votertest.Steadily(t, "nobody leads without the vote of w", 3*votertest.Promise, func() bool {
@@ -56,7 +58,7 @@ func TestWitnessWithFullDiskDoesNotVote(t *testing.T) {
 	c.lead("a")
 	disk.full.Store(true)
 	c.lead("b")
-	votertest.Eventually(t, "w waits for its disk", w.stable.Stuck)
+	testenv.Until(t, "w waits for its disk", w.stable.Stuck)
 	n := c.nodes["w"]
 	n.cancel()
 	select {

@@ -12,6 +12,7 @@ import (
 
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -53,7 +54,7 @@ func (c *testCluster) goAlone(name string) record.Record {
 // leadsAlone waits until the voter leads, with its barrier.
 func (c *testCluster) leadsAlone(name string) {
 	c.t.Helper()
-	votertest.Eventually(c.t, name+" leads alone", func() bool {
+	testenv.Until(c.t, name+" leads alone", func() bool {
 		s := c.node(name).Status()
 		return s.Leader && s.Barrier
 	})
@@ -77,7 +78,7 @@ func (c *testCluster) reenroll(leader, name string) {
 	}
 	c.join(id)
 	c.start(name)
-	votertest.Eventually(c.t, name+" has a vote", func() bool {
+	testenv.Until(c.t, name+" has a vote", func() bool {
 		return c.node(name).isMember() && c.node(name).raft.AppliedIndex() > 0
 	})
 }
@@ -114,7 +115,7 @@ func TestRestart_ReenrolledVotersElectALeader(t *testing.T) {
 				c.start(name)
 			}
 			leader := c.leader()
-			votertest.Eventually(t, "the leader has the record", func() bool {
+			testenv.Until(t, "the leader has the record", func() bool {
 				r, _ := c.node(leader).Record()
 				return r.Incarnation == want.Incarnation
 			})
@@ -189,7 +190,7 @@ func TestAlone_NotifiesOtherVoters(t *testing.T) {
 	c.introduced()
 	c.agree()
 	c.links.isolate("b", true)
-	votertest.Eventually(t, "b has no leader", func() bool { return c.node("b").Status().LeaderName == "" })
+	testenv.Until(t, "b has no leader", func() bool { return c.node("b").Status().LeaderName == "" })
 	c.goAlone("b")
 	c.start("b")
 	c.leadsAlone("b")
@@ -228,7 +229,7 @@ func TestAlone_OneOfTwoNodesBecomesVoid(t *testing.T) {
 	c.agree()
 	c.stop("w")
 	c.links.setCut("a", "b", true)
-	votertest.Eventually(t, "neither has a leader", func() bool {
+	testenv.Until(t, "neither has a leader", func() bool {
 		return c.node("a").Status().LeaderName == "" && c.node("b").Status().LeaderName == ""
 	})
 	ra, rb := c.goAlone("a"), c.goAlone("b")
@@ -302,7 +303,7 @@ func TestAlone_NewVoterIgnoresNoticeForItsPredecessor(t *testing.T) {
 // its own disk only.
 func (c *testCluster) proposeIsolated(cmd record.Command) {
 	c.t.Helper()
-	votertest.Eventually(c.t, "a's proposal is cut off", func() bool {
+	testenv.Until(c.t, "a's proposal is cut off", func() bool {
 		c.lead("a")
 		c.links.isolate("a", true)
 		ctx, cancel := context.WithTimeout(c.t.Context(), votertest.Promise)
@@ -337,7 +338,7 @@ func TestCommittedRecord_OmitsUncommittedEntries(t *testing.T) {
 		}
 	}
 	server := c.ids["a"].ServerID
-	votertest.Eventually(t, "a has written how far the others are", func() bool {
+	testenv.Until(t, "a has written how far the others are", func() bool {
 		var written struct {
 			Server string
 			Others map[string]struct{ Index uint64 }

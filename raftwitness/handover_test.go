@@ -14,6 +14,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 func TestHandOver_ForfeitsLeaseBeforeTheOffer(t *testing.T) {
@@ -37,7 +39,7 @@ func TestHandOver_ForfeitsLeaseBeforeTheOffer(t *testing.T) {
 		wg.Go(func() { s.AnswerVotes(ctx, grant, seen) })
 	}
 	a := c.node("a")
-	votertest.Eventually(t, "a has a lease", func() bool { return a.LeaseLeft() > 0 })
+	testenv.Until(t, "a has a lease", func() bool { return a.LeaseLeft() > 0 })
 	term := a.Status().Term
 
 	// b accepts the offer but doesn't campaign, so a remains the leader, and both others answer it.
@@ -67,7 +69,7 @@ func TestFailedHandOverDoesNotRestoreTheLease(t *testing.T) {
 	if err := a.HandOver(t.Context(), "b"); err == nil {
 		t.Fatal("handed over to a node that is cut off")
 	}
-	votertest.Eventually(t, "the offer is made in vain", func() bool {
+	testenv.Until(t, "the offer is made in vain", func() bool {
 		s := a.Status()
 		return s.Forfeited || s.Term != term
 	})

@@ -13,6 +13,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // The data nodes answer, and never take the leadership, perhaps for days. The witness's log is on an
@@ -40,7 +42,7 @@ func TestWitness_RateLimitsFailedTransferLogs(t *testing.T) {
 		})
 	}
 	c.start("w")
-	votertest.Eventually(t, "the witness has offered its leadership again and again", func() bool {
+	testenv.Until(t, "the witness has offered its leadership again and again", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return offers >= 4

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 )
@@ -44,7 +45,7 @@ func TestAskWitnessAboutPeer_ReportsTheMachine(t *testing.T) {
 	}
 	says := func(when string, want transport.Sighting) {
 		t.Helper()
-		votertest.Eventually(t, when+": "+string(want), func() bool { return c.node("a").AskWitnessAboutPeer() == want })
+		testenv.Until(t, when+": "+string(want), func() bool { return c.node("a").AskWitnessAboutPeer() == want })
 	}
 	says("all run", transport.Heard)
 	c.stop("b")

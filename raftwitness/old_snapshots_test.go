@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 func TestFSM_RecordNeverRegresses(t *testing.T) {
@@ -169,7 +171,7 @@ func TestVoterWhoseFirstAnswersAreLostFollows(t *testing.T) {
 	logs := &slowFirst{}
 	c.nodes["w"].cfg.logs = func(s raft.LogStore) raft.LogStore { logs.LogStore = s; return logs }
 	c.reenroll("b", "w")
-	votertest.Eventually(t, "the leader counts on w", func() bool {
+	testenv.Until(t, "the leader counts on w", func() bool {
 		behind, ok := c.node(c.leader()).Status().Followed["w"]
 		return ok && behind < time.Second
 	})
@@ -180,7 +182,7 @@ func TestVoterWhoseFirstAnswersAreLostFollows(t *testing.T) {
 	c.agree()
 	c.introduced()
 	c.stop("b")
-	votertest.Eventually(t, "a leads", func() bool { return c.node("a").LeaseLeft() > 0 })
+	testenv.Until(t, "a leads", func() bool { return c.node("a").LeaseLeft() > 0 })
 }
 
 // slowFirst stores the first entries so slowly that the leader stops waiting for the answer.
@@ -211,7 +213,7 @@ func TestLeaderWhoseLogHangsIsReplaced(t *testing.T) {
 	c.lead("a")
 	logs.hangs.Store(true)
 	go c.node("a").Propose(t.Context(), record.Command{Kind: record.Pause, By: "a", Epoch: 1})
-	votertest.Eventually(t, "b leads", func() bool { return c.node("b").LeaseLeft() > 0 })
+	testenv.Until(t, "b leads", func() bool { return c.node("b").LeaseLeft() > 0 })
 	close(hang)
 	c.agree()
 }

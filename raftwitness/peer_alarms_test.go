@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
 )
 
@@ -21,7 +22,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 	answers := func(when string, want ...string) {
 		t.Helper()
 		var got []string
-		votertest.Eventually(t, fmt.Sprintf("%s: %q", when, want), func() bool {
+		testenv.Until(t, fmt.Sprintf("%s: %q", when, want), func() bool {
 			got = nil
 			for _, a := range c.node("w").AskAlarms() {
 				got = append(got, fmt.Sprintf("%s %s %v %s", a.Name, a.Role, a.Answered, a.Answer))

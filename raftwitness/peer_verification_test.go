@@ -16,6 +16,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"kineshim/internal/testenv"
 )
 
 // copyOf copies the voter's Raft log, and the key beside it, like an image of its disk. The voter
@@ -23,7 +25,7 @@ import (
 func (c *testCluster) copyOf(name string) string {
 	c.t.Helper()
 	var all string
-	votertest.Eventually(c.t, "a copy of "+name, func() bool {
+	testenv.Until(c.t, "a copy of "+name, func() bool {
 		all = c.t.TempDir()
 		err := os.CopyFS(all, os.DirFS(filepath.Dir(c.nodes[name].cfg.Dir)))
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file may have been renamed
@@ -50,7 +52,7 @@ func (c *testCluster) putBack(name, from string) {
 // introduced waits until the running voters know each other's current runs.
 func (c *testCluster) introduced() {
 	c.t.Helper()
-	votertest.Eventually(c.t, "all voters know one another", func() bool {
+	testenv.Until(c.t, "all voters know one another", func() bool {
 		for _, x := range votertest.Names {
 			for _, y := range votertest.Names {
 				n, m := c.node(x), c.node(y)
@@ -69,7 +71,7 @@ func (c *testCluster) introduced() {
 // becomesVoid waits until the voter is void, and checks why.
 func (c *testCluster) becomesVoid(name string, want incarnation.Breach) {
 	c.t.Helper()
-	votertest.Eventually(c.t, name+" is void", func() bool { return c.node(name).Void() != nil })
+	testenv.Until(c.t, name+" is void", func() bool { return c.node(name).Void() != nil })
 	if v := c.node(name).Void(); v.Breach != string(want) || v.By == "" || v.Why == "" {
 		c.t.Fatalf("%s is void in another way than %s: %+v", name, want, v)
 	}
@@ -81,7 +83,7 @@ func (c *testCluster) undisturbed(void string) {
 	c.t.Helper()
 	term, server := c.node(void).Term(), c.nodes[void].cfg.Identity.ServerID
 	if void != "copy" {
-		votertest.Eventually(c.t, "the connections of "+void+" are closed", func() bool {
+		testenv.Until(c.t, "the connections of "+void+" are closed", func() bool {
 			for name, n := range c.nodes {
 				if name != void && n.Node != nil && isOpen(n.Node, server) {
 					return false
@@ -116,7 +118,7 @@ func calls(n *Node, server string) bool {
 // heldBy waits until the leader knows that the named voter has the whole log.
 func (c *testCluster) heldBy(name string) {
 	c.t.Helper()
-	votertest.Eventually(c.t, "the leader knows what "+name+" has stored", func() bool {
+	testenv.Until(c.t, "the leader knows what "+name+" has stored", func() bool {
 		leader := c.node(c.leader())
 		return leader.registry.Of(c.ids[name].ServerID).Index == leader.raft.LastIndex()
 	})
@@ -313,7 +315,7 @@ func TestOriginalAndCopyDoNotBothVote(t *testing.T) {
 	c.agree()
 	a, w := c.node("a"), c.node("w").claim()
 	server := c.ids["w"].ServerID
-	votertest.Eventually(t, "a has a connection to the witness", func() bool { return calls(a, server) })
+	testenv.Until(t, "a has a connection to the witness", func() bool { return calls(a, server) })
 	copied := transport.Call{
 		From: server, To: c.ids["a"].ServerID, Promise: votertest.Promise, Claim: w, Message: transport.Connect{},
 	}
@@ -326,10 +328,10 @@ func TestOriginalAndCopyDoNotBothVote(t *testing.T) {
 		t.Error("connections with the run before are still open")
 	}
 	c.links.setCut("a", "w", false)
-	votertest.Eventually(t, "a refuses the witness that was copied", func() bool {
+	testenv.Until(t, "a refuses the witness that was copied", func() bool {
 		return strings.Contains(a.Status().Apart["w"], "restored")
 	})
-	votertest.Eventually(t, "the witness doesn't answer a any more", func() bool {
+	testenv.Until(t, "the witness doesn't answer a any more", func() bool {
 		age, ok := a.Status().Heard["w"]
 		return !ok || age > votertest.Promise
 	})

@@ -3,6 +3,7 @@ package raftwitness
 import (
 	"testing"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
 )
 
@@ -23,7 +24,7 @@ func TestDial_TriesNextAddressAfterWrongVoter(t *testing.T) {
 	for _, name := range votertest.Names {
 		c.start(name)
 	}
-	votertest.Eventually(t, "the witness follows", func() bool {
+	testenv.Until(t, "the witness follows", func() bool {
 		_, follows := c.node(c.leader()).Status().Followed["w"]
 		return follows
 	})
@@ -40,7 +41,7 @@ func TestVoterWithoutARecordTriesAllAddresses(t *testing.T) {
 	for _, name := range votertest.Names {
 		c.start(name)
 	}
-	votertest.Eventually(t, "all follow", func() bool {
+	testenv.Until(t, "all follow", func() bool {
 		s := c.node(c.leader()).Status()
 		return len(s.Followed) == len(votertest.Names)-1
 	})

@@ -15,6 +15,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kineshim/internal/testenv"
 )
 
 // startWithChild is a cluster of which one voter is a child process.
@@ -33,7 +35,7 @@ func startWithChild(t *testing.T, promise time.Duration, name string) (*testClus
 // leadChild makes the child a lead with a lease.
 func (c *testCluster) leadChild(ch *child) {
 	c.t.Helper()
-	votertest.Eventually(c.t, "the child leads with a lease", func() bool {
+	testenv.Until(c.t, "the child leads with a lease", func() bool {
 		if len(ch.leasesSince(election.BootTime()-20*time.Millisecond)) > 0 {
 			return true
 		}
@@ -50,7 +52,7 @@ func TestFrozenLeaderHasNoLeaseOnceAnotherLeads(t *testing.T) {
 		frozen := election.BootTime()
 		a.signal(t, syscall.SIGSTOP)
 		var before time.Duration
-		votertest.Eventually(t, "b leads", func() bool {
+		testenv.Until(t, "b leads", func() bool {
 			at := election.BootTime()
 			if b.LeaseLeft() > 0 {
 				return true
@@ -64,7 +66,7 @@ func TestFrozenLeaderHasNoLeaseOnceAnotherLeads(t *testing.T) {
 		t.Logf("b led %v after the leader was frozen", before-frozen)
 		a.signal(t, syscall.SIGCONT)
 		// It must learn who leads before it is asked again. Whatever it printed until then counts.
-		votertest.Eventually(t, "the child answers b", func() bool {
+		testenv.Until(t, "the child answers b", func() bool {
 			age, ok := b.Status().Heard["a"]
 			return ok && age < votertest.Promise || b.LeaseLeft() == 0
 		})
@@ -123,7 +125,7 @@ func written(t *testing.T, pid int) string {
 // registry has stored its updates.
 func settled(t *testing.T, dir string) (files string) {
 	t.Helper()
-	votertest.Eventually(t, "files that stay as they are", func() bool {
+	testenv.Until(t, "files that stay as they are", func() bool {
 		files = listing(t, dir)
 		time.Sleep(3 * registry.WriteDelay)
 		return files == listing(t, dir)
@@ -139,7 +141,7 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 	dir, pid := c.nodes["w"].cfg.Dir, w.cmd.Process.Pid
 	for range 3 {
 		c.leader()
-		votertest.Eventually(t, "w hears the leader and has everything", func() bool {
+		testenv.Until(t, "w hears the leader and has everything", func() bool {
 			n := c.node(c.leader())
 			s := n.Status()
 			return s.Heard["w"] > 0 && s.CommitIndex == n.raft.LastIndex()

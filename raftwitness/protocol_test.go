@@ -27,6 +27,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kineshim/internal/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata; read the difference before you commit it")
@@ -201,7 +203,7 @@ func (p *protocolTest) hear(name, hello string) string {
 func (p *protocolTest) told(from, to, kind string) {
 	p.t.Helper()
 	key, hello := fmt.Sprintf("%s → %s  %s", from, to, kind), ""
-	votertest.Eventually(p.t, key, func() bool {
+	testenv.Until(p.t, key, func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		hello = p.heard[key]

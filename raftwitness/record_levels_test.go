@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
@@ -48,7 +49,7 @@ func (c *testCluster) raise() error {
 // raised waits until the level is raised, for which the leader must hear from all voters.
 func (c *testCluster) raised() {
 	c.t.Helper()
-	votertest.Eventually(c.t, "the level is raised", func() bool {
+	testenv.Until(c.t, "the level is raised", func() bool {
 		err := c.raise()
 		r, _ := c.node(c.leader()).Record()
 		return err == nil || r.Level() == 2
@@ -64,7 +65,7 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 	}
 	c.initialize()
 	for _, name := range []string{"w", "b", "a"} {
-		votertest.Eventually(t, name+" is older than the level", func() bool {
+		testenv.Until(t, name+" is older than the level", func() bool {
 			err := c.raise()
 			return errors.Is(err, record.ErrNotAllowed) && strings.Contains(err.Error(), "runs an older version")
 		})
@@ -75,11 +76,11 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 		c.agree()
 	}
 	c.stop("w")
-	votertest.Eventually(t, "w is missed", func() bool {
+	testenv.Until(t, "w is missed", func() bool {
 		age, ok := c.node(c.leader()).Status().Followed["w"]
 		return !ok || age > raiseFresh // in a new term, it has never followed
 	})
-	votertest.Eventually(t, "a voter that is down might be older", func() bool {
+	testenv.Until(t, "a voter that is down might be older", func() bool {
 		err := c.raise()
 		return errors.Is(err, record.ErrNotAllowed) && strings.Contains(err.Error(), "w does not answer")
 	})
@@ -89,7 +90,7 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 		t.Errorf("level %d", r.Level())
 	}
 	for _, name := range votertest.Names {
-		votertest.Eventually(t, name+" knows what all run", func() bool {
+		testenv.Until(t, name+" knows what all run", func() bool {
 			p := c.node(name).Status().Programs
 			return len(p) == 3 && p["a"].Level == record.NewestLevel && p["b"] == p["a"] && p["w"] == p["a"] &&
 				p["w"].Version != ""
@@ -100,7 +101,7 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 // isTooOld waits until the others refuse the voter because of its version.
 func (c *testCluster) isTooOld(name string) {
 	c.t.Helper()
-	votertest.Eventually(c.t, name+" is refused", func() bool {
+	testenv.Until(c.t, name+" is refused", func() bool {
 		return strings.Contains(c.node(c.leader()).Status().Apart[name], "an older version, which doesn't understand level 2")
 	})
 }
@@ -131,7 +132,7 @@ func TestOutdatedVoterReturnsAfterItsUpgrade(t *testing.T) {
 				t.Errorf("%+v", r)
 			}
 			c.sameRecord()
-			votertest.Eventually(t, "nobody is apart", func() bool { return len(c.node(c.leader()).Status().Apart) == 0 })
+			testenv.Until(t, "nobody is apart", func() bool { return len(c.node(c.leader()).Status().Apart) == 0 })
 		})
 	}
 }
@@ -157,7 +158,7 @@ func TestOutdatedVoterNeverSeesTheRaise(t *testing.T) {
 	c.agree()
 	c.version("w", firstVersion)
 	c.agree()
-	votertest.Eventually(t, "a leads, and w follows", func() bool {
+	testenv.Until(t, "a leads, and w follows", func() bool {
 		c.lead("a")
 		_, ok := c.node("a").Status().Followed["w"]
 		return ok
@@ -169,7 +170,7 @@ func TestOutdatedVoterNeverSeesTheRaise(t *testing.T) {
 		t.Fatal(err)
 	}
 	var before uint64
-	votertest.Eventually(t, "the raise is committed, while a leads", func() bool {
+	testenv.Until(t, "the raise is committed, while a leads", func() bool {
 		c.lead("a")
 		c.agree()
 		before = c.node("w").raft.LastIndex()
@@ -200,7 +201,7 @@ func TestLostRaiseHasNoEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost := a.raft.Apply(b, votertest.Patience)
-	votertest.Eventually(t, "a requires level 2", func() bool { return a.group.RequiredLevel() == 2 })
+	testenv.Until(t, "a requires level 2", func() bool { return a.group.RequiredLevel() == 2 })
 	c.takeover("b", time.Now())
 	c.manyCommands(1)
 	c.links.isolate("a", false)

@@ -15,6 +15,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kineshim/internal/testenv"
 )
 
 func TestRecordSurvivesARestartOfAllVoters(t *testing.T) {
@@ -94,7 +96,7 @@ func TestRestartedWitnessIsSilentForOnePromise(t *testing.T) {
 	c.lead("a")
 	c.agree()
 	c.links.setCut("a", "b", true)
-	votertest.Eventually(t, "b campaigns in vain", func() bool { return c.node("b").raft.State().String() == "Candidate" })
+	testenv.Until(t, "b campaigns in vain", func() bool { return c.node("b").raft.State().String() == "Candidate" })
 	stop := c.watchLeases()
 	c.stop("w")
 	c.links.setCut("a", "w", true)

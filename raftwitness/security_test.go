@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/pki"
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -110,13 +111,13 @@ func TestAnyDataNodeRenewsACertificate(t *testing.T) {
 	c.start("w") // b is down
 	c.initialize()
 	before := w.Validity().NotAfter
-	votertest.Eventually(t, "the witness's certificate is renewed", func() bool {
+	testenv.Until(t, "the witness's certificate is renewed", func() bool {
 		return w.Validity().NotAfter.After(before)
 	})
 	if id := <-certified; id != c.ids["w"].Subject() {
 		t.Errorf("certified %v", id)
 	}
-	votertest.Eventually(t, "the others know when it ends", func() bool {
+	testenv.Until(t, "the others know when it ends", func() bool {
 		return c.node("a").Certificates()["w"] == w.Validity()
 	})
 
@@ -270,13 +271,13 @@ func TestCARenewal_ClosesOldConnections(t *testing.T) {
 		c.node(name).CheckCertificates()
 	}
 	for _, name := range []string{"a", "b"} {
-		votertest.Eventually(t, name+" knows everybody's new certificate", func() bool { return c.node(name).Behind() == "" })
+		testenv.Until(t, name+" knows everybody's new certificate", func() bool { return c.node(name).Behind() == "" })
 		if err := credentials(name).TrustNewestOnly(); err != nil {
 			t.Fatal(err)
 		}
 		c.node(name).CheckCertificates()
 	}
-	votertest.Eventually(t, "all connections from before are closed", func() bool {
+	testenv.Until(t, "all connections from before are closed", func() bool {
 		for conn := range all.open() {
 			if _, ok := before[conn]; ok {
 				return false
@@ -311,7 +312,7 @@ func TestCARenewal_NotBlockedByLateCallWithOldCertificate(t *testing.T) {
 		shown := c.node(follower).group.Certificate(c.ids["w"].ServerID)
 		return shown != nil && c.nodes[follower].cfg.Credentials.IsNewest(shown)
 	}
-	votertest.Eventually(t, "the follower knows the witness's new certificate", knowsNew)
+	testenv.Until(t, "the follower knows the witness's new certificate", knowsNew)
 
 	before := votertest.Enrolled(t, old, c.ids["w"], time.Hour)
 	to := votertest.Peer(t, c.ids["w"], follower)
@@ -327,6 +328,6 @@ func TestCARenewal_NotBlockedByLateCallWithOldCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		votertest.Eventually(t, "the follower knows it after the late call", knowsNew)
+		testenv.Until(t, "the follower knows it after the late call", knowsNew)
 	}
 }

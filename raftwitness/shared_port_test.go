@@ -10,6 +10,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // greetingOfOne is how many connections without a hello the port accepts from one address.
@@ -51,7 +53,7 @@ func TestSilentConnectionsDoNotDisturb(t *testing.T) {
 	if now := c.node(leader).Status().Term; now != term {
 		t.Logf("term %d became %d: a busy machine", term, now)
 	}
-	votertest.Eventually(t, "all are closed", func() bool {
+	testenv.Until(t, "all are closed", func() bool {
 		for _, name := range votertest.Names {
 			if greeting(c.nodes[name].cfg.Listener) > 0 {
 				return false
@@ -93,7 +95,7 @@ func TestTwoClustersShareTheirPorts(t *testing.T) {
 	}
 	one.stop("a")
 	one.start("a") // its new connections must find w
-	votertest.Eventually(t, "a is heard by w, or hears it", func() bool {
+	testenv.Until(t, "a is heard by w, or hears it", func() bool {
 		s, leader := one.node("a").Status(), one.node("w").Status().LeaderName
 		_, heard := s.Heard["w"]
 		return heard || s.LeaderName == "b" && leader == "b"

@@ -12,13 +12,15 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // raiseTo raises the level of the record step by step.
 func (c *testCluster) raiseTo(level uint32) {
 	c.t.Helper()
 	for next := uint32(2); next <= level; next++ {
-		votertest.Eventually(c.t, "the level is raised", func() bool {
+		testenv.Until(c.t, "the level is raised", func() bool {
 			n := c.node(c.leader())
 			r, _ := n.Record()
 			return r.Level() >= next || n.Propose(votertest.Timeout(c.t, votertest.Patience),
@@ -162,7 +164,7 @@ func TestWitness_ForwardsSignedEntries(t *testing.T) {
 			}
 			c.stop("a")
 			c.links.isolate("b", false)
-			votertest.Eventually(t, "b knows that it isn't in sync", func() bool {
+			testenv.Until(t, "b knows that it isn't in sync", func() bool {
 				r, _ := c.node("b").Record()
 				return r.Solo()
 			})

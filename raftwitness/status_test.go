@@ -15,13 +15,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 func TestStatusOfLeaderAndFollowers(t *testing.T) {
 	c, _ := startCluster(t, votertest.Promise)
 	c.initialize()
 	c.lead("a")
-	votertest.Eventually(t, "all agree on who leads", func() bool {
+	testenv.Until(t, "all agree on who leads", func() bool {
 		for _, name := range votertest.Names {
 			s := c.node(name).Status()
 			if s.LeaderName != "a" || s.Leader != (name == "a") || s.Term != c.node("a").Status().Term {

@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -36,7 +37,7 @@ func startSecured(t *testing.T) (*testCluster, *pki.Authority) {
 func (c *testCluster) stated(names ...string) {
 	c.t.Helper()
 	for _, name := range names {
-		votertest.Eventually(c.t, "the witness has the statement of "+name, func() bool {
+		testenv.Until(c.t, "the witness has the statement of "+name, func() bool {
 			s := c.node("w").registry.StatementOf(c.ids[name].ServerID)
 			now := c.node(name).claim().Statement
 			return s != nil && s.Nonce == now.Nonce && s.Index == now.Index
@@ -105,7 +106,7 @@ func TestStolenWitnessKeyCanNotVoidADataNode(t *testing.T) {
 		if _, err := g.Send(conn, to.ServerID, thief.own, transport.GiveUp{Why: "given up"}); err != nil {
 			t.Fatal(err)
 		}
-		votertest.Eventually(t, name+" has heard all accusations", func() bool {
+		testenv.Until(t, name+" has heard all accusations", func() bool {
 			_, _ = c.node(name).send(votertest.Peer(t, c.ids[name], "w").Member, transport.Introduce{})
 			return thief.allSaid(c.ids[name].ServerID) || c.node(name).Void() != nil
 		})

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
 )
 
@@ -23,7 +24,7 @@ func TestSurvivor_ReplacedNodeDetectsServingCluster(t *testing.T) {
 	survives := func(when, server, doubt string) {
 		t.Helper()
 		// On a busy machine, some answers take longer than an operator should wait.
-		votertest.Eventually(t, when, func() bool {
+		testenv.Until(t, when, func() bool {
 			s, err := c.node("a").Survivor()
 			return s == server && (err == nil) == (doubt == "") && (err == nil || strings.Contains(err.Error(), doubt))
 		})
@@ -39,7 +40,7 @@ func TestSurvivor_ReplacedNodeDetectsServingCluster(t *testing.T) {
 		c.start(name)
 	}
 	survives("replaced", "", c.ids["b"].ServerID+" answers at "+votertest.Peer(t, c.ids["a"], "b").Raft)
-	votertest.Eventually(t, "the status has the likely reason", func() bool {
+	testenv.Until(t, "the status has the likely reason", func() bool {
 		return strings.Contains(c.node("a").Status().Apart["b"], "this node has probably been replaced")
 	})
 	c.stop("b")

@@ -17,6 +17,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // replaceInRecord gives the member a new server ID in the record, and returns its new identity. The
@@ -58,7 +60,7 @@ func (c *testCluster) join(id member.Identity) {
 func (c *testCluster) counts(ids ...string) {
 	c.t.Helper()
 	slices.Sort(ids)
-	votertest.Eventually(c.t, "Raft counts "+strings.Join(ids, ", "), func() bool {
+	testenv.Until(c.t, "Raft counts "+strings.Join(ids, ", "), func() bool {
 		f := c.node(c.leader()).raft.GetConfiguration()
 		var got []string
 		for _, s := range f.Configuration().Servers {
@@ -158,7 +160,7 @@ func TestEnrollment_FromBeforeCARenewalIsExplained(t *testing.T) {
 	c.nodes["b"].cfg.Credentials = votertest.Enrolled(t, old, id, time.Hour)
 	c.start("b")
 	const remedy = "shimctl node replace b"
-	votertest.Eventually(t, "the new member tells what to do", func() bool {
+	testenv.Until(t, "the new member tells what to do", func() bool {
 		why := c.node("b").Status().Apart["a"]
 		return strings.Contains(why, "renewed its certificates since") && strings.Contains(why, remedy)
 	})
@@ -266,7 +268,7 @@ func TestReplacedVoterIsRefusedFromTheStart(t *testing.T) {
 	old := c.ids["w"].ServerID
 	c.replaceInRecord("w")
 	for _, name := range []string{"a", "b"} {
-		votertest.Eventually(t, name+" knows of it", func() bool { return c.node(name).replaced(old) })
+		testenv.Until(t, name+" knows of it", func() bool { return c.node(name).replaced(old) })
 		crashed := c.copyOf(name)
 		defer func() {
 			c.stop("a")

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -104,7 +105,7 @@ func TestInterrupt_RenewalContinuesInBackground(t *testing.T) {
 	var out, errs syncBuffer
 	done := make(chan int)
 	go func() { done <- run(ctx, []string{"--socket", socket, "certificates", "renew"}, nil, &out, &errs) }()
-	waitFor(t, "it waits for b", func() bool { return strings.Contains(out.String(), "b is unreachable") })
+	testenv.Until(t, "it waits for b", func() bool { return strings.Contains(out.String(), "b is unreachable") })
 	cancel()
 	if code := <-done; code != exitFailed || !strings.Contains(errs.String(), "interrupted; the renewal continues") {
 		t.Errorf("exit %d, %s", code, errs.String())

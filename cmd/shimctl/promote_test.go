@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -144,7 +145,8 @@ func TestForcePromote_OnTerminal(t *testing.T) {
 				done <- run(t.Context(), withSockets([]string{serve(t, c)}, []string{"promote", "b", "--force"}),
 					term.tty, term.tty, &errs)
 			}()
-			waitFor(t, "the question", func() bool { return strings.Contains(term.shown(), "To continue, type: promote b") })
+			testenv.Until(t, "the question",
+				func() bool { return strings.Contains(term.shown(), "To continue, type: promote b") })
 			term.enter(t, answer)
 			select {
 			case got := <-done:
@@ -168,7 +170,7 @@ func TestForcePromote_InterruptAtPromptChangesNothing(t *testing.T) {
 	go func() {
 		done <- run(ctx, withSockets([]string{path}, []string{"promote", "b", "--force"}), term.tty, term.tty, &errs)
 	}()
-	waitFor(t, "the question", func() bool { return strings.Contains(term.shown(), "To continue") })
+	testenv.Until(t, "the question", func() bool { return strings.Contains(term.shown(), "To continue") })
 	cancel()
 	if code := <-done; code != exitFailed || !strings.Contains(errs.String(), "nothing has changed") ||
 		len(c.promotions()) != 0 {

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kineshim/internal/fsutil"
+	"kineshim/internal/testenv"
 	"kineshim/kineshim/snapshot"
 	"kineshim/proto"
 )
@@ -228,7 +229,7 @@ func TestSave_ShowsProgressOnTerminal(t *testing.T) {
 	if code != exitFine {
 		t.Fatalf("exit code %d: %s", code, term.shown())
 	}
-	waitFor(t, "progress", func() bool { return strings.Contains(term.shown(), "saving: 4.8 MiB, ") })
+	testenv.Until(t, "progress", func() bool { return strings.Contains(term.shown(), "saving: 4.8 MiB, ") })
 }
 
 func TestSnapshotStatus_NeedsNoNode(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -125,7 +126,7 @@ func TestWatch_PlainWithoutTerminal(t *testing.T) {
 	}})
 	var out syncBuffer
 	stop := watching(t, &out, []string{s}, "--watch=100ms")
-	waitFor(t, "two statuses shown", func() bool { return strings.Count(out.String(), "NODE  ROLE") >= 3 })
+	testenv.Until(t, "two statuses shown", func() bool { return strings.Count(out.String(), "NODE  ROLE") >= 3 })
 	if code := stop(); code != exitNotArmed {
 		t.Errorf("exit code %d, want the last status's, %d", code, exitNotArmed)
 	}
@@ -142,7 +143,7 @@ func TestWatch_JSONLines(t *testing.T) {
 	s := serve(t, &control{status: always(paired())})
 	var out syncBuffer
 	stop := watching(t, &out, []string{s}, "--watch=100ms", "-o", "json")
-	waitFor(t, "three lines", func() bool { return strings.Count(out.String(), "\n") >= 3 })
+	testenv.Until(t, "three lines", func() bool { return strings.Count(out.String(), "\n") >= 3 })
 	stop()
 	lines := bufio.NewScanner(strings.NewReader(out.String()))
 	for lines.Scan() {
@@ -169,9 +170,9 @@ func TestWatch_SurvivesNodeFailure(t *testing.T) {
 	}})
 	var out syncBuffer
 	stop := watching(t, &out, []string{first, second}, "--watch=100ms")
-	waitFor(t, "a's view", func() bool { return strings.Contains(out.String(), "seen by a") })
+	testenv.Until(t, "a's view", func() bool { return strings.Contains(out.String(), "seen by a") })
 	dead.Store(true)
-	waitFor(t, "b's view", func() bool { return strings.Contains(out.String(), "seen by b") })
+	testenv.Until(t, "b's view", func() bool { return strings.Contains(out.String(), "seen by b") })
 	if code := stop(); code != exitNotServing {
 		t.Errorf("exit code %d, want %d", code, exitNotServing)
 	}
@@ -180,7 +181,8 @@ func TestWatch_SurvivesNodeFailure(t *testing.T) {
 func TestWatch_ReportsUnreachableNodes(t *testing.T) {
 	var out syncBuffer
 	stop := watching(t, &out, []string{deadSocket(t)}, "--watch=100ms")
-	waitFor(t, "the error twice", func() bool { return strings.Count(out.String(), "no node is reachable\n  /tmp/") >= 2 })
+	testenv.Until(t, "the error twice",
+		func() bool { return strings.Count(out.String(), "no node is reachable\n  /tmp/") >= 2 })
 	if code := stop(); code != exitFailed {
 		t.Errorf("exit code %d, want %d", code, exitFailed)
 	}
@@ -190,7 +192,7 @@ func TestWatch_RedrawsOnTerminal(t *testing.T) {
 	s := serve(t, &control{status: always(paired())})
 	term := openTerminal(t)
 	stop := watching(t, term.tty, []string{s}, "--watch=100ms")
-	waitFor(t, "drawn twice", func() bool { return strings.Count(term.shown(), "\x1b[J") >= 2 })
+	testenv.Until(t, "drawn twice", func() bool { return strings.Count(term.shown(), "\x1b[J") >= 2 })
 	stop()
 	text := term.shown()
 	if strings.Count(text, "\x1b[2J") != 1 || !strings.Contains(text, "\x1b[H") ||

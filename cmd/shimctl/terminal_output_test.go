@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -104,7 +105,7 @@ func TestWatch_EscapesControlSequences(t *testing.T) {
 			defer close(done)
 			run(ctx, withSockets(sockets, strings.Fields(command)), strings.NewReader(""), term.tty, term.tty)
 		}()
-		waitFor(t, command, func() bool { return strings.Contains(term.shown(), plain) })
+		testenv.Until(t, command, func() bool { return strings.Contains(term.shown(), plain) })
 		cancel()
 		<-done
 		if shown := term.shown(); !strings.Contains(shown, "\x1b[K") || strings.ContainsAny(shown, "\u009b\x7f\u202e") {

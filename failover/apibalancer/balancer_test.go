@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 // apiServer answers /readyz with a status code and /name with its name, over TLS as a real one
@@ -78,15 +80,6 @@ func start(t *testing.T, cfg Config) (b *Balancer, at string) {
 	return b, ln.Addr().String()
 }
 
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within 30 s", what)
-		}
-	}
-}
-
 // who returns the name of the server that gets a new connection.
 func who(t *testing.T, s *apiServer, at string) string {
 	t.Helper()
@@ -109,7 +102,7 @@ func TestBalancer_SharesConnectionsAmongReadyServers(t *testing.T) {
 	x, y := newAPIServer(t, "x"), newAPIServer(t, "y")
 	b, at := start(t, Config{Servers: []string{x.addr(), y.addr()}})
 	// Before that, one of them may be preferred.
-	eventually(t, "both are known to be local", func() bool { return b.servers[0].local() && b.servers[1].local() })
+	testenv.Until(t, "both are known to be local", func() bool { return b.servers[0].local() && b.servers[1].local() })
 	for range 10 {
 		who(t, x, at)
 	}
@@ -117,14 +110,14 @@ func TestBalancer_SharesConnectionsAmongReadyServers(t *testing.T) {
 		t.Errorf("%d and %d", x.hits.Load(), y.hits.Load())
 	}
 	x.code.Store(http.StatusInternalServerError)
-	eventually(t, "x is bad", func() bool { return !b.servers[0].good() })
+	testenv.Until(t, "x is bad", func() bool { return !b.servers[0].good() })
 	for range 6 {
 		if got := who(t, x, at); got != "y" {
 			t.Errorf("answered by %s", got)
 		}
 	}
 	x.code.Store(http.StatusUnauthorized) // k3s requires authentication
-	eventually(t, "x is good", func() bool { return b.servers[0].good() })
+	testenv.Until(t, "x is good", func() bool { return b.servers[0].good() })
 }
 
 func TestBalancer_Order(t *testing.T) {
@@ -163,12 +156,7 @@ func TestIsLocal(t *testing.T) {
 
 func TestBalancer_SkipsUnreachableServer(t *testing.T) {
 	y := newAPIServer(t, "y")
-	dead, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone := dead.Addr().String()
-	dead.Close()
+	gone := testenv.Address(t)
 	_, at := start(t, Config{Servers: []string{gone, y.addr()}})
 	for range 6 {
 		if got := who(t, y, at); got != "y" {
@@ -181,7 +169,7 @@ func TestBalancer_TriesBadServersLast(t *testing.T) {
 	x := newAPIServer(t, "x")
 	x.code.Store(http.StatusInternalServerError)
 	b, at := start(t, Config{Servers: []string{x.addr()}})
-	eventually(t, "x is bad", func() bool { return !b.servers[0].good() })
+	testenv.Until(t, "x is bad", func() bool { return !b.servers[0].good() })
 	if got := who(t, x, at); got != "x" {
 		t.Errorf("answered by %s", got)
 	}
@@ -310,7 +298,7 @@ func TestBalancer_LimitsConnections(t *testing.T) {
 		t.Errorf("a connection over the limit is served: %q", line)
 	}
 	open[0].Close()
-	eventually(t, "its place is free", func() bool { open, _ := b.limiter.Count(); return open == 1 })
+	testenv.Until(t, "its place is free", func() bool { open, _ := b.limiter.Count(); return open == 1 })
 	c, r := dial(t, at)
 	fmt.Fprint(c, "x\n")
 	if line, err := r.ReadString('\n'); err != nil || !strings.HasPrefix(line, "x") {
@@ -354,7 +342,7 @@ func TestBalancer_LimitsConnectionsPerAddress(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	eventually(t, "three are taken, and the rest is refused", func() bool {
+	testenv.Until(t, "three are taken, and the rest is refused", func() bool {
 		open, refused := b.limiter.Count()
 		return open == 3 && refused == 7
 	})

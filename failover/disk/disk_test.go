@@ -11,6 +11,8 @@ import (
 	"kineshim/internal/fsutil"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 const gb = 1 << 30
@@ -122,11 +124,7 @@ func TestWatch_RealDisk(t *testing.T) {
 	w := &Watch{Dir: dir, Data: filepath.Join(dir, "none")}
 	done := make(chan struct{})
 	go func() { defer close(done); w.Run(ctx, nil) }()
-	for end := time.Now().Add(20 * time.Second); w.State().Total == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the disk was never checked")
-		}
-	}
+	testenv.Until(t, "the disk has been checked", func() bool { return w.State().Total != 0 })
 	cancel()
 	<-done
 	if s := w.State(); s.Failing != "" || s.Free <= 0 || s.Free > s.Total {

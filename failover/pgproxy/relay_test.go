@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -25,6 +26,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 var (
@@ -474,17 +477,12 @@ func TestRelay_LimitsConnections(t *testing.T) {
 // awaitOpen waits until the relay has that many connections.
 func awaitOpen(t *testing.T, r *Relay, want int) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for {
-		open, _ := r.limiter.Count()
-		if open == want {
-			return
+	testenv.Eventually(t, fmt.Sprintf("%d connections are open", want), func() error {
+		if open, _ := r.limiter.Count(); open != want {
+			return fmt.Errorf("%d are open", open)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d connections are open, %d are wanted", open, want)
-		}
-		time.Sleep(time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // A client that connects and stays silent leaves capacity for others. One from outside the allowed
@@ -631,17 +629,14 @@ func echo(t *testing.T, server net.Conn, text string) string {
 // awaitLinks waits until the relay forwards that many connections.
 func awaitLinks(t *testing.T, r *Relay, want int) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+	testenv.Eventually(t, fmt.Sprintf("%d connections are forwarded", want), func() error {
 		r.mu.Lock()
-		n := len(r.links)
-		r.mu.Unlock()
-		if n == want {
-			return
+		defer r.mu.Unlock()
+		if len(r.links) != want {
+			return fmt.Errorf("%d are forwarded", len(r.links))
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d connections are left, not %d", n, want)
-		}
-	}
+		return nil
+	})
 }
 
 func TestRelay_NoPlainText(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/integration/program"
 	"kineshim/internal/pki"
+	"kineshim/internal/testenv"
 )
 
 // The directories with PostgreSQL's programs of the old and the new version; "": the installed one.
@@ -89,13 +89,6 @@ func tempDir() (string, error) {
 	return dir, os.Chmod(dir, 0o755)
 }
 
-func freePort(t testing.TB) int {
-	t.Helper()
-	port, err := program.ReservePort(0)
-	check(t, "port", err)
-	return port
-}
-
 func config(dir, bin string, port, peer int) postgres.Config {
 	client, err := authority().ClientPair(postgres.ReplicationRole,
 		pki.ID{Cluster: "test", Role: pki.Replication, Server: "a-1"}, time.Hour, time.Now())
@@ -135,7 +128,7 @@ func newPrimary(t *testing.T, ctx context.Context, change ...func(*postgres.Conf
 	if out, err := exec.Command("cp", "-a", template.dir+"/.", dir).CombinedOutput(); err != nil {
 		t.Fatalf("copy the template: %v: %s", err, out)
 	}
-	port := freePort(t)
+	port := testenv.Port(t)
 	cfg := config(dir, fromBin, port, 1)
 	cfg.Log = testLog(t, "primary")
 	for _, c := range change {
@@ -231,7 +224,7 @@ func (p *primary) successor(change ...func(*postgres.Config)) *Successor {
 	dir, err := tempDir()
 	check(t, "directory", err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	node := config(dir, "", freePort(t), p.port)
+	node := config(dir, "", testenv.Port(t), p.port)
 	node.Log = testLog(t, "successor")
 	for _, c := range change {
 		c(&node)

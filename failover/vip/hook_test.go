@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 // startHook runs a shell script as a hook, with real processes. $D in the script is a temporary
@@ -33,16 +35,6 @@ func startHook(t *testing.T, script string, timeout time.Duration) (h *hook, dir
 	return h, dir, stop
 }
 
-// eventually waits for a condition, long enough for very busy machines.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within 30 s", what)
-		}
-	}
-}
-
 func content(path string) string {
 	b, _ := os.ReadFile(path) // "" if it is not there
 	return strings.TrimSpace(string(b))
@@ -58,7 +50,7 @@ func TestHook_Environment(t *testing.T) {
 	// A hook also inherits this process's environment, which has KINESHIM_BIN_DIR under make test.
 	h, dir, _ := startHook(t, `env | grep ^KINESHIM_ | grep -v ^KINESHIM_BIN_DIR= | sort > $D/$KINESHIM_EVENT`, 0)
 	h.want(true, 7, "eth0")
-	eventually(t, "acquire", h.outcomeIs("acquire: done"))
+	testenv.Until(t, "acquire", h.outcomeIs("acquire: done"))
 	want := "KINESHIM_ATTEMPT=1\nKINESHIM_CLUSTER=c-1\nKINESHIM_EPOCH=7\nKINESHIM_EVENT=acquire\n" +
 		"KINESHIM_FAMILY=ipv4\nKINESHIM_INTERFACE=eth0\n" +
 		"KINESHIM_NODE=a\nKINESHIM_PREFIX_LENGTH=32\nKINESHIM_VIP=192.0.2.50"
@@ -66,7 +58,7 @@ func TestHook_Environment(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	h.want(false, 0, "eth0")
-	eventually(t, "release", h.outcomeIs("release: done"))
+	testenv.Until(t, "release", h.outcomeIs("release: done"))
 	if got := content(filepath.Join(dir, "release")); !strings.Contains(got, "KINESHIM_EPOCH=7\nKINESHIM_EVENT=release") {
 		t.Error(got)
 	}
@@ -75,7 +67,7 @@ func TestHook_Environment(t *testing.T) {
 func TestHook_IsRetried(t *testing.T) {
 	h, dir, _ := startHook(t, `echo $KINESHIM_ATTEMPT >> $D/attempts; [ $KINESHIM_ATTEMPT = 2 ]`, 0)
 	h.want(true, 1, "")
-	eventually(t, "acquire", h.outcomeIs("acquire: done"))
+	testenv.Until(t, "acquire", h.outcomeIs("acquire: done"))
 	if got := content(filepath.Join(dir, "attempts")); got != "1\n2" {
 		t.Error(got)
 	}
@@ -89,13 +81,14 @@ func TestHook_FailingUntilSuccess(t *testing.T) {
 	h, dir, _ := startHook(t,
 		`[ $KINESHIM_EVENT = release ] && exit; [ $KINESHIM_ATTEMPT = 1 ] && exit 1; echo > $D/again; sleep 1000`, time.Hour)
 	h.want(true, 1, "")
-	eventually(t, "the second attempt", func() bool { _, err := os.Stat(filepath.Join(dir, "again")); return err == nil })
+	testenv.Until(t, "the second attempt",
+		func() bool { _, err := os.Stat(filepath.Join(dir, "again")); return err == nil })
 	if s := h.state(); !s.failing || s.moved || s.failures != 1 ||
 		!strings.HasPrefix(s.outcome, "acquire: failed 1 times") {
 		t.Errorf("%+v", s)
 	}
 	h.want(false, 0, "")
-	eventually(t, "release", h.outcomeIs("release: done"))
+	testenv.Until(t, "release", h.outcomeIs("release: done"))
 	if s := h.state(); s.failing || s.moved {
 		t.Errorf("%+v", s)
 	}
@@ -104,7 +97,7 @@ func TestHook_FailingUntilSuccess(t *testing.T) {
 func TestHook_TimeoutKillsChildren(t *testing.T) {
 	h, dir, _ := startHook(t, `sleep 1000 & echo $! > $D/child; wait`, 300*time.Millisecond)
 	h.want(true, 1, "")
-	eventually(t, "the failure", h.outcomeIs("acquire: failed"))
+	testenv.Until(t, "the failure", h.outcomeIs("acquire: failed"))
 	if got := h.state().outcome; !strings.Contains(got, "timed out after 300ms") {
 		t.Error(got)
 	}
@@ -112,7 +105,7 @@ func TestHook_TimeoutKillsChildren(t *testing.T) {
 	if err != nil {
 		t.Skip("the machine is so busy that the script was killed before it began")
 	}
-	eventually(t, "the child's exit", func() bool { return gone(pid) })
+	testenv.Until(t, "the child's exit", func() bool { return gone(pid) })
 }
 
 // gone reports that the process isn't running anymore. It may still be a zombie, which another
@@ -126,12 +119,12 @@ func gone(pid int) bool {
 func TestHook_SucceedsWithBackgroundChild(t *testing.T) {
 	h, dir, _ := startHook(t, `echo x >> $D/runs; sleep 1000 & echo $! > $D/child; exit 0`, time.Hour)
 	h.want(true, 1, "")
-	eventually(t, "acquire", h.outcomeIs("acquire: done"))
+	testenv.Until(t, "acquire", h.outcomeIs("acquire: done"))
 	pid, err := strconv.Atoi(content(filepath.Join(dir, "child")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the child's exit", func() bool { return gone(pid) })
+	testenv.Until(t, "the child's exit", func() bool { return gone(pid) })
 	if s := h.state(); s.failures != 0 || content(filepath.Join(dir, "runs")) != "x" {
 		t.Errorf("%+v, runs %q", s, content(filepath.Join(dir, "runs")))
 	}
@@ -140,9 +133,9 @@ func TestHook_SucceedsWithBackgroundChild(t *testing.T) {
 func TestHook_ReleaseCancelsAcquire(t *testing.T) {
 	h, dir, _ := startHook(t, `[ $KINESHIM_EVENT = release ] && exit; echo > $D/began; sleep 1000`, time.Hour)
 	h.want(true, 1, "")
-	eventually(t, "its begin", func() bool { _, err := os.Stat(filepath.Join(dir, "began")); return err == nil })
+	testenv.Until(t, "its begin", func() bool { _, err := os.Stat(filepath.Join(dir, "began")); return err == nil })
 	h.want(false, 0, "")
-	eventually(t, "release", h.outcomeIs("release: done"))
+	testenv.Until(t, "release", h.outcomeIs("release: done"))
 }
 
 func TestHook_NoReleaseWithoutAcquire(t *testing.T) {
@@ -157,7 +150,7 @@ func TestHook_NoReleaseWithoutAcquire(t *testing.T) {
 func TestHook_ReleasesOnShutdown(t *testing.T) {
 	h, dir, stop := startHook(t, `echo $KINESHIM_EVENT >> $D/events`, 0)
 	h.want(true, 1, "")
-	eventually(t, "acquire", h.outcomeIs("acquire: done"))
+	testenv.Until(t, "acquire", h.outcomeIs("acquire: done"))
 	stop()
 	if got := content(filepath.Join(dir, "events")); got != "acquire\nrelease" {
 		t.Error(got)
@@ -169,9 +162,9 @@ func TestHook_RepeatsReleaseInterruptedByShutdown(t *testing.T) {
 		`echo $KINESHIM_EVENT >> $D/events; `+
 			`[ $KINESHIM_EVENT = acquire ] || [ -e $D/again ] || { touch $D/again; sleep 1000; }`, time.Hour)
 	h.want(true, 1, "")
-	eventually(t, "acquire", h.outcomeIs("acquire: done"))
+	testenv.Until(t, "acquire", h.outcomeIs("acquire: done"))
 	h.want(false, 0, "")
-	eventually(t, "release", func() bool { _, err := os.Stat(filepath.Join(dir, "again")); return err == nil })
+	testenv.Until(t, "release", func() bool { _, err := os.Stat(filepath.Join(dir, "again")); return err == nil })
 	stop()
 	if got := content(filepath.Join(dir, "events")); got != "acquire\nrelease\nrelease" {
 		t.Error(got)
@@ -206,9 +199,9 @@ func TestHook_HookOnlyAddsNoAddress(t *testing.T) {
 		_ = r.Run(ctx) // always nil
 	}()
 	role.set(1)
-	eventually(t, "acquire", func() bool { return content(ran) == "acquire" })
+	testenv.Until(t, "acquire", func() bool { return content(ran) == "acquire" })
 	role.set(0)
-	eventually(t, "release", func() bool { return content(ran) == "acquire\nrelease" })
+	testenv.Until(t, "release", func() bool { return content(ran) == "acquire\nrelease" })
 	cancel()
 	<-done
 	if log := host.log(); len(log) != 0 {

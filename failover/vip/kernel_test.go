@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 var (
@@ -100,7 +102,7 @@ func (s *segmentNet) pair() (a, b *helper) {
 func (s *segmentNet) serve(host string, h *helper) {
 	s.t.Helper()
 	h.say("serve")
-	eventually(s.t, host+" holds both", func() bool { return s.has(host, vip4) && s.has(host, vip6) })
+	testenv.Until(s.t, host+" holds both", func() bool { return s.has(host, vip4) && s.has(host, vip6) })
 }
 
 // nextAnswer waits until the client has an answer from the node on every address, and returns when
@@ -159,7 +161,7 @@ func TestKernel_NeighborsFollowAddress(t *testing.T) {
 	}{
 		{"switchover", func() {
 			a.say("close")
-			eventually(t, "a is without", func() bool { return !s.has("a", vip4) && !s.has("a", vip6) })
+			testenv.Until(t, "a is without", func() bool { return !s.has("a", vip4) && !s.has("a", vip6) })
 		}},
 		{"killed", func() { a.signal(syscall.SIGKILL) }},
 	} {
@@ -210,8 +212,8 @@ func TestKernel_NeighborsLeaveFrozenNode(t *testing.T) {
 	// TestKeeper_RemovesAddressIfRoleIsLostDuringPut.
 	a.signal(syscall.SIGCONT)
 	a.say("close")
-	eventually(t, "a is without", func() bool { return !s.has("a", vip4) && !s.has("a", vip6) })
-	eventually(t, "the neighbor knows b", func() bool {
+	testenv.Until(t, "a is without", func() bool { return !s.has("a", vip4) && !s.has("a", vip6) })
+	testenv.Until(t, "the neighbor knows b", func() bool {
 		return s.neighbor("c", vip4) == s.mac("b") && s.neighbor("c", vip6) == s.mac("b")
 	})
 }
@@ -274,14 +276,14 @@ func TestKernel_AddressIsNeverSource(t *testing.T) {
 	s.ip("a", "addr add 10.99.0.1/24 dev eth0")
 	k := s.start("a", "node a")
 	k.say("serve")
-	eventually(t, "there is no subnet", func() bool {
+	testenv.Until(t, "there is no subnet", func() bool {
 		return strings.Contains(k.status()[0].Problem, "no subnet of this machine")
 	})
 	s.ip("a", "addr add 10.77.0.1/24 dev eth0")
 	s.ip("a", "addr add fd77::1/64 dev eth0 nodad")
-	eventually(t, "a holds both", func() bool { return s.has("a", vip4) && s.has("a", vip6) })
+	testenv.Until(t, "a holds both", func() bool { return s.has("a", vip4) && s.has("a", vip6) })
 	s.ip("a", "addr del 10.99.0.1/24 dev eth0")
-	eventually(t, "the keeper has noticed that", func() bool {
+	testenv.Until(t, "the keeper has noticed that", func() bool {
 		there := s.ip("a", "-4 -o addr")
 		return !strings.Contains(there, "10.99.0.1") && strings.Contains(there, "inet "+vip4.String()+"/")
 	})
@@ -309,7 +311,7 @@ func TestKernel_ForeignHostKeepsAddress(t *testing.T) {
 	s.ip("x", "addr add fd77::50/128 dev eth0 nodad")
 	a := s.start("a", "node a 02:00:00:00:00:0b")
 	a.say("serve")
-	eventually(t, "the foreign host is found", func() bool {
+	testenv.Until(t, "the foreign host is found", func() bool {
 		return !slices.ContainsFunc(a.status(), func(st Status) bool { return st.ForeignMAC != s.mac("x") || st.Held })
 	})
 	time.Sleep(2 * time.Second)
@@ -318,10 +320,10 @@ func TestKernel_ForeignHostKeepsAddress(t *testing.T) {
 	}
 	s.ip("x", "addr del 10.77.0.50/32 dev eth0")
 	s.ip("x", "addr del fd77::50/128 dev eth0")
-	eventually(t, "a takes what is free", func() bool { return s.has("a", vip4) && s.has("a", vip6) })
+	testenv.Until(t, "a takes what is free", func() bool { return s.has("a", vip4) && s.has("a", vip6) })
 	s.ip("x", "addr add 10.77.0.50/32 dev eth0")
 	s.ip("x", "addr add fd77::50/128 dev eth0 nodad")
-	eventually(t, "a foreign host is found while a holds", func() bool {
+	testenv.Until(t, "a foreign host is found while a holds", func() bool {
 		return !slices.ContainsFunc(a.status(), func(st Status) bool { return st.ForeignMAC != s.mac("x") || !st.Held })
 	})
 }
@@ -331,17 +333,17 @@ func TestKernel_AnnouncesWhenLinkReturns(t *testing.T) {
 	a := s.start("a", "node a")
 	s.serve("a", a)
 	s.ip("a", "link set eth0 down")
-	eventually(t, "the status says so", func() bool { return strings.Contains(a.status()[0].Problem, "eth0") })
+	testenv.Until(t, "the status says so", func() bool { return strings.Contains(a.status()[0].Problem, "eth0") })
 	for _, v := range both {
 		// As a switch or a neighbor may have cached it.
 		s.ip("c", "neigh replace "+v.String()+" lladdr 02:00:00:00:00:99 dev eth0 nud stale")
 	}
 	s.ip("a", "link set eth0 up")
 	s.ip("a", "addr replace fd77::1/64 dev eth0 nodad") // the kernel has dropped it with the link
-	eventually(t, "c's cache is updated", func() bool {
+	testenv.Until(t, "c's cache is updated", func() bool {
 		return s.neighbor("c", vip4) == s.mac("a") && s.neighbor("c", vip6) == s.mac("a")
 	})
-	eventually(t, "the status is well", func() bool {
+	testenv.Until(t, "the status is well", func() bool {
 		return !slices.ContainsFunc(a.status(), func(st Status) bool { return st.Problem != "" || !st.Held })
 	})
 }
@@ -356,7 +358,7 @@ func TestKernel_AnnouncesNewMAC(t *testing.T) {
 	for _, v := range both {
 		s.ip("c", "neigh replace "+v.String()+" lladdr 02:00:00:00:00:99 dev eth0 nud stale")
 	}
-	eventually(t, "c's cache is updated", func() bool {
+	testenv.Until(t, "c's cache is updated", func() bool {
 		return s.neighbor("c", vip4) == s.mac("a") && s.neighbor("c", vip6) == s.mac("a")
 	})
 	if st := a.status(); st[0].MAC != s.mac("a") || st[1].MAC != s.mac("a") {
@@ -374,19 +376,19 @@ func TestKernel_ExplainsRepliesFromOtherInterface(t *testing.T) {
 	s.ip("sw", "link set q0 master br0 up")
 	s.ip("a", "link set wlan0 up")
 	s.ip("a", "addr add 10.78.0.1/24 dev wlan0")
-	eventually(t, "a reports a remedy", func() bool { return strings.Contains(a.status()[0].Problem, "arp_ignore") })
+	testenv.Until(t, "a reports a remedy", func() bool { return strings.Contains(a.status()[0].Problem, "arp_ignore") })
 	if st := a.status()[0]; !strings.Contains(st.Problem, "wlan0") || st.ForeignMAC != "" || st.Conflicts != 0 {
 		t.Errorf("%+v", st)
 	}
 	s.run("ip", "netns", "exec", s.ns("a"), "sh", "-c", "echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore")
-	eventually(t, "that helps both", func() bool { return a.status()[0].Problem == "" && b.status()[0].Problem == "" })
+	testenv.Until(t, "that helps both", func() bool { return a.status()[0].Problem == "" && b.status()[0].Problem == "" })
 }
 
 func TestKernel_WithoutCapabilities(t *testing.T) {
 	s := newSegment(t, "a")
 	a := s.start("a", "node a", "setpriv", "--bounding-set=-net_admin,-net_raw", "--inh-caps=-net_admin,-net_raw")
 	a.say("serve")
-	eventually(t, "the status says what to do", func() bool {
+	testenv.Until(t, "the status says what to do", func() bool {
 		p := a.status()[0].Problem
 		return strings.Contains(p, "lacks CAP_NET_ADMIN CAP_NET_RAW") && strings.Contains(p, "AmbientCapabilities=")
 	})
@@ -397,15 +399,15 @@ func TestKernel_RemovesStaleButKeepsStaticAddress(t *testing.T) {
 	s.ip("a", "addr add 10.77.0.50/32 dev eth0 valid_lft 2 preferred_lft 0")
 	s.ip("a", "addr add fd77::50/128 dev eth0 nodad") // permanently, by an operator
 	a := s.start("a", "node a")
-	eventually(t, "the operator's is reported", func() bool {
+	testenv.Until(t, "the operator's is reported", func() bool {
 		return strings.Contains(a.status()[1].Problem, "not by kineshim")
 	})
-	eventually(t, "the other has been looked at", func() bool { return a.status()[0].Interface != "" })
+	testenv.Until(t, "the other has been looked at", func() bool { return a.status()[0].Interface != "" })
 	if s.has("a", vip4) {
 		t.Error("the stale one is there")
 	}
 	a.say("serve")
-	eventually(t, "the other is taken", func() bool { return s.has("a", vip4) })
+	testenv.Until(t, "the other is taken", func() bool { return s.has("a", vip4) })
 	time.Sleep(3 * time.Second)
 	if !s.has("a", vip6) || a.status()[1].Held {
 		t.Error("an operator's own address was touched")
@@ -413,7 +415,7 @@ func TestKernel_RemovesStaleButKeepsStaticAddress(t *testing.T) {
 	if err := a.in.Close(); err != nil { // the helper exits
 		t.Fatal(err)
 	}
-	eventually(t, "the shutdown removes it", func() bool { return !s.has("a", vip4) })
+	testenv.Until(t, "the shutdown removes it", func() bool { return !s.has("a", vip4) })
 	if !s.has("a", vip6) {
 		t.Error("an operator's own address was removed")
 	}

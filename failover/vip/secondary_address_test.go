@@ -12,6 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	apinet "k8s.io/apimachinery/pkg/util/net"
+
+	"kineshim/internal/testenv"
 )
 
 // chosen is what Kubernetes' programs consider the host's own addresses.
@@ -100,7 +102,7 @@ func TestKernel_HostAddressStaysFirst(t *testing.T) {
 			}
 			s.ip("a", "addr add 10.77.0.3/24 dev eth0")
 			own("with a second one", "10.77.0.1")
-			eventually(t, "the virtual address is the last again, and the host's the first with its prefix", func() bool {
+			testenv.Until(t, "the virtual address is the last again, and the host's the first with its prefix", func() bool {
 				c := chooser.choose()
 				n := len(c.Listed)
 				return n > 2 && c.Listed[0] == "10.77.0.1/24" && strings.HasPrefix(c.Listed[n-1], "10.77.0.50/")
@@ -110,13 +112,13 @@ func TestKernel_HostAddressStaysFirst(t *testing.T) {
 			s.ip("a", "addr add 10.77.0.9/24 dev eth0")
 			s.ip("a", "route replace default via 10.77.0.2")
 			s.ip("a", "route replace 198.51.100.0/24 dev eth0")
-			eventually(t, "the new address is known", func() bool { return chooser.choose().Node[0] == "10.77.0.9" })
+			testenv.Until(t, "the new address is known", func() bool { return chooser.choose().Node[0] == "10.77.0.9" })
 			own("with another address", "10.77.0.9")
 			if !s.has("a", vip4) {
 				t.Error("the virtual address was removed")
 			}
 			a.say("close")
-			eventually(t, "nothing is left", func() bool { return len(chooser.choose().Listed) == 1 })
+			testenv.Until(t, "nothing is left", func() bool { return len(chooser.choose().Listed) == 1 })
 		})
 	}
 }
@@ -128,7 +130,7 @@ func TestKernel_RenewsOnlyAddressInPlace(t *testing.T) {
 	a := s.start("a", "node a")
 	s.serve("a", a)
 	s.ip("a", "addr del 10.77.0.1/24 dev eth0")
-	eventually(t, "it is the only one", func() bool {
+	testenv.Until(t, "it is the only one", func() bool {
 		there := s.ip("a", "-4 -o addr show dev eth0")
 		return strings.Count(there, "inet ") == 1 && strings.Contains(there, vip4.String()+"/32 scope host")
 	})
@@ -142,7 +144,7 @@ func TestKernel_RenewsOnlyAddressInPlace(t *testing.T) {
 		t.Error("it was not renewed")
 	}
 	s.ip("a", "addr add 10.77.0.1/24 dev eth0")
-	eventually(t, "it is secondary again", func() bool {
+	testenv.Until(t, "it is secondary again", func() bool {
 		return strings.Contains(s.ip("a", "-4 -o addr show dev eth0"), vip4.String()+"/32 scope global secondary")
 	})
 }

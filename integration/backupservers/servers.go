@@ -15,6 +15,7 @@ import (
 	"kineshim/backup/store/storetest"
 	"kineshim/integration/program"
 	"kineshim/integration/wait"
+	"kineshim/internal/testenv"
 )
 
 const (
@@ -56,7 +57,7 @@ func (s server) mkdir(name string) string {
 }
 
 func (s server) port() string {
-	port, err := program.ReservePort(0)
+	port, err := testenv.ReservePort(0)
 	storetest.Check(s.t, err)
 	return strconv.Itoa(port)
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/program"
 	"kineshim/internal/config"
+	"kineshim/internal/testenv"
 )
 
 // fake makes a cluster whose binaries only exist: its processes are shell scripts.
@@ -168,12 +168,12 @@ func TestChoosePorts_SkipsPortInUse(t *testing.T) {
 			if p == 0 && node == Witness {
 				continue
 			}
-			if seen[p] || p >= program.EndOfPorts {
+			if seen[p] || p >= testenv.EndOfPorts {
 				t.Errorf("port %d is in use, chosen twice, or ephemeral", p)
 			}
 			seen[p] = true
 			// The node is down, but another cluster must not get its port.
-			if other, err := program.ReservePort(p); err != nil || other == p {
+			if other, err := testenv.ReservePort(p); err != nil || other == p {
 				t.Errorf("port %d is given to another cluster: %v", p, err)
 			}
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
-	"kineshim/integration/program"
+	"kineshim/internal/testenv"
 )
 
 // Ports of a node are on 127.0.0.1, unless the node has a host of its own. A witness has only Raft
@@ -68,7 +68,7 @@ func (l *layout) save(dir string) error {
 func choosePorts(prefer map[string]Ports) (map[string]Ports, error) {
 	var errs error
 	take := func(wanted int) int {
-		port, err := program.ReservePort(wanted)
+		port, err := testenv.ReservePort(wanted)
 		errs = errors.Join(errs, err)
 		return port
 	}
@@ -168,7 +168,7 @@ func reserveAgain(ports map[string]Ports) {
 	for _, p := range ports {
 		for _, port := range []int{p.Raft, p.HTTP, p.Client, p.Peer, p.Postgres} {
 			if port != 0 {
-				_ = program.Reserve(port)
+				_ = testenv.Reserve(port)
 			}
 		}
 	}

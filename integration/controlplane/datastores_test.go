@@ -2,7 +2,6 @@ package controlplane
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/integration/plainkine"
+	"kineshim/internal/testenv"
 )
 
 // kineConnections is the size of kine's pool. Its default, unlimited, collapses under load.
@@ -48,7 +48,7 @@ func startKine(t *testing.T, url string) (d datastore, stop func()) {
 // restoreEtcd restores a snapshot with etcd's own command, and starts etcd on it.
 func restoreEtcd(t *testing.T, p *plane, snapshot string) datastore {
 	t.Helper()
-	client, peer := fmt.Sprintf("http://127.0.0.1:%d", freePort(t)), fmt.Sprintf("http://127.0.0.1:%d", freePort(t))
+	client, peer := "http://"+testenv.Address(t), "http://"+testenv.Address(t)
 	member := []string{"--name=e2e", "--data-dir=" + filepath.Join(p.dir, "etcd-data"),
 		"--initial-cluster=e2e=" + peer, "--initial-advertise-peer-urls=" + peer}
 	restore := exec.CommandContext(t.Context(), filepath.Join(p.programs, "etcdutl"), "snapshot", "restore", snapshot)

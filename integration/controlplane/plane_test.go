@@ -15,6 +15,7 @@ import (
 
 	"kineshim/integration/program"
 	"kineshim/integration/wait"
+	"kineshim/internal/testenv"
 )
 
 const (
@@ -46,7 +47,7 @@ func newPlane(t *testing.T, programs string) *plane {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "kineshim-controlplane-")
 	must(t, err)
-	p := &plane{programs: programs, dir: dir, port: freePort(t)}
+	p := &plane{programs: programs, dir: dir, port: testenv.Port(t)}
 	url := fmt.Sprintf("https://127.0.0.1:%d", p.port)
 	p.credentials = newCredentials(t, p.dir, url)
 	p.config = &rest.Config{Host: url, BearerToken: p.credentials.token, QPS: -1, Timeout: 30 * time.Second}
@@ -159,13 +160,6 @@ func (p *plane) endOfLog(name string) string {
 		return err.Error()
 	}
 	return string(b[max(0, len(b)-4000):])
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	port, err := program.ReservePort(0) // an API server that moves is down for a while
-	must(t, err)
-	return port
 }
 
 func must(t *testing.T, err error) {

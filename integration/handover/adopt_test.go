@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"kineshim/internal/testenv"
 	"kineshim/kineshim/kinetable"
 )
 
@@ -60,7 +61,7 @@ func TestAdopt_NativeShowsSameDataAsKine(t *testing.T) {
 			w.put(k, prefix+"leased", lease.ID)
 			k.compactAs(2, 0)
 			k.history(w.last()-1, w.last()) // which makes kine look for holes
-			waitFor(t, "kine has filled the holes", func() bool { return p.gaps() == 5 })
+			testenv.Until(t, "kine has filled the holes", func() bool { return p.gaps() == 5 })
 			shown, revision := k.everything(prefix)
 			same(t, "kine", asKine(shown), asKine(w.objects))
 			k.stop()
@@ -83,7 +84,7 @@ func TestAdopt_NativeShowsSameDataAsKine(t *testing.T) {
 				t.Errorf("Kubernetes' %s: %v, %v", compactRevKey, key, err)
 			}
 			fixed := int64(0)
-			waitFor(t, "versions are stored", func() bool {
+			testenv.Until(t, "versions are stored", func() bool {
 				fixed = ask[int64](p, "SELECT count(*) FROM kine WHERE ks_version IS NOT NULL")
 				return fixed > 0
 			})
@@ -175,7 +176,7 @@ func TestAdopt_KineKeysExpireInNativeEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	stood := time.Since(down)
-	waitFor(t, "the key expires", func() bool {
+	testenv.Until(t, "the key expires", func() bool {
 		all, _ := n.everything(prefix)
 		_, there := all[prefix+"short"]
 		return !there
@@ -210,7 +211,7 @@ func TestHandBack_NativeKeysExpireInKine(t *testing.T) {
 	began := time.Now()
 	k := p.start(plainKine)
 	defer func() { k.stop() }()
-	waitFor(t, "the key expires", func() bool {
+	testenv.Until(t, "the key expires", func() bool {
 		all, _ := k.everything(prefix)
 		return len(all) == 1
 	})
@@ -286,7 +287,7 @@ func TestAdopt_ConcurrentKineWritesNothing(t *testing.T) {
 	same(t, "beside kine", shown, w.objects)
 	sameHistory(t, <-watched, w.since(revision))
 	// What kine reads is eventually correct too.
-	waitFor(t, "kine sees it", func() bool {
+	testenv.Until(t, "kine sees it", func() bool {
 		_, revision := later.everything(prefix)
 		return revision >= w.last()
 	})

@@ -24,6 +24,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"kineshim/internal/testenv"
 )
 
 // stepTimeout is the timeout for anything that should be quick, on a machine that is busy with other
@@ -40,15 +42,6 @@ type tester interface {
 
 func soon() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), stepTimeout)
-}
-
-func waitFor(t tester, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(stepTimeout); !f(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", stepTimeout, what)
-		}
-	}
 }
 
 // seeded returns a source of random numbers and logs its seed.
@@ -136,7 +129,7 @@ func (p *place) endSessions() {
 	if terminate() == 0 {
 		p.t.Fatalf("the native engine has no sessions")
 	}
-	waitFor(p.t, "the sessions are gone", func() bool { return terminate() == 0 }) // one may just have started
+	testenv.Until(p.t, "the sessions are gone", func() bool { return terminate() == 0 }) // one may just have started
 }
 
 // running is an engine that is serving.
@@ -187,7 +180,7 @@ func (p *place) startHost(kind string, factory engine.Factory) *running {
 	p.t.Helper()
 	var host *enginehost.Host
 	// PostgreSQL closes the sessions of a kine that has just stopped a moment later.
-	waitFor(p.t, "start "+kind+" after kine", func() bool {
+	testenv.Until(p.t, "start "+kind+" after kine", func() bool {
 		var err error
 		host, err = enginehost.Start(enginehost.Options{Engine: factory, PG: p.pg, Database: p.database})
 		if err != nil && !errors.Is(err, kinetable.ErrKineRuns) {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"kineshim/internal/testenv"
 )
 
 const (
@@ -144,7 +146,7 @@ func (p *place) dieWhileCompacting(t *testing.T, n *running) {
 	if _, err := n.Compact(ctx, revision); err != nil {
 		t.Fatalf("compact to %d: %v", revision, err)
 	}
-	waitFor(t, "a part of the rows is deleted", func() bool { return ask[int64](p, rows) < before })
+	testenv.Until(t, "a part of the rows is deleted", func() bool { return ask[int64](p, rows) < before })
 	p.endSessions()
 	if err := tx.Rollback(ctx); err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/integration/enginehost"
+	"kineshim/internal/testenv"
 	"kineshim/kineshim/native"
 )
 
@@ -76,6 +77,6 @@ func cutOff(t *testing.T, p *place, after time.Duration) bool {
 	if host != nil {
 		_ = host.Close() // its sessions may have been terminated
 	}
-	waitFor(t, "nothing is left of it", func() bool { return ask[int64](p, end) == 0 })
+	testenv.Until(t, "nothing is left of it", func() bool { return ask[int64](p, end) == 0 })
 	return host == nil
 }

@@ -57,7 +57,7 @@ func TestUntil_ReturnsOnceTrue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		Until(t, "a second has passed", func() bool { return time.Since(began) >= time.Second })
-		if took := time.Since(began); took > time.Second+longestPause {
+		if took := time.Since(began); took > time.Second+pollInterval {
 			t.Errorf("returned after %v", took)
 		}
 	})

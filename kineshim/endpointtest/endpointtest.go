@@ -63,16 +63,6 @@ func Context(t *testing.T) context.Context {
 	return ctx
 }
 
-// Eventually polls a condition until it is true.
-func Eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(Timeout); !condition(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", Timeout, what)
-		}
-	}
-}
-
 // Log logs to the test while it runs.
 func Log(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo}))

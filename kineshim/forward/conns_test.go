@@ -9,20 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/kineshim/waitqueue"
 )
 
 // Requests wait for a node that comes back, so it must be redialed quickly however long it was
 // down. The timeout allows for a busy machine.
 func TestForwarder_RedialsQuickly(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	target := l.Addr().String()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	target := testenv.Address(t)
 	var c Forwarder
 	t.Cleanup(func() { c.Close() })
 	const away = time.Second // long enough to reach the maximum backoff
@@ -31,8 +25,9 @@ func TestForwarder_RedialsQuickly(t *testing.T) {
 			t.Fatal("reachable without a listener")
 		}
 	}
-	if l, err = net.Listen("tcp", target); err != nil {
-		t.Skipf("somebody else has taken the port: %v", err)
+	l, err := net.Listen("tcp", target)
+	if err != nil {
+		t.Fatal(err)
 	}
 	defer l.Close()
 	began := time.Now()

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/pgtest"
+	"kineshim/internal/testenv"
 )
 
 // ownServer returns a server that a test may kill, and a database.
@@ -153,7 +154,7 @@ func TestWrite_UnreplicatedCommitIsInDoubt(t *testing.T) {
 			run(t, admin, "ALTER SYSTEM SET synchronous_standby_names = '"+standby+"'")
 			run(t, admin, "SELECT pg_reload_conf()")
 			run(t, admin, "CHECKPOINT") // the checkpointer informs the sessions
-			eventually(t, "the setting",
+			testenv.Until(t, "the setting",
 				func() bool { return one[string](t, admin, "SHOW synchronous_standby_names") == standby })
 		}
 		require("nobody")
@@ -168,7 +169,7 @@ func TestWrite_UnreplicatedCommitIsInDoubt(t *testing.T) {
 		waits := func() bool {
 			return one[int](t, admin, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") == 1
 		}
-		eventually(t, "the commit waits", waits)
+		testenv.Until(t, "the commit waits", waits)
 		run(t, admin, "SELECT "+end+"(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
 		if err := s.Done(); !errors.Is(err, ErrInDoubt) || !strings.Contains(err.Error(), "synchronous replication") {
 			t.Fatalf("%v", err)
@@ -182,7 +183,7 @@ func TestWrite_UnreplicatedCommitIsInDoubt(t *testing.T) {
 			t.Fatal(err)
 		}
 		run(t, admin, "DELETE FROM kineshim_lease")
-		eventually(t, "the session has ended", func() bool {
+		testenv.Until(t, "the session has ended", func() bool {
 			return one[int](t, admin, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'kineshim_engine'") == 0
 		})
 		run(t, admin, "DELETE FROM kine WHERE id >= 1000")
@@ -197,7 +198,7 @@ func awaitGating(t *testing.T, server *pgtest.Server, database string, admin *pg
 	probe := server.Admin(t, database)
 	pid := probe.PgConn().PID()
 	run(t, probe, "SET synchronous_commit = on")
-	eventually(t, "commits wait", func() bool {
+	testenv.Until(t, "commits wait", func() bool {
 		ended := make(chan error, 1)
 		go func() {
 			_, err := probe.Exec(context.WithoutCancel(t.Context()), "UPDATE kineshim_state SET lease_clock_ms = lease_clock_ms")
@@ -318,7 +319,7 @@ func TestRead_IsCompleteOrFails(t *testing.T) {
 		if err != nil {
 			hit++
 		}
-		eventually(t, "reads resume", func() bool { // a signal may be pending
+		testenv.Until(t, "reads resume", func() bool { // a signal may be pending
 			history, err := s.History(t.Context(), 0, n+1, 10)
 			return err == nil && len(history) == 10
 		})

@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/internal/testenv"
 )
 
 // refused reports whether the guard has refused a statement, and with which message.
@@ -102,7 +104,7 @@ func TestGuard_AdmitsSideSessionsOfLiveEngine(t *testing.T) {
 		k, err := tryTake(ctx, t, pg, database)
 		done <- result{k, err}
 	}()
-	eventually(t, "the next engine has the lock", func() bool {
+	testenv.Until(t, "the next engine has the lock", func() bool {
 		return one[bool](t, admin,
 			"SELECT EXISTS (SELECT FROM pg_locks WHERE granted AND "+isEngineLock+" AND mode = 'ExclusiveLock')")
 	})
@@ -149,7 +151,7 @@ func TestTakeOver_WaitsForWriter(t *testing.T) {
 				k, err = tryTake(ctx, t, pg, database)
 				done <- err
 			}()
-			eventually(t, "the takeover waits", func() bool {
+			testenv.Until(t, "the takeover waits", func() bool {
 				return one[bool](t, admin, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = "+
 					"'kineshim_engine' AND wait_event_type = 'Lock')")
 			})
@@ -223,7 +225,7 @@ func TestTakeOver_WaitingDoesNotDisturbActiveEngine(t *testing.T) {
 		defer close(done)
 		_, _ = tryTake(ctx, t, pg, database) // returns when ctx is canceled
 	}()
-	eventually(t, "it waits", func() bool {
+	testenv.Until(t, "it waits", func() bool {
 		return one[bool](t, admin, "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND "+isEngineLock+")")
 	})
 	run(t, k.conn, everyWay["insert"])

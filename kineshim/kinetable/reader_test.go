@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/integration/pgtest"
+	"kineshim/internal/testenv"
 )
 
 // startPair returns a primary with a database, and its standby.
@@ -60,7 +61,7 @@ func openReader(t testing.TB, server *pgtest.Server, database string) *Reader {
 // caughtUp waits until a standby shows what the primary shows.
 func caughtUp(t testing.TB, r *Reader, last int64) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("row %d is replayed", last), func() bool {
+	testenv.Until(t, fmt.Sprintf("row %d is replayed", last), func() bool {
 		_, _, _, err := r.HistoryPage(soon(t), 0, last, Page{Rows: 1, Bytes: 1})
 		if err != nil && !errors.Is(err, ErrBehind) && !errors.Is(err, ErrNoTable) {
 			t.Fatal(err)
@@ -201,7 +202,7 @@ func (a *tableWriter) canceledByReplay(r *Reader, standby *pgx.Conn) {
 			})
 		})
 	}()
-	eventually(a.t, "the read waits", func() bool {
+	testenv.Until(a.t, "the read waits", func() bool {
 		return one[int](a.t, standby, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == 1
 	})
 	a.write(5, 40)

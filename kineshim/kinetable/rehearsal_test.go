@@ -6,6 +6,8 @@ import (
 	"kineshim/integration/pgtest"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/internal/testenv"
 )
 
 // replicateRows writes some rows, waits until the standby has replayed them, and returns all rows.
@@ -26,7 +28,7 @@ func rehearse(t *testing.T, s *Session, super *pgx.Conn) bool {
 	s.catalogSQL = notice + s.catalogSQL
 	rehearsed := make(chan error, 1)
 	go func() { rehearsed <- s.Rehearse(soon(t)) }()
-	eventually(t, "the catalog is read", func() bool {
+	testenv.Until(t, "the catalog is read", func() bool {
 		return one[bool](t, super, `SELECT EXISTS (SELECT FROM pg_stat_activity
 			WHERE application_name = 'kineshim_has_read' AND query LIKE '%pg_is_in_recovery%')`)
 	})
@@ -94,12 +96,12 @@ func TestRehearse_SeesLaterReplay(t *testing.T) {
 	}
 	super, primary := pair.Standby.Admin(t, database), pair.Primary.Admin(t, database)
 	run(t, super, "SELECT pg_wal_replay_pause()")
-	eventually(t, "replay pauses", func() bool {
+	testenv.Until(t, "replay pauses", func() bool {
 		return one[string](t, super, "SELECT pg_get_wal_replay_pause_state()") == "paused"
 	})
 	run(t, primary, createKineIndex)
 	written := one[string](t, primary, "SELECT pg_current_wal_flush_lsn()::text")
-	eventually(t, "the standby has the index in its WAL", func() bool {
+	testenv.Until(t, "the standby has the index in its WAL", func() bool {
 		return one[bool](t, super, "SELECT pg_last_wal_receive_lsn() >= $1::text::pg_lsn", written)
 	})
 	equal(t, "the catalog is kept", rehearse(t, session, super), false)

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/pgtest"
+	"kineshim/internal/testenv"
 )
 
 func tryStore(t *testing.T, pg *pgtest.Server, database string, continues bool) error {
@@ -26,7 +27,7 @@ func tryStore(t *testing.T, pg *pgtest.Server, database string, continues bool) 
 // kine's sessions: some stay open after stop.
 func awaitNoKine(t *testing.T, admin *pgx.Conn) {
 	t.Helper()
-	eventually(t, "kine's sessions have ended", func() bool {
+	testenv.Until(t, "kine's sessions have ended", func() bool {
 		_, found, err := runningKine(soon(t), admin)
 		return err == nil && found == nil
 	})

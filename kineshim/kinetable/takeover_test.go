@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/pgtest"
+	"kineshim/internal/testenv"
 )
 
 // sharedServer is one PostgreSQL for all tests of the package that don't stop it.
@@ -154,18 +155,9 @@ func (k *taken) kill(t testing.TB, admin *pgx.Conn) {
 
 func ended(t testing.TB, admin *pgx.Conn, pid uint32) {
 	t.Helper()
-	eventually(t, "the session has ended", func() bool {
+	testenv.Until(t, "the session has ended", func() bool {
 		return one[bool](t, admin, "SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1)", pid)
 	})
-}
-
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 func run(t testing.TB, conn *pgx.Conn, sql string, args ...any) {

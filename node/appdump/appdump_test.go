@@ -19,6 +19,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/config"
+	"kineshim/internal/testenv"
 )
 
 func TestMain(m *testing.M) { Main(m) }
@@ -55,7 +56,7 @@ func login(t *testing.T, ctx context.Context, n *Node, a postgres.Application, s
 // primaryWithShop returns a primary whose table t has the number 1.
 func primaryWithShop(t *testing.T, ctx context.Context) *Node {
 	t.Helper()
-	n := NewNode(t, FreePort(t), 1, withApplications).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1, withApplications).WithData(ctx)
 	n.StartPrimary(ctx, 1)
 	Check(t, "create", n.EnsureApplication(ctx, shop, password))
 	login(t, ctx, n, shop, `CREATE TABLE t AS SELECT 1 AS n`)

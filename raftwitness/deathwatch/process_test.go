@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 // roleEnv makes the test binary a watched process, or its deathwatch.
@@ -164,7 +166,7 @@ func (s *subject) do(what string) string {
 // ready.
 func (s *subject) deathwatch(other int) (found int) {
 	s.t.Helper()
-	s.eventually("it has a deathwatch", func() bool {
+	testenv.Until(s.t, "it has a deathwatch", func() bool {
 		all, _ := filepath.Glob("/proc/[0-9]*/stat")
 		for _, path := range all {
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
@@ -203,15 +205,6 @@ func ignores(pid int, sig syscall.Signal) bool {
 	return bits>>(sig-1)&1 == 1
 }
 
-func (s *subject) eventually(what string, ok func() bool) {
-	s.t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("%s: not within %v", what, patience)
-		}
-	}
-}
-
 // told has the messages of the deathwatch, line by line.
 func (s *subject) told() string {
 	b, err := os.ReadFile(s.orders.File)
@@ -229,7 +222,7 @@ func (s *subject) kill(watch int) {
 		s.t.Fatal(err)
 	}
 	s.cmd.Process.Wait()
-	s.eventually("the deathwatch has exited", func() bool { return gone(watch) })
+	testenv.Until(s.t, "the deathwatch has exited", func() bool { return gone(watch) })
 	if d := time.Since(begun); d > exitTimeout+patience/4 {
 		s.t.Errorf("the deathwatch ended %v after its process", d)
 	}
@@ -287,7 +280,7 @@ func TestDeathwatch_IgnoresFrozenProcess(t *testing.T) {
 	if err := syscall.Kill(-s.cmd.Process.Pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	s.eventually("it is frozen", func() bool { return stat(s.cmd.Process.Pid)[0] == "T" })
+	testenv.Until(s.t, "it is frozen", func() bool { return stat(s.cmd.Process.Pid)[0] == "T" })
 	time.Sleep(200 * time.Millisecond)
 	if got := s.told(); got != "" || gone(watch) {
 		t.Errorf("told %q; the deathwatch is gone: %v", got, gone(watch))
@@ -305,7 +298,7 @@ func TestDeathwatch_ClosedPipeAloneIsNoProof(t *testing.T) {
 	watch := s.deathwatch(0)
 	s.do("lead 7")
 	s.do("close")
-	s.eventually("the deathwatch has exited", func() bool { return gone(watch) })
+	testenv.Until(s.t, "the deathwatch has exited", func() bool { return gone(watch) })
 	if got := s.told(); got != "" {
 		t.Errorf("told %q, and the process lives", got)
 	}
@@ -323,7 +316,7 @@ func TestNewDeathwatchGetsTheTerm(t *testing.T) {
 	if err := syscall.Kill(first, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	s.eventually("it is gone", func() bool { return gone(first) })
+	testenv.Until(s.t, "it is gone", func() bool { return gone(first) })
 	s.do("lead 8") // nobody hears it
 	s.kill(s.deathwatch(first))
 	if got, want := s.told(), "told first 8\ntold second 8\n"; got != want {
@@ -341,9 +334,9 @@ func TestOtherChildrenDoNotHoldThePipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.cmd.Process.Wait()
-	s.eventually("the deathwatch has spoken", func() bool { return strings.Contains(s.told(), "told second 7") })
+	testenv.Until(s.t, "the deathwatch has spoken", func() bool { return strings.Contains(s.told(), "told second 7") })
 	syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL)
-	s.eventually("the deathwatch has exited", func() bool { return gone(watch) })
+	testenv.Until(s.t, "the deathwatch has exited", func() bool { return gone(watch) })
 }
 
 func TestDeathwatchInheritsNothingButThePipeAndTheLog(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
 )
@@ -40,7 +41,7 @@ func TestDepartReturnsWhenTheVoterActsOnIt(t *testing.T) {
 	if err := <-result; err != nil {
 		t.Error(err)
 	}
-	votertest.Eventually(t, "the connection is closed", func() bool { return greeted(w.cfg.Listener) == 0 })
+	testenv.Until(t, "the connection is closed", func() bool { return greeted(w.cfg.Listener) == 0 })
 	select {
 	case <-w.conns:
 		t.Error("the connection was given to Raft")
@@ -123,7 +124,7 @@ func TestDepart_TimesOut(t *testing.T) {
 		}
 	}
 	w.Close()
-	votertest.Eventually(t, "nobody waits for the voter any more", func() bool { return greeted(w.cfg.Listener) == 0 })
+	testenv.Until(t, "nobody waits for the voter any more", func() bool { return greeted(w.cfg.Listener) == 0 })
 }
 
 // A voter of an older version treats the message as Connect, and waits for Raft's requests.

@@ -15,6 +15,8 @@ import (
 	"kineshim/raftwitness/votertest"
 
 	"github.com/hashicorp/raft"
+
+	"kineshim/internal/testenv"
 )
 
 // speak sends bytes to the listener and returns what it answers until it closes the connection.
@@ -194,7 +196,7 @@ func TestGroup_LimitsAndClosesItsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	votertest.Eventually(t, "the connection waits to be accepted", func() bool { return len(g.conns) == 1 })
+	testenv.Until(t, "the connection waits to be accepted", func() bool { return len(g.conns) == 1 })
 	dialled = append(dialled[1:], c)
 	g.Close()
 	for i, c := range dialled {
@@ -203,7 +205,7 @@ func TestGroup_LimitsAndClosesItsConnections(t *testing.T) {
 		}
 	}
 	// After the one that waited, which is closed too.
-	votertest.Eventually(t, "accept says that the group is closed", func() bool {
+	testenv.Until(t, "accept says that the group is closed", func() bool {
 		_, err := g.Accept()
 		return errors.Is(err, net.ErrClosed)
 	})
@@ -225,7 +227,7 @@ func TestListenerCloseWaitsForHellos(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	votertest.Eventually(t, "the hello has begun", func() bool { return greeted(l) == 1 })
+	testenv.Until(t, "the hello has begun", func() bool { return greeted(l) == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), votertest.Patience)
 	defer cancel()
 	closed := make(chan error, 1)

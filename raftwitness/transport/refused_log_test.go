@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
 )
 
@@ -51,7 +52,7 @@ func TestListener_LimitsConnectionsPerAddress(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	votertest.Eventually(t, "the stranger is refused", func() bool {
+	testenv.Until(t, "the stranger is refused", func() bool {
 		_, refused := l.handshakes.Count()
 		return refused > 0
 	})

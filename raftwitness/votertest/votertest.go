@@ -24,16 +24,6 @@ const (
 	Patience = time.Minute
 )
 
-// Eventually polls until ok returns true, and fails the test if that takes too long.
-func Eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(Patience); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: timed out after %v", what, Patience)
-		}
-	}
-}
-
 // Steadily fails the test if ok returns false before d has passed.
 func Steadily(t *testing.T, what string, d time.Duration, ok func() bool) {
 	t.Helper()

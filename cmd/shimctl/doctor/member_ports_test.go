@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/testenv"
 	raftmember "kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 )
@@ -71,7 +72,7 @@ func TestPorts_IdentifiesRaftPeer(t *testing.T) {
 			return voter(t, authorityOf(t, n), otherIdentity(n, "w"), year)
 		}, want: []string{"ok it was replaced since this node was enrolled, and was w-00000000 then"}},
 		"one with a part that it should not have": {own: year, at: func(t *testing.T, n *node, w *member) string {
-			w.peer, n.running = closedPort(t), true
+			w.peer, n.running = testenv.Address(t), true
 			return voter(t, authorityOf(t, n), otherIdentity(n, "w"), year)
 		}, want: []string{
 			`FAIL has the role "witness" in the cluster, but the configuration says "data" // correct members.w`,
@@ -98,11 +99,11 @@ func TestPorts_IdentifiesRaftPeer(t *testing.T) {
 				"systemctl status raftwitness"}},
 		"nobody": {own: year, at: func(t *testing.T, n *node, _ *member) string {
 			n.running = true
-			return closedPort(t)
+			return testenv.Address(t)
 		}, want: []string{"FAIL connection refused: the machine is up, but nothing is listening on that port // " +
 			"systemctl status raftwitness"}},
 		"no listener before the first start": {own: year,
-			at: func(t *testing.T, _ *node, _ *member) string { return closedPort(t) },
+			at: func(t *testing.T, _ *node, _ *member) string { return testenv.Address(t) },
 			want: []string{"warn connection refused: the machine is up, but nothing is listening on that port // " +
 				"if the cluster has not been started yet"}},
 	} {

@@ -25,14 +25,6 @@ func listen(t *testing.T) net.Listener {
 	return ln
 }
 
-// closedPort returns a port that nothing listens on.
-func closedPort(t *testing.T) string {
-	t.Helper()
-	ln := listen(t)
-	ln.Close()
-	return ln.Addr().String()
-}
-
 // answering accepts connections, gives each to f, and closes it, until the test ends.
 func answering(t *testing.T, f func(net.Conn)) string {
 	t.Helper()

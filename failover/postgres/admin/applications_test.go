@@ -14,11 +14,12 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 func TestEnsureApplication_AcceptsKeywordNames(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	for _, name := range []string{"order", "binary"} {
 		app := postgres.Application{Database: name, User: name, Connections: 1}
@@ -30,7 +31,7 @@ func TestEnsureApplication_AcceptsKeywordNames(t *testing.T) {
 func TestEnsureApplication_LimitsAccessAndChangesPassword(t *testing.T) {
 	ctx := Context(t)
 	shop := postgres.Application{Database: "shop", User: "clerk", Connections: 2}
-	a := NewNode(t, FreePort(t), 1, func(c *postgres.Config) {
+	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) {
 		c.Applications = []postgres.Application{shop, {Database: "other", User: "other", Connections: 1}}
 	}).WithData(ctx)
 	a.StartPrimary(ctx, 1)
@@ -115,7 +116,7 @@ func TestEnsureApplication_LimitsAccessAndChangesPassword(t *testing.T) {
 // been replicated.
 func TestSession_ExitsAfterDisconnectUnlessCommitWaits(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPlain(ctx, "synchronous_standby_names=nobody")
 	a.SQL(ctx, `SET synchronous_commit = local; CREATE TABLE t (n int)`)
 	gone := func(statement string) int {
@@ -124,7 +125,7 @@ func TestSession_ExitsAfterDisconnectUnlessCommitWaits(t *testing.T) {
 		Check(t, "set", pgsession.Execute(ctx, conn, `SET client_connection_check_interval = '50ms'`))
 		go func() { _ = pgsession.Execute(ctx, conn, statement) }() // ends with the connection
 		watch := a.Session(ctx, postgres.Database)
-		Eventually(t, ctx, "the statement runs", func() bool {
+		testenv.Until(t, "the statement runs", func() bool {
 			return Value(t, ctx, watch,
 				fmt.Sprintf(`SELECT count(*) FROM pg_stat_activity WHERE pid = %d AND wait_event IN ('SyncRep', 'PgSleep')`,
 					conn.PID())) == "1"
@@ -137,7 +138,7 @@ func TestSession_ExitsAfterDisconnectUnlessCommitWaits(t *testing.T) {
 		return a.Value(ctx,
 			fmt.Sprintf(`SELECT coalesce(string_agg(wait_event, ''), 'ended') FROM pg_stat_activity WHERE pid = %d`, pid))
 	}
-	Eventually(t, ctx, "the sleeping one ends", func() bool { return state(sleeping) == "ended" })
+	testenv.Until(t, "the sleeping one ends", func() bool { return state(sleeping) == "ended" })
 	for range 10 { // the interval at which clients are checked, ten times
 		time.Sleep(50 * time.Millisecond)
 		if s, rows := state(waiting), a.Value(ctx, `SELECT count(*) FROM t`); s != "SyncRep" || rows != "0" {
@@ -148,7 +149,7 @@ func TestSession_ExitsAfterDisconnectUnlessCommitWaits(t *testing.T) {
 
 func TestEnsureApplication_RequiresPrimary(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	if err := a.EnsureApplication(ctx, postgres.Application{
 		Database: "shop", User: "clerk", Connections: 1,

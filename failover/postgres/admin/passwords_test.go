@@ -9,6 +9,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // A standby whose connection breaks in the middle of a change, before the new passwords have
@@ -60,7 +61,7 @@ func TestChangePasswords_WhileStandbyIsDown(t *testing.T) {
 
 func TestChangePasswords_LogsNoVerifier(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1, WithSettings(map[string]string{"log_statement": "all"})).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1, WithSettings(map[string]string{"log_statement": "all"})).WithData(ctx)
 	n.StartPrimary(ctx, 1)
 	both, next := n.Secrets(), postgres.NewSecrets()
 	both.Next = &next
@@ -84,14 +85,14 @@ func TestStart_WaitsForReplayOfPasswordChange(t *testing.T) {
 	b.SetSecrets(both)
 	a.SQL(ctx, `CREATE TABLE filler AS SELECT generate_series(1, 600000) AS n`)
 	Check(t, "change the passwords", a.ChangePasswords(ctx))
-	Eventually(t, ctx, "the standby has the new passwords", func() bool { return b.FollowPasswords(ctx) == nil })
+	testenv.Until(t, "the standby has the new passwords", func() bool { return b.FollowPasswords(ctx) == nil })
 	Check(t, "crash", b.StopImmediate(ctx))
 	Check(t, "start with the new passwords only", b.Start(ctx, nil))
 }
 
 func TestStart_ReportsWrongPasswordsAfterReplay(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	n.SetSecrets(postgres.NewSecrets())
 	if err := n.Start(ctx, nil); pgsession.SQLState(err) != pgsession.WrongPassword ||
 		errors.Is(err, postgres.ErrWALMissing) {

@@ -13,12 +13,13 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/pki"
+	"kineshim/internal/testenv"
 )
 
 func TestTLS_ReplicationRequiresCertificate(t *testing.T) {
 	ctx := Context(t)
 	_, b := Pair(t, ctx)
-	Eventually(t, ctx, "the standby streams", func() bool { return b.MustObserve(ctx).WalReceiver.Status == "streaming" })
+	testenv.Until(t, "the standby streams", func() bool { return b.MustObserve(ctx).WalReceiver.Status == "streaming" })
 
 	other, err := pki.NewAuthority("test", time.Now())
 	Check(t, "authority", err)
@@ -62,7 +63,7 @@ func mixed(believes, shows *postgres.TLS) *postgres.TLS {
 func TestSetTLS_KeepsReplicationRunning(t *testing.T) {
 	ctx := Context(t)
 	_, b := Pair(t, ctx)
-	Eventually(t, ctx, "the standby streams", func() bool { return b.MustObserve(ctx).WalReceiver.Status == "streaming" })
+	testenv.Until(t, "the standby streams", func() bool { return b.MustObserve(ctx).WalReceiver.Status == "streaming" })
 	walReceiver := b.MustObserve(ctx).WalReceiver.PID
 	next := ClientTLS()
 	Check(t, "renew", b.SetTLS(ctx, *next))
@@ -73,7 +74,7 @@ func TestSetTLS_KeepsReplicationRunning(t *testing.T) {
 	Check(t, "stop", b.StopFast(ctx))
 	Check(t, "start", b.Start(ctx, nil))
 	Check(t, "follow", b.Follow(ctx))
-	Eventually(t, ctx, "the standby streams again",
+	testenv.Until(t, "the standby streams again",
 		func() bool { return b.MustObserve(ctx).WalReceiver.Status == "streaming" })
 	if got, err := os.ReadFile(b.Conf.ClientPath()); err != nil || !bytes.Contains(got, next.ClientCert) ||
 		!bytes.Contains(got, next.ClientKey) {

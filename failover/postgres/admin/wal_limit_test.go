@@ -14,11 +14,12 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/testenv"
 )
 
 func TestWALLimit_FollowsTheFreeSpace(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	var l admin.WALLimit
 	for _, step := range []struct {

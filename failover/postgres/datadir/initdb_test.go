@@ -9,11 +9,12 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 func TestInitDB_UsesSmallWALSegments(t *testing.T) {
 	ctx := Context(t)
-	d, err := NewNode(t, FreePort(t), 1).WithData(ctx).Inspect(ctx)
+	d, err := NewNode(t, testenv.Port(t), 1).WithData(ctx).Inspect(ctx)
 	Check(t, "inspect", err)
 	if !d.Complete || d.WALSegmentBytes != datadir.WALSegmentMB<<20 {
 		t.Errorf("%+v", d)
@@ -23,7 +24,7 @@ func TestInitDB_UsesSmallWALSegments(t *testing.T) {
 // The power fails after the new directory is in place, and before the marker is written.
 func TestInitDB_RetriesAfterInterruption(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "mark", n.Dir.MarkData(false, datadir.InitdbWhat, 7, false))
 	if d, err := n.Inspect(ctx); err != nil || d.Exists {
 		t.Fatalf("%+v, %v", d, err)
@@ -35,7 +36,7 @@ func TestInitDB_RetriesAfterInterruption(t *testing.T) {
 func TestInitDB_CreatesCompleteDatabase(t *testing.T) {
 	ctx := Context(t)
 	var log LogBuffer
-	a := NewNode(t, FreePort(t), 1, func(c *postgres.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	d, err := a.Inspect(ctx)
 	Check(t, "inspect", err)
 	if d.Exists || d.Complete {

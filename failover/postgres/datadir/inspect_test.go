@@ -9,12 +9,13 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 // Data that is reported as incomplete gets replaced by a clone.
 func TestInspect_TransientFailureIsNotIncomplete(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	before, err := a.Inspect(ctx)
 	Check(t, "inspect", err)
 	if !before.Complete {
@@ -38,7 +39,7 @@ func TestInspect_TransientFailureIsNotIncomplete(t *testing.T) {
 // A disk may lose acknowledged writes, so that files are empty after a power cut.
 func TestInspect_ToleratesEmptyMarkers(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	n.StartPrimary(ctx, 1)
 	Check(t, "stop", n.StopImmediate(ctx))
 

@@ -18,6 +18,7 @@ import (
 	"kineshim/failover/postgres/statedir"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/service"
+	"kineshim/internal/testenv"
 )
 
 func TestRewind_LetsDivergedPrimaryFollow(t *testing.T) {
@@ -30,7 +31,7 @@ func TestRewind_LetsDivergedPrimaryFollow(t *testing.T) {
 		t.Errorf("check upstream: %v", err)
 	}
 	Check(t, "follow", a.Follow(ctx))
-	Eventually(t, ctx, "PostgreSQL's refusal", func() bool {
+	testenv.Until(t, "PostgreSQL's refusal", func() bool {
 		return strings.Contains(ReadAll(t, a.Process.LogPath()),
 			"new timeline 3 forked off current database system timeline 2 before current recovery point")
 	})
@@ -149,7 +150,7 @@ func TestRejoin_WithoutTailNeedsNoRewind(t *testing.T) {
 	a, b := Pair(t, ctx)
 	a.SQL(ctx, `CREATE TABLE t (n int); INSERT INTO t VALUES (1)`)
 	// The server must have written nothing of its own in between when it stops.
-	Eventually(t, ctx, "b has everything", func() bool {
+	testenv.Until(t, "b has everything", func() bool {
 		_, err := a.ProveSync(ctx)
 		Check(t, "prove synchronous", err)
 		o := a.MustObserve(ctx)
@@ -276,7 +277,7 @@ func withProgram(t *testing.T, programs, name, script string) string {
 // Whatever can't work must fail before anything is damaged.
 func TestRejoin_WithoutPeerChangesNothing(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	a.SQL(ctx, `CREATE TABLE t (n int)`)
 	if err := a.Rewind(ctx, nil); !errors.Is(err, postgres.ErrRunning) {
@@ -336,7 +337,7 @@ func TestRewind_SkipsStandbyOnPeerTimeline(t *testing.T) {
 
 func TestStart_RefusesForeignDataDirectory(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	marker := a.Dir.DataMarkerPath()
 	content := ReadAll(t, marker)
 	Check(t, "remove the marker", os.Remove(marker))

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 func TestRepairAccess_FixesOwnerAndMode(t *testing.T) {
@@ -38,7 +39,7 @@ func TestRepairAccess_FixesOwnerAndMode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx := Context(t)
-			n := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+			n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 			Check(t, "break", spoil(n.Config.DataDir))
 			if dir := n.Config.DataDir + ".copy"; hasFile(dir) {
 				Check(t, "remove the original", os.RemoveAll(n.Config.DataDir))
@@ -64,7 +65,7 @@ func TestRepairAccess_ErrorNamesRemedy(t *testing.T) {
 		t.Skip("SKIPPED: chown requires root")
 	}
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	Check(t, "chown", os.Chown(n.Config.DataDir, 0, 0))
 	// As PostgreSQL's user, in a separate thread.
 	result := make(chan error)
@@ -76,7 +77,7 @@ func TestRepairAccess_ErrorNamesRemedy(t *testing.T) {
 
 func TestInspect_DetectsDamagedControlFile(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	path := filepath.Join(n.Config.DataDir, "global", "pg_control")
 	whole, err := os.ReadFile(path)
 	Check(t, "read", err)
@@ -110,7 +111,7 @@ func TestRepairAccess_ForeignFileDoesNotBlockStart(t *testing.T) {
 		t.Skip("SKIPPED: chown requires root")
 	}
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	strange := filepath.Join(n.Config.DataDir, "notes.txt")
 	Check(t, "write", os.WriteFile(strange, nil, 0o600))
 	result := make(chan error)

@@ -15,13 +15,14 @@ import (
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/statedir"
+	"kineshim/internal/testenv"
 )
 
 // A clone can't replace a mount point. That must be detected before the old data is marked
 // incomplete, or the next attempt would remove it.
 func TestClone_RefusesMountPoint(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	for _, at := range []string{a.Config.DataDir, filepath.Join(a.Config.DataDir, "pg_wal")} {
 		file := filepath.Join(at, "precious")
 		withDisk(t, at, func() error {
@@ -42,7 +43,7 @@ func TestClone_RefusesMountPoint(t *testing.T) {
 // The clone is complete and in place by then. If it counted as failed, it would be repeated.
 func TestClone_SucceedsIfOldDataCannotBeRemoved(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	fresh := a.Config.DataDir + statedir.NewSuffix
 	Check(t, "copy", exec.Command("cp", "-a", a.Config.DataDir, fresh).Run())
 	busy := filepath.Join(a.Config.DataDir, "base", "disk")
@@ -81,7 +82,7 @@ func withDisk(t *testing.T, dir string, f func() error) {
 
 func TestClone_ReleasesLeftoverSharedMemory(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", n.Start(ctx, nil))
 	// The line has the key and the ID.
 	lines := strings.Split(ReadAll(t, filepath.Join(n.Config.DataDir, "postmaster.pid")), "\n")
@@ -111,7 +112,7 @@ func TestClone_ReleasesLeftoverSharedMemory(t *testing.T) {
 // clone would replace may have an intact copy of the page.
 func TestClone_FromDamagedPrimary(t *testing.T) {
 	ctx := Context(t)
-	portA, portB := FreePort(t), FreePort(t)
+	portA, portB := testenv.Port(t), testenv.Port(t)
 	a, b := NewNode(t, portA, portB).WithData(ctx), NewNode(t, portB, portA)
 	a.StartPrimary(ctx, 1)
 	// Autovacuum would dirty the cached page, and the next checkpoint would overwrite the damage.

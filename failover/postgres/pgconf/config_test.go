@@ -11,10 +11,11 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
+	"kineshim/internal/testenv"
 )
 
 func TestForbiddenSettings_CoverManagedSettings(t *testing.T) {
-	s := NewNode(t, FreePort(t), 1)
+	s := NewNode(t, testenv.Port(t), 1)
 	var set []string
 	for _, kv := range append(s.Conf.LockedSettings(), s.Conf.OwnSettings()...) {
 		set = append(set, kv[0])
@@ -37,7 +38,7 @@ func TestForbiddenSettings_CoverManagedSettings(t *testing.T) {
 
 func TestSettings_ReachTheServer(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1, func(c *postgres.Config) {
+	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) {
 		c.Settings = map[string]string{"maintenance_work_mem": "65MB", "jit": "on", "kineshim.quote": `it's a \ backslash`}
 	}).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
@@ -57,7 +58,7 @@ func TestSettings_ReachTheServer(t *testing.T) {
 // Few machines have another language installed, so POSIX stands for one.
 func TestApplyLanguage_OnlyAfterStartup(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1, WithSettings(map[string]string{pgconf.LanguageSetting: "POSIX"})).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1, WithSettings(map[string]string{pgconf.LanguageSetting: "POSIX"})).WithData(ctx)
 	for range 2 {
 		Check(t, "start", a.Start(ctx, nil))
 		what := func() string { return "the language hasn't changed since the start" }
@@ -76,7 +77,7 @@ func TestApplyLanguage_OnlyAfterStartup(t *testing.T) {
 // its log.
 func TestSettings_IgnoreEmptyPreloadItems(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1,
+	a := NewNode(t, testenv.Port(t), 1,
 		WithSettings(map[string]string{"shared_preload_libraries": "auto_explain,, "})).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	for _, library := range []string{"auto_explain", "plpgsql"} {
@@ -90,7 +91,7 @@ func TestSettings_IgnoreEmptyPreloadItems(t *testing.T) {
 func TestSettings_FormerlyAcceptedAreIgnored(t *testing.T) {
 	var log bytes.Buffer
 	given := map[string]string{"track_counts": "off", "autovacuum": "off", "work_mem": "8MB"}
-	s := NewNode(t, FreePort(t), 1, func(c *postgres.Config) {
+	s := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) {
 		c.Settings, c.Log = given, slog.New(slog.NewTextHandler(&log, nil))
 	})
 	if !maps.Equal(s.Config.Settings, map[string]string{"work_mem": "8MB"}) {

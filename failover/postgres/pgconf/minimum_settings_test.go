@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgconf"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 func logTo(log *LogBuffer) func(*postgres.Config) {
@@ -20,7 +21,7 @@ func logTo(log *LogBuffer) func(*postgres.Config) {
 func TestMinimums_RaiseSettingsAtFirstStart(t *testing.T) {
 	ctx := Context(t)
 	log := &LogBuffer{}
-	n := NewNode(t, FreePort(t), 1, WithSettings(map[string]string{
+	n := NewNode(t, testenv.Port(t), 1, WithSettings(map[string]string{
 		"max_connections": "60", "max_worker_processes": "4", "max_locks_per_transaction": "32",
 	}), logTo(log)).WithData(ctx)
 	n.StartPrimary(ctx, 1)
@@ -44,7 +45,7 @@ func TestMinimums_LoweredSettingsStillStart(t *testing.T) {
 		"max_connections": "0x12c", "max_prepared_transactions": "7", "max_worker_processes": "12",
 		"max_locks_per_transaction": "99.6",
 	}
-	n := NewNode(t, FreePort(t), 1, WithSettings(raised)).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1, WithSettings(raised)).WithData(ctx)
 	n.StartPrimary(ctx, 1)
 	n.SQL(ctx, `CREATE TABLE t AS SELECT 1 AS n`)
 	for _, lower := range []map[string]string{
@@ -74,7 +75,7 @@ func TestMinimums_LoweredSettingsStillStart(t *testing.T) {
 // Only the primary has larger settings: its standby starts, and can take over.
 func TestMinimums_StandbyAdoptsPrimarySettings(t *testing.T) {
 	ctx := Context(t)
-	portA, portB := FreePort(t), FreePort(t)
+	portA, portB := testenv.Port(t), testenv.Port(t)
 	a := NewNode(t, portA, portB, WithSettings(map[string]string{"max_connections": "300"})).WithData(ctx)
 	b := NewNode(t, portB, portA)
 	a.StartPrimary(ctx, 1)
@@ -92,7 +93,7 @@ func TestMinimums_StandbyAdoptsPrimarySettings(t *testing.T) {
 // The usual values must be those with which PostgreSQL runs when nothing is raised.
 func TestMinimums_DefaultsMatchServer(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", n.Start(ctx, nil))
 	for _, m := range postgres.MinimumSettings {
 		if got := postgres.ParseInteger(n.Value(ctx, `SHOW `+m.Setting)); got != m.Default {

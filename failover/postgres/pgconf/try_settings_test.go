@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // installedPrograms returns the directory of the PostgreSQL used by the tests.
@@ -77,7 +78,7 @@ func TestTrySettings_SuggestsRemedy(t *testing.T) {
 // commits.
 func TestSettings_MisspelledExtensionSettingIsHarmless(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1,
+	n := NewNode(t, testenv.Port(t), 1,
 		WithSettings(map[string]string{
 			"session_preload_libraries": "auto_explain", "auto_explain.no_such_thing": "1",
 		})).WithData(ctx)
@@ -118,7 +119,7 @@ var reviewedUpTo = map[string]string{"14": "140023", "15": "150018", "16": "1600
 
 func TestSettings_AllAreClassified(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", n.Start(ctx, nil))
 	if version := n.Value(ctx, `SHOW server_version_num`); version > reviewedUpTo[version[:2]] {
 		t.Skipf("the settings of PostgreSQL %s have not been reviewed", version)

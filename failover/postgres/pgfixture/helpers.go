@@ -11,9 +11,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"kineshim/failover/postgres"
-	"kineshim/integration/program"
 )
 
 // TempDir creates a directory that PostgreSQL's user can enter, unlike the parents of t.TempDir.
@@ -33,14 +30,6 @@ func makeTempDir() (string, error) {
 		return "", err
 	}
 	return dir, os.Chmod(dir, 0o755)
-}
-
-// FreePort reserves an unused port.
-func FreePort(t *testing.T) int {
-	t.Helper()
-	port, err := program.ReservePort(0)
-	Check(t, "port", err)
-	return port
 }
 
 // parallelTests contains the tests that run in parallel.
@@ -104,16 +93,6 @@ func MustReturn(t *testing.T, ctx context.Context, result <-chan error) error {
 	case <-ctx.Done():
 		t.Fatal("it did not return")
 		return nil
-	}
-}
-
-// Eventually polls a condition until it holds.
-func Eventually(t *testing.T, ctx context.Context, what string, cond func() bool) {
-	t.Helper()
-	if err := postgres.Poll(ctx, 5*time.Millisecond, func() string { return what }, func() (bool, error) {
-		return cond(), nil
-	}); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 )
 
 // Timeout limits the total time of a test. No test needs 10% of it, except on a busy machine.
@@ -145,7 +146,7 @@ func (n *Node) MakePrimary(ctx context.Context, epoch uint64) {
 // Pair returns a primary in epoch 1, and a standby that must acknowledge every commit.
 func Pair(t *testing.T, ctx context.Context, change ...func(*postgres.Config)) (a, b *Node) {
 	t.Helper()
-	portA, portB := FreePort(t), FreePort(t)
+	portA, portB := testenv.Port(t), testenv.Port(t)
 	a, b = NewNode(t, portA, portB, change...).WithData(ctx), NewNode(t, portB, portA, change...)
 	a.StartPrimary(ctx, 1)
 	Check(t, "clone", b.Clone(ctx, "", nil))
@@ -204,7 +205,7 @@ func (n *Node) Backend(ctx context.Context, kind string) int {
 	n.T.Helper()
 	var pid int
 	conn := n.Session(ctx, "postgres")
-	Eventually(n.T, ctx, "a "+kind, func() bool {
+	testenv.Until(n.T, "a "+kind, func() bool {
 		_, err := pgsession.QueryJSON(ctx, conn,
 			`SELECT to_json(min(pid)) FROM pg_stat_activity WHERE backend_type = '`+kind+`'`, &pid)
 		Check(n.T, "find "+kind, err)
@@ -223,13 +224,13 @@ func (n *Node) MustObserve(ctx context.Context) postgres.Observation {
 // AwaitStreaming waits until the node follows its primary.
 func (n *Node) AwaitStreaming(ctx context.Context) {
 	n.T.Helper()
-	Eventually(n.T, ctx, "streaming", func() bool { return n.MustObserve(ctx).WalReceiver.Status == "streaming" })
+	testenv.Until(n.T, "streaming", func() bool { return n.MustObserve(ctx).WalReceiver.Status == "streaming" })
 }
 
 // AwaitReplayed waits until a standby has replayed up to a position.
 func (n *Node) AwaitReplayed(ctx context.Context, lsn record.LSN) {
 	n.T.Helper()
-	Eventually(n.T, ctx, "replay", func() bool { return n.MustObserve(ctx).ReplayLSN >= lsn })
+	testenv.Until(n.T, "replay", func() bool { return n.MustObserve(ctx).ReplayLSN >= lsn })
 }
 
 // StartPlain runs the node's data directory as a primary with changeable settings: PostgreSQL
@@ -255,7 +256,7 @@ func (n *Node) StartPlain(ctx context.Context, settings ...string) {
 func (n *Node) AwaitWaitingCommit(ctx context.Context) {
 	n.T.Helper()
 	conn := n.Session(ctx, "postgres")
-	Eventually(n.T, ctx, "a waiting commit", func() bool {
+	testenv.Until(n.T, "a waiting commit", func() bool {
 		return Value(n.T, ctx, conn, `SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`) != "0"
 	})
 }

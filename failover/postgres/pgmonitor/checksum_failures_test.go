@@ -9,6 +9,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // A damaged page on the disk is noticed only when it is read. From then on the damage is
@@ -42,7 +43,7 @@ func TestCheckDamage_PersistsUntilClone(t *testing.T) {
 		!strings.Contains(err.Error(), "invalid page") {
 		t.Fatalf("the damaged page was read: %d, %v", n, err)
 	}
-	Eventually(t, ctx, "the failure is counted", func() bool {
+	testenv.Until(t, "the failure is counted", func() bool {
 		n, err := a.CheckDamage(ctx)
 		return n > 0 && err == nil
 	})

@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // If a primary is given more connections, its standby receives everything but replays nothing until
@@ -24,7 +25,7 @@ func TestObserve_ReportsSettingTooSmallUntilRestart(t *testing.T) {
 	Check(t, "start a", a.Start(ctx, nil))
 	a.MakePrimary(ctx, 2)
 	Check(t, "follow", b.Follow(ctx))
-	Eventually(t, ctx, "a pause of replay", func() bool { return b.MustObserve(ctx).ReplayPaused })
+	testenv.Until(t, "a pause of replay", func() bool { return b.MustObserve(ctx).ReplayPaused })
 	if o := b.MustObserve(ctx); o.SettingTooSmall != "max_connections" {
 		t.Errorf("setting too small: %q", o.SettingTooSmall)
 	}
@@ -41,12 +42,12 @@ func TestObserve_ReportsPausedReplay(t *testing.T) {
 	ctx := Context(t)
 	_, b := Pair(t, ctx)
 	b.SQL(ctx, `SELECT pg_wal_replay_pause()`)
-	Eventually(t, ctx, "a pause of replay", func() bool { return b.MustObserve(ctx).ReplayPaused })
+	testenv.Until(t, "a pause of replay", func() bool { return b.MustObserve(ctx).ReplayPaused })
 	if o := b.MustObserve(ctx); o.SettingTooSmall != "" {
 		t.Errorf("setting too small: %q", o.SettingTooSmall)
 	}
 	b.SQL(ctx, `SELECT pg_wal_replay_resume()`)
-	Eventually(t, ctx, "replay", func() bool { return !b.MustObserve(ctx).ReplayPaused })
+	testenv.Until(t, "replay", func() bool { return !b.MustObserve(ctx).ReplayPaused })
 }
 
 // Observe runs ten times a second for years, so it must be cheap and keep one session.
@@ -69,7 +70,7 @@ func TestObserve_ReusesOneSession(t *testing.T) {
 	Check(t, "end the session", a.Process.WithSession(ctx, func(conn *pgconn.PgConn) error {
 		return pgsession.Execute(ctx, conn, fmt.Sprintf(`SELECT pg_terminate_backend(%d)`, pid))
 	}))
-	Eventually(t, ctx, "a new session", func() bool {
+	testenv.Until(t, "a new session", func() bool {
 		_, err := a.Observe(ctx)
 		return err == nil && a.SessionPID() != pid
 	})
@@ -87,7 +88,7 @@ func TestReplyAge_UsesLocalClock(t *testing.T) {
 		}
 		return -1
 	}
-	Eventually(t, ctx, "a silent standby", func() bool { return age() > 1500*time.Millisecond })
+	testenv.Until(t, "a silent standby", func() bool { return age() > 1500*time.Millisecond })
 	n, err := a.DropStaleWalsenders(ctx, time.Hour)
 	if err != nil || n != 0 {
 		t.Errorf("dropped %d (%v), want none", n, err)
@@ -96,16 +97,16 @@ func TestReplyAge_UsesLocalClock(t *testing.T) {
 	if err != nil || n != 1 {
 		t.Errorf("dropped %d (%v), want 1", n, err)
 	}
-	Eventually(t, ctx, "the walsender's end", func() bool { return age() == -1 })
+	testenv.Until(t, "the walsender's end", func() bool { return age() == -1 })
 	thaw()
 	_, err = a.ProveSync(ctx)
 	Check(t, "prove synchronous after its return", err)
-	Eventually(t, ctx, "a responsive standby", func() bool { a := age(); return a >= 0 && a < time.Second })
+	testenv.Until(t, "a responsive standby", func() bool { a := age(); return a >= 0 && a < time.Second })
 }
 
 func TestProbe_DetectsFrozenPostmaster(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	if err := a.Probe(ctx); !errors.Is(err, postgres.ErrNotPrimary) {
 		t.Errorf("probe of a standby: %v", err)

@@ -7,6 +7,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 func TestStatistics_PrimaryAndStandby(t *testing.T) {
@@ -36,7 +37,7 @@ func TestStatistics_PrimaryAndStandby(t *testing.T) {
 		}
 	}
 	Check(t, "commit", pgsession.Execute(ctx, open, `COMMIT`))
-	Eventually(t, ctx, "the commit is counted", func() bool {
+	testenv.Until(t, "the commit is counted", func() bool {
 		next, err := a.Statistics(ctx)
 		return err == nil && next.Commits > first.Commits
 	})

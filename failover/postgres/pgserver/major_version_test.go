@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 // disguised returns a directory with the programs of dir, whose server reports another version. A
@@ -42,7 +43,7 @@ func anotherMajor(major int) int {
 
 func TestClone_RefusesOtherMajorVersion(t *testing.T) {
 	ctx := Context(t)
-	portA, portB := FreePort(t), FreePort(t)
+	portA, portB := testenv.Port(t), testenv.Port(t)
 	a := NewNode(t, portA, portB).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	major, err := a.MajorVersion(ctx)
@@ -77,7 +78,7 @@ func TestClone_RefusesOtherMajorVersion(t *testing.T) {
 // another format than 17.
 func TestClone_ReplacesDataOfOtherMajorVersion(t *testing.T) {
 	ctx := Context(t)
-	portA, portB := FreePort(t), FreePort(t)
+	portA, portB := testenv.Port(t), testenv.Port(t)
 	a := NewNode(t, portA, portB).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	major, err := a.MajorVersion(ctx)
@@ -103,7 +104,7 @@ func TestClone_ReplacesDataOfOtherMajorVersion(t *testing.T) {
 
 func TestStart_KeepsDataUntilItsVersionIsInstalled(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	major, err := n.MajorVersion(ctx)
 	Check(t, "version", err)
 	right := n.Config.BinDir

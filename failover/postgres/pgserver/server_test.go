@@ -22,6 +22,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 func TestNew_ReportsAllErrors(t *testing.T) {
@@ -68,7 +69,7 @@ func TestMain(m *testing.M) {
 
 func TestServer_AccessRules(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	s, socket := TestSecrets, a.Config.SocketDir
 	secure, err := a.Dialer.ClientConfig()
@@ -115,7 +116,7 @@ func TestServer_AccessRules(t *testing.T) {
 
 func TestKineDSN_WorksWithKine(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -243,7 +244,7 @@ func noPasswordIsReadable(t *testing.T, dir string) {
 // silent.
 func TestServer_DoesNotListenOnTCP(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1,
+	a := NewNode(t, testenv.Port(t), 1,
 		func(c *postgres.Config) { c.Settings = map[string]string{"work_mem": "8MB"} }).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	if got := a.Value(ctx, `SELECT setting FROM pg_settings WHERE name = 'listen_addresses'`); got != "" {

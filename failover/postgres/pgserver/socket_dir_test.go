@@ -10,6 +10,7 @@ import (
 
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 // With a long data_dir, an operator sets postgres.socket_dir, and /tmp is short. If only PostgreSQL
@@ -21,7 +22,7 @@ func TestSocketDir_SharedDirectoryIsUnchanged(t *testing.T) {
 	Check(t, "mode", os.Chmod(shared, mode))
 	before, err := os.Stat(shared)
 	Check(t, "stat", err)
-	a := NewNode(t, FreePort(t), 1, func(c *postgres.Config) { c.SocketDir = shared }).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.SocketDir = shared }).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	after, err := os.Stat(shared)
 	Check(t, "stat", err)

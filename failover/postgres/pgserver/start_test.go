@@ -12,6 +12,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
+	"kineshim/internal/testenv"
 )
 
 // PostgreSQL accepts each of these settings when it reads it, but then exits or refuses all
@@ -24,7 +25,7 @@ func TestStart_ReportsBadSettings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := Context(t)
-			n := NewNode(t, FreePort(t), 1, WithSettings(map[string]string{name: value})).WithData(ctx)
+			n := NewNode(t, testenv.Port(t), 1, WithSettings(map[string]string{name: value})).WithData(ctx)
 			err := n.Start(ctx, nil)
 			if !errors.Is(err, postgres.ErrSettings) || n.Running() {
 				t.Fatalf("start: %v", err)
@@ -46,7 +47,7 @@ func TestStart_ReportsBadSettings(t *testing.T) {
 // Corrupt data must not be reported as a settings error, even if the settings hide the cause.
 func TestStart_CorruptDataIsNotSettingsError(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1, WithSettings(map[string]string{"log_min_messages": "panic"})).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1, WithSettings(map[string]string{"log_min_messages": "panic"})).WithData(ctx)
 	Check(t, "break the data", statedir.RemoveDurably(filepath.Join(n.Config.DataDir, "global", "pg_filenode.map")))
 	if err := n.Start(ctx, nil); err == nil || errors.Is(err, postgres.ErrSettings) ||
 		!strings.Contains(err.Error(), "pg_filenode.map") {
@@ -65,7 +66,7 @@ func TestStart_FailsWhenWALIsMissing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx := Context(t)
-			n := NewNode(t, FreePort(t), FreePort(t)).WithData(ctx)
+			n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 			files, err := filepath.Glob(filepath.Join(n.Config.DataDir, "pg_wal", "0*"))
 			if err != nil || len(files) == 0 {
 				t.Fatalf("WAL files: %v, %v", files, err)
@@ -84,7 +85,7 @@ func TestStart_FailsWhenWALIsMissing(t *testing.T) {
 // fails.
 func TestFinishRecovery_AfterInterruptedTransaction(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	n.StartPrimary(ctx, 1)
 	n.SQL(ctx, `CREATE TABLE t (i int); INSERT INTO t VALUES (1)`)
 	open := n.Session(ctx, postgres.Database)

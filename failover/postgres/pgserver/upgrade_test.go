@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/integration/pgfiles"
+	"kineshim/internal/testenv"
 )
 
 // linked returns a directory of links to the programs in dir, which a test may remove.
@@ -61,7 +62,7 @@ func TestServer_SurvivesPackageUpgrade(t *testing.T) {
 func TestStart_BrokenProgramsAreNotDataError(t *testing.T) {
 	ctx := Context(t)
 	programs := linked(t, usualPrograms(t))
-	n := NewNode(t, FreePort(t), 1, func(c *postgres.Config) { c.BinDir = programs }).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.BinDir = programs }).WithData(ctx)
 	const linker = "#!/bin/sh\necho \"$0: error while loading shared libraries: libssl.so.3: " +
 		"cannot open shared object file\" >&2\nexit 127\n"
 	for name, damage := range map[string]func(path string) error{

@@ -11,13 +11,14 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
+	"kineshim/internal/testenv"
 )
 
 // Two killed kineshims have left processes. Only those in this kineshim's directory are killed.
 func TestCleanUp_KillsOnlyThisDirectorysProcesses(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
-	other := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+	other := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	parent, otherParent := startOrphanParent(t, a), startOrphanParent(t, other)
 	if _, err := a.CleanUp(ctx); !errors.Is(err, postgres.ErrInUse) {
 		t.Errorf("while another kineshim is running: %v", err)
@@ -72,7 +73,7 @@ func TestPostmaster_ResetsChildOOMScore(t *testing.T) {
 	Check(t, "write", os.WriteFile(file, []byte(kineshims), 0))
 	defer os.WriteFile(file, was, 0)
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	found := a.MustProcesses()
 	if len(found) < 3 {

@@ -9,11 +9,12 @@ import (
 
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
+	"kineshim/internal/testenv"
 )
 
 // PostgreSQL can still answer reads on a full disk.
 func TestLog_IsTruncatedOnFullDisk(t *testing.T) {
-	s := NewNode(t, FreePort(t), 1)
+	s := NewNode(t, testenv.Port(t), 1)
 	Check(t, "log", os.WriteFile(s.Process.LogPath(), nil, 0o600))
 	Check(t, "log", os.Truncate(s.Process.LogPath(), postmaster.MaxLogBytes+1))
 	OnFullDisk(t, func() {
@@ -57,7 +58,7 @@ func TestLog_ExtractsFatalMessages(t *testing.T) {
 
 func TestLog_RotatesAtStart(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "big log", os.WriteFile(a.Process.LogPath(), make([]byte, postmaster.MaxLogBytes+1), 0o600))
 	Check(t, "start", a.Start(ctx, nil))
 	fi, err := os.Stat(a.Process.LogPath() + ".1")

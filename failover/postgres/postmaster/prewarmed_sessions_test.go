@@ -13,6 +13,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/replication"
+	"kineshim/internal/testenv"
 )
 
 // promoteWithPrewarmed promotes a lone node and waits until the sessions for the next steps are
@@ -20,7 +21,7 @@ import (
 func promoteWithPrewarmed(t *testing.T) (n *Node, timeline uint32) {
 	t.Helper()
 	ctx := Context(t)
-	n = NewNode(t, FreePort(t), 1).WithData(ctx)
+	n = NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", n.Start(ctx, nil))
 	_, err := n.Freeze(ctx)
 	Check(t, "freeze", err)
@@ -76,7 +77,7 @@ func TestPrewarmed_DeadSessionsAreReplaced(t *testing.T) {
 		`SELECT json_agg(pid) FROM pg_stat_activity WHERE backend_type IN ('client backend', 'walsender')`, &sessions)
 	Check(t, "list the sessions", err)
 	Check(t, "crash", syscall.Kill(n.Backend(ctx, "walwriter"), syscall.SIGKILL))
-	Eventually(t, ctx, "the end of all sessions", func() bool {
+	testenv.Until(t, "the end of all sessions", func() bool {
 		return !slices.ContainsFunc(sessions, func(pid int) bool { return syscall.Kill(pid, 0) == nil })
 	})
 	sentinel, err := n.OpenSentinel(ctx) // it waits until PostgreSQL has restarted
@@ -91,7 +92,7 @@ func TestPrewarmed_DeadSessionsAreReplaced(t *testing.T) {
 
 func TestPrewarmed_LastUntilPromotion(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, FreePort(t), 1).WithData(ctx)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", n.Start(ctx, nil))
 	prewarm := func() (epochSession uint32) {
 		n.Prewarm()
@@ -136,7 +137,7 @@ func TestPrewarmed_UnusedAreClosed(t *testing.T) {
 		t.Fatalf("%s replication clients", got)
 	}
 	began := time.Now()
-	Eventually(t, ctx, "the end of the connection", func() bool { return clients() == "0" })
+	testenv.Until(t, "the end of the connection", func() bool { return clients() == "0" })
 	if took := time.Since(began); took > replication.PrewarmedTTL+5*time.Second {
 		t.Errorf("it took %v", took)
 	}

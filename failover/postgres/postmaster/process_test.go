@@ -16,6 +16,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/postmaster"
+	"kineshim/internal/testenv"
 )
 
 const orphanEnv = "KINESHIM_TEST_ORPHAN"
@@ -74,19 +75,19 @@ func startOrphanParent(t *testing.T, n *Node) *exec.Cmd {
 
 func TestPostmaster_DiesWithParent(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	parent := startOrphanParent(t, a)
 	if found := a.MustProcesses(); len(found) < 3 || found[0].PPID != parent.Process.Pid {
 		t.Fatalf("processes: %+v", found)
 	}
 	Check(t, "kill", parent.Process.Kill())
-	Eventually(t, Within(t, 5*time.Second), "PostgreSQL's end", func() bool { return len(a.MustProcesses()) == 0 })
+	testenv.Until(t, "PostgreSQL has exited", func() bool { return len(a.MustProcesses()) == 0 })
 }
 
 // A frozen postmaster outlives its parent, and the next start must kill it.
 func TestStart_KillsLeftoverProcesses(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	parent := startOrphanParent(t, a)
 	old := a.MustProcesses()
 	for _, p := range old {
@@ -112,7 +113,7 @@ func TestStart_KillsLeftoverProcesses(t *testing.T) {
 
 func TestStopImmediate_KillsFrozenPostmaster(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	exited := a.Exited()
 	FreezeProcess(t, a.Process.Last().PID)
@@ -141,7 +142,7 @@ func TestStopImmediate_KillsFrozenPostmaster(t *testing.T) {
 
 func TestPostmaster_ExitIsDetected(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	if a.Exited() != nil {
 		t.Error("Exited before the first start is not nil")
 	}
@@ -176,7 +177,7 @@ func TestPostmaster_ExitIsDetected(t *testing.T) {
 
 func TestStart_FailureLeavesNoProcess(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1,
+	a := NewNode(t, testenv.Port(t), 1,
 		func(c *postgres.Config) { c.Settings = map[string]string{"shared_buffers": "nonsense"} }).WithData(ctx)
 	err := a.Start(ctx, nil)
 	if err == nil || !strings.Contains(err.Error(), "shared_buffers") {
@@ -195,7 +196,7 @@ func TestStart_FailureLeavesNoProcess(t *testing.T) {
 // Two kineshims with one configuration would kill each other's PostgreSQL.
 func TestServer_SecondInstanceIsRefused(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	Check(t, "start", a.Start(ctx, nil))
 	second, err := pgserver.New(*a.Config)
 	Check(t, "new", err)

@@ -14,6 +14,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // application connects as an application does, and runs setup.
@@ -67,7 +68,7 @@ func TestAwaitCommitted_HoldsUnreplicatedCommits(t *testing.T) {
 		go run()
 	}
 	super := a.Session(ctx, postgres.Database)
-	Eventually(t, ctx, "the insert's wait", func() bool {
+	testenv.Until(t, "the insert's wait", func() bool {
 		return Value(t, ctx, super,
 			`SELECT count(*) FROM pg_stat_activity WHERE application_name = 'canceled' AND wait_event = 'SyncRep'`) == "1"
 	})
@@ -77,7 +78,7 @@ func TestAwaitCommitted_HoldsUnreplicatedCommits(t *testing.T) {
 		pgsession.Execute(ctx, super,
 			`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE application_name = 'canceled'`),
 	)
-	Eventually(t, ctx, "the end of all waits in PostgreSQL", func() bool {
+	testenv.Until(t, "the end of all waits in PostgreSQL", func() bool {
 		return Value(t, ctx, super, `SELECT count(*) FROM t`) == "5"
 	})
 	time.Sleep(300 * time.Millisecond) // any answer would have arrived by now
@@ -103,7 +104,7 @@ func TestAwaitCommitted_HoldsUnreplicatedCommits(t *testing.T) {
 func TestEndSessions_IncludesDroppedRoles(t *testing.T) {
 	ctx := Context(t)
 	app := postgres.Application{Database: "shop", User: "clerk", Connections: 1}
-	a := NewNode(t, FreePort(t), 1,
+	a := NewNode(t, testenv.Port(t), 1,
 		func(c *postgres.Config) { c.Applications = []postgres.Application{app} }).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	Check(t, "application", a.EnsureApplication(ctx, app, "long password"))

@@ -16,6 +16,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 func TestFailover_KeepsAcknowledgedRows(t *testing.T) {
@@ -121,7 +122,7 @@ func TestFailover_RepeatedLosesNothing(t *testing.T) {
 	for round := range 4 {
 		wait := written.writers(ctx, primary, 4)
 		enough := len(written.rows()) + 200
-		Eventually(t, ctx, "acknowledged rows", func() bool { return len(written.rows()) >= enough })
+		testenv.Until(t, "acknowledged rows", func() bool { return len(written.rows()) >= enough })
 		if round%2 == 0 {
 			Check(t, "stop", primary.StopImmediate(ctx))
 		} else {
@@ -148,7 +149,7 @@ func TestFailover_RepeatedLosesNothing(t *testing.T) {
 func holds(ctx context.Context, n *Node, rows []int64) {
 	n.T.Helper()
 	conn := n.Session(ctx, postgres.Database)
-	Eventually(n.T, ctx, "the rows", func() bool {
+	testenv.Until(n.T, "the rows", func() bool {
 		count, err := strconv.Atoi(Value(n.T, ctx, conn, `SELECT count(*) FROM t`))
 		Check(n.T, "count", err)
 		return count >= len(rows)
@@ -203,11 +204,11 @@ func TestSwitchover_NeedsNoRewind(t *testing.T) {
 		writing, stop := context.WithCancel(ctx)
 		wait := written.writers(writing, primary, 4)
 		enough := len(written.rows()) + 200
-		Eventually(t, ctx, "acknowledged rows", func() bool { return len(written.rows()) >= enough })
+		testenv.Until(t, "acknowledged rows", func() bool { return len(written.rows()) >= enough })
 		stop()
 		wait()
 		// Its own checkpoint, a second after its promotion, must not come between the next steps.
-		Eventually(t, ctx, "the checkpoint after the promotion", func() bool {
+		testenv.Until(t, "the checkpoint after the promotion", func() bool {
 			return primary.Value(ctx,
 				`SELECT (timeline_id = ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int)::text `+
 					`FROM pg_control_checkpoint()`) == "true"

@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/replication"
+	"kineshim/internal/testenv"
 )
 
 // promotionsWithoutWAL is more than the timelines that a segment may have.
@@ -22,16 +23,19 @@ const switchTimeout = replication.CheckpointAfter + 15*time.Second
 // one segment.
 func TestPromote_LimitsCopiesOfSegment(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	segments := map[string]bool{}
 	for epoch := range uint64(promotionsWithoutWAL) {
 		a.StartPrimary(ctx, epoch+1)
-		Eventually(t, Within(t, switchTimeout), "a segment that is there on few timelines", func() bool {
+		testenv.Within(t, switchTimeout, "the current segment has few copies", func() error {
 			present := a.Value(ctx, `SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 9)`)
 			segments[present] = true
 			copies, err := filepath.Glob(filepath.Join(a.Config.DataDir, "pg_wal", "????????"+present))
 			Check(t, "list", err)
-			return len(copies) <= replication.TimelinesOfSegment
+			if len(copies) > replication.TimelinesOfSegment {
+				return fmt.Errorf("its copies are %v", copies)
+			}
+			return nil
 		})
 		Check(t, "stop", a.StopImmediate(ctx))
 	}

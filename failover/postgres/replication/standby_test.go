@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/replication"
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 )
 
 // write keeps writing to the node until the returned function is called, which waits for the end.
@@ -32,7 +33,7 @@ func write(ctx context.Context, n *Node) (stop func()) {
 
 func flushedBeyond(ctx context.Context, n *Node, lsn record.LSN) {
 	n.T.Helper()
-	Eventually(n.T, ctx, "more WAL", func() bool { return n.MustObserve(ctx).FlushLSN > lsn })
+	testenv.Until(n.T, "more WAL", func() bool { return n.MustObserve(ctx).FlushLSN > lsn })
 }
 
 func TestFreeze_StopsReceivingWAL(t *testing.T) {
@@ -106,7 +107,7 @@ func TestFreeze_WhenPrimaryIsDown(t *testing.T) {
 
 func TestPromote_BeginsTimeline(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	for i, want := range []uint32{2, 3} {
 		epoch := uint64(i + 1)
 		Check(t, "start", a.Start(ctx, nil))
@@ -190,7 +191,7 @@ func TestEnsureSlot_RecreatesLostSlot(t *testing.T) {
 	if lost() {
 		t.Fatal("lost before")
 	}
-	Eventually(t, ctx, "a lost slot", func() bool {
+	testenv.Until(t, "a lost slot", func() bool {
 		a.SQL(ctx, `INSERT INTO t VALUES (1)`)
 		a.SQL(ctx, `SELECT pg_switch_wal()`)
 		a.SQL(ctx, `CHECKPOINT`)
@@ -236,7 +237,7 @@ func TestFollow_DropsActiveSlotOfFormerPrimary(t *testing.T) {
 	slots := func(condition string) string {
 		return a.Value(ctx, `SELECT count(*) FROM pg_replication_slots WHERE `+condition)
 	}
-	Eventually(t, ctx, "b's connection to a", func() bool { return slots(`active`) == "1" })
+	testenv.Until(t, "b's connection to a", func() bool { return slots(`active`) == "1" })
 	Check(t, "follow", a.Follow(ctx))
 	if n := slots(`true`); n != "0" {
 		t.Errorf("%s slots are left", n)

@@ -11,13 +11,14 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // This is why a waiting commit is never canceled: it becomes visible, and the client gets success
 // with a warning.
 func TestSyncRep_CanceledWaitBecomesVisible(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPlain(ctx, "synchronous_standby_names=nobody")
 	a.SQL(ctx, `SET synchronous_commit = local; CREATE TABLE t (n int)`)
 	commit := a.Background(ctx, `INSERT INTO t VALUES (1)`)
@@ -35,7 +36,7 @@ func TestSyncRep_CanceledWaitBecomesVisible(t *testing.T) {
 // This is why a primary is never shut down in fast mode, which cancels the waits too.
 func TestSyncRep_FastShutdownCommitsWaiters(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPlain(ctx, "synchronous_standby_names=nobody")
 	a.SQL(ctx, `SET synchronous_commit = local; CREATE TABLE t (n int)`)
 	conn := a.Session(ctx, postgres.Database)
@@ -98,7 +99,7 @@ func TestSession_ContextDoesNotCancelCommit(t *testing.T) {
 		}
 	}
 	thaw()
-	Eventually(t, ctx, "the row", func() bool { return a.Value(ctx, `SELECT count(*) FROM t`) == "1" })
+	testenv.Until(t, "the row", func() bool { return a.Value(ctx, `SELECT count(*) FROM t`) == "1" })
 }
 
 // After a crash of any backend, PostgreSQL restarts and shows rows that the standby never got,
@@ -126,7 +127,7 @@ func TestCommitEpoch_IsBarrierAfterBackendCrash(t *testing.T) {
 	if err := MustReturn(t, ctx, commit); err == nil {
 		t.Error("the commit was acknowledged")
 	}
-	Eventually(t, ctx, "a new session", func() bool {
+	testenv.Until(t, "a new session", func() bool {
 		conn, err := a.Process.Connect(ctx, postgres.Database, "on")
 		if err != nil {
 			return false
@@ -156,18 +157,18 @@ func TestCommitEpoch_IsBarrierAfterBackendCrash(t *testing.T) {
 		t.Fatalf("the barrier passed without the standby: %v", err)
 	}
 	const commits = `SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'INSERT INTO kineshim.epoch%'`
-	Eventually(t, ctx, "the commit", func() bool { return a.Value(ctx, commits) != "0" })
+	testenv.Until(t, "the commit", func() bool { return a.Value(ctx, commits) != "0" })
 	if got := a.Value(ctx, commits); got != "1" {
 		t.Errorf("%s commits wait, want 1 for all calls", got)
 	}
 	thaw()
 	Check(t, "epoch", a.CommitEpoch(ctx, 1, "n", 2))
-	Eventually(t, ctx, "the row on b", func() bool { return b.Value(ctx, `SELECT count(*) FROM t`) == "1" })
+	testenv.Until(t, "the row on b", func() bool { return b.Value(ctx, `SELECT count(*) FROM t`) == "1" })
 }
 
 func TestCommitEpoch_NeverDecreases(t *testing.T) {
 	ctx := Context(t)
-	a := NewNode(t, FreePort(t), 1).WithData(ctx)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
 	a.StartPrimary(ctx, 7)
 	for _, c := range []struct {
 		epoch    uint64

@@ -8,13 +8,14 @@ import (
 
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 // This is why a reload must not change synchronous_standby_names: the view shows the new state at
 // once, but commits don't wait until the checkpointer has handled the reload.
 func TestSyncRep_ReloadIsDelayedByCheckpointer(t *testing.T) {
 	ctx := Context(t)
-	portA, portB := FreePort(t), FreePort(t)
+	portA, portB := testenv.Port(t), testenv.Port(t)
 	a, b := NewNode(t, portA, portB).WithData(ctx), NewNode(t, portB, portA)
 	a.StartPlain(ctx)
 	a.SQL(ctx, `CREATE TABLE t (n int)`)
@@ -28,7 +29,7 @@ func TestSyncRep_ReloadIsDelayedByCheckpointer(t *testing.T) {
 	a.SQL(ctx, `ALTER SYSTEM SET synchronous_standby_names = '`+postgres.StandbyName+`'`)
 	a.SQL(ctx, `SELECT pg_reload_conf()`)
 	conn := a.Session(ctx, "postgres")
-	Eventually(t, ctx, "sync in the view", func() bool {
+	testenv.Until(t, "sync in the view", func() bool {
 		return Value(t, ctx, conn, `SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'`) == "1"
 	})
 	if got := a.Value(ctx, `SHOW synchronous_standby_names`); got != postgres.StandbyName {
@@ -87,7 +88,7 @@ func TestDisconnectSolo_TakesEffectImmediately(t *testing.T) {
 	Check(t, "prove synchronous again", err)
 	Check(t, "commit", MustReturn(t, ctx, commit))
 	b.AwaitReplayed(ctx, lsn)
-	Eventually(t, ctx, "rows on b", func() bool { return b.Value(ctx, `SELECT count(*) FROM t`) == "2" })
+	testenv.Until(t, "rows on b", func() bool { return b.Value(ctx, `SELECT count(*) FROM t`) == "2" })
 }
 
 func TestConnectSolo_ReleasesWaitingCommits(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"kineshim/integration/cluster"
 	"kineshim/integration/program"
 	"kineshim/integration/wait"
+	"kineshim/internal/testenv"
 )
 
 const (
@@ -88,17 +88,15 @@ func waitServing(ctx context.Context, addresses ...string) error {
 	return wait.Until(ctx, "the servers answer", func() string { return unhealthy(ctx, addresses...) })
 }
 
-// freeAddresses finds free ports of 127.0.0.1. It holds all until it has found the last, so that
-// each is returned once.
+// freeAddresses reserves ports of 127.0.0.1.
 func freeAddresses(n int) ([]string, error) {
 	var out []string
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		port, err := testenv.ReservePort(0)
 		if err != nil {
-			return nil, fmt.Errorf("find a free port: %w", err)
+			return nil, err
 		}
-		defer l.Close()
-		out = append(out, l.Addr().String())
+		out = append(out, fmt.Sprintf("127.0.0.1:%d", port))
 	}
 	return out, nil
 }

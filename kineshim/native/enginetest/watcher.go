@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"kineshim/internal/testenv"
 )
 
 // Watcher collects the events of one watch of everything.
@@ -95,20 +97,18 @@ func (w *Watcher) AwaitCanceled(t *testing.T, compacted int64) {
 }
 
 // Await waits for the events up to a revision, and returns all so far.
-func (w *Watcher) Await(t *testing.T, revision int64) []string {
+func (w *Watcher) Await(t *testing.T, revision int64) (seen []string) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); ; time.Sleep(2 * time.Millisecond) {
+	testenv.Eventually(t, fmt.Sprintf("the watch reaches revision %d", revision), func() error {
 		w.mu.Lock()
-		last, bad, seen := w.last, w.bad, w.seen
-		w.mu.Unlock()
-		if bad != "" {
-			t.Fatal(bad)
+		defer w.mu.Unlock()
+		if w.bad != "" {
+			t.Fatal(w.bad)
 		}
-		if last >= revision {
-			return seen
+		if seen = w.seen; w.last < revision {
+			return fmt.Errorf("it is at revision %d", w.last)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("the watch is at revision %d, not %d", last, revision)
-		}
-	}
+		return nil
+	})
+	return seen
 }

@@ -3,7 +3,6 @@ package replica
 import (
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
@@ -13,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 // The other node has a database of its own, whose rows the test changes.
@@ -68,11 +69,7 @@ func TestHashesShowWhetherTheNodesDiffer(t *testing.T) {
 		&pb.CompactionRequest{Revision: compacted, Physical: true}); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(20 * time.Second); b.keys().Compacted() != compacted; time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the replica doesn't learn of the compaction")
-		}
-	}
+	testenv.Until(t, "the replica is compacted", func() bool { return b.keys().Compacted() == compacted })
 	same(0)
 	same(last - 20)
 

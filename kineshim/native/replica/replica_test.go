@@ -29,6 +29,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"kineshim/internal/testenv"
 )
 
 // replicaNode is a Replica with a PostgreSQL and the peer server for the other node.
@@ -167,15 +169,13 @@ func (n *replicaNode) stop() {
 // follow makes the node follow another one.
 func (n *replicaNode) follow(other *replicaNode) { n.primary.Store(&other.address) }
 
-func (n *replicaNode) keys() *keyspace.Keyspace {
+func (n *replicaNode) keys() (k *keyspace.Keyspace) {
 	n.t.Helper()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		if k := n.replica.keys.Load(); k != nil {
-			return k
-		}
-	}
-	n.t.Fatal("the replica isn't loaded")
-	return nil
+	testenv.Until(n.t, "the replica is loaded", func() bool {
+		k = n.replica.keys.Load()
+		return k != nil
+	})
+	return k
 }
 
 // reach waits until the replica has reached a revision.

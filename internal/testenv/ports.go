@@ -1,4 +1,4 @@
-package program
+package testenv
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"testing"
 )
 
 const (
@@ -22,6 +23,22 @@ const (
 var reserved struct {
 	sync.Mutex
 	sockets []net.Listener
+}
+
+// Port returns a port on loopback that nothing listens on, and that no other test will choose.
+func Port(t testing.TB) int {
+	t.Helper()
+	port, err := ReservePort(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
+}
+
+// Address is Port as host:port.
+func Address(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprintf("127.0.0.1:%d", Port(t))
 }
 
 // ReservePort returns a free port on loopback, and keeps it for this process: the wanted one if
