@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/internal/testenv"
 )
 
 func TestStandby_AcknowledgesCompactionAfterApplyingIt(t *testing.T) {
@@ -15,7 +17,7 @@ func TestStandby_AcknowledgesCompactionAfterApplyingIt(t *testing.T) {
 		_, err := client.Compact(soon(t), &etcdserverpb.CompactionRequest{Revision: 30})
 		result <- err
 	}()
-	eventually(t, "the primary has compacted", func() bool { return c.ledger.compacted.Load() == 30 })
+	testenv.Until(t, "the primary has compacted", func() bool { return c.ledger.compacted.Load() == 30 })
 	select {
 	case err := <-result:
 		t.Fatalf("answered before the replica was compacted: %v", err)

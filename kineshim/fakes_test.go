@@ -11,6 +11,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"kineshim/internal/testenv"
 )
 
 // fakeGate is a gate that tests open and close.
@@ -274,7 +276,7 @@ func startPair(t *testing.T) (primary, standby *node) {
 // follow routes to another node once the connection to it is up.
 func (n *node) follow(t *testing.T, route Route) {
 	t.Helper()
-	eventually(t, "connected to "+route.Target, func() bool {
+	testenv.Until(t, "connected to "+route.Target, func() bool {
 		return n.endpoint.dispatcher.forwarder.Reachable(route.Target)
 	})
 	n.router.to(route)
@@ -285,7 +287,6 @@ const testTimeout = endpointtest.Timeout
 // Short names for the helpers that nearly every test uses.
 var (
 	soon        = endpointtest.Context
-	eventually  = endpointtest.Eventually
 	wantCode    = endpointtest.WantCode
 	dial        = endpointtest.Dial
 	testLog     = endpointtest.Log

@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 func TestForward_LargeRange(t *testing.T) {
@@ -221,7 +223,7 @@ func TestForward_UnreachablePrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	link.Connect()
-	eventually(t, "the connection has failed", func() bool { return link.GetState() == connectivity.TransientFailure })
+	testenv.Until(t, "the connection has failed", func() bool { return link.GetState() == connectivity.TransientFailure })
 	conn := dial(t, n.client)
 	_, err = pb.NewKVClient(conn).Put(soon(t), &pb.PutRequest{Key: []byte("k")})
 	wantCode(t, err, codes.Unavailable, "forwarding to 127.0.0.1:1")
@@ -260,7 +262,7 @@ func TestAskPrimary_UsesNodePermissions(t *testing.T) {
 	ask := func() (r *pb.RangeResponse, err error) {
 		return c.b.endpoint.AskPrimary(soon(t), &pb.RangeRequest{Key: []byte("k"), Revision: 3})
 	}
-	eventually(t, "the primary answers", func() bool { // once there is a connection
+	testenv.Until(t, "the primary answers", func() bool { // once there is a connection
 		r, err := ask()
 		return err == nil && r.Header.Revision == 3
 	})

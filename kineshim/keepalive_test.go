@@ -8,6 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 func openKeepAlive(t *testing.T, n *node) etcdserverpb.Lease_LeaseKeepAliveClient {
@@ -151,7 +153,7 @@ func TestKeepAlive_ClosesOnDisconnect(t *testing.T) {
 	if err := s.CloseSend(); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "the engine's stream ends", func() bool { return streams() == 0 })
+	testenv.Until(t, "the engine's stream ends", func() bool { return streams() == 0 })
 }
 
 func TestKeepAlive_LimitsUnanswered(t *testing.T) {

@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 const responseBytes = 1 << 20
@@ -120,7 +122,7 @@ func TestLargeResponses_StalledClientDoesNotBlockOthers(t *testing.T) {
 	for range 2 {
 		silent(ctx, t, bad)
 	}
-	eventually(t, "two answers wait", func() bool { return s.answers.Usage().Unread > 2*responseBytes })
+	testenv.Until(t, "two answers wait", func() bool { return s.answers.Usage().Unread > 2*responseBytes })
 	for range 20 {
 		if err := listAll(t, good); err != nil {
 			t.Fatalf("active client: %v", err)
@@ -130,7 +132,7 @@ func TestLargeResponses_StalledClientDoesNotBlockOthers(t *testing.T) {
 		t.Errorf("third read of the stalled client: %v", err)
 	}
 	leave()
-	eventually(t, "nothing is counted when it has gone", func() bool {
+	testenv.Until(t, "nothing is counted when it has gone", func() bool {
 		runtime.GC() // for what gRPC has dropped without returning it
 		return s.answers.Usage().Unread == 0
 	})
@@ -158,5 +160,5 @@ func TestLargeResponses_JSONCountsUntilRead(t *testing.T) {
 	if _, err := io.Copy(io.Discard, answer.Body); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "nothing is counted when it has", func() bool { return answers.Usage().Unread == 0 })
+	testenv.Until(t, "nothing is counted when it has", func() bool { return answers.Usage().Unread == 0 })
 }

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 func TestLocal_FillsHeader(t *testing.T) {
@@ -119,7 +121,7 @@ func TestLocal_ClientCannotCancelWrite(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Errorf("the engine's context ended with the client: %v", err)
 	}
-	eventually(t, "the call is counted out", func() bool {
+	testenv.Until(t, "the call is counted out", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.calls == 0
@@ -291,7 +293,7 @@ func TestLocalStream_ClosesOnDeadToken(t *testing.T) {
 			_, err = watch.Recv()
 			wantCode(t, err, codes.Unavailable, errTokenDead.Error())
 			s := n.endpoint.dispatcher.local.current.Load()
-			eventually(t, "the engine's handler is let go", func() bool {
+			testenv.Until(t, "the engine's handler is let go", func() bool {
 				s.mu.Lock()
 				defer s.mu.Unlock()
 				return s.streams == 0

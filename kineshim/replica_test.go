@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 // ledgerEngineOf returns the engine that serves on a node.
@@ -127,7 +129,7 @@ func TestReplica_ReadWaitsForCatchUp(t *testing.T) {
 		}
 		result <- r
 	}()
-	eventually(t, "the primary was asked", func() bool { return ledgerEngineOf(c.a).asked.Load() == 1 })
+	testenv.Until(t, "the primary was asked", func() bool { return ledgerEngineOf(c.a).asked.Load() == 1 })
 	select {
 	case r := <-result:
 		t.Fatalf("an old replica answered %v", r)
@@ -198,7 +200,7 @@ func TestReadIndex_NeverPredatesRead(t *testing.T) {
 	for range 20 {
 		later = append(later, asks())
 	}
-	eventually(t, "the others gather", func() bool {
+	testenv.Until(t, "the others gather", func() bool {
 		c.b.endpoint.dispatcher.replica.readIndexer.mu.Lock()
 		defer c.b.endpoint.dispatcher.replica.readIndexer.mu.Unlock()
 		return c.b.endpoint.dispatcher.replica.readIndexer.next != nil
@@ -325,7 +327,7 @@ func TestReadIndex_ReopensBrokenStream(t *testing.T) {
 	}
 	between.sever()
 	target := between.listener.Addr().String()
-	eventually(t, "there is another connection", func() bool {
+	testenv.Until(t, "there is another connection", func() bool {
 		reachable := c.b.endpoint.dispatcher.forwarder.Reachable(target) // which connects
 		between.mu.Lock()
 		defer between.mu.Unlock()
@@ -525,7 +527,7 @@ func TestWatch_WaitsForReplica(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the stream waits", func() bool {
+	testenv.Until(t, "the stream waits", func() bool {
 		return c.b.endpoint.dispatcher.queue.Stats().Blocked == 1
 	})
 	c.b.replica.set(func(r *fakeReplica) { r.lacks = false })

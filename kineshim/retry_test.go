@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+
+	"kineshim/internal/testenv"
 )
 
 func putOp(key string) *pb.RequestOp {
@@ -196,7 +198,7 @@ func TestRetry_WriteBeforeReplicaLoads(t *testing.T) {
 		_, err := pb.NewKVClient(dial(t, c.b.client)).Put(soon(t), &pb.PutRequest{Key: []byte("k")})
 		result <- err
 	}()
-	eventually(t, "the put waits", func() bool {
+	testenv.Until(t, "the put waits", func() bool {
 		return c.b.endpoint.dispatcher.queue.Stats().Requests == 1
 	})
 	c.b.replica.set(func(r *fakeReplica) { r.position = 10 })
@@ -289,7 +291,7 @@ func TestRetry_UnknownOutcomeWithoutPrimary(t *testing.T) {
 		_, err := pb.NewKVClient(dial(t, c.b.client)).Put(soon(t), &pb.PutRequest{Key: []byte("k")})
 		result <- err
 	}()
-	eventually(t, "the put was done", func() bool { return c.ledger.count("put k") == 1 })
+	testenv.Until(t, "the put was done", func() bool { return c.ledger.count("put k") == 1 })
 	c.failover(c.a, c.b, true)
 	within(t, second)
 	err := within(t, result)
@@ -418,7 +420,8 @@ func TestForward_WriteSurvivesPrimaryStall(t *testing.T) {
 	// begin returns when the primary has the call and the route is lost. resume lets it respond.
 	begin := func(t *testing.T, c *cluster, s callCase) (result <-chan error, resume func()) {
 		// Otherwise the write would already count as waiting, for the connection.
-		eventually(t, "the nodes are connected", func() bool { return c.b.endpoint.dispatcher.forwarder.Reachable(c.a.peer) })
+		testenv.Until(t, "the nodes are connected",
+			func() bool { return c.b.endpoint.dispatcher.forwarder.Reachable(c.a.peer) })
 		begun, answered := make(chan struct{}), make(chan error, 1)
 		stalled, resume := context.WithCancel(t.Context())
 		c.ledger.onCall(func(e *ledgerEngine, _ string) callResult {
@@ -436,7 +439,7 @@ func TestForward_WriteSurvivesPrimaryStall(t *testing.T) {
 	// stall calls begin, and returns when the call waits at the standby.
 	stall := func(t *testing.T, c *cluster, s callCase) (result <-chan error, resume func()) {
 		result, resume = begin(t, c, s)
-		eventually(t, "the call waits", func() bool { return c.b.endpoint.Waiting() == 1 })
+		testenv.Until(t, "the call waits", func() bool { return c.b.endpoint.Waiting() == 1 })
 		return result, resume
 	}
 	expect := func(t *testing.T, c *cluster, lookups int, unknown uint64) {

@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 const putMethod = "/etcdserverpb.KV/Put"
@@ -203,7 +205,7 @@ func TestWait_CallsShareOnePoller(t *testing.T) {
 	o := newOffline(t, func(o *Options) { o.MaxWait = time.Minute })
 	before := runtime.NumGoroutine()
 	results := o.crowd(t.Context(), n, nil)
-	eventually(t, "all wait", func() bool { return o.waiting() == n })
+	testenv.Until(t, "all wait", func() bool { return o.waiting() == n })
 	if more := runtime.NumGoroutine() - before - n; more > 5 {
 		t.Errorf("%d goroutines besides those of the requests", more)
 	}
@@ -266,7 +268,7 @@ func TestWait_LimitsQueue(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			results := o.crowd(ctx, c.n, c.value)
-			eventually(t, "all wait", func() bool { return o.waiting() == c.n })
+			testenv.Until(t, "all wait", func() bool { return o.waiting() == c.n })
 			begun := time.Now()
 			err := o.put(ctx, &pb.PutRequest{Key: []byte("one too many"), Value: make([]byte, 3<<19)})
 			wantCode(t, err, codes.Unavailable, waitqueue.ErrFull.Error())
@@ -471,7 +473,7 @@ func TestWait_StreamsWaitToStart(t *testing.T) {
 		defer close(begun)
 		createWatch(t, watch)
 	}()
-	eventually(t, "the stream waits", func() bool {
+	testenv.Until(t, "the stream waits", func() bool {
 		return n.endpoint.dispatcher.queue.Stats().Blocked == 1
 	})
 	n.router.to(Route{Target: primary.peer, Node: "a"})

@@ -19,6 +19,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
+
+	"kineshim/internal/testenv"
 )
 
 // Kubernetes' three writes.
@@ -62,7 +64,7 @@ func TestKine_CreateUpdateDeleteListWatch(t *testing.T) {
 	pg, database := sharedDatabase(t)
 	n, direct := startKine(t, pg, database)
 	standby := startNode(t, "b", serving.Route{Target: n.peer, Node: "a"})
-	eventually(t, "the standby is connected", func() bool {
+	testenv.Until(t, "the standby is connected", func() bool {
 		_, err := standby.endpoint.AskPrimary(soon(t), &pb.RangeRequest{Key: []byte("/a")})
 		return err == nil
 	})
@@ -295,7 +297,7 @@ func TestKine_WatchWithoutARevisionBeginsNow(t *testing.T) {
 	if r := <-watch; !r.Created {
 		t.Fatalf("got %v", r)
 	}
-	eventually(t, "an event of a later key, and of none before", func() bool {
+	testenv.Until(t, "an event of a later key, and of none before", func() bool {
 		mustCreate(t, c, fmt.Sprintf("/w/new%d", time.Now().UnixNano()), "v")
 		select {
 		case r := <-watch:
@@ -391,7 +393,7 @@ func TestKine_FailedStartLeaksNothing(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "the goroutines end", func() bool { return runtime.NumGoroutine() <= before+2 })
+	testenv.Until(t, "the goroutines end", func() bool { return runtime.NumGoroutine() <= before+2 })
 }
 
 func TestKine_ClosesWithoutLeavingGoroutines(t *testing.T) {
@@ -435,7 +437,7 @@ func TestKine_ClosesWithoutLeavingGoroutines(t *testing.T) {
 	}
 	// One goroutine per engine may wait forever in kine's WaitForSyncTo, which can't be
 	// interrupted.
-	eventually(t, "the goroutines of the engines end", func() bool { return goroutines() <= before+rounds })
+	testenv.Until(t, "the goroutines of the engines end", func() bool { return goroutines() <= before+rounds })
 }
 
 // deadPoll is a backend whose poll loop didn't start: its watches neither deliver events nor end.

@@ -19,6 +19,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 const manyKeys = 20_000
@@ -111,7 +113,7 @@ func TestKine_ListIsCompleteOrAnError(t *testing.T) {
 	}
 	var r *pb.RangeResponse
 	var err error
-	eventually(t, "the last backend has ended", func() bool {
+	testenv.Until(t, "the last backend has ended", func() bool {
 		r, err = kv.Range(soon(t), request())
 		return status.Code(err) != codes.Unavailable
 	})
@@ -193,7 +195,7 @@ func updaters(t *testing.T, address, prefix string, workers int) (stop func() (d
 		c := newClient(t, address)
 		key := fmt.Sprintf("%s/%d", prefix, w)
 		var revision int64
-		eventually(t, "create "+key, func() bool { // an earlier dead connection may only be noticed now
+		testenv.Until(t, "create "+key, func() bool { // an earlier dead connection may only be noticed now
 			if _, err := create(key, "0")(c, soon(t)); err != nil {
 				return false
 			}
@@ -343,7 +345,7 @@ func (pg *postgres) gate(t *testing.T, admin *pgx.Conn, closed bool) {
 	}
 	exec1(t, admin, "ALTER SYSTEM SET synchronous_standby_names = '"+names+"'")
 	exec1(t, admin, "SELECT pg_reload_conf()")
-	eventually(t, "the checkpointer has seen it", func() bool {
+	testenv.Until(t, "the checkpointer has seen it", func() bool {
 		// A commit waits only after the checkpointer has set the shared flag, and is released only
 		// after it has cleared it.
 		probe := pg.admin(t, "postgres")
@@ -390,7 +392,7 @@ func TestKine_WaitingCommitIsNeverCanceled(t *testing.T) {
 		_, err := update(c, ctx, "/a", revision, "2")
 		result <- err
 	}()
-	eventually(t, "the commit waits", func() bool { return waiting(t, admin) == 1 })
+	testenv.Until(t, "the commit waits", func() bool { return waiting(t, admin) == 1 })
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) && status.Code(err) != codes.Canceled {
 		t.Errorf("the client got %v", err)
@@ -405,12 +407,13 @@ func TestKine_WaitingCommitIsNeverCanceled(t *testing.T) {
 		_, err := eng.Put(engineCtx, new(engine.Call), &pb.PutRequest{Key: []byte("/b")})
 		result <- err
 	}()
-	eventually(t, "the second commit waits", func() bool { return waiting(t, admin) == 2 })
+	testenv.Until(t, "the second commit waits", func() bool { return waiting(t, admin) == 2 })
 	cancelEngine()
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("put: %v", err)
 	}
-	eventually(t, "the driver asks to cancel", func() bool { return log.count("dropped a cancel request from kine") > 0 })
+	testenv.Until(t, "the driver asks to cancel",
+		func() bool { return log.count("dropped a cancel request from kine") > 0 })
 	var seen int
 	const visible = "SELECT count(*) FROM kine WHERE name = '/b' OR name = '/a' AND prev_revision <> 0"
 	if err := admin.QueryRow(soon(t), visible).Scan(&seen); err != nil {
@@ -421,7 +424,7 @@ func TestKine_WaitingCommitIsNeverCanceled(t *testing.T) {
 	}
 
 	pg.gate(t, admin, false)
-	eventually(t, "both are done", func() bool {
+	testenv.Until(t, "both are done", func() bool {
 		got, err := c.Get(soon(t), "/a")
 		return err == nil && string(got.Kvs[0].Value) == "2" && len(mustGet(t, c, "/b").Kvs) == 1
 	})
@@ -440,7 +443,7 @@ func TestKine_CommitThatDidNotWaitBreaksTheEngine(t *testing.T) {
 		}
 		result <- err
 	}()
-	eventually(t, "the commit waits", func() bool { return waiting(t, admin) == 1 })
+	testenv.Until(t, "the commit waits", func() bool { return waiting(t, admin) == 1 })
 	// An operator wrongly cancels the wait: the commit returns, visible but not replicated.
 	exec1(t, admin, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity "+
 		"WHERE usename = 'kine' AND wait_event = 'SyncRep'")
@@ -468,7 +471,7 @@ func TestKine_StopsWhileCommitsWait(t *testing.T) {
 		}
 		result <- err
 	}()
-	eventually(t, "the commit waits", func() bool { return waiting(t, admin) == 1 })
+	testenv.Until(t, "the commit waits", func() bool { return waiting(t, admin) == 1 })
 	begun := time.Now()
 	n.endpoint.StopEngine()
 	if took := time.Since(begun); took > closeTimeout {

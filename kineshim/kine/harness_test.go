@@ -17,6 +17,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"kineshim/internal/testenv"
 )
 
 // postgres is a throw-away server whose databases engines use.
@@ -47,9 +49,7 @@ func TestMain(m *testing.M) {
 // sharedDatabase returns the shared server and the name of a new database.
 func sharedDatabase(t *testing.T) (*postgres, string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	shared.once.Do(func() { shared.pg, shared.err = pgtest.Start() })
 	if shared.err != nil {
 		t.Fatal(shared.err)
@@ -166,7 +166,6 @@ const testTimeout = endpointtest.Timeout
 // Short names for the helpers that nearly every test uses.
 var (
 	soon        = endpointtest.Context
-	eventually  = endpointtest.Eventually
 	wantCode    = endpointtest.WantCode
 	dial        = endpointtest.Dial
 	testLog     = endpointtest.Log
