@@ -27,6 +27,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
+
+	"kineshim/internal/testenv"
 )
 
 // authority is the CA with which the data node signs certificates.
@@ -49,9 +51,7 @@ func (r *rig) secrets(t *testing.T, node string) postgres.Secrets {
 // After the replacement, the key grants no access; k3s keeps working without a restart.
 func TestAuthority_OfReplacedNodeIsRejected(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Certificates = true })
 	p := r.primary(t)
 	standby := cluster.Other(p)
@@ -171,9 +171,7 @@ const endOldWithin = time.Minute
 // Meanwhile, k3s gets no errors on either node.
 func TestRenewal_LocksOutCopiedKeys(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Certificates = true })
 	p := r.primary(t)
 	keys := r.privateKeys(t)

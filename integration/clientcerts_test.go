@@ -19,6 +19,7 @@ import (
 	"kineshim/internal/clientcerts"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/grpctls"
+	"kineshim/internal/testenv"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
 )
@@ -39,9 +40,7 @@ func asK3s(t *testing.T, r *rig, node string) *tls.Config {
 // of its own.
 func TestK3sAndApplication_SurviveFailover(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	shop := newShop(t)
 	r, ctx := ownCluster(t, func(o *cluster.Options) {
 		o.Certificates, o.Extra = true, shop.settings

@@ -13,6 +13,7 @@ import (
 	"kineshim/integration/lab"
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -92,9 +93,7 @@ func (l *load) expectStall(t *testing.T, what string, since time.Time, atMost ti
 // The lab's rows that only send signals run here, on loopback, unless the lab's own test runs them
 // on hosts. scripts/test.sh gives this test a job of its own, by its first letter.
 func TestQuickRows_OnLoopback(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	buildOnce(t.Context(), t)
 	l := lab.Lab{Options: lab.Options{Binaries: shared.binaries, Loopback: true, Engine: engine(), Hold: hold,
 		Out: io.Discard, KeepDir: filepath.Join(os.TempDir(), "kineshim-failed")}}

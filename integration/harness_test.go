@@ -108,9 +108,7 @@ func (l *testLog) set(t testing.TB) {
 // armed returns the shared cluster, armed. After a failed test, it creates a new one.
 func armed(t *testing.T) *rig {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	shared.mu.Lock()
 	defer shared.mu.Unlock()
 	if shared.rig == nil {

@@ -22,6 +22,7 @@ import (
 	"kineshim/integration/cluster"
 	"kineshim/internal/monitor"
 	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -199,9 +200,7 @@ type seen struct{ *rig }
 
 func newSeen(t *testing.T, env map[string][]string) seen {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	s := seen{newRig(t, func(o *cluster.Options) { o.JSONLogs, o.Env = false, env })}
 	t.Cleanup(func() {
 		s.log.set(nil)

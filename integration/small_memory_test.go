@@ -14,6 +14,7 @@ import (
 
 	"kineshim/integration/benchmark"
 	"kineshim/integration/cluster"
+	"kineshim/internal/testenv"
 )
 
 const smallMemory = 400_000_000
@@ -21,6 +22,7 @@ const smallMemory = 400_000_000
 // memoryCgroup creates a cgroup with a limit, below this process's own. It returns the directory, and
 // a function that counts the processes that the kernel has killed in it.
 func memoryCgroup(t *testing.T, name string) (dir string, kills func() string) {
+	testenv.Root(t)
 	own, err := os.ReadFile("/proc/self/cgroup")
 	must(t, err)
 	limit, events := "memory.max", "memory.events"
@@ -35,7 +37,7 @@ func memoryCgroup(t *testing.T, name string) (dir string, kills func() string) {
 		err = os.WriteFile(filepath.Join(dir, limit), fmt.Append(nil, smallMemory), 0o644)
 	}
 	if err != nil {
-		t.Skipf("needs root and the memory controller: %v", err)
+		t.Skipf("needs a writable cgroup with the memory controller: %v", err)
 	}
 	return dir, func() string {
 		text, err := os.ReadFile(filepath.Join(dir, events))

@@ -16,6 +16,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/testenv"
 )
 
 func TestServer_LimitsOnlyClientStreams(t *testing.T) {
@@ -89,9 +91,7 @@ func TestServer_LimitsMetadata(t *testing.T) {
 
 // A client that connects and stays silent, or sends half a handshake, is disconnected.
 func TestServer_HandshakeTimeout(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for as long as a handshake may take")
-	}
+	testenv.Slow(t, "waits for as long as a handshake may take")
 	t.Parallel()
 	at := serveHealth(t, fromClients)
 	for name, say := range map[string]string{"nothing": "", "half of HTTP/2's preface": "PRI * HTTP/2.0\r\n",

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
 )
 
@@ -178,7 +179,7 @@ func TestProbe_IgnoresShortOutage(t *testing.T) {
 func TestProbe_ReportsVolatileDirectoryToBothDataNodes(t *testing.T) {
 	inLedBubble(t, 1, func(t *testing.T, b *bubble) {
 		if !strings.HasPrefix(b.nodes["w"].cfg.Dir, "/dev/shm/") {
-			t.Skip("needs a tmpfs")
+			testenv.Lacks(t, "a tmpfs at /dev/shm")
 		}
 		for _, name := range votertest.Names {
 			if p := b.node(name).Status().Probes["w"]; !strings.Contains(p.Warning, "tmpfs") || p.Problem != "" {

@@ -20,6 +20,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
 	"kineshim/internal/service"
+	"kineshim/internal/testenv"
 	"kineshim/node/passwords"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
@@ -342,9 +343,7 @@ func TestJoin_RejectsTokenArgument(t *testing.T) {
 }
 
 func TestInit_RerunKeepsServiceOwnership(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root makes files for others")
-	}
+	testenv.Root(t)
 	const daemon = 1 // daemon, on each Debian
 	a := newMachine(t, "a")
 	inTheWay := filepath.Join(a.dataDir, passwords.File, "x")
@@ -375,9 +374,7 @@ func TestInit_RerunKeepsServiceOwnership(t *testing.T) {
 }
 
 func TestToken_KeepsServiceOwnership(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root makes files for others")
-	}
+	testenv.Root(t)
 	a := newMachine(t, "a")
 	if code, out := typed(t.Context(), "", a.flags("init")...); code != 0 {
 		t.Fatalf("init: exit %d, %s", code, out)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 // serviceUser is an unprivileged account that every Debian has.
@@ -13,9 +15,7 @@ const serviceUser = 1
 // Nothing that the service's user puts into the data directory can make root's commands touch a
 // file elsewhere.
 func TestRoot_StaysInDataDirectory(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can do more than the service")
-	}
+	testenv.Root(t)
 	for name, c := range map[string]struct{ command, link, to string }{
 		"certificates":      {"init", "tls", ""},
 		"k3s's key":         {"init", "clients/k3s.key", "precious"},

@@ -61,7 +61,7 @@ func TestInterrupt_SecondSignalExitsImmediately(t *testing.T) {
 	path := snapshotFile(t, etcdSnapshotOf(t))
 	const endless = 1 << 40 // of zeros, in a sparse file
 	if err := os.Truncate(path, endless+32); err != nil {
-		t.Skip(err)
+		t.Skipf("needs a file system with sparse files of 1 TiB: %v", err)
 	}
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), asShimctl+"=snapshot\nstatus\n"+path)

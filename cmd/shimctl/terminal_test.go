@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/termsafe"
+	"kineshim/internal/testenv"
 )
 
 // terminal is a pseudo-terminal: tty is what shimctl gets, and the test holds the other end.
@@ -21,7 +22,7 @@ func openTerminal(t *testing.T) *terminal {
 	t.Helper()
 	ptmx, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skipf("no pseudo-terminals here: %v", err)
+		testenv.Lacks(t, "pseudo-terminals: %v", err)
 	}
 	if err := unix.IoctlSetPointerInt(int(ptmx.Fd()), unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 // silentMount mounts a file system that never responds, like a file server that is down. It is
@@ -63,8 +65,9 @@ func silentMount(t *testing.T, at string) (stop func(), err error) {
 // PostgreSQL must start anyway.
 func TestHide_IgnoresDeadFileServer(t *testing.T) {
 	if !Supported() {
-		t.Skip("SKIPPED: ", ErrUnsupported)
+		t.Skip(ErrUnsupported)
 	}
+	testenv.RootWith(t, testenv.SysAdmin)
 	base := t.TempDir()
 	dir, backup := filepath.Join(base, "lib", "data"), filepath.Join(base, "backup")
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.Mkdir(backup, 0o755)); err != nil {
@@ -82,7 +85,7 @@ func TestHide_IgnoresDeadFileServer(t *testing.T) {
 	}()
 	stop := <-mounted
 	if stop == nil {
-		t.Skip("SKIPPED: can't mount a file system here: ", <-done)
+		t.Skipf("needs a kernel with FUSE: %v", <-done)
 	}
 	select {
 	case err := <-done:

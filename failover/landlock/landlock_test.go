@@ -40,7 +40,7 @@ func hidden(t *testing.T, dir, script string) (string, error) {
 
 func TestHide_AllowsOnlyExceptions(t *testing.T) {
 	if !Supported() {
-		t.Skip("SKIPPED: ", ErrUnsupported)
+		t.Skip(ErrUnsupported)
 	}
 	dir := filepath.Join(t.TempDir(), "link") // like a data directory on another disk
 	if err := os.Symlink(t.TempDir(), dir); err != nil {
@@ -77,7 +77,7 @@ func TestHide_AllowsOnlyExceptions(t *testing.T) {
 
 func TestHide_BlocksSignalsToOutside(t *testing.T) {
 	if version() < abiScope {
-		t.Skip("SKIPPED: Linux 6.12 or newer can do that")
+		t.Skip("needs Linux 6.12 or later")
 	}
 	if out, err := hidden(t, t.TempDir(), fmt.Sprintf("kill -0 %d", os.Getpid())); err == nil {
 		t.Errorf("this process can be signalled: %s", out)

@@ -120,6 +120,7 @@ type primary struct {
 // newPrimary starts one in epoch 1.
 func newPrimary(t *testing.T, ctx context.Context, change ...func(*postgres.Config)) *primary {
 	t.Helper()
+	testenv.Slow(t, "starts PostgreSQL")
 	template.Do(func() { template.dir, template.err = makeTemplate(ctx) })
 	check(t, "template", template.err)
 	dir, err := tempDir()

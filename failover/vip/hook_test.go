@@ -47,8 +47,14 @@ func (h *hook) outcomeIs(want string) func() bool {
 }
 
 func TestHook_Environment(t *testing.T) {
-	// A hook also inherits this process's environment, which has KINESHIM_BIN_DIR under make test.
-	h, dir, _ := startHook(t, `env | grep ^KINESHIM_ | grep -v ^KINESHIM_BIN_DIR= | sort > $D/$KINESHIM_EVENT`, 0)
+	// A hook inherits this process's environment, which may have variables that control tests.
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "KINESHIM_") {
+			t.Setenv(name, "") // restores it when the test ends
+			os.Unsetenv(name)
+		}
+	}
+	h, dir, _ := startHook(t, `env | grep ^KINESHIM_ | sort > $D/$KINESHIM_EVENT`, 0)
 	h.want(true, 7, "eth0")
 	testenv.Until(t, "acquire", h.outcomeIs("acquire: done"))
 	want := "KINESHIM_ATTEMPT=1\nKINESHIM_CLUSTER=c-1\nKINESHIM_EPOCH=7\nKINESHIM_EVENT=acquire\n" +

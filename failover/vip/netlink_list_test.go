@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"kineshim/internal/testenv"
 )
 
 // A list that changed while it was read is read again immediately, because an address must not wait
@@ -46,7 +48,7 @@ func TestListConsistently_RetriesChangedList(t *testing.T) {
 func TestKernel_LinksReportsInitialState(t *testing.T) {
 	all, err := net.Interfaces()
 	if err != nil || len(all) == 0 {
-		t.Skip("SKIPPED: no interfaces here", err)
+		testenv.Lacks(t, "a network interface: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()

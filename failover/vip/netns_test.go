@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kineshim/integration/stalls"
+	"kineshim/internal/testenv"
 )
 
 // segmentNet is an Ethernet segment of network namespaces on a bridge.
@@ -36,12 +37,9 @@ var segments struct {
 // 10.77.0.N/24 and fd77::N/64, in order.
 func newSegment(t *testing.T, hosts ...string) *segmentNet {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs network namespaces")
-	}
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: network namespaces need root")
-	}
+	testenv.Slow(t, "creates network namespaces")
+	testenv.RootWith(t, testenv.SysAdmin, testenv.NetAdmin)
+	testenv.Program(t, "ip")
 	segments.Lock()
 	segments.n++
 	s := &segmentNet{t: t, name: fmt.Sprintf("kv%d-%d", os.Getpid(), segments.n)}
@@ -53,7 +51,7 @@ func newSegment(t *testing.T, hosts ...string) *segmentNet {
 		}
 	})
 	if out, err := exec.Command("ip", "netns", "add", s.ns("sw")).CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: no network namespaces here: %v %s", err, out)
+		testenv.Lacks(t, "network namespaces: %v %s", err, out)
 	}
 	s.ip("sw", "link add br0 type bridge forward_delay 0")
 	s.ip("sw", "link set br0 up")

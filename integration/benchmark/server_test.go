@@ -5,13 +5,12 @@ import (
 	"time"
 
 	"kineshim/integration/enginehost"
+	"kineshim/internal/testenv"
 	"kineshim/kineshim/native"
 )
 
 func TestServer_KeysAndEvents(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	host, err := enginehost.Start(enginehost.Options{Engine: native.Factory(native.Config{})})
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	goruntime "runtime"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"kineshim/integration/cluster"
+	"kineshim/internal/testenv"
 )
 
 // stepTimeout is the timeout for steps that take a second on an idle machine.
@@ -68,10 +68,7 @@ type tab struct {
 // browser starts Chromium, and returns a function that opens pages in it.
 func browser(t *testing.T) func(url string, width int64) *tab {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("chromium is not installed: apt-get install chromium")
-	}
+	path := testenv.Program(t, "chromium")
 	dir, err := os.MkdirTemp("", "kineshim-browser-*") // for its temporary files
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })

@@ -132,7 +132,7 @@ type options struct {
 func start(t tester, o options) *rig {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("needs PostgreSQL")
+		t.Skip("starts PostgreSQL")
 	}
 	if o.pg == nil {
 		var err error

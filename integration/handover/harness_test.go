@@ -63,9 +63,7 @@ var places atomic.Int64
 // newPlace creates a database in the shared server.
 func newPlace(t *testing.T) *place {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	pg, err := postgres()
 	if err != nil {
 		t.Fatal(err)

@@ -2,6 +2,7 @@ package handover
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 // release is a version of kine that has written tables in the field, or may take one over. One
@@ -47,11 +50,16 @@ var (
 	building sync.Mutex
 )
 
+var errNoModules = errors.New("download modules")
+
 // binary builds a release into the checkout's bin/kines, where the next run finds it.
 func (r release) binary(t *testing.T) string {
 	t.Helper()
 	build, _ := binaries.LoadOrStore(r.version, sync.OnceValues(r.build))
 	path, err := build.(func() (string, error))()
+	if errors.Is(err, errNoModules) {
+		testenv.Lacks(t, "a Go module proxy, for kine %s: %v", r.version, err)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +98,12 @@ func (r release) build() (string, error) {
 		if err := os.WriteFile(filepath.Join(modules, name), content, 0o600); err != nil {
 			return "", err
 		}
+	}
+	download := exec.Command("go", "list", "-deps", "-buildvcs=false", "-f", "{{/* only errors */}}",
+		"-modfile", filepath.Join(modules, "kine.mod"), "-tags", r.tags, ".")
+	download.Dir, download.Env = source, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := download.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%w: %w\n%s", errNoModules, err, out)
 	}
 	// Building may take longer than the timeout of the other tests in this package.
 	cmd := exec.Command("nice", "-n", "19", "go", "build", "-buildvcs=false", "-trimpath", "-ldflags", "-s -w",

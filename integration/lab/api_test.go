@@ -24,6 +24,7 @@ import (
 	"kineshim/integration/cluster"
 	"kineshim/integration/lab/testnet"
 	"kineshim/integration/stalls"
+	"kineshim/internal/testenv"
 )
 
 // In these tests, a small HTTPS server stands in for each Kubernetes API server. It also speaks
@@ -204,11 +205,9 @@ const (
 // newAPIRig starts a cluster with a balancer for the API servers.
 func newAPIRig(t *testing.T) *Rig {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	if err := testnet.Supported(); err != nil {
-		t.Skipf("SKIPPED, NOTHING IS TESTED: %v", err)
+		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
 	servers := fmt.Sprintf("apiserver: {listen: %q, servers: [\"10.77.0.1:%d\", \"10.77.0.2:%[2]d\"]}\n",
 		fmt.Sprintf(":%d", balancedPort), apiPort)

@@ -16,6 +16,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/integration/lab/testnet"
+	"kineshim/internal/testenv"
 )
 
 // newcomers are three hosts without any configuration.
@@ -29,11 +30,9 @@ type newcomers struct {
 
 func newNewcomers(t *testing.T) *newcomers {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	if err := testnet.Supported(); err != nil {
-		t.Skipf("SKIPPED, NO MACHINE IS ENROLLED ON A HOST OF ITS OWN: %v", err)
+		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
 	binaries := build(t)
 	s, err := testnet.New("a", "b", "w")

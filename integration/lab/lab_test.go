@@ -15,6 +15,7 @@ import (
 	"kineshim/integration/audit"
 	"kineshim/integration/cluster"
 	"kineshim/integration/lab/testnet"
+	"kineshim/internal/testenv"
 )
 
 // rowsEnv names the rows to run, such as 19,53a, or "all". If it is empty, the quick ones run.
@@ -33,11 +34,9 @@ func build(t *testing.T) cluster.Binaries {
 
 // TestLab runs rows of the failure matrix, by default the quick ones: TestLab/row19 and so on.
 func TestLab(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	if err := testnet.Supported(); err != nil {
-		t.Skipf("SKIPPED, NO ROW OF THE FAILURE MATRIX IS RUN: %v", err)
+		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
 	want := os.Getenv(rowsEnv)
 	rows, err := Choose(strings.TrimPrefix(want, "all"), want == "")

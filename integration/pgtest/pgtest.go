@@ -21,6 +21,7 @@ import (
 
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/integration/program"
+	"kineshim/internal/testenv"
 )
 
 const (
@@ -96,9 +97,7 @@ func binaries() (string, error) {
 // New is Start for one test, which it skips with -short. It removes the server at the test's end.
 func New(t testing.TB, settings ...string) *Server {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	s, err := Start(settings...)
 	if err != nil {
 		t.Fatal(err)

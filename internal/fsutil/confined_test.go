@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 // nobody is a user that owns nothing.
@@ -23,9 +25,7 @@ func must(t *testing.T, err error) {
 // theirs is another user's directory, next to a root-owned file.
 func theirs(t *testing.T) (dir, precious string) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root has more rights than others")
-	}
+	testenv.Root(t)
 	base := t.TempDir()
 	dir, precious = filepath.Join(base, "theirs"), filepath.Join(base, "precious")
 	must(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o700))

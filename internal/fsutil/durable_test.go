@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 // A secret that replaces a world-readable file must not inherit its mode.
@@ -67,9 +69,7 @@ func TestReplacePair_ReplacesBothOrNeither(t *testing.T) {
 }
 
 func TestWriteDurablyAs_SetsOwner(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can chown files")
-	}
+	testenv.Root(t)
 	path := filepath.Join(t.TempDir(), "file")
 	if err := WriteDurablyAs(path, nil, 0o640, 0, 12345); err != nil {
 		t.Fatal(err)

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 func TestVolatileWarning_ByFileSystem(t *testing.T) {
@@ -20,7 +22,7 @@ func TestVolatileWarning_ByFileSystem(t *testing.T) {
 
 func TestVolatileWarning_DirectoryThatDoesNotExistYet(t *testing.T) {
 	if VolatileWarning("/dev/shm") == "" {
-		t.Skip("/dev/shm is not a tmpfs")
+		testenv.Lacks(t, "a tmpfs at /dev/shm")
 	}
 	if got := VolatileWarning("/dev/shm/kineshim-missing/cluster"); !strings.Contains(got, "tmpfs") {
 		t.Errorf("%q", got)

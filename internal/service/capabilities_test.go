@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 // roleEnv makes the test binary a service with an ambient capability; its value is what it does
@@ -39,9 +41,7 @@ func effective(status string) string {
 }
 
 func TestChildrenGetNoCapabilities(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can grant capabilities")
-	}
+	testenv.RootWith(t, testenv.NetAdmin)
 	for role, want := range map[string]string{"keep": "1000 1000 <nil>\n", "clear": "1000  <nil>\n"} { // 1<<CAP_NET_ADMIN
 		cmd := exec.Command("/proc/self/exe")
 		cmd.Env = []string{"PATH=/usr/bin:/bin", roleEnv + "=" + role}

@@ -5,17 +5,12 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 // nobody is a user that owns nothing.
 const nobody = 65534
-
-func needRoot(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can chown files")
-	}
-}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -42,7 +37,7 @@ func dataDir(t *testing.T) string {
 }
 
 func TestChownToOwner_ChownsRootFiles(t *testing.T) {
-	needRoot(t)
+	testenv.Root(t)
 	dir := dataDir(t)
 	outside := filepath.Join(t.TempDir(), "outside")
 	must(t, os.WriteFile(outside, nil, 0o600))
@@ -69,7 +64,7 @@ func TestChownToOwner_ChownsRootFiles(t *testing.T) {
 }
 
 func TestChownToOwner_RefusesHardLinks(t *testing.T) {
-	needRoot(t)
+	testenv.Root(t)
 	dir := dataDir(t)
 	precious := filepath.Join(filepath.Dir(dir), "precious")
 	must(t, os.WriteFile(precious, nil, 0o600))
@@ -89,7 +84,7 @@ func TestOwner_MissingDirectory(t *testing.T) {
 }
 
 func TestShareConfig_KeepsRootAsOwner(t *testing.T) {
-	needRoot(t)
+	testenv.Root(t)
 	dir := dataDir(t)
 	must(t, os.Chown(dir, nobody, nobody))
 	config := filepath.Join(t.TempDir(), "kineshim.yaml")
@@ -105,7 +100,7 @@ func TestShareConfig_KeepsRootAsOwner(t *testing.T) {
 
 // A group that an operator has set is kept.
 func TestShareConfig_KeepsCustomGroup(t *testing.T) {
-	needRoot(t)
+	testenv.Root(t)
 	dir := dataDir(t)
 	must(t, os.Chown(dir, nobody, nobody))
 	for name, c := range map[string]struct {
@@ -135,9 +130,7 @@ func TestServiceUserIsTheOwnerOfTheDataDirectory(t *testing.T) {
 	if got, err := User(filepath.Join(dir, "none")); got != "" || err != nil {
 		t.Errorf("no directory: %q, %v", got, err)
 	}
-	if os.Geteuid() != 0 {
-		t.Skip("only root can chown a directory")
-	}
+	testenv.Root(t)
 	if err := os.Chown(dir, 1, 1); err != nil { // daemon, on each Debian
 		t.Fatal(err)
 	}

@@ -6,10 +6,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 func TestExplainAccess_RootOwnedFiles(t *testing.T) {
-	needRoot(t)
+	testenv.Root(t)
 	dir := dataDir(t)
 	for _, d := range []string{dir, filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))} { // the service comes through
 		must(t, os.Chmod(d, 0o755))
@@ -32,7 +34,7 @@ func TestExplainAccess_RootOwnedFiles(t *testing.T) {
 }
 
 func TestExplainRoot_SuggestsSudo(t *testing.T) {
-	needRoot(t)
+	testenv.Root(t)
 	if got := ExplainRoot(os.ErrPermission, "kineshim join"); got != os.ErrPermission {
 		t.Errorf("as root: %v", got)
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/testenv"
 )
 
 // childEnv makes the test binary a process that raises its priority and prints the result.
@@ -55,15 +57,8 @@ func run(t *testing.T, wrap ...string) string {
 	return string(out)
 }
 
-func mayRaise(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root may raise priorities")
-	}
-}
-
 func TestEveryThreadAndEveryChildIsRaised(t *testing.T) {
-	mayRaise(t)
+	testenv.RootWith(t, testenv.SysNice)
 	out := run(t)
 	if !strings.Contains(out, "is raised") || strings.Count(out, "thread -10") < 5 ||
 		strings.Count(out, "thread") != strings.Count(out, "thread -10") {
@@ -75,17 +70,15 @@ func TestEveryThreadAndEveryChildIsRaised(t *testing.T) {
 }
 
 func TestRaisePriority_KeepsHigherPriority(t *testing.T) {
-	mayRaise(t)
+	testenv.RootWith(t, testenv.SysNice)
 	if out := run(t, "nice", "-n", "-40"); !strings.Contains(out, "already high") || strings.Contains(out, "thread -10") {
 		t.Errorf("a niceness of -20 is changed:\n%s", out)
 	}
 }
 
 func TestRaisePriority_LogsMissingPermission(t *testing.T) {
-	mayRaise(t)
-	if _, err := exec.LookPath("setpriv"); err != nil {
-		t.Skip("no setpriv")
-	}
+	testenv.RootWith(t, testenv.SysNice)
+	testenv.Program(t, "setpriv")
 	out := run(t, "setpriv", "--reuid=65534", "--bounding-set=-all", "--inh-caps=-all", "--")
 	if !strings.Contains(out, "could not be raised") || strings.Contains(out, "-10 <nil>") {
 		t.Errorf("%s", out)

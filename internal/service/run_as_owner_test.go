@@ -5,13 +5,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 func TestCommandRunsAsTheOwnerOfTheDirectory(t *testing.T) {
-	needRoot(t)
-	if _, err := exec.LookPath("setpriv"); err != nil {
-		t.Skip("SKIPPED: there is no setpriv")
-	}
+	testenv.Root(t)
+	testenv.Program(t, "setpriv")
 	dir := t.TempDir()
 	if got := CommandAsOwner(dir, "program"); got != "program" {
 		t.Errorf("root's directory: %s", got)

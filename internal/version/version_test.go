@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 func TestName_NumbersOnlyTheReleases(t *testing.T) {
@@ -19,9 +21,7 @@ func TestName_NumbersOnlyTheReleases(t *testing.T) {
 }
 
 func TestScript_DependsOnlyOnTheCommit(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("git is not installed")
-	}
+	testenv.Program(t, "git")
 	sources, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

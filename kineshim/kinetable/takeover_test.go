@@ -41,9 +41,7 @@ func TestMain(m *testing.M) {
 // testDatabase returns the shared server and the name of a new database owned by pgtest.Role.
 func testDatabase(t testing.TB) (*pgtest.Server, string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	sharedServer.once.Do(func() { sharedServer.server, sharedServer.err = pgtest.Start() })
 	if sharedServer.err != nil {
 		t.Fatal(sharedServer.err)

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 // benchKey is 60 bytes long and as repetitive as Kubernetes' keys are.
@@ -22,9 +24,7 @@ func filled(n int) *Index {
 }
 
 func TestMillionKeysFitInMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes a second or two and 200 MB")
-	}
+	testenv.Slow(t, "takes a second or two and 200 MB")
 	if n := len(benchKey(1)); n != 60 {
 		t.Fatalf("keys of %d bytes", n)
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 // insideNetns runs the rest of the test in a network namespace of its own.
@@ -14,9 +16,8 @@ const insideNetns = "JOINING_TEST_NETNS"
 
 func TestOwnAddress_UsesDefaultRoute(t *testing.T) {
 	if os.Getenv(insideNetns) == "" {
-		if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-			t.Skip("needs root and iproute2")
-		}
+		testenv.RootWith(t, testenv.SysAdmin, testenv.NetAdmin)
+		testenv.Program(t, "ip")
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), insideNetns+"=1")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}

@@ -6,6 +6,8 @@ import (
 	"os"
 	"testing"
 	"testing/synctest"
+
+	"kineshim/internal/testenv"
 )
 
 // Someone who mistypes a token gets an error, though the terminal stays open.
@@ -24,7 +26,7 @@ func TestReadToken_ReturnsOnDamagedToken(t *testing.T) {
 func TestAskToken_PromptsAtATerminal(t *testing.T) {
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skip(err)
+		testenv.Lacks(t, "pseudo-terminals: %v", err)
 	}
 	defer terminal.Close()
 	shown, out := io.Pipe()

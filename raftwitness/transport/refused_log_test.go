@@ -59,7 +59,7 @@ func TestListener_LimitsConnectionsPerAddress(t *testing.T) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
 	c, err := d.Dial("tcp", l.Addr().String())
 	if err != nil {
-		t.Skipf("no second loopback address here: %v", err)
+		testenv.Lacks(t, "a second loopback address: %v", err)
 	}
 	defer c.Close()
 	valid := hello{Cluster: "unknown"}

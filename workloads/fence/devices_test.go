@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"kineshim/internal/procgroup"
+	"kineshim/internal/testenv"
 )
 
 // password has characters that need quoting in URLs, shells and curl's configuration.
@@ -148,7 +149,8 @@ func proxmox(t *testing.T) device {
 
 // ipmi runs OpenIPMI's simulator of a BMC, from Debian's package openipmi.
 func ipmi(t *testing.T) device {
-	need(t, "ipmi_sim", "ipmitool")
+	testenv.Program(t, "ipmi_sim")
+	testenv.Program(t, "ipmitool")
 	free, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -3,22 +3,15 @@ package fence
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 const installedPlugAgent = "/usr/share/kineshim/fence_plug"
-
-func need(t *testing.T, programs ...string) {
-	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
-			t.Skip(err)
-		}
-	}
-}
 
 // recipe returns the agent and the options below a heading in the manual, without the address.
 func recipe(t *testing.T, heading string) (agent, options string) {
@@ -31,12 +24,14 @@ func recipe(t *testing.T, heading string) (agent, options string) {
 		t.Fatal("no recipe for", heading)
 	}
 	if agent = string(m[1]); agent == installedPlugAgent {
-		need(t, "curl")
+		testenv.Program(t, "curl")
 		if agent, err = filepath.Abs("../../deploy/fence/fence_plug"); err != nil {
 			t.Fatal(err)
 		}
-	} else if need(t, agent); os.Getenv("KINESHIM_LONG") == "" {
+	} else if os.Getenv("KINESHIM_LONG") == "" {
 		t.Skip("the standard agents are slow: set KINESHIM_LONG")
+	} else {
+		testenv.Program(t, agent)
 	}
 	return agent, regexp.MustCompile(`(?m)^ip=.*\n`).ReplaceAllString(string(m[2]), "")
 }

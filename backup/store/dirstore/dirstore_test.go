@@ -14,6 +14,7 @@ import (
 
 	"kineshim/backup/store"
 	"kineshim/backup/store/storetest"
+	"kineshim/internal/testenv"
 )
 
 var check = storetest.Check
@@ -108,7 +109,7 @@ func TestStore_VanishingDirectory(t *testing.T) {
 func TestStore_FullOrReadOnly(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
-		t.Skipf("mounting a small tmpfs needs root: %v", err)
+		testenv.Lacks(t, "root, to mount a small tmpfs: %v", err)
 	}
 	t.Cleanup(func() { check(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	s := setUp(t, dir)

@@ -11,12 +11,12 @@ import (
 	"kineshim/kineshim/kinetable"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/internal/testenv"
 )
 
 func TestKineEngine_RefusesAccessControl(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	pg := pgtest.New(t)
 	must := func(err error) {
 		t.Helper()

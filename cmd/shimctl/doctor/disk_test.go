@@ -11,6 +11,7 @@ import (
 
 	"kineshim/failover/disk"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/testenv"
 )
 
 const mib = 1 << 20
@@ -106,9 +107,7 @@ func TestDisk_ReportsSlowOrFull(t *testing.T) {
 
 // doctor runs as root, and the service's user can replace directories of its own.
 func TestDiskProbe_DoesNotFollowPlantedSymlink(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root must not follow it")
-	}
+	testenv.Root(t)
 	theirs, ours := t.TempDir(), t.TempDir()
 	link := filepath.Join(theirs, "data")
 	const nobody = 65534

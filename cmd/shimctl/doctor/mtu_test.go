@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 // insideNetns reruns the test in its own network namespace.
@@ -14,9 +16,9 @@ const insideNetns = "DOCTOR_TEST_NETNS"
 
 func TestMTU_ReportsDroppedLargePackets(t *testing.T) {
 	if os.Getenv(insideNetns) == "" {
-		if _, err := exec.LookPath("nft"); err != nil || os.Geteuid() != 0 {
-			t.Skip("needs root and nftables")
-		}
+		testenv.RootWith(t, testenv.SysAdmin, testenv.NetAdmin)
+		testenv.Program(t, "ip")
+		testenv.Program(t, "nft")
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), insideNetns+"=1")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}

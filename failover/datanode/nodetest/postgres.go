@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/internal/testenv"
 )
 
 // PostgresConfig returns the configuration of a PostgreSQL in dir whose peer is unreachable.
@@ -43,6 +44,7 @@ func (f Node) WithPostgres(t *testing.T, cfg postgres.Config) {
 // programs, which the test may remove.
 func (f Node) WithDatabase(t *testing.T) (programs string) {
 	t.Helper()
+	testenv.Slow(t, "starts PostgreSQL")
 	dir, err := os.MkdirTemp("/tmp", "ks-agent-") // PostgreSQL's user must be able to enter it
 	if err != nil {
 		t.Fatal(err)

@@ -15,9 +15,7 @@ import (
 )
 
 func TestRepairAccess_FixesOwnerAndMode(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: chown requires root")
-	}
+	testenv.Root(t)
 	for name, spoil := range map[string]func(string) error{
 		"open to all":    func(dir string) error { return os.Chmod(dir, 0o777) },
 		"closed":         func(dir string) error { return os.Chmod(dir, 0) },
@@ -61,9 +59,7 @@ func hasFile(path string) bool {
 
 // If the process may not repair it, the error says what to do.
 func TestRepairAccess_ErrorNamesRemedy(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: chown requires root")
-	}
+	testenv.Root(t)
 	ctx := Context(t)
 	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	Check(t, "chown", os.Chown(n.Config.DataDir, 0, 0))
@@ -107,9 +103,7 @@ func asUser(uid int, result chan<- error, f func() error) {
 
 // Another user's file in the data directory must not prevent a start.
 func TestRepairAccess_ForeignFileDoesNotBlockStart(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: chown requires root")
-	}
+	testenv.Root(t)
 	ctx := Context(t)
 	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
 	strange := filepath.Join(n.Config.DataDir, "notes.txt")

@@ -74,7 +74,7 @@ func withDisk(t *testing.T, dir string, f func() error) {
 		done <- f()
 	}()
 	if err := <-done; errors.Is(err, unmounted) {
-		t.Skip("SKIPPED: ", err)
+		testenv.Lacks(t, "root, for a mount namespace: %v", err)
 	} else if err != nil {
 		t.Error(err)
 	}

@@ -19,7 +19,7 @@ import (
 // Without the unit, PostgreSQL's programs can read the keys. The log must report that.
 func TestConfinement_WarnsWhenUnavailable(t *testing.T) {
 	if on, err := unix.PrctlRetInt(unix.PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0); err != nil || on == 1 {
-		t.Skip("SKIPPED: this process has no_new_privs")
+		t.Skip("this process has no_new_privs")
 	}
 	for name, c := range map[string]struct {
 		usr  osuser.User

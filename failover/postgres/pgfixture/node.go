@@ -66,9 +66,10 @@ func NewConfig(dir string, port, peerPort int) postgres.Config {
 }
 
 // NewNode returns a node without a data directory. When the test ends, it stops whatever runs
-// there.
+// there. It skips the test with -short.
 func NewNode(t *testing.T, port, peerPort int, change ...func(*postgres.Config)) *Node {
 	t.Helper()
+	testenv.Slow(t, "starts PostgreSQL")
 	dir := TempDir(t)
 	cfg := NewConfig(dir, port, peerPort)
 	if testing.Verbose() {

@@ -19,6 +19,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/testenv"
 )
 
 // confinedEnv makes the test binary act as a kineshim under its systemd unit, with the data
@@ -29,8 +30,9 @@ const confinedEnv = "POSTGRES_TEST_CONFINED"
 // keys nor the control socket.
 func TestConfinement_HidesPrivateFiles(t *testing.T) {
 	if !landlock.Supported() {
-		t.Skip("SKIPPED: ", landlock.ErrUnsupported)
+		t.Skip(landlock.ErrUnsupported)
 	}
+	testenv.Slow(t, "starts PostgreSQL")
 	ctx := Context(t)
 	dir := TempDir(t)
 	self, err := os.Open("/proc/self/exe") // the test binary's directory is closed to other users

@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/testenv"
 )
 
 // theirBinDir returns a directory with programs that report the user who runs them: as their major
@@ -35,9 +36,7 @@ esac`,
 // Root needs to query the programs that the service would run, but must not run them as root,
 // because another user may have installed them.
 func TestAsOwner_DropsRoot(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can run programs as others")
-	}
+	testenv.Root(t)
 	bin, dir := theirBinDir(t), t.TempDir()
 	data := filepath.Join(dir, "pgdata")
 	Check(t, "make", os.MkdirAll(filepath.Join(data, "base"), 0o700))
@@ -58,9 +57,7 @@ func TestAsOwner_DropsRoot(t *testing.T) {
 
 // Root has linked the data directory to another disk, into a directory of its own.
 func TestAsOwner_FollowsSymlink(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can run programs as others")
-	}
+	testenv.Root(t)
 	link, disk := filepath.Join(t.TempDir(), "pgdata"), t.TempDir()
 	Check(t, "chown", os.Chown(disk, 1, 1))
 	Check(t, "link", os.Symlink(disk, link))

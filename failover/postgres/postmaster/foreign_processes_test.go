@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"kineshim/failover/postgres"
+	"kineshim/internal/testenv"
 )
 
 // Two nodes may have the same path and see each other's processes if one of them is in a container.
 func TestProcesses_IgnoreOtherMountNamespaces(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, for a mount namespace")
-	}
+	testenv.RootWith(t, testenv.SysAdmin)
+	testenv.Program(t, "unshare")
+	testenv.Program(t, "mount")
 	dir := filepath.Join(t.TempDir(), "pgdata")
 	check(t, "directory", os.Mkdir(dir, 0o700))
 	s := &Supervisor{cfg: &postgres.Config{DataDir: dir}}
@@ -32,7 +33,7 @@ func TestProcesses_IgnoreOtherMountNamespaces(t *testing.T) {
 		check(t, name, cmd.Start())
 		t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 		if line, _ := bufio.NewReader(out).ReadString('\n'); line != "here\n" {
-			t.Skipf("%s: no mount namespaces here", name)
+			testenv.Lacks(t, "mount namespaces (%s)", name)
 		}
 		if got := s.usesDataDir(cmd.Process.Pid, "postgres", nil); got != c.ours {
 			t.Errorf("%s: ours %v", name, got)

@@ -68,7 +68,7 @@ func TestPostmaster_ResetsChildOOMScore(t *testing.T) {
 	was, err := os.ReadFile(file)
 	Check(t, "read", err)
 	if string(was) != "0\n" {
-		t.Skipf("SKIPPED: the OOM score is %s here: without privileges it cannot be changed and put back", was)
+		t.Skipf("the OOM score is %s here: without privileges it cannot be changed and put back", was)
 	}
 	Check(t, "write", os.WriteFile(file, []byte(kineshims), 0))
 	defer os.WriteFile(file, was, 0)

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
 func TestPrepareDir_UsesReachableDirectory(t *testing.T) {
@@ -30,9 +32,7 @@ func TestUnfit_UnreachableOrLongPath(t *testing.T) {
 	if why := unfit("/tmp/" + strings.Repeat("x", longestDir)); why == "" {
 		t.Error("a path too long for sockets was accepted")
 	}
-	if os.Getuid() != 0 {
-		t.Skip("only root runs PostgreSQL as another user")
-	}
+	testenv.Root(t)
 	base := t.TempDir()
 	if err := os.Chmod(base, 0o700); err != nil {
 		t.Fatal(err)

@@ -12,15 +12,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 const stepTimeout = 30 * time.Second
 
 // The server provides endpoints, and leaves nothing behind when its input closes.
 func TestRun_ExitsAtEOFAndCleansUp(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	in, stop := io.Pipe()
 	out, said := io.Pipe()
 	ended := make(chan error, 1)

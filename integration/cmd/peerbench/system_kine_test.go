@@ -10,13 +10,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/pgtest"
+	"kineshim/internal/testenv"
 )
 
 // The measurements of kine would be worthless if its commits weren't on the standby.
 func TestKine_CommitsWaitForStandby(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	dir, err := os.MkdirTemp("/tmp", "ks-pair-")
 	if err != nil {
 		t.Fatal(err)

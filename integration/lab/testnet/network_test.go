@@ -14,12 +14,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kineshim/internal/testenv"
 )
 
 func newSite(t *testing.T, hosts ...string) *Network {
 	t.Helper()
 	if err := Supported(); err != nil {
-		t.Skipf("SKIPPED, NOTHING IS TESTED: %v", err)
+		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
 	s, err := New(hosts...)
 	if err != nil {
@@ -299,7 +301,7 @@ func TestNew_SweepsAfterKilledProcess(t *testing.T) {
 		return
 	}
 	if err := Supported(); err != nil {
-		t.Skipf("SKIPPED, NOTHING IS TESTED: %v", err)
+		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
 	child := exec.Command(os.Args[0], "-test.run=^TestNew_SweepsAfterKilledProcess$")
 	child.Env = append(os.Environ(), childEnv+"=1")

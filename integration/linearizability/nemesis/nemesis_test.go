@@ -15,6 +15,7 @@ import (
 	"kineshim/integration/cluster"
 	"kineshim/integration/lab"
 	"kineshim/integration/lab/testnet"
+	"kineshim/internal/testenv"
 )
 
 // long reports whether everything is to run at its full length.
@@ -24,11 +25,9 @@ func long() bool { return os.Getenv("KINESHIM_LONG") == "1" }
 // be created.
 func config(t *testing.T, bug ...mutant.Mutant) Config {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "starts a cluster of real processes")
 	if err := testnet.Supported(); err != nil {
-		t.Skipf("SKIPPED, THE NEMESIS DOES NOT RUN: %v", err)
+		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
 	var flags []string
 	for _, m := range bug {

@@ -12,13 +12,13 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"kineshim/internal/testenv"
 )
 
 // This mimics etcdctl snapshot save, which rejects a stream without a checksum at its end.
 func TestSnapshot_WithEtcdClient(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs PostgreSQL")
-	}
+	testenv.Slow(t, "starts PostgreSQL")
 	h, err := enginehost.Start(enginehost.Options{Engine: native.Factory(native.Config{})})
 	if err != nil {
 		t.Fatal(err)
