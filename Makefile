@@ -48,13 +48,21 @@ setup: ## install PostgreSQL 14-18 if it is missing, check Go
 setup-lab:
 	@scripts/setup.sh lab
 
+.PHONY: setup-all
+setup-all:
+	@scripts/setup.sh all
+
 .PHONY: run
 run: setup build ## start two data nodes and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
 	@exec $(BIN)/devcluster --dir $(RUN) $(if $(filter-out 0,$(K3S)),--k3s)
 
 .PHONY: test
-test: setup-lab ## go vet and all tests, on real PostgreSQL and real processes (TESTFLAGS=... is passed to go test)
+test: setup ## the quick tests, in about 5 minutes: units, the engine on PostgreSQL, simulated failures, a real cluster (TESTFLAGS=... is passed to go test)
 	@scripts/in-memory.sh scripts/test.sh $(TESTFLAGS)
+
+.PHONY: test-all
+test-all: setup-all test ## make test, then all tests with servers and clusters, upgrades and the race detector; as root, it installs what they need
+	@scripts/in-memory.sh scripts/test-rest.sh $(TESTFLAGS)
 
 .PHONY: postgres-test
 postgres-test: ## the tests that use PostgreSQL, on VERSIONS="14 15 16 17 18", unpacked from Debian's and conda-forge's packages if they aren't installed (PACKAGES="./failover/postgres/..." for some)
@@ -194,18 +202,18 @@ else
 endif
 
 .PHONY: e2e
-e2e: setup ## Kubernetes' own storage tests (also part of `make test`; OLDER=1 takes an older release), then a real control plane that moves from kine into kineshim, through a failover, and out again: ONLY=storage or ONLY=move for one of them, OBJECTS=2000, SOURCE=mysql://... instead of SQLite
+e2e: setup ## Kubernetes' own storage tests (also part of `make test-all`; OLDER=1 takes an older release), then a real control plane that moves from kine into kineshim, through a failover, and out again: ONLY=storage or ONLY=move for one of them, OBJECTS=2000, SOURCE=mysql://... instead of SQLite
 	@[[ "$(ONLY)" =~ ^(storage|move)?$$ ]] || { echo "ONLY is storage or move" >&2; exit 1; }
 	@[[ "$(ONLY)" == move ]] || OLDER="$(OLDER)" integration/kubernetes/run.sh $(TESTFLAGS)
 	@[[ "$(ONLY)" == storage ]] || OBJECTS="$(OBJECTS)" SOURCE="$(SOURCE)" integration/controlplane/run.sh $(TESTFLAGS)
 
 .PHONY: kine-releases kines
 kines: kine-releases
-kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back (three of them are part of `make test`)
+kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back (three of them are part of `make test-all`)
 	@KINESHIM_LONG=1 go test ./integration/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
 
 .PHONY: upgrade-test
-upgrade-test: setup build ## clusters of released versions change to this one and back: every order, failovers between, under load (a part of it is in `make test`)
+upgrade-test: setup build ## clusters of released versions change to this one and back: every order, failovers between, under load (a part of it is in `make test-all`)
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
 
 .PHONY: soak

@@ -4,7 +4,7 @@
 # missing; nothing else is changed, and the network is not used if everything is present.
 #
 # setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
-# runs as root; only root can create them. setup.sh browser only installs Chromium.
+# runs as root; only root can create them. setup.sh all adds the rest for `make test-all`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -96,6 +96,15 @@ install_lab() {
 	install_for "the lab of network namespaces" "${missing[@]}"
 }
 
+# install_rest installs what the remaining tests of `make test-all` need.
+install_rest() {
+	local missing=()
+	command -v gcc >/dev/null || missing+=(gcc libc6-dev) # for the race detector
+	command -v git >/dev/null || missing+=(git)
+	command -v chromium >/dev/null || missing+=(chromium)
+	install_for "make test-all" "${missing[@]}"
+}
+
 check_go() {
 	local want have
 	want=$(sed -nE 's/^go ([0-9.]+).*/\1/p' go.mod)
@@ -109,10 +118,6 @@ check_go() {
 	go_version=$have
 }
 
-if [[ ${1:-} == browser ]]; then
-	command -v chromium >/dev/null || install_for "the test of the status page" chromium
-	exit
-fi
 check_go
 if ! dir=$(find_postgres); then
 	install_postgres
@@ -120,6 +125,7 @@ if ! dir=$(find_postgres); then
 		"Supported are PostgreSQL $oldest to $newest; found: $(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | tr '\n' ' ')"
 fi
 echo "setup: Go $go_version, PostgreSQL $(major "$dir") in $dir"
-if [[ ${1:-} == lab ]]; then
-	install_lab
-fi
+case ${1:-} in
+lab) install_lab ;;
+all) install_lab && install_rest ;;
+esac

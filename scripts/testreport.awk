@@ -1,5 +1,5 @@
-# Turns the output of `go test -json` back into that of `go test`, and appends the seconds and the name
-# of each test that ran to the file `times`.
+# Turns the output of `go test -json` back into that of `go test`. For each test, it appends a line to
+# the file `results`: pass, fail or skip, the seconds, the package and the name, separated by tabs.
 
 # text is the value of a string field.
 function text(name,    start, s) {
@@ -27,9 +27,8 @@ action == "output" {
 	line = text("Output")
 	if (test != "") {
 		if (line !~ /^=== /) said[id] = said[id] line
-	} else if (line != "PASS\n") {
+	} else if (line != "PASS\n" && line !~ /\[no test files\]/) {
 		printf "%s", line
-		if (line ~ /\(cached\)/) cached[package] = 1
 	}
 	next
 }
@@ -41,14 +40,14 @@ test != "" && action ~ /^(pass|fail|skip)$/ {
 	seconds = match($0, /"Elapsed":[0-9.]+/) ? substr($0, RSTART + 10, RLENGTH - 10) + 0 : 0
 	parent = test; sub(/\/.*/, "", parent); parent = package " " parent # whose time excludes its parallel subtests
 	if (seconds > longest[parent]) longest[parent] = seconds
-	if (parent == id) took[package] = took[package] sprintf("%8.1f s  %s\n", longest[id], id)
+	if (parent == id) finished[package] = finished[package] sprintf("%s\t%.1f\t%s\t%s\n", action, longest[id], package, test)
 	next
 }
 
 # A package has finished. Any remaining output of its tests was cut off by a panic or a timeout.
 test == "" && action ~ /^(pass|fail|skip)$/ {
 	for (id in said) if (index(id, package " ") == 1) { printf "%s", said[id]; delete said[id] }
-	if (!cached[package]) { printf "%s", took[package] >> times; close(times) }
+	printf "%s", finished[package] >> results; close(results)
 }
 
 { fflush() }

@@ -1,0 +1,77 @@
+# shellcheck shell=bash
+# What test.sh and test-rest.sh share: the split between them, the programs under test, background
+# jobs, and the report. Source it from the repository's root.
+
+root=$PWD
+began=$SECONDS
+bin=$(mktemp -d /tmp/kineshim-bin.XXXXXX)
+declare -A jobs=() # the process groups in the background, by name
+cleanup() {
+	local group
+	for group in "${jobs[@]}"; do
+		kill -- "-$group" 2>/dev/null || true
+	done
+	rm -rf "$bin"
+}
+trap cleanup EXIT
+chmod 0755 "$bin"
+touch "$bin/results"
+
+# Each package has its own test binary. Without debug information, linking takes half as long.
+export GOFLAGS="${GOFLAGS:-} '-ldflags=-s -w'"
+
+# The quick tier runs these packages in full, and all others with -short.
+in_full=(kineshim/kineshim/native kineshim/failover/postgres/replication)
+# It also runs this test of a whole cluster, and the simulation's fixed scenarios.
+main_job=TestMainJob_FailoverSwitchoverBackupRestore
+simulation=kineshim/integration/sim
+
+# except PACKAGE... prints the lines of its input that aren't among the arguments.
+except() { grep -vxF -f <(printf '%s\n' "$@"); }
+
+# step TEXT announces a step, with the time since the start.
+step() { printf '== %d:%02d %s\n' $(((SECONDS - began) / 60)) $(((SECONDS - began) % 60)) "$1"; }
+
+# compile COMMAND... runs a build. Compilers exit before garbage collection pays off.
+compile() { GOGC=off GOMEMLIMIT=1GiB "$@"; }
+
+# build_programs [PACKAGE...] builds the product, and those commands, once for all tests.
+build_programs() {
+	step "build"
+	compile make --no-print-directory build BIN="$bin" DEMO="$*" MANUAL=
+	export KINESHIM_BIN_DIR=$bin
+}
+
+# run_tests is go test, with the usual output. It also records each test's result.
+run_tests() { go test -json -vet=off -timeout 20m "$@" | awk -v results="$bin/results" -f "$root/scripts/testreport.awk"; }
+
+# background NAME COMMAND... runs a command in the background, and keeps its output until it is
+# joined.
+background() {
+	local name=$1
+	shift
+	set -m # gives it a process group, so that all of it can be killed
+	"$@" >"$bin/$name.out" 2>&1 </dev/null &
+	set +m
+	jobs[$name]=$!
+}
+
+# join NAME waits for it, prints its output, and fails if it failed.
+join() {
+	local code=0
+	wait "${jobs[$1]}" || code=1
+	unset "jobs[$1]"
+	cat "$bin/$1.out"
+	return "$code"
+}
+
+# report STATUS prints the failed tests and the counts.
+report() {
+	awk -F '\t' -v status="$1" -v took=$((SECONDS - began)) '
+		$1 == "fail" { print "FAILED: " $3 " " $4 }
+		{ count[$1]++; if (!seen[$3]++) packages++ }
+		END {
+			printf "%s: %d tests passed, %d failed and %d were skipped, in %d packages and %d:%02d minutes\n",
+				status ? "FAIL" : "PASS", count["pass"], count["fail"], count["skip"], packages, took / 60, took % 60
+		}' "$bin/results"
+}
