@@ -154,7 +154,7 @@ type NodeState struct {
 	DiskRoomy   bool   `protobuf:"varint,72,opt,name=disk_roomy,json=diskRoomy,proto3" json:"disk_roomy,omitempty"`       // plenty of free space
 	DiskFull    bool   `protobuf:"varint,73,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`          // PostgreSQL may stop at any moment
 	DiskFailing bool   `protobuf:"varint,74,opt,name=disk_failing,json=diskFailing,proto3" json:"disk_failing,omitempty"` // writes fail
-	DataDamaged bool   `protobuf:"varint,75,opt,name=data_damaged,json=dataDamaged,proto3" json:"data_damaged,omitempty"` // PostgreSQL has found checksum failures since the data was cloned
+	DataDamaged bool   `protobuf:"varint,75,opt,name=data_damaged,json=dataDamaged,proto3" json:"data_damaged,omitempty"` // this copy of the data has known damage; see integrity
 	// Standby: why it can't be promoted soon although it may have every write. Empty: it can.
 	ReplayTrouble string `protobuf:"bytes,76,opt,name=replay_trouble,json=replayTrouble,proto3" json:"replay_trouble,omitempty"`
 	// The file system of the data directory. A total of 0 means unknown, as from older versions.
@@ -168,6 +168,8 @@ type NodeState struct {
 	WriteTrouble string `protobuf:"bytes,92,opt,name=write_trouble,json=writeTrouble,proto3" json:"write_trouble,omitempty"`
 	// The lost writes that this node has saved, until an operator discards them.
 	LostWrites string `protobuf:"bytes,93,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
+	// What is known about this copy of the data. Unset: the version is too old to verify it.
+	Integrity *Integrity `protobuf:"bytes,94,opt,name=integrity,proto3" json:"integrity,omitempty"`
 	// The virtual addresses, in the order of this node's configuration.
 	Vips []*VipState `protobuf:"bytes,60,rep,name=vips,proto3" json:"vips,omitempty"`
 	// Clients' connections to them. If this machine fails, the other data node resets these connections
@@ -547,6 +549,13 @@ func (x *NodeState) GetLostWrites() string {
 	return ""
 }
 
+func (x *NodeState) GetIntegrity() *Integrity {
+	if x != nil {
+		return x.Integrity
+	}
+	return nil
+}
+
 func (x *NodeState) GetVips() []*VipState {
 	if x != nil {
 		return x.Vips
@@ -575,10 +584,155 @@ func (x *NodeState) GetClientAdvice() string {
 	return ""
 }
 
+// Integrity is what a node knows about its copy of the data. Times are in Unix milliseconds, by that
+// node's clock; 0: never.
+type Integrity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Known damage: "applications", "files" or "keys", in order of severity. Empty: none.
+	DamageScope       string    `protobuf:"bytes,1,opt,name=damage_scope,json=damageScope,proto3" json:"damage_scope,omitempty"`
+	Damage            string    `protobuf:"bytes,2,opt,name=damage,proto3" json:"damage,omitempty"`                                                   // what was found
+	Disk              string    `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`                                                       // the data directory, and its device if that is known
+	VerifiedUnixMilli int64     `protobuf:"varint,4,opt,name=verified_unix_milli,json=verifiedUnixMilli,proto3" json:"verified_unix_milli,omitempty"` // when the last complete scrub found no damage
+	KeysVerified      bool      `protobuf:"varint,5,opt,name=keys_verified,json=keysVerified,proto3" json:"keys_verified,omitempty"`                  // the keys have a digest, so that scrub and each start cover them
+	Scrub             *Progress `protobuf:"bytes,6,opt,name=scrub,proto3" json:"scrub,omitempty"`                                                     // the scrub in progress
+	ScrubError        string    `protobuf:"bytes,7,opt,name=scrub_error,json=scrubError,proto3" json:"scrub_error,omitempty"`                         // why the last scrub couldn't finish; empty: it did
+	RepairedUnixMilli int64     `protobuf:"varint,8,opt,name=repaired_unix_milli,json=repairedUnixMilli,proto3" json:"repaired_unix_milli,omitempty"` // when damaged data was last replaced by a copy of the other node's
+	Repaired          string    `protobuf:"bytes,9,opt,name=repaired,proto3" json:"repaired,omitempty"`                                               // what had been found
+	// PostgreSQL has started, and the table's check hasn't finished.
+	Checking bool `protobuf:"varint,10,opt,name=checking,proto3" json:"checking,omitempty"`
+	// The table had this row, and this version of the users and roles, by this WAL position; 0: not known.
+	TableRow      int64  `protobuf:"varint,11,opt,name=table_row,json=tableRow,proto3" json:"table_row,omitempty"`
+	TableAccess   uint64 `protobuf:"varint,12,opt,name=table_access,json=tableAccess,proto3" json:"table_access,omitempty"`
+	TableLsn      uint64 `protobuf:"varint,13,opt,name=table_lsn,json=tableLsn,proto3" json:"table_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Integrity) Reset() {
+	*x = Integrity{}
+	mi := &file_kineshim_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Integrity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Integrity) ProtoMessage() {}
+
+func (x *Integrity) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
+func (*Integrity) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Integrity) GetDamageScope() string {
+	if x != nil {
+		return x.DamageScope
+	}
+	return ""
+}
+
+func (x *Integrity) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *Integrity) GetDisk() string {
+	if x != nil {
+		return x.Disk
+	}
+	return ""
+}
+
+func (x *Integrity) GetVerifiedUnixMilli() int64 {
+	if x != nil {
+		return x.VerifiedUnixMilli
+	}
+	return 0
+}
+
+func (x *Integrity) GetKeysVerified() bool {
+	if x != nil {
+		return x.KeysVerified
+	}
+	return false
+}
+
+func (x *Integrity) GetScrub() *Progress {
+	if x != nil {
+		return x.Scrub
+	}
+	return nil
+}
+
+func (x *Integrity) GetScrubError() string {
+	if x != nil {
+		return x.ScrubError
+	}
+	return ""
+}
+
+func (x *Integrity) GetRepairedUnixMilli() int64 {
+	if x != nil {
+		return x.RepairedUnixMilli
+	}
+	return 0
+}
+
+func (x *Integrity) GetRepaired() string {
+	if x != nil {
+		return x.Repaired
+	}
+	return ""
+}
+
+func (x *Integrity) GetChecking() bool {
+	if x != nil {
+		return x.Checking
+	}
+	return false
+}
+
+func (x *Integrity) GetTableRow() int64 {
+	if x != nil {
+		return x.TableRow
+	}
+	return 0
+}
+
+func (x *Integrity) GetTableAccess() uint64 {
+	if x != nil {
+		return x.TableAccess
+	}
+	return 0
+}
+
+func (x *Integrity) GetTableLsn() uint64 {
+	if x != nil {
+		return x.TableLsn
+	}
+	return 0
+}
+
 // TakeoverProblem is a precondition of a takeover that a standby has tested, and that fails.
 type TakeoverProblem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Need          string                 `protobuf:"bytes,1,opt,name=need,proto3" json:"need,omitempty"` // witness_link, witness_vote, own_vote, postgres, wal or vip
+	Need          string                 `protobuf:"bytes,1,opt,name=need,proto3" json:"need,omitempty"` // witness_link, witness_vote, own_vote, postgres, wal, vip, data or space
 	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`   // the cause, for operators
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -586,7 +740,7 @@ type TakeoverProblem struct {
 
 func (x *TakeoverProblem) Reset() {
 	*x = TakeoverProblem{}
-	mi := &file_kineshim_proto_msgTypes[2]
+	mi := &file_kineshim_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +752,7 @@ func (x *TakeoverProblem) String() string {
 func (*TakeoverProblem) ProtoMessage() {}
 
 func (x *TakeoverProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[2]
+	mi := &file_kineshim_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +765,7 @@ func (x *TakeoverProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeoverProblem.ProtoReflect.Descriptor instead.
 func (*TakeoverProblem) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{2}
+	return file_kineshim_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TakeoverProblem) GetNeed() string {
@@ -640,7 +794,7 @@ type VipConnection struct {
 
 func (x *VipConnection) Reset() {
 	*x = VipConnection{}
-	mi := &file_kineshim_proto_msgTypes[3]
+	mi := &file_kineshim_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -652,7 +806,7 @@ func (x *VipConnection) String() string {
 func (*VipConnection) ProtoMessage() {}
 
 func (x *VipConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[3]
+	mi := &file_kineshim_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -665,7 +819,7 @@ func (x *VipConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VipConnection.ProtoReflect.Descriptor instead.
 func (*VipConnection) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{3}
+	return file_kineshim_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *VipConnection) GetAddress() []byte {
@@ -721,7 +875,7 @@ type VipState struct {
 
 func (x *VipState) Reset() {
 	*x = VipState{}
-	mi := &file_kineshim_proto_msgTypes[4]
+	mi := &file_kineshim_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +887,7 @@ func (x *VipState) String() string {
 func (*VipState) ProtoMessage() {}
 
 func (x *VipState) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[4]
+	mi := &file_kineshim_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +900,7 @@ func (x *VipState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VipState.ProtoReflect.Descriptor instead.
 func (*VipState) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{4}
+	return file_kineshim_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *VipState) GetAddress() string {
@@ -866,7 +1020,7 @@ type BeginRebuildRequest struct {
 
 func (x *BeginRebuildRequest) Reset() {
 	*x = BeginRebuildRequest{}
-	mi := &file_kineshim_proto_msgTypes[5]
+	mi := &file_kineshim_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +1032,7 @@ func (x *BeginRebuildRequest) String() string {
 func (*BeginRebuildRequest) ProtoMessage() {}
 
 func (x *BeginRebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[5]
+	mi := &file_kineshim_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +1045,7 @@ func (x *BeginRebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebuildRequest.ProtoReflect.Descriptor instead.
 func (*BeginRebuildRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{5}
+	return file_kineshim_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BeginRebuildRequest) GetNode() string {
@@ -932,7 +1086,7 @@ type BeginRebuildResponse struct {
 
 func (x *BeginRebuildResponse) Reset() {
 	*x = BeginRebuildResponse{}
-	mi := &file_kineshim_proto_msgTypes[6]
+	mi := &file_kineshim_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1098,7 @@ func (x *BeginRebuildResponse) String() string {
 func (*BeginRebuildResponse) ProtoMessage() {}
 
 func (x *BeginRebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[6]
+	mi := &file_kineshim_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1111,7 @@ func (x *BeginRebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebuildResponse.ProtoReflect.Descriptor instead.
 func (*BeginRebuildResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{6}
+	return file_kineshim_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BeginRebuildResponse) GetGranted() bool {
@@ -986,7 +1140,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_kineshim_proto_msgTypes[7]
+	mi := &file_kineshim_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -998,7 +1152,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[7]
+	mi := &file_kineshim_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1011,7 +1165,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{7}
+	return file_kineshim_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PromoteRequest) GetNode() string {
@@ -1054,7 +1208,7 @@ type PromoteResponse struct {
 
 func (x *PromoteResponse) Reset() {
 	*x = PromoteResponse{}
-	mi := &file_kineshim_proto_msgTypes[8]
+	mi := &file_kineshim_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1220,7 @@ func (x *PromoteResponse) String() string {
 func (*PromoteResponse) ProtoMessage() {}
 
 func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[8]
+	mi := &file_kineshim_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1233,7 @@ func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{8}
+	return file_kineshim_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PromoteResponse) GetDone() bool {
@@ -1119,7 +1273,7 @@ type PreviewForceRequest struct {
 
 func (x *PreviewForceRequest) Reset() {
 	*x = PreviewForceRequest{}
-	mi := &file_kineshim_proto_msgTypes[9]
+	mi := &file_kineshim_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1285,7 @@ func (x *PreviewForceRequest) String() string {
 func (*PreviewForceRequest) ProtoMessage() {}
 
 func (x *PreviewForceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[9]
+	mi := &file_kineshim_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1298,7 @@ func (x *PreviewForceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewForceRequest.ProtoReflect.Descriptor instead.
 func (*PreviewForceRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{9}
+	return file_kineshim_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PreviewForceRequest) GetNode() string {
@@ -1172,7 +1326,7 @@ type PreviewForceResponse struct {
 
 func (x *PreviewForceResponse) Reset() {
 	*x = PreviewForceResponse{}
-	mi := &file_kineshim_proto_msgTypes[10]
+	mi := &file_kineshim_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1338,7 @@ func (x *PreviewForceResponse) String() string {
 func (*PreviewForceResponse) ProtoMessage() {}
 
 func (x *PreviewForceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[10]
+	mi := &file_kineshim_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1351,7 @@ func (x *PreviewForceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewForceResponse.ProtoReflect.Descriptor instead.
 func (*PreviewForceResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{10}
+	return file_kineshim_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PreviewForceResponse) GetPossible() bool {
@@ -1266,7 +1420,7 @@ type SetPausedRequest struct {
 
 func (x *SetPausedRequest) Reset() {
 	*x = SetPausedRequest{}
-	mi := &file_kineshim_proto_msgTypes[11]
+	mi := &file_kineshim_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1432,7 @@ func (x *SetPausedRequest) String() string {
 func (*SetPausedRequest) ProtoMessage() {}
 
 func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[11]
+	mi := &file_kineshim_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1445,7 @@ func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
 func (*SetPausedRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{11}
+	return file_kineshim_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetPausedRequest) GetPaused() bool {
@@ -1316,7 +1470,7 @@ type SetPausedResponse struct {
 
 func (x *SetPausedResponse) Reset() {
 	*x = SetPausedResponse{}
-	mi := &file_kineshim_proto_msgTypes[12]
+	mi := &file_kineshim_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1482,7 @@ func (x *SetPausedResponse) String() string {
 func (*SetPausedResponse) ProtoMessage() {}
 
 func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[12]
+	mi := &file_kineshim_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1495,7 @@ func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
 func (*SetPausedResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{12}
+	return file_kineshim_proto_rawDescGZIP(), []int{13}
 }
 
 type RevokeRequest struct {
@@ -1354,7 +1508,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_kineshim_proto_msgTypes[13]
+	mi := &file_kineshim_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1520,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[13]
+	mi := &file_kineshim_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1533,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{13}
+	return file_kineshim_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RevokeRequest) GetName() string {
@@ -1404,7 +1558,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_kineshim_proto_msgTypes[14]
+	mi := &file_kineshim_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1570,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[14]
+	mi := &file_kineshim_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1583,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{14}
+	return file_kineshim_proto_rawDescGZIP(), []int{15}
 }
 
 type RaiseLevelRequest struct {
@@ -1442,7 +1596,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kineshim_proto_msgTypes[15]
+	mi := &file_kineshim_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1608,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[15]
+	mi := &file_kineshim_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1621,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{15}
+	return file_kineshim_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseLevelRequest) GetLevel() uint32 {
@@ -1494,7 +1648,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kineshim_proto_msgTypes[16]
+	mi := &file_kineshim_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1660,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[16]
+	mi := &file_kineshim_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1673,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{16}
+	return file_kineshim_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaiseLevelResponse) GetDone() bool {
@@ -1554,7 +1708,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_kineshim_proto_msgTypes[17]
+	mi := &file_kineshim_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1720,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[17]
+	mi := &file_kineshim_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1733,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{17}
+	return file_kineshim_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MigrateRequest) GetEpoch() uint64 {
@@ -1642,7 +1796,7 @@ type MigrateResponse struct {
 
 func (x *MigrateResponse) Reset() {
 	*x = MigrateResponse{}
-	mi := &file_kineshim_proto_msgTypes[18]
+	mi := &file_kineshim_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1808,7 @@ func (x *MigrateResponse) String() string {
 func (*MigrateResponse) ProtoMessage() {}
 
 func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[18]
+	mi := &file_kineshim_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1821,7 @@ func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateResponse.ProtoReflect.Descriptor instead.
 func (*MigrateResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{18}
+	return file_kineshim_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MigrateResponse) GetStopped() bool {
@@ -1703,7 +1857,7 @@ type UpgradePostgresRequest struct {
 
 func (x *UpgradePostgresRequest) Reset() {
 	*x = UpgradePostgresRequest{}
-	mi := &file_kineshim_proto_msgTypes[19]
+	mi := &file_kineshim_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1869,7 @@ func (x *UpgradePostgresRequest) String() string {
 func (*UpgradePostgresRequest) ProtoMessage() {}
 
 func (x *UpgradePostgresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[19]
+	mi := &file_kineshim_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1882,7 @@ func (x *UpgradePostgresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePostgresRequest.ProtoReflect.Descriptor instead.
 func (*UpgradePostgresRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{19}
+	return file_kineshim_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpgradePostgresRequest) GetTo() uint32 {
@@ -1773,7 +1927,7 @@ type UpgradePostgresResponse struct {
 
 func (x *UpgradePostgresResponse) Reset() {
 	*x = UpgradePostgresResponse{}
-	mi := &file_kineshim_proto_msgTypes[20]
+	mi := &file_kineshim_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1939,7 @@ func (x *UpgradePostgresResponse) String() string {
 func (*UpgradePostgresResponse) ProtoMessage() {}
 
 func (x *UpgradePostgresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[20]
+	mi := &file_kineshim_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1952,7 @@ func (x *UpgradePostgresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePostgresResponse.ProtoReflect.Descriptor instead.
 func (*UpgradePostgresResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{20}
+	return file_kineshim_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UpgradePostgresResponse) GetProgress() *Progress {
@@ -1851,7 +2005,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_kineshim_proto_msgTypes[21]
+	mi := &file_kineshim_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +2017,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[21]
+	mi := &file_kineshim_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +2030,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{21}
+	return file_kineshim_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReplaceRequest) GetNode() string {
@@ -1946,7 +2100,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_kineshim_proto_msgTypes[22]
+	mi := &file_kineshim_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2112,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[22]
+	mi := &file_kineshim_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2125,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{22}
+	return file_kineshim_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplaceResponse) GetDone() bool {
@@ -2052,7 +2206,7 @@ type PreviewAloneRequest struct {
 
 func (x *PreviewAloneRequest) Reset() {
 	*x = PreviewAloneRequest{}
-	mi := &file_kineshim_proto_msgTypes[23]
+	mi := &file_kineshim_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2218,7 @@ func (x *PreviewAloneRequest) String() string {
 func (*PreviewAloneRequest) ProtoMessage() {}
 
 func (x *PreviewAloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[23]
+	mi := &file_kineshim_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2231,7 @@ func (x *PreviewAloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewAloneRequest.ProtoReflect.Descriptor instead.
 func (*PreviewAloneRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{23}
+	return file_kineshim_proto_rawDescGZIP(), []int{24}
 }
 
 type PreviewAloneResponse struct {
@@ -2102,7 +2256,7 @@ type PreviewAloneResponse struct {
 
 func (x *PreviewAloneResponse) Reset() {
 	*x = PreviewAloneResponse{}
-	mi := &file_kineshim_proto_msgTypes[24]
+	mi := &file_kineshim_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2268,7 @@ func (x *PreviewAloneResponse) String() string {
 func (*PreviewAloneResponse) ProtoMessage() {}
 
 func (x *PreviewAloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[24]
+	mi := &file_kineshim_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2281,7 @@ func (x *PreviewAloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewAloneResponse.ProtoReflect.Descriptor instead.
 func (*PreviewAloneResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{24}
+	return file_kineshim_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PreviewAloneResponse) GetPossible() bool {
@@ -2241,7 +2395,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_kineshim_proto_msgTypes[25]
+	mi := &file_kineshim_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2407,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[25]
+	mi := &file_kineshim_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2420,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{25}
+	return file_kineshim_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Verdict) GetBreach() string {
@@ -2309,7 +2463,7 @@ type LostMember struct {
 
 func (x *LostMember) Reset() {
 	*x = LostMember{}
-	mi := &file_kineshim_proto_msgTypes[26]
+	mi := &file_kineshim_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2475,7 @@ func (x *LostMember) String() string {
 func (*LostMember) ProtoMessage() {}
 
 func (x *LostMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[26]
+	mi := &file_kineshim_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2488,7 @@ func (x *LostMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostMember.ProtoReflect.Descriptor instead.
 func (*LostMember) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{26}
+	return file_kineshim_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LostMember) GetName() string {
@@ -2376,7 +2530,7 @@ type ServeAloneRequest struct {
 
 func (x *ServeAloneRequest) Reset() {
 	*x = ServeAloneRequest{}
-	mi := &file_kineshim_proto_msgTypes[27]
+	mi := &file_kineshim_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2542,7 @@ func (x *ServeAloneRequest) String() string {
 func (*ServeAloneRequest) ProtoMessage() {}
 
 func (x *ServeAloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[27]
+	mi := &file_kineshim_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2555,7 @@ func (x *ServeAloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServeAloneRequest.ProtoReflect.Descriptor instead.
 func (*ServeAloneRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{27}
+	return file_kineshim_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ServeAloneRequest) GetOperator() string {
@@ -2436,7 +2590,7 @@ type ServeAloneResponse struct {
 
 func (x *ServeAloneResponse) Reset() {
 	*x = ServeAloneResponse{}
-	mi := &file_kineshim_proto_msgTypes[28]
+	mi := &file_kineshim_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2602,7 @@ func (x *ServeAloneResponse) String() string {
 func (*ServeAloneResponse) ProtoMessage() {}
 
 func (x *ServeAloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[28]
+	mi := &file_kineshim_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2615,7 @@ func (x *ServeAloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServeAloneResponse.ProtoReflect.Descriptor instead.
 func (*ServeAloneResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{28}
+	return file_kineshim_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ServeAloneResponse) GetDone() bool {
@@ -2485,6 +2639,239 @@ func (x *ServeAloneResponse) GetEpoch() uint64 {
 	return 0
 }
 
+type VerifyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the log
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyRequest) Reset() {
+	*x = VerifyRequest{}
+	mi := &file_kineshim_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyRequest) ProtoMessage() {}
+
+func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
+func (*VerifyRequest) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *VerifyRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+type VerifyResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Node     string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Progress *Progress              `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Set in a node's last message: "intact", "damaged", or "unknown" if the scrub couldn't finish.
+	Result        string     `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	Reason        string     `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`       // what is damaged, or why the scrub couldn't finish
+	Integrity     *Integrity `protobuf:"bytes,5,opt,name=integrity,proto3" json:"integrity,omitempty"` // with the result, unless the node couldn't be asked
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyResponse) Reset() {
+	*x = VerifyResponse{}
+	mi := &file_kineshim_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyResponse) ProtoMessage() {}
+
+func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
+func (*VerifyResponse) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *VerifyResponse) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *VerifyResponse) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *VerifyResponse) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *VerifyResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *VerifyResponse) GetIntegrity() *Integrity {
+	if x != nil {
+		return x.Integrity
+	}
+	return nil
+}
+
+type AcceptLossRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the log
+	Check         bool                   `protobuf:"varint,2,opt,name=check,proto3" json:"check,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLossRequest) Reset() {
+	*x = AcceptLossRequest{}
+	mi := &file_kineshim_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLossRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLossRequest) ProtoMessage() {}
+
+func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
+func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *AcceptLossRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+func (x *AcceptLossRequest) GetCheck() bool {
+	if x != nil {
+		return x.Check
+	}
+	return false
+}
+
+type AcceptLossResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Done          bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`    // with check: it is possible
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // the reason for a refusal, and what to do
+	Damage        string                 `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"` // what was found
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLossResponse) Reset() {
+	*x = AcceptLossResponse{}
+	mi := &file_kineshim_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLossResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLossResponse) ProtoMessage() {}
+
+func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
+func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *AcceptLossResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *AcceptLossResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AcceptLossResponse) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
 type HistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2493,7 +2880,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_kineshim_proto_msgTypes[29]
+	mi := &file_kineshim_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2892,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[29]
+	mi := &file_kineshim_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2905,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{29}
+	return file_kineshim_proto_rawDescGZIP(), []int{34}
 }
 
 type HistoryEvent struct {
@@ -2534,7 +2921,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_kineshim_proto_msgTypes[30]
+	mi := &file_kineshim_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2933,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[30]
+	mi := &file_kineshim_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2946,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{30}
+	return file_kineshim_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HistoryEvent) GetAtUnixMilli() int64 {
@@ -2606,7 +2993,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_kineshim_proto_msgTypes[31]
+	mi := &file_kineshim_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +3005,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[31]
+	mi := &file_kineshim_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +3018,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{31}
+	return file_kineshim_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -2653,7 +3040,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_kineshim_proto_msgTypes[32]
+	mi := &file_kineshim_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +3052,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[32]
+	mi := &file_kineshim_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +3065,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{32}
+	return file_kineshim_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RestoreRequest) GetReplace() bool {
@@ -2720,7 +3107,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_kineshim_proto_msgTypes[33]
+	mi := &file_kineshim_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +3119,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[33]
+	mi := &file_kineshim_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +3132,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{33}
+	return file_kineshim_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RestoreResponse) GetKeys() int64 {
@@ -2777,7 +3164,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_kineshim_proto_msgTypes[34]
+	mi := &file_kineshim_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +3176,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[34]
+	mi := &file_kineshim_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +3189,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{34}
+	return file_kineshim_proto_rawDescGZIP(), []int{39}
 }
 
 type NodeStatus struct {
@@ -2825,7 +3212,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_kineshim_proto_msgTypes[35]
+	mi := &file_kineshim_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +3224,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[35]
+	mi := &file_kineshim_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +3237,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{35}
+	return file_kineshim_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -2968,7 +3355,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[36]
+	mi := &file_kineshim_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3367,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[36]
+	mi := &file_kineshim_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3380,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{36}
+	return file_kineshim_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -3177,7 +3564,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3576,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3589,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{37}
+	return file_kineshim_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -3297,7 +3684,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3309,7 +3696,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3322,7 +3709,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{38}
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -3375,7 +3762,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3774,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3787,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{39}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 type ReadIndexResponse struct {
@@ -3418,7 +3805,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3817,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3830,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{40}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -3479,15 +3866,19 @@ type FollowRequest struct {
 	// The replica's lineage ID; 0: the history had none when the replica was loaded.
 	Lineage int64 `protobuf:"varint,1,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// The newest row and revision in the replica.
-	Row           int64 `protobuf:"varint,2,opt,name=row,proto3" json:"row,omitempty"`
-	Revision      int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Row      int64 `protobuf:"varint,2,opt,name=row,proto3" json:"row,omitempty"`
+	Revision int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The digest of the replica's keys; unset from older versions.
+	Digest *uint64 `protobuf:"fixed64,4,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
+	// The engine that sent or wrote the replica's newest commits; 0: it was loaded from the table.
+	Engine        int64 `protobuf:"varint,5,opt,name=engine,proto3" json:"engine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3890,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3903,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{41}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -3536,6 +3927,20 @@ func (x *FollowRequest) GetRevision() int64 {
 	return 0
 }
 
+func (x *FollowRequest) GetDigest() uint64 {
+	if x != nil && x.Digest != nil {
+		return *x.Digest
+	}
+	return 0
+}
+
+func (x *FollowRequest) GetEngine() int64 {
+	if x != nil {
+		return x.Engine
+	}
+	return 0
+}
+
 type FollowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the first message only.
@@ -3551,14 +3956,16 @@ type FollowResponse struct {
 	Compacted int64 `protobuf:"varint,5,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	Swept     int64 `protobuf:"varint,6,opt,name=swept,proto3" json:"swept,omitempty"`
 	// Users, roles and permissions, in the first message and after a change. Empty: unchanged.
-	Access        []byte `protobuf:"bytes,7,opt,name=access,proto3" json:"access,omitempty"`
+	Access []byte `protobuf:"bytes,7,opt,name=access,proto3" json:"access,omitempty"`
+	// In the first message only: this engine's random ID. Older versions send 0, and compare no digest.
+	Engine        int64 `protobuf:"varint,8,opt,name=engine,proto3" json:"engine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3977,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3990,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{42}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -3635,6 +4042,13 @@ func (x *FollowResponse) GetAccess() []byte {
 	return nil
 }
 
+func (x *FollowResponse) GetEngine() int64 {
+	if x != nil {
+		return x.Engine
+	}
+	return 0
+}
+
 type FollowCommit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -3645,7 +4059,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3657,7 +4071,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3670,7 +4084,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -3698,7 +4112,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +4124,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +4137,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -3749,7 +4163,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3761,7 +4175,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +4188,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -3792,7 +4206,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +4218,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +4231,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 type TakeAuthorityRequest struct {
@@ -3829,7 +4243,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3841,7 +4255,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3854,7 +4268,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -3872,7 +4286,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +4298,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +4311,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 type RenewAuthorityRequest struct {
@@ -3910,7 +4324,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3922,7 +4336,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3935,7 +4349,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -3961,7 +4375,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4387,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4400,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -4009,7 +4423,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\x9b\x0e\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xd1\x0e\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -4064,12 +4478,29 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x11witness_reachable\x18[ \x01(\bR\x10witnessReachable\x12#\n" +
 	"\rwrite_trouble\x18\\ \x01(\tR\fwriteTrouble\x12\x1f\n" +
 	"\vlost_writes\x18] \x01(\tR\n" +
-	"lostWrites\x12)\n" +
+	"lostWrites\x124\n" +
+	"\tintegrity\x18^ \x01(\v2\x16.kineshim.v1.IntegrityR\tintegrity\x12)\n" +
 	"\x04vips\x18< \x03(\v2\x15.kineshim.v1.VipStateR\x04vips\x12C\n" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +
 	"clientUrls\x12#\n" +
-	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"7\n" +
+	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"\xc2\x03\n" +
+	"\tIntegrity\x12!\n" +
+	"\fdamage_scope\x18\x01 \x01(\tR\vdamageScope\x12\x16\n" +
+	"\x06damage\x18\x02 \x01(\tR\x06damage\x12\x12\n" +
+	"\x04disk\x18\x03 \x01(\tR\x04disk\x12.\n" +
+	"\x13verified_unix_milli\x18\x04 \x01(\x03R\x11verifiedUnixMilli\x12#\n" +
+	"\rkeys_verified\x18\x05 \x01(\bR\fkeysVerified\x12+\n" +
+	"\x05scrub\x18\x06 \x01(\v2\x15.kineshim.v1.ProgressR\x05scrub\x12\x1f\n" +
+	"\vscrub_error\x18\a \x01(\tR\n" +
+	"scrubError\x12.\n" +
+	"\x13repaired_unix_milli\x18\b \x01(\x03R\x11repairedUnixMilli\x12\x1a\n" +
+	"\brepaired\x18\t \x01(\tR\brepaired\x12\x1a\n" +
+	"\bchecking\x18\n" +
+	" \x01(\bR\bchecking\x12\x1b\n" +
+	"\ttable_row\x18\v \x01(\x03R\btableRow\x12!\n" +
+	"\ftable_access\x18\f \x01(\x04R\vtableAccess\x12\x1b\n" +
+	"\ttable_lsn\x18\r \x01(\x04R\btableLsn\"7\n" +
 	"\x0fTakeoverProblem\x12\x12\n" +
 	"\x04need\x18\x01 \x01(\tR\x04need\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"v\n" +
@@ -4223,7 +4654,22 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x12ServeAloneResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x10\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"+\n" +
+	"\rVerifyRequest\x12\x1a\n" +
+	"\boperator\x18\x01 \x01(\tR\boperator\"\xbd\x01\n" +
+	"\x0eVerifyResponse\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x121\n" +
+	"\bprogress\x18\x02 \x01(\v2\x15.kineshim.v1.ProgressR\bprogress\x12\x16\n" +
+	"\x06result\x18\x03 \x01(\tR\x06result\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x124\n" +
+	"\tintegrity\x18\x05 \x01(\v2\x16.kineshim.v1.IntegrityR\tintegrity\"E\n" +
+	"\x11AcceptLossRequest\x12\x1a\n" +
+	"\boperator\x18\x01 \x01(\tR\boperator\x12\x14\n" +
+	"\x05check\x18\x02 \x01(\bR\x05check\"X\n" +
+	"\x12AcceptLossResponse\x12\x12\n" +
+	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06damage\x18\x03 \x01(\tR\x06damage\"\x10\n" +
 	"\x0eHistoryRequest\"\x82\x01\n" +
 	"\fHistoryEvent\x12\"\n" +
 	"\rat_unix_milli\x18\x01 \x01(\x03R\vatUnixMilli\x12\x14\n" +
@@ -4311,11 +4757,14 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06access\x18\x02 \x01(\x04R\x06access\x12\x1d\n" +
 	"\n" +
 	"unix_milli\x18\x03 \x01(\x03R\tunixMilli\x12\x1c\n" +
-	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\"W\n" +
+	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\"\x97\x01\n" +
 	"\rFollowRequest\x12\x18\n" +
 	"\alineage\x18\x01 \x01(\x03R\alineage\x12\x10\n" +
 	"\x03row\x18\x02 \x01(\x03R\x03row\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x03R\brevision\"\xe1\x01\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1b\n" +
+	"\x06digest\x18\x04 \x01(\x06H\x00R\x06digest\x88\x01\x01\x12\x16\n" +
+	"\x06engine\x18\x05 \x01(\x03R\x06engineB\t\n" +
+	"\a_digest\"\xf9\x01\n" +
 	"\x0eFollowResponse\x12\x18\n" +
 	"\alineage\x18\x01 \x01(\x03R\alineage\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\tR\arefused\x123\n" +
@@ -4323,7 +4772,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12\x1c\n" +
 	"\tcompacted\x18\x05 \x01(\x03R\tcompacted\x12\x14\n" +
 	"\x05swept\x18\x06 \x01(\x03R\x05swept\x12\x16\n" +
-	"\x06access\x18\a \x01(\fR\x06access\"\\\n" +
+	"\x06access\x18\a \x01(\fR\x06access\x12\x16\n" +
+	"\x06engine\x18\b \x01(\x03R\x06engine\"\\\n" +
 	"\fFollowCommit\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x120\n" +
 	"\x06events\x18\x02 \x03(\v2\x18.kineshim.v1.FollowEventR\x06events\"5\n" +
@@ -4340,7 +4790,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\boperator\x18\x01 \x01(\tR\boperator\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\"2\n" +
 	"\x16RenewAuthorityResponse\x12\x18\n" +
-	"\awaiting\x18\x01 \x01(\tR\awaiting2\xce\x04\n" +
+	"\awaiting\x18\x01 \x01(\tR\awaiting2\x93\x05\n" +
 	"\x04Peer\x12:\n" +
 	"\bExchange\x12\x16.kineshim.v1.NodeState\x1a\x16.kineshim.v1.NodeState\x12S\n" +
 	"\fBeginRebuild\x12 .kineshim.v1.BeginRebuildRequest\x1a!.kineshim.v1.BeginRebuildResponse\x12G\n" +
@@ -4351,11 +4801,12 @@ const file_kineshim_proto_rawDesc = "" +
 	"\n" +
 	"RaiseLevel\x12\x1e.kineshim.v1.RaiseLevelRequest\x1a\x1f.kineshim.v1.RaiseLevelResponse\x12D\n" +
 	"\aReplace\x12\x1b.kineshim.v1.ReplaceRequest\x1a\x1c.kineshim.v1.ReplaceResponse\x12H\n" +
-	"\aMigrate\x12\x1b.kineshim.v1.MigrateRequest\x1a\x1c.kineshim.v1.MigrateResponse(\x010\x012W\n" +
+	"\aMigrate\x12\x1b.kineshim.v1.MigrateRequest\x1a\x1c.kineshim.v1.MigrateResponse(\x010\x01\x12C\n" +
+	"\x06Verify\x12\x1a.kineshim.v1.VerifyRequest\x1a\x1b.kineshim.v1.VerifyResponse0\x012W\n" +
 	"\x05Reads\x12N\n" +
 	"\tReadIndex\x12\x1d.kineshim.v1.ReadIndexRequest\x1a\x1e.kineshim.v1.ReadIndexResponse(\x010\x012R\n" +
 	"\vReplication\x12C\n" +
-	"\x06Follow\x12\x1a.kineshim.v1.FollowRequest\x1a\x1b.kineshim.v1.FollowResponse0\x012\x9d\a\n" +
+	"\x06Follow\x12\x1a.kineshim.v1.FollowRequest\x1a\x1b.kineshim.v1.FollowResponse0\x012\xb1\b\n" +
 	"\aControl\x12A\n" +
 	"\x06Status\x12\x1a.kineshim.v1.StatusRequest\x1a\x1b.kineshim.v1.StatusResponse\x12D\n" +
 	"\aPromote\x12\x1b.kineshim.v1.PromoteRequest\x1a\x1c.kineshim.v1.PromoteResponse\x12S\n" +
@@ -4370,7 +4821,10 @@ const file_kineshim_proto_rawDesc = "" +
 	"\n" +
 	"ServeAlone\x12\x1e.kineshim.v1.ServeAloneRequest\x1a\x1f.kineshim.v1.ServeAloneResponse\x12D\n" +
 	"\aHistory\x12\x1b.kineshim.v1.HistoryRequest\x1a\x1c.kineshim.v1.HistoryResponse\x12F\n" +
-	"\aRestore\x12\x1b.kineshim.v1.RestoreRequest\x1a\x1c.kineshim.v1.RestoreResponse(\x012\xb6\x01\n" +
+	"\aRestore\x12\x1b.kineshim.v1.RestoreRequest\x1a\x1c.kineshim.v1.RestoreResponse(\x01\x12C\n" +
+	"\x06Verify\x12\x1a.kineshim.v1.VerifyRequest\x1a\x1b.kineshim.v1.VerifyResponse0\x01\x12M\n" +
+	"\n" +
+	"AcceptLoss\x12\x1e.kineshim.v1.AcceptLossRequest\x1a\x1f.kineshim.v1.AcceptLossResponse2\xb6\x01\n" +
 	"\rAuthorityPeer\x12M\n" +
 	"\x04Take\x12!.kineshim.v1.TakeAuthorityRequest\x1a\".kineshim.v1.TakeAuthorityResponse\x12V\n" +
 	"\rTakePasswords\x12!.kineshim.v1.TakePasswordsRequest\x1a\".kineshim.v1.TakePasswordsResponse2d\n" +
@@ -4389,130 +4843,145 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
-	(*TakeoverProblem)(nil),         // 2: kineshim.v1.TakeoverProblem
-	(*VipConnection)(nil),           // 3: kineshim.v1.VipConnection
-	(*VipState)(nil),                // 4: kineshim.v1.VipState
-	(*BeginRebuildRequest)(nil),     // 5: kineshim.v1.BeginRebuildRequest
-	(*BeginRebuildResponse)(nil),    // 6: kineshim.v1.BeginRebuildResponse
-	(*PromoteRequest)(nil),          // 7: kineshim.v1.PromoteRequest
-	(*PromoteResponse)(nil),         // 8: kineshim.v1.PromoteResponse
-	(*PreviewForceRequest)(nil),     // 9: kineshim.v1.PreviewForceRequest
-	(*PreviewForceResponse)(nil),    // 10: kineshim.v1.PreviewForceResponse
-	(*SetPausedRequest)(nil),        // 11: kineshim.v1.SetPausedRequest
-	(*SetPausedResponse)(nil),       // 12: kineshim.v1.SetPausedResponse
-	(*RevokeRequest)(nil),           // 13: kineshim.v1.RevokeRequest
-	(*RevokeResponse)(nil),          // 14: kineshim.v1.RevokeResponse
-	(*RaiseLevelRequest)(nil),       // 15: kineshim.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 16: kineshim.v1.RaiseLevelResponse
-	(*MigrateRequest)(nil),          // 17: kineshim.v1.MigrateRequest
-	(*MigrateResponse)(nil),         // 18: kineshim.v1.MigrateResponse
-	(*UpgradePostgresRequest)(nil),  // 19: kineshim.v1.UpgradePostgresRequest
-	(*UpgradePostgresResponse)(nil), // 20: kineshim.v1.UpgradePostgresResponse
-	(*ReplaceRequest)(nil),          // 21: kineshim.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),         // 22: kineshim.v1.ReplaceResponse
-	(*PreviewAloneRequest)(nil),     // 23: kineshim.v1.PreviewAloneRequest
-	(*PreviewAloneResponse)(nil),    // 24: kineshim.v1.PreviewAloneResponse
-	(*Verdict)(nil),                 // 25: kineshim.v1.Verdict
-	(*LostMember)(nil),              // 26: kineshim.v1.LostMember
-	(*ServeAloneRequest)(nil),       // 27: kineshim.v1.ServeAloneRequest
-	(*ServeAloneResponse)(nil),      // 28: kineshim.v1.ServeAloneResponse
-	(*HistoryRequest)(nil),          // 29: kineshim.v1.HistoryRequest
-	(*HistoryEvent)(nil),            // 30: kineshim.v1.HistoryEvent
-	(*HistoryResponse)(nil),         // 31: kineshim.v1.HistoryResponse
-	(*RestoreRequest)(nil),          // 32: kineshim.v1.RestoreRequest
-	(*RestoreResponse)(nil),         // 33: kineshim.v1.RestoreResponse
-	(*StatusRequest)(nil),           // 34: kineshim.v1.StatusRequest
-	(*NodeStatus)(nil),              // 35: kineshim.v1.NodeStatus
-	(*StatusResponse)(nil),          // 36: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 37: kineshim.v1.BackupStatus
-	(*AlarmFailure)(nil),            // 38: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 39: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 40: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 41: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 42: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 43: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 44: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 45: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 46: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 47: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 48: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 49: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 50: kineshim.v1.RenewAuthorityResponse
+	(*Integrity)(nil),               // 2: kineshim.v1.Integrity
+	(*TakeoverProblem)(nil),         // 3: kineshim.v1.TakeoverProblem
+	(*VipConnection)(nil),           // 4: kineshim.v1.VipConnection
+	(*VipState)(nil),                // 5: kineshim.v1.VipState
+	(*BeginRebuildRequest)(nil),     // 6: kineshim.v1.BeginRebuildRequest
+	(*BeginRebuildResponse)(nil),    // 7: kineshim.v1.BeginRebuildResponse
+	(*PromoteRequest)(nil),          // 8: kineshim.v1.PromoteRequest
+	(*PromoteResponse)(nil),         // 9: kineshim.v1.PromoteResponse
+	(*PreviewForceRequest)(nil),     // 10: kineshim.v1.PreviewForceRequest
+	(*PreviewForceResponse)(nil),    // 11: kineshim.v1.PreviewForceResponse
+	(*SetPausedRequest)(nil),        // 12: kineshim.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),       // 13: kineshim.v1.SetPausedResponse
+	(*RevokeRequest)(nil),           // 14: kineshim.v1.RevokeRequest
+	(*RevokeResponse)(nil),          // 15: kineshim.v1.RevokeResponse
+	(*RaiseLevelRequest)(nil),       // 16: kineshim.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 17: kineshim.v1.RaiseLevelResponse
+	(*MigrateRequest)(nil),          // 18: kineshim.v1.MigrateRequest
+	(*MigrateResponse)(nil),         // 19: kineshim.v1.MigrateResponse
+	(*UpgradePostgresRequest)(nil),  // 20: kineshim.v1.UpgradePostgresRequest
+	(*UpgradePostgresResponse)(nil), // 21: kineshim.v1.UpgradePostgresResponse
+	(*ReplaceRequest)(nil),          // 22: kineshim.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),         // 23: kineshim.v1.ReplaceResponse
+	(*PreviewAloneRequest)(nil),     // 24: kineshim.v1.PreviewAloneRequest
+	(*PreviewAloneResponse)(nil),    // 25: kineshim.v1.PreviewAloneResponse
+	(*Verdict)(nil),                 // 26: kineshim.v1.Verdict
+	(*LostMember)(nil),              // 27: kineshim.v1.LostMember
+	(*ServeAloneRequest)(nil),       // 28: kineshim.v1.ServeAloneRequest
+	(*ServeAloneResponse)(nil),      // 29: kineshim.v1.ServeAloneResponse
+	(*VerifyRequest)(nil),           // 30: kineshim.v1.VerifyRequest
+	(*VerifyResponse)(nil),          // 31: kineshim.v1.VerifyResponse
+	(*AcceptLossRequest)(nil),       // 32: kineshim.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),      // 33: kineshim.v1.AcceptLossResponse
+	(*HistoryRequest)(nil),          // 34: kineshim.v1.HistoryRequest
+	(*HistoryEvent)(nil),            // 35: kineshim.v1.HistoryEvent
+	(*HistoryResponse)(nil),         // 36: kineshim.v1.HistoryResponse
+	(*RestoreRequest)(nil),          // 37: kineshim.v1.RestoreRequest
+	(*RestoreResponse)(nil),         // 38: kineshim.v1.RestoreResponse
+	(*StatusRequest)(nil),           // 39: kineshim.v1.StatusRequest
+	(*NodeStatus)(nil),              // 40: kineshim.v1.NodeStatus
+	(*StatusResponse)(nil),          // 41: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 42: kineshim.v1.BackupStatus
+	(*AlarmFailure)(nil),            // 43: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 44: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 45: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 46: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 47: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 48: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 49: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 50: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 51: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 52: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 53: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 54: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 55: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
-	2,  // 1: kineshim.v1.NodeState.takeover_problems:type_name -> kineshim.v1.TakeoverProblem
-	4,  // 2: kineshim.v1.NodeState.vips:type_name -> kineshim.v1.VipState
-	3,  // 3: kineshim.v1.NodeState.vip_connections:type_name -> kineshim.v1.VipConnection
-	0,  // 4: kineshim.v1.UpgradePostgresResponse.progress:type_name -> kineshim.v1.Progress
-	26, // 5: kineshim.v1.PreviewAloneResponse.others:type_name -> kineshim.v1.LostMember
-	25, // 6: kineshim.v1.PreviewAloneResponse.verdict:type_name -> kineshim.v1.Verdict
-	30, // 7: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
-	1,  // 8: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	35, // 9: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	38, // 10: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	37, // 11: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	43, // 12: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	44, // 13: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 14: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	5,  // 15: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	7,  // 16: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	11, // 17: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	13, // 18: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	15, // 19: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 20: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	17, // 21: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	39, // 22: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	41, // 23: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	34, // 24: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	7,  // 25: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	9,  // 26: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	11, // 27: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	13, // 28: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	15, // 29: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	19, // 30: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	21, // 31: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	23, // 32: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	27, // 33: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	29, // 34: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	32, // 35: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	47, // 36: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	45, // 37: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	49, // 38: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 39: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	6,  // 40: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	8,  // 41: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	12, // 42: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	14, // 43: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	16, // 44: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 45: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	18, // 46: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	40, // 47: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	42, // 48: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	36, // 49: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	8,  // 50: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	10, // 51: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	12, // 52: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	14, // 53: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	16, // 54: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	20, // 55: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	22, // 56: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	24, // 57: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	28, // 58: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	31, // 59: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	33, // 60: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	48, // 61: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	46, // 62: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	50, // 63: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	39, // [39:64] is the sub-list for method output_type
-	14, // [14:39] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	3,  // 1: kineshim.v1.NodeState.takeover_problems:type_name -> kineshim.v1.TakeoverProblem
+	2,  // 2: kineshim.v1.NodeState.integrity:type_name -> kineshim.v1.Integrity
+	5,  // 3: kineshim.v1.NodeState.vips:type_name -> kineshim.v1.VipState
+	4,  // 4: kineshim.v1.NodeState.vip_connections:type_name -> kineshim.v1.VipConnection
+	0,  // 5: kineshim.v1.Integrity.scrub:type_name -> kineshim.v1.Progress
+	0,  // 6: kineshim.v1.UpgradePostgresResponse.progress:type_name -> kineshim.v1.Progress
+	27, // 7: kineshim.v1.PreviewAloneResponse.others:type_name -> kineshim.v1.LostMember
+	26, // 8: kineshim.v1.PreviewAloneResponse.verdict:type_name -> kineshim.v1.Verdict
+	0,  // 9: kineshim.v1.VerifyResponse.progress:type_name -> kineshim.v1.Progress
+	2,  // 10: kineshim.v1.VerifyResponse.integrity:type_name -> kineshim.v1.Integrity
+	35, // 11: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
+	1,  // 12: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
+	40, // 13: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	43, // 14: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	42, // 15: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	48, // 16: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	49, // 17: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 18: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	6,  // 19: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	8,  // 20: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	12, // 21: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	14, // 22: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	16, // 23: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	22, // 24: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	18, // 25: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	30, // 26: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	44, // 27: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	46, // 28: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	39, // 29: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	8,  // 30: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	10, // 31: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	12, // 32: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	14, // 33: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	16, // 34: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	20, // 35: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	22, // 36: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	24, // 37: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	28, // 38: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	34, // 39: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	37, // 40: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	30, // 41: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	32, // 42: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	52, // 43: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	50, // 44: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	54, // 45: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 46: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	7,  // 47: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	9,  // 48: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	13, // 49: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	15, // 50: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	17, // 51: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	23, // 52: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	19, // 53: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	31, // 54: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	45, // 55: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	47, // 56: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	41, // 57: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	9,  // 58: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	11, // 59: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	13, // 60: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	15, // 61: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	17, // 62: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	21, // 63: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	23, // 64: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	25, // 65: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	29, // 66: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	36, // 67: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	38, // 68: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	31, // 69: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	33, // 70: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	53, // 71: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	51, // 72: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	55, // 73: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	46, // [46:74] is the sub-list for method output_type
+	18, // [18:46] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -4520,13 +4989,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
+	file_kineshim_proto_msgTypes[46].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   51,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

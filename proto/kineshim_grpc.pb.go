@@ -31,6 +31,7 @@ const (
 	Peer_RaiseLevel_FullMethodName   = "/kineshim.v1.Peer/RaiseLevel"
 	Peer_Replace_FullMethodName      = "/kineshim.v1.Peer/Replace"
 	Peer_Migrate_FullMethodName      = "/kineshim.v1.Peer/Migrate"
+	Peer_Verify_FullMethodName       = "/kineshim.v1.Peer/Verify"
 )
 
 // PeerClient is the client API for Peer service.
@@ -59,6 +60,8 @@ type PeerClient interface {
 	// identifies the new database, which is complete by then, and the primary hands over its role. If
 	// the stream closes before the second request, the primary continues to serve.
 	Migrate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MigrateRequest, MigrateResponse], error)
+	// Verify is Control's Verify for this node's copy only.
+	Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyResponse], error)
 }
 
 type peerClient struct {
@@ -152,6 +155,25 @@ func (c *peerClient) Migrate(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_MigrateClient = grpc.BidiStreamingClient[MigrateRequest, MigrateResponse]
 
+func (c *peerClient) Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[1], Peer_Verify_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[VerifyRequest, VerifyResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_VerifyClient = grpc.ServerStreamingClient[VerifyResponse]
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -178,6 +200,8 @@ type PeerServer interface {
 	// identifies the new database, which is complete by then, and the primary hands over its role. If
 	// the stream closes before the second request, the primary continues to serve.
 	Migrate(grpc.BidiStreamingServer[MigrateRequest, MigrateResponse]) error
+	// Verify is Control's Verify for this node's copy only.
+	Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyResponse]) error
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -211,6 +235,9 @@ func (UnimplementedPeerServer) Replace(context.Context, *ReplaceRequest) (*Repla
 }
 func (UnimplementedPeerServer) Migrate(grpc.BidiStreamingServer[MigrateRequest, MigrateResponse]) error {
 	return status.Error(codes.Unimplemented, "method Migrate not implemented")
+}
+func (UnimplementedPeerServer) Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyResponse]) error {
+	return status.Error(codes.Unimplemented, "method Verify not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -366,6 +393,17 @@ func _Peer_Migrate_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_MigrateServer = grpc.BidiStreamingServer[MigrateRequest, MigrateResponse]
 
+func _Peer_Verify_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(VerifyRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PeerServer).Verify(m, &grpc.GenericServerStream[VerifyRequest, VerifyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_VerifyServer = grpc.ServerStreamingServer[VerifyResponse]
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -408,6 +446,11 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Peer_Migrate_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Verify",
+			Handler:       _Peer_Verify_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "kineshim.proto",
@@ -647,6 +690,8 @@ const (
 	Control_ServeAlone_FullMethodName      = "/kineshim.v1.Control/ServeAlone"
 	Control_History_FullMethodName         = "/kineshim.v1.Control/History"
 	Control_Restore_FullMethodName         = "/kineshim.v1.Control/Restore"
+	Control_Verify_FullMethodName          = "/kineshim.v1.Control/Verify"
+	Control_AcceptLoss_FullMethodName      = "/kineshim.v1.Control/AcceptLoss"
 )
 
 // ControlClient is the client API for Control service.
@@ -687,6 +732,12 @@ type ControlClient interface {
 	// message has the options; the snapshot consists of the data in all messages. Nothing changes until
 	// the whole snapshot has been verified.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreRequest, RestoreResponse], error)
+	// Verify scrubs both copies of the data. It sends their progress, and then one result for each.
+	// Canceling the call doesn't stop the scrubs.
+	Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyResponse], error)
+	// AcceptLoss makes this node, a primary whose keys are damaged, serve those that it can still read.
+	// It returns when the node serves. With check, it only returns whether that is possible.
+	AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error)
 }
 
 type controlClient struct {
@@ -829,6 +880,35 @@ func (c *controlClient) Restore(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_RestoreClient = grpc.ClientStreamingClient[RestoreRequest, RestoreResponse]
 
+func (c *controlClient) Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_Verify_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[VerifyRequest, VerifyResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_VerifyClient = grpc.ServerStreamingClient[VerifyResponse]
+
+func (c *controlClient) AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptLossResponse)
+	err := c.cc.Invoke(ctx, Control_AcceptLoss_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControlServer is the server API for Control service.
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
@@ -867,6 +947,12 @@ type ControlServer interface {
 	// message has the options; the snapshot consists of the data in all messages. Nothing changes until
 	// the whole snapshot has been verified.
 	Restore(grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]) error
+	// Verify scrubs both copies of the data. It sends their progress, and then one result for each.
+	// Canceling the call doesn't stop the scrubs.
+	Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyResponse]) error
+	// AcceptLoss makes this node, a primary whose keys are damaged, serve those that it can still read.
+	// It returns when the node serves. With check, it only returns whether that is possible.
+	AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error)
 	mustEmbedUnimplementedControlServer()
 }
 
@@ -912,6 +998,12 @@ func (UnimplementedControlServer) History(context.Context, *HistoryRequest) (*Hi
 }
 func (UnimplementedControlServer) Restore(grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]) error {
 	return status.Error(codes.Unimplemented, "method Restore not implemented")
+}
+func (UnimplementedControlServer) Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyResponse]) error {
+	return status.Error(codes.Unimplemented, "method Verify not implemented")
+}
+func (UnimplementedControlServer) AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptLoss not implemented")
 }
 func (UnimplementedControlServer) mustEmbedUnimplementedControlServer() {}
 func (UnimplementedControlServer) testEmbeddedByValue()                 {}
@@ -1132,6 +1224,35 @@ func _Control_Restore_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_RestoreServer = grpc.ClientStreamingServer[RestoreRequest, RestoreResponse]
 
+func _Control_Verify_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(VerifyRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).Verify(m, &grpc.GenericServerStream[VerifyRequest, VerifyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_VerifyServer = grpc.ServerStreamingServer[VerifyResponse]
+
+func _Control_AcceptLoss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptLossRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).AcceptLoss(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_AcceptLoss_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).AcceptLoss(ctx, req.(*AcceptLossRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Control_ServiceDesc is the grpc.ServiceDesc for Control service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1179,6 +1300,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "History",
 			Handler:    _Control_History_Handler,
 		},
+		{
+			MethodName: "AcceptLoss",
+			Handler:    _Control_AcceptLoss_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -1190,6 +1315,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Restore",
 			Handler:       _Control_Restore_Handler,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Verify",
+			Handler:       _Control_Verify_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "kineshim.proto",

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -38,8 +40,12 @@ type DataState struct {
 	// Minimums are the smallest settings with which a standby can start from this data.
 	Minimums  Minimums
 	Promotion Promotion
-	// Damaged: pages with a wrong checksum have been found in this data directory; see CheckDamage.
-	Damaged bool
+	// Damage is what MarkDamaged has recorded about this data directory.
+	Damage damage.Finding
+	// Verified is what MarkVerified has recorded.
+	Verified Verified
+	// Repair is what MarkRepaired has recorded.
+	Repair Repair
 }
 
 // Rewindable reports whether pg_rewind accepts the data directory as it is. It must have been
@@ -113,6 +119,23 @@ type Promotion struct {
 	Timeline uint32 `json:"timeline"`
 	// SwitchLSN is where Timeline left its parent.
 	SwitchLSN record.LSN `json:"switchLSN"`
+}
+
+// Verified is verified.json: the last complete scrub of the data directory that found no damage. It
+// is removed with the data directory.
+type Verified struct {
+	// At is zero if there was none.
+	At time.Time `json:"at"`
+	// Keys: kine's table had a digest, and matched it.
+	Keys bool `json:"keys"`
+}
+
+// Repair is repaired.json: the last time that damaged data was replaced by a clone.
+type Repair struct {
+	// At is zero if that has never happened.
+	At time.Time `json:"at"`
+	// What had been found.
+	What string `json:"what"`
 }
 
 // Upgraded is DataState.What for a data directory that Adopt has moved into place.

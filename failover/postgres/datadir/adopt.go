@@ -60,7 +60,7 @@ func (b *Builder) adopt(ctx context.Context, dir string, systemID uint64) error 
 	if err := b.dir.MarkData(true, postgres.Upgraded, systemID, false); err != nil {
 		return err
 	}
-	return statedir.RemoveDurably(b.dir.DamagePath())
+	return b.dir.ForgetIntegrity()
 }
 
 // goneSuffix is appended to a data directory while it is being removed.

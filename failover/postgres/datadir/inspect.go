@@ -62,9 +62,7 @@ func (in *Inspector) InspectWithMarker(ctx context.Context) (postgres.DataState,
 	if d.Promotion, err = in.dir.ReadPromotion(); err != nil {
 		return d, m, err
 	}
-	if d.Damaged, err = statedir.Exists(in.dir.DamagePath()); err != nil {
-		return d, m, err
-	}
+	d.Damage, d.Verified, d.Repair = in.dir.ReadIntegrity()
 	d.Exists, err = statedir.Exists(in.cfg.DataDir)
 	if errors.Is(err, fs.ErrPermission) {
 		if err = in.RepairAccess(); err != nil {

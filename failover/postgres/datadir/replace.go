@@ -136,7 +136,7 @@ func (b *Builder) exchangeDataDir(ctx context.Context, fresh, what string) error
 		return err
 	}
 	// Last, so that a crash in between costs only another clone.
-	return statedir.RemoveDurably(b.dir.DamagePath())
+	return b.dir.ForgetIntegrity()
 }
 
 // releaseSharedMemory removes the shared memory that a killed PostgreSQL has left: a segment, and

@@ -5,6 +5,7 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
+	"kineshim/internal/damage"
 )
 
 // Running calls postmaster.Supervisor.Running.
@@ -46,3 +47,12 @@ func (s *Server) SetSecrets(n postgres.Secrets) { s.Dialer.SetSecrets(n) }
 
 // KineDSN calls pgsession.Dialer.KineDSN.
 func (s *Server) KineDSN(socketDir string) string { return s.Dialer.KineDSN(socketDir) }
+
+// MarkDamaged calls statedir.Dir.MarkDamaged.
+func (s *Server) MarkDamaged(f damage.Finding) error { return s.Dir.MarkDamaged(f) }
+
+// MarkVerified calls statedir.Dir.MarkVerified.
+func (s *Server) MarkVerified(v postgres.Verified) error { return s.Dir.MarkVerified(v) }
+
+// MarkRepaired calls statedir.Dir.MarkRepaired.
+func (s *Server) MarkRepaired(r postgres.Repair) error { return s.Dir.MarkRepaired(r) }

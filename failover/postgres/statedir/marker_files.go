@@ -76,15 +76,3 @@ func (d *Dir) MarkData(complete bool, what string, systemID uint64, needsUpstrea
 	d.log.Debug("data directory marked", "complete", complete, "what", what, "systemID", systemID)
 	return nil
 }
-
-// Damage is damaged.json, which records that pages with a wrong checksum were found in the data
-// directory. PostgreSQL counts them but loses the count in a crash. The file remains until a copy
-// from the other node replaces the data directory.
-type Damage struct {
-	// Pages is the count of failures when they were first noticed. A page that was read several
-	// times counts several times.
-	Pages int64     `json:"pages"`
-	At    time.Time `json:"at"`
-}
-
-func (d *Dir) DamagePath() string { return d.Path("damaged.json") }

@@ -1,0 +1,108 @@
+// Package damage is the one definition of a damaged copy of the data: a digest mismatch, a missing
+// row or file, an invalid page or an I/O error, confirmed by a second read.
+//
+// A failed read is only a symptom. Confirm turns symptoms into a Finding, and only findings affect
+// failover.
+package damage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"kineshim/internal/timers"
+)
+
+// Scope is what damage affects. A greater one is worse.
+type Scope int
+
+const (
+	None Scope = iota
+	// Applications: only applications' databases are known to be affected.
+	Applications
+	// Files: some of PostgreSQL's or kineshim's own data can't be read. Requests that need it fail,
+	// but none gets a wrong response.
+	Files
+	// Keys: an engine that started on this copy would serve wrong keys, leases or users.
+	Keys
+)
+
+// scopeNames are stored, and sent to the other node.
+var scopeNames = []string{"", "applications", "files", "keys"}
+
+func (s Scope) String() string { return scopeNames[s] }
+
+// ParseScope returns the scope of known damage. Older versions name none, and newer ones may have
+// others: those count as Files.
+func ParseScope(name string) Scope {
+	if i := slices.Index(scopeNames, name); i > 0 {
+		return Scope(i)
+	}
+	return Files
+}
+
+// Finding is confirmed damage. The zero Finding is none.
+type Finding struct {
+	Scope Scope
+	// What describes it for operators.
+	What string
+}
+
+func (f Finding) Error() string { return "the data is damaged: " + f.What }
+
+// In returns the finding that an error reports, or the zero Finding.
+func In(err error) Finding {
+	f, _ := errors.AsType[Finding](err)
+	return f
+}
+
+// ErrMismatch is the symptom of a read that succeeds, but doesn't return what was written.
+var ErrMismatch = errors.New("mismatch")
+
+// Mismatch returns an ErrMismatch with a description.
+func Mismatch(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrMismatch, fmt.Sprintf(format, args...))
+}
+
+// IsSymptom reports whether an error may mean damage. Timeouts, recovery conflicts, lost connections
+// and a lack of memory or space don't.
+func IsSymptom(err error) bool {
+	if errors.Is(err, ErrMismatch) || errors.Is(err, syscall.EIO) {
+		return true
+	}
+	var refused interface{ SQLState() string }
+	if !errors.As(err, &refused) {
+		return false
+	}
+	switch code := refused.SQLState(); code {
+	case "58030": // io_error
+		return true
+	case "58P01": // undefined_file, which a package upgrade causes for PostgreSQL's libraries
+		return !strings.Contains(err.Error(), "$libdir") && !strings.Contains(err.Error(), ".so")
+	default: // internal_error, as for a missing catalog row; data_corrupted; index_corrupted
+		return strings.HasPrefix(code, "XX")
+	}
+}
+
+// rereadAfter lets whatever ran concurrently with a failed read finish, such as a DROP TABLE.
+const rereadAfter = 200 * time.Millisecond
+
+// Confirm calls read, and again if its error is a symptom. It returns a Finding of the scope if the
+// second error is one too, and otherwise the last result.
+func Confirm(ctx context.Context, scope Scope, read func() error) error {
+	err := read()
+	if !IsSymptom(err) {
+		return err
+	}
+	if !timers.Sleep(ctx, rereadAfter) {
+		return ctx.Err()
+	}
+	if err = read(); IsSymptom(err) {
+		return Finding{Scope: scope, What: err.Error()}
+	}
+	return err
+}
