@@ -1,4 +1,4 @@
-module kineshim.example/browser
+module kineshim/integration/browser
 
 go 1.26.5
 

@@ -1,4 +1,4 @@
-module kineshim.example/controlplane
+module kineshim/integration/controlplane
 
 go 1.26.5
 

@@ -1,4 +1,4 @@
-module kineshim.example/linearizability
+module kineshim/integration/linearizability
 
 go 1.26.5
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim.example/linearizability/mutant"
 	"kineshim/integration/audit"
 	"kineshim/integration/cluster"
+	"kineshim/integration/linearizability/mutant"
 	"kineshim/integration/watchcheck"
 )
 

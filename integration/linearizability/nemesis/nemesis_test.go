@@ -11,10 +11,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim.example/linearizability/mutant"
 	"kineshim/integration/cluster"
 	"kineshim/integration/lab"
 	"kineshim/integration/lab/testnet"
+	"kineshim/integration/linearizability/mutant"
 	"kineshim/internal/testenv"
 )
 

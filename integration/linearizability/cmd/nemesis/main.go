@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"kineshim.example/linearizability/nemesis"
 	"kineshim/integration/cluster"
+	"kineshim/integration/linearizability/nemesis"
 	"kineshim/integration/program"
 )
 
