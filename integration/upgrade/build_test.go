@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"kineshim/integration/cluster"
@@ -18,17 +19,27 @@ type Release struct {
 	Commit, Name string
 	// Level is the newest level of the cluster record that it supports.
 	Level uint32
+	// InitialLevel is the level of a cluster that it creates.
+	InitialLevel uint32
 }
 
 // Releases are the released versions whose clusters must keep working under this one, oldest first.
-// `make upgrade-test` tests all of them, `make test` the first. Add each new release here.
+// `make upgrade-test` tests all of them, and a plain `go test` the oldest and the newest. Add each
+// new release here.
 var Releases = []Release{
-	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "0.1.0", 1},
-	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3},
+	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "0.1.0", 1, 1},
+	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3, 1},
+	{"ddf406c07556ddeabb6a14e2b05f6169c67d3478", "0.3.0", 3, 3},
 }
 
-// ErrNoHistory is for sources without a repository, as from a tarball.
-var ErrNoHistory = errors.New("these sources are not in a git repository, so no release can be built from its history")
+// before reports whether r is older than the named release.
+func (r Release) before(name string) bool {
+	return slices.Index(Releases, r) < slices.IndexFunc(Releases, func(o Release) bool { return o.Name == name })
+}
+
+// ErrNoHistory is for a source archive or a shallow clone. A full clone that lacks a release's
+// commit gets another error, so that a wrong entry in Releases fails the tests.
+var ErrNoHistory = errors.New("no git history")
 
 // Build builds the release into dir/bin. module is the root of this repository's checkout.
 func (r Release) Build(ctx context.Context, module, dir string) (cluster.Binaries, error) {
@@ -62,7 +73,7 @@ func versionFlags(version string) string {
 // checkOut writes the release's files into dir, without changing the repository.
 func (r Release) checkOut(ctx context.Context, module, dir string) error {
 	if _, err := os.Stat(filepath.Join(module, ".git")); errors.Is(err, os.ErrNotExist) {
-		return ErrNoHistory
+		return fmt.Errorf("%w: these sources are not in a git repository", ErrNoHistory)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -81,11 +92,10 @@ func (r Release) checkOut(ctx context.Context, module, dir string) error {
 		return strings.TrimSpace(string(out)), err
 	}
 	if _, err := git("cat-file", "-e", r.Commit+"^{commit}"); err != nil {
-		do := "git fetch origin " + r.Commit
 		if shallow, err := git("rev-parse", "--is-shallow-repository"); err == nil && shallow == "true" {
-			do = "git fetch --unshallow"
+			return fmt.Errorf("%w: this shallow clone lacks the commit %s: git fetch --unshallow", ErrNoHistory, r.Commit)
 		}
-		return fmt.Errorf("this clone lacks the release's commit %s: %s (%w)", r.Commit, do, err)
+		return fmt.Errorf("this clone lacks the release's commit %s: git fetch origin %[1]s (%w)", r.Commit, err)
 	}
 	if _, err := git("read-tree", r.Commit); err != nil {
 		return err

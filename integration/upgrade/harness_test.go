@@ -16,6 +16,7 @@ import (
 	"kineshim/integration/audit"
 	"kineshim/integration/cluster"
 	"kineshim/integration/clusterload"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -27,12 +28,23 @@ const (
 	askWithin   = 30 * time.Second
 )
 
-// long skips the test unless all releases, orders and variants are to be tested.
+// isLong reports whether all releases, orders and variants are to be tested.
+func isLong() bool { return os.Getenv("KINESHIM_LONG") == "1" }
+
+// long skips the test unless isLong.
 func long(t *testing.T) {
 	t.Helper()
-	if os.Getenv("KINESHIM_LONG") != "1" {
+	if !isLong() {
 		t.Skip("run it with make upgrade-test")
 	}
+}
+
+// testedReleases returns the oldest and the newest release, or all of them if isLong.
+func testedReleases() []Release {
+	if isLong() {
+		return Releases
+	}
+	return []Release{Releases[0], Releases[len(Releases)-1]}
 }
 
 // programs are the binaries of all versions, each built once.
@@ -55,9 +67,7 @@ func TestMain(m *testing.M) {
 func build(t *testing.T, name string,
 	makes func(ctx context.Context, dir string) (cluster.Binaries, error)) cluster.Binaries {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster of real processes")
-	}
+	testenv.Slow(t, "builds the programs and starts a cluster")
 	programs.mu.Lock()
 	defer programs.mu.Unlock()
 	if b, ok := programs.of[name]; ok {
@@ -74,7 +84,7 @@ func build(t *testing.T, name string,
 	began := time.Now()
 	b, err := makes(ctx, filepath.Join(programs.dir, name))
 	if errors.Is(err, ErrNoHistory) {
-		t.Skipf("SKIPPED, NO UPGRADE IS TESTED: %v", err)
+		testenv.Lacks(t, "a full clone of the repository: %v", err)
 	}
 	must(t, err)
 	t.Logf("built %s in %s", name, time.Since(began).Round(100*time.Millisecond))
@@ -87,6 +97,7 @@ const module = "../.."
 
 func (r Release) binaries(t *testing.T) cluster.Binaries {
 	t.Helper()
+	testenv.Program(t, "git")
 	return build(t, r.Name, func(ctx context.Context, dir string) (cluster.Binaries, error) {
 		return r.Build(ctx, module, dir)
 	})
@@ -114,6 +125,7 @@ func must(t *testing.T, err error) {
 // rig is a cluster whose members change their versions.
 type rig struct {
 	*cluster.Cluster
+	release  Release
 	old, now cluster.Binaries
 	versions map[string]cluster.Binaries // of nodes that have changed
 	// clients are named after the node that they use; the one named both has both endpoints.
@@ -127,7 +139,7 @@ const both = "both"
 // createdBy returns an armed cluster that the release has created.
 func createdBy(t *testing.T, release Release, change ...func(*cluster.Options)) *rig {
 	t.Helper()
-	r := &rig{old: release.binaries(t), now: this(t), versions: map[string]cluster.Binaries{},
+	r := &rig{release: release, old: release.binaries(t), now: this(t), versions: map[string]cluster.Binaries{},
 		clients: clusterload.Clients{}}
 	network := cluster.Loopback()
 	options := cluster.Options{Binaries: r.old, Network: network, Log: slog.New(slog.NewTextHandler(t.Output(), nil)),

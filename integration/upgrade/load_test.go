@@ -16,7 +16,7 @@ type load struct {
 	*clusterload.Load
 	r *rig
 	// away are the periods in which nodes were down, and cut those in which a stopping node cut off
-	// its requests, as the first release does.
+	// its requests, which only releases before 0.3.0 may do.
 	away, cut []absence
 }
 
@@ -63,7 +63,7 @@ func (l *load) waitWrite(t *testing.T, endpoint string, after int64) int64 {
 func (l *load) change(t *testing.T, node string, to cluster.Binaries) {
 	t.Helper()
 	began := l.Now()
-	cuts := l.r.runs(node) == l.r.old
+	cuts := l.r.runs(node) == l.r.old && l.r.release.before("0.3.0")
 	l.r.change(t, node, to)
 	if cuts {
 		l.cut = append(l.cut, absence{both, began, l.Now()})

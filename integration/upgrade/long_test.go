@@ -11,6 +11,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -71,7 +72,7 @@ func TestJoin_WithTokensOfRelease(t *testing.T) {
 		} {
 			t.Run(who, func(t *testing.T) {
 				r := createdBy(t, release, func(o *cluster.Options) { o.AfterInit = after })
-				want := uint32(1) // a release doesn't raise the level of a cluster that it creates
+				want := release.InitialLevel
 				if after[cluster.A] == now {
 					want = release.Level
 				}
@@ -122,36 +123,25 @@ func (r *rig) replace(t *testing.T, node string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), armWithin)
 	defer cancel()
-	for { // refused until the third one has joined
-		err := r.Replace(ctx, r.primary(t), node, true)
-		if err == nil {
-			break
-		}
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
-	}
+	// It is refused until the third member has joined.
+	testenv.Within(t, armWithin, node+" is replaced", func() error { return r.Replace(ctx, r.primary(t), node, true) })
 	must(t, r.Start(ctx, node))
 }
 
 // serveAlone makes the node serve without the others, which are lost, on an operator's behalf.
 func (r *rig) serveAlone(t *testing.T, node string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), askWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin) // outlasts the polling, to keep the last refusal
 	defer cancel()
-	for last := ""; ; time.Sleep(time.Second) { // refused until the others have been silent for a while
+	// It is refused until the others have been unreachable for a while.
+	testenv.Within(t, askWithin, node+" serves alone", func() error {
 		cmd := exec.CommandContext(ctx, r.old.Shimctl, "--socket", r.SocketPath(node), "serve", "--alone")
 		cmd.Stdin = strings.NewReader("serve alone\n")
-		out, err := cmd.CombinedOutput()
-		if err == nil {
-			return
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
 		}
-		if ctx.Err() != nil {
-			t.Fatalf("serve --alone: %s", last)
-		}
-		last = string(out)
-	}
+		return nil
+	})
 }
 
 // Both the previous version and the next one can restore a snapshot; the previous one, if it is saved

@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kineshim/internal/testenv"
 )
 
-// If a release can't be built, the error explains what to do.
+// If a release can't be built, the error explains what to do. Only a full clone fails the tests.
 func TestBuild_ExplainsMissingRelease(t *testing.T) {
+	testenv.Program(t, "git")
 	dir := t.TempDir()
 	whole, shallow := filepath.Join(dir, "whole"), filepath.Join(dir, "shallow")
 	for _, args := range [][]string{
@@ -23,22 +26,27 @@ func TestBuild_ExplainsMissingRelease(t *testing.T) {
 		}
 	}
 	release := Releases[0]
-	for module, want := range map[string]string{whole: "git fetch origin " + release.Commit,
-		shallow: "git fetch --unshallow"} {
-		if _, err := release.Build(t.Context(), module, t.TempDir()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v\nwant %q", err, want)
+	for _, c := range []struct {
+		module, want string
+		noHistory    bool
+	}{
+		{whole, "git fetch origin " + release.Commit, false},
+		{shallow, "git fetch --unshallow", true},
+		{dir, "not in a git repository", true},
+	} {
+		_, err := release.Build(t.Context(), c.module, t.TempDir())
+		if err == nil || !strings.Contains(err.Error(), c.want) || errors.Is(err, ErrNoHistory) != c.noHistory {
+			t.Errorf("%v\nwant %q, and ErrNoHistory: %t", err, c.want, c.noHistory)
 		}
-	}
-	if _, err := release.Build(t.Context(), dir, t.TempDir()); !errors.Is(err, ErrNoHistory) {
-		t.Errorf("without a repository: %v", err)
 	}
 }
 
-// make test runs this early, so that the release is compiled when another test needs it.
+// Run alone, this also fills the build cache for the tests that need the releases.
 func TestReleaseIsBuilt(t *testing.T) {
-	release := Releases[0]
-	out, err := output(t.Context(), release.binaries(t).Kineshim, "--version")
-	if err != nil || strings.TrimSpace(out) != release.Name {
-		t.Errorf("%q, %v", out, err)
+	for _, release := range testedReleases() {
+		out, err := output(t.Context(), release.binaries(t).Kineshim, "--version")
+		if err != nil || strings.TrimSpace(out) != release.Name {
+			t.Errorf("%s: %q, %v", release.Name, out, err)
+		}
 	}
 }

@@ -3,10 +3,12 @@ package upgrade
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"testing"
-	"time"
 
 	"kineshim/integration/cluster"
+	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -14,7 +16,15 @@ import (
 // everything that the release has stored is still there. The way back is the same.
 func TestRollingUpgrade_AndDowngrade(t *testing.T) {
 	t.Parallel()
-	release := Releases[0]
+	for _, release := range testedReleases() {
+		t.Run(release.Name, func(t *testing.T) {
+			t.Parallel()
+			rollForwardAndBack(t, release)
+		})
+	}
+}
+
+func rollForwardAndBack(t *testing.T, release Release) {
 	r := createdBy(t, release)
 	r.runsOn(t, release, true)
 	s := r.store(t)
@@ -52,7 +62,11 @@ func (l *load) roll(t *testing.T, to cluster.Binaries) {
 	}
 	l.change(t, primary, to)
 	if to == r.now {
-		r.advised(t, primary, "finish", "")
+		last := "finish"
+		if r.release.InitialLevel == record.NewestLevel {
+			last = "none"
+		}
+		r.advised(t, primary, last, "")
 	}
 }
 
@@ -60,18 +74,19 @@ func (l *load) roll(t *testing.T, to cluster.Binaries) {
 // learns a little later than the primary that failover is armed.
 func (r *rig) advised(t *testing.T, via, next, member string) {
 	t.Helper()
-	for deadline := time.Now().Add(askWithin); ; time.Sleep(200 * time.Millisecond) {
+	what := fmt.Sprintf("upgrade-check on %s advises %s %s, and calls it safe", via, next, member)
+	testenv.Within(t, askWithin, what, func() error {
 		out, err := output(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(via), "upgrade-check", "-o", "json")
 		var said struct {
 			Next, Member string
 			Safe         bool
 		}
-		if err = errors.Join(err, json.Unmarshal([]byte(out), &said)); err == nil && said.Next == next &&
-			said.Member == member && said.Safe {
-			return
+		if err := errors.Join(err, json.Unmarshal([]byte(out), &said)); err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("upgrade-check, asked of %s: want %s %s, and safe: %v\n%s", via, next, member, err, out)
+		if said.Next != next || said.Member != member || !said.Safe {
+			return fmt.Errorf("it printed %s", out)
 		}
-	}
+		return nil
+	})
 }
