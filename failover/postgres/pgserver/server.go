@@ -20,6 +20,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/replication"
+	"kineshim/failover/postgres/scrub"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/failover/postgres/timelines"
 )
@@ -35,6 +36,7 @@ type Server struct {
 	*replication.Primary
 	*pgmonitor.Monitor
 	*admin.Admin
+	*scrub.Scrubber
 
 	// What they share. Only this package and tests use these directly.
 	Config  *postgres.Config

@@ -61,6 +61,8 @@ func (d *Dir) WALDir() string { return filepath.Join(d.cfg.DataDir, "pg_wal") }
 const (
 	NewSuffix = ".new"
 	OldSuffix = ".old"
+	// PreviousSuffix names the data directory that a clone has replaced, until the copy is verified.
+	PreviousSuffix = ".previous"
 )
 
 // Acquire takes the operation lock, which serializes all changes to the process and the data
