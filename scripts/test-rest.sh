@@ -14,7 +14,7 @@ build_programs ./integration/cmd/{engineserver,lab,devcluster,kv}
 
 # Clusters fail over when a machine is too busy to respond, so these packages run after all others.
 failures=kineshim/integration
-alone='^kineshim/integration(/lab(/.*)?|/upgrade)?$'
+alone='^kineshim/integration(/lab(/.*)?|/upgrade|/damage)?$'
 # These take longest, so they start first.
 longest=(kineshim/integration/handover kineshim/failover/postgres/{datadir,pgserver,pgconf,admin,postmaster,pgmonitor}
 	kineshim/failover/pgupgrade kineshim/raftwitness kineshim/integration/dbfaults kineshim/kineshim/kinetable
