@@ -99,8 +99,8 @@ const damagedTable = "lab_damaged"
 func tableDamaged(t *Trial) {
 	t.query(t.A, "CREATE TABLE IF NOT EXISTS "+damagedTable+" AS SELECT generate_series(1, 10000) AS n")
 	t.query(t.A, "CHECKPOINT")
-	a := t.emptyBuffers()
-	b := cluster.Other(a)
+	t.emptyBuffers()
+	a, b := t.A, t.B
 	path := filepath.Join(t.pgdata(a), t.query(a, "SELECT pg_relation_filepath('"+damagedTable+"')"))
 	began := t.Do("a page of the table "+damagedTable+" of "+a+" is damaged", func() error {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -134,24 +134,12 @@ func tableDamaged(t *Trial) {
 	t.query(b, "DROP TABLE "+damagedTable)
 }
 
-// emptyBuffers restarts the primary's PostgreSQL from a crash, with empty buffers, and returns the
-// primary. If the other node takes over meanwhile, as it may with a slow disk, it tries again
-// there.
-func (t *Trial) emptyBuffers() string {
-	const attempts = 5
-	for range attempts {
-		p := t.AnyServes()
-		epoch := t.Epoch(p)
-		t.Fault("kill-backend", p)
-		t.Run(recoversWithin)
-		t.AnyServes()
-		t.Armed()
-		if t.AnyServes() == p && t.Epoch(p) == epoch {
-			return p
-		}
-	}
-	t.Fatalf("PostgreSQL took too long to restart, %d times", attempts)
-	return ""
+// emptyBuffers restarts A's PostgreSQL from a crash, and makes A the primary again.
+func (t *Trial) emptyBuffers() {
+	t.Fault("kill-backend", t.A)
+	t.Serves(t.B)
+	t.Armed()
+	t.switchTo(t.A)
 }
 
 // walEmpty leaves B's WAL files empty, as after a power cut before the disk had written them.

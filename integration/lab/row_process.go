@@ -8,25 +8,16 @@ import (
 	"kineshim/integration/cluster"
 )
 
-// recoversWithin is how long PostgreSQL may take to recover before the other node takes over; see
-// docs/failures.md.
-const recoversWithin = 3 * time.Second
-
 var processRows = []Row{
 	{"1", "PostgreSQL on A crashes", "restart within 2 s or promote B; no read of rows that B lacks", aOrB,
 		func(t *Trial) {
 			t.crashes(t.Fault("kill-postmaster", t.A))
 		}},
-	{"2", "one backend on A crashes (crash-reinit)",
-		"postmaster reinitializes; no read of unreplicated rows becomes visible", "A", func(t *Trial) {
+	{"2", "one backend on A crashes", "PostgreSQL stops instead of recovering by itself; promote B", "B",
+		func(t *Trial) {
 			began := t.Fault("kill-backend", t.A)
-			for time.Since(began) < recoversWithin {
-				if p := t.Primary(t.ctx); p == t.B {
-					t.Fatalf("B took over after %s, before PostgreSQL on A could restart", time.Since(began))
-				}
-				t.Run(sampleEvery)
-			}
-			t.crashes(began) // B may take over only if a slow disk makes the recovery take too long
+			t.Serves(t.B)
+			t.PauseAtMost(began, failoverAtMost)
 		}},
 	{"3", "A's postmaster frozen (SIGSTOP)", "found by a real write probe, not by a port check; fail over", "B",
 		func(t *Trial) {

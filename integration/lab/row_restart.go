@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"kineshim/integration/cluster"
 	"kineshim/proto"
 )
 
@@ -30,28 +31,30 @@ var restartRows = []Row{
 	}},
 	{"84", "A's WAL is cut short in a power cut; B returns after A has stopped waiting",
 		"no revision reused; B saves the writes, warns, and the operator recovers them", "A", recoversLostWrites},
-	{"85", "a page of A's table is damaged; both return from a power cut", "A can't load it; B takes over", "B",
-		func(t *Trial) {
+	{"85", "a page of A's table is damaged; both return from a power cut",
+		"A finds it before it is promoted; B takes over, and A is cloned", "B", func(t *Trial) {
 			t.crashWithDamagedPage()
 			t.Heal("kill-node", t.A, t.B)
 			t.Serves(t.B)
 			t.armedWith(t.B)
+			t.logs(t.A, "damaged data was replaced")
 		}},
-	{"86", "the same, but B returns only after A has started a new epoch and died",
-		"B takes over without an operator, on a timeline of its own", "B", func(t *Trial) {
+	{"86", "the same, but B returns only after A has found the damage and died",
+		"A starts no epoch; B takes over without an operator", "B", func(t *Trial) {
 			epoch := t.Epoch(t.A)
 			t.crashWithDamagedPage()
 			t.Heal("kill-node", t.A)
-			t.untilStatus(t.A, "A's PostgreSQL is promoted", armWithin, func(s *proto.StatusResponse) string {
-				return lacks(fmt.Sprint(s.GetEpoch(), s.Member(t.A).GetState().GetRole()), []string{fmt.Sprint(epoch+1, "primary")})
+			t.untilStatus(t.A, "A finds the damage", armWithin, func(s *proto.StatusResponse) string {
+				return lacks(cluster.Self(s).GetIntegrity().GetDamageScope(), []string{"keys"})
 			})
-			timeline := t.state(t.A).GetTimeline()
+			t.isDown(t.A, "damaged")
+			t.sameEpoch(epoch)
+			if role := t.state(t.A).GetRole(); role == "primary" {
+				t.Failf("A's PostgreSQL was promoted with a damaged table")
+			}
 			t.Fault("kill-node", t.A)
 			t.Heal("kill-node", t.B)
 			t.Serves(t.B)
-			if now := t.status(t.B).GetTimeline(); now <= timeline {
-				t.Failf("B serves on timeline %d, but A has started timeline %d", now, timeline)
-			}
 		}},
 }
 
