@@ -30,7 +30,7 @@ func (d *Dir) ReadIntegrity() (found damage.Finding, verified postgres.Verified,
 	known := Damage{What: "PostgreSQL has found pages with wrong checksums"}
 	if there, err := ReadMarker(d.damagePath(), &known); there {
 		found = damage.Finding{Scope: damage.ParseScope(known.Scope), What: known.What}
-	} else if errors.Is(err, ErrBadMarker) || damage.IsSymptom(err) {
+	} else if errors.Is(err, ErrBadMarker) {
 		found = damage.Finding{Scope: damage.Files, What: err.Error()}
 	}
 	if _, err := ReadMarker(d.verifiedPath(), &verified); err != nil {

@@ -1,10 +1,15 @@
 package statedir
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
+	"reflect"
+	"regexp"
+	"syscall"
 	"time"
 
 	"kineshim/failover/postgres"
@@ -29,24 +34,48 @@ func (d *Dir) DataMarkerPath() string { return d.Path("data.json") }
 
 func (d *Dir) PromotionMarkerPath() string { return d.Path("promotion.json") }
 
-// ErrBadMarker: the marker file is corrupt. A disk that loses acknowledged writes may leave it
-// empty after a power loss.
+// ErrBadMarker: the marker file is corrupt or unreadable.
 var ErrBadMarker = errors.New("the file is damaged")
 
-// ReadMarker reads a marker into out. Without such a file it returns false and leaves out
-// unchanged.
+// A marker's first field is the CRC-32 of the rest of the file, because a flipped bit usually leaves
+// valid JSON. Older versions ignore the field, and don't write it.
+const checksumFormat = "{\n  \"crc32\": \"%08x\","
+
+var checksumField = regexp.MustCompile(`^\{\n  "crc32": "([0-9a-f]{8})",`)
+
+// ReadMarker reads a marker into the struct that out points to. Without such a file it returns false
+// and leaves out unchanged. After ErrBadMarker, out is zero.
 func ReadMarker(path string, out any) (bool, error) {
 	b, err := fsutil.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
-	}
-	if err != nil {
+	case err == nil:
+		err = decodeMarker(b, out)
+	case !errors.Is(err, syscall.EIO):
 		return false, err
 	}
-	if err := json.Unmarshal(b, out); err != nil {
+	if err != nil {
+		reflect.ValueOf(out).Elem().SetZero()
 		return false, fmt.Errorf("%s: %w: %w", path, ErrBadMarker, err)
 	}
 	return true, nil
+}
+
+func decodeMarker(b []byte, out any) error {
+	if err := json.Unmarshal(b, out); err != nil {
+		return err
+	}
+	m := checksumField.FindSubmatch(b)
+	if m == nil { // from an older version, which has no fields that this one lacks
+		strict := json.NewDecoder(bytes.NewReader(b))
+		strict.DisallowUnknownFields()
+		return strict.Decode(out)
+	}
+	if string(m[1]) != fmt.Sprintf("%08x", crc32.ChecksumIEEE(b[len(m[0]):])) {
+		return errors.New("its checksum does not match")
+	}
+	return nil
 }
 
 // ReadPromotion reads promotion.json. If that is damaged, this node may have begun the data
@@ -60,12 +89,14 @@ func (d *Dir) ReadPromotion() (postgres.Promotion, error) {
 	return p, err
 }
 
+// WriteMarker durably writes a struct that has at least one field.
 func (d *Dir) WriteMarker(path string, content any) error {
 	b, err := json.MarshalIndent(content, "", "  ")
 	if err != nil {
 		return err
 	}
-	return d.WriteDurably(path, append(b, '\n'))
+	rest := append(b[1:], '\n')
+	return d.WriteDurably(path, append(fmt.Appendf(nil, checksumFormat, crc32.ChecksumIEEE(rest)), rest...))
 }
 
 func (d *Dir) MarkData(complete bool, what string, systemID uint64, needsUpstream bool) error {
