@@ -23,8 +23,7 @@ const walLimitInterval, walLimitTimeout = 2 * time.Second, 5 * time.Second
 func (ad *Admin) LimitWAL(ctx context.Context) error {
 	t := timers.NewTicker(walLimitInterval)
 	defer t.Stop()
-	stored, _ := fsutil.ReadFile(ad.conf.WALLimitPath()) // usually missing
-	l := walLimit{stored: string(stored)}
+	var l walLimit
 	for failing := false; ; {
 		err := ad.adjustWAL(ctx, &l)
 		if err != nil && !failing && ctx.Err() == nil {
@@ -42,9 +41,8 @@ func (ad *Admin) LimitWAL(ctx context.Context) error {
 // walLimit is the state of LimitWAL.
 type walLimit struct {
 	budget int64
-	// stored is the file's content. stale: the running server may not have read it.
-	stored string
-	stale  bool
+	// stale: the running server may not have read the file.
+	stale bool
 }
 
 func (ad *Admin) adjustWAL(ctx context.Context, l *walLimit) error {
@@ -56,12 +54,14 @@ func (ad *Admin) adjustWAL(ctx context.Context, l *walLimit) error {
 		return err
 	}
 	l.budget = pgconf.NextWALBudget(l.budget, available)
-	if conf := ad.conf.RenderWALLimit(l.budget); conf != l.stored {
+	// It is read each time, because it may have been damaged. Usually it is missing.
+	stored, _ := fsutil.ReadFile(ad.conf.WALLimitPath())
+	if conf := ad.conf.RenderWALLimit(l.budget); conf != string(stored) {
 		// Durably, because PostgreSQL doesn't start with a file that a power cut has damaged.
 		if err := ad.dir.WriteDurably(ad.conf.WALLimitPath(), []byte(conf)); err != nil {
 			return err
 		}
-		l.stored, l.stale = conf, true
+		l.stale = true
 		ad.log.Info("adjusted the WAL size to the free disk space", "availableBytes", available,
 			"overrides", strings.ReplaceAll(strings.TrimSpace(conf), "\n", ", "))
 	}

@@ -24,6 +24,9 @@ func (w *Writer) operator() operatorConfig {
 	return operatorConfig{w.cfg.Settings, w.cfg.Applications}
 }
 
+// Applications returns Config.Applications, or their replacement.
+func (w *Writer) Applications() []postgres.Application { return w.operator().applications }
+
 // HasSettings reports whether the operator has configured any settings.
 func (w *Writer) HasSettings() bool { return len(w.operator().settings) > 0 }
 
@@ -36,10 +39,10 @@ func (w *Writer) Reconfigure(settings map[string]string, applications []postgres
 // Rewrite writes the files that depend on them, for a server that has started. The caller holds the
 // operation lock.
 func (w *Writer) Rewrite() error {
-	if err := w.dir.WriteFile(w.ConfPath(), w.renderConf(true)); err != nil {
+	if err := w.write(w.ConfPath(), w.renderConf(true)); err != nil {
 		return err
 	}
-	return w.dir.WriteFile(w.HBAPath(), w.renderHBA())
+	return w.write(w.HBAPath(), w.renderHBA())
 }
 
 // reloadableContexts are the values of pg_settings.context that need no restart.

@@ -57,7 +57,7 @@ var ForbiddenSettings = map[string]string{
 	"restart_after_crash":            "kineshim's handling of a crash relies on it",
 	"archive_mode":                   "a promoted standby would archive the same files as its predecessor",
 	"update_process_title":           "kineshim shows recovery progress from it",
-	"track_activities":               "kineshim watches the walreceiver and the checkpointer through it",
+	"track_activities":               "kineshim watches the walreceiver through it",
 	"superuser_reserved_connections": connections,
 	"reserved_connections":           connections,
 	"authentication_timeout":         connections,

@@ -19,7 +19,7 @@ func (w *Writer) SetUpstream(ctx context.Context) error {
 	}
 	address := w.dialer.PeerAddress(ctx)
 	w.upstreamAddress.Store(&address)
-	return w.dir.WriteFile(w.upstreamPath(), w.renderUpstream(address))
+	return w.write(w.upstreamPath(), w.renderUpstream(address))
 }
 
 // PeerMoved reports whether the peer's name has another address than the walreceiver was given.
@@ -33,7 +33,7 @@ func (w *Writer) ClearUpstream() error {
 	if err := os.Remove(w.UpstreamPassfile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return w.dir.WriteFile(w.upstreamPath(), []byte(noUpstream))
+	return w.write(w.upstreamPath(), []byte(noUpstream))
 }
 
 func (w *Writer) upstreamPath() string { return w.dir.Path("upstream.conf") }
@@ -81,10 +81,10 @@ func (w *Writer) WriteTLS() error {
 	if t == nil {
 		return nil
 	}
-	if err := w.dir.WriteFile(w.caPath(), t.CA); err != nil {
+	if err := w.write(w.caPath(), t.CA); err != nil {
 		return err
 	}
-	return w.dir.WriteFile(w.ClientPath(), slices.Concat(t.ClientKey, t.ClientCert))
+	return w.write(w.ClientPath(), slices.Concat(t.ClientKey, t.ClientCert))
 }
 
 // peerHost returns the part of a connection string with the peer's name and address. With TLS, the

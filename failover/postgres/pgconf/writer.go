@@ -4,6 +4,7 @@ package pgconf
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -37,6 +38,8 @@ type Writer struct {
 	reconfigured atomic.Pointer[operatorConfig]
 	// minimums are those of the data that was last started. The operation lock guards them.
 	minimums postgres.Minimums
+
+	written writtenFiles
 }
 
 // New returns a Writer that uses the given parts.
@@ -67,7 +70,9 @@ func (w *Writer) LockedSettings() [][2]string {
 		{"fsync", "on"},
 		{"full_page_writes", "on"},
 		{"recovery_min_apply_delay", "0"},
-		{"restart_after_crash", "on"},
+		// A crash recovery inside the postmaster would stop at damaged WAL, and continue on the same
+		// timeline without a comparison with the standby.
+		{"restart_after_crash", "off"},
 	}
 }
 
@@ -186,14 +191,16 @@ func (w *Writer) WriteAll() error {
 		{w.ConfPath(), w.renderConf(false)},
 		{w.HBAPath(), w.renderHBA()},
 		{w.identPath(), []byte("# kineshim uses no user name maps\n")},
-		{w.dir.ToolPassfile(), w.RenderPassfile()},
 	}
 	for _, f := range files {
-		if err := w.dir.WriteFile(f.path, f.content); err != nil {
+		if err := w.write(f.path, f.content); err != nil {
 			return err
 		}
 	}
-	if err := w.WriteTLS(); err != nil {
+	if err := w.dir.WriteFile(w.dir.ToolPassfile(), w.RenderPassfile()); err != nil {
+		return err
+	}
+	if err := errors.Join(w.WriteTLS(), w.removeBadWALLimit()); err != nil {
 		return err
 	}
 	return w.EmptyAutoConf()
@@ -204,7 +211,7 @@ func (w *Writer) ApplyLanguage(ctx context.Context, conn *pgconn.PgConn) error {
 	if _, ok := w.settings()[LanguageSetting]; !ok {
 		return nil
 	}
-	if err := w.dir.WriteFile(w.ConfPath(), w.renderConf(true)); err != nil {
+	if err := w.write(w.ConfPath(), w.renderConf(true)); err != nil {
 		return err
 	}
 	return w.Reload(ctx, conn)
@@ -217,9 +224,9 @@ func (w *Writer) EmptyAutoConf() error {
 	return w.dir.WriteFile(filepath.Join(w.cfg.DataDir, "postgresql.auto.conf"), []byte(content))
 }
 
-// Reload makes the server read its configuration again, after undoing ALTER SYSTEM.
+// Reload makes the server read its configuration again, after undoing ALTER SYSTEM and any damage.
 func (w *Writer) Reload(ctx context.Context, conn *pgconn.PgConn) error {
-	if err := w.EmptyAutoConf(); err != nil {
+	if err := errors.Join(w.EmptyAutoConf(), w.restore()); err != nil {
 		return err
 	}
 	return pgsession.Execute(ctx, conn, `SELECT pg_reload_conf()`)
@@ -245,7 +252,7 @@ func (w *Writer) settings() map[string]string {
 func (w *Writer) applicationHBA() []string {
 	var lines []string
 	for _, a := range w.operator().applications {
-		lines = append(lines, fmt.Sprintf(`local "%s" "%s" scram-sha-256`, a.Database, a.User))
+		lines = append(lines, fmt.Sprintf(`local "%s" "%s","%s" scram-sha-256`, a.Database, a.User, a.ScrubRole()))
 	}
 	return lines
 }

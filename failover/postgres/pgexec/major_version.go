@@ -34,7 +34,7 @@ func (r *Runner) SelectForData(ctx context.Context) error {
 func (r *Runner) SelectForDataIn(ctx context.Context, dir string) error {
 	major, err := dataMajor(dir)
 	var noNumber *strconv.NumError
-	if errors.Is(err, fs.ErrNotExist) || errors.As(err, &noNumber) {
+	if errors.Is(err, fs.ErrNotExist) || errors.As(err, &noNumber) || errors.Is(err, syscall.EIO) {
 		return nil // Inspect reports what is wrong with the directory
 	}
 	if err != nil {

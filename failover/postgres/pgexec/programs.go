@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"kineshim/failover/postgres/osuser"
-	"kineshim/internal/fsutil"
 )
 
 // Required are the PostgreSQL programs that a Server runs. Some distributions package a few of them
@@ -64,20 +63,6 @@ func FindPrograms(ctx context.Context, binDir, dataDir string) (Programs, error)
 	}
 	p.Major, err = strconv.Atoi(string(m[1]))
 	return p, err
-}
-
-// dataMajor returns a data directory's major version; fs.ErrNotExist if there is none.
-func dataMajor(dataDir string) (int, error) {
-	path := filepath.Join(dataDir, "PG_VERSION")
-	b, err := fsutil.ReadFile(path)
-	if err != nil {
-		return 0, err
-	}
-	major, err := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err != nil {
-		return 0, fmt.Errorf("read %s: %w", path, err)
-	}
-	return major, nil
 }
 
 // FindBinDir returns the directory of PostgreSQL's programs: the given one; or else the installed

@@ -91,8 +91,11 @@ func TestClone_ReplacesDataOfOtherMajorVersion(t *testing.T) {
 	Check(t, "program", os.WriteFile(filepath.Join(right, "pg_controldata"), []byte(picky), 0o755))
 
 	b := NewNode(t, portB, portA).WithData(ctx)
-	Check(t, "data of another version",
-		os.WriteFile(filepath.Join(b.Config.DataDir, "PG_VERSION"), fmt.Appendln(nil, other), 0o600))
+	copies, err := filepath.Glob(filepath.Join(b.Config.DataDir, "base", "*", "PG_VERSION"))
+	Check(t, "list", err)
+	for _, path := range append(copies, filepath.Join(b.Config.DataDir, "PG_VERSION")) {
+		Check(t, "data of another version", os.WriteFile(path, fmt.Appendln(nil, other), 0o600))
+	}
 	b.Config.BinDir, b.Runner.Pinned = old, false
 	b.Runner.Installed = func(m int) string { return map[int]string{major: right, other: old}[m] }
 	Check(t, "clone", b.Clone(ctx, "", nil))

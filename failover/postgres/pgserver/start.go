@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/replication"
 	"kineshim/failover/postgres/statedir"
+	"kineshim/internal/record"
 )
 
 // cleanupTimeout limits the cleanup that a method does after its context is done.
@@ -89,11 +92,16 @@ func (s *Server) start(ctx context.Context, report postgres.Reporter) (err error
 	if !d.Complete {
 		return fmt.Errorf("%s: %w", d.Why, postgres.ErrDataIncomplete)
 	}
+	if err := s.Runner.RestoreVersionFiles(); err != nil {
+		return err
+	}
 	s.Conf.SetMinimums(d.Minimums)
 	s.Conf.LogRaised()
 	if err := s.prepareStandby(ctx, m.NeedsUpstream); err != nil {
 		return err
 	}
+	_, noLabel := os.Stat(filepath.Join(s.Config.DataDir, "backup_label")) // a clone or a rewind leaves one
+	crashed := noLabel != nil && !strings.HasPrefix(d.ControlState, "shut down")
 	c, err := s.startPostmaster()
 	if err != nil {
 		return err
@@ -107,7 +115,7 @@ func (s *Server) start(ctx context.Context, report postgres.Reporter) (err error
 		return err
 	}
 	s.Monitor.Reset(d.Timeline)
-	if err := s.finishStart(ctx, c, report); err != nil {
+	if err := s.finishStart(ctx, c, crashed, report); err != nil {
 		return err
 	}
 	if m.NeedsUpstream {
@@ -151,11 +159,14 @@ func (s *Server) prepareStandby(ctx context.Context, withUpstream bool) error {
 }
 
 // finishStart does what a standby needs once after each start.
-func (s *Server) finishStart(ctx context.Context, c *postmaster.Child, report postgres.Reporter) error {
+func (s *Server) finishStart(ctx context.Context, c *postmaster.Child, crashed bool, report postgres.Reporter) error {
 	return s.Process.WithSession(ctx, func(conn *pgconn.PgConn) error {
-		var began string
-		if _, err := pgsession.QueryJSON(ctx, conn, replication.CheckpointerQuery, &began); err != nil {
-			return err
+		if crashed {
+			var end record.LSN
+			if _, err := pgsession.QueryJSON(ctx, conn, `SELECT to_json(pg_last_wal_replay_lsn())`, &end); err != nil {
+				return err
+			}
+			c.RecoveredTo.Store(uint64(end))
 		}
 		report("checking replication slots", 0, 0)
 		if err := replication.DropUnusedSlots(ctx, conn); err != nil {
@@ -168,7 +179,6 @@ func (s *Server) finishStart(ctx context.Context, c *postmaster.Child, report po
 		if err := pgsession.Execute(ctx, conn, `CHECKPOINT`); err != nil {
 			return err
 		}
-		c.Checkpointer.Store(began)
 		return s.Conf.ApplyLanguage(ctx, conn)
 	})
 }

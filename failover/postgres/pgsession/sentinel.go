@@ -14,9 +14,8 @@ import (
 )
 
 // Sentinel is an idle session that closes when all the server's sessions do: after a shutdown, the
-// postmaster's death, or a backend crash, after which the same postmaster reinitializes. PostgreSQL
-// terminates all old sessions before it accepts a new one. So while the Sentinel is alive, every
-// session opened after it uses the same shared memory.
+// postmaster's death, or a backend crash, after which the postmaster exits too. So while the
+// Sentinel is alive, every session opened after it uses the same shared memory.
 //
 // It is permanently dead once any byte arrives or the connection closes.
 type Sentinel struct {

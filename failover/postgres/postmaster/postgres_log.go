@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"time"
 
 	"kineshim/failover/postgres/pgexec"
@@ -34,7 +35,11 @@ func (s *Supervisor) openLog() (*os.File, error) {
 	if err := s.rotateLog(); err != nil { // no reason not to start
 		s.log.Warn("can't rotate postgresql's log", "error", err)
 	}
-	f, err := fsutil.OpenFile(s.LogPath(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	const flags = os.O_CREATE | os.O_WRONLY | os.O_APPEND
+	f, err := fsutil.OpenFile(s.LogPath(), flags, 0o600)
+	if errors.Is(err, syscall.EIO) && fsutil.Remove(s.LogPath()) == nil { // a clone wouldn't replace it
+		f, err = fsutil.OpenFile(s.LogPath(), flags, 0o600)
+	}
 	if err != nil {
 		return nil, err
 	}

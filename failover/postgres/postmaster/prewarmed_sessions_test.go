@@ -10,7 +10,6 @@ import (
 
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/replication"
 	"kineshim/internal/testenv"
@@ -71,22 +70,21 @@ func TestPrewarmed_AreUsedAndCommitSynchronously(t *testing.T) {
 func TestPrewarmed_DeadSessionsAreReplaced(t *testing.T) {
 	ctx := Context(t)
 	n, timeline := promoteWithPrewarmed(t)
-	began := n.Process.Last()
 	var sessions []int
-	_, err := pgsession.QueryJSON(ctx, n.Session(ctx, "postgres"),
-		`SELECT json_agg(pid) FROM pg_stat_activity WHERE backend_type IN ('client backend', 'walsender')`, &sessions)
-	Check(t, "list the sessions", err)
-	Check(t, "crash", syscall.Kill(n.Backend(ctx, "walwriter"), syscall.SIGKILL))
+	for _, conn := range n.Process.Last().Prewarmed.Await() {
+		sessions = append(sessions, int(conn.PID()))
+		Check(t, "terminate", syscall.Kill(int(conn.PID()), syscall.SIGTERM))
+	}
 	testenv.Until(t, "the end of all sessions", func() bool {
 		return !slices.ContainsFunc(sessions, func(pid int) bool { return syscall.Kill(pid, 0) == nil })
 	})
-	sentinel, err := n.OpenSentinel(ctx) // it waits until PostgreSQL has restarted
+	sentinel, err := n.OpenSentinel(ctx)
 	Check(t, "sentinel", err)
 	defer sentinel.Close()
 	Check(t, "connect solo", n.ConnectSolo(ctx))
 	Check(t, "epoch", n.CommitEpoch(ctx, 1, "n", timeline))
-	if n.Process.Last() != began || !sentinel.Alive() {
-		t.Error("PostgreSQL has not restarted within its postmaster, or the sentinel is from its earlier life")
+	if !sentinel.Alive() {
+		t.Error("the sentinel is dead")
 	}
 }
 

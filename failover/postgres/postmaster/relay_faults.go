@@ -1,10 +1,13 @@
 package postmaster
 
 import (
+	"bufio"
 	"context"
+	"io"
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"kineshim/internal/loglimit"
@@ -25,7 +28,58 @@ var (
 	// reported as LOG, and every start has FATAL and WARNING lines.
 	fault = regexp.MustCompile(`^(.* \(PID \d+\) was terminated by signal|out of (shared )?memory|invalid page in|` +
 		`page verification failed|could not (write to|write|extend|fsync|fdatasync|read) (log |temporary )?(file|block))`)
+	// readFault matches the messages of a session that has failed to read the data.
+	readFault = regexp.MustCompile(`^(invalid page in|could not read blocks? |` +
+		`could not open file "(base|global|pg_tblspc)/|` +
+		`(missing|unexpected) chunk |could not access status of transaction|compressed \w+ data is corrupt|` +
+		`relation mapping file |index ".*" (contains (unexpected zero|corrupted) page|is not a btree))`)
 )
+
+// faultCount is the number of failed reads in the log up to an offset.
+type faultCount struct {
+	mu            sync.Mutex
+	count, offset int64
+}
+
+// ReadFaults returns how many failed reads the current or last postmaster has logged. It reads only
+// what is new in the log. It misses messages that lc_messages has translated.
+func (s *Supervisor) ReadFaults() int64 {
+	c := s.Last()
+	if c == nil {
+		return 0
+	}
+	c.faults.mu.Lock()
+	defer c.faults.mu.Unlock()
+	f, err := os.Open(s.LogPath())
+	if err != nil {
+		return c.faults.count
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err == nil && info.Size() < c.faults.offset { // rotated
+		c.faults.offset = 0
+	}
+	lines := bufio.NewReader(io.NewSectionReader(f, c.faults.offset, 2*maxLogBytes))
+	for {
+		line, err := lines.ReadString('\n')
+		if err != nil { // an incomplete line is read again
+			return c.faults.count
+		}
+		c.faults.offset += int64(len(line))
+		if severity, text := parseLine(line); severity != "" && readFault.MatchString(text) {
+			c.faults.count++
+		}
+	}
+}
+
+// parseLine splits the first line of a log entry. The severity is "" for other lines, and for
+// statements and details, which may contain data.
+func parseLine(line string) (severity, text string) {
+	m := message.FindStringSubmatch(line)
+	if m == nil || m[1] == "STATEMENT" || m[1] == "DETAIL" {
+		return "", ""
+	}
+	return m[1], m[2]
+}
 
 // RelayFaults copies PostgreSQL's messages about faults to kineshim's log, where operators look
 // first. It starts at the offset, and returns after the last lines when ctx is done.
@@ -52,11 +106,10 @@ func (s *Supervisor) RelayFaults(ctx context.Context, offset int64) {
 // faultsIn returns the messages about faults, without their statements, which may contain data.
 func faultsIn(log string) (faults []string) {
 	for line := range strings.Lines(log) {
-		m := message.FindStringSubmatch(line)
-		if m == nil || m[1] == "STATEMENT" || m[1] == "DETAIL" || m[1] != "PANIC" && !fault.MatchString(m[2]) {
-			continue
+		severity, text := parseLine(line)
+		if severity == "PANIC" || fault.MatchString(text) || readFault.MatchString(text) {
+			faults = append(faults, severity+": "+text[:min(len(text), maxRelayedBytes)])
 		}
-		faults = append(faults, m[1]+": "+m[2][:min(len(m[2]), maxRelayedBytes)])
 	}
 	return faults
 }

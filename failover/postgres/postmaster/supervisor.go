@@ -20,6 +20,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
+	"kineshim/internal/damage"
 )
 
 // Supervisor owns at most one running postmaster. It is safe for concurrent use.
@@ -59,9 +60,11 @@ type Child struct {
 	Idle      idleSessions
 	Prewarmed prewarmed
 
-	// Checkpointer identifies the checkpointer that is known to have published
-	// synchronous_standby_names.
-	Checkpointer atomic.Value
+	// RecoveredTo is the LSN at which recovery became consistent after a crash; 0 after a clean stop or
+	// a copy.
+	RecoveredTo atomic.Uint64
+	// faults counts the failed reads in the log.
+	faults faultCount
 }
 
 // Go runs f in a goroutine. f must return when its context is canceled, which happens when the
@@ -91,7 +94,7 @@ func (s *Supervisor) StartChild(cmd *exec.Cmd) (*Child, error) {
 	c.Context, c.cancel = context.WithCancel(context.Background())
 	context.AfterFunc(c.Context, c.Prewarmed.Close)
 	if fi, err := log.Stat(); err == nil {
-		c.LogFrom = fi.Size()
+		c.LogFrom, c.faults.offset = fi.Size(), fi.Size()
 	}
 	err = s.runner.Start(cmd, func(err error) {
 		c.err = err
@@ -205,6 +208,10 @@ func (s *Supervisor) AwaitSession(
 		// it has reached a change of passwords. They are only wrong once all WAL is replayed.
 		if err != nil && pgsession.SQLState(last) == pgsession.WrongPassword {
 			return false, fmt.Errorf("the database has different passwords or roles: %w", last)
+		}
+		// As with a damaged pg_filenode.map, which more recovery wouldn't repair.
+		if err != nil && damage.IsSymptom(last) {
+			return false, fmt.Errorf("postgresql is not accepting connections: %w", last)
 		}
 		// Only the log distinguishes the two cases.
 		if errors.Is(err, postgres.ErrWALMissing) &&

@@ -39,8 +39,7 @@ type epochCommit struct {
 
 // CommitEpoch writes the epoch into the database, and returns when that commit is as durable as
 // every commit must be. WAL is a sequence, so everything that a reader could see before is then
-// durable too. It must be called after each promotion and after each crash of a backend, which a
-// Sentinel detects, before the first read is answered.
+// durable too. It must be called after each promotion, before the first read is answered.
 //
 // The wait for the standby is never canceled. If ctx is done first, CommitEpoch returns
 // ErrUnknownOutcome and the commit keeps waiting; another call with the same arguments joins it.

@@ -93,8 +93,7 @@ func (pr *Primary) EndSessions(ctx context.Context) error {
 // milliseconds.
 const pollSessions = 5 * time.Millisecond
 
-// pollSentinel is how often OpenSentinel tries again while PostgreSQL restarts after the crash of a
-// backend.
+// pollSentinel is how often OpenSentinel tries again, as after a prewarmed session has died.
 const pollSentinel = 20 * time.Millisecond
 
 // OpenSentinel opens a Sentinel as soon as the server accepts sessions and keeps them. The caller

@@ -102,8 +102,7 @@ func TestSession_ContextDoesNotCancelCommit(t *testing.T) {
 	testenv.Until(t, "the row", func() bool { return a.Value(ctx, `SELECT count(*) FROM t`) == "1" })
 }
 
-// After a crash of any backend, PostgreSQL restarts and shows rows that the standby never got,
-// without any sign in the postmaster's start time.
+// The crash of any backend stops PostgreSQL. After a restart it shows rows that the standby never got.
 func TestCommitEpoch_IsBarrierAfterBackendCrash(t *testing.T) {
 	ctx := Context(t)
 	a, b := Pair(t, ctx)
@@ -111,7 +110,6 @@ func TestCommitEpoch_IsBarrierAfterBackendCrash(t *testing.T) {
 	sentinel, err := a.OpenSentinel(ctx)
 	Check(t, "sentinel", err)
 	defer sentinel.Close()
-	began := a.Value(ctx, `SELECT pg_postmaster_start_time()`)
 	thaw := FreezeProcess(t, b.Backend(ctx, "walreceiver"))
 	victim := a.Session(ctx, "postgres")
 	commit := a.Background(ctx, `INSERT INTO t VALUES (1)`)
@@ -127,33 +125,28 @@ func TestCommitEpoch_IsBarrierAfterBackendCrash(t *testing.T) {
 	if err := MustReturn(t, ctx, commit); err == nil {
 		t.Error("the commit was acknowledged")
 	}
-	testenv.Until(t, "a new session", func() bool {
-		conn, err := a.Process.Connect(ctx, postgres.Database, "on")
-		if err != nil {
-			return false
-		}
-		defer pgsession.CloseSession(conn)
-		if sentinel.Alive() {
-			t.Fatal("a new session was opened while the sentinel lived")
-		}
-		return true
-	})
+	<-a.Exited()
 	select {
 	case <-sentinel.Closed():
 	case <-ctx.Done():
 		t.Error("the sentinel's channel stays open")
 	}
+	Check(t, "start", a.Start(ctx, nil))
+	_, err = a.Freeze(ctx)
+	Check(t, "freeze", err)
+	timeline, _, err := a.Promote(ctx, 1)
+	Check(t, "promote", err)
+	Check(t, "slot", a.EnsureSlot(ctx))
 	if got := a.Value(ctx, `SELECT count(*) FROM t`); got != "1" {
 		t.Errorf("%s rows are visible after the crash, want the one that was never acknowledged", got)
 	}
-	if again := a.Value(ctx, `SELECT pg_postmaster_start_time()`); again != began {
-		t.Errorf("the postmaster's start time changed from %s to %s", began, again)
-	}
 
-	if err := a.CommitEpoch(Within(t, 500*time.Millisecond), 1, "n", 2); !errors.Is(err, postgres.ErrUnknownOutcome) {
+	err = a.CommitEpoch(Within(t, 500*time.Millisecond), 1, "n", timeline)
+	if !errors.Is(err, postgres.ErrUnknownOutcome) {
 		t.Fatalf("the barrier passed without the standby: %v", err)
 	}
-	if err := a.CommitEpoch(Within(t, 100*time.Millisecond), 1, "n", 2); !errors.Is(err, postgres.ErrUnknownOutcome) {
+	err = a.CommitEpoch(Within(t, 100*time.Millisecond), 1, "n", timeline)
+	if !errors.Is(err, postgres.ErrUnknownOutcome) {
 		t.Fatalf("the barrier passed without the standby: %v", err)
 	}
 	const commits = `SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'INSERT INTO kineshim.epoch%'`
@@ -162,7 +155,7 @@ func TestCommitEpoch_IsBarrierAfterBackendCrash(t *testing.T) {
 		t.Errorf("%s commits wait, want 1 for all calls", got)
 	}
 	thaw()
-	Check(t, "epoch", a.CommitEpoch(ctx, 1, "n", 2))
+	Check(t, "epoch", a.CommitEpoch(ctx, 1, "n", timeline))
 	testenv.Until(t, "the row on b", func() bool { return b.Value(ctx, `SELECT count(*) FROM t`) == "1" })
 }
 

@@ -113,20 +113,8 @@ type syncState struct {
 	// Overrides lists another synchronous_commit for kineshim's own roles or databases.
 	// Applications may override it for theirs: that weakens only their own commits, and must not
 	// keep the cluster from serving.
-	Overrides    string
-	Checkpointer struct {
-		// Began distinguishes one checkpointer from the next. Shared memory doesn't outlive a
-		// checkpointer.
-		Began string
-		// Idle: it sleeps, between checkpoints or within a slow one, so it has finished
-		// initializing.
-		Idle bool
-	}
+	Overrides string
 }
-
-// CheckpointerQuery returns what distinguishes one checkpointer from the next.
-const CheckpointerQuery = `SELECT to_json(pid || ' ' || backend_start) FROM pg_stat_activity ` +
-	`WHERE backend_type = 'checkpointer'`
 
 const syncQuery = `SELECT json_build_object(
 	'names', current_setting('synchronous_standby_names'),
@@ -138,23 +126,15 @@ const syncQuery = `SELECT json_build_object(
 		WHERE (s.setrole = 0 OR r.rolname IN ('` + postgres.Superuser + `', '` + postgres.ReplicationRole + `',
 			'` + postgres.KineRole + `'))
 			AND (s.setdatabase = 0 OR d.datname IN ('` + postgres.Database + `', 'postgres'))
-			AND c LIKE 'synchronous_commit=%' AND c <> 'synchronous_commit=on' AND c <> 'synchronous_commit=remote_apply'),
-	'checkpointer', (SELECT json_build_object('began', pid || ' ' || backend_start,
-		'idle', coalesce(wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay'), false))
-		FROM pg_stat_activity WHERE backend_type = 'checkpointer'))`
+			AND c LIKE 'synchronous_commit=%' AND c <> 'synchronous_commit=on' AND c <> 'synchronous_commit=remote_apply'))`
 
 // mustBeSynchronous returns ErrUnsafeSettings unless commits wait, in this session and in all
 // others that don't override it.
 //
 // Waiting also requires a flag in shared memory, which the checkpointer sets when it starts, from
-// the names on the command line. After a backend has crashed, all shared memory is reinitialized.
-// Before PostgreSQL's fix of 2025, a commit could then come before the flag. The flag is set if the
-// checkpointer sleeps, or has finished a checkpoint.
+// the names on the command line. Start has waited for that, and shared memory lasts as long as the
+// postmaster.
 func (pr *Primary) mustBeSynchronous(ctx context.Context, conn *pgconn.PgConn) error {
-	c, err := pr.process.Current()
-	if err != nil {
-		return err
-	}
 	var g syncState
 	if _, err := pgsession.QueryJSON(ctx, conn, syncQuery, &g); err != nil {
 		return err
@@ -167,16 +147,7 @@ func (pr *Primary) mustBeSynchronous(ctx context.Context, conn *pgconn.PgConn) e
 	case g.Overrides != "":
 		return fmt.Errorf("%w: %s: ALTER ROLE or ALTER DATABASE … RESET synchronous_commit", postgres.ErrUnsafeSettings,
 			g.Overrides)
-	case g.Checkpointer.Began == "":
-		return fmt.Errorf("%w: there is no checkpointer", postgres.ErrUnsafeSettings)
-	case c.Checkpointer.Load() == g.Checkpointer.Began:
-		return nil
-	case !g.Checkpointer.Idle:
-		if err := pgsession.Execute(ctx, conn, `CHECKPOINT`); err != nil {
-			return err
-		}
 	}
-	c.Checkpointer.Store(g.Checkpointer.Began)
 	return nil
 }
 

@@ -46,6 +46,9 @@ type Span struct {
 // Unbounded is the end of a timeline that has no successor yet.
 const Unbounded = record.LSN(math.MaxUint64)
 
+// ErrBadHistory: a timeline history file can't be parsed.
+var ErrBadHistory = errors.New("invalid timeline history")
+
 // parseHistory reads a timeline history file. Its lines have a timeline, a switch point and a
 // reason; # begins a comment.
 func parseHistory(b []byte) ([]Span, error) {
@@ -56,15 +59,15 @@ func parseHistory(b []byte) ([]Span, error) {
 			continue
 		}
 		if len(fields) < 2 {
-			return nil, fmt.Errorf("timeline history line %q has no switch point", lines.Text())
+			return nil, fmt.Errorf("%w: line %.20q has no switch point", ErrBadHistory, lines.Text())
 		}
 		timeline, err := strconv.ParseUint(fields[0], 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("timeline history: %w", err)
+			return nil, fmt.Errorf("%w: %w", ErrBadHistory, err)
 		}
 		at, err := record.ParseLSN(fields[1])
 		if err != nil {
-			return nil, fmt.Errorf("timeline history: %w", err)
+			return nil, fmt.Errorf("%w: %w", ErrBadHistory, err)
 		}
 		forks = append(forks, Span{uint32(timeline), at})
 	}
