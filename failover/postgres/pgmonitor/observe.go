@@ -120,12 +120,13 @@ type observation struct {
 
 // observeQuery reads only shared memory and pg_control, a small cached file. The functions for a
 // primary fail on a standby, hence the CASEs.
+//
+// Arguments are evaluated in order, and a subquery when its value is first needed. The primary's own
+// positions come last, so a standby appears to be ahead only if it is.
 const observeQuery = `SELECT json_build_object(
 	'inRecovery', r.is,
 	'walFile', CASE WHEN r.is THEN '' ELSE pg_walfile_name(pg_current_wal_lsn()) END,
 	'controlTimeline', greatest(c.timeline_id, v.min_recovery_end_timeline),
-	'flush', CASE WHEN r.is THEN '0/0' ELSE pg_current_wal_flush_lsn() END,
-	'insert', CASE WHEN r.is THEN '0/0' ELSE pg_current_wal_insert_lsn() END,
 	'receive', CASE WHEN r.is THEN coalesce(pg_last_wal_receive_lsn(), '0/0') ELSE '0/0' END,
 	'replay', CASE WHEN r.is THEN coalesce(pg_last_wal_replay_lsn(), '0/0') ELSE '0/0' END,
 	'newest', CASE WHEN r.is THEN coalesce(extract(epoch FROM pg_last_xact_replay_timestamp()), 0) ELSE 0 END,
@@ -141,7 +142,9 @@ const observeQuery = `SELECT json_build_object(
 		'state', coalesce(state, ''),
 		'sync', coalesce(sync_state, ''), 'flush', coalesce(flush_lsn, '0/0'),
 			'replied', coalesce(reply_time::text, ''))), '[]')
-		FROM pg_stat_replication))
+		FROM pg_stat_replication),
+	'flush', CASE WHEN r.is THEN '0/0' ELSE pg_current_wal_flush_lsn() END,
+	'insert', CASE WHEN r.is THEN '0/0' ELSE pg_current_wal_insert_lsn() END)
 	FROM (SELECT pg_is_in_recovery() AS is) r, pg_control_checkpoint() c, pg_control_recovery() v`
 
 // observeName is the query's name in the session.

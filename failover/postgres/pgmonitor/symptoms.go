@@ -14,6 +14,7 @@ import (
 const checksumQuery = `SELECT to_json(coalesce(sum(checksum_failures), 0)) FROM pg_stat_database`
 
 // Symptoms returns a number that changes whenever the running server has failed to read its data.
+// PostgreSQL counts only wrong checksums, so the other faults come from its log.
 func (m *Monitor) Symptoms(ctx context.Context) (count int64, err error) {
 	err = m.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
 		_, err := pgsession.QueryJSON(ctx, conn, checksumQuery, &count)
@@ -22,5 +23,5 @@ func (m *Monitor) Symptoms(ctx context.Context) (count int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("check for checksum failures: %w", err)
 	}
-	return count, nil
+	return count + m.process.ReadFaults(), nil
 }
