@@ -13,7 +13,7 @@
 //     killed before a start.
 //   - PostgreSQL is version 14 to 18, created by InitDB or Clone: data checksums on, the role names
 //     of this package.
-//   - DataDir, DataDir.new and DataDir.old are on one file system, which keeps what fsync has
+//   - DataDir and its siblings, such as DataDir.new, are on one file system, which keeps what fsync has
 //     acknowledged.
 //
 // # Who can connect
@@ -30,6 +30,8 @@
 //     destructive step until after the last one.
 //   - promotion.json records which epoch began the timeline that the data directory is on.
 //   - DataDir.new and DataDir.old are leftovers of a clone; the next one removes them.
+//   - DataDir.previous is the data that a clone has replaced. Only DiscardPrevious removes it, or a
+//     clone that needs its space.
 //
 // # Why no commit can skip the standby
 //

@@ -55,7 +55,7 @@ func (b *Builder) adopt(ctx context.Context, dir string, systemID uint64) error 
 		return fmt.Errorf("the database in %s has system identifier %d, expected %d", from, d.SystemID, systemID)
 	}
 	if there {
-		return b.exchangeDataDir(ctx, dir, postgres.Upgraded)
+		return b.exchangeDataDir(ctx, dir, postgres.Upgraded, false)
 	}
 	if err := b.dir.MarkData(true, postgres.Upgraded, systemID, false); err != nil {
 		return err

@@ -16,15 +16,18 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/failover/postgres/timelines"
+	"kineshim/internal/damage"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/service"
 )
 
 // Clone replaces the data directory with a copy of the peer's, which must be running. PostgreSQL
-// must be stopped here (ErrRunning otherwise). The copy is created beside the old directory, which
-// is removed only once the complete copy is in place; an incomplete old directory is removed first.
-// After an error the old data directory is unchanged, or Inspect reports it as incomplete. If
-// keepAt isn't "", the old directory is renamed to that instead of being removed.
+// must be stopped here (ErrRunning otherwise). The copy is created beside the old directory, and
+// replaces it only when it is complete; what an interrupted operation has left is removed first.
+// After an error the old data directory is unchanged, or Inspect reports it as incomplete.
+//
+// The old directory is renamed to keepAt. If that is "", it is kept until DiscardPrevious, if there
+// is enough free space.
 func (b *Builder) Clone(ctx context.Context, keepAt string, progress func(postgres.Progress)) error {
 	release, err := b.dir.Acquire(ctx)
 	if err != nil {
@@ -38,9 +41,6 @@ func (b *Builder) Clone(ctx context.Context, keepAt string, progress func(postgr
 }
 
 func (b *Builder) clone(ctx context.Context, keepAt string, report postgres.Reporter) error {
-	if b.damagedPeer.Err != nil && time.Since(b.damagedPeer.At) < damagedRetryInterval {
-		return b.damagedPeer.Err
-	}
 	report("querying the peer", 0, 0)
 	if err := b.canCopy(ctx); err != nil {
 		return err
@@ -66,29 +66,7 @@ func (b *Builder) clone(ctx context.Context, keepAt string, report postgres.Repo
 	}
 	// Inspect has switched to other programs if the old data is from another version.
 	b.runner.UseBinDir(programs)
-	err = b.copyPeer(ctx, fresh, d, report)
-	switch {
-	case err == nil || !damagedPeer.MatchString(err.Error()):
-	case d.Complete:
-		b.damagedPeer = postgres.CachedError{
-			Err: fmt.Errorf(
-				"the primary has damaged pages and this node may have intact copies, so its data was not replaced: "+
-					"see failures.md. "+
-					"If this node's old data is no longer needed: systemctl stop kineshim, rm -r %s, systemctl start kineshim",
-				service.ShellQuote(b.cfg.DataDir),
-			),
-			At: time.Now(),
-		}
-		err = b.damagedPeer.Err
-	default:
-		b.log.Error(
-			"the primary has damaged pages; cloning them too so that the rest of the data is replicated. See failures.md",
-			"error", err)
-		if fresh, err = b.freshDataDir(ctx); err == nil {
-			err = b.copyPeer(ctx, fresh, d, report, "--no-verify-checksums")
-		}
-	}
-	if err != nil {
+	if err := b.copyUsable(ctx, fresh, d, report); err != nil {
 		os.RemoveAll(fresh)
 		return err
 	}
@@ -103,12 +81,37 @@ func (b *Builder) clone(ctx context.Context, keepAt string, report postgres.Repo
 		return err
 	}
 	report("putting the copy in place", 0, 0)
+	if b.keepsPrevious() {
+		return b.exchangeDataDir(ctx, fresh, "clone", true)
+	}
 	return b.replaceDataDir(ctx, fresh, "clone")
 }
 
-// damagedRetryInterval is the pause between attempts to copy a primary with damaged pages over
-// intact data. The primary may have been repaired in the meantime.
-const damagedRetryInterval = 10 * time.Minute
+// copyUsable is copyPeer, with another attempt for each obstacle that may be removed.
+func (b *Builder) copyUsable(
+	ctx context.Context, fresh string, old postgres.DataState, report postgres.Reporter,
+) error {
+	again := func(more ...string) error {
+		if _, err := b.freshDataDir(ctx); err != nil {
+			return err
+		}
+		return b.copyPeer(ctx, fresh, old, report, more...)
+	}
+	err := b.copyPeer(ctx, fresh, old, report)
+	// Otherwise the previous directory may be the better of the two.
+	if errors.Is(err, postgres.ErrNoRoom) && b.hasPrevious() && old.Complete && old.Damage.Scope == damage.None {
+		if err = b.DiscardPrevious(); err == nil {
+			err = again()
+		}
+	}
+	if err != nil && damagedPeer.MatchString(err.Error()) && !old.Complete {
+		b.log.Error(
+			"the primary has damaged pages; cloning them too so that the rest of the data is replicated. See failures.md",
+			"error", err)
+		err = again("--no-verify-checksums")
+	}
+	return err
+}
 
 // damagedPeer matches pg_basebackup's message about pages with a wrong checksum. It comes at the
 // end, and the copy is then unusable.
@@ -173,7 +176,10 @@ const cloneReserve = 64 << 20
 // data directory. Without an old directory the copy is tried anyway, as nothing could be removed
 // for it.
 func (b *Builder) checkSpace(size uint64, files int64, old postgres.DataState) error {
-	if !old.Exists {
+	removable := b.cfg.DataDir
+	if b.hasPrevious() {
+		removable = b.previousDir()
+	} else if !old.Exists {
 		return nil
 	}
 	r, err := b.dir.Space(filepath.Dir(b.cfg.DataDir))
@@ -197,7 +203,7 @@ func (b *Builder) checkSpace(size uint64, files int64, old postgres.DataState) e
 		postgres.ErrNoRoom,
 		lacks,
 		b.cfg.DataDir,
-		service.ShellQuote(b.cfg.DataDir),
+		service.ShellQuote(removable),
 	)
 }
 

@@ -87,7 +87,7 @@ func (in *Inspector) InspectWithMarker(ctx context.Context) (postgres.DataState,
 	case !marked:
 		d.Why = "kineshim has no record of creating this data directory"
 	case !m.Complete:
-		d.Why = "interrupted: " + m.What
+		d.Why, d.Interrupted = "interrupted: "+m.What, true
 	}
 	controlErr := in.readStopped(ctx, &d)
 	switch {
@@ -150,6 +150,9 @@ func (in *Inspector) readControlOf(given context.Context, dir string, d *postgre
 	err := in.runner.RunCommand(ctx, cmd, func(line string) { warnings = append(warnings, line) })
 	var exit *exec.ExitError
 	switch {
+	// Before version 18, it crashes on some invalid times.
+	case errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGSEGV:
+		return fmt.Errorf("pg_control is damaged: %w", err)
 	// A kill or timeout, from low memory or a slow disk, says nothing about the data.
 	case err != nil && given.Err() == nil && (ctx.Err() != nil || errors.As(err, &exit) && !exit.Exited()):
 		return fmt.Errorf("%w: %w", postgres.ErrPrograms, err)

@@ -31,9 +31,6 @@ type Builder struct {
 	process   *postmaster.Supervisor
 	history   *timelines.Store
 	inspector *Inspector
-
-	// damagedPeer is why the data wasn't replaced by a clone. The operation lock guards it.
-	damagedPeer postgres.CachedError
 }
 
 // NewBuilder returns a Builder that uses the given parts.
@@ -94,7 +91,7 @@ func CheckReplaceable(dataDir string) error {
 // replaceDataDir moves a complete, synced directory into the place of the data directory, and
 // removes the old one. If that is impossible, it is left for RemoveReplaced.
 func (b *Builder) replaceDataDir(ctx context.Context, fresh, what string) error {
-	if err := b.exchangeDataDir(ctx, fresh, what); err != nil {
+	if err := b.exchangeDataDir(ctx, fresh, what, false); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(b.cfg.DataDir + statedir.OldSuffix); err != nil {
@@ -103,8 +100,9 @@ func (b *Builder) replaceDataDir(ctx context.Context, fresh, what string) error 
 	return nil
 }
 
-// exchangeDataDir is replaceDataDir, but keeps the old directory beside the new one.
-func (b *Builder) exchangeDataDir(ctx context.Context, fresh, what string) error {
+// exchangeDataDir is replaceDataDir, but keeps the old directory beside the new one: until
+// DiscardPrevious if asPrevious is set, and otherwise until RemoveReplaced.
+func (b *Builder) exchangeDataDir(ctx context.Context, fresh, what string, asPrevious bool) error {
 	var d postgres.DataState
 	if err := b.inspector.readControlOf(ctx, fresh, &d); err != nil {
 		return err
@@ -113,6 +111,11 @@ func (b *Builder) exchangeDataDir(ctx context.Context, fresh, what string) error
 		return err
 	}
 	// From here on ctx is ignored, because the rest is short.
+	if asPrevious { // before the marker, after which a crash would get the directory removed
+		if err := b.moveDataAside(b.previousDir()); err != nil {
+			return err
+		}
+	}
 	if err := b.dir.MarkData(false, what, d.SystemID, false); err != nil {
 		return err
 	}

@@ -125,7 +125,7 @@ func TestClone_FromDamagedPrimary(t *testing.T) {
 	_, err = f.WriteAt([]byte("damage"), 8<<10+4000)
 	Check(t, "damage a page", err)
 	Check(t, "clone", b.Clone(ctx, "", nil))
-	if err := b.Clone(ctx, "", nil); err == nil || !strings.Contains(err.Error(), "may have intact copies") {
+	if err := b.Clone(ctx, "", nil); err == nil || !strings.Contains(err.Error(), "checksum error") {
 		t.Errorf("intact data was replaced: %v", err)
 	}
 	Check(t, "start", b.Start(ctx, nil))

@@ -74,6 +74,9 @@ func (b *Builder) rewind(ctx context.Context, report postgres.Reporter) error {
 	if !d.Complete {
 		return fmt.Errorf("%s: %w", d.Why, postgres.ErrDataIncomplete)
 	}
+	if err := b.runner.RestoreVersionFiles(); err != nil {
+		return err
+	}
 	b.conf.SetMinimums(d.Minimums)
 	if err := b.conf.WithoutSettings(b.conf.WriteAll); err != nil { // invalid settings must not make the data unusable
 		return err
