@@ -31,8 +31,8 @@ type Metrics struct {
 	// PostgresUp: PostgreSQL is running. StartFailures counts consecutive failed starts.
 	PostgresUp    bool
 	StartFailures int
-	// DamageFound counts, since this process started, the copies of the data in which damaged pages
-	// were found. Each is then replaced by a new copy.
+	// DamageFound counts, since this process started, the copies of the data in which damage was
+	// found.
 	DamageFound uint64
 	// Postgres was read from PostgreSQL at PostgresAt; the zero time: not yet.
 	Postgres   postgres.Statistics

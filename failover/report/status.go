@@ -46,7 +46,7 @@ func Status(node *datanode.Node, v *datanode.View) *pb.StatusResponse {
 	}
 	// The cause first.
 	r.NotArmed = append(notePrograms(r, rs), notArmed(v, me, other, r.Serving)...)
-	r.Armed, r.Warnings = len(r.NotArmed) == 0, warnings(r.Nodes, rs)
+	r.Armed, r.Warnings = len(r.NotArmed) == 0, append(dataWarnings(r.Nodes, v), warnings(r.Nodes, rs)...)
 	for _, n := range r.Nodes[:2] {
 		n.InSync = slices.Contains(rec.InSync, n.Name)
 	}
@@ -184,6 +184,28 @@ func warnings(nodes []*pb.NodeStatus, rs *state.RaftStatus) (all []string) {
 		}
 		if w := rs.Probes[n.Name].Warning; w != "" {
 			all = append(all, n.Name+": "+w)
+		}
+	}
+	return all
+}
+
+// verifyOverdue is when a copy has missed two daily scrubs.
+const verifyOverdue = 48 * time.Hour
+
+// dataWarnings returns a warning for each copy that is damaged, or overdue for verification.
+func dataWarnings(nodes []*pb.NodeStatus, v *datanode.View) (all []string) {
+	for _, n := range nodes {
+		i := n.GetState().GetIntegrity()
+		var since time.Time
+		if at := i.GetVerifiedUnixMilli(); at != 0 {
+			since = time.UnixMilli(at)
+		} else if n.Self && v.Postgres.Up { // the age of the other node's copy isn't known
+			since = v.Postgres.UpSince
+		}
+		if w := n.DamageWarning(); w != "" {
+			all = append(all, w)
+		} else if n.Reachable && state.Since(v.Now, since) > verifyOverdue {
+			all = append(all, "the data on "+n.Name+" has not been verified for over two days: run shimctl verify")
 		}
 	}
 	return all

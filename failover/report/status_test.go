@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/gate"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
@@ -94,7 +95,7 @@ func TestStatus_DiskTroubleReachesPeerAndOperator(t *testing.T) {
 	f.Receive(&pb.NodeState{Node: "b", Role: "standby", DiskTrouble: "its disk is full: 3 MB free of 3000",
 		DiskLow: true, DiskFull: true}, time.Now())
 	in := f.View().In
-	if d := in.Peer.Disk; !d.Low || !d.Full || d.Roomy || d.Failing || d.Damaged {
+	if d := in.Peer.Disk; !d.Low || !d.Full || d.Roomy || d.Failing || d.Damage != damage.None {
 		t.Errorf("received as %+v", d)
 	}
 	for _, n := range statusOf(f).GetNodes() {
@@ -102,7 +103,7 @@ func TestStatus_DiskTroubleReachesPeerAndOperator(t *testing.T) {
 			t.Errorf("the operator reads: %q", n.GetHealth())
 		}
 	}
-	f.S.Postgres.Data.Damaged = true
+	f.S.Postgres.Data.Damage = damage.Finding{Scope: damage.Files}
 	if s := stateOf(f); !s.GetDataDamaged() || s.GetDiskTrouble() != damagedText {
 		t.Errorf("it reports: damaged %v, %q", s.GetDataDamaged(), s.GetDiskTrouble())
 	}
@@ -201,4 +202,25 @@ func TestStatus_DoesNotRepeatWitnessName(t *testing.T) {
 	if why := decide.NotArmed(&f.View().In); !slices.Contains(why, "the witness is not reachable") {
 		t.Errorf("%q", why)
 	}
+}
+
+func TestStatus_WarnsAboutData(t *testing.T) {
+	f := nodetest.New("a", recordtest.Solo())
+	pg, now := &f.S.Postgres, f.View().Now
+	expect := func(want string) {
+		t.Helper()
+		if got := strings.Join(statusOf(f).Warnings, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	pg.Up, pg.UpSince = true, now
+	expect("")
+	pg.UpSince = now.Add(-2 * verifyOverdue)
+	expect("on a has not been verified")
+	pg.Data.Verified.At = now.Add(-time.Hour)
+	expect("")
+	pg.Data.Verified.At = pg.UpSince
+	expect("on a has not been verified")
+	f.DiskName, pg.Data.Damage = "/dev/sda1", damage.Finding{Scope: damage.Applications, What: "invalid page"}
+	expect("DAMAGED on a (/dev/sda1): invalid page")
 }

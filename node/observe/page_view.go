@@ -137,6 +137,8 @@ func machineView(st *pb.StatusResponse, m *pb.NodeStatus) statuspage.Machine {
 	out.Add("version", version.Name(m.Version))
 	out.Add("disk", diskSpace(s.DiskFreeBytes, s.DiskTotalBytes))
 	out.Add("disk problem", s.DiskTrouble)
+	out.Add("data", s.Integrity.Verification())
+	out.Add("damaged data", s.Integrity.RecentRepair(time.Now()))
 	return out
 }
 
