@@ -35,7 +35,8 @@ const (
 )
 
 // remoteAccess classifies the methods of the Control service. Some are local only because replacing
-// a member returns the cluster's keys, and a snapshot contains all of its data.
+// a member returns the cluster's keys, and a snapshot contains all of its data. Streams are
+// never served remotely.
 var remoteAccess = map[string]access{
 	pb.Control_Status_FullMethodName:          readOnly,
 	pb.Control_History_FullMethodName:         readOnly,
@@ -49,6 +50,8 @@ var remoteAccess = map[string]access{
 	pb.Control_Revoke_FullMethodName:          localOnly,
 	pb.Control_Restore_FullMethodName:         localOnly,
 	pb.Control_UpgradePostgres_FullMethodName: localOnly,
+	pb.Control_Verify_FullMethodName:          localOnly,
+	pb.Control_AcceptLoss_FullMethodName:      localOnly,
 }
 
 // isOperator accepts the certificates of operators.
