@@ -55,8 +55,10 @@ func compose(k Kind, m condition, now Facts) Message {
 	msg := Message{Kind: k, State: stateFiring, Headline: m.Facts.Headline, Why: m.Facts.Why, Do: m.Facts.Do,
 		Since: m.From, Until: m.Until}
 	switch {
-	case k == FailedOver:
+	case k == FailedOver, k == Damage && !m.Open && m.From.Equal(m.Until):
 		msg.State, msg.Until = stateInfo, time.Time{}
+	case k == Damage && !m.Open: // its facts say that the disk still needs checking
+		msg.State = stateResolved
 	case !m.Open:
 		if !k.isAboutFailover() {
 			now = Facts{}

@@ -24,6 +24,8 @@ type alarmState struct {
 	Cluster string `json:"cluster"`
 	// Began is when this member first had alarms. Earlier events aren't reported.
 	Began time.Time `json:"began"`
+	// Repaired is the time of the last repair that Conditions covers.
+	Repaired time.Time `json:"repaired,omitzero"`
 	// Conditions has an entry for each kind. Targets records what each target was last sent.
 	Conditions map[Kind]*condition           `json:"matters"`
 	Targets    map[string]map[Kind]*lastSent `json:"targets"`
@@ -136,6 +138,7 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 	a.update(LostWrites, v.LostWrites, after, now)
 	a.update(Workloads, v.Workloads, after, now)
 	a.update(Backup, v.Backup, after, now)
+	a.updateDamage(v.Data, now)
 	a.updateTakeovers(takeoversIn(v.Record), now)
 }
 

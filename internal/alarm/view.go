@@ -21,12 +21,13 @@ const (
 	LostWrites   Kind = "lost_writes"
 	Workloads    Kind = "workloads"
 	Backup       Kind = "backup"
+	Damage       Kind = "damage"
 	// Trial is a test message.
 	Trial Kind = "test"
 )
 
 // kinds are those that alarmState tracks, in the order in which they are sent.
-var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Disk, Certificate, LostWrites, Workloads, Backup}
+var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Damage, Disk, Certificate, LostWrites, Workloads, Backup}
 
 // isShared reports whether several members see this kind of problem, so that only one reports it.
 func (k Kind) isShared() bool { return k.isAboutFailover() || k == Backup }
@@ -69,6 +70,8 @@ type View struct {
 	Workloads *Facts
 	// Backup is what is wrong with the backup; nil if nothing is, and on a witness.
 	Backup *Facts
+	// Data is the state of this member's copy; zero on a witness.
+	Data Data
 }
 
 // ClusterFrom returns the cluster's state for a witness, from the data nodes' answers. The

@@ -39,6 +39,7 @@ type simulated struct {
 	isolated bool // it reaches no other member
 	offline  bool // its messages don't get out
 	serves   bool
+	data     Data
 }
 
 var anyTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -98,7 +99,7 @@ func (s *simulated) ask() (all []Other) {
 func (s *simulated) update(context.Context) (View, bool) {
 	w := s.world
 	rec := w.rec.Clone()
-	v := View{Record: &rec}
+	v := View{Record: &rec, Data: s.data}
 	if s.disk {
 		v.Disk = &Facts{Headline: "full"}
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/failover/decide"
 	"kineshim/internal/alarm"
 	"kineshim/internal/config"
 	"kineshim/internal/monitor"
@@ -81,6 +82,7 @@ func (a *Alarms) view(context.Context) (alarm.View, bool) {
 	v := alarm.View{Record: rec, Certificate: expiringCertificate(n.Config.Name, n.certificateValidity(), time.Now())}
 	if i := slices.IndexFunc(m.Status.GetNodes(), (*pb.NodeStatus).GetSelf); i >= 0 {
 		v.Disk, v.LostWrites = diskTrouble(m.Status.GetNodes()[i]), lostWrites(m.Status.GetNodes()[i])
+		v.Data = dataForAlarms(m.Status, m.Status.GetNodes()[i])
 	}
 	v.Workloads = n.Workloads.Problem()
 	if v.Out = n.Voter.Void() != nil; !v.Out {
@@ -105,6 +107,27 @@ func diskTrouble(self *pb.NodeStatus) *alarm.Facts {
 		f.Why = []string{s.GetDiskTrouble()}
 	}
 	return &f
+}
+
+// dataForAlarms describes the damage to the node's data, and its last repair.
+func dataForAlarms(st *pb.StatusResponse, self *pb.NodeStatus) (d alarm.Data) {
+	s, node := self.GetState(), self.GetName()
+	i := s.GetIntegrity()
+	checkDisk := []string{i.CheckDisk(node)}
+	switch role := s.GetRole(); {
+	case s.GetDataDamaged():
+		d.Damaged = &alarm.Facts{Headline: fmt.Sprintf("The data on %s is damaged (%s).", node, i.GetDisk()),
+			Why: []string{i.GetDamage()}, Do: st.DamageAdvice()}
+	case role == string(decide.Primary), role == string(decide.Standby):
+		d.Undamaged = &alarm.Facts{Do: checkDisk,
+			Headline: fmt.Sprintf("The data on %s is no longer damaged, but its disk needs checking.", node)}
+	}
+	if at := i.GetRepairedUnixMilli(); at != 0 {
+		d.RepairedAt, d.Repair = time.UnixMilli(at), alarm.Facts{Why: []string{i.GetRepaired()}, Do: checkDisk,
+			Headline: fmt.Sprintf("Damaged data on %s was replaced by a copy from %s. The disk needs checking (%s).",
+				node, st.OtherData(node), i.GetDisk())}
+	}
+	return d
 }
 
 // lostWrites describes the lost writes that the node has saved; nil if it has none.

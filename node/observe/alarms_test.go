@@ -62,3 +62,18 @@ func TestDiskTrouble_IncludesAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestDataForAlarms_NamesDiskAndFinding(t *testing.T) {
+	self := &pb.NodeStatus{Name: "a", Reachable: true, State: &pb.NodeState{Role: "standby", DataDamaged: true,
+		Integrity: &pb.Integrity{Disk: "/dev/sda1", Damage: "bad page", RepairedUnixMilli: 5, Repaired: "lost file"}}}
+	st := &pb.StatusResponse{Nodes: []*pb.NodeStatus{self}}
+	d := dataForAlarms(st, self)
+	if !strings.Contains(d.Damaged.Headline, "/dev/sda1") || d.Damaged.Why[0] != "bad page" || d.Undamaged != nil ||
+		!strings.Contains(d.Repair.Do[0], "/dev/sda1") || d.Repair.Why[0] != "lost file" || d.RepairedAt.UnixMilli() != 5 {
+		t.Errorf("%+v, damaged: %+v", d, d.Damaged)
+	}
+	self.State.Role, self.State.DataDamaged = "cloning", false
+	if d := dataForAlarms(st, self); d.Damaged != nil || d.Undamaged != nil {
+		t.Errorf("the outcome isn't known during a clone: %+v", d)
+	}
+}

@@ -1,0 +1,79 @@
+package alarm
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// damageWorld is a cluster in which b's data is undamaged. repair replaces it.
+func damageWorld(t *testing.T) (w *world, b *simulated, repair func()) {
+	w = newWorld(t, "abw")
+	b = w.members["b"]
+	undamaged := &Facts{Headline: "gone", Do: []string{"check the disk"}}
+	b.data.Undamaged = undamaged
+	w.pass(time.Minute)
+	return w, b, func() {
+		b.data = Data{Undamaged: undamaged, RepairedAt: w.now, Repair: Facts{Headline: "repaired", Do: undamaged.Do}}
+	}
+}
+
+func (w *world) expectLast(headline string) {
+	w.t.Helper()
+	m := w.messages[len(w.messages)-1]
+	if m.Headline != headline || !m.Act || !strings.Contains(m.Text, "check the disk") || m.LeftOut != 0 {
+		w.t.Errorf("want %q and advice about the disk, got %+v", headline, m)
+	}
+}
+
+func TestDamage_ThenRepair(t *testing.T) {
+	w, b, repair := damageWorld(t)
+	b.data.Damaged = &Facts{Headline: "damaged"}
+	w.pass(10 * time.Second)
+	w.expect("b damage wrong")
+	b.data = Data{} // it restarts, and clones
+	w.revive("b")
+	w.pass(time.Minute)
+	w.expect()
+	repair()
+	w.pass(time.Minute)
+	w.expect("b damage well")
+	w.expectLast("repaired")
+}
+
+func TestDamage_EachUnseenRepairIsSentOnce(t *testing.T) {
+	w, b, repair := damageWorld(t)
+	for _, offline := range []bool{false, true} {
+		repair()
+		b.offline = offline
+		w.now = w.now.Add(time.Second)
+		w.revive("b")
+		w.pass(time.Minute)
+		b.offline = false
+		w.revive("b")
+		w.pass(time.Hour)
+		w.expect("b damage news")
+		w.expectLast("repaired")
+	}
+}
+
+func TestDamage_AgainRightAfterRepair(t *testing.T) {
+	w, b, repair := damageWorld(t)
+	b.data.Damaged = &Facts{Headline: "damaged"}
+	w.pass(time.Minute)
+	repair()
+	b.data.Damaged = &Facts{Headline: "damaged"}
+	w.pass(time.Minute)
+	w.expect("b damage wrong", "b damage well", "b damage wrong")
+}
+
+func TestDamage_ClearedWithoutRepair(t *testing.T) {
+	w, b, _ := damageWorld(t)
+	b.data.RepairedAt = anyTime.Add(-time.Hour) // before alarms were set up
+	b.data.Damaged = &Facts{Headline: "damaged"}
+	w.pass(time.Minute)
+	b.data.Damaged = nil
+	w.pass(time.Minute)
+	w.expect("b damage wrong", "b damage well")
+	w.expectLast("gone")
+}
