@@ -241,12 +241,19 @@ groups:
           summary: PostgreSQL fails to start at {{ $labels.instance }}.
           action: Check postgres.log in the data directory, and whether the disk is full.
       - alert: KineshimDataDamaged
-        expr: kineshim_postgres_data_damaged == 1 or increase(kineshim_postgres_damage_found_total[1d]) > 0
+        expr: kineshim_postgres_data_damaged == 1 or increase(kineshim_postgres_damage_found_total[1d]) > 0 or time() - kineshim_data_repaired_timestamp_seconds < 86400
         for: 0s
         labels: {severity: critical}
         annotations:
-          summary: PostgreSQL at {{ $labels.instance }} has read pages with wrong checksums.
-          action: Check the disk (dmesg, smartctl) and replace it if it is failing. The node hands over and is re-cloned automatically; postgres.log names the damaged files.
+          summary: The data at {{ $labels.instance }} is damaged, or was within the last day.
+          action: Check the disk (dmesg, smartctl) and replace it if it is failing. shimctl status shows what was found, and what to do if the other server has no intact copy to replace it.
+      - alert: KineshimDataNotVerified
+        expr: time() - kineshim_data_verified_timestamp_seconds > 2 * 86400
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: The data at {{ $labels.instance }} is overdue for its daily verification.
+          action: Run shimctl verify, which shows why the scrub doesn't finish.
       - alert: KineshimDiskFailing
         expr: kineshim_disk_failing == 1
         for: 30s

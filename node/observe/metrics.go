@@ -140,6 +140,9 @@ func addAgentMetrics(s *nodemetrics.Sample, v *report.Metrics) {
 	}
 	s.Role = state.Role
 	s.Postgres.Timeline, s.Postgres.WALFlushed, s.Postgres.Damaged = state.Timeline, state.FlushLsn, state.DataDamaged
+	i := state.Integrity
+	s.Data = nodemetrics.Data{VerifiedUnix: i.GetVerifiedUnixMilli() / 1000, RepairedUnix: i.GetRepairedUnixMilli() / 1000,
+		KeysVerified: i.GetKeysVerified(), Scrubbing: i.GetScrub() != nil}
 	standby := state.Role == string(decide.Standby)
 	if standby {
 		s.Postgres.WALReplayed = state.ReplayLsn

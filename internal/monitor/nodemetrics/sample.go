@@ -50,6 +50,7 @@ type Sample struct {
 	// Certificates are those in use, by name.
 	Certificates  map[string]monitor.Certificate
 	Postgres      Postgres
+	Data          Data
 	Disk          *Disk
 	AlarmChannels []monitor.AlarmChannel
 	// Backup is nil if none is configured.
@@ -104,6 +105,12 @@ type VIP struct {
 	Address                            string
 	Held, Trouble                      bool
 	Conflicts, Takeovers, HookFailures uint64
+}
+
+// Data is what is known about the node's copy of the data. A time of 0 means never.
+type Data struct {
+	VerifiedUnix, RepairedUnix int64
+	KeysVerified, Scrubbing    bool
 }
 
 // Postgres is the state of the node's PostgreSQL.

@@ -72,7 +72,7 @@ var table = append([]sampled{
 		func(s *Sample) bool { return s.Armed }),
 	partly("kineshim_takeover_blocked", monitor.Gauge,
 		"1 if the standby has found that a precondition of a takeover fails: "+
-			"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `vip`",
+			"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `vip`, `data`, `space`",
 		"while the standby is reachable", func(s *Sample, e emit) {
 			for need, fails := range s.TakeoverBlocked {
 				e(monitor.BoolValue(fails), need)
@@ -226,11 +226,23 @@ var table = append([]sampled{
 			}
 		}),
 	partly("kineshim_postgres_damage_found_total", monitor.Counter,
-		"how often wrong checksums were found in this node's data, which are then copied from the other node again", "",
+		"how often damage was found in this node's data: a digest mismatch, a missing row or file, an invalid page "+
+			"or an I/O error", "",
 		func(s *Sample, e emit) { e(float64(s.Postgres.DamageFound)) }),
 	truth("kineshim_postgres_data_damaged",
-		"1 if pages with wrong checksums have been found since the data was last cloned",
+		"1 if this node's data has known damage, until it is replaced or passes a scrub",
 		func(s *Sample) bool { return s.Postgres.Damaged }),
+	gauge("kineshim_data_verified_timestamp_seconds",
+		"when a scrub last found this node's data intact, as Unix time; 0: not since it was created or cloned",
+		func(s *Sample) float64 { return float64(s.Data.VerifiedUnix) }),
+	truth("kineshim_data_keys_verified",
+		"1 if that scrub compared the keys with their digest; 0 with `engine: kine`, or after writes by an older release",
+		func(s *Sample) bool { return s.Data.KeysVerified }),
+	truth("kineshim_data_scrub_running", "1 while a scrub reads this node's data",
+		func(s *Sample) bool { return s.Data.Scrubbing }),
+	gauge("kineshim_data_repaired_timestamp_seconds",
+		"when damaged data here was last replaced by a copy of the other node's, as Unix time; 0: never",
+		func(s *Sample) float64 { return float64(s.Data.RepairedUnix) }),
 	ofPostgres("kineshim_postgres_sessions", monitor.Gauge, "clients' sessions, kineshim's own included",
 		func(p *Essentials) float64 { return float64(p.Sessions) }),
 	ofPostgres("kineshim_postgres_max_sessions", monitor.Gauge, "PostgreSQL's max_connections",
