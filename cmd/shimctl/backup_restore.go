@@ -86,10 +86,14 @@ func (a *app) restoreBackup(ctx context.Context, b *openedBackup, o backupRestor
 	fmt.Fprintf(a.stdout, "Restore the backup of %s: revision %d of history %s, with %d keys.\n",
 		catalog.Format(r.Header.Taken), r.Header.Revision, r.Base.History, r.Header.Keys)
 	loss, err := overview.Compare(ctx, &r.Content, etcdserverpb.NewKVClient(b.node.conn))
-	if err != nil {
+	switch st := b.node.status; {
+	case err == nil:
+		fmt.Fprint(a.stdout, loss)
+	case ctx.Err() == nil && st.Member(st.GetNode()).GetState().GetDataDamaged(): // the restore is the remedy
+		fmt.Fprintf(a.stdout, "  ALL LATER CHANGES will be lost. The damaged data can't be compared: %v\n", err)
+	default:
 		return fmt.Errorf("compare it with the live data: %w\nnothing has changed", err)
 	}
-	fmt.Fprint(a.stdout, loss)
 	if access := r.Header.Access; access != nil {
 		fmt.Fprint(a.stdout, "  ", renderAccess(access))
 	}

@@ -32,6 +32,8 @@ type control struct {
 	previewAlone *proto.PreviewAloneResponse
 	serveAlone   func(*proto.ServeAloneRequest) *proto.ServeAloneResponse
 	events       []*proto.HistoryEvent
+	verify       []*proto.VerifyResponse
+	acceptLoss   func(*proto.AcceptLossRequest) *proto.AcceptLossResponse
 
 	mu       sync.Mutex // guards promoted
 	promoted []*proto.PromoteRequest
@@ -97,6 +99,25 @@ func (c *control) PreviewAlone(context.Context, *proto.PreviewAloneRequest) (*pr
 
 func (c *control) ServeAlone(_ context.Context, r *proto.ServeAloneRequest) (*proto.ServeAloneResponse, error) {
 	return c.serveAlone(r), nil
+}
+
+func (c *control) Verify(r *proto.VerifyRequest, s grpc.ServerStreamingServer[proto.VerifyResponse]) error {
+	if c.verify == nil {
+		return c.UnimplementedControlServer.Verify(r, s)
+	}
+	for _, m := range c.verify {
+		if err := s.Send(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *control) AcceptLoss(ctx context.Context, r *proto.AcceptLossRequest) (*proto.AcceptLossResponse, error) {
+	if c.acceptLoss == nil {
+		return c.UnimplementedControlServer.AcceptLoss(ctx, r)
+	}
+	return c.acceptLoss(r), nil
 }
 
 func (c *control) History(context.Context, *proto.HistoryRequest) (*proto.HistoryResponse, error) {

@@ -29,6 +29,7 @@ const (
 	exitNotArmed   = 3 // status: available, but no automatic failover would succeed
 	exitNotServing = 4 // status: the datastore is unavailable
 	exitUnsafe     = 5 // refused, because it is not safe
+	exitDamaged    = 6 // verify: a copy of the data is damaged
 )
 
 const (
@@ -132,7 +133,7 @@ From another machine, pass --credentials FILE (or set ` + credentialsEnv + `).
 "kineshim operator" creates that file and determines which commands it allows.
 
 Exit codes: 0 success, 1 error, 2 usage error, 3 available but not armed (status), 4 datastore
-unavailable (status), 5 refused as unsafe.`,
+unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		Example: `  shimctl status                   show the cluster's state
   shimctl status --watch           refresh it every second
   shimctl promote node2            switch over to node2 without losing writes
@@ -170,7 +171,7 @@ unavailable (status), 5 refused as unsafe.`,
 		a.operatorCommand(), a.doctorCommand(), a.upgradeCheckCommand(), a.upgradeFinishCommand(),
 		a.postgresCommand(), a.certificatesCommand(), a.importCommand(), a.exportCommand(), a.notifyCommand(),
 		a.lostWritesCommand(), a.configCommand(), a.k3sCommand(), a.waitCommand(), a.workloadsCommand(),
-		a.maintenanceCommand(), a.backupCommand())
+		a.maintenanceCommand(), a.backupCommand(), a.verifyCommand())
 	return root
 }
 

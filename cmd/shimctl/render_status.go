@@ -229,6 +229,12 @@ func nodeNotes(n *proto.NodeStatus) []string {
 	if health := n.GetHealth(); shortHealth(health) != health && !slices.Contains(notes, health) {
 		notes = append(notes, health)
 	}
+	integrity := n.GetState().GetIntegrity()
+	for _, text := range []string{integrity.Verification(), integrity.RecentRepair(time.Now())} {
+		if text != "" && n.GetReachable() {
+			notes = append(notes, "data "+text)
+		}
+	}
 	if unknown := n.GetState().GetUnknownOutcomes(); unknown > 0 {
 		notes = append(notes, fmt.Sprintf("writes with an outcome unknown to the client since startup: %d", unknown))
 	}

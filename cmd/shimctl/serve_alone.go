@@ -16,11 +16,11 @@ import (
 const alonePhrase = "serve alone"
 
 func (a *app) serveCommand() *cobra.Command {
-	var alone, force, dryRun bool
+	var alone, acceptLoss, force, dryRun bool
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:   "serve --alone",
-		Short: "disaster recovery: make the only remaining node serve without the others",
+		Use:   "serve --alone | --accept-loss",
+		Short: "disaster recovery: serve without the other members, or with damaged keys",
 		Long: `serve --alone makes this node serve even though it can reach neither the other data node nor the
 witness. Use it only if both are permanently lost, or if you have confirmed that they are powered
 off: an isolated node can't know whether the others are down or still running without it.
@@ -32,23 +32,38 @@ participating until they are replaced (shimctl witness replace, shimctl node rep
 Add --force if this node may lack acknowledged writes, or if another member has excluded it from the
 cluster. In the latter case, the command shows which member did so, when, and why.
 
-If the witness still works, use shimctl promote NODE --force instead.`,
+If the witness still works, use shimctl promote NODE --force instead.
+
+serve --accept-loss is the last resort for a primary whose keys are damaged, if no good copy is in
+reach. It discards what can't be read and serves the rest, so keys may be missing or have old values.
+The other data node's copy is then overwritten. It first shows what was found and the better choices,
+and changes nothing until you type "accept loss".`,
 		Example: `  sudo shimctl serve --alone --dry-run                     show what would be lost
   sudo shimctl serve --alone
-  echo serve alone | sudo shimctl serve --alone --force    from a script`,
+  echo serve alone | sudo shimctl serve --alone --force    from a script
+  sudo shimctl serve --accept-loss --dry-run               show the damage and the choices`,
 		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 0 || !alone {
-				return errors.New("serve takes no arguments, and needs --alone")
+			if len(args) != 0 || !alone && !acceptLoss {
+				return errors.New("serve takes no arguments, and needs --alone or --accept-loss")
 			}
 			return nil
 		},
-		RunE: command(func(ctx context.Context, _ []string) error { return a.serveAlone(ctx, force, dryRun, wait) }),
+		RunE: command(func(ctx context.Context, _ []string) error {
+			if acceptLoss {
+				return a.acceptLoss(ctx, dryRun)
+			}
+			return a.serveAlone(ctx, force, dryRun, wait)
+		}),
 	}
 	f := cmd.Flags()
 	f.BoolVar(&alone, "alone", false, "confirm that the node should serve without the others")
 	f.BoolVar(&force, "force", false, "proceed even if this node may lack acknowledged writes")
 	f.BoolVar(&dryRun, "dry-run", false, "only show what would be lost")
 	f.DurationVar(&wait, "wait", defaultPromoteWait, "timeout for the node to start serving")
+	f.BoolVar(&acceptLoss, "accept-loss", false, "serve the keys that are still readable, although they are damaged")
+	for _, other := range []string{"alone", "force", "wait"} {
+		cmd.MarkFlagsMutuallyExclusive("accept-loss", other)
+	}
 	return cmd
 }
 

@@ -53,12 +53,15 @@ func exitCodes(t *testing.T) (items []string) {
 	armed := serve(t, &control{status: always(paired())})
 	notArmed := serve(t, &control{status: always(cloning()), promote: refuse})
 	down := serve(t, &control{status: always(orphaned())})
+	damaged := serve(t, &control{status: always(paired()),
+		verify: []*proto.VerifyResponse{{Result: proto.VerifyIntact}, {Result: proto.VerifyDamaged}}})
 	for _, c := range []struct{ when, socket, args string }{
 		{"status, failover is armed", armed, "status"},
 		{"status, failover is not armed", notArmed, "status"},
 		{"status, nobody serves", down, "status"}, // released
 		{"no node answers", deadSocket(t), "status"},
 		{"refused because it is not safe", notArmed, "promote b"},
+		{"verify, a copy is damaged", damaged, "verify"},
 		{"called wrongly", armed, "nonsense"},
 	} {
 		items = append(items, surface.Exit(c.when, invoke(t, []string{c.socket}, "", strings.Fields(c.args)...).code)...)
@@ -70,8 +73,11 @@ func exitCodes(t *testing.T) (items []string) {
 func jsonOutput(t *testing.T) (items []string) {
 	var st proto.StatusResponse
 	fill(st.ProtoReflect())
-	s := []string{serve(t, &control{status: always(&st), events: []*proto.HistoryEvent{{}}})}
-	for _, args := range [][]string{{"status"}, {"history"},
+	verified := &proto.VerifyResponse{Result: proto.VerifyIntact}
+	fill(verified.ProtoReflect())
+	s := []string{serve(t, &control{status: always(&st), events: []*proto.HistoryEvent{{}},
+		verify: []*proto.VerifyResponse{verified, verified}})}
+	for _, args := range [][]string{{"status"}, {"history"}, {"verify"},
 		{"snapshot", "status", snapshotFile(t, snapshotOf(t, 1, false))}} {
 		name := strings.Join(args[:min(len(args), 2)], " ")
 		items = append(items, surface.Document(t, name+" -o json", invoke(t, s, "", append(args, "-o", "json")...).stdout)...)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"kineshim/internal/version"
 	"kineshim/proto"
@@ -43,13 +44,31 @@ func (n *node) checkDaemon(statusErr error, version string) []Finding {
 	default:
 		f.ok("%s", st.Headline())
 	}
+	reported := slices.Concat(evaluateData(&f, st), st.GetBackup().GetProblems()) // the latter by checkBackup
 	for _, w := range st.GetWarnings() {
-		if !slices.Contains(st.GetBackup().GetProblems(), w) { // checkBackup reports those
+		if !slices.Contains(reported, w) {
 			f.warn(untilFixed, "%s", w)
 		}
 	}
 	n.evaluateVersions(&f, version)
 	return f.all
+}
+
+// evaluateData reports the state of each copy of the data. It returns the warnings that this covers.
+func evaluateData(f *findings, st *proto.StatusResponse) (warnings []string) {
+	for _, m := range st.GetNodes() {
+		i := m.GetState().GetIntegrity()
+		if w := m.DamageWarning(); w != "" {
+			f.fail(strings.Join(st.DamageAdvice(), "\n"), "%s", w)
+			warnings = append(warnings, w)
+		} else if i != nil && m.GetReachable() {
+			f.ok("%s: data %s", m.GetName(), i.Verification())
+		}
+		if repair := i.RecentRepair(time.Now()); repair != "" {
+			f.warn(i.CheckDisk(m.GetName()), "%s: data %s", m.GetName(), repair)
+		}
+	}
+	return warnings
 }
 
 func withReasons(st *proto.StatusResponse) string {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"kineshim/proto"
 )
 
 func TestDaemon_Findings(t *testing.T) {
@@ -48,5 +50,21 @@ func TestDaemon_Findings(t *testing.T) {
 			}
 			expect(t, n.checkDaemon(tc.err, "v1"), tc.want...)
 		})
+	}
+}
+
+func TestDaemon_ReportsDamageOnce(t *testing.T) {
+	b := &proto.NodeStatus{Name: "b", Reachable: true,
+		State: &proto.NodeState{DataDamaged: true, Integrity: &proto.Integrity{Disk: "/dev/sdb1"}}}
+	n := &node{status: &proto.StatusResponse{Serving: true, Nodes: []*proto.NodeStatus{b},
+		Warnings: []string{b.DamageWarning()}}}
+	var got []Finding
+	for _, f := range n.checkDaemon(nil, "") {
+		if f.Found == b.DamageWarning() {
+			got = append(got, f)
+		}
+	}
+	if len(got) != 1 || got[0].Level != Fail || got[0].Do[0] != b.State.Integrity.CheckDisk("b") {
+		t.Errorf("%+v", got)
 	}
 }

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/proto"
+)
+
+// logProgressEvery is the interval of progress lines if stderr isn't a terminal.
+const logProgressEvery = 10 * time.Second
+
+func (a *app) verifyCommand() *cobra.Command {
+	format := asTable
+	cmd := &cobra.Command{
+		Use:   "verify",
+		Short: "check both servers' copies of the data for damage",
+		Long: `verify scrubs both copies of the data now, as each server also does daily. It reads the keys, their
+values, the indexes, PostgreSQL's catalogs and the applications' databases. The scrubs are
+throttled, and clients are served meanwhile. Interrupting the command doesn't stop them.
+
+A damaged copy is replaced automatically if the other one is intact.
+
+Exit codes: 0 both copies are intact, 6 a copy is damaged, 1 a copy could not be verified.`,
+		Example: `  sudo shimctl verify
+  sudo shimctl verify -o json | jq -r '.nodes[] | .node + " " + .result'`,
+		Args: cobra.NoArgs,
+		RunE: command(func(ctx context.Context, _ []string) error { return a.verify(ctx, format) }),
+	}
+	cmd.Flags().VarP(&format, "output", "o", "output format")
+	return cmd
+}
+
+func (a *app) verify(ctx context.Context, format outputFormat) error {
+	n, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer n.close()
+	results, err := a.awaitScrubs(ctx, n)
+	if err != nil {
+		return err
+	}
+	overall, exit := proto.VerifyIntact, error(nil)
+	for _, r := range results {
+		if r.GetResult() == proto.VerifyDamaged {
+			overall, exit = proto.VerifyDamaged, &exitError{code: exitDamaged}
+		} else if r.GetResult() != proto.VerifyIntact && exit == nil {
+			overall, exit = proto.VerifyUnknown, &exitError{code: exitFailed}
+		}
+	}
+	if format == asJSON {
+		return cmp.Or(a.printVerifyJSON(overall, results), exit)
+	}
+	for _, r := range results {
+		fmt.Fprintf(a.stdout, "%s: %s\n", r.GetNode(), verifyResult(r))
+	}
+	if overall == proto.VerifyDamaged {
+		for _, line := range a.afterDamage(ctx, n, results) {
+			fmt.Fprintf(a.stdout, "  do: %s\n", line)
+		}
+	}
+	return exit
+}
+
+// awaitScrubs starts the scrubs, shows their progress, and returns both results, by name.
+func (a *app) awaitScrubs(ctx context.Context, n *node) (results []*proto.VerifyResponse, err error) {
+	stream, err := n.control.Verify(ctx, &proto.VerifyRequest{Operator: operator()})
+	if err != nil {
+		return nil, explainCallError(n.socket, err)
+	}
+	show := a.newProgress("")
+	defer show.end()
+	steps, logged := map[string]string{}, time.Time{}
+	for len(results) < 2 {
+		r, err := stream.Recv()
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return nil, errors.New("interrupted: the scrubs continue, and shimctl status shows their results")
+		case errors.Is(err, io.EOF):
+			return nil, errors.New("the node didn't report both results: see shimctl status")
+		case err != nil:
+			return nil, explainCallError(n.socket, err)
+		case r.GetResult() != "":
+			results, steps[r.GetNode()] = append(results, r), r.GetNode()+": "+r.GetResult()
+			continue
+		}
+		steps[r.GetNode()] = r.GetNode() + ": " + renderStep(r.GetProgress())
+		line := strings.Join(slices.Sorted(maps.Values(steps)), "; ")
+		if columns, _ := terminalSize(a.stderr); columns > 0 { // a wrapped line can't be overwritten
+			line = fmt.Sprintf("%.*s", columns-1, line)
+		}
+		if show.say(line); show.to == nil && time.Since(logged) >= logProgressEvery {
+			fmt.Fprintln(a.stderr, line)
+			logged = time.Now()
+		}
+	}
+	slices.SortFunc(results, func(x, y *proto.VerifyResponse) int { return cmp.Compare(x.GetNode(), y.GetNode()) })
+	return results, nil
+}
+
+func verifyResult(r *proto.VerifyResponse) string {
+	switch i := r.GetIntegrity(); {
+	case r.GetResult() == proto.VerifyDamaged:
+		return fmt.Sprintf("DAMAGED (%s): %s", i.GetDisk(), r.GetReason())
+	case r.GetResult() != proto.VerifyIntact:
+		return "NOT VERIFIED: " + r.GetReason()
+	case !i.GetKeysVerified():
+		return "intact, but " + proto.KeysUnverified
+	}
+	return "intact"
+}
+
+// afterDamage returns what happens next. That depends on the roles, which the finding may have changed.
+func (a *app) afterDamage(ctx context.Context, n *node, results []*proto.VerifyResponse) []string {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	st, err := n.control.Status(ctx, &proto.StatusRequest{})
+	if advice := st.DamageAdvice(); err == nil && len(advice) > 0 {
+		return advice
+	}
+	advice := []string{"see shimctl status: the damaged copy may have been replaced already"}
+	for _, r := range results {
+		if r.GetResult() == proto.VerifyDamaged {
+			advice = append(advice, r.GetIntegrity().CheckDisk(r.GetNode()))
+		}
+	}
+	return advice
+}
+
+func (a *app) printVerifyJSON(overall string, results []*proto.VerifyResponse) error {
+	out := struct {
+		Result string            `json:"result"`
+		Nodes  []json.RawMessage `json:"nodes"`
+	}{Result: overall}
+	for _, r := range results {
+		text, err := renderJSON(r)
+		if err != nil {
+			return err
+		}
+		out.Nodes = append(out.Nodes, json.RawMessage(text))
+	}
+	e := json.NewEncoder(a.stdout)
+	e.SetIndent("", "  ")
+	return e.Encode(out)
+}

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/proto"
+)
+
+// standbyDamaged is the paired cluster just after b has found damage.
+func standbyDamaged() *proto.StatusResponse {
+	st := paired()
+	b := st.Member("b").State
+	b.DataDamaged, b.Integrity = true, &proto.Integrity{DamageScope: "keys", Disk: "/data on /dev/sdb1"}
+	return st
+}
+
+func TestVerify_Results(t *testing.T) {
+	verified := &proto.Integrity{KeysVerified: true}
+	intact := &proto.VerifyResponse{Node: "a", Result: proto.VerifyIntact, Integrity: verified}
+	unknown := &proto.VerifyResponse{Node: "a", Result: proto.VerifyUnknown, Reason: "it can't be reached"}
+	damaged := &proto.VerifyResponse{Node: "b", Result: proto.VerifyDamaged, Reason: "invalid page",
+		Integrity: standbyDamaged().Member("b").State.Integrity}
+	for name, c := range map[string]struct {
+		status  *proto.StatusResponse
+		a, b    *proto.VerifyResponse
+		code    int
+		overall string
+		says    []string
+	}{
+		"intact": {paired(), intact, &proto.VerifyResponse{Node: "b", Result: proto.VerifyIntact}, exitFine, "intact",
+			[]string{"a: intact\nb: intact, but the keys are unverified"}},
+		"unknown": {paired(), unknown, &proto.VerifyResponse{Node: "b", Result: proto.VerifyIntact}, exitFailed,
+			"unknown", []string{"a: NOT VERIFIED: it can't be reached"}},
+		"damaged": {standbyDamaged(), intact, damaged, exitDamaged, "damaged",
+			[]string{"b: DAMAGED (/data on /dev/sdb1): invalid page", "replaced automatically", "check the disk of b"}},
+		"repaired already": {paired(), unknown, damaged, exitDamaged, "damaged",
+			[]string{"replaced already", "check the disk of b (/data on /dev/sdb1)"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			step := &proto.VerifyResponse{Node: "a", Progress: &proto.Progress{Step: "checking tables"}}
+			s := []string{serve(t, &control{status: always(c.status), verify: []*proto.VerifyResponse{step, step, c.b, c.a}})}
+			r := invoke(t, s, "", "verify")
+			r.expect(t, c.code, c.says...)
+			if r.stderr != "a: checking tables\n" {
+				t.Errorf("progress without a terminal: %q", r.stderr)
+			}
+			r = invoke(t, s, "", "verify", "-o", "json")
+			r.expect(t, c.code)
+			var got struct {
+				Result string
+				Nodes  []struct{ Node, Result string }
+			}
+			if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || got.Result != c.overall ||
+				len(got.Nodes) != 2 || got.Nodes[1].Result != c.b.Result {
+				t.Errorf("%v: %s", err, r.stdout)
+			}
+		})
+	}
+	cut := serve(t, &control{status: always(paired()), verify: []*proto.VerifyResponse{intact}})
+	invoke(t, []string{cut}, "", "verify").expect(t, exitFailed, "stderr: didn't report both results")
+}
+
+func TestDamageCommands_OlderDaemon(t *testing.T) {
+	s := []string{serve(t, &control{status: always(paired())})}
+	invoke(t, s, "", "verify").expect(t, exitFailed, "stderr: doesn't support the command")
+	invoke(t, s, "", "serve", "--accept-loss").expect(t, exitFailed, "stderr: doesn't support the command")
+}
+
+func TestAcceptLoss_ShowsLossAndConfirms(t *testing.T) {
+	for name, c := range map[string]struct {
+		stdin, args, refusal, failure string
+		code                          int
+		says                          []string
+		accepted                      bool
+	}{
+		"confirmed": {stdin: "accept loss\n", accepted: true,
+			says: []string{"Found: invalid page", "on b is then OVERWRITTEN", "promote b --force", "a is serving"}},
+		"wrong phrase": {stdin: "serve alone\n", code: exitFailed, says: []string{"stderr: nothing has changed"}},
+		"dry run":      {stdin: "accept loss\n", args: "--dry-run", says: []string{"Nothing has changed."}},
+		"refused": {stdin: "accept loss\n", refusal: "b has an intact copy", code: exitUnsafe,
+			says: []string{"stderr: b has an intact copy"}},
+		"failed": {stdin: "accept loss\n", failure: "can't be salvaged", code: exitFailed, accepted: true,
+			says: []string{"stderr: can't be salvaged"}},
+		"with --alone": {stdin: "accept loss\n", args: "--alone", code: exitUsage},
+		"with --force": {stdin: "accept loss\n", args: "--force", code: exitUsage},
+	} {
+		t.Run(name, func(t *testing.T) {
+			accepted := false
+			s := serve(t, &control{status: always(paired()),
+				acceptLoss: func(q *proto.AcceptLossRequest) *proto.AcceptLossResponse {
+					reason := c.refusal
+					if !q.Check {
+						accepted, reason = true, c.failure
+					}
+					return &proto.AcceptLossResponse{Done: reason == "", Reason: reason, Damage: "invalid page"}
+				}})
+			invoke(t, []string{s}, c.stdin, strings.Fields("serve --accept-loss "+c.args)...).expect(t, c.code, c.says...)
+			if accepted != c.accepted {
+				t.Errorf("accepted: %v", accepted)
+			}
+		})
+	}
+}
+
+func TestStatus_ShowsVerificationAndRepair(t *testing.T) {
+	st := paired()
+	st.Member("a").State.Integrity = &proto.Integrity{VerifiedUnixMilli: 1_800_000_000_000, KeysVerified: true}
+	st.Member("b").State.Integrity = &proto.Integrity{RepairedUnixMilli: time.Now().UnixMilli(), Disk: "/dev/sdb1"}
+	invoke(t, []string{serve(t, &control{status: always(st)})}, "", "status").expect(t, exitFine,
+		"a: data last verified 2027-01-15 08:00 UTC", "b: data not verified yet", "b: data repaired", "/dev/sdb1")
+}
