@@ -98,7 +98,7 @@ func makeLog(dir string, id member.Identity, r record.Record, term, index uint64
 	if err := store.SetUint64(storage.TermKey, term); err != nil {
 		return err
 	}
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, newLogger(log))
+	snaps, err := storage.OpenSnapshots(dir, snapshotsKept, newLogger(log))
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -20,6 +19,7 @@ import (
 	"kineshim/internal/loglimit"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/internal/timers"
 	"kineshim/internal/version"
 	"kineshim/raftwitness/election"
 	"kineshim/raftwitness/incarnation"
@@ -30,7 +30,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // Config configures a Node.
@@ -83,17 +82,18 @@ type OlderVersion struct {
 
 // Node is one voter of one cluster.
 type Node struct {
-	cfg      Config
-	dialTCP  func(address string, timeout time.Duration) (net.Conn, error) // cfg.Dial without TLS
-	raft     *raft.Raft
-	store    *storage.Store
-	stable   *storage.RetryingStore
-	log      *storage.Log
-	voter    *election.Voter
-	lease    *election.Lease
-	fsm      *fsm
-	group    *transport.Group
-	registry *registry.Registry
+	cfg       Config
+	dialTCP   func(address string, timeout time.Duration) (net.Conn, error) // cfg.Dial without TLS
+	raft      *raft.Raft
+	store     *storage.Store
+	snapshots *storage.Snapshots
+	stable    *storage.RetryingStore
+	log       *storage.Log
+	voter     *election.Voter
+	lease     *election.Lease
+	fsm       *fsm
+	group     *transport.Group
+	registry  *registry.Registry
 	// barrierTerm is the term in which this server, as the leader, has applied everything from
 	// before it.
 	barrierTerm atomic.Uint64
@@ -135,6 +135,8 @@ const (
 	snapshotThreshold = 256
 	trailingLogs      = 128
 	snapshotsKept     = 2
+	// snapshotCheckEvery is how often the newest snapshot, of 100 KB at most, is read.
+	snapshotCheckEvery = 10 * time.Second
 	// witnessLogs is how many old entries a witness keeps, since data nodes may refuse its
 	// snapshots; see signatures. They take a few megabytes.
 	witnessLogs = 8192
@@ -198,17 +200,19 @@ func Open(cfg Config) (_ *Node, err error) {
 func (n *Node) openStore() (err error) {
 	n.store, err = storage.Open(filepath.Join(n.cfg.Dir, "raft.db"))
 	switch {
-	case errors.Is(err, bolterrors.ErrTimeout):
+	case errors.Is(err, storage.ErrLocked):
 		return fmt.Errorf("open %s: another process holds it: "+
 			"is a kineshim or raftwitness with this data directory running?", n.cfg.Dir)
-	case errors.Is(err, fs.ErrPermission): // no reason to replace the member
-		return fmt.Errorf("open the Raft log: %w", err)
 	case err != nil:
-		return fmt.Errorf("open the Raft log in %s: %w; if it is damaged, %s",
-			n.cfg.Dir, err, incarnation.Wiped.Remedy(n.cfg.Identity.Self().Member))
+		return n.damaged(fmt.Errorf("open the Raft log in %s: %w", n.cfg.Dir, err))
 	}
 	n.store.BeforeWrite = n.cfg.BeforeWrite
 	return nil
+}
+
+// damaged adds the remedy to an error about one of this voter's files.
+func (n *Node) damaged(err error) error {
+	return incarnation.Damaged(err, n.cfg.Identity.Self().Member)
 }
 
 // start opens this voter's connections, its registry and its stores, and then starts Raft.
@@ -219,16 +223,20 @@ func (n *Node) start() error {
 	n.lease = n.voter.Lease()
 	n.store.VoteIn, n.store.AfterWrite = n.voter.VoteIn, n.voter.AdaptTimeout
 	c := n.raftConfig(logger)
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(n.cfg.Dir, snapshotsKept, logger)
+	snaps, err := storage.OpenSnapshots(n.cfg.Dir, snapshotsKept, logger)
 	if err != nil {
-		return fmt.Errorf("open the snapshots: %w", err)
+		return n.damaged(fmt.Errorf("open the snapshots: %w", err))
 	}
+	n.snapshots = snaps
 	n.registry, err = registry.Open(registry.Files{
 		Dir: n.cfg.Dir, Identity: id, Log: n.store, Snapshots: snaps, Logger: n.cfg.Log,
 		Create: func() error { return raft.BootstrapCluster(c, n.store, n.store, snaps, n.voter, servers(id.Peers)) },
 	})
 	if err != nil {
 		return err
+	}
+	if err := n.store.CheckComplete(snaps.Initial, n.registry.Applied()); err != nil {
+		return n.damaged(fmt.Errorf("%w, and no intact snapshot in %s has it", err, snaps.Dir))
 	}
 	if id.Role == record.Data {
 		if n.statementKey, err = registry.StatementKey(filepath.Dir(n.cfg.Dir)); err != nil {
@@ -357,7 +365,7 @@ func (n *Node) replay() {
 	for i := n.voter.LastSnapshot() + 1; i <= n.registry.Applied(); i++ {
 		var l raft.Log
 		if err := n.store.GetLog(i, &l); err != nil {
-			return // this is an older copy of the log, which the other voters will notice
+			return // the log is damaged, which Run reports
 		}
 		if l.Type == raft.LogCommand {
 			n.fsm.Apply(&l)
@@ -370,7 +378,7 @@ var ErrDisk = errors.New("the disk of the Raft log is not writable")
 
 // Run serves until ctx is done, then shuts Raft down and closes the log. If Raft is blocked on an
 // unwritable disk, Run returns ErrDisk and leaves Raft and its log as they are. Then the process
-// must exit.
+// must exit. Run also returns, with an error, if the log is damaged.
 func (n *Node) Run(ctx context.Context) error {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -378,18 +386,42 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.voter.Run(inner, n.stopped) })
 	for _, run := range []func(context.Context){
 		n.lead, n.announce, n.align, n.registry.Run, n.renewCertificates, n.probeOthers, n.checkDisk,
+		n.repairSnapshot,
 	} {
 		wg.Go(func() { run(inner) })
 	}
-	<-ctx.Done()
+	select {
+	case <-ctx.Done():
+	case <-n.store.Damaged():
+		cancel()
+	}
 	err := n.shutdown() // Raft first: it may wait for an answer that the voter forwards
 	close(n.stopped)
 	cancel()
 	wg.Wait()
+	err = errors.Join(n.damaged(n.store.Damage()), err)
 	if errors.Is(err, ErrDisk) {
 		return err
 	}
 	return errors.Join(err, n.closeFiles())
+}
+
+// repairSnapshot replaces a damaged snapshot from memory, before a restart or a new member needs it.
+func (n *Node) repairSnapshot(ctx context.Context) {
+	for timers.Sleep(ctx, timers.Align(snapshotCheckEvery)) {
+		if damage := n.snapshots.Check(); damage != nil {
+			n.cfg.Log.Warn("a Raft snapshot is damaged; taking a new one. Check this disk", "error", damage)
+			done := make(chan struct{})
+			go func() { // exits with Raft, or with the process
+				defer close(done)
+				_ = n.raft.Snapshot().Error() // Raft logs it, and the next check retries
+			}()
+			select {
+			case <-done:
+			case <-ctx.Done():
+			}
+		}
+	}
 }
 
 // shutdown stops Raft, unless it is blocked on its disk.

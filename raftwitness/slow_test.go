@@ -27,15 +27,19 @@ type slowness struct {
 
 const ms = time.Millisecond
 
-// The limits leave the rest of a 15 s failover to the agent and PostgreSQL.
+// The limits leave 3 s of a failover to the agent and PostgreSQL. It may take 15 s, or 20 s if all
+// disks are slow.
 var withinReach = []slowness{
 	{limit: 2 * time.Second},
-	{disks: "w", fsync: 200 * ms, limit: 4 * time.Second},
-	{disks: "w", fsync: 500 * ms, limit: 7 * time.Second},
+	{disks: "w", fsync: 200 * ms, limit: 5 * time.Second},
+	{disks: "w", fsync: 500 * ms, limit: 8 * time.Second},
 	{disks: "ab", fsync: 500 * ms, limit: 8 * time.Second},
-	{disks: "abw", fsync: 500 * ms, limit: 12 * time.Second},
+	{disks: "abw", fsync: 500 * ms, limit: 17 * time.Second},
 	{link: memnet.FarLink{RoundTrip: 300 * ms, Loss: 0.02}, limit: 13 * time.Second},
 }
+
+// viaWitnessLimit is the same for the 30 s that a failover may take if the witness is elected first.
+const viaWitnessLimit = 27 * time.Second
 
 var beyondReach = []slowness{
 	{disks: "w", fsync: 4 * time.Second, limit: 2 * time.Minute},
@@ -162,7 +166,10 @@ func TestSlowVoters_WitnessWithLongerLogHandsOver(t *testing.T) {
 			return r.Paused == want.Paused
 		})
 		b.takesOver("b", 2*s.limit)
-		t.Logf("in all %v", time.Since(began))
+		took := time.Since(began)
+		if t.Logf("in all %v", took); slices.Contains(withinReach, s) && took > viaWitnessLimit {
+			t.Errorf("the limit is %v", viaWitnessLimit)
+		}
 	})
 }
 

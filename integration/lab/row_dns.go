@@ -3,6 +3,7 @@ package lab
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -37,6 +38,7 @@ func (t *Trial) useNames() {
 		for _, path := range append(paths, filepath.Join(t.Net.Dir(), node+".yaml")) {
 			text, err := os.ReadFile(path)
 			t.Must(err)
+			text = checksumField.ReplaceAll(text, nil)
 			t.Must(os.WriteFile(path, []byte(strings.NewReplacer(pairs...).Replace(string(text))), 0))
 		}
 	}
@@ -45,6 +47,9 @@ func (t *Trial) useNames() {
 	t.A = t.AnyServes()
 	t.B = cluster.Other(t.A)
 }
+
+// checksumField must be removed from a file that is edited; see package checkedjson.
+var checksumField = regexp.MustCompile(`"crc32": ?"\w*",`)
 
 func (t *Trial) hostsFile(node string) string {
 	return filepath.Join(t.DataDir(node), hostcache.FileName)

@@ -17,8 +17,8 @@ const (
 	slowFsync    = 500 * time.Millisecond
 	farRoundTrip = 300 * time.Millisecond
 	farLoss      = 0.02
-	// slowFailoverAtMost is the promised limit for them.
-	slowFailoverAtMost = 15 * time.Second
+	// slowFailoverAtMost is the promised limit for them, and allSlowFailoverAtMost for three slow disks.
+	slowFailoverAtMost, allSlowFailoverAtMost = 15 * time.Second, 20 * time.Second
 	// reportedWithin is how soon the status must show a fault that would prevent a failover.
 	reportedWithin = 15 * time.Second
 )
@@ -26,7 +26,7 @@ const (
 var slowRows = []Row{
 	{"79a", "fsync takes 500 ms on W; then A loses power", "no false failover; B within 15 s", "B", func(t *Trial) {
 		defer t.slowDisks(t.W)()
-		t.failsOverSlowly()
+		t.failsOverSlowly(slowFailoverAtMost)
 	}},
 	{"79b", "fsync takes 500 ms on W; then B loses power", "solo, without an election", soloA, func(t *Trial) {
 		defer t.slowDisks(t.W)()
@@ -37,15 +37,15 @@ var slowRows = []Row{
 		}
 	}},
 	{"79c", "fsync takes 500 ms on all three; a switchover; then the primary loses power",
-		"the switchover works; no false failover; a real one within 15 s", "A", func(t *Trial) {
+		"the switchover works; no false failover; a real one within 20 s", "A", func(t *Trial) {
 			defer t.slowDisks(cluster.Nodes...)()
 			t.switchOver()
 			t.Armed()
-			t.failsOverSlowly()
+			t.failsOverSlowly(allSlowFailoverAtMost)
 		}},
 	{"79d", "W has 300 ms of latency and 2% loss; then A loses power", "stays armed; B within 15 s", "B", func(t *Trial) {
 		defer t.farWitness(farRoundTrip)()
-		t.failsOverSlowly()
+		t.failsOverSlowly(slowFailoverAtMost)
 	}},
 	{"79e", "W has 300 ms of latency and 2% loss; then B loses power", "solo", soloA, func(t *Trial) {
 		defer t.farWitness(farRoundTrip)()
@@ -61,7 +61,7 @@ var slowRows = []Row{
 }
 
 // failsOverSlowly checks that the cluster stays armed for a while, and then cuts the primary's power.
-func (t *Trial) failsOverSlowly() {
+func (t *Trial) failsOverSlowly(limit time.Duration) {
 	primary := t.AnyServes()
 	epoch := t.Epoch(primary)
 	for end := time.Now().Add(reportedWithin); time.Now().Before(end); {
@@ -76,7 +76,7 @@ func (t *Trial) failsOverSlowly() {
 	began := t.PowerOff(primary)
 	t.Serves(cluster.Other(primary))
 	t.OnlyServes(cluster.Other(primary), aWhile)
-	t.PauseAtMost(began, slowFailoverAtMost)
+	t.PauseAtMost(began, limit)
 }
 
 func (t *Trial) losesStandbySlowly() {

@@ -13,9 +13,8 @@ import (
 )
 
 // hashicorp/raft abandons an election after a fixed time and begins the next term, so if a vote
-// takes longer than that, no election ever completes. A Voter changes three things:
+// takes longer than that, no election ever completes. A Voter changes two things:
 //
-//   - The term and the vote in it are stored in one write instead of three; see VoteIn.
 //   - A candidate stays in its term, and repeats its requests, until it has answers; see
 //     awaitedTerm. Until then, neither it nor a voter that has just voted grants a pre-vote to a
 //     rival.
@@ -24,6 +23,18 @@ import (
 
 // maxDiskWait limits how long one request is repeated for a voter whose disk may be slow.
 const maxDiskWait = time.Minute
+
+// voteWrites is how many transactions Raft needs for a vote: the term, the vote's term, and the
+// candidate.
+const voteWrites = 3
+
+// ownVoteTime is how long a candidate may take to store its own vote, even if its last write was
+// fast: voteWrites at 500 ms per fsync, and a margin. A slower disk can cost one term.
+const ownVoteTime = 4 * time.Second
+
+// reloadTime lets Raft apply a new election timeout before it gets the next event. If both are
+// pending, it picks one at random.
+const reloadTime = time.Millisecond
 
 // candidacy is the state of this server's elections.
 type candidacy struct {
@@ -42,8 +53,6 @@ type candidacy struct {
 	// votedFor is the other server that last got this server's vote, at the time votedAt.
 	votedFor string
 	votedAt  time.Duration
-	// request is the vote request that Raft is processing; nil if there is none.
-	request *raft.RequestVoteRequest
 	// restarts counts the restarts of the election timer.
 	restarts int
 }
@@ -102,34 +111,17 @@ func (v *Voter) yields() bool {
 	return !v.cfg.Campaigns && at != 0 && v.cfg.Clock() < at+v.cfg.Promise+2*v.MaxLatency()
 }
 
-func (c *candidacy) setRequest(req *raft.RequestVoteRequest) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.request = req
-}
-
-// VoteIn is storage.Store.VoteIn. It runs on Raft's main goroutine, so neither the state nor the
-// log can change during the call.
-func (v *Voter) VoteIn(term uint64) []byte {
-	if !v.started.Load() { // Raft will store the vote separately
-		return nil
+// VoteIn is storage.Store.VoteIn: it notes when this server begins to vote for itself. It runs on
+// Raft's main goroutine, so the state can't change during the call.
+func (v *Voter) VoteIn(term uint64) {
+	// For any other reason to change the term, Raft becomes a follower first.
+	if !v.started.Load() || v.raft.State() != raft.Candidate {
+		return
 	}
 	c := &v.candidacy
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v.raft.State() == raft.Candidate { // for any other reason to change the term, Raft becomes a follower first
-		c.term, c.since = term, v.cfg.Clock()
-		return v.header().Addr
-	}
-	// After a restart, Raft grants a stored vote without comparing the logs, so that is done here.
-	req := c.request
-	if req == nil || req.Term != term || len(req.Addr) == 0 {
-		return nil
-	}
-	if newer, err := v.compareLog(req.LastLogTerm, req.LastLogIndex); err != nil || newer < 0 {
-		return nil
-	}
-	return req.Addr
+	c.term, c.since = term, v.cfg.Clock()
 }
 
 // compareLog returns -1, 0 or 1 if a log that ends with the given entry is older than this server's,
@@ -159,6 +151,9 @@ func (v *Voter) awaitedTerm() uint64 {
 // awaited. A voter that was too slow for one attempt answers the next from what it has stored.
 func (v *Voter) askForVote(id raft.ServerID, term uint64, send func() error) error {
 	pause := v.cfg.Promise / 4 // well below the shortest election timeout
+	if v.started.Load() && v.raft.State() == raft.Candidate {
+		v.setTimeout(true) // the disk's speed is known now; see ownVoteTime
+	}
 	result := make(chan error, 1)
 	go func() {
 		for {
@@ -195,7 +190,7 @@ func (v *Voter) askForVote(id raft.ServerID, term uint64, send func() error) err
 func (v *Voter) electionTime() time.Duration {
 	d := v.MaxLatency()
 	if v.cfg.WriteTime != nil {
-		d += min(v.cfg.WriteTime(), maxDiskWait)
+		d += min(voteWrites*v.cfg.WriteTime(), maxDiskWait)
 	}
 	return d
 }
@@ -204,11 +199,13 @@ func (v *Voter) electionTime() time.Duration {
 func (v *Voter) AdaptTimeout() { v.setTimeout(false) }
 
 // setTimeout sets Raft's election timeout from electionTime, and may restart a candidate's timer.
-func (v *Voter) setTimeout(restart bool) {
+func (v *Voter) setTimeout(restart bool) { v.setTimeoutAtLeast(0, restart) }
+
+func (v *Voter) setTimeoutAtLeast(extra time.Duration, restart bool) {
 	if !v.started.Load() {
 		return
 	}
-	extra := 2 * v.electionTime()
+	extra = max(extra, 2*v.electionTime())
 	c := &v.candidacy
 	c.mu.Lock()
 	defer c.mu.Unlock()

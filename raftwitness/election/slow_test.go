@@ -47,21 +47,21 @@ func TestAnswerHeartbeat_OnlyWhileStoringForTheSameLeaderAndStoredTerm(t *testin
 }
 
 // Raft grants a stored vote again after a restart, without checking the candidate's log.
-func TestVoteIn_OnlyForAnUpToDateCandidateOfThatTerm(t *testing.T) {
+func TestVote_InTheStoredTermRequiresAnUpToDateLog(t *testing.T) {
 	v := newVoterTest(t)
-	v.started.Store(true)
+	v.silenceOver()
+	v.raft.set(raft.Follower, 6)
 	for name, c := range map[string]struct {
-		term, lastTerm, lastIndex uint64
-		want                      bool
+		lastTerm, lastIndex uint64
+		want                bool
 	}{
-		"same log": {6, 5, 10, true}, "later term": {6, 6, 1, true},
-		"shorter log": {6, 5, 9, false}, "earlier term": {6, 4, 99, false}, "other election": {7, 5, 10, false},
+		"same log": {5, 10, true}, "later term": {6, 1, true}, "shorter log": {5, 9, false}, "earlier term": {4, 99, false},
 	} {
-		v.candidacy.setRequest(&raft.RequestVoteRequest{
-			RPCHeader: v.header("b"), Term: c.term, LastLogTerm: c.lastTerm, LastLogIndex: c.lastIndex,
+		why := v.refuse(&raft.RequestVoteRequest{
+			RPCHeader: v.header("b"), Term: 6, LastLogTerm: c.lastTerm, LastLogIndex: c.lastIndex,
 		})
-		if got := v.VoteIn(6); (string(got) == v.ids["b"].ServerID) != c.want {
-			t.Errorf("%s: vote for %q", name, got)
+		if (why == "") != c.want {
+			t.Errorf("%s: refused because it %q", name, why)
 		}
 	}
 }

@@ -329,7 +329,10 @@ func (v *Voter) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req 
 	}
 	if err == nil && resp.Granted && v.started.Load() && v.raft.State() == raft.Candidate {
 		v.candidacy.backedBy(id, req.Term)
-		v.setTimeout(true) // Raft is about to store its vote, with the timer running
+		if req.Term > v.raft.CurrentTerm() { // Raft is about to store its vote, with the timer running
+			v.setTimeoutAtLeast(ownVoteTime, true)
+			time.Sleep(reloadTime)
+		}
 	}
 	return err
 }
@@ -408,8 +411,6 @@ func (v *Voter) handle(ctx context.Context, done <-chan struct{}, rpc raft.RPC) 
 			return
 		}
 		req.LeadershipTransfer = true // promises are enforced here; Raft checks the term and the log
-		v.candidacy.setRequest(req)
-		defer v.candidacy.setRequest(nil)
 	case *raft.RequestPreVoteRequest:
 		rpc.Respond(v.preVote(req), nil)
 		return
@@ -458,10 +459,17 @@ func (v *Voter) pass(ctx context.Context, done <-chan struct{}, rpc raft.RPC) {
 // isSilent reports whether a promise made by the previous run could still be in effect.
 func (v *Voter) isSilent() bool { return v.cfg.Clock() < v.silentUntil }
 
-// refuse returns why the vote must not be granted, regardless of the candidate's term and log.
+// refuse returns why the vote must not be granted, whatever Raft would decide.
 func (v *Voter) refuse(req *raft.RequestVoteRequest) string {
 	if v.isSilent() {
 		return "started less than a promise ago"
+	}
+	// Raft grants a stored vote again without comparing the logs. After a crash between the vote's
+	// writes, the stored candidate is that of an earlier term.
+	if req.Term == v.raft.CurrentTerm() {
+		if newer, err := v.compareLog(req.LastLogTerm, req.LastLogIndex); err != nil || newer < 0 {
+			return "has a newer log"
+		}
 	}
 	if req.LeadershipTransfer {
 		//lint:ignore SA1019 see RequestVote

@@ -3,6 +3,8 @@ package incarnation
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"syscall"
 	"time"
 
 	"kineshim/internal/record"
@@ -34,6 +36,18 @@ func (b Breach) Remedy(m record.Member) string {
 	}
 	// shimctl of every version finds the remedy by this phrase; see proto.EnrolAnew.
 	return "it must be enrolled anew: " + command // released
+}
+
+// damageErrnos are how file systems report a lost or corrupt file.
+var damageErrnos = []syscall.Errno{syscall.ENOENT, syscall.EIO, syscall.EBADMSG, syscall.EUCLEAN}
+
+// Damaged adds the remedy to an error about a file that the member can neither do without nor
+// repair. Other system errors, such as wrong permissions or a full disk, are returned unchanged.
+func Damaged(err error, m record.Member) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); err == nil || ok && !slices.Contains(damageErrnos, errno) {
+		return err
+	}
+	return fmt.Errorf("%w; this member's state is damaged, so %s", err, Wiped.Remedy(m))
 }
 
 // Refusal is the error for a voter that is refused permanently.

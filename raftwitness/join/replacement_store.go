@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/pki"
 )
@@ -46,7 +47,7 @@ func loadReplacements(dir string) (*replacementState, error) {
 	path := filepath.Join(dir, replacementsFile)
 	text, err := fsutil.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(text, s)
+		err = checkedjson.Unmarshal(text, s)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read %s: %w. Removing that file only invalidates unused tokens", path, err)
@@ -57,7 +58,7 @@ func loadReplacements(dir string) (*replacementState, error) {
 func (s *replacementState) save(dir string) error {
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err == nil {
-		err = fsutil.WriteDurably(filepath.Join(dir, replacementsFile), append(text, '\n'), 0o600)
+		err = fsutil.WriteDurably(filepath.Join(dir, replacementsFile), append(checkedjson.Seal(text), '\n'), 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("store the join token: %w", err)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/service"
 
@@ -38,10 +39,18 @@ func (b Store) Load() (*Bootstrap, error) {
 		return nil, fmt.Errorf("read the join state: %w", err)
 	}
 	var f Bootstrap
-	if err := json.Unmarshal(text, &f); err != nil {
+	if err := checkedjson.Unmarshal(text, &f); err != nil {
 		return nil, fmt.Errorf("read the join state %s: %w", path, err)
 	}
 	return &f, nil
+}
+
+// RemoveIfDamaged is for a node that is enrolled. It needs the state only to answer repeated joins.
+func (b Store) RemoveIfDamaged() error {
+	if _, err := b.Load(); err == nil || errors.Is(err, ErrNoBootstrap) || errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	return b.Remove()
 }
 
 // Save replaces the state durably. The file belongs to the owner of the data directory, because the
@@ -51,6 +60,7 @@ func (b Store) Save(f *Bootstrap) error {
 	if err != nil {
 		return fmt.Errorf("save the join state: %w", err)
 	}
+	text = checkedjson.Seal(text)
 	uid, gid, err := service.Owner(b.Dir)
 	if err == nil {
 		err = fsutil.WriteDurablyAs(filepath.Join(b.Dir, bootstrapFile), append(text, '\n'), 0o600, uid, gid)

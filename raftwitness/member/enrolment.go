@@ -2,7 +2,6 @@ package member
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -37,11 +36,7 @@ func CertificatesDir(dir string) string { return filepath.Join(dir, "tls") }
 
 // LoadCredentials reads the certificates of the member whose identity is in dir.
 func (id Identity) LoadCredentials(dir string) (*pki.Credentials, error) {
-	c, err := pki.Load(CertificatesDir(dir), id.Subject())
-	if errors.Is(err, pki.ErrNoCertificates) {
-		return nil, fmt.Errorf("%w: %s was enrolled by a version without TLS; create the cluster again", err, id.ServerID)
-	}
-	return c, err
+	return pki.Load(CertificatesDir(dir), id.Subject())
 }
 
 // Save writes the enrollment to dir. The identity comes last, because it makes the machine a

@@ -11,8 +11,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/record"
 )
@@ -92,10 +94,21 @@ func LoadIdentity(dir string) (Identity, error) {
 	if err != nil {
 		return id, fmt.Errorf("read identity: %w", err)
 	}
-	if err := json.Unmarshal(b, &id); err != nil {
-		return id, fmt.Errorf("read identity %s: %w", path, err)
+	if err = checkedjson.Unmarshal(b, &id); err == nil {
+		err = id.Validate()
 	}
-	return id, id.Validate()
+	if err != nil {
+		return id, fmt.Errorf("read identity %s: %w (move the file aside before this machine joins again)", path, err)
+	}
+	return id, nil
+}
+
+// HasRaftLog reports whether dir has, or had, the Raft log of a voter.
+func HasRaftLog(dir string) bool {
+	entries, _ := os.ReadDir(dir) // an unreadable directory shows none
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		return e.Name() == "raft" || e.Name() == "raft.db" || e.IsDir() && strings.HasPrefix(e.Name(), "raft-")
+	})
 }
 
 // Save writes dir/identity.json durably. It replaces only an earlier identity of the same member.
@@ -120,7 +133,7 @@ func (id Identity) Save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
-	if err := fsutil.WriteDurably(filepath.Join(dir, identityFile), append(b, '\n'), 0o600); err != nil {
+	if err := fsutil.WriteDurably(filepath.Join(dir, identityFile), checkedjson.Seal(append(b, '\n')), 0o600); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
 	return nil

@@ -11,7 +11,6 @@ import (
 
 	"kineshim/internal/fsutil"
 
-	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,7 +20,7 @@ const (
 	// retestFailed and retestSlow replace it after a write has failed or was too slow. A test on a
 	// slow disk delays a vote, so it is rarer.
 	retestFailed, retestSlow = 5 * time.Second, 30 * time.Second
-	// slowWrite is the longest acceptable transaction. A failover takes about ten in a row.
+	// slowWrite is the longest acceptable transaction. A failover takes about fourteen in a row.
 	slowWrite = 2500 * time.Millisecond
 	// hungAfter is how long a disk may make no progress. SD cards pause for a few seconds.
 	hungAfter = 6 * time.Second
@@ -106,21 +105,23 @@ func (s *Store) WriteTime() time.Duration {
 func (s *Store) Check() {
 	s.writes.begin()
 	if s.writes.endInspection(s.inspect()) {
-		_ = s.write(func(tx *bolt.Tx) error { // the meter keeps the error
-			return tx.Bucket(stateBucket).Put(testKey, encodeUint64(uint64(time.Now().Unix())))
-		})
+		_ = s.write(func() error { return s.db.SetUint64(testKey, uint64(time.Now().Unix())) }) // the meter keeps the error
 	}
 }
 
 var (
 	errGone = errors.New("its Raft log was removed or replaced while in use: " +
 		"mount its data directory again, or replace the member")
-	errFull = errors.New("its disk is full: free some space")
+	errDamaged = errors.New("its Raft log is damaged: replace the member")
+	errFull    = errors.New("its disk is full: free some space")
 )
 
 // inspect looks for faults that can be found without writing.
 func (s *Store) inspect() error {
-	path := s.db.Path()
+	if err := s.verifier.verify(0); err != nil {
+		return errDamaged
+	}
+	path := s.verifier.path
 	// statfs isn't enough: since Linux 6.15, ext4 rejects writes after an error without marking the
 	// mount read-only. It does refuse to open a file for writing.
 	f, err := fsutil.OpenFile(path, os.O_WRONLY, 0)

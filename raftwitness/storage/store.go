@@ -7,81 +7,109 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"kineshim/internal/fsutil"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	bolt "go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
 )
 
-// ErrNotFound is returned for a key that was never set. hashicorp/raft recognizes it by its text.
-var ErrNotFound = errors.New("not found")
-
-// The buckets are those of hashicorp/raft-boltdb, and the keys those of hashicorp/raft.
 var (
-	logBucket, stateBucket = []byte("logs"), []byte("conf")
-
-	// TermKey is where Raft keeps its current term.
-	TermKey          = []byte("CurrentTerm")
-	voteTermKey      = []byte("LastVoteTerm")
-	voteCandidateKey = []byte("LastVoteCand")
+	// ErrNotFound is returned for a key that was never set.
+	ErrNotFound = raftboltdb.ErrKeyNotFound
+	// ErrLocked is returned by Open if the file is in use.
+	ErrLocked = errors.New("another process holds it")
+	// TermKey is where hashicorp/raft keeps its current term.
+	TermKey = []byte("CurrentTerm")
 )
 
-// lockTimeout is how long Open waits for another process to release the file.
-const lockTimeout = time.Second
+// Open waits lockTimeout for another process to release the file.
+const lockTimeout, lockPoll = time.Second, 50 * time.Millisecond
 
-// Store holds a voter's Raft log, term and vote in a bbolt file, in the format of
-// hashicorp/raft-boltdb, which released versions use. Unlike that library, it stores a term and the
-// vote in it in one transaction instead of three, and it measures its disk; see health.go.
+// Store is hashicorp/raft-boltdb, which holds a voter's Raft log, term and vote. The wrapper
+// measures the disk (health.go) and detects damage (verifier.go).
 //
 // A write is durable when it returns, and a crash leaves all of it or none. A Store is safe for
 // concurrent use, but only one goroutine may set a given key.
 type Store struct {
-	// VoteIn, if not nil, is called when Raft enters a new term. It returns the candidate for which
-	// Raft is about to vote in that term, or nil. After a crash, that counts as a vote cast.
-	VoteIn func(term uint64) []byte
+	// VoteIn, if not nil, is called before Raft stores a term, in which it may then vote.
+	VoteIn func(term uint64)
 	// AfterWrite, if not nil, is called after each transaction. Set both before Raft starts.
 	AfterWrite func()
 	// BeforeWrite, if not nil, delays or fails each transaction, in tests.
 	BeforeWrite func() error
 
-	db *bolt.DB
+	db       *raftboltdb.BoltStore
+	verifier verifier
 	// file is the open file, to detect that its path now refers to another file.
-	file   fs.FileInfo
-	writes writeMeter
-	// voteAhead: the stored vote is from VoteIn, and Raft hasn't cast it yet. It is hidden until
-	// then, or Raft would treat the request as a duplicate, and skip restarting its heartbeat timer.
-	voteAhead atomic.Bool
+	file    fs.FileInfo
+	writing sync.Mutex // held during a transaction
+	writes  writeMeter
 }
 
-// Open opens the file, or creates it.
+// Open verifies and opens the file, or creates it.
 func Open(path string) (*Store, error) {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: lockTimeout, OpenFile: fsutil.OpenFile})
+	f, err := fsutil.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{db: db}
-	if s.file, err = os.Stat(path); err == nil {
-		err = s.write(func(tx *bolt.Tx) error {
-			_, logErr := tx.CreateBucketIfNotExists(logBucket)
-			_, stateErr := tx.CreateBucketIfNotExists(stateBucket)
-			return errors.Join(logErr, stateErr)
-		})
-	}
-	if err != nil {
-		return nil, errors.Join(err, db.Close())
+	s := &Store{verifier: verifier{path: path, file: f, damaged: make(chan struct{})}}
+	if err := s.open(f); err != nil {
+		if s.db != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // after a panic, bbolt's mapping would keep the lock
+		return nil, errors.Join(err, f.Close())
 	}
 	return s, nil
 }
 
+func (s *Store) open(f *os.File) (err error) {
+	if s.file, err = f.Stat(); err != nil {
+		return err
+	}
+	if err := lock(f); err != nil { // before bbolt does, since the file must not change while it is verified
+		return err
+	}
+	if err := s.verifier.load(); err != nil {
+		return err
+	}
+	return s.write(func() (err error) {
+		// bbolt gets a duplicate, because it closes its file if it fails.
+		s.db, err = raftboltdb.New(raftboltdb.Options{Path: s.verifier.path, BoltOptions: &bolt.Options{
+			OpenFile: func(path string, _ int, _ os.FileMode) (*os.File, error) {
+				fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+				return os.NewFile(uintptr(fd), path), err
+			},
+		}})
+		return err
+	})
+}
+
+func lock(f *os.File) error {
+	for began := time.Now(); time.Since(began) < lockTimeout; time.Sleep(lockPoll) {
+		if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
+			return err
+		}
+	}
+	return ErrLocked
+}
+
 // Close closes the file.
-func (s *Store) Close() error { return s.db.Close() }
+func (s *Store) Close() error { return errors.Join(s.db.Close(), s.verifier.file.Close()) }
+
+// Damaged is closed when the file is found to be damaged. From then on, every operation fails.
+func (s *Store) Damaged() <-chan struct{} { return s.verifier.damaged }
+
+// Damage describes the damage; nil if none is known.
+func (s *Store) Damage() error { return s.verifier.confirm(func() error { return nil }) }
 
 // write runs one transaction, which costs two fsyncs, or three if the file grows.
-func (s *Store) write(change func(*bolt.Tx) error) (err error) {
+func (s *Store) write(transaction func() error) (err error) {
 	began := s.writes.begin()
 	defer func() {
 		if s.writes.end(began, err); s.AfterWrite != nil {
@@ -93,103 +121,66 @@ func (s *Store) write(change func(*bolt.Tx) error) (err error) {
 			return err
 		}
 	}
-	return s.db.Update(change)
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	return s.verifier.transact(transaction)
 }
 
-func encodeUint64(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+func read[T any](s *Store, get func() (T, error)) (value T, err error) {
+	if err = s.verifier.verify(verifiedFor); err == nil {
+		err = s.verifier.run(func() (err error) {
+			value, err = get()
+			return err
+		})
+	}
+	return value, err
+}
 
 // Get returns the value of the key, or ErrNotFound.
-func (s *Store) Get(key []byte) (value []byte, err error) {
-	err = s.db.View(func(tx *bolt.Tx) error {
-		if value = bytes.Clone(tx.Bucket(stateBucket).Get(key)); value == nil {
-			return ErrNotFound
-		}
-		return nil
-	})
-	return value, err
+func (s *Store) Get(key []byte) ([]byte, error) {
+	return read(s, func() ([]byte, error) { return s.db.Get(key) })
 }
 
 // GetUint64 returns the number under the key, or ErrNotFound.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
-	if s.voteAhead.Load() && bytes.Equal(key, voteTermKey) {
-		return 0, ErrNotFound
-	}
-	value, err := s.Get(key)
-	if err != nil {
-		return 0, err
-	}
-	if len(value) != 8 {
-		return 0, fmt.Errorf("%s has %d bytes instead of 8", key, len(value))
-	}
-	return binary.BigEndian.Uint64(value), nil
+	return read(s, func() (uint64, error) { return s.db.GetUint64(key) })
+}
+
+// has reports whether the value is on the disk. After a failed fsync, a read can't show that.
+func (s *Store) has(key, value []byte) bool {
+	old, err := s.Get(key)
+	return err == nil && bytes.Equal(old, value) && !s.writes.failed()
 }
 
 // Set stores the value, unless the key already has it.
 func (s *Store) Set(key, value []byte) error {
-	// After a failed fsync, a read may return what isn't on the disk.
-	if old, err := s.Get(key); err == nil && bytes.Equal(old, value) && !s.writes.failed() {
+	if s.has(key, value) {
 		return nil
 	}
-	return s.write(func(tx *bolt.Tx) error { return tx.Bucket(stateBucket).Put(key, value) })
+	return s.write(func() error { return s.db.Set(key, value) })
 }
 
-// SetUint64 stores the number. A new term is stored together with the vote that VoteIn returns, so
-// the two calls with which Raft then stores that vote write nothing.
+// SetUint64 stores the number, unless the key already has it.
 func (s *Store) SetUint64(key []byte, value uint64) error {
-	if bytes.Equal(key, voteTermKey) {
-		s.voteAhead.Store(false)
+	if s.has(key, binary.BigEndian.AppendUint64(nil, value)) {
+		return nil
 	}
-	var candidate []byte
 	if s.VoteIn != nil && bytes.Equal(key, TermKey) {
-		if current, err := s.GetUint64(TermKey); err == nil && value > current { // so there is no vote in it yet
-			candidate = s.VoteIn(value)
-		}
+		s.VoteIn(value)
 	}
-	number := encodeUint64(value)
-	if candidate == nil {
-		return s.Set(key, number)
-	}
-	err := s.write(func(tx *bolt.Tx) error {
-		b := tx.Bucket(stateBucket)
-		return errors.Join(b.Put(TermKey, number), b.Put(voteTermKey, number), b.Put(voteCandidateKey, candidate))
-	})
-	s.voteAhead.Store(err == nil)
-	return err
+	return s.write(func() error { return s.db.SetUint64(key, value) })
 }
 
 // FirstIndex returns the index of the first entry; 0 if the log is empty.
-func (s *Store) FirstIndex() (uint64, error) { return s.indexAt((*bolt.Cursor).First) }
+func (s *Store) FirstIndex() (uint64, error) { return read(s, s.db.FirstIndex) }
 
 // LastIndex returns the index of the last entry; 0 if the log is empty.
-func (s *Store) LastIndex() (uint64, error) { return s.indexAt((*bolt.Cursor).Last) }
-
-func (s *Store) indexAt(seek func(*bolt.Cursor) (key, value []byte)) (index uint64, err error) {
-	err = s.db.View(func(tx *bolt.Tx) error {
-		if key, _ := seek(tx.Bucket(logBucket).Cursor()); key != nil {
-			index = binary.BigEndian.Uint64(key)
-		}
-		return nil
-	})
-	return index, err
-}
-
-// entryFormat encodes times as raft-boltdb does by default.
-func entryFormat() *codec.MsgpackHandle {
-	var h codec.MsgpackHandle
-	h.TimeNotBuiltin = true
-	return &h
-}
+func (s *Store) LastIndex() (uint64, error) { return read(s, s.db.LastIndex) }
 
 // GetLog reads an entry, or returns raft.ErrLogNotFound.
 func (s *Store) GetLog(index uint64, entry *raft.Log) error {
-	return s.db.View(func(tx *bolt.Tx) error {
-		value := tx.Bucket(logBucket).Get(encodeUint64(index))
-		if value == nil {
-			return raft.ErrLogNotFound
-		}
-		// The value is valid only during the transaction, and the entry may point into it.
-		return codec.NewDecoderBytes(bytes.Clone(value), &codec.MsgpackHandle{}).Decode(entry)
-	})
+	_, err := read(s, func() (any, error) { return nil, s.db.GetLog(index, entry) })
+	return err
 }
 
 // StoreLog stores one entry.
@@ -197,33 +188,22 @@ func (s *Store) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log
 
 // StoreLogs stores the entries.
 func (s *Store) StoreLogs(entries []*raft.Log) error {
-	return s.write(func(tx *bolt.Tx) error {
-		for _, entry := range entries {
-			var value []byte
-			if err := codec.NewEncoderBytes(&value, entryFormat()).Encode(entry); err != nil {
-				return err
-			}
-			if err := tx.Bucket(logBucket).Put(encodeUint64(entry.Index), value); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return s.write(func() error { return s.db.StoreLogs(entries) })
 }
 
 // DeleteRange removes the entries from one index to another, inclusive.
 func (s *Store) DeleteRange(from, to uint64) error {
-	return s.write(func(tx *bolt.Tx) error {
-		c := tx.Bucket(logBucket).Cursor()
-		for {
-			key, _ := c.Seek(encodeUint64(from))
-			if key == nil || binary.BigEndian.Uint64(key) > to {
-				return nil
-			}
-			from = binary.BigEndian.Uint64(key)
-			if err := c.Delete(); err != nil {
-				return err
-			}
+	return s.write(func() error { return s.db.DeleteRange(from, to) })
+}
+
+// CheckComplete returns an error unless the log continues a snapshot without a gap, and the two
+// reach the entry applied. hashicorp/raft panics on a gap.
+func (s *Store) CheckComplete(snapshot, applied uint64) error {
+	last, err := s.LastIndex()
+	for i := snapshot + 1; err == nil && i <= max(last, applied); i++ {
+		if err = s.GetLog(i, new(raft.Log)); err != nil {
+			return fmt.Errorf("read entry %d of %s: %w", i, s.verifier.path, err)
 		}
-	})
+	}
+	return err
 }

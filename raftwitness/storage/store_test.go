@@ -22,13 +22,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
+var voteTermKey, voteCandidateKey = []byte("LastVoteTerm"), []byte("LastVoteCand")
+
 type anyStore interface {
 	raft.LogStore
 	raft.StableStore
 	Close() error
 }
 
-// Released versions use raft-boltdb, so each must read what the other has written.
+// Released versions use raft-boltdb or its format, so each must read what the other has written.
 func TestStore_SharesItsFormatWithRaftBoltDB(t *testing.T) {
 	ours := func(path string) (anyStore, error) { return Open(path) }
 	theirs := func(path string) (anyStore, error) { return raftboltdb.NewBoltStore(path) }
@@ -84,21 +86,16 @@ func openCounted(t *testing.T, disk func() error) (*Store, *int) {
 	return s, writes
 }
 
-func TestStore_StoresTermAndVoteInOneTransaction(t *testing.T) {
+func TestStore_WritesEachChangeBeforeItReturns(t *testing.T) {
 	s, writes := openCounted(t, func() error { return nil })
-	must(t, s.SetUint64(TermKey, 1))
-	candidate := "a-1"
-	s.VoteIn = func(uint64) []byte { return []byte(candidate) }
-	*writes = 0
-	must(t, s.SetUint64(TermKey, 2))
-	if term, _ := s.GetUint64(voteTermKey); term == 2 {
-		t.Error("Raft sees a vote that it has not cast")
-	}
-	must(t, errors.Join(s.SetUint64(voteTermKey, 2), s.Set(voteCandidateKey, []byte("a-1"))))
-	candidate = "b-1"
-	must(t, s.SetUint64(TermKey, 2)) // Raft repeats the term when a candidate becomes a follower
-	if vote, _ := s.Get(voteCandidateKey); *writes != 1 || string(vote) != "a-1" {
-		t.Errorf("%d transactions, vote for %q", *writes, vote)
+	for i, set := range []func() error{
+		func() error { return s.SetUint64(TermKey, 2) },
+		func() error { return s.SetUint64(voteTermKey, 2) },
+		func() error { return s.Set(voteCandidateKey, []byte("a-1")) },
+	} {
+		if must(t, errors.Join(set(), set())); *writes != i+1 { // an unchanged value needs no write
+			t.Errorf("%d transactions after %d changes", *writes, i+1)
+		}
 	}
 }
 
@@ -152,7 +149,7 @@ func TestCheck_DistinguishesPauseFromSlowAndHungDisk(t *testing.T) {
 
 func TestCheck_FindsReplacedFileWithoutWriting(t *testing.T) {
 	s, writes := openCounted(t, func() error { return nil })
-	must(t, errors.Join(os.Remove(s.db.Path()), os.WriteFile(s.db.Path(), nil, 0o600)))
+	must(t, errors.Join(os.Remove(s.verifier.path), os.WriteFile(s.verifier.path, nil, 0o600)))
 	if s.Check(); !strings.Contains(s.Problem(), "replaced") || *writes != 0 {
 		t.Errorf("%d writes, problem %q", *writes, s.Problem())
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -47,20 +48,17 @@ func Open(f Files) (*Registry, error) {
 	r := &Registry{
 		path: filepath.Join(f.Dir, file), log: f.Logger, dirty: make(chan struct{}, 1), held: map[string]uint64{},
 	}
-	created, err := f.created()
-	if err != nil {
-		return nil, err
-	}
 	if err := r.load(); err != nil {
+		return nil, incarnation.Damaged(err, id.Self().Member)
+	}
+	created, err := f.created()
+	if err != nil && r.now.Server != id.ServerID { // otherwise createdFile is damaged, and is written again
 		return nil, err
 	}
 	has, err := raft.HasExistingState(f.Log, f.Log, f.Snapshots)
-	if err != nil {
-		return nil, fmt.Errorf("read the Raft log: %w", err)
-	}
-	logID, err := readLogID(f.Log)
-	if err != nil {
-		return nil, fmt.Errorf("read the Raft log: %w", err)
+	logID, idErr := readLogID(f.Log)
+	if err = cmp.Or(err, idErr); err != nil {
+		return nil, incarnation.Damaged(fmt.Errorf("read the Raft log: %w", err), id.Self().Member)
 	}
 	lost := func(what string) error {
 		return fmt.Errorf("%s in %s is lost, and with it the votes of %s; %s",
@@ -70,7 +68,7 @@ func Open(f Files) (*Registry, error) {
 	case r.now.Server != "" && r.now.Server != id.ServerID:
 		return nil, f.foreign(r.now.Server)
 	case (created || r.now.Run > 0) && !has && logID == "":
-		return nil, lost("the Raft log")
+		return nil, lost("the Raft log (raft.db)")
 	case r.now.Run > 0 && logID != r.now.Log:
 		return nil, lost("the Raft log that belongs to " + file)
 	case logID != "" && r.now.Log == "":

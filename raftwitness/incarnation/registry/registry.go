@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 	"kineshim/raftwitness/incarnation"
 )
@@ -67,7 +68,7 @@ type Registry struct {
 func (r *Registry) load() error {
 	b, err := fsutil.ReadFile(r.path)
 	if err == nil {
-		err = json.Unmarshal(b, &r.now)
+		err = checkedjson.Unmarshal(b, &r.now)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("read %s: %w", r.path, err)
@@ -92,7 +93,7 @@ func (r *Registry) begin() error {
 func (r *Registry) put(l contents) error {
 	b, err := json.Marshal(l)
 	if err == nil {
-		err = fsutil.WriteDurably(r.path, append(b, '\n'), 0o600)
+		err = fsutil.WriteDurably(r.path, append(checkedjson.Seal(b), '\n'), 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", r.path, err)
