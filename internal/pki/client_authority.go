@@ -144,7 +144,7 @@ func EndpointAuthority(dir string, present *Authority) (*Authority, error) {
 		a, err = DecodeAuthority(b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the CA of the etcd endpoint: %w", err)
+		return nil, fmt.Errorf("read the CA of the etcd endpoint in %s: %w", filepath.Join(dir, endpointFile), err)
 	}
 	return a, nil
 }

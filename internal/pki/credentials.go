@@ -51,7 +51,7 @@ func Load(dir string, id ID) (*Credentials, error) {
 	}
 	c, err := newCredentials(dir, id, trusted, own)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s, checked against %s: %w", path, authorityFile, err)
 	}
 	return c, nil
 }

@@ -171,7 +171,7 @@ func LoadNext(dir string) (*Authority, error) {
 		a, err = DecodeAuthority(b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the cluster's next certificate authority: %w", err)
+		return nil, fmt.Errorf("read the cluster's next certificate authority in %s: %w", filepath.Join(dir, nextFile), err)
 	}
 	return a, nil
 }
@@ -203,6 +203,9 @@ func (a *Authority) Encode() ([]byte, error) { return encodePair(a.key, a.cert) 
 // DecodeAuthority parses the output of Encode.
 func DecodeAuthority(b []byte) (*Authority, error) {
 	p, err := decodePair(b)
+	if err == nil {
+		err = checkIntact(p.cert)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -52,6 +52,9 @@ func loadTrust(dir string) (*trust, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkIntact(ca); err != nil {
+		return nil, fmt.Errorf("read certificate %s: %w", filepath.Join(dir, authorityFile), err)
+	}
 	path := filepath.Join(dir, trustedFile)
 	b, err := fsutil.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -61,10 +64,20 @@ func loadTrust(dir string) (*trust, error) {
 	if err == nil {
 		more, err = decodeCertificates(b)
 	}
-	if err != nil {
+	if err = cmp.Or(err, checkIntact(more...)); err != nil {
 		return nil, fmt.Errorf("read certificates %s: %w", path, err)
 	}
 	return newTrust(append(more, ca)...), nil
+}
+
+// checkIntact uses each CA's own signature as a checksum. TLS doesn't verify it.
+func checkIntact(authorities ...*x509.Certificate) error {
+	for _, ca := range authorities {
+		if err := ca.CheckSignatureFrom(ca); err != nil {
+			return fmt.Errorf("the CA's own signature is invalid: %w", err)
+		}
+	}
+	return nil
 }
 
 // save writes the files of a member whose certificate is own. If it is interrupted, the two files

@@ -75,6 +75,9 @@ func (a *authorities) load(dir string) error {
 	if err != nil {
 		return err
 	}
+	if _, err := pki.EndpointAuthority(dir, active); err != nil {
+		return err
+	}
 	next, err := pki.LoadNext(dir)
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/hex"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
+	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 )
 
@@ -57,20 +59,20 @@ func Load(cfg config.Node, id member.Identity, log *slog.Logger) (*Store, error)
 	if s.host, _, err = net.SplitHostPort(cfg.Self().Postgres); err != nil {
 		return nil, err
 	}
-	credentials, err := id.LoadCredentials(cfg.DataDir)
-	other := errors.Is(err, pki.ErrWrongMember) // after serve --alone, the node has a new server ID
-	if err != nil && !other {
-		return nil, err
+	self := id.Self().Member
+	credentials, unusable := id.LoadCredentials(cfg.DataDir)
+	if errors.Is(unusable, fs.ErrPermission) {
+		return nil, unusable
 	}
 	if err := s.authorities.load(member.CertificatesDir(cfg.DataDir)); err != nil {
-		return nil, err
+		return nil, incarnation.Damaged(err, self)
 	}
-	if s.Credentials = credentials; other {
-		log.Info("issuing a new certificate for this node", "server", id.ServerID)
-		s.Credentials, err = s.reissue(cfg.DataDir, id)
-	}
-	if err != nil {
-		return nil, err
+	// The file is damaged, or the node has a new server ID after serve --alone.
+	if s.Credentials = credentials; unusable != nil {
+		log.Info("issuing a new certificate for this node", "server", id.ServerID, "reason", unusable)
+		if s.Credentials, err = s.reissue(cfg.DataDir, id); err != nil {
+			return nil, err
+		}
 	}
 	if next := s.authorities.next.Load(); next != nil {
 		if err := s.Credentials.Trust(next.DER()); err != nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"kineshim/failover/postgres"
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 )
 
@@ -21,10 +22,13 @@ func Generate() ([]byte, error) { return json.MarshalIndent(postgres.NewSecrets(
 // SaveEncoded writes File, readable only by kineshim's user. PostgreSQL's user may need to
 // enter the data directory itself.
 func SaveEncoded(dir string, secrets []byte) error {
+	if err := checkedjson.Verify(secrets); err != nil {
+		return fmt.Errorf("the %s of the server that enrolled this one is damaged: %w", File, err)
+	}
 	if err := fsutil.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return fsutil.WriteDurably(filepath.Join(dir, File), append(secrets, '\n'), 0o600)
+	return fsutil.WriteDurably(filepath.Join(dir, File), append(checkedjson.Seal(secrets), '\n'), 0o600)
 }
 
 // Save stores changed passwords.
@@ -44,7 +48,7 @@ func Load(dir string) (postgres.Secrets, error) {
 	if err != nil {
 		return s, fmt.Errorf("read the cluster's secrets: %w", err)
 	}
-	if err := json.Unmarshal(b, &s); err != nil {
+	if err := checkedjson.Unmarshal(b, &s); err != nil {
 		return s, fmt.Errorf("read the cluster's secrets %s: %w", path, err)
 	}
 	return s, nil

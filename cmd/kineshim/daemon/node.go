@@ -19,6 +19,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/hostcache"
 	"kineshim/internal/lifecycle"
+	"kineshim/internal/record"
 	"kineshim/internal/reload"
 	"kineshim/internal/service"
 	"kineshim/internal/settings"
@@ -38,6 +39,7 @@ import (
 	"kineshim/node/vips"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/deathwatch"
+	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -85,9 +87,12 @@ func serveOnce(ctx context.Context, file *File, systemd *service.Notifier, log *
 	if released, _ := (&fsutil.InodeReserve{Dir: cfg.DataDir, Files: fsutil.DataReserve}).Adjust(); released {
 		log.Warn("no free inodes: released the reserved ones", "dir", cfg.DataDir)
 	}
+	self := record.Member{Name: cfg.Name, Role: record.Data}
 	id, err := member.LoadIdentity(cfg.DataDir)
 	if errors.Is(err, member.ErrNotEnrolled) {
 		switch waitErr := enrol.WaitForMembers(ctx, path, cfg, systemd, log); {
+		case errors.Is(waitErr, join.ErrNoBootstrap) && member.HasRaftLog(cfg.DataDir):
+			return incarnation.Damaged(err, self)
 		case errors.Is(waitErr, join.ErrNoBootstrap):
 			return fmt.Errorf("%w: create a cluster with kineshim init, or join one with kineshim join", err)
 		case ctx.Err() != nil:
@@ -98,6 +103,9 @@ func serveOnce(ctx context.Context, file *File, systemd *service.Notifier, log *
 		id, err = member.LoadIdentity(cfg.DataDir)
 	}
 	if err != nil {
+		return incarnation.Damaged(err, self)
+	}
+	if err := (join.Store{Dir: cfg.DataDir}).RemoveIfDamaged(); err != nil {
 		return err
 	}
 	n, err := newNode(ctx, file, id, systemd, log)
@@ -134,7 +142,7 @@ func newNode(ctx context.Context, file *File, id member.Identity,
 	n.limits = ports.NewLimits(cfg, log)
 	secrets, err := passwords.Load(cfg.DataDir)
 	if err != nil {
-		return nil, err
+		return nil, incarnation.Damaged(err, id.Self().Member)
 	}
 	if n.certs, err = certs.Load(cfg, id, log); err != nil {
 		return nil, err

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"kineshim/internal/config"
+	"kineshim/internal/record"
+	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )
@@ -37,7 +39,7 @@ func CompleteMembers(cfg *config.Node) (enrolled bool, err error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, err
+		return false, incarnation.Damaged(err, record.Member{Name: cfg.Name, Role: record.Data})
 	}
 	return true, join.CompleteMembers(cfg, id)
 }

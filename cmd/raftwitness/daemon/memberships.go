@@ -10,6 +10,7 @@ import (
 	"kineshim/internal/hostcache"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
+	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 )
@@ -36,7 +37,7 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 		m := membership{cluster: e.Name(), dir: filepath.Join(dataDir, e.Name())}
 		m.id, m.err = member.LoadIdentity(m.dir)
 		switch {
-		case errors.Is(m.err, member.ErrNotEnrolled):
+		case errors.Is(m.err, member.ErrNotEnrolled) && !member.HasRaftLog(m.dir):
 			continue
 		case !member.IsClusterID(e.Name()): // lost+found, or a copy, which would become a second voter
 			if m.err == nil {
@@ -44,9 +45,11 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 					"dir", m.dir, "cluster", m.id.ClusterID)
 			}
 			continue
-		case m.err == nil && m.id.ClusterID != e.Name():
+		case m.err != nil:
+			m.err = damaged(m.err)
+		case m.id.ClusterID != e.Name():
 			m.err = fmt.Errorf("%s holds the identity for another cluster, %s", m.dir, m.id.ClusterID)
-		case m.err == nil && m.id.Role != record.Witness:
+		case m.id.Role != record.Witness:
 			m.err = fmt.Errorf("%s holds the identity of the data node %s: "+
 				"run shimctl node replace %s there, and remove this directory", m.dir, m.id.ServerID, m.id.Name)
 		}
@@ -59,6 +62,9 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 	return all, nil
 }
 
+// damaged adds the remedy to an error about a membership's identity or certificates.
+func damaged(err error) error { return incarnation.Damaged(err, record.Member{Role: record.Witness}) }
+
 // open starts the voter of the membership.
 func (m membership) open(
 	l *transport.Listener, hosts *hostcache.Cache, alarms func() []byte, settings func(string, []byte) []byte,
@@ -69,7 +75,7 @@ func (m membership) open(
 	}
 	credentials, err := m.id.LoadCredentials(m.dir)
 	if err != nil {
-		return nil, err
+		return nil, damaged(err)
 	}
 	return raftwitness.Open(raftwitness.Config{
 		Dir: m.id.LogDir(m.dir, m.dir), Identity: m.id, Credentials: credentials, Listener: l, Alarms: alarms, Log: log,
