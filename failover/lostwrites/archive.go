@@ -1,9 +1,10 @@
 // Package lostwrites stores the committed changes that a node had and the primary lacked when the
 // node rejoined, and serves them to shimctl. They stay until an operator discards them.
 //
-// Each set is a directory named after its ID, with two files:
+// Each set is a directory named after its ID, with these files:
 //
 //	changes.jsonl  one LostChange per line, as protobuf JSON, in revision order
+//	changes.sha256 its checksum, except in sets of older versions
 //	about.json     the LostWrites message, as protobuf JSON
 //
 // about.json is written last, so a set that a crash interrupted doesn't count, and is saved again.
@@ -11,6 +12,8 @@ package lostwrites
 
 import (
 	"bufio"
+	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,13 +25,14 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 	pb "kineshim/proto"
 
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-const changesFile, aboutFile = "changes.jsonl", "about.json"
+const changesFile, sumFile, aboutFile = "changes.jsonl", "changes.sha256", "about.json"
 
 // Archive holds the saved sets. Its methods are safe for concurrent use, but only one goroutine may
 // call Save.
@@ -54,7 +58,7 @@ func Open(dir, postgresDir string) (*Archive, error) {
 		if errors.Is(err, fs.ErrNotExist) || !e.IsDir() {
 			continue
 		}
-		if err == nil {
+		if err = cmp.Or(err, checkedjson.Verify(b)); err == nil {
 			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, set)
 		}
 		if err != nil {
@@ -142,7 +146,8 @@ func writeChanges(dir string, set *pb.LostWrites, list Lister) error {
 		return err
 	}
 	defer f.Close()
-	w := bufio.NewWriter(f) // keeps the first write error for Flush
+	sum := sha256.New()
+	w := bufio.NewWriter(io.MultiWriter(f, sum)) // keeps the first write error for Flush
 	set.Incomplete, err = list(func(c *pb.LostChange) error {
 		line, err := protojson.Marshal(c)
 		if err == nil {
@@ -151,7 +156,10 @@ func writeChanges(dir string, set *pb.LostWrites, list Lister) error {
 		}
 		return err
 	})
-	return errors.Join(err, w.Flush(), f.Sync())
+	if err = errors.Join(err, w.Flush(), f.Sync()); err != nil {
+		return err
+	}
+	return fsutil.WriteDurably(filepath.Join(dir, sumFile), fmt.Appendf(nil, "%x\n", sum.Sum(nil)), 0o600)
 }
 
 func (a *Archive) commit(dir string, set *pb.LostWrites) error {
@@ -159,7 +167,8 @@ func (a *Archive) commit(dir string, set *pb.LostWrites) error {
 	if err != nil {
 		return err
 	}
-	if err := fsutil.WriteDurably(filepath.Join(dir, aboutFile), append(about, '\n'), 0o600); err != nil {
+	about = append(checkedjson.Seal(about), '\n')
+	if err := fsutil.WriteDurably(filepath.Join(dir, aboutFile), about, 0o600); err != nil {
 		return err
 	}
 	if err := errors.Join(fsutil.SyncDir(a.dir), fsutil.SyncDir(filepath.Dir(a.dir))); err != nil {
@@ -171,18 +180,24 @@ func (a *Archive) commit(dir string, set *pb.LostWrites) error {
 	return nil
 }
 
-// readChanges calls each for the changes of a set.
+// readChanges calls each for the changes of a set. It reports a wrong checksum last, because this
+// may be the only copy.
 func (a *Archive) readChanges(id string, each func(*pb.LostChange) error) error {
 	f, err := fsutil.OpenFile(filepath.Join(a.dir, id, changesFile), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	for lines := json.NewDecoder(f); ; {
+	sum := sha256.New()
+	for lines := json.NewDecoder(io.TeeReader(f, sum)); ; {
 		var line json.RawMessage
 		var c pb.LostChange
 		err := lines.Decode(&line)
 		if errors.Is(err, io.EOF) {
+			want, err := fsutil.ReadFile(filepath.Join(a.dir, id, sumFile))
+			if err == nil && string(want) != fmt.Sprintf("%x\n", sum.Sum(nil)) {
+				return fmt.Errorf("%s doesn't match %s: changes may be wrong or missing", f.Name(), sumFile)
+			}
 			return nil
 		}
 		if err == nil {

@@ -53,6 +53,19 @@ func TestArchive_SurvivesARestartAndSavesASetOnce(t *testing.T) {
 	}
 }
 
+func TestArchive_ReportsDamagedChanges(t *testing.T) {
+	dir := t.TempDir()
+	a := open(t, dir)
+	must(t, a.Save("2-A", listing("", nil, &pb.LostChange{Revision: 7})))
+	path := filepath.Join(dir, "lost-writes", "2-A", changesFile)
+	for _, damaged := range []string{"", `{"revision":"6"}`} {
+		must(t, os.WriteFile(path, []byte(damaged), 0o600))
+		if err := a.readChanges("2-A", func(*pb.LostChange) error { return nil }); err == nil {
+			t.Errorf("accepted %q", damaged)
+		}
+	}
+}
+
 func TestArchive_KeepsNothingOfAnEmptyOrFailedSave(t *testing.T) {
 	dir := t.TempDir()
 	a, failure := open(t, dir), errors.New("interrupted")

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 )
 
@@ -22,7 +23,7 @@ func (c *Cache) load() {
 	var f File
 	text, err := fsutil.ReadFile(c.path)
 	if err == nil {
-		err = json.Unmarshal(text, &f)
+		err = checkedjson.Unmarshal(text, &f)
 	}
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -54,7 +55,7 @@ func (c *Cache) store() error {
 
 	text, err := json.Marshal(f)
 	if err == nil {
-		err = fsutil.WriteDurably(c.path, text, 0o600)
+		err = fsutil.WriteDurably(c.path, checkedjson.Seal(text), 0o600)
 	}
 	if err != nil {
 		c.mu.Lock()

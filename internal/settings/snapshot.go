@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/config"
 	"kineshim/internal/configcheck"
 	"kineshim/internal/fsutil"
@@ -68,7 +68,7 @@ func Read(memberDir string) (Snapshot, error) {
 	}
 	var doc document
 	if err == nil {
-		err = json.Unmarshal(b, &doc)
+		err = checkedjson.Unmarshal(b, &doc)
 	}
 	if err == nil {
 		err = checkNames(doc.Sections)

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 )
 
@@ -104,7 +105,7 @@ func (s *Store) save(sections map[string]section) error {
 		err = next.writeFiles()
 	}
 	if err == nil {
-		err = fsutil.Replace(filepath.Join(next.dir, documentName), b, 0o600, -1, -1, true)
+		err = fsutil.Replace(filepath.Join(next.dir, documentName), checkedjson.Seal(b), 0o600, -1, -1, true)
 	}
 	if err != nil {
 		return fmt.Errorf("store the cluster settings: %w", err)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/timers"
 )
@@ -50,7 +51,7 @@ func OpenPeerURLs(dataDir string, ask func() (string, []string), log *slog.Logge
 	p := &PeerURLs{path: filepath.Join(dataDir, PeerClientsFile), ask: ask, log: log}
 	text, err := fsutil.ReadFile(p.path)
 	if err == nil {
-		err = json.Unmarshal(text, &p.onDisk)
+		err = checkedjson.Unmarshal(text, &p.onDisk)
 	}
 	p.kept = p.onDisk
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -113,5 +114,5 @@ func (p *PeerURLs) write(now PeerClients) error {
 	if err != nil {
 		return err
 	}
-	return fsutil.WriteDurably(p.path, text, 0o600)
+	return fsutil.WriteDurably(p.path, checkedjson.Seal(text), 0o600)
 }
