@@ -22,6 +22,8 @@ type DataState struct {
 	What string
 	// Why it is incomplete; "" if it isn't.
 	Why string
+	// Interrupted: it is incomplete because the operation in What didn't finish, not through damage.
+	Interrupted bool
 	// SystemID is shared by all copies of one database.
 	SystemID uint64
 	// Timeline is the latest in pg_control, which may lag while PostgreSQL runs.
