@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/internal/damage"
 )
 
 // loadSQL streams the table. It includes only those values that contain a version.
@@ -24,11 +26,11 @@ const loadMemory = "64MB"
 // and those that fill gaps. Rows and Meta are from the same snapshot. An error from each aborts the
 // load.
 func (s *Store) Load(ctx context.Context, each func(LoadedRow) error) (Meta, error) {
-	meta, err := s.inSnapshot(ctx, func(tx pgx.Tx, identityUpto int64, m *Meta) error {
+	meta, err := s.inSnapshot(ctx, func(tx pgx.Tx, began state, m *Meta) error {
 		if _, err := tx.Exec(ctx, "SET LOCAL enable_seqscan = on; SET LOCAL work_mem = '"+loadMemory+"'"); err != nil {
 			return err
 		}
-		l := loader{identityUpto: identityUpto, each: func(r LoadedRow, _ [][]byte) error { return each(r) }}
+		l := loader{state: began, each: func(r LoadedRow, _ [][]byte) error { return each(r) }}
 		if err := copyRows(ctx, tx.Conn(), loadSQL, rowColumnCount+1, l.row); err != nil {
 			return err
 		}
@@ -42,24 +44,18 @@ func (s *Store) Load(ctx context.Context, each func(LoadedRow) error) (Meta, err
 
 // inSnapshot builds a Meta in a transaction that sees one snapshot of the table. rows must fill in
 // the fields that come from the rows.
-func (s *Store) inSnapshot(ctx context.Context, rows func(tx pgx.Tx, identityUpto int64, m *Meta) error) (Meta, error) {
+func (s *Store) inSnapshot(ctx context.Context, rows func(tx pgx.Tx, began state, m *Meta) error) (Meta, error) {
 	var meta Meta
 	err := s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly},
 			func(tx pgx.Tx) error {
-				var clockMS, identityUpto int64
-				if err := tx.QueryRow(ctx, "SELECT lease_clock_ms, identity_upto, access FROM kineshim_state").
-					Scan(&clockMS, &identityUpto, &meta.Access); err != nil {
-					return fmt.Errorf("read the state: %w", err)
-				}
-				meta.LeaseClock = milliseconds(clockMS)
-				s.identityUpto.Store(identityUpto)
-				if err := rows(tx, identityUpto, &meta); err != nil {
+				began, err := readState(ctx, tx.Conn())
+				if err != nil {
 					return err
 				}
-				var err error
-				meta.Leases, err = loadLeases(ctx, tx.Conn())
-				return err
+				meta = began.meta
+				s.identityUpto.Store(began.identityUpto)
+				return rows(tx, began, &meta)
 			})
 	})
 	if err == nil {
@@ -98,15 +94,15 @@ func loadLeases(ctx context.Context, conn *pgx.Conn) ([]LeaseRow, error) {
 	return leases, nil
 }
 
-var errNoCompactRow = errors.New("there is no row named " + compactName)
+var errNoCompactRow = damage.Mismatch("there is no row named %s", compactName)
 
 // milliseconds converts a stored duration.
 func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
 // loader interprets the rows.
 type loader struct {
-	identityUpto int64
-	each         func(r LoadedRow, columns [][]byte) error // columns: rowColumns and what the statement adds
+	state                                           // from before the rows
+	each  func(r LoadedRow, columns [][]byte) error // columns: rowColumns and what the statement adds
 
 	lastID, revision int64 // of the newest row
 	offset           int64 // ID - Revision of the newest client row
@@ -151,7 +147,7 @@ func (l *loader) take(r LoadedRow, f [][]byte) error {
 		return nil
 	}
 	if r.Revision < l.revision || r.Revision > r.ID {
-		return fmt.Errorf("row %d has revision %d, but the previous row has %d", r.ID, r.Revision, l.revision)
+		return damage.Mismatch("row %d has revision %d, but the previous row has %d", r.ID, r.Revision, l.revision)
 	}
 	l.revision, l.offset = r.Revision, r.ID-r.Revision
 	return l.each(r, f)
@@ -174,7 +170,7 @@ func (l *loader) takeCompact(c *compactRow) error {
 
 func (l *loader) advance(id int64) error {
 	if id <= l.lastID {
-		return fmt.Errorf("row %d comes after row %d", id, l.lastID)
+		return damage.Mismatch("row %d comes after row %d", id, l.lastID)
 	}
 	l.lastID = id
 	return nil
@@ -221,7 +217,7 @@ func (l *loader) finish(m *Meta) error {
 		m.Compacted = min(c.compacted, m.Revision)
 	}
 	m.Revision = max(m.Revision, m.Compacted)
-	return nil
+	return l.finishDigest(m, c.compacted)
 }
 
 // copySignature starts PostgreSQL's binary COPY format. Flags and the length of an extension

@@ -27,9 +27,9 @@ type Position struct{ ID, Revision int64 }
 // table, with greater IDs. It also happens if a later revision is compacted, because deletions
 // after the position may be missing, or if no row up to the position is left.
 func (s *Store) LoadAfter(ctx context.Context, at Position, each func(HistoryRow) error) (Meta, error) {
-	meta, err := s.inSnapshot(ctx, func(tx pgx.Tx, identityUpto int64, m *Meta) error {
+	meta, err := s.inSnapshot(ctx, func(tx pgx.Tx, began state, m *Meta) error {
 		c := continuation{at: at, each: each}
-		c.rows = loader{identityUpto: identityUpto, each: c.deliver}
+		c.rows = loader{state: began, each: c.deliver}
 		return c.run(ctx, tx, m)
 	})
 	if err != nil {

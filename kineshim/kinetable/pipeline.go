@@ -40,7 +40,8 @@ type pipeline struct {
 	// Used only by Write:
 	out    wire
 	counts []int64
-	batch  int64 // the last batch's number in the chain
+	batch  int64          // the last batch's number in the chain
+	digest *runningDigest // nil before KeepDigests
 	// Used only by Done:
 	broken bool // an error has been returned
 }

@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"kineshim/internal/damage"
 )
 
 const (
@@ -73,7 +74,7 @@ var readSettings = map[string]string{
 var binaryFormat = []int16{pgtype.BinaryFormatCode}
 
 // errShort is returned if PostgreSQL's rows don't match the query, which is never expected.
-var errShort = errors.New("PostgreSQL returned the wrong number of rows")
+var errShort = damage.Mismatch("PostgreSQL returned the wrong number of rows")
 
 // Values calls each once with the value of each of the rows, in any order. An ID that is listed
 // twice counts once. The callee owns the value; an empty one is nil. If Values returns nil, each
@@ -83,7 +84,7 @@ func (s *Store) Values(ctx context.Context, ids []int64, each func(id int64, val
 	if len(ids) == 0 {
 		return nil
 	}
-	v := valueReader{wanted: ids, each: each, found: make(map[int64]struct{}, len(ids))}
+	v := newValueReader(ids, each)
 	if err := s.readers.with(ctx, v.read); err != nil {
 		return fmt.Errorf("read values: %w", err)
 	}
@@ -94,8 +95,16 @@ func (s *Store) Values(ctx context.Context, ids []int64, each func(id int64, val
 type valueReader struct {
 	wanted []int64
 	each   func(id int64, value []byte) error
-	found  map[int64]struct{}
-	failed bool // each has returned an error
+	left   map[int64]struct{} // the wanted rows that haven't been found
+	failed bool               // each has returned an error
+}
+
+func newValueReader(ids []int64, each func(id int64, value []byte) error) *valueReader {
+	v := &valueReader{wanted: ids, each: each, left: make(map[int64]struct{}, len(ids))}
+	for _, id := range ids {
+		v.left[id] = struct{}{}
+	}
+	return v
 }
 
 // read reads the rows that haven't been found yet.
@@ -111,12 +120,12 @@ func (v *valueReader) read(ctx context.Context, conn *pgx.Conn) error {
 }
 
 func (v *valueReader) missing() []int64 {
-	if len(v.found) == 0 {
+	if len(v.left) == len(v.wanted) {
 		return v.wanted
 	}
 	var ids []int64
 	for _, id := range v.wanted {
-		if _, ok := v.found[id]; !ok {
+		if _, ok := v.left[id]; ok {
 			ids = append(ids, id)
 		}
 	}
@@ -125,10 +134,10 @@ func (v *valueReader) missing() []int64 {
 
 func (v *valueReader) take(row [][]byte) error {
 	id, value := bigint(row[0]), row[2]
-	if _, twice := v.found[id]; twice {
+	if _, wanted := v.left[id]; !wanted { // a stale index leads to other rows
 		return errShort
 	}
-	v.found[id] = struct{}{}
+	delete(v.left, id)
 	if len(row[1]) == 1 && row[1][0] != 0 && value != nil {
 		_, value = DecodeVersion(value)
 	}

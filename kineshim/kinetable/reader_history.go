@@ -7,6 +7,8 @@ import (
 	"math"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/internal/damage"
 )
 
 // historyNowSQL is historySQL plus everything else that History must know about the same snapshot,
@@ -28,15 +30,15 @@ func (r *Reader) Values(ctx context.Context, ids []int64, each func(id int64, va
 	if len(ids) == 0 {
 		return nil
 	}
-	v := valueReader{wanted: ids, each: each, found: make(map[int64]struct{}, len(ids))}
+	v := newValueReader(ids, each)
 	var failed error
 	err := r.repeat(ctx, nil, func() (bool, error) {
-		before := len(v.found)
+		before := len(v.left)
 		err := r.with(ctx, v.read)
 		if v.failed { // each's error, even if it looks like another
 			failed, err = err, nil
 		}
-		return len(v.found) > before, err
+		return len(v.left) < before, err
 	})
 	if err = cmp.Or(failed, err); err != nil {
 		return fmt.Errorf("read values: %w", err)
@@ -100,7 +102,7 @@ func (h *historyReader) take(f [][]byte) error {
 		return err
 	}
 	if n := len(h.rows); n > 0 && h.rows[n-1].ID >= r.ID {
-		return fmt.Errorf("row %d comes after row %d", r.ID, h.rows[n-1].ID)
+		return damage.Mismatch("row %d comes after row %d", r.ID, h.rows[n-1].ID)
 	}
 	h.rows = append(h.rows, withValues(r, f))
 	h.bytes += valueBytes(f)

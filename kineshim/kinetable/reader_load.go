@@ -7,6 +7,8 @@ import (
 	"math"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/internal/damage"
 )
 
 const (
@@ -91,6 +93,7 @@ type readerLoad struct {
 	reader  *Reader
 	afterID int64
 
+	digests    state         // from before the first piece; zero if the table has none
 	tableState tableState    // from after the last piece
 	pieces     [][]LoadedRow // descending, as the rows in them are
 	before     int64         // the next piece begins before this ID
@@ -103,6 +106,9 @@ func (l *readerLoad) read(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	l.before = math.MaxInt64
+	if err := l.readDigests(ctx, conn); err != nil {
+		return err
+	}
 	for all := false; !all; {
 		err := l.reader.repeat(ctx, conn, func() (more bool, err error) {
 			before := l.before
@@ -120,11 +126,27 @@ func (l *readerLoad) read(ctx context.Context, conn *pgx.Conn) error {
 	// Everything that was compacted when the load began counts as read, whether or not its rows are
 	// gone.
 	reached := max(l.newest(), now.compact.id, began.compact.compacted)
-	if now.identityUpto != began.identityUpto || now.file != began.file || now.compact.compacted > reached {
+	if now.identityUpto != began.identityUpto || now.file != began.file || now.compact.compacted > reached ||
+		l.digests.meta.Digest.Known && now.compact.id != began.compact.id {
 		return errTableChanged
 	}
 	l.tableState = *now
 	return nil
+}
+
+// readDigests reads the digests for a load of the whole table, which then ends at the row that they
+// describe.
+func (l *readerLoad) readDigests(ctx context.Context, conn *pgx.Conn) error {
+	if l.afterID > 0 {
+		return nil
+	}
+	return l.reader.repeat(ctx, conn, func() (bool, error) {
+		s, err := digestState(ctx, conn)
+		if s.meta.Digest.Known {
+			l.digests, l.before = s, s.newestID+1
+		}
+		return false, err
+	})
 }
 
 func (l *readerLoad) newest() int64 {
@@ -150,7 +172,7 @@ func (l *readerLoad) piece(ctx context.Context, conn *pgx.Conn, identityUpto int
 			return err
 		}
 		if r.ID >= l.before {
-			return fmt.Errorf("row %d comes before row %d", l.before, r.ID)
+			return damage.Mismatch("row %d comes before row %d", l.before, r.ID)
 		}
 		l.before = r.ID
 		rows = append(rows, r)
@@ -165,7 +187,8 @@ func (l *readerLoad) piece(ctx context.Context, conn *pgx.Conn, identityUpto int
 // deliver calls each for the rows and releases them.
 func (l *readerLoad) deliver(each func(LoadedRow) error) (Meta, error) {
 	compact := &l.tableState.compact
-	rows := loader{identityUpto: l.tableState.identityUpto, lastID: l.afterID,
+	l.digests.identityUpto = l.tableState.identityUpto
+	rows := loader{state: l.digests, lastID: l.afterID,
 		each: func(r LoadedRow, _ [][]byte) error { return each(r) }}
 	if compact.id <= l.afterID {
 		rows.compact = compact
@@ -190,7 +213,9 @@ func (l *readerLoad) deliver(each func(LoadedRow) error) (Meta, error) {
 			return Meta{}, err
 		}
 	}
-	m := Meta{LeaseClock: milliseconds(l.tableState.clockMS), Leases: l.tableState.leases}
+	m := Meta{
+		LeaseClock: milliseconds(l.tableState.clockMS), Leases: l.tableState.leases, Access: l.digests.meta.Access,
+	}
 	err := rows.finish(&m)
 	return m, err
 }

@@ -29,11 +29,9 @@ func (r *Reader) Rows(ctx context.Context, ids []int64, each func(HistoryRow) er
 
 // Size is like Store.Size.
 func (r *Reader) Size(ctx context.Context) (total, inUse int64, err error) {
-	err = r.repeat(ctx, nil, func() (bool, error) {
-		return false, r.with(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
-			total, inUse, err = sizeOf(ctx, conn)
-			return err
-		})
+	err = r.retrying(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		total, inUse, err = sizeOf(ctx, conn)
+		return err
 	})
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the size: %w", err)

@@ -1,13 +1,14 @@
 package kinetable
 
 import (
-	"errors"
 	"fmt"
 	"time"
+
+	"kineshim/internal/damage"
 )
 
 // ErrMissing matches every *MissingError: a requested row isn't in the table.
-var ErrMissing = errors.New("the row is not in the table")
+var ErrMissing = damage.Mismatch("the row is not in the table")
 
 // MissingError names the first row that Values didn't find.
 type MissingError struct{ ID int64 }
@@ -105,6 +106,8 @@ type Batch struct {
 	// Access replaces the stored access control; nil leaves it unchanged. This package doesn't
 	// interpret it.
 	Access []byte
+	// Digest is the caller's digest of all keys after the batch; see KeepDigests.
+	Digest uint64
 }
 
 // Meta is what Load returns besides the rows, and what Replace stores besides them.
@@ -117,6 +120,7 @@ type Meta struct {
 	LeaseClock       time.Duration
 	Leases           []LeaseRow // in any order
 	Access           []byte     // from the last Batch that had one, or nil, with which Replace keeps it
+	Digest           Digest     // only set by loads
 }
 
 // VersionFix is a version for an update that kine wrote.

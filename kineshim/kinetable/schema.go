@@ -42,6 +42,7 @@ const createKine = `CREATE TABLE %s (id BIGSERIAL PRIMARY KEY, name text COLLATE
 var addedColumns = []attribute{
 	{Name: "ks_revision", Type: "int8"}, {Name: "ks_version", Type: "int8"}, {Name: "ks_create", Type: "int8"},
 	{Name: "ks_lease", Type: "int8"}, {Name: "ks_key", Type: "bytea"}, {Name: "ks_attempt", Type: "int8"},
+	{Name: digestColumn, Type: "int8"},
 }
 
 // storage makes autovacuum keep up with steady churn, whatever the table's size. The default
@@ -81,7 +82,7 @@ type catalog struct {
 	Table                   *table
 	Guard                   *string // the source of the guard's function
 	State, Lease, Sequenced bool    // whether the side tables and a sequence of kine's name exist
-	Lineage, Access         bool    // whether the state has these columns
+	Lineage, Access, Digest bool    // whether the state has these columns
 	Strangers               []object
 }
 
@@ -154,6 +155,8 @@ SELECT json_build_object(
 	'access', EXISTS (SELECT FROM ours JOIN pg_attribute a ON a.attrelid = ours.oid WHERE relname = '%[1]s'
 		AND attname = 'access'
 		AND NOT attisdropped),
+	'digest', EXISTS (SELECT FROM ours JOIN pg_attribute a ON a.attrelid = ours.oid WHERE relname = '%[1]s'
+		AND attname = 'digest' AND NOT attisdropped),
 	'lease', EXISTS (SELECT FROM ours WHERE relname = '%[2]s'),
 	'sequenced', EXISTS (SELECT FROM ours WHERE relname = 'kine_id_seq'),
 	'strangers', (SELECT json_agg(DISTINCT jsonb_build_object('kind', kind, 'name', name, 'owner', pg_get_userbyid(owner)))
@@ -287,6 +290,10 @@ func (c *catalog) pending() []string {
 	}
 	if !c.Access {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS access bytea", c.qualified(stateTable)))
+	}
+	if !c.Digest {
+		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS digest bytea, "+
+			"ADD COLUMN IF NOT EXISTS digest_xid xid", c.qualified(stateTable)))
 	}
 	if !c.Lease {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (id bigint PRIMARY KEY, ttl bigint NOT NULL, "+

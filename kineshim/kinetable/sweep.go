@@ -59,7 +59,8 @@ func (s *Store) Sweep(ctx context.Context, ids []int64, upto, revision int64) er
 // disk.
 func (s *Store) SaveLeaseClock(ctx context.Context, d time.Duration) error {
 	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, `UPDATE kineshim_state SET lease_clock_ms = $1 WHERE lease_clock_ms < $1`, d.Milliseconds())
+		_, err := conn.Exec(ctx, `UPDATE kineshim_state SET lease_clock_ms = $1, `+keepDigest+` WHERE lease_clock_ms < $1`,
+			d.Milliseconds())
 		return err
 	})
 	if err != nil {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/internal/damage"
 )
 
 // contents summarizes the table's rows.
@@ -40,11 +42,16 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *inspection) erro
 		return err
 	}
 	table, state := now.qualified("kine"), now.qualified(stateTable)
+	if before.Digest && (before.Table == nil || len(before.Table.Kine) == 0) {
+		if err := t.refuseLosses(ctx, &now.catalog); err != nil {
+			return err
+		}
+	}
 	if _, err := tx.Exec(ctx, "INSERT INTO "+state+" DEFAULT VALUES ON CONFLICT DO NOTHING"); err != nil {
 		return err
 	}
 	if before.Table != nil && len(before.Table.Kine) > 0 { // kine has used the table
-		if _, err := tx.Exec(ctx, "UPDATE "+state+" SET lineage = 0 WHERE lineage <> 0"); err != nil {
+		if _, err := tx.Exec(ctx, "UPDATE "+state+" SET lineage = 0"); err != nil { // which also voids the digests
 			return err
 		}
 	}
@@ -73,6 +80,20 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *inspection) erro
 	}
 	if last := now.Table.Sequence.Last; last == nil || *last < c.Last {
 		_, err = tx.Exec(ctx, setSequence(now, c.Last))
+	}
+	return err
+}
+
+// refuseLosses returns an error if a table with digests lacks a row that fill would create. That would
+// hide the damage, and a new state has no users.
+func (t *takeover) refuseLosses(ctx context.Context, of *catalog) error {
+	s, err := readState(ctx, t.conn)
+	if err != nil || !s.meta.Digest.Known {
+		return err
+	}
+	c, err := t.contents(ctx, of)
+	if err == nil && len(c.Compact) != 1 {
+		err = damage.Mismatch("there are %d rows named %s", len(c.Compact), compactName)
 	}
 	return err
 }

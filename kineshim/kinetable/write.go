@@ -43,24 +43,30 @@ const (
 	compact    = "ks_compact"
 	leases     = "ks_leases"
 	revoke     = "ks_revoke"
-	clock      = "ks_clock"
-	access     = "ks_access"
+	setState   = "ks_state"
 	setLast    = "ks_set_last"
 	unlock     = "ks_unlock"
 )
 
+// oldValue is the value of the row with an ID. If damage has removed that row, the division fails the
+// batch. Otherwise both servers would store an empty old value.
+const oldValue = `(SELECT p.value FROM (SELECT) one LEFT JOIN kine p ON p.id = %[1]s
+	WHERE 1 / (p.id IS NOT DISTINCT FROM %[1]s)::int = 1)`
+
 func writeStatements(sequence string) map[string]string {
 	sequence = quote(sequence)
+	const insert = `INSERT INTO kine (` + kineColumns + `, ` + ourColumns + `, ` + attemptColumn + `, ` + digestColumn + `)`
 	return map[string]string{
-		insertOne: `INSERT INTO kine (` + kineColumns + `, ` + ourColumns + `, ` + attemptColumn + `) SELECT
+		insertOne: insert + ` SELECT
 			CASE WHEN ` + fmt.Sprintf(chain, "$15::text", "$16::text") + ` THEN setval(` + sequence + `, $1::bigint) END,
 			$2::text, $3::int, $4::int, $5::bigint, $6::bigint, $7::int, $8::bytea,
-			CASE WHEN $17::bool THEN (SELECT p.value FROM kine p WHERE p.id = $6) ELSE $9::bytea END,
-			$10::bigint, $11::bigint, $12::bigint, $13::bigint, $14::bytea, $18::bigint`,
-		insertMany: `INSERT INTO kine (` + kineColumns + `, ` + ourColumns + `, ` + attemptColumn + `) SELECT
+			CASE WHEN $17::bool THEN ` + fmt.Sprintf(oldValue, "$6") + ` ELSE $9::bytea END,
+			$10::bigint, $11::bigint, $12::bigint, $13::bigint, $14::bytea, $18::bigint, $19::bigint`,
+		insertMany: insert + ` SELECT
 			u.id, u.name, u.created, u.deleted, u.create_revision, u.prev_revision, u.lease, u.value,
-			CASE WHEN u.fetch_old THEN (SELECT p.value FROM kine p WHERE p.id = u.prev_revision) ELSE u.old_value END,
-			u.ks_revision, u.ks_version, u.ks_create, u.ks_lease, u.ks_key, u.ks_attempt
+			CASE WHEN u.fetch_old THEN ` + fmt.Sprintf(oldValue, "u.prev_revision") + ` ELSE u.old_value END,
+			u.ks_revision, u.ks_version, u.ks_create, u.ks_lease, u.ks_key, u.ks_attempt,
+			CASE WHEN u.id = $18 THEN $20::bigint END
 			FROM (SELECT ` + fmt.Sprintf(chain, "$15::text", "$16::text") + ` AS linked,
 				setval(` + sequence + `, $18::bigint) AS last OFFSET 0) s,
 			(SELECT unnest($1::bigint[]) AS id, unnest($2::text[]) AS name, unnest($3::int[]) AS created,
@@ -76,9 +82,9 @@ func writeStatements(sequence string) map[string]string {
 		leases: `INSERT INTO kineshim_lease (id, ttl, expires_ms) SELECT *
 			FROM unnest($1::bigint[], $2::bigint[], $3::bigint[])
 			ON CONFLICT (id) DO UPDATE SET ttl = EXCLUDED.ttl, expires_ms = EXCLUDED.expires_ms`,
-		revoke:  `DELETE FROM kineshim_lease WHERE id = ANY ($1::bigint[])`,
-		clock:   `UPDATE kineshim_state SET lease_clock_ms = GREATEST(lease_clock_ms, $1::bigint)`,
-		access:  `UPDATE kineshim_state SET access = $1::bytea`,
+		revoke: `DELETE FROM kineshim_lease WHERE id = ANY ($1::bigint[])`,
+		setState: `UPDATE kineshim_state SET lease_clock_ms = GREATEST(lease_clock_ms, $1::bigint),
+			access = coalesce($2::bytea, access), digest = $3::bytea, ` + keepDigest,
 		setLast: `SELECT setval(` + sequence + `, $1::bigint)`,
 		unlock:  `SELECT pg_advisory_unlock_all()`,
 	}
@@ -101,14 +107,24 @@ func (s *Store) Write(b Batch) error {
 		p.out.execute(at)
 		p.counts = append(p.counts, noCount)
 	}
+	if p.digest != nil {
+		p.digest.apply(b)
+	}
 	rows := b.Rows
 	for first := 0; first < len(rows); before = p.batch {
 		n := chunk(rows[first:])
+		var at int
 		if n == 1 {
-			p.insertOne(s.naming, rows, first, before)
+			at = p.insertOne(s.naming, rows, first, before)
 		} else {
-			p.insertMany(s.naming, rows, first, n, before)
+			at = p.insertMany(s.naming, rows, first, n, before)
 		}
+		if first+n == len(rows) {
+			p.digest.writeSum(&p.out, &b)
+		} else {
+			p.out.null()
+		}
+		p.out.execute(at)
 		p.counts = append(p.counts, int64(n))
 		first += n
 		p.lastID.Store(rows[first-1].ID)
@@ -120,12 +136,7 @@ func (s *Store) Write(b Batch) error {
 		p.counts = append(p.counts, 1)
 	}
 	p.leases(b)
-	if b.Access != nil {
-		at := p.out.bind(access, 1)
-		p.out.bytes(b.Access)
-		p.out.execute(at)
-		p.counts = append(p.counts, 1)
-	}
+	p.state(&b)
 	p.out.sync()
 	return p.send(expected{counts: p.counts})
 }
@@ -154,26 +165,26 @@ func (p *pipeline) link(before, batch int64) {
 	p.out.bytes(decimal(digits[:0], batch))
 }
 
-// insertOne inserts rows[i].
-func (p *pipeline) insertOne(n naming, rows []Row, i int, before int64) {
+// insertOne begins the statement for rows[i]. The digest must follow, then execute with the result.
+func (p *pipeline) insertOne(n naming, rows []Row, i int, before int64) (at int) {
 	w := &p.out
 	r := stored(n, rows, i)
-	at := w.bind(insertOne, 18)
+	at = w.bind(insertOne, 19)
 	r.encode(w, 8, 8)
 	p.link(before, p.batch)
 	w.boolean(r.fetch)
 	w.nonZero(r.attempt)
-	w.execute(at)
+	return at
 }
 
-// insertMany inserts rows[first:first+count], in one array for each column.
-func (p *pipeline) insertMany(n naming, rows []Row, first, count int, before int64) {
+// insertMany is insertOne for rows[first:first+count], in one array for each column.
+func (p *pipeline) insertMany(n naming, rows []Row, first, count int, before int64) (at int) {
 	w := &p.out
 	all := make([]storedRow, count)
 	for i := range all {
 		all[i] = stored(n, rows, first+i)
 	}
-	at := w.bind(insertMany, 19)
+	at = w.bind(insertMany, 20)
 	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.bigint(r.id) })
 	column(w, pgtype.TextOID, all, func(w *wire, r *storedRow) { w.text(r.name) })
 	column(w, pgtype.Int4OID, all, func(w *wire, r *storedRow) { w.integer(r.created) })
@@ -198,7 +209,7 @@ func (p *pipeline) insertMany(n naming, rows []Row, first, count int, before int
 	})
 	w.bigint(all[count-1].id)
 	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.nonZero(r.attempt) })
-	w.execute(at)
+	return at
 }
 
 // column writes an array, or NULL if all its elements are: the statement treats both alike.
@@ -234,12 +245,29 @@ func (p *pipeline) leases(b Batch) {
 		w.execute(at)
 		p.counts = append(p.counts, int64(len(ids)))
 	}
-	if len(b.Revoked)+len(b.Leases) > 0 {
-		at := w.bind(clock, 1)
-		w.bigint(b.LeaseClock.Milliseconds())
-		w.execute(at)
-		p.counts = append(p.counts, 1)
+}
+
+// state adds the statement for the lease clock, the access control and the digests, if it is needed.
+func (p *pipeline) state(b *Batch) {
+	leases := len(b.Revoked)+len(b.Leases) > 0
+	if !leases && b.Access == nil && b.Compact == 0 {
+		return
 	}
+	w := &p.out
+	at := w.bind(setState, 3)
+	if leases {
+		w.bigint(b.LeaseClock.Milliseconds())
+	} else {
+		w.null()
+	}
+	if b.Access != nil {
+		w.bytes(b.Access)
+	} else {
+		w.null()
+	}
+	p.digest.writeStored(w, b, p.lastID.Load())
+	w.execute(at)
+	p.counts = append(p.counts, 1)
 }
 
 // closing writes the two statements for Close: they set kine's next ID, and release the locks.

@@ -38,6 +38,7 @@ type Index struct {
 	headRev   int64
 	rows      rowIDs
 	lives     liveLog
+	digest    uint64 // see Digest
 }
 
 // New returns an empty Index.
@@ -67,11 +68,13 @@ func (x *Index) Append(c Change) {
 // put makes next the key's newest revision. It returns the Index's own copy of the key, and by how
 // much the number of existing keys changed.
 func (x *Index) put(key string, next revision) (own string, change int) {
+	x.digest += next.hash(key)
 	var steps [pathLen]step
 	l, path := x.tree.descend(key, steps[:0])
 	i := l.lower(key)
 	if i < len(l.keys) && l.keys[i] == key {
 		r := &l.recs[i]
+		x.digest -= r.hash(key)
 		change = alive(&next) - alive(&r.revision)
 		r.replace(next)
 		l.mark(i)

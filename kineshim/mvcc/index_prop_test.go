@@ -79,6 +79,13 @@ func (w *twin) check(t fataler, s Span, at int64) {
 	if got := w.x.scanCount(s, at); got != int64(len(want)) {
 		t.Fatalf("scan count %+v at %d: %d, want %d", s, at, got, len(want))
 	}
+	var digest uint64
+	for _, item := range w.m.ascend(Span{Open: true}, at) {
+		digest += hash(item)
+	}
+	if got := w.x.DigestAt(at); got != digest {
+		t.Fatalf("digest at %d: %x, want %x", at, got, digest)
+	}
 	_, rev := w.m.head()
 	for upto := rev; upto >= max(at, rev-1); upto-- {
 		if got, want := w.x.NextChange(s, at, upto), w.m.nextChange(s, at, upto); got != want {

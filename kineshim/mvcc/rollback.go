@@ -65,6 +65,7 @@ func (x *Index) undo(key string, id, rev int64) {
 	}
 	own, r := l.keys[i], &l.recs[i]
 	before := alive(&r.revision)
+	x.digest -= r.hash(key)
 	n, left, oldest := r.undo(id)
 	if oldest <= rev {
 		panic(fmt.Sprintf("mvcc: roll back to row %d at revision %d: a later row of key %q has revision %d",
@@ -74,6 +75,7 @@ func (x *Index) undo(key string, id, rev int64) {
 	change := -before
 	if left {
 		change += alive(&r.revision)
+		x.digest += r.hash(key)
 		l.mark(i)
 		x.tree.count(path, sums{live: change})
 	} else {

@@ -45,6 +45,9 @@ type Config struct {
 	// AskPrimary reads from the primary, on the node's own behalf, what the replica can't answer.
 	// Nil disables that.
 	AskPrimary func(context.Context, *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error)
+	// Suspect receives errors that may mean damage, and a damage.Finding if a second read has confirmed
+	// it. It must not block. Nil ignores them.
+	Suspect func(error)
 	// Measures receives durations and sizes, for metrics.
 	Measures Measures
 
@@ -64,6 +67,9 @@ func (c *Config) SetDefaults() {
 	}
 	if c.MaxTxnOps == 0 {
 		c.MaxTxnOps = defaultMaxTxnOps
+	}
+	if c.Suspect == nil {
+		c.Suspect = func(error) {}
 	}
 	if c.spaceOf == nil {
 		c.spaceOf = fsutil.SpaceOf

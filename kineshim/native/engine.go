@@ -9,6 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/version"
+
+	"kineshim/internal/damage"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
@@ -24,9 +28,6 @@ import (
 	"kineshim/kineshim/native/maintenance"
 	"kineshim/kineshim/native/membership"
 	"kineshim/kineshim/native/sequencer"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/version"
 )
 
 const (
@@ -47,6 +48,9 @@ type Engine struct {
 	*maintenance.Service
 	*membership.Directory
 	*backup.Manager
+
+	// ID is random, and FirstRevision is the committed revision at the start.
+	ID, FirstRevision int64
 
 	Keys    *keyspace.Keyspace
 	Seq     *sequencer.Sequencer
@@ -113,14 +117,20 @@ func (s single) Close() error {
 
 // Open takes over the table, loads it and starts serving. ctx limits the startup, not the engine.
 func Open(ctx context.Context, c Config, s engine.Session) (*Engine, error) {
-	return OpenWith(ctx, c, s, nil, kinetable.Config{})
+	return OpenWith(ctx, c, s, From{}, kinetable.Config{})
 }
 
-// OpenWith is Open, but continues from k if that isn't nil. It returns ErrForeign if k doesn't
+// From is what a node knows about the table before an engine starts.
+type From struct {
+	// Keys is the keyspace to continue from; nil loads the whole table.
+	Keys *keyspace.Keyspace
+	// Reached is a row that has been durable. A table that ends before it is damaged.
+	Reached int64
+}
+
+// OpenWith is Open for a node that knows something. It returns ErrForeign if the keyspace doesn't
 // match the table. table needs neither a DSN nor a log.
-func OpenWith(
-	ctx context.Context, c Config, s engine.Session, k *keyspace.Keyspace, table kinetable.Config,
-) (*Engine, error) {
+func OpenWith(ctx context.Context, c Config, s engine.Session, known From, table kinetable.Config) (*Engine, error) {
 	c.SetDefaults()
 	log := s.Log
 	if log == nil {
@@ -132,7 +142,7 @@ func OpenWith(
 	if err != nil {
 		return nil, fmt.Errorf("start the native engine: %w", err)
 	}
-	warm := k != nil
+	k, warm := known.Keys, known.Keys != nil
 	if !warm {
 		k = c.NewKeyspace(log)
 	}
@@ -144,7 +154,7 @@ func OpenWith(
 	if warm {
 		err = e.catchUp(ctx)
 	} else {
-		err = e.load(ctx, s.Forced)
+		err = e.load(ctx, s.Forced, known.Reached)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start the native engine: %w", errors.Join(err, store.Close()))
@@ -152,8 +162,9 @@ func OpenWith(
 	if e.loaded != nil {
 		k.SetAccess(e.loaded)
 	}
+	e.ID, e.FirstRevision = newLineage(), k.Committed()
 	e.assemble(s.Serves)
-	k.SetTable(ownTable{store, e.Failure})
+	k.SetTable(ownTable{store, c.Suspect})
 	e.space.Check() // before the first write: retries and expired leases may be waiting
 	e.start()
 	log.Info("the native engine is serving", "revision", k.Committed(), "compacted", k.Compacted(),
@@ -230,6 +241,9 @@ func (e *Engine) onFailure(why error) {
 		e.log.Info("the native engine is restarting", "error", why)
 	default:
 		e.log.Warn("the native engine failed and will be restarted", "error", why)
+		if damage.IsSymptom(why) {
+			e.cfg.Suspect(why)
+		}
 	}
 	e.Seq.Stop()
 }

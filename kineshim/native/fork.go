@@ -31,15 +31,11 @@ func forkAfter(revision int64, epoch uint64, now time.Time) int64 {
 	return max(at, revision+RevisionJump)
 }
 
-// loadForked loads a table whose history continues as a new one. Its revisions start beyond all
+// fork continues a loaded table's history as a new one. Its revisions start beyond all
 // that clients may have seen in any other history, so their watches restart and nothing they have
 // cached is mistaken for this history's. Raft never reuses an epoch, so no other history has
 // revisions in this one's range, however long the nodes have been partitioned.
-func (e *Engine) loadForked(ctx context.Context, each func(kinetable.LoadedRow) error) (kinetable.Meta, error) {
-	meta, err := e.store.Load(ctx, each)
-	if err != nil {
-		return meta, err
-	}
+func (e *Engine) fork(ctx context.Context, meta kinetable.Meta) (kinetable.Meta, error) {
 	forked, err := e.store.Fork(ctx, meta, newLineage(), forkAfter(meta.Revision, e.epoch, time.Now()))
 	if err == nil && forked.Revision != meta.Revision {
 		e.log.Warn("a forced promotion may have lost writes, or the cluster record can't rule one out: "+

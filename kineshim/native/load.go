@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"kineshim/internal/damage"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/lease"
@@ -15,15 +15,20 @@ import (
 // load fills the keyspace from the whole table. If the promotion was forced, clients and the other
 // node's replica may have seen changes that this table never had, at revisions that it would use
 // again.
-func (e *Engine) load(ctx context.Context, forced bool) error {
-	read := e.store.Load
-	if forced {
-		read = e.loadForked
-	}
-	l, meta, err := e.Keys.Load(ctx, read)
+func (e *Engine) load(ctx context.Context, forced bool, reached int64) error {
+	l, meta, err := e.Keys.Load(ctx, e.store.Load) // before any write, which would void the digests
 	if err != nil {
 		return err
 	}
+	if meta.LastID < reached {
+		return damage.Mismatch("the table ends at row %d, but had reached row %d", meta.LastID, reached)
+	}
+	if forced {
+		if meta, err = e.fork(ctx, meta); err != nil {
+			return err
+		}
+	}
+	e.Keys.Begin(meta)
 	if e.store.Lineage() == 0 {
 		if err := e.store.SetLineage(ctx, newLineage()); err != nil {
 			return err
@@ -33,7 +38,7 @@ func (e *Engine) load(ctx context.Context, forced bool) error {
 	if err := e.resume(meta); err != nil {
 		return err
 	}
-	adopted, err := adopt(ctx, l, e.store, e.clock.Now())
+	adopted, err := e.adopt(ctx, l, meta)
 	if err != nil {
 		return err
 	}
@@ -105,10 +110,6 @@ func (e *Engine) catchUp(ctx context.Context) error {
 	if err := e.resume(meta); err != nil {
 		return err
 	}
-	barrier := kinetable.Batch{Revoked: []int64{noLease}, LeaseClock: e.clock.Now()}
-	if err := makeDurable(ctx, e.store, barrier); err != nil {
-		return err
-	}
 	x := k.NewApplier(0)
 	for _, c := range fresh.changes {
 		if err := x.Add(c); err != nil {
@@ -119,6 +120,13 @@ func (e *Engine) catchUp(ctx context.Context) error {
 	if meta.LastID < k.Index.HeadID() || meta.Revision < k.Index.HeadRevision() {
 		x.Undo()
 		return fmt.Errorf("%w: the table ends at row %d, revision %d", ErrForeign, meta.LastID, meta.Revision)
+	}
+	if err = k.Verify(meta.Digest); err == nil {
+		err = e.makeDurable(ctx, meta, nil)
+	}
+	if err != nil {
+		x.Undo()
+		return err
 	}
 	k.Index.Advance(meta.LastID, meta.Revision)
 	x.CommitAt(meta.LastID, meta.Revision)
@@ -132,28 +140,32 @@ const noLease = 0
 // adopt creates a lease for each key that plain kine left with a TTL. The TTL starts now, as it
 // would in kine, and from then on survives restarts. It always commits something: an earlier engine
 // may have left rows that are visible here and not yet on the standby.
-func adopt(ctx context.Context, l *keyspace.Loader, store *kinetable.Store, now time.Duration) ([]lease.Lease, error) {
-	leases, fixes := l.AdoptedLeases(now)
+func (e *Engine) adopt(ctx context.Context, l *keyspace.Loader, meta kinetable.Meta) ([]lease.Lease, error) {
+	leases, fixes := l.AdoptedLeases(e.clock.Now())
 	var rows []kinetable.LeaseRow
 	for _, granted := range leases {
 		rows = append(rows, kinetable.LeaseRow(granted))
 	}
 	// The leases first: a row with a missing lease would never expire.
-	batch := kinetable.Batch{Leases: rows, Revoked: []int64{noLease}, LeaseClock: now}
-	if err := makeDurable(ctx, store, batch); err != nil {
+	if err := e.makeDurable(ctx, meta, rows); err != nil {
 		return nil, err
 	}
 	if len(fixes) > 0 {
-		if err := store.Adopt(ctx, nil, fixes); err != nil {
+		if err := e.store.Adopt(ctx, nil, fixes); err != nil {
 			return nil, fmt.Errorf("make the loaded rows durable: %w", err)
 		}
 	}
 	return leases, nil
 }
 
-// makeDurable commits a batch, and with it everything that was visible before: WAL is sequential.
-func makeDurable(ctx context.Context, store *kinetable.Store, b kinetable.Batch) error {
-	if err := commit(ctx, store, b); err != nil {
+// makeDurable commits the engine's first batch, and with it everything that was visible before: WAL is
+// sequential. From then on the table has digests.
+func (e *Engine) makeDurable(ctx context.Context, meta kinetable.Meta, leases []kinetable.LeaseRow) error {
+	e.store.KeepDigests(meta)
+	b := kinetable.Batch{
+		Leases: leases, Revoked: []int64{noLease}, LeaseClock: e.clock.Now(), Digest: e.Keys.Index.Digest(),
+	}
+	if err := commit(ctx, e.store, b); err != nil {
 		return fmt.Errorf("make the loaded rows durable: %w", err)
 	}
 	return nil

@@ -2,18 +2,16 @@ package native
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
+	"kineshim/internal/damage"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
-	"kineshim/kineshim/native/failure"
 )
 
 // ownTable is the table that an engine writes.
 type ownTable struct {
 	*kinetable.Store
-	failure *failure.Latch
+	suspect func(error) // Config.Suspect
 }
 
 // HistoryPage returns no compacted revision: rows that readers hold aren't deleted.
@@ -29,9 +27,8 @@ func (t ownTable) Fail(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if errors.Is(err, kinetable.ErrMissing) {
-		// A row that must exist is missing. Others may be missing too.
-		t.failure.Spoil(fmt.Errorf("the table lacks a row that it must have: %w", err))
+	if damage.IsSymptom(err) { // the keyspace is still right, and a reload would accept the loss
+		t.suspect(err)
 	}
 	return engine.Unavailable("the database could not be read: " + err.Error())
 }

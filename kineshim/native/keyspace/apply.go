@@ -79,6 +79,9 @@ func (x *Applier) Add(c Change) error {
 	if i.Lease != 0 && (!live || head.Lease != i.Lease) {
 		k.Leases.Attach(i.Lease, key)
 	}
+	if c.ID != k.Index.HeadID()+1 {
+		k.completeAfter.Store(c.ID - 1)
+	}
 	k.Index.Append(mvcc.Change{Item: i, Deleted: c.Deleted})
 	if !c.Deleted {
 		k.Cache.Add(c.ID, c.KV)

@@ -94,8 +94,9 @@ func stored(kv *mvccpb.KeyValue, r kinetable.LoadedRow) *mvccpb.KeyValue {
 func (h *hasher) hashHistory(ctx context.Context, table TableReader, v View) error {
 	after := max(v.compacted, 0)
 	from, to := v.k.Index.LastID(after), v.k.Index.LastID(v.at)
+	page := kinetable.Page{Rows: hashRows, Bytes: watch.PageBytes}
 	for from < to {
-		rows, more, compacted, err := table.HistoryPage(ctx, from, to, kinetable.Page{Rows: hashRows, Bytes: watch.PageBytes})
+		rows, more, compacted, err := v.k.HistoryPage(ctx, table, from, to, page)
 		if err != nil {
 			return err
 		}

@@ -33,9 +33,11 @@ const prunePause = 5 * time.Millisecond
 type Keyspace struct {
 	// Lineage identifies the history, as in the table; 0 if it has none yet.
 	Lineage atomic.Int64
-	Index   *mvcc.Index
-	Cache   *valuecache.Cache
-	Hub     *watch.Hub
+	// Source is the ID of the last engine that wrote or sent commits; 0 if all are from the table.
+	Source atomic.Int64
+	Index  *mvcc.Index
+	Cache  *valuecache.Cache
+	Hub    *watch.Hub
 	// Leases tracks which keys are attached to which leases. The leases themselves are loaded only
 	// while an engine serves.
 	Leases *lease.Table
@@ -51,6 +53,8 @@ type Keyspace struct {
 	ask func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// previousTurn holds one element while previous values are read for a watch.
 	previousTurn chan struct{}
+	// completeAfter is a row after which the table had no gaps when it was loaded, or caught up with.
+	completeAfter atomic.Int64
 	// MissingVersions is owned by the compactor, and unused between two engines.
 	MissingVersions MissingVersions
 

@@ -19,7 +19,7 @@ type MissingVersions struct {
 	Began bool
 }
 
-// Load fills an empty keyspace with the rows from read.
+// Load fills an empty keyspace with the rows from read, and verifies them. Begin must follow.
 func (k *Keyspace) Load(
 	ctx context.Context, read func(context.Context, func(kinetable.LoadedRow) error) (kinetable.Meta, error),
 ) (*Loader, kinetable.Meta, error) {
@@ -32,7 +32,13 @@ func (k *Keyspace) Load(
 		return nil, meta, fmt.Errorf("the table ends at row %d, revision %d, but holds row %d, revision %d",
 			meta.LastID, meta.Revision, k.Index.HeadID(), k.Index.HeadRevision())
 	}
-	k.Begin(meta)
+	if meta.LastID > k.Index.HeadID() {
+		l.completeAfter = meta.LastID
+	}
+	k.completeAfter.Store(l.completeAfter)
+	if err := k.Verify(meta.Digest); err != nil {
+		return nil, meta, err
+	}
 	k.MissingVersions = l.missing
 	return l, meta, nil
 }
@@ -60,6 +66,9 @@ type Loader struct {
 	lastLogged time.Time // when progress was last logged
 	ttls       map[string]ttl
 	missing    MissingVersions
+	// lastID is the previous row. No row after completeAfter lacks the one before it, or the one that it
+	// replaces.
+	lastID, completeAfter int64
 }
 
 func (l *Loader) row(r kinetable.LoadedRow) error {
@@ -74,6 +83,12 @@ func (l *Loader) row(r kinetable.LoadedRow) error {
 	}
 	head, had := l.index.Head(r.Key)
 	live := had && !head.Deleted
+	if !r.Created && (!live || head.ID != r.PrevID) {
+		l.completeAfter = r.ID
+	} else if r.ID != l.lastID+1 {
+		l.completeAfter = r.ID - 1
+	}
+	l.lastID = r.ID
 	delete(l.ttls, r.Key)
 	if r.Deleted {
 		l.index.Append(mvcc.Change{Item: mvcc.Item{Key: r.Key, ID: r.ID, Mod: r.Revision}, Deleted: true})

@@ -10,6 +10,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// HistoryReader reads the table in the order of its rows.
+type HistoryReader interface {
+	// HistoryPage is as in kinetable.Store, with a compacted revision below which rows may be
+	// missing.
+	HistoryPage(
+		ctx context.Context, afterID, uptoID int64, p kinetable.Page,
+	) (found []kinetable.HistoryRow, more bool, compacted int64, err error)
+}
+
 // TableReader reads the table for an engine, or for the replica on a standby.
 type TableReader interface {
 	// Values is as in kinetable.Store.
@@ -18,11 +27,7 @@ type TableReader interface {
 	ValueLengths(ctx context.Context, ids []int64) ([]int64, error)
 	// Rows is as in kinetable.Store. After an error, the rows passed to each may be wrong.
 	Rows(ctx context.Context, ids []int64, each func(kinetable.HistoryRow) error) error
-	// HistoryPage is as in kinetable.Store, with a compacted revision below which rows may be
-	// missing.
-	HistoryPage(
-		ctx context.Context, afterID, uptoID int64, p kinetable.Page,
-	) (found []kinetable.HistoryRow, more bool, compacted int64, err error)
+	HistoryReader
 	// Fail converts an error of the other methods for the caller.
 	Fail(ctx context.Context, err error) error
 }

@@ -153,7 +153,7 @@ func (s watchSource) History(ctx context.Context, after, upto int64, limit int) 
 	page := kinetable.Page{Rows: limit, Bytes: watch.PageBytes}
 	for {
 		table := k.Table()
-		rows, more, compacted, err := table.HistoryPage(ctx, from, to, page)
+		rows, more, compacted, err := k.HistoryPage(ctx, table, from, to, page)
 		if err != nil {
 			return nil, false, retryable(table.Fail(ctx, err))
 		}

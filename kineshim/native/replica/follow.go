@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"kineshim/internal/damage"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/keyspace"
 	rpc "kineshim/proto"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -79,6 +80,9 @@ func (r *Replica) round(ctx context.Context) {
 		err := r.awaitTable(ctx)
 		if err == nil {
 			k, err = r.loadStandby(ctx)
+		}
+		if damage.In(err).Scope != damage.None {
+			r.cfg.Engine.Suspect(err)
 		}
 		if err != nil {
 			r.log.Debug("loading the replica failed", "error", err)
@@ -178,25 +182,42 @@ func (r *Replica) loadStandby(ctx context.Context) (*keyspace.Keyspace, error) {
 	if !ok {
 		return nil, errNotStreaming
 	}
-	began := time.Now()
-	// Before the load, so that a history which begins meanwhile isn't mistaken for this one.
-	lineage, err := r.table.Lineage(ctx)
-	if err != nil {
-		return nil, err
-	}
-	k := r.cfg.Engine.NewKeyspace(r.log)
-	k.Lineage.Store(lineage)
-	_, meta, err := k.Load(ctx, r.table.Load)
-	if err != nil {
-		k.Abandon()
-		return nil, err
+	// Any commit that this PostgreSQL has is the primary's, or it couldn't stream. And it hasn't been
+	// rewound since the spare was loaded, because each start is checked before it counts as streaming.
+	k := r.spare.Swap(nil)
+	if k == nil {
+		err := damage.Confirm(ctx, damage.Keys, func() (err error) {
+			k, err = r.load(ctx, r.table)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
 	k.SetTable(r.standbyTable())
 	if now, ok := r.cfg.StandbyLife(); !ok || now != life {
 		k.Abandon()
 		return nil, errors.New("PostgreSQL restarted or stopped streaming during the load")
 	}
-	r.log.Info("loaded the replica", "revision", meta.Revision, "keys", k.Index.Keys(),
+	return k, nil
+}
+
+// load reads a new keyspace from this node's table, and verifies it.
+func (r *Replica) load(ctx context.Context, table *kinetable.Reader) (*keyspace.Keyspace, error) {
+	began := time.Now()
+	// Before the load, so that a history which begins meanwhile isn't mistaken for this one.
+	lineage, err := table.Lineage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	k := r.cfg.Engine.NewKeyspace(r.log)
+	k.Lineage.Store(lineage)
+	_, meta, err := k.Load(ctx, table.Load)
+	if err != nil {
+		return nil, err
+	}
+	k.Begin(meta)
+	r.log.Info("loaded the replica", "revision", meta.Revision, "keys", k.Index.Keys(), "verified", meta.Digest.Known,
 		"took", time.Since(began).Round(time.Millisecond))
 	return k, nil
 }
@@ -218,8 +239,16 @@ func (r *Replica) follow(ctx context.Context, k *keyspace.Keyspace, fresh bool) 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	go func() { // exits with this call
+		select {
+		case <-k.Gone: // by Drop, which doesn't hold the role
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	stream, err := rpc.NewReplicationClient(conn).Follow(ctx, &rpc.FollowRequest{
 		Lineage: k.Lineage.Load(), Row: k.CommittedID(), Revision: k.Committed(),
+		Digest: new(k.Index.Digest()), Engine: k.Source.Load(),
 	})
 	if err != nil {
 		return err
@@ -232,6 +261,8 @@ func (r *Replica) follow(ctx context.Context, k *keyspace.Keyspace, fresh bool) 
 		return fmt.Errorf("%w: %s", errRefused, first.Refused)
 	}
 	k.Lineage.Store(first.Lineage)
+	k.Source.Store(first.Engine)
+	r.reached.Store(0)
 	s := keyspace.NewSweeper(k)
 	defer s.Close()
 	for m := first; ; {

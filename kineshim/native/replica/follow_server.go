@@ -42,12 +42,16 @@ func (r *Replica) Follow(q *rpc.FollowRequest, stream grpc.ServerStreamingServer
 	if err != nil {
 		return err
 	}
+	if why == "" && q.Engine != 0 && q.Engine != e.ID && q.Revision > e.FirstRevision {
+		why = fmt.Sprintf("it has revision %d from an earlier engine, but this one began at %d", q.Revision, e.FirstRevision)
+	}
 	if why != "" {
 		r.log.Info("the other node must reload its replica", "why", why)
 		return stream.Send(&rpc.FollowResponse{Refused: why, Revision: k.Committed()})
 	}
 	var sent *auth.State
 	first := firstMessage(k, watch.Followed{Revision: q.Revision})
+	first.Engine = e.ID
 	if sent, err = describeAccess(k, first, sent); err != nil {
 		return err
 	}
@@ -98,6 +102,11 @@ func refusalReason(ctx context.Context, k *keyspace.Keyspace, q *rpc.FollowReque
 	}
 	if row := k.Index.LastID(q.Revision); row != q.Row {
 		return fmt.Sprintf("its revision %d ends with row %d, here with %d", q.Revision, q.Row, row), nil
+	}
+	defer k.Hold()()
+	// Below the compacted revision, the index may lack keys.
+	if q.Digest != nil && q.Revision >= k.Compacted() && *q.Digest != k.Index.DigestAt(q.Revision) {
+		return fmt.Sprintf("it has other keys at revision %d", q.Revision), nil
 	}
 	return "", nil
 }

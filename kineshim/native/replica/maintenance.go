@@ -87,6 +87,7 @@ func (r *Replica) explainMissing(ctx context.Context, k *keyspace.Keyspace, comp
 		return keyspace.ErrCompactedMeanwhile
 	}
 	r.log.Error("this node's PostgreSQL lacks a row that the primary has", "error", missing)
+	r.cfg.Engine.Suspect(missing)
 	return status.Error(codes.DataLoss, "etcdserver: this member's data differs from the leader's: "+missing.Error())
 }
 

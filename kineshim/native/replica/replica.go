@@ -3,12 +3,17 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"kineshim/internal/damage"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/membudget"
@@ -18,9 +23,6 @@ import (
 	"kineshim/kineshim/native/kv"
 	"kineshim/kineshim/native/maintenance"
 	rpc "kineshim/proto"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 )
 
 // Config configures a Replica. All fields but Log are required.
@@ -54,6 +56,11 @@ type Replica struct {
 
 	// keys serves reads and watches; nil until it is loaded.
 	keys atomic.Pointer[keyspace.Keyspace]
+	// spare is what Check has loaded while there were no keys; nil once it is taken. Its PostgreSQL may
+	// not have been streaming, so it may belong to another history than the primary's.
+	spare atomic.Pointer[keyspace.Keyspace]
+	// reached is the last row of a keyspace that had to be dropped to start an engine; see native.From.
+	reached atomic.Int64
 	// serving is the engine that serves; nil if none does.
 	serving atomic.Pointer[native.Engine]
 	// continues is set once this process has served, or this node's PostgreSQL has been a standby
@@ -104,6 +111,7 @@ func (r *Replica) Close() {
 	if k := r.keys.Swap(nil); k != nil {
 		k.Abandon()
 	}
+	r.setSpare(nil)
 	r.table.Close()
 }
 
@@ -159,28 +167,49 @@ func (r *Replica) withdrawClaim() {
 
 // open starts an engine on the replica's keyspace, or on a new one if that doesn't match the table.
 // After a forced promotion, the replica may have changes that the new primary's PostgreSQL never
-// had.
-func (r *Replica) open(ctx context.Context, s engine.Session) (*native.Engine, error) {
-	k := r.keys.Load()
-	if k != nil && s.Forced {
-		r.drop(k, errors.New("the promotion was forced"))
-		k = nil
+// had. Otherwise it has only durable ones, and a table that lacks them is damaged.
+func (r *Replica) open(ctx context.Context, s engine.Session) (e *native.Engine, err error) {
+	if s.Forced {
+		r.forget(errors.New("the promotion was forced"))
 	}
 	table := kinetable.Config{Continues: r.continues.Load(), Session: r.rehearsed(ctx)}
-	e, err := native.OpenWith(ctx, r.cfg.Engine, s, k, table)
-	if errors.Is(err, native.ErrForeign) {
-		r.drop(k, err)
+	start := func(k *keyspace.Keyspace) (err error) {
+		e, err = native.OpenWith(ctx, r.cfg.Engine, s, native.From{Keys: k, Reached: r.reached.Load()}, table)
 		table.Session = nil
-		e, err = native.OpenWith(ctx, r.cfg.Engine, s, nil, table)
+		return err
 	}
+	err = damage.Confirm(ctx, damage.Keys, func() error {
+		k := cmp.Or(r.keys.Load(), r.spare.Load())
+		err := start(k)
+		if !errors.Is(err, native.ErrForeign) {
+			return err
+		}
+		r.forget(err)
+		r.reached.Store(k.CommittedID())
+		return start(nil)
+	})
 	if err != nil {
 		return nil, err
 	}
+	if !r.spare.CompareAndSwap(e.Keys, nil) {
+		r.setSpare(nil)
+	}
+	r.reached.Store(0)
 	r.continues.Store(true)
 	r.serving.Store(e)
 	e.Keys.Ahead.Store(0)
+	e.Keys.Source.Store(e.ID)
 	r.keys.Store(e.Keys)
 	return e, nil
+}
+
+// forget discards all that this node knows about the table.
+func (r *Replica) forget(why error) {
+	r.reached.Store(0)
+	r.setSpare(nil)
+	if k := r.keys.Load(); k != nil {
+		r.drop(k, why)
+	}
 }
 
 // drop abandons a keyspace that can't be used anymore.
@@ -311,7 +340,7 @@ func (r *Replica) reach(ctx context.Context, revision int64) (*keyspace.Keyspace
 
 // standbyTable returns a reader for the table of this node's standby.
 func (r *Replica) standbyTable() keyspace.TableReader {
-	return standbyTable{reader: r.table, life: r.cfg.StandbyLife}
+	return standbyTable{reader: r.table, life: r.cfg.StandbyLife, suspect: r.cfg.Engine.Suspect}
 }
 
 // notInReplica converts errors that only mean that this replica can't answer into ErrNotInReplica.

@@ -411,9 +411,11 @@ func TestReplica_SurvivesPostgreSQLCrash(t *testing.T) {
 		// The engine has the same state as one that loads everything.
 		n.stop()
 		cold := n.replica.cfg.Engine.NewKeyspace(n.session.Log)
-		if _, _, err := cold.Load(t.Context(), n.replica.table.Load); err != nil {
+		_, meta, err := cold.Load(t.Context(), n.replica.table.Load)
+		if err != nil {
 			t.Fatal(err)
 		}
+		cold.Begin(meta)
 		sameKeyspaces(t, cold, n.keys())
 		cold.Abandon()
 		n.serve()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kineshim/internal/damage"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/keyspace"
 )
@@ -15,8 +16,9 @@ var errNotStreaming = errors.New("PostgreSQL is not streaming from the primary")
 // streams from the primary: before a pg_rewind, its rows may differ from the primary's with the
 // same IDs.
 type standbyTable struct {
-	reader *kinetable.Reader
-	life   func() (uint64, bool) // Config.StandbyLife
+	reader  *kinetable.Reader
+	life    func() (uint64, bool) // Config.StandbyLife
+	suspect func(error)           // native.Config.Suspect
 }
 
 func (t standbyTable) Values(ctx context.Context, ids []int64, each func(id int64, value []byte) error) error {
@@ -83,6 +85,9 @@ func (t standbyTable) streaming(read func() error) error {
 func (t standbyTable) Fail(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if damage.IsSymptom(err) && !errors.Is(err, kinetable.ErrMissing) { // usually, a row isn't replayed yet
+		t.suspect(err)
 	}
 	return fmt.Errorf("%w: %w", keyspace.ErrStandbyUnreadable, err)
 }

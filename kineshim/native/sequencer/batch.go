@@ -57,9 +57,12 @@ func (b *batch) full() bool {
 		len(b.ops) >= maxBatchOps
 }
 
-// table returns the batch in the table's form.
+// table returns the batch in the table's form. The index must end with it.
 func (b *batch) table(q *Sequencer) kinetable.Batch {
-	t := kinetable.Batch{Rows: b.rows, Access: b.accessWire, Compact: b.compactedID, CompactRevision: b.compacted}
+	t := kinetable.Batch{
+		Rows: b.rows, Access: b.accessWire, Compact: b.compactedID, CompactRevision: b.compacted,
+		Digest: q.Keys.Index.Digest(),
+	}
 	for id, l := range b.leases {
 		if l == nil {
 			t.Revoked = append(t.Revoked, id)

@@ -1,0 +1,85 @@
+package replica
+
+import (
+	"context"
+	"errors"
+
+	"kineshim/internal/damage"
+	"kineshim/internal/record"
+	"kineshim/kineshim/auth"
+	"kineshim/kineshim/kinetable"
+	"kineshim/kineshim/native/keyspace"
+)
+
+// Check loads the table of a PostgreSQL in recovery, and compares it with its digests. That writes no
+// WAL, so it can't spread damage. A table without digests passes. existed says that a missing
+// table is damage. The error is a damage.Finding, or leaves the question open.
+//
+// A node without a keyspace keeps this one, so that it needn't load the table twice.
+func (r *Replica) Check(ctx context.Context, existed bool) error {
+	r.setSpare(nil)
+	return damage.Confirm(ctx, damage.Keys, func() error {
+		// Sessions that are open already wouldn't read the catalog again.
+		table := kinetable.OpenReader(kinetable.Config{DSN: r.cfg.DSN, Log: r.log})
+		defer table.Close()
+		switch verifiable, err := table.CheckState(ctx); {
+		case errors.Is(err, kinetable.ErrNoTable) && existed:
+			return damage.Mismatch("%v", err)
+		case errors.Is(err, kinetable.ErrNoTable):
+			return nil
+		case err != nil || !verifiable:
+			return err
+		}
+		k, err := r.load(ctx, table)
+		if err == nil && r.keys.Load() == nil {
+			r.setSpare(k)
+		} else if err == nil {
+			k.Abandon()
+		}
+		return err
+	})
+}
+
+func (r *Replica) setSpare(k *keyspace.Keyspace) {
+	if old := r.spare.Swap(k); old != nil {
+		old.Abandon()
+	}
+}
+
+// Extent is how far the table has got: its last row and the version of its users and roles, by a WAL
+// position. Both only grow.
+type Extent struct {
+	Row    int64
+	Access uint64
+	LSN    record.LSN
+}
+
+// Extent reads the table's extent. It is zero if there is no table.
+func (r *Replica) Extent(ctx context.Context) (Extent, error) {
+	var committed int64
+	if e := r.serving.Load(); e != nil {
+		committed = e.Keys.CommittedID()
+	}
+	found, err := r.table.Extent(ctx)
+	if errors.Is(err, kinetable.ErrNoTable) {
+		return Extent{}, nil
+	} else if err != nil {
+		return Extent{}, err
+	}
+	if found.LastID < committed {
+		return Extent{}, damage.Mismatch("the table ends at row %d, but had reached row %d", found.LastID, committed)
+	}
+	access := auth.New()
+	if found.Access != nil {
+		if access, err = auth.Unmarshal(found.Access); err != nil {
+			return Extent{}, err
+		}
+	}
+	return Extent{Row: found.LastID, Access: access.Version(), LSN: found.LSN}, nil
+}
+
+// Loaded reports whether the keyspace is in memory.
+func (r *Replica) Loaded() bool { return r.keys.Load() != nil }
+
+// Drop discards a standby's keyspace, which may have commits that the primary has lost.
+func (r *Replica) Drop() { r.forget(errors.New("this node has commits that the primary lacks")) }
