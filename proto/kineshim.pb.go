@@ -598,8 +598,8 @@ type Integrity struct {
 	ScrubError        string    `protobuf:"bytes,7,opt,name=scrub_error,json=scrubError,proto3" json:"scrub_error,omitempty"`                         // why the last scrub couldn't finish; empty: it did
 	RepairedUnixMilli int64     `protobuf:"varint,8,opt,name=repaired_unix_milli,json=repairedUnixMilli,proto3" json:"repaired_unix_milli,omitempty"` // when damaged data was last replaced by a copy of the other node's
 	Repaired          string    `protobuf:"bytes,9,opt,name=repaired,proto3" json:"repaired,omitempty"`                                               // what had been found
-	// PostgreSQL has started, and the table's check hasn't finished.
-	Checking bool `protobuf:"varint,10,opt,name=checking,proto3" json:"checking,omitempty"`
+	// PostgreSQL receives no WAL, and the fields below are about to be updated.
+	TablePending bool `protobuf:"varint,10,opt,name=table_pending,json=tablePending,proto3" json:"table_pending,omitempty"`
 	// The table had this row, and this version of the users and roles, by this WAL position; 0: not known.
 	TableRow      int64  `protobuf:"varint,11,opt,name=table_row,json=tableRow,proto3" json:"table_row,omitempty"`
 	TableAccess   uint64 `protobuf:"varint,12,opt,name=table_access,json=tableAccess,proto3" json:"table_access,omitempty"`
@@ -701,9 +701,9 @@ func (x *Integrity) GetRepaired() string {
 	return ""
 }
 
-func (x *Integrity) GetChecking() bool {
+func (x *Integrity) GetTablePending() bool {
 	if x != nil {
-		return x.Checking
+		return x.TablePending
 	}
 	return false
 }
@@ -4484,7 +4484,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +
 	"clientUrls\x12#\n" +
-	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"\xc2\x03\n" +
+	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"\xcb\x03\n" +
 	"\tIntegrity\x12!\n" +
 	"\fdamage_scope\x18\x01 \x01(\tR\vdamageScope\x12\x16\n" +
 	"\x06damage\x18\x02 \x01(\tR\x06damage\x12\x12\n" +
@@ -4495,9 +4495,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\vscrub_error\x18\a \x01(\tR\n" +
 	"scrubError\x12.\n" +
 	"\x13repaired_unix_milli\x18\b \x01(\x03R\x11repairedUnixMilli\x12\x1a\n" +
-	"\brepaired\x18\t \x01(\tR\brepaired\x12\x1a\n" +
-	"\bchecking\x18\n" +
-	" \x01(\bR\bchecking\x12\x1b\n" +
+	"\brepaired\x18\t \x01(\tR\brepaired\x12#\n" +
+	"\rtable_pending\x18\n" +
+	" \x01(\bR\ftablePending\x12\x1b\n" +
 	"\ttable_row\x18\v \x01(\x03R\btableRow\x12!\n" +
 	"\ftable_access\x18\f \x01(\x04R\vtableAccess\x12\x1b\n" +
 	"\ttable_lsn\x18\r \x01(\x04R\btableLsn\"7\n" +

@@ -24,6 +24,7 @@ func checkTail(ctx context.Context, n *datanode.Node) error {
 		return err
 	}
 	if set := n.LostWrites.Set(id); set != nil {
+		n.Engine.DropReplica()
 		n.Log.Error("this node has committed writes that the primary lacks; run shimctl lost-writes list here",
 			"id", id, "changes", set.Changes, "incomplete", set.Incomplete)
 	}

@@ -1,6 +1,7 @@
 package actions
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	pb "kineshim/proto"
 )
 
@@ -91,12 +93,41 @@ func clone(ctx context.Context, n *datanode.Node) error {
 	if err := Halt(ctx, n); err != nil {
 		return err
 	}
+	found := damageToRepair(n.View())
 	keepAt := n.LostWrites.Set(n.State().Standby.TailID).GetDataDirectory()
 	if err := n.Postgres.Clone(ctx, keepAt, showProgress(n)); err != nil {
 		return err
 	}
 	n.Update(func(s *state.State, _ time.Time) { s.Cloned() })
-	return nil
+	// Otherwise this copy would count as the better one until it is scrubbed, and take over.
+	if source := n.State().Peer.Last; source.GetDataDamaged() {
+		n.NoteDamage(damage.Finding{Scope: state.DamageOf(source),
+			What: "it is a clone of the damaged data on " + n.Other})
+		return nil
+	}
+	if m := n.State().Peer.Last; m.GetDataDamaged() { // or this copy would count as the better one
+		n.NoteDamage(damage.Finding{Scope: state.DamageOf(m),
+			What: cmp.Or(m.GetIntegrity().GetDamage(), "damage") + " (copied from " + n.Other + ")"})
+		return nil
+	}
+	if found == "" {
+		return nil
+	}
+	repair := postgres.Repair{At: n.Now().UTC(), What: found}
+	n.Log.Warn("damaged data was replaced by a copy of the primary's: check the disk", "found", found, "dir", n.DataDir)
+	n.Update(func(s *state.State, now time.Time) { s.Repaired(repair, now) })
+	return n.Postgres.MarkRepaired(repair)
+}
+
+// damageToRepair describes what the disk has done to the data; "" if a clone has another reason.
+func damageToRepair(v *datanode.View) string {
+	switch d := &v.Postgres.Data; {
+	case d.Damage.Scope != damage.None:
+		return d.Damage.What
+	case !d.Complete && d.What != "" && !d.Interrupted:
+		return d.Why
+	}
+	return v.In.Local.Unstartable()
 }
 
 // adopt replaces the old database by the new one that an upgrade has created.
@@ -110,6 +141,7 @@ func adopt(ctx context.Context, n *datanode.Node) error {
 		return err
 	}
 	if err = n.Postgres.Adopt(ctx, c.Dir(), rec.SystemID); err == nil {
+		n.ClearDamage()
 		err = c.Forget()
 	}
 	return errors.Join(err, n.Inspect(context.WithoutCancel(ctx)))

@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 )
 
 const (
@@ -48,6 +49,7 @@ func start(ctx context.Context, n *datanode.Node) error {
 	n.Update((*state.State).PostgresStarted)
 	n.OnClosed(exited, func() { noteExit(n) })
 	n.ObservePostgres(ctx)
+	n.Check.Send()
 	n.Push.Send()
 	return nil
 }
@@ -118,13 +120,19 @@ func Halt(ctx context.Context, n *datanode.Node) error {
 // stop shuts PostgreSQL down immediately, and the engine with it.
 func stop(ctx context.Context, n *datanode.Node) error {
 	n.Gate.End("PostgreSQL is being stopped")
-	n.Update(func(s *state.State, _ time.Time) { s.Postgres.Stopping = true })
+	var lostWAL bool
+	n.Update(func(s *state.State, _ time.Time) {
+		s.Postgres.Stopping, lostWAL, s.Primary.LostWAL = true, s.Primary.LostWAL, false
+	})
 	// At the same time: if the engine's commits wait for a lost standby, it stops only when
 	// PostgreSQL does.
 	var engine sync.WaitGroup
 	engine.Go(n.Engine.StopEngine)
 	err := datanode.WithTimeout(context.WithoutCancel(ctx), StopTimeout, n.Postgres.StopImmediate)
 	engine.Wait()
+	if lostWAL {
+		n.NoteDamage(damage.Finding{Scope: damage.Keys, What: "this node has lost WAL that " + n.Other + " had received"})
+	}
 	if err != nil && !errors.Is(err, postgres.ErrNotRunning) {
 		return err
 	}

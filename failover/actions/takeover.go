@@ -8,6 +8,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 )
 
 // This is how the standby takes over from a failed primary. Each step is a rule in package decide:
@@ -100,13 +101,25 @@ func commitEpoch(ctx context.Context, n *datanode.Node) error {
 func startEngine(ctx context.Context, n *datanode.Node) error {
 	v := n.View()
 	s := datanode.Session{Epoch: v.Primary.Epoch, Generation: v.Primary.Generation, Forced: v.HistoryForked(v.Record)}
+	salvages := v.In.Request.AcceptLoss && v.In.Local.Disk.Damage == damage.Keys
+	if salvages {
+		if err := n.Engine.SalvageTable(ctx); err != nil {
+			return err
+		}
+		s.Forced = true // clients may have seen what is lost
+	}
 	if err := n.Engine.StartEngine(ctx, s); err != nil {
+		n.NoteDamage(err)
 		// A canceled commit becomes visible without being replicated, so the next start needs another
 		// barrier.
 		if ctx.Err() != nil {
 			n.Update(func(s *state.State, _ time.Time) { s.Primary.Session.EpochCommitted = false })
 		}
 		return err
+	}
+	if salvages { // only now, so that a crash doesn't skip the jump
+		n.Update(func(s *state.State, _ time.Time) { s.Postgres.Table = state.Table{} })
+		n.TableReplaced()
 	}
 	n.Log.Info("the engine is ready", "phase", "engine_ready", "epoch", s.Epoch) // before the gate opens
 	n.Transact(func(v *datanode.View) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/failover/datanode/nodetest"
+	"kineshim/internal/damage"
 	"kineshim/internal/record/recordtest"
 	pb "kineshim/proto"
 )
@@ -26,6 +27,10 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 		"it may be in sync soon": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.Gate.Pairing.Store(true) },
 		"this node is not the primary": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
 			f.Store.Set(recordtest.FailedOver())
+		},
+		"this node has never served": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Primary.ServedEpoch = 0 },
+		"the data here is damaged": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
+			f.S.Postgres.Data.Damage.Scope = damage.Applications
 		},
 		"stale epoch":                     func(_ nodetest.Node, r *pb.BeginRebuildRequest) { r.Epoch = 0 },
 		"another may be the primary":      func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.Store.SetLease(0) },

@@ -5,10 +5,10 @@ import (
 	"io"
 	"time"
 
-	pb "kineshim/proto"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	pb "kineshim/proto"
 )
 
 // RestoreOptions control how a snapshot is restored.
@@ -41,6 +41,7 @@ func (s Server) Restore(stream pb.Control_RestoreServer) error {
 		s.Node.Log.Warn("the snapshot was not restored", "operator", first.Operator, "error", err)
 		return err
 	}
+	s.Node.TableReplaced()
 	return stream.SendAndClose(&pb.RestoreResponse{Keys: keys, Revision: revision,
 		TookMs: time.Since(began).Milliseconds()})
 }

@@ -5,16 +5,17 @@ import (
 	"log/slog"
 	"time"
 
+	"google.golang.org/grpc/connectivity"
+
 	"kineshim/failover/decide"
 	"kineshim/failover/disk"
 	"kineshim/failover/gate"
 	"kineshim/failover/lostwrites"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
-
-	"google.golang.org/grpc/connectivity"
 )
 
 // Outcome is what became of a proposal.
@@ -75,9 +76,27 @@ type Engine interface {
 	EngineFailed() <-chan struct{}
 	// WritesStalledFor is how long clients' writes have been waiting without any progress.
 	WritesStalledFor() time.Duration
+	Table
 	// ChangesOf calls each for the changes of keys that the given transactions made in the local
 	// PostgreSQL. It needs no running engine.
 	ChangesOf(ctx context.Context, xids []uint32, each func(*pb.LostChange) error) error
+}
+
+// Table verifies the engine's table in the local PostgreSQL; see package replica. With kine's engine,
+// nothing is verifiable: the extent is unknown, and the checks pass.
+type Table interface {
+	// CheckTable compares the table with its digests, while PostgreSQL is in recovery. existed says that
+	// a missing table is damage. The error is a damage.Finding, or leaves the question open.
+	CheckTable(ctx context.Context, existed bool) error
+	// ScrubTable compares it with the keys in memory, and reads all values. The error is as in
+	// CheckTable. verifiable: the table has digests.
+	ScrubTable(ctx context.Context, pace damage.Pace, progress damage.Progress) (verifiable bool, err error)
+	TableExtent(ctx context.Context) (state.Extent, error)
+	// SalvageTable discards what can't be read, on a primary without an engine.
+	SalvageTable(ctx context.Context) error
+	// ReplicaLoaded reports whether the keys are in memory, and DropReplica discards them.
+	ReplicaLoaded() bool
+	DropReplica()
 }
 
 // Link is the connection to the other data node: the part of *grpc.ClientConn that package peer
@@ -113,6 +132,8 @@ type Config struct {
 	// Disk watches DataDir. Nil: the disk counts as healthy.
 	Disk    Disk
 	DataDir string
+	// DiskName is how operators find that disk.
+	DiskName string
 	// Now is the clock. Nil: time.Now.
 	Now func() time.Time
 	// Peer calls the other data node.

@@ -42,6 +42,13 @@ func (n *Node) Inspect(ctx context.Context) error {
 	n.Update(func(s *state.State, _ time.Time) {
 		switch pg := &s.Postgres; {
 		case err == nil:
+			// The markers may be unwritable.
+			if known := pg.Data.Damage; known.Scope >= data.Damage.Scope {
+				data.Damage = known
+			}
+			if known := pg.Data.Repair; known.At.After(data.Repair.At) {
+				data.Repair = known
+			}
 			pg.Data, pg.Unread, pg.CopyLeft, pg.Successor = data, "", left, successor
 		case ctx.Err() == nil:
 			pg.Data.Exists, pg.Unread = true, err.Error()

@@ -26,6 +26,8 @@ type Node struct {
 	// Decide, Push and Observe request an immediate decision, exchange with the other node, and
 	// observation of PostgreSQL.
 	Decide, Push, Observe Signal
+	// Check and Scrub wake the goroutines that verify the data.
+	Check, Scrub Signal
 	// Calm is state.Calm at the last decision.
 	Calm atomic.Bool
 
@@ -59,6 +61,7 @@ func New(cfg Config) *Node {
 	return &Node{
 		Config: cfg, Gate: gate.New(cfg.Store), Instance: rand.Text(),
 		Decide: make(Signal, 1), Push: make(Signal, 1), Observe: make(Signal, 1),
+		Check: make(Signal, 1), Scrub: make(Signal, 1),
 		stopped: make(chan struct{}), failures: loglimit.New(time.Hour), state: state.New(cfg.Setup, cfg.Now()),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"kineshim/failover/pgupgrade"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -19,6 +20,7 @@ type Postgres interface {
 	Standby
 	Primary
 	Monitor
+	Integrity
 }
 
 // Process starts and stops PostgreSQL.
@@ -74,9 +76,18 @@ type Primary interface {
 type Monitor interface {
 	Observe(ctx context.Context) (postgres.Observation, error)
 	Probe(ctx context.Context) error
-	CheckDamage(ctx context.Context) (failures int64, err error)
 	Statistics(ctx context.Context) (postgres.Statistics, error)
 	StaleCollations(ctx context.Context) ([]postgres.StaleCollation, error)
+}
+
+// Integrity looks for damage, and records what is known about it.
+type Integrity interface {
+	Symptoms(ctx context.Context) (int64, error)
+	Scrub(ctx context.Context, pace damage.Pace, progress damage.Progress) error
+	MarkDamaged(damage.Finding) error
+	MarkVerified(postgres.Verified) error
+	MarkRepaired(postgres.Repair) error
+	DiscardPrevious() error
 }
 
 // Sentinel is an idle session that is terminated with PostgreSQL's shared memory.

@@ -45,7 +45,7 @@ func NotArmed(in *Input) []string {
 			add(p.Role == Absent || p.Role == Broken, "the standby "+in.Other+" has no complete copy of the data yet")
 			add(p.Role == Stopped, "PostgreSQL on the standby "+in.Other+" is not running")
 			add(p.Leaving, "the standby "+in.Other+" is being stopped")
-			add(p.unfitForSync() != "", "commits can't wait for the standby "+in.Other+": "+p.unfitForSync())
+			add(in.standbyUnfitForSync() != "", "commits can't wait for the standby "+in.Other+": "+in.standbyUnfitForSync())
 			add(p.Role == Standby && !p.Streaming, "the standby "+in.Other+" is not streaming from the primary yet")
 			stalled := p.Role == Standby && p.Streaming && in.Local.StandbyStalled > longStall
 			add(stalled, "the standby "+in.Other+" is connected, but has stored nothing for "+

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"kineshim/internal/damage/scope"
 	"kineshim/internal/record"
 )
 
@@ -55,7 +56,8 @@ func TestSwitchover_NeverGoesBackAndForth(t *testing.T) {
 	}
 	var all []node
 	for vipsDown := range 3 {
-		for _, d := range []Disk{{Roomy: true}, {}, {Low: true}, {Roomy: true, Damaged: true}} {
+		for _, d := range []Disk{{Roomy: true}, {}, {Low: true}, {Roomy: true, Damage: scope.Files},
+			{Roomy: true, Damage: scope.Applications}, {Low: true, Damage: scope.Applications}} {
 			all = append(all, node{vipsDown, d})
 		}
 	}

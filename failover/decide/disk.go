@@ -1,5 +1,11 @@
 package decide
 
+import (
+	"cmp"
+
+	"kineshim/internal/damage/scope"
+)
+
 // Disk is the state of a node's disk and data. The zero Disk has no problem, but isn't Roomy
 // either.
 type Disk struct {
@@ -8,9 +14,11 @@ type Disk struct {
 	Low, Roomy, Full bool
 	// Failing: writes fail.
 	Failing bool
-	// Damaged: PostgreSQL has found checksum failures in this copy of the data.
-	Damaged bool
+	// Damage is what is known to be damaged in this copy of the data.
+	Damage scope.Scope
 }
+
+const whyDamaged = "its data are damaged"
 
 // unfitToServe returns why a node with this disk must not take over, even if its data are complete;
 // "" if it may. A full disk is no reason: the node still answers reads, and refuses writes.
@@ -18,8 +26,8 @@ func (d Disk) unfitToServe() string {
 	switch {
 	case d.Failing:
 		return "its disk is not writable"
-	case d.Damaged:
-		return "its data are damaged"
+	case d.Damage > scope.Applications:
+		return whyDamaged
 	}
 	return ""
 }
@@ -32,11 +40,12 @@ func (d Disk) unfitForSync() string {
 	return d.unfitToServe()
 }
 
-// unfitForSync returns why commits must not wait for the other node although it streams; "" if they
-// may.
-func (p *Peer) unfitForSync() string {
-	if p.Disk.unfitForSync() != "" {
-		return p.Disk.unfitForSync()
+// standbyUnfitForSync returns why commits must not wait for the other node although it streams; "" if
+// they may. Damage to its applications' data counts only if this node's copy can replace it.
+func (in *Input) standbyUnfitForSync() string {
+	p := &in.Peer
+	if p.Disk.Damage > in.Local.Disk.Damage {
+		return cmp.Or(p.Disk.unfitForSync(), whyDamaged)
 	}
-	return p.Replay
+	return cmp.Or(p.Disk.unfitForSync(), p.Replay)
 }

@@ -4,12 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/internal/damage/scope"
 	"kineshim/internal/record"
 )
 
 func TestSwitchover_BecauseOfDisk(t *testing.T) {
 	low := func(in *Input) { in.Local.Disk.Low, in.Peer.Disk.Roomy = true, true }
-	damaged := func(in *Input) { in.Local.Disk.Damaged = true }
+	damaged := func(in *Input) { in.Local.Disk.Damage = scope.Files }
 	for _, c := range []struct {
 		name string
 		set  []func(*Input)
@@ -19,8 +20,8 @@ func TestSwitchover_BecauseOfDisk(t *testing.T) {
 		{"nearly full, and the standby has space", []func(*Input){low}, "nearly full"},
 		{"nearly full, and so is the standby", []func(*Input){low, func(in *Input) { in.Peer.Disk.Roomy = false }}, ""},
 		{"the standby's disk is nearly full", []func(*Input){func(in *Input) { in.Peer.Disk.Low = true }}, ""},
-		{"damaged", []func(*Input){damaged}, "damaged pages"},
-		{"damaged, and so is the standby", []func(*Input){damaged, func(in *Input) { in.Peer.Disk.Damaged = true }}, ""},
+		{"damaged", []func(*Input){damaged}, "data here is damaged"},
+		{"damaged, and so is the standby", []func(*Input){damaged, func(in *Input) { in.Peer.Disk.Damage = scope.Files }}, ""},
 		{"damaged, and the standby's disk fails", []func(*Input){damaged, func(in *Input) {
 			in.Peer.Disk.Failing = true
 		}}, ""},
@@ -57,7 +58,7 @@ func TestSolo_WhenStandbyDiskIsUnfit(t *testing.T) {
 		"nearly full": {Disk{Low: true}, ""},
 		"full":        {Disk{Low: true, Full: true}, "disk is full"},
 		"failing":     {Disk{Failing: true}, "is not writable"},
-		"damaged":     {Disk{Damaged: true}, "damaged"},
+		"damaged":     {Disk{Damage: scope.Files}, "damaged"},
 	} {
 		sick := func(in *Input) { in.Peer.Disk = c.disk }
 		s := Decide(with(pairedPrimary(), sick)).Raft
@@ -84,7 +85,7 @@ func TestTakeOver_NotWithUnfitDisk(t *testing.T) {
 	if s := Decide(primarySilent()).Raft; s.Command.Kind != record.Promote {
 		t.Fatalf("rule %q: a healthy node does not take over", s.Rule)
 	}
-	for name, disk := range map[string]Disk{"failing": {Failing: true}, "damaged": {Damaged: true}} {
+	for name, disk := range map[string]Disk{"failing": {Failing: true}, "damaged": {Damage: scope.Files}} {
 		s := Decide(with(primarySilent(), func(in *Input) { in.Local.Disk = disk })).Raft
 		if s.Command.Kind == record.Promote {
 			t.Errorf("%s: rule %q promotes it", name, s.Rule)
@@ -98,12 +99,12 @@ func TestTakeOver_NotWithUnfitDisk(t *testing.T) {
 
 // Damaged data are replaced as soon as the record excludes them, and not before.
 func TestRejoin_ClonesDamagedData(t *testing.T) {
-	damaged := func(in *Input) { in.Local.Disk.Damaged = true }
+	damaged := func(in *Input) { in.Local.Disk.Damage = scope.Files }
 	if s := Decide(with(pairedStandby(), damaged)).Postgres; s.Action != None {
 		t.Errorf("recorded in sync, and rule %q wants %s", s.Rule, s.Action)
 	}
 	s := Decide(with(oldPrimary(), damaged)).Postgres
-	if s.Action != Clone || !strings.Contains(s.Why, "damaged pages") {
+	if s.Action != Clone || !strings.Contains(s.Why, "data here is damaged") {
 		t.Errorf("rule %q wants %s: %s", s.Rule, s.Action, s.Why)
 	}
 	if s := Decide(with(soloPrimary(), damaged)); s.Postgres.Action != None || s.Closed != "" {

@@ -100,6 +100,7 @@ func pairedPrimary() *Input {
 		Role: Primary, SystemID: systemID, Timeline: 2, LSN: 1000, MarkerEpoch: 1, MarkerTimeline: 2, PromotedEpoch: 1,
 		PromotedLSN: 100,
 		Served:      true, Session: true, EpochCommitted: true, Engine: true, StandbyStreams: true, Proven: true, Slot: true,
+		Checked: true,
 	}
 	in.Peer = Peer{
 		Age: 50 * ms, Silent: 50 * ms, SinceLeader: true, Epoch: 1, Role: Standby, Timeline: 2, SystemID: systemID,
@@ -128,7 +129,7 @@ func joiningPrimary() *Input {
 // pairedStandby is b, healthy and following a.
 func pairedStandby() *Input {
 	in := newInput("b", "a", pairedRecord())
-	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 2, LSN: 1000, Streaming: true}
+	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 2, LSN: 1000, Streaming: true, Checked: true}
 	in.Peer = Peer{
 		Age: 50 * ms, Silent: 50 * ms, Epoch: 1, Role: Primary, Timeline: 2, SystemID: systemID, LSN: 1000,
 		DataComplete: true, GateOpen: true,
@@ -175,7 +176,7 @@ func newPrimary() *Input {
 func oldPrimary() *Input {
 	in := newInput("a", "b", failedOver())
 	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 2, LSN: 1000, MarkerEpoch: 1, MarkerTimeline: 2,
-		Frozen: true, NotStreaming: time.Second}
+		Frozen: true, NotStreaming: time.Second, Checked: true}
 	in.Peer = Peer{Age: 50 * ms, Silent: 50 * ms, Epoch: 2, Role: Primary, Timeline: 3, SystemID: systemID, LSN: 1500,
 		DataComplete: true, GateOpen: true}
 	return in
@@ -187,7 +188,7 @@ func restartedPrimary() *Input {
 	in := newInput("a", "b", soloRecord())
 	leads(in)
 	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 2, LSN: 1000, MarkerEpoch: 1, MarkerTimeline: 2,
-		Frozen: true}
+		Frozen: true, Checked: true}
 	return in
 }
 

@@ -15,10 +15,16 @@ func gateClosedBecause(in *Input) string {
 		return r.Primary + " is the primary"
 	case in.Peer.Epoch > r.Epoch:
 		return fmt.Sprintf("%s reports epoch %d, but the record here is still in epoch %d", in.Other, in.Peer.Epoch, r.Epoch)
+	case in.keysWrong() && !l.Engine:
+		return "this node cannot serve: " + whyKeysWrong
+	case l.Disowned:
+		return "this node cannot serve, and yields to " + in.Other
 	case l.Role == Standby && in.notPromotableBecause() != "":
 		return "this node cannot serve: " + in.notPromotableBecause()
 	case AwaitsOther(in) != "":
 		return AwaitsOther(in)
+	case l.Role == Standby && !in.checked():
+		return "the data is being verified"
 	case l.Role != Primary:
 		return "PostgreSQL is " + string(l.Role)
 	case !in.serves():

@@ -116,6 +116,16 @@ type Local struct {
 	// how long it has been running.
 	Unverified bool
 	UpFor      time.Duration
+	// Checked: since PostgreSQL started, the table has been compared with its digests, and it isn't
+	// known to end before the other node's. CheckFailingFor is how long that has been impossible.
+	Checked         bool
+	CheckFailingFor time.Duration
+	// CloneBackoff: new copies have been damaged too, so another one is delayed.
+	CloneBackoff bool
+	// TookOverAt is the end of the WAL with which this process began the record's epoch; 0: it didn't.
+	// Disowned: it has decided never to serve in that epoch.
+	TookOverAt record.LSN
+	Disowned   bool
 	// MarkerEpoch and MarkerTimeline are the last timeline that this node itself began, and its
 	// epoch; 0: none. An epoch without a timeline is an interrupted promotion.
 	MarkerEpoch    uint64
@@ -178,6 +188,8 @@ type Local struct {
 	// flush.
 	StandbyStreams bool
 	LagBytes       uint64
+	// StandbyAhead: the standby claims WAL that this primary doesn't have.
+	StandbyAhead bool
 	// Proven: since kineshim stopped acknowledging commits, each commit has been shown to wait for
 	// the standby.
 	Proven bool
@@ -224,6 +236,8 @@ type Peer struct {
 	// Unready is why its takeover would fail or leave clients without service, by its own
 	// rehearsal; "" if it wouldn't. It affects what is reported, never whether it takes over.
 	Unready string
+	// TablePending: it is about to report where its table ends.
+	TablePending bool
 	// VIPsDown counts the virtual addresses that it can't hold, or couldn't a moment ago.
 	VIPsDown int
 	// NotReadyFor is how long it has reported that its PostgreSQL is down.
@@ -238,6 +252,8 @@ type OperatorRequest struct {
 	Drained bool
 	// Force: promote this node although it may lack writes.
 	Force bool
+	// AcceptLoss: serve what can be read of a damaged table.
+	AcceptLoss bool
 	// Replace is the member that is being replaced; "": none. Pairing is suspended meanwhile.
 	Replace string
 	// Migrating: the other node is to become the primary with a new database that it has copied from
@@ -323,10 +339,10 @@ func (in *Input) PeerServes() bool {
 // to wait for it.
 func (in *Input) standbyEligible() bool {
 	l, p := &in.Local, &in.Peer
-	return in.peerFresh() && !p.Leaving && p.unfitForSync() == "" && p.Role == Standby && p.DataComplete &&
+	return in.peerFresh() && !p.Leaving && in.standbyUnfitForSync() == "" && p.Role == Standby && p.DataComplete &&
 		p.Epoch == in.Record.Epoch && p.SystemID == in.Record.SystemID &&
 		p.Streaming && p.Timeline == l.Timeline && in.Record.Timeline == l.Timeline && l.Timeline != 0 &&
-		l.StandbyStreams && l.StandbyStalled == 0 && l.LagBytes <= joinLagBytes && !l.Granted
+		l.StandbyStreams && l.StandbyStalled == 0 && l.LagBytes <= joinLagBytes && !l.Granted && !l.StandbyAhead
 }
 
 // timelineTaken reports whether this epoch's timeline is not newer than all recorded ones, in which

@@ -76,6 +76,23 @@ var postgresRules = []rule{
 		why: because("PostgreSQL is not running yet; it always starts as a standby, whatever its role will be"),
 	},
 	{
+		// Its acknowledgments would release commits that it has never received.
+		name: RuleBehindStandby,
+		when: func(in *Input) bool {
+			return in.serves() && in.Local.StandbyAhead && (in.Record.Paired() || in.Local.Proven)
+		},
+		do:  do(Stop),
+		why: because("the standby has more WAL than this primary, which must have lost some"),
+	},
+	{
+		name: "stop-damaged",
+		when: func(in *Input) bool {
+			return in.serves() && in.keysWrong() && !in.Local.Engine && in.Request.SwitchTo == "" && !in.Request.Migrating
+		},
+		do:  do(Stop),
+		why: because("the keys here are damaged, and a read-write PostgreSQL could spread that to the standby"),
+	},
+	{
 		name: "restart-hung",
 		when: func(in *Input) bool {
 			return in.serves() && in.Local.WritesFailingFor > hungAfter
@@ -96,7 +113,7 @@ var postgresRules = []rule{
 		name: "promote",
 		when: func(in *Input) bool {
 			return in.isPrimary() && in.Local.Role == Standby && in.Local.Frozen && in.Local.SystemID == in.Record.SystemID &&
-				!in.provisionalEpochFailed() && !in.Record.FallbackTooLate() &&
+				!in.provisionalEpochFailed() && !in.Record.FallbackTooLate() && in.mayPromoteData() && !in.Local.Disowned &&
 				(in.Record.Timeline == 0 && (in.Raft.Leads() || in.Confirmed) || in.repromote())
 		},
 		do: do(Promote),
@@ -162,7 +179,7 @@ var postgresRules = []rule{
 		name: "start-engine",
 		when: func(in *Input) bool {
 			return in.serves() && in.Local.Session && in.Local.EpochCommitted && !in.Local.Engine &&
-				in.Request.SwitchTo == "" && !in.Request.Migrating && !in.Request.Stopping
+				in.Request.SwitchTo == "" && !in.Request.Migrating && !in.Request.Stopping && !in.Local.Disowned
 		},
 		do:  do(StartEngine),
 		why: because("PostgreSQL is ready in this epoch"),
@@ -190,8 +207,9 @@ func (in *Input) defersStart() bool {
 
 // repromote reports whether a solo primary whose PostgreSQL was restarted may continue its epoch.
 // No other node can have taken over, so it need not ask a majority. If the cluster is moving to a
-// new database, it must ask, since the outcome may not be known here yet.
+// new database, it must ask, since the outcome may not be known here yet. So must a node that has lost
+// WAL, so that revisions jump ahead.
 func (in *Input) repromote() bool {
 	return in.Record.Timeline != 0 && in.Record.Solo() && in.Confirmed && !in.Pairing && !in.Request.Migrating &&
-		in.Local.Served
+		in.Local.Served && !in.walUnverified()
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/damage/scope"
 	"kineshim/internal/record"
 
 	"pgregory.net/rapid"
@@ -27,7 +28,8 @@ func randomRecord(t *rapid.T) record.Record {
 		case record.Init:
 			c = initOf(node)
 		case record.Promote:
-			c.Why = rapid.SampledFrom([]string{"", record.NoteProvisional, record.NoteUnverified}).Draw(t, "note")
+			c.Why = rapid.SampledFrom([]string{"", record.NoteProvisional, record.NoteUnverified,
+				record.NoteDisowned(10)}).Draw(t, "note")
 		case record.Pair:
 			c.By, c.Node = node, other(node)
 		case record.Timeline:
@@ -110,7 +112,13 @@ func randomInput(t *rapid.T) *Input {
 	}
 	in.Local.Unverified, in.Local.UpFor, in.Local.TailChecked = yes("unverified"), age("up"), yes("tail checked")
 	in.Local.SetupFailingFor, in.Raft.LeadsFor, in.Raft.WitnessHearsOther = age("setup"), age("leads"), yes("hears")
-	in.Request = OperatorRequest{SwitchTo: rapid.SampledFrom([]string{"", "", other(self)}).Draw(t, "switch"),
+	scopes := rapid.SampledFrom([]scope.Scope{scope.None, scope.None, scope.None, scope.Applications, scope.Files,
+		scope.Keys})
+	in.Local.Disk.Damage, in.Peer.Disk.Damage = scopes.Draw(t, "damage"), scopes.Draw(t, "peer damage")
+	in.Local.Checked, in.Local.CheckFailingFor = often("checked"), age("check failing")
+	in.Local.TookOverAt, in.Local.Disowned = lsn("took over"), !often("owned")
+	in.Local.StandbyAhead, in.Peer.TablePending = !often("standby behind"), yes("table pending")
+	in.Request = OperatorRequest{AcceptLoss: !often("refuses loss"), SwitchTo: rapid.SampledFrom([]string{"", "", other(self)}).Draw(t, "switch"),
 		Drained: yes("drained"), Force: rapid.IntRange(0, 4).Draw(t, "force") == 0,
 		Stopping: rapid.IntRange(0, 5).Draw(t, "stopping") == 0}
 	return in
@@ -185,6 +193,7 @@ func TestDecide_SafeForRandomInputs(t *testing.T) {
 		checkSync(t, in, p)
 		checkRaft(t, in, p)
 		checkGate(t, in, p)
+		checkDamage(t, in, p)
 	})
 	for _, rules := range tables {
 		for _, r := range rules {
@@ -293,8 +302,9 @@ func checkRaft(t *rapid.T, in *Input, p Plan) {
 		if c.SystemID != 0 { // an operator makes the cluster return to its former database
 			database = r.FormerSystemID
 		}
-		if c.Kind == record.Promote && !r.InSyncHas(in.Self) || c.Node != in.Self || !l.Frozen || l.Role != Standby ||
-			l.SystemID != database {
+		// A node that disowns its epoch isn't promoted in the new one.
+		ready := l.Frozen && l.Role == Standby && l.SystemID == database || p.Raft.Rule == RuleDisown
+		if c.Kind == record.Promote && !r.InSyncHas(in.Self) || c.Node != in.Self || !ready {
 			t.Errorf("%s: in sync %v, local %+v", c.Kind, r.InSync, l)
 		}
 		if c.Kind == record.Force && !in.Request.Force && !r.Provisional() {

@@ -43,6 +43,15 @@ var raftRules = []rule{
 		why: because("an operator forced it and accepted the data loss"),
 	},
 	{
+		name: RuleDisown,
+		when: func(in *Input) bool { return in.Raft.Leads() && in.mustDisown() },
+		do: func(in *Input) Step {
+			return Step{Action: Propose, Command: record.Command{Kind: record.Promote, Node: in.Self,
+				Timeline: in.Record.Timeline, Why: record.NoteDisowned(in.Local.TookOverAt)}}
+		},
+		why: because("this node took over, but can't serve: the other one may take over again"),
+	},
+	{
 		name: "record-timeline",
 		when: func(in *Input) bool {
 			return in.serves() && in.Raft.Leads() && in.Record.Solo() && in.Record.Timeline != in.Local.Timeline &&
@@ -66,7 +75,7 @@ var raftRules = []rule{
 		when: func(in *Input) bool {
 			return in.isPrimary() && in.Raft.Leads() && (in.Record.Timeline != 0 || in.provisionalEpochFailed()) &&
 				!in.repromote() && in.notPromotableBecause() == "" && in.Local.Frozen && !in.Request.Stopping &&
-				!in.awaitsOtherWAL()
+				!in.awaitsOther() && in.mayPromoteData()
 		},
 		do:  promotion,
 		why: because("this primary was restarted: it serves again, alone, in a new epoch"),
@@ -104,7 +113,7 @@ var raftRules = []rule{
 	},
 	{
 		name: "take-over",
-		when: func(in *Input) bool { return in.takeOverBecause() != "" && in.Local.Frozen },
+		when: func(in *Input) bool { return in.takeOverBecause() != "" && in.Local.Frozen && in.checked() },
 		do:   promotion,
 		why:  func(in *Input) string { return in.takeOverBecause() },
 	},

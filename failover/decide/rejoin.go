@@ -1,12 +1,18 @@
 package decide
 
-import "fmt"
+import (
+	"fmt"
+
+	"kineshim/internal/damage/scope"
+)
 
 // mayRebuild reports whether this node's data may be destroyed and rebuilt: the record excludes the
-// node, and there is a primary to copy. The agent asks that primary once more before it destroys
-// anything.
+// node, and the primary's copy is no worse. That one serves clients, and has no known damage unless
+// there is nothing usable here. The agent asks that primary once more before it destroys anything.
 func (in *Input) mayRebuild() bool {
-	return in.otherIsPrimary() && !in.Record.InSyncHas(in.Self) && in.PeerServes() && !in.Request.Stopping
+	empty := in.Local.Role == Absent || in.Local.Role == Broken
+	return in.otherIsPrimary() && !in.Record.InSyncHas(in.Self) && in.PeerServes() && in.Peer.GateOpen &&
+		(empty || in.Peer.Disk.Damage == scope.None) && !in.Request.Stopping
 }
 
 // mayHoldLostWrites reports whether the data here must be checked for acknowledged writes that the
@@ -35,12 +41,10 @@ func (in *Input) cloneNeeded() string {
 		return "the database here has writes that the primary lacks, so it is set aside"
 	case l.WALRemoved && l.Role == Standby && !l.Streaming:
 		return "the primary has removed WAL that this node still needs"
-	case l.Disk.Damaged:
-		return "PostgreSQL has found damaged pages here"
-	case l.WALMissing && l.Role == Stopped:
-		return "WAL that recovery needs is missing"
-	case l.StartFailures >= startAttempts:
-		return "PostgreSQL does not start"
+	case l.Disk.Damage != scope.None && !l.CloneBackoff:
+		return "the data here is damaged"
+	case l.Unstartable() != "":
+		return l.Unstartable()
 	case l.Timeline > r.Timeline:
 		return "the database here is on a timeline that is unknown to the cluster"
 	case in.foreignTimeline():
@@ -110,4 +114,15 @@ func (in *Input) diverged() bool {
 func (in *Input) HasFormer() bool {
 	r, l := in.Record, &in.Local
 	return r.FormerSystemID != 0 && l.SystemID == r.FormerSystemID && l.Successor != r.SystemID
+}
+
+// Unstartable returns why the data here keeps PostgreSQL from starting; "" if it isn't known to.
+func (l *Local) Unstartable() string {
+	switch {
+	case l.WALMissing && l.Role == Stopped:
+		return "WAL that recovery needs is missing"
+	case l.StartFailures >= startAttempts:
+		return "PostgreSQL does not start"
+	}
+	return ""
 }

@@ -70,7 +70,7 @@ func (in *Input) awaitsOtherWAL() bool {
 
 // AwaitsOther returns what delays this node's promotion after a restart; "" if nothing does.
 func AwaitsOther(in *Input) string {
-	if !in.Record.Promotable(in.Self) || in.Record.Timeline == 0 && in.isPrimary() || !in.awaitsOtherWAL() {
+	if !in.Record.Promotable(in.Self) || in.Record.Timeline == 0 && in.isPrimary() || !in.awaitsOther() {
 		return ""
 	}
 	return fmt.Sprintf("%s has restarted and is waiting for %s, which may have more data (timing.restart_wait)",
@@ -79,14 +79,15 @@ func AwaitsOther(in *Input) string {
 
 // walUnverified reports whether promoting this node may lose writes that the other node has.
 func (in *Input) walUnverified() bool {
-	l, p := &in.Local, &in.Peer
-	if !l.Unverified {
-		return false
+	l, p, r := &in.Local, &in.Peer, in.Record
+	switch {
+	case !r.Promotable(in.Other):
+		// A watermark is a moment old, so it doesn't show the loss of the very last commits.
+		return in.walComparable() && p.ReplayLSN > l.LSN
+	case !r.InSyncHas(in.Self) && r.FallbackNeeds() != 0:
+		return l.LSN < r.FallbackNeeds()
 	}
-	if in.Record.Promotable(in.Other) {
-		return !in.hasAllOfOther()
-	}
-	return in.walComparable() && p.ReplayLSN > l.LSN
+	return l.Unverified && !in.hasAllOfOther()
 }
 
 // promotion returns the proposal that makes this node the primary of a new epoch.
@@ -117,7 +118,7 @@ func (in *Input) provisionalEpochFailed() bool {
 func (in *Input) onRecordedTimeline(timeline uint32) bool {
 	r := in.Record
 	if r.Provisional() {
-		return timeline >= r.Forks[len(r.Forks)-1].Timeline
+		return timeline >= r.PairedTimeline()
 	}
 	return timeline == r.Timeline
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/damage/scope"
 	"kineshim/internal/record"
 )
 
@@ -99,7 +100,7 @@ var restartCases = []ruleCase{
 		not: map[string]func(*Input){
 			"it has only just failed":  func(in *Input) { in.Local.SetupFailingFor = time.Second },
 			"there is no fallback":     func(in *Input) { setRecord(in, after(pairedRecord(), promotionOf("a", 2))) },
-			"the fallback is damaged":  func(in *Input) { in.Peer.Disk.Damaged = true },
+			"the fallback is damaged":  func(in *Input) { in.Peer.Disk.Damage = scope.Files },
 			"the fallback is outdated": func(in *Input) { in.Peer.Timeline = 1 },
 		},
 	},
@@ -150,7 +151,7 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"same WAL":                  {nil, verified},
 		"standby behind":            {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
 		"standby one byte ahead":    {[]func(*Input){ahead}, yields},
-		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) { in.Peer.Disk.Damaged = true }}, unverified},
+		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) { in.Peer.Disk.Damage = scope.Files }}, unverified},
 		"standby without data":      {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
 		"standby down":              {[]func(*Input){otherUnreachable}, waits},
 		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
@@ -211,7 +212,8 @@ func TestProvisional_GateStaysClosedWithoutAMajority(t *testing.T) {
 
 func TestProvisional_BeginsOneTimelinePerEpoch(t *testing.T) {
 	in := with(provisionalPrimary(), func(in *Input) {
-		in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 3, MarkerEpoch: 2, MarkerTimeline: 3, Frozen: true}
+		in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 3, MarkerEpoch: 2, MarkerTimeline: 3, Frozen: true,
+			Checked: true}
 	})
 	if p := Decide(in); p.Postgres.Action != None || p.Raft.Rule != "relieve" {
 		t.Errorf("with the fallback: postgres %q, raft %q", p.Postgres.Rule, p.Raft.Rule)

@@ -15,8 +15,8 @@ func (in *Input) soloBecause() string {
 		return "an operator is replacing " + in.Request.Replace
 	case in.Peer.Leaving && in.peerFresh() && in.Request.SwitchTo == "":
 		return "the standby is being stopped"
-	case in.peerFresh() && in.Peer.unfitForSync() != "" && in.Request.SwitchTo == "":
-		return "commits can't wait for the standby: " + in.Peer.unfitForSync()
+	case in.peerFresh() && in.standbyUnfitForSync() != "" && in.Request.SwitchTo == "":
+		return "commits can't wait for the standby: " + in.standbyUnfitForSync()
 	case in.Peer.Silent > in.Timing.ReplicationStall:
 		return fmt.Sprintf("the standby has been silent for %v", in.Timing.ReplicationStall)
 	// Otherwise it isn't clear which node is at fault.

@@ -5,22 +5,22 @@ package decide
 // CanHandOver reports whether, as far as this primary knows, the other node could be promoted
 // immediately.
 func (in *Input) CanHandOver() bool {
-	return in.Record.Paired() && in.standbyPromotable() && in.Peer.Replay == ""
+	return in.Record.Paired() && in.StandbyPromotable() && in.Peer.Replay == ""
 }
 
-// standbyPromotable reports whether the other node has every acknowledged write and may be
+// StandbyPromotable reports whether the other node has every acknowledged write and may be
 // promoted, even if that takes long.
-func (in *Input) standbyPromotable() bool {
+func (in *Input) StandbyPromotable() bool {
 	return in.Record.Promotable(in.Other) && in.peerFresh() && !in.Peer.Leaving && in.Peer.Disk.unfitToServe() == "" &&
 		in.Peer.Role == Standby && in.Peer.DataComplete && in.Peer.SystemID == in.Record.SystemID &&
-		in.onRecordedTimeline(in.Peer.Timeline)
+		in.onRecordedTimeline(in.Peer.Timeline) && in.Peer.LSN >= in.Record.FallbackNeeds()
 }
 
 // reliefBecause returns why this primary asks the other node to take over; "" if it doesn't. A
 // switchover ends with such a request too.
 func (in *Input) reliefBecause() string {
 	l := &in.Local
-	if !in.isPrimary() || !in.standbyPromotable() {
+	if !in.isPrimary() || !in.StandbyPromotable() {
 		return ""
 	}
 	switch {
@@ -28,6 +28,8 @@ func (in *Input) reliefBecause() string {
 		return WhySwitchover
 	case in.Record.Paused:
 		return ""
+	case l.Disk.Damage > in.Peer.Disk.Damage && !l.Engine && in.Request.SwitchTo == "":
+		return whyKeysWrong
 	case l.Role != Primary && l.Role != Standby && l.Served, in.provisionalEpochFailed():
 		return "its PostgreSQL has died"
 	case l.Role != Primary && l.Role != Standby && l.DownFor > startGrace:
@@ -36,7 +38,7 @@ func (in *Input) reliefBecause() string {
 		return in.notPromotableBecause()
 	case l.Role == Primary && l.WritesFailingFor > writesFailingAfter:
 		return "its PostgreSQL is not writable"
-	case !l.Engine && l.SetupFailingFor > writesFailingAfter:
+	case !l.Engine && max(l.SetupFailingFor, l.CheckFailingFor) > writesFailingAfter:
 		return WhyDatabase + "failing to load"
 	}
 	return ""
@@ -51,8 +53,10 @@ func (in *Input) switchoverBecause() string {
 		return ""
 	}
 	switch {
-	case l.Disk.Damaged:
-		return "PostgreSQL has found damaged pages here, and the standby has none"
+	case l.Disk.Damage > p.Disk.Damage:
+		return "the data here is damaged, and the standby's copy is better"
+	case p.Disk.Damage > l.Disk.Damage:
+		return ""
 	case l.VIPsDown > p.VIPsDown:
 		return "a virtual address is unreachable here, and the standby can hold it"
 	case p.VIPsDown > l.VIPsDown:

@@ -61,11 +61,13 @@ func (in *Input) notPromotableBecause() string {
 		return WhyMayLack
 	case l.Role != Standby:
 		return "its PostgreSQL is " + string(l.Role)
+	case in.keysWrong():
+		return whyKeysWrong
 	case l.SystemID != r.SystemID:
 		return WhyDatabase + "not the cluster's"
 	case r.Primary != in.Self && !in.onRecordedTimeline(l.Timeline):
 		return WhyDatabase + "on another timeline"
-	case l.Timeline < r.Timeline || l.LSN < r.SwitchLSN:
+	case l.Timeline < r.Timeline || l.LSN < r.SwitchLSN || !r.InSyncHas(in.Self) && l.LSN < r.FallbackNeeds():
 		return WhyDatabase + "older than the cluster's history"
 	case in.standbyIsAhead():
 		return WhyDatabase + "older than the standby's"
@@ -83,7 +85,7 @@ func (in *Input) standbyIsAhead() bool {
 	if in.Record.Paused {
 		ahead = in.Peer.ReplayLSN > in.Local.LSN
 	}
-	return ahead && in.isPrimary() && in.standbyPromotable() && in.Local.Timeline == in.Record.Timeline
+	return ahead && in.isPrimary() && in.StandbyPromotable() && in.Local.Timeline == in.Record.Timeline
 }
 
 // mayNotTakeOver reports whether this standby would not take over even if the primary were gone.

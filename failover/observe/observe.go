@@ -29,6 +29,8 @@ const (
 // Start starts all observers. They run until ctx is done.
 func Start(ctx context.Context, n *datanode.Node) {
 	n.Go(func() { watchPostgres(ctx, n) })
+	n.Go(func() { watchTable(ctx, n) })
+	n.Go(func() { runScrubs(ctx, n) })
 	if n.Disk != nil {
 		n.Go(func() { watchDisk(ctx, n) })
 	}
@@ -40,7 +42,7 @@ func Start(ctx context.Context, n *datanode.Node) {
 		{upstreamEvery, checkUpstream},
 		{prepareEvery, prepareTakeover},
 		{datanode.InspectEvery, inspectUnusable},
-		{damageEvery, checkDamage},
+		{symptomsEvery, checkSymptoms},
 		{dueEvery, readStatistics},
 		{dueEvery, searchCollations},
 	} {
@@ -143,5 +145,13 @@ func prepareTakeover(ctx context.Context, n *datanode.Node) {
 		err = datanode.WithTimeout(ctx, prepareTimeout, n.Engine.PrepareEngine)
 		n.LogFailure(ctx, "prepare for a takeover", err)
 	}
-	n.Update(func(s *state.State, _ time.Time) { s.Standby.Prepare.Note(err, began) })
+	loaded := n.Engine.ReplicaLoaded()
+	n.Update(func(s *state.State, _ time.Time) {
+		s.Standby.Prepare.Note(err, began)
+		if t := &s.Postgres.Table; loaded || !s.Streams() {
+			t.UnloadedSince = time.Time{}
+		} else if t.UnloadedSince.IsZero() {
+			t.UnloadedSince = began
+		}
+	})
 }

@@ -1,11 +1,14 @@
 package report
 
 import (
+	"time"
+
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/gate"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	pb "kineshim/proto"
 )
 
@@ -29,7 +32,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		StandbyGates: l.Proven && !l.Solo && l.Role == decide.Primary, UnknownOutcomes: node.Engine.UnknownOutcomes(),
 		WantsRelief: v.Plan.Relief != "", ReliefReason: v.Plan.Relief, SwitchoverReason: v.Requests.SwitchWhy,
 
-		DiskTrouble: diskTrouble(v), DataDamaged: l.Disk.Damaged,
+		DiskTrouble: diskTrouble(v), DataDamaged: l.Disk.Damage != damage.None, Integrity: integrity(node, v),
 		DiskLow: l.Disk.Low, DiskRoomy: l.Disk.Roomy, DiskFull: l.Disk.Full, DiskFailing: l.Disk.Failing,
 		DiskFreeBytes: uint64(v.Disk.Free), DiskTotalBytes: uint64(v.Disk.Total),
 		Vips: node.VIPStates(),
@@ -56,6 +59,28 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		s.WitnessContactMs = age.Milliseconds()
 	}
 	return s
+}
+
+// integrity returns what is known about this node's copy of the data.
+func integrity(node *datanode.Node, v *datanode.View) *pb.Integrity {
+	d, table := &v.Postgres.Data, &v.Postgres.Table
+	i := &pb.Integrity{
+		DamageScope: d.Damage.Scope.String(), Damage: d.Damage.What, Disk: node.DiskName,
+		VerifiedUnixMilli: unixMilli(d.Verified.At), KeysVerified: d.Verified.Keys,
+		Scrub: Progress(v.Scrubs.Progress), ScrubError: v.Scrubs.Failure,
+		RepairedUnixMilli: unixMilli(d.Repair.At), Repaired: d.Repair.What, TablePending: v.ExtentPending(),
+	}
+	if e := table.Extent; table.ExtentKnown {
+		i.TableRow, i.TableAccess, i.TableLsn = e.Row, e.Access, uint64(e.LSN)
+	}
+	return i
+}
+
+func unixMilli(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMilli()
 }
 
 // roleText returns the role for operators and for the other data node, naming any long-running
@@ -88,7 +113,7 @@ func roleText(v *datanode.View) (role, why string) {
 
 // These are short enough for a column of shimctl status.
 const (
-	damagedText = "its data are damaged (checksum failures: see postgres.log)"
+	damagedText = "its data are damaged"
 	staleText   = "applications' indexes don't match this machine's sort order: shimctl doctor"
 )
 
@@ -97,7 +122,7 @@ func diskTrouble(v *datanode.View) string {
 	switch {
 	case v.Disk.Trouble() != "":
 		return v.Disk.Trouble()
-	case v.Postgres.Data.Damaged:
+	case v.Postgres.Data.Damage.Scope != damage.None:
 		return damagedText
 	case len(v.Postgres.StaleCollations) > 0:
 		return staleText

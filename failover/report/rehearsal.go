@@ -7,6 +7,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	pb "kineshim/proto"
 )
 
@@ -23,10 +24,12 @@ const (
 	NeedPostgres    = "postgres"
 	NeedWAL         = "wal"
 	NeedVIP         = "vip"
+	NeedData        = "data"
+	NeedSpace       = "space"
 )
 
 // Needs lists them all.
-var Needs = []string{NeedWitnessLink, NeedWitnessVote, NeedOwnVote, NeedPostgres, NeedWAL, NeedVIP}
+var Needs = []string{NeedWitnessLink, NeedWitnessVote, NeedOwnVote, NeedPostgres, NeedWAL, NeedVIP, NeedData, NeedSpace}
 
 // unreadyAfter is how long PostgreSQL may fail a check before that is reported. It ignores a single
 // slow response, and a new standby that is still replaying the creation of the tables.
@@ -57,7 +60,10 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState) (problems []*pb.
 		check(state.Since(view.Now, view.Standby.Prepare.Since) > unreadyAfter, NeedPostgres,
 			"the standby %s can't open its database: check its log (%v)", self, view.Standby.Prepare.Last)
 		check(in.Local.Unverified, NeedWAL, "the standby %s has not caught up since its restart", self)
+		check(dataProblem(view) != "", NeedData, "the standby %s %s", self, dataProblem(view))
 	}
+	check(view.Disk.Total > 0 && view.Disk.Refused(), NeedSpace,
+		"the standby %s would refuse writes, because its disk is nearly full", self)
 	for _, v := range vips {
 		check(v.Unusable, NeedVIP, "the standby %s could not take the virtual address %s: %s", self, v.Address, v.Problem)
 	}
@@ -66,4 +72,19 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState) (problems []*pb.
 			"the standby %s is not configured with the virtual address %s: check its vips setting", self, v.Address)
 	}
 	return problems
+}
+
+// dataProblem returns why a standby's data can't be relied on; "" if it can.
+func dataProblem(v *datanode.View) string {
+	switch t := &v.Postgres.Table; {
+	case v.Postgres.Data.Damage.Scope != damage.None:
+		return "has damaged data: " + v.Postgres.Data.Damage.What
+	case t.Check.Last != nil:
+		return fmt.Sprintf("can't verify its data: check its log (%v)", t.Check.Last)
+	case !v.In.Local.Checked:
+		return "is verifying its data"
+	case state.Since(v.Now, t.UnloadedSince) > unreadyAfter:
+		return "has not loaded its replica"
+	}
+	return ""
 }

@@ -21,7 +21,7 @@ func readyStandby() (nodetest.Node, *pb.VipState) {
 	f.Store.Raft.Probes = map[string]state.Probe{"w": {Reachable: true}, "b": {Reachable: true}}
 	pg := &f.S.Postgres
 	pg.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2}
-	pg.Up, f.S.Standby.UnstreamedSince = true, time.Time{}
+	pg.Up, pg.Table.Checked, f.S.Standby.UnstreamedSince = true, true, time.Time{}
 	pg.Obs, pg.ObsAt = postgres.Observation{InRecovery: true, Timeline: 2, ReplayLSN: 500}, time.Now()
 	f.Receive(&pb.NodeState{
 		Node: "a", Epoch: 1, Role: "primary", Timeline: 2, FlushLsn: 500, GateOpen: true,

@@ -29,9 +29,12 @@ func (s *State) localInput(env *Env) decide.Local {
 		StartFailed: pg.FailedStarts > 0, StartFailures: pg.dataFailures, WALMissing: pg.walMissing,
 		Disk: decide.Disk{
 			Low: env.Disk.Low, Roomy: env.Disk.Roomy, Full: env.Disk.Full, Failing: env.Disk.Failing != "",
-			Damaged: pg.Data.Damaged,
+			Damage: pg.Data.Damage.Scope,
 		},
 		VIPsDown: s.VIPs.down,
+		Checked:  pg.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, pg.Table.Check.Since),
+		CloneBackoff: now.Before(s.Scrubs.noCloneBefore),
+		Disowned:     rec.Initialized() && primary.disownedEpoch == rec.Epoch,
 
 		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: standby.RewoundEpoch,
 		TailChecked: rec.Initialized() && standby.TailCheckedEpoch == rec.Epoch, KeepData: env.KeepData,
@@ -43,6 +46,9 @@ func (s *State) localInput(env *Env) decide.Local {
 		Session: env.SessionAlive, EpochCommitted: session.EpochCommitted, Engine: session.Engine,
 		Solo: env.Solo, Proven: session.Proven, JoinBackoff: now.Before(session.noJoinUntil),
 		Slot: session.Slot, SlotLost: pg.Obs.SlotLost,
+	}
+	if primary.tookOverEpoch == rec.Epoch {
+		in.TookOverAt = primary.tookOverAt
 	}
 	if !pg.ObsAt.IsZero() {
 		in.Timeline = pg.Obs.Timeline
@@ -70,6 +76,7 @@ func (s *State) localInput(env *Env) decide.Local {
 func addReplication(in *decide.Local, obs *postgres.Observation, stalled time.Duration) {
 	sender, found := walsenderOf(obs)
 	in.StandbyStreams, in.StandbyStalled = found && sender.State == "streaming", stalled
+	in.StandbyAhead = in.StandbyStreams && sender.FlushLSN > obs.FlushLSN
 	if found && obs.FlushLSN > sender.FlushLSN {
 		in.LagBytes = uint64(obs.FlushLSN - sender.FlushLSN)
 	}

@@ -61,12 +61,16 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 		p.CaughtUpAt = now
 	}
 	p.lag.note(there, here, now)
+	if m.DataDamaged && !old.GetDataDamaged() { // this copy is about to be the only one
+		s.Scrubs.ScrubBy(now)
+	}
 	if s.Primary.Granted() && s.Primary.grant.over(m, asked) {
 		s.Primary.grant = grant{}
 	}
 	leads := s.Leadership.Since
 	changed = old == nil || old.Role != m.Role || old.GateOpen != m.GateOpen || old.WantsRelief != m.WantsRelief ||
 		old.Epoch != m.Epoch || old.Streaming != m.Streaming || old.Leaving != m.Leaving || old.Instance != m.Instance ||
+		old.GetIntegrity().GetTablePending() != m.GetIntegrity().GetTablePending() ||
 		!leads.IsZero() && asked.After(leads) && asked.Sub(leads) < ExchangeEvery
 	return changed, m.WantsRelief && (!old.GetWantsRelief() || old.ReliefReason != m.ReliefReason)
 }
@@ -106,8 +110,9 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 		DataComplete: m.DataComplete, Streaming: m.Streaming, CannotStart: m.StartFailed || m.Void != "",
 		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving,
 		Unready: strings.Join(Reasons(m.TakeoverProblems), "; "), VIPsDown: p.vips.down,
+		TablePending: m.GetIntegrity().GetTablePending(),
 		Disk: decide.Disk{
-			Low: m.DiskLow, Roomy: m.DiskRoomy, Full: m.DiskFull, Failing: m.DiskFailing, Damaged: m.DataDamaged,
+			Low: m.DiskLow, Roomy: m.DiskRoomy, Full: m.DiskFull, Failing: m.DiskFailing, Damage: DamageOf(m),
 		},
 	}
 	switch m.Role {

@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -39,7 +40,8 @@ type Postgres struct {
 	// ReplicaEpoch is the epoch in which this process began its in-memory replica; 0: it has none.
 	ReplicaEpoch uint64
 
-	// DamageFound counts the copies of the data in which damaged pages were found.
+	Table Table
+	// DamageFound counts the copies of the data in which damage was found.
 	DamageFound uint64
 	// Statistics were read at StatisticsAt; zero: not yet.
 	Statistics   postgres.Statistics
@@ -94,6 +96,8 @@ func (s *State) PostgresStarted(now time.Time) {
 	pg := &s.Postgres
 	pg.Up, pg.Stopping, pg.DownSince, pg.UpSince = true, false, time.Time{}, now
 	pg.StatisticsAt, pg.CollationsDue = time.Time{}, time.Time{}
+	pg.Table = Table{}
+	s.Scrubs.ScrubBy(now.Add(scrubAfterStart))
 	pg.forgetFailedStarts()
 	pg.forgetObservation()
 	s.UpstreamChanged(Frozen, now)
@@ -104,7 +108,7 @@ func (s *State) PostgresStarted(now time.Time) {
 
 // PostgresExited notes that PostgreSQL has exited, for whatever reason.
 func (s *State) PostgresExited(now time.Time) {
-	s.Postgres.Up, s.Postgres.DownSince = false, now
+	s.Postgres.Up, s.Postgres.DownSince, s.Postgres.Table = false, now, Table{}
 	s.Postgres.forgetObservation()
 	s.Primary.end()
 }
@@ -114,15 +118,17 @@ func (s *State) Promoted(epoch uint64, timeline uint32, switchLSN record.LSN) {
 	p := &s.Primary
 	p.Promoting, p.Epoch, p.Timeline, p.SwitchLSN = false, epoch, timeline, switchLSN
 	p.WritesFailingSince, p.Session = time.Time{}, Session{}
+	p.tookOverAt = min(p.tookOverAt, switchLSN) // without an incomplete last record
 	s.Postgres.Data.Promotion.Epoch, s.Postgres.Data.Promotion.Timeline = epoch, timeline
 	s.Postgres.forgetObservation()
+	s.Postgres.Table.Check = Failure{}
 	s.Standby.Frozen, s.Standby.UpstreamUnclear = false, false
 }
 
 // Cloned notes that the data directory has been replaced by a copy of the primary's.
 func (s *State) Cloned() {
 	s.Postgres.forgetFailedStarts()
-	s.Standby.TailID = ""
+	s.Standby.TailID, s.Postgres.Data.Damage = "", damage.Finding{}
 }
 
 // Observed takes an observation of PostgreSQL.

@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -32,6 +33,12 @@ type Primary struct {
 	SwitchLSN record.LSN
 	// ServedEpoch is the last epoch in which the gate was open.
 	ServedEpoch uint64
+	// tookOverEpoch is the last epoch that this process has proposed for itself, with WAL up to
+	// tookOverAt. It has decided never to serve in disownedEpoch.
+	tookOverEpoch, disownedEpoch uint64
+	tookOverAt                   record.LSN
+	// LostWAL: the standby was ahead, and that has yet to be recorded as damage.
+	LostWAL bool
 	// Setup tracks the steps from the promotion to a running engine.
 	Setup Failure
 	// Generation counts the sessions.
@@ -65,6 +72,17 @@ type Session struct {
 // end forgets the promotion.
 func (p *Primary) end() {
 	p.Epoch, p.Timeline, p.SwitchLSN, p.WriteTrouble, p.Session = 0, 0, 0, "", Session{}
+}
+
+// notePlan is part of the decision, so that the gate can't open between that and its actions.
+func (p *Primary) notePlan(plan *decide.Plan, in *decide.Input) {
+	p.LostWAL = p.LostWAL || plan.Postgres.Rule == decide.RuleBehindStandby
+	switch step := plan.Raft; {
+	case step.Rule == decide.RuleDisown:
+		p.disownedEpoch = in.Record.Epoch
+	case step.Action == decide.Propose && step.Command.Kind == record.Promote && in.Record.Primary != in.Self:
+		p.tookOverEpoch, p.tookOverAt = in.Record.Epoch+1, in.Local.LSN
+	}
 }
 
 // SessionOpened begins the next generation.
@@ -166,6 +184,10 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 		return "the record relies on that node's data, or may soon"
 	case s.Role() != decide.Primary || s.Primary.Epoch != rec.Epoch:
 		return "PostgreSQL is not serving here"
+	case s.Primary.ServedEpoch != rec.Epoch:
+		return "this node has not served in its epoch, so its data may be unusable"
+	case s.Postgres.Data.Damage.Scope != damage.None && (s.Peer.Last == nil || s.Peer.Last.DataComplete):
+		return "the data here is damaged, and must not replace another copy"
 	}
 	s.Primary.grant, s.Primary.Session.Proven = grant{q.Instance, q.Nonce, env.Now}, false
 	return ""

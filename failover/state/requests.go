@@ -32,6 +32,8 @@ type Requests struct {
 	noSwitchoverUntil time.Time
 	// ForceUntil is how long a forced promotion of this node is tried; zero: none is wanted.
 	ForceUntil time.Time
+	// AcceptLoss: an operator wants this primary to serve its damaged table.
+	AcceptLoss bool
 	// Replace is the member that is being replaced; "": none. Pairing is suspended meanwhile.
 	Replace string
 	// Migrating: the other node is taking over with a new database. WritesStopped: nothing is written
@@ -86,6 +88,6 @@ func (r *Requests) endSwitchover(in *decide.Input, now time.Time) (failed string
 func (r *Requests) input(now time.Time) decide.OperatorRequest {
 	return decide.OperatorRequest{
 		SwitchTo: r.SwitchTo, Drained: r.Drained, Force: now.Before(r.ForceUntil), Stopping: r.Leaving,
-		Replace: r.Replace, Migrating: r.Migrating, WritesStopped: r.WritesStopped,
+		Replace: r.Replace, Migrating: r.Migrating, WritesStopped: r.WritesStopped, AcceptLoss: r.AcceptLoss,
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -78,10 +79,9 @@ func (s *State) Streams() bool {
 // ReadStandby reports whether the local PostgreSQL may be read for the in-memory replica: it
 // streams from the recorded primary on the recorded timeline, so its data are part of that
 // primary's history. A standby that has just started may hold, and show, WAL that the primary
-// lacks.
+// lacks. It must also have passed its check.
 func (s *State) ReadStandby(rec *record.Record) bool {
-	if !s.Streams() || s.Standby.Frozen || s.Standby.UpstreamUnclear ||
-		rec.Primary != s.Other || rec.Timeline == 0 || s.Postgres.Obs.WalReceiver.Timeline != rec.Timeline {
+	if !s.followsRecord(rec) || !s.Postgres.Table.Checked || s.Postgres.Data.Damage.Scope > damage.Applications {
 		return false
 	}
 	if s.Postgres.ReplicaEpoch == 0 {
@@ -89,4 +89,10 @@ func (s *State) ReadStandby(rec *record.Record) bool {
 		s.Postgres.ReplicaEpoch = rec.Epoch
 	}
 	return true
+}
+
+// followsRecord reports whether PostgreSQL streams from the recorded primary on the recorded timeline.
+func (s *State) followsRecord(rec *record.Record) bool {
+	return s.Streams() && !s.Standby.Frozen && !s.Standby.UpstreamUnclear &&
+		rec.Primary == s.Other && rec.Timeline != 0 && s.Postgres.Obs.WalReceiver.Timeline == rec.Timeline
 }

@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
 )
@@ -79,7 +80,7 @@ func TestStandby_FollowTimeoutRunsOnlyWhilePrimaryServes(t *testing.T) {
 func streaming() *fixture {
 	f := newFixture("b", recordtest.Solo())
 	f.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2}
-	f.Postgres.Up = true
+	f.Postgres.Up, f.Postgres.Table.Checked = true, true
 	f.observeStreaming()
 	return f
 }
@@ -97,6 +98,8 @@ func TestState_ReadStandbyOnlyWhileStreamingFromRecordedPrimary(t *testing.T) {
 		"frozen":              func(f *fixture) { f.UpstreamChanged(Frozen, f.Now) },
 		"upstream unclear":    func(f *fixture) { f.UpstreamChanged(Unclear, f.Now) },
 		"just reconnected":    func(f *fixture) { f.UpstreamChanged(Following, f.Now) },
+		"not checked yet":     func(f *fixture) { f.Postgres.Table.Checked = false },
+		"damaged":             func(f *fixture) { f.Postgres.Data.Damage.Scope = damage.Files },
 		"being promoted":      func(f *fixture) { f.Primary.Promoting = true },
 		"promoted":            func(f *fixture) { f.Primary.Epoch = 1 },
 		"not streaming":       func(f *fixture) { f.Standby.noteStreaming(postgres.WalReceiver{}, f.Now) },

@@ -36,6 +36,7 @@ type State struct {
 	Requests   Requests
 	VIPs       VIPHealth
 	Failovers  Failovers
+	Scrubs     Scrubs
 
 	// Plan is the last decision, and NotArmed why a failover would not have succeeded then.
 	Plan     decide.Plan
@@ -93,6 +94,7 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	plan := decide.Decide(in)
 	c.Relief = plan.Relief != s.Plan.Relief
 	s.Plan, s.NotArmed = plan, decide.NotArmed(in)
+	s.Primary.notePlan(&plan, in)
 	s.Failovers.countRecorded(in.Record, s.Self)
 
 	silent := in.Peer.Silent > in.Timing.Silence

@@ -14,36 +14,22 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/internal/damage/scope"
 	"kineshim/internal/timers"
 )
 
-// Scope is what damage affects. A greater one is worse.
-type Scope int
+// Scope is what damage affects; see package scope.
+type Scope = scope.Scope
 
 const (
-	None Scope = iota
-	// Applications: only applications' databases are known to be affected.
-	Applications
-	// Files: some of PostgreSQL's or kineshim's own data can't be read. Requests that need it fail,
-	// but none gets a wrong response.
-	Files
-	// Keys: an engine that started on this copy would serve wrong keys, leases or users.
-	Keys
+	None         = scope.None
+	Applications = scope.Applications
+	Files        = scope.Files
+	Keys         = scope.Keys
 )
 
-// scopeNames are stored, and sent to the other node.
-var scopeNames = []string{"", "applications", "files", "keys"}
-
-func (s Scope) String() string { return scopeNames[s] }
-
-// ParseScope returns the scope of known damage. Older versions name none, and newer ones may have
-// others: those count as Files.
-func ParseScope(name string) Scope {
-	if i := slices.Index(scopeNames, name); i > 0 {
-		return Scope(i)
-	}
-	return Files
-}
+// ParseScope is scope.Parse.
+func ParseScope(name string) Scope { return scope.Parse(name) }
 
 // Finding is confirmed damage. The zero Finding is none.
 type Finding struct {
@@ -74,11 +60,7 @@ func IsSymptom(err error) bool {
 	if errors.Is(err, ErrMismatch) || errors.Is(err, syscall.EIO) {
 		return true
 	}
-	var refused interface{ SQLState() string }
-	if !errors.As(err, &refused) {
-		return false
-	}
-	switch code := refused.SQLState(); code {
+	switch code := sqlState(err); code {
 	case "58030": // io_error
 		return true
 	case "58P01": // undefined_file, which a package upgrade causes for PostgreSQL's libraries
@@ -86,6 +68,22 @@ func IsSymptom(err error) bool {
 	default: // internal_error, as for a missing catalog row; data_corrupted; index_corrupted
 		return strings.HasPrefix(code, "XX")
 	}
+}
+
+// IsRefusal reports whether PostgreSQL has refused a statement for a reason that waiting won't fix. That
+// is damage only if the other copy accepts the same statement.
+func IsRefusal(err error) bool {
+	code := sqlState(err)
+	// Connections, conflicts, resources, locks, and shutdowns or cancellations.
+	return len(code) == 5 && !slices.Contains([]string{"08", "40", "53", "55", "57"}, code[:2])
+}
+
+func sqlState(err error) string {
+	var refused interface{ SQLState() string }
+	if errors.As(err, &refused) {
+		return refused.SQLState()
+	}
+	return ""
 }
 
 // rereadAfter lets whatever ran concurrently with a failed read finish, such as a DROP TABLE.

@@ -15,6 +15,10 @@ import (
 // Until that timeline is recorded, the other node still has every acknowledged write. It is the
 // fallback: it may take over with Force, and skips one timeline for each provisional epoch.
 //
+// An ordinary takeover isn't provisional, because that would delay it. If its primary then can't
+// serve, and knows that it never has, it disowns the epoch: it begins a provisional one with a note
+// that says so. The other node is then the fallback too, if it has the WAL that the note names.
+//
 // This must work at level 1, where commands and fields are fixed. So the promise is a note in the
 // promotion's reason, and everything here is derived from the history. A version that doesn't know
 // the notes neither makes the promise nor falls back.
@@ -29,7 +33,17 @@ const (
 	NoteProvisional = " [provisional]"
 	// NoteFallback marks a Force that the fallback proposed without an operator.
 	NoteFallback = " [fallback]"
+	// noteDisowned, followed by an LSN and a bracket, marks a provisional epoch that disowns the one
+	// before it.
+	noteDisowned = " [never served; WAL up to "
 )
+
+// DisownedTimelines is how many timelines a primary may have begun in an epoch that it disowns.
+const DisownedTimelines = 4
+
+// NoteDisowned returns the notes of a promotion that disowns the current epoch. took is the end of the
+// WAL with which this node took over.
+func NoteDisowned(took LSN) string { return noteDisowned + took.String() + "]" + NoteProvisional }
 
 // Has reports whether the event begins an epoch and carries the note.
 func (e Event) Has(note string) bool {
@@ -46,26 +60,63 @@ func (e Event) isAdministrative() bool {
 	return e.Kind == Pause || e.Kind == Resume || e.Kind == Revoke || e.Kind == Raise
 }
 
-// provisionalEpochs counts the provisional epochs at the end of the history. It returns 0 unless
-// they directly follow a pairing, which proves that both nodes had every acknowledged write.
-func provisionalEpochs(history []Event) (n uint32) {
+// fallback describes the provisional epochs at the end of a history. It is zero unless they directly
+// follow a pairing, which proves that both nodes had every acknowledged write.
+type fallback struct {
+	// timelines is how many those epochs may have begun, and pairedEpoch the epoch before them.
+	timelines   uint32
+	pairedEpoch uint64
+	// needs is the end of the WAL that the fallback must have; 0: that isn't known.
+	needs LSN
+}
+
+func fallbackAfter(history []Event) (f fallback) {
+	var disowned uint64 // an epoch
 	for _, e := range slices.Backward(history) {
 		switch {
-		case e.isAdministrative():
+		case e.isAdministrative(), e.Kind == Timeline && e.Epoch == disowned:
 		case e.Kind == Promote && e.Has(NoteProvisional):
-			n++
+			f.timelines++
+			_, note, _ := strings.Cut(e.Why, noteDisowned)
+			note, _, _ = strings.Cut(note, "]")
+			if lsn, err := ParseLSN(note); err == nil {
+				disowned, f.needs = e.Epoch-1, lsn
+			}
+		case e.Kind == Promote && e.Epoch == disowned:
+			f.timelines += DisownedTimelines
 		case e.Kind == Pair:
-			return n
+			f.pairedEpoch = e.Epoch
+			return f
 		default:
-			return 0
+			return fallback{}
 		}
 	}
-	return 0
+	return fallback{}
+}
+
+// MayDisown reports whether disowning this epoch would make the other node the fallback.
+func (r *Record) MayDisown() bool {
+	next := Event{Epoch: r.Epoch + 1, Kind: Promote, Why: NoteDisowned(1)}
+	return r.Solo() && !r.Provisional() && fallbackAfter(append(slices.Clip(r.History), next)).timelines > 0
+}
+
+// FallbackNeeds returns the end of the WAL that the fallback must have; 0 if the record doesn't say.
+func (r *Record) FallbackNeeds() LSN { return fallbackAfter(r.History).needs }
+
+// PairedTimeline returns the timeline on which the fallback was last in sync.
+func (r *Record) PairedTimeline() (timeline uint32) {
+	epoch := fallbackAfter(r.History).pairedEpoch
+	for _, f := range r.Forks {
+		if f.Epoch <= epoch {
+			timeline = f.Timeline
+		}
+	}
+	return timeline
 }
 
 // Provisional reports whether the epoch is provisional and has no timeline yet. The primary must
 // not serve, and the other data node is the fallback.
-func (r *Record) Provisional() bool { return r.Timeline == 0 && provisionalEpochs(r.History) > 0 }
+func (r *Record) Provisional() bool { return r.Timeline == 0 && fallbackAfter(r.History).timelines > 0 }
 
 // Promotable reports whether the named data node has every acknowledged write: it is in sync, or it
 // is the fallback.
@@ -84,7 +135,7 @@ func (r *Record) TimelinesToSkip() uint32 {
 	if r.Timeline != 0 {
 		return 0
 	}
-	return provisionalEpochs(r.History[:max(0, r.forceAt())])
+	return fallbackAfter(r.History[:max(0, r.forceAt())]).timelines
 }
 
 // FallbackTooLate reports whether this epoch began with a fallback that was committed after the
@@ -95,7 +146,7 @@ func (r *Record) FallbackTooLate() bool {
 		return false
 	}
 	i := r.forceAt()
-	return i >= 0 && r.History[i].Has(NoteFallback) && provisionalEpochs(r.History[:i]) == 0
+	return i >= 0 && r.History[i].Has(NoteFallback) && fallbackAfter(r.History[:i]).timelines == 0
 }
 
 // UnverifiedSincePairing reports whether a node with unverified WAL was promoted after both nodes

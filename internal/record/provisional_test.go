@@ -13,6 +13,9 @@ func TestProvisional_DerivedFromTheHistory(t *testing.T) {
 		pause       = Command{Kind: Pause, By: "b", Why: "by" + NoteProvisional + NoteUnverified}
 		fallback    = Command{Kind: Force, By: "b", Node: "b", Why: "silent" + NoteFallback}
 		force       = Command{Kind: Force, By: "b", Node: "b"}
+		takeover    = Command{Kind: Promote, By: "b", Node: "b", Timeline: 2}
+		itsTimeline = Command{Kind: Timeline, By: "b", Timeline: 3}
+		disown      = Command{Kind: Promote, By: "b", Node: "b", Timeline: 3, Why: "can't serve" + NoteDisowned(900)}
 		replace     = Command{Kind: Replace, By: "a", Node: "b", OldServerID: "b-1", ServerID: "b-2"}
 	)
 	type state struct {
@@ -49,7 +52,21 @@ func TestProvisional_DerivedFromTheHistory(t *testing.T) {
 			t.Errorf("%s: promotable: b %v, w %v", name, r.Promotable("b"), r.Promotable("w"))
 		}
 	}
-	r := founded(t, pair, provisional, fallback)
+	if r := founded(t, pair, takeover, itsTimeline); !r.MayDisown() || r.Promotable("a") {
+		t.Errorf("after a takeover: may disown %v, the old primary is promotable %v", r.MayDisown(), r.Promotable("a"))
+	}
+	if r := founded(t, pair, solo, force, itsTimeline); r.MayDisown() {
+		t.Error("a forced epoch may be disowned, although the other node may lack writes")
+	}
+	r := founded(t, pair, takeover, itsTimeline, disown)
+	if !r.Promotable("a") || r.FallbackNeeds() != 900 || r.PairedTimeline() != 2 || r.MayDisown() {
+		t.Errorf("disowned: promotable %v, needs %v, timeline %d", r.Promotable("a"), r.FallbackNeeds(), r.PairedTimeline())
+	}
+	r = founded(t, pair, takeover, itsTimeline, disown, Command{Kind: Force, By: "a", Node: "a", Why: NoteFallback})
+	if r.FallbackTooLate() || r.TimelinesToSkip() != DisownedTimelines+1 {
+		t.Errorf("the fallback: too late %v, skips %d timelines", r.FallbackTooLate(), r.TimelinesToSkip())
+	}
+	r = founded(t, pair, provisional, fallback)
 	if events := r.Events(); events[3].Why != "restarted" || events[4].Kind != Promote || events[4].Why != "silent" {
 		t.Errorf("operators see %+v", events[3:])
 	}

@@ -2,11 +2,16 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	"kineshim/failover/datanode"
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	"kineshim/kineshim"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
@@ -60,3 +65,42 @@ func (e agentEngine) Drain(ctx context.Context)       { e.e.Drain(ctx) }
 func (e agentEngine) StopEngine()                     { e.e.StopEngine() }
 func (e agentEngine) UnknownOutcomes() uint64         { return e.e.UnknownOutcomes() }
 func (e agentEngine) EngineFailed() <-chan struct{}   { return e.e.EngineFailed() }
+
+func (e agentEngine) CheckTable(ctx context.Context, existed bool) error {
+	if e.replica == nil {
+		return nil
+	}
+	return e.replica.Check(ctx, existed)
+}
+
+func (e agentEngine) ScrubTable(ctx context.Context, pace damage.Pace, progress damage.Progress) (bool, error) {
+	if e.replica == nil {
+		return false, nil
+	}
+	return e.replica.Scrub(ctx, pace, progress)
+}
+
+func (e agentEngine) TableExtent(ctx context.Context) (state.Extent, error) {
+	if e.replica == nil {
+		return state.Extent{}, errors.ErrUnsupported
+	}
+	extent, err := e.replica.Extent(ctx)
+	return state.Extent(extent), err
+}
+
+func (e agentEngine) SalvageTable(ctx context.Context) error {
+	conn, err := e.pg.Process.Connect(ctx, postgres.Database, "on")
+	if err != nil {
+		return err
+	}
+	defer pgsession.CloseSession(conn)
+	return kinetable.Salvage(ctx, conn)
+}
+
+func (e agentEngine) ReplicaLoaded() bool { return e.replica == nil || e.replica.Loaded() }
+
+func (e agentEngine) DropReplica() {
+	if e.replica != nil {
+		e.replica.Drop()
+	}
+}

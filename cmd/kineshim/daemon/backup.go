@@ -7,6 +7,7 @@ import (
 
 	"kineshim/backup"
 	"kineshim/internal/config"
+	"kineshim/internal/damage"
 	"kineshim/node/appdump"
 	"kineshim/node/backupconfig"
 	pb "kineshim/proto"
@@ -22,7 +23,7 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 		Node: n.cfg.Name, Other: n.cfg.Other(), Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
 		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
-		Databases: n.databases(),
+		Databases: n.databases(), Damage: func() damage.Finding { return n.agent.State().Postgres.Data.Damage },
 	})
 	n.observed.Backup = n.backup
 	return nil, nil

@@ -91,6 +91,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		ServerID: n.id.ServerID, ClusterID: n.id.ClusterID, Members: n.id.Members(), Version: version.Version,
 		Store: voterstore.Store{Node: n.raft}, Postgres: datanode.Server{Server: n.pg}, LostWrites: lost,
 		Disk: &disk.Watch{Dir: n.cfg.DataDir, Data: n.pc.DataDir}, DataDir: n.cfg.DataDir,
+		DiskName: disk.Name(n.cfg.DataDir),
 		Copies: cutover.Copies{
 			Server: n.pg, New: n.newPostgresSuccessor, DataDir: n.cfg.DataDir, PostgresDir: n.pc.DataDir,
 		},
@@ -142,7 +143,7 @@ func (n *node) newReplica() *replica.Replica {
 			AskPrimary: func(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 				return n.endpoint.AskPrimary(ctx, r)
 			},
-			Measures: n.observed.Measures(),
+			Suspect: n.agent.Suspect, Measures: n.observed.Measures(),
 		},
 		DSN: n.pg.KineDSN(n.cfg.Postgres.SocketDir), StandbyLife: n.agent.StandbyLife, Log: n.log,
 		Primary: func() (string, <-chan struct{}) {

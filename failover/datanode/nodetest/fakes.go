@@ -84,6 +84,7 @@ func (s *Store) SetLease(d time.Duration) {
 
 // Engine starts and drains with the given functions, if they are set.
 type Engine struct {
+	datanode.Table
 	OnStart func(context.Context) error
 	OnDrain func(context.Context)
 	Failed  chan struct{}
@@ -108,6 +109,7 @@ func (e *Engine) StartEngine(ctx context.Context, s datanode.Session) error {
 	return e.OnStart(ctx)
 }
 func (e *Engine) PrepareEngine(context.Context) error { return nil }
+func (e *Engine) ReplicaLoaded() bool                 { return true }
 func (e *Engine) AnnounceEngine()                     {}
 func (e *Engine) UnknownOutcomes() uint64             { return 0 }
 func (e *Engine) WritesStalledFor() time.Duration     { return e.Stalled }

@@ -1,0 +1,119 @@
+package observe
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"kineshim/failover/datanode"
+	"kineshim/failover/decide"
+	"kineshim/failover/state"
+	"kineshim/internal/damage"
+	"kineshim/internal/timers"
+)
+
+const (
+	// extentEvery is how often the end of the table is read, and compared with the other node's.
+	extentEvery, extentTimeout = 5 * time.Second, 5 * time.Second
+	// checkTimeout allows for loading a huge table from a slow disk.
+	checkTimeout = 10 * time.Minute
+	// checkRetry is the pause after a check without a verdict.
+	checkRetry = 500 * time.Millisecond
+	// refusedFor is how long PostgreSQL may refuse the check's statements, while the other node serves,
+	// before the cause must be in this copy. A lost page of the catalog can cause almost any error.
+	refusedFor = 20 * time.Second
+)
+
+// watchTable checks the table after each start of PostgreSQL, and keeps comparing its end with the other
+// node's.
+func watchTable(ctx context.Context, n *datanode.Node) {
+	t := time.NewTimer(observeEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		case <-n.Check:
+		}
+		compareExtent(ctx, n) // first: it is quick, and the other node may be waiting for it
+		checkTable(ctx, n)
+		pause := observeEvery
+		if n.Calm.Load() {
+			pause = time.Second
+		}
+		t.Reset(timers.Align(pause))
+	}
+}
+
+// updateTable applies the result of a read, unless PostgreSQL has been restarted since before.
+func updateTable(n *datanode.Node, before *state.State, err error, apply func(*state.Table)) {
+	current := func(s *state.State) bool { return s.Postgres.Up && s.Postgres.UpSince.Equal(before.Postgres.UpSince) }
+	if now := n.State(); current(&now) {
+		n.NoteDamage(err) // first, or a decision could see the table as checked
+	}
+	n.Update(func(s *state.State, _ time.Time) {
+		if current(s) {
+			apply(&s.Postgres.Table)
+		}
+	})
+	n.Decide.Send()
+}
+
+// compareExtent reads where the table ends. A copy that has lost its last page matches its own digests,
+// so only the other copy shows that.
+func compareExtent(ctx context.Context, n *datanode.Node) {
+	s := n.State()
+	rec, _ := n.Store.Record()
+	pg := &s.Postgres
+	due := n.Now().Sub(pg.Table.ExtentAt) >= extentEvery || s.ExtentPending() || s.LacksPeersRows(rec)
+	if !due || pg.ObsAt.IsZero() || pg.Data.Damage.Scope == damage.Keys {
+		return
+	}
+	other, replayed := s.PeerExtent(rec), pg.Obs.ReplayLSN
+	var own state.Extent
+	read := func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, extentTimeout)
+		defer cancel()
+		if own, err = n.Engine.TableExtent(ctx); err == nil && own.Lacks(other, replayed) {
+			return damage.Mismatch("the table ends at row %d with version %d of the users, but %s has had %d and %d",
+				own.Row, own.Access, n.Other, other.Row, other.Access)
+		}
+		return err
+	}
+	err := damage.Confirm(ctx, damage.Keys, read)
+	if err != nil {
+		n.Log.Debug("read the end of the table", "error", err)
+	}
+	updateTable(n, &s, err, func(t *state.Table) {
+		t.Extent, t.ExtentAt, t.Replayed, t.ExtentKnown = own, n.Now(), replayed, err == nil
+	})
+	if s.ExtentPending() {
+		n.Push.Send()
+	}
+}
+
+// checkTable compares a standby's table with its digests, unless that is done.
+func checkTable(ctx context.Context, n *datanode.Node) {
+	s := n.State()
+	pg := &s.Postgres
+	if s.Role() != decide.Standby || s.Primary.Promoting || pg.Table.Checked || pg.Data.Damage.Scope == damage.Keys {
+		return
+	}
+	began := n.Now()
+	err := datanode.WithTimeout(ctx, checkTimeout, func(ctx context.Context) error {
+		return n.Engine.CheckTable(ctx, pg.Data.Verified.Keys)
+	})
+	if v := n.View(); damage.IsRefusal(err) && v.Streams() && v.In.Peer.GateOpen &&
+		state.Since(began, pg.Table.Check.Since) > refusedFor {
+		err = damage.Finding{Scope: damage.Keys, What: fmt.Sprintf("the table can't be read here, unlike on %s: %v", n.Other, err)}
+	}
+	n.LogFailure(ctx, "verify the table", err)
+	updateTable(n, &s, err, func(t *state.Table) {
+		t.Checked = err == nil
+		t.Check.Note(err, n.Now())
+	})
+	if n.Push.Send(); err != nil {
+		timers.Sleep(ctx, checkRetry)
+	}
+}
