@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"kineshim/backup/replay"
 	"kineshim/backup/store"
 	"kineshim/internal/config"
+	"kineshim/internal/damage"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
 	pb "kineshim/proto"
@@ -65,6 +67,7 @@ type node struct {
 	name        string
 	manager     atomic.Pointer[Manager]
 	destination atomic.Int32
+	damage      atomic.Pointer[damage.Finding]
 	stop        func()
 }
 
@@ -254,7 +257,8 @@ func (n *node) start() {
 	m := New(Config{
 		Node: n.name, Other: n.other().name, Cluster: "c1", Leases: n, Peer: n, Databases: dumps{c: c},
 		Log: slog.New(slog.DiscardHandler), Settings: func() config.Node { return c.settings },
-		Data: func() (Data, bool) { return c.data.Load(), true }, Primary: func() bool { return c.primary.Load() == n },
+		Damage: func() damage.Finding { return *cmp.Or(n.damage.Load(), &damage.Finding{}) },
+		Data:   func() (Data, bool) { return c.data.Load(), true }, Primary: func() bool { return c.primary.Load() == n },
 		Describe: func(context.Context) (_ archive.Config, problem string, _ error) {
 			if c.broken.Load() {
 				problem = "lacks the token"

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kineshim/backup/catalog"
+	"kineshim/internal/damage"
 	pb "kineshim/proto"
 )
 
@@ -38,7 +39,7 @@ func (s *session) dumpDatabases(ctx context.Context, age time.Duration, p progre
 // dump gets a dump from the primary.
 func (m *Manager) dump(ctx context.Context, name string, to io.Writer) error {
 	if m.Primary() {
-		return m.Databases.Dump(ctx, name, to)
+		return m.dumpOwn(ctx, name, to)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -54,9 +55,17 @@ func (m *Manager) dump(ctx context.Context, name string, to io.Writer) error {
 	return errors.New(status.Convert(err).Message())
 }
 
+// dumpOwn dumps a database of this node. A dump of a damaged one could silently lack rows.
+func (m *Manager) dumpOwn(ctx context.Context, name string, to io.Writer) error {
+	if err := m.refuseDamage(damage.Applications); err != nil {
+		return err
+	}
+	return m.Databases.Dump(ctx, name, to)
+}
+
 // Dump implements BackupPeer.
 func (p PeerServer) Dump(r *pb.DumpRequest, out pb.BackupPeer_DumpServer) error {
-	if err := p.Manager.Databases.Dump(out.Context(), r.GetName(), dumpWriter{out}); err != nil {
+	if err := p.Manager.dumpOwn(out.Context(), r.GetName(), dumpWriter{out}); err != nil {
 		return refuse(err)
 	}
 	return nil

@@ -4,6 +4,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/backup/journal"
 	"kineshim/internal/config"
+	"kineshim/internal/damage"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
 	pb "kineshim/proto"
@@ -50,7 +52,9 @@ type Config struct {
 	// Settings returns the configuration that is in effect.
 	Settings func() config.Node
 	// Data returns false while the node has none.
-	Data    func() (Data, bool)
+	Data func() (Data, bool)
+	// Damage is what is known to be damaged on this node.
+	Damage  func() damage.Finding
 	Primary func() bool
 	Leases  etcdserverpb.LeaseClient
 	Peer    pb.BackupPeerClient
@@ -99,6 +103,15 @@ type job struct {
 // New returns a manager. Call Run once.
 func New(c Config) *Manager {
 	return &Manager{Config: c, wake: make(chan struct{}, 1), open: archive.FromConfig}
+}
+
+// refuseDamage returns an error if this node has damage of the scope, or worse. Retention would let
+// a copy of it replace the last good one.
+func (m *Manager) refuseDamage(least damage.Scope) error {
+	if f := m.Damage(); f.Scope >= least {
+		return fmt.Errorf("nothing is copied from %s, because %w", m.Node, f)
+	}
+	return nil
 }
 
 // retryNow cuts the pause after a failure short.

@@ -13,6 +13,7 @@ import (
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/changes"
+	"kineshim/internal/damage"
 	"kineshim/internal/timers"
 	"kineshim/internal/version"
 	"kineshim/kineshim/snapshot"
@@ -277,6 +278,9 @@ func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 	if !s.m.isCurrent() {
 		return catalog.Entry{}, errDetached
 	}
+	if err := s.m.refuseDamage(damage.Files); err != nil {
+		return catalog.Entry{}, err
+	}
 	began := time.Now()
 	content, release, err := s.data.Snapshot()
 	if err != nil {
@@ -292,7 +296,10 @@ func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 	e, err := s.put(ctx, catalog.Entry{Kind: catalog.Snapshot, Time: h.Taken, Through: h.Revision},
 		func(w io.Writer) error {
 			defer release() // compaction doesn't wait for the destination
-			return content.Write(ctx, w)
+			if err := content.Write(ctx, w); err != nil {
+				return err
+			}
+			return s.m.refuseDamage(damage.Files) // which may have been found meanwhile
 		})
 	if err != nil {
 		return catalog.Entry{}, err
