@@ -48,8 +48,8 @@ func (e *engine) server() server { return server{e.p, e.p.m.pg} }
 func (e *engine) StartEngine(ctx context.Context, s datanode.Session) error {
 	db := e.p.m.pg
 	return e.server().query(ctx, engineTakes, func() error {
-		if db.dir.damage == badTablePage {
-			return errDamaged
+		if err := db.dir.tableError(); err != nil {
+			return err
 		}
 		e.run, e.failed = &engineRun{generation: s.Generation, committed: db.dir.tip}, make(chan struct{})
 		return nil

@@ -106,17 +106,16 @@ var dataFaults = map[string]injector{
 	"small-setting": once(func(m *machine) { m.pauseReplay(true) }),
 	"lose-slot":     once((*machine).loseSlot),
 
-	"wipe":           dataLoss(func(_ *world, d *dataDir) { *d = dataDir{} }),
-	"old-copy":       dataLoss(restoreOldCopy),
-	"short-wal":      dataLoss(func(w *world, d *dataDir) { shortenWAL(w, d) }),
-	"missing-wal":    dataLoss(func(_ *world, d *dataDir) { d.damage = missingWAL }),
-	"bad-control":    dataLoss(func(_ *world, d *dataDir) { d.damage = badControlFile }),
-	"bad-table-page": dataLoss(func(_ *world, d *dataDir) { d.damage = badTablePage }),
-	"bad-page": once(func(m *machine) {
-		if m.w.expendable(m) {
-			m.change(func() { m.pg.dir.damage = badPage })
-		}
-	}),
+	"wipe":                 dataLoss(func(_ *world, d *dataDir) { *d = dataDir{} }),
+	"old-copy":             dataLoss(restoreOldCopy),
+	"short-wal":            dataLoss(func(w *world, d *dataDir) { shortenWAL(w, d) }),
+	"missing-wal":          dataLoss(func(_ *world, d *dataDir) { d.damage = missingWAL }),
+	"bad-control":          dataLoss(func(_ *world, d *dataDir) { d.damage = badControlFile }),
+	"bad-table-page":       dataLoss(func(_ *world, d *dataDir) { d.damage = badTablePage }),
+	"bad-catalog":          dataLoss(func(_ *world, d *dataDir) { d.damage = badCatalog }),
+	"bad-page":             whileRunning(badPage),
+	"bad-application-page": whileRunning(badApplicationPage),
+	"unread-table-page":    whileRunning(badTablePage),
 
 	"switchover": once((*machine).promote),
 	"restore":    once((*machine).restoreSnapshot),
@@ -379,6 +378,7 @@ func (w *world) heal() {
 				m.pg.heal()
 			}
 		})
+		m.restoreBackup()
 		m.installRelease(false)
 		m.powerOn()
 	}
@@ -389,9 +389,5 @@ func (db *database) heal() {
 	db.frozen, db.noResources = 0, 0
 	if db.up && !db.settingTooSmall {
 		db.pausedAt = 0
-	}
-	// Only a restore from a backup would help if it is the only node that the record relies on.
-	if !db.w.record().InSyncHas(db.m.other().name) {
-		db.dir.damage = intact
 	}
 }

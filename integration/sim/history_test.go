@@ -21,7 +21,7 @@ const (
 	faultSpan, faultCount = 2 * time.Minute, 40
 	// livenessChecks is how often a history is interrupted for each kind of check.
 	livenessChecks = 2
-	// usualHistories is how many run in make test.
+	// usualHistories is how many run in make test-all.
 	usualHistories = 8
 	// progressEvery is the number of histories between two reports of make sim.
 	progressEvery = 50

@@ -43,8 +43,7 @@ func (w *world) checkArmedIsTrue() {
 		}
 		primary := w.primary()
 		standby := primary.other()
-		// Nothing reads the standby's table before it is promoted; docs/limits.md says so.
-		if standby.pg.dir.damage == badTablePage {
+		if standby.pg.dir.damage == badTablePage && standby.pg.unread {
 			return
 		}
 		w.say(faultLine, "%s reports armed, and loses power", primary.name)

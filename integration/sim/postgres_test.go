@@ -9,6 +9,7 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 )
 
 // About how long PostgreSQL takes.
@@ -36,6 +37,8 @@ type database struct {
 	next dataDir
 	// injured: a fault has destroyed acknowledged writes here, and they haven't been restored yet.
 	injured bool
+	// unread: the data was damaged since PostgreSQL started, so the node may not know until its scrub.
+	unread bool
 	// noResources counts the faults that keep PostgreSQL from starting, whatever the data.
 	noResources int
 
@@ -54,7 +57,7 @@ func (db *database) runs() bool { return db.up && db.frozen == 0 && db.m.suspend
 func (db *database) depth() int32 { return db.w.wal[db.dir.tip].depth }
 
 func (db *database) start() {
-	db.up, db.exited, db.memory = true, make(chan struct{}), newMemory()
+	db.up, db.exited, db.memory, db.unread = true, make(chan struct{}), newMemory(), false
 }
 
 // exit ends all of PostgreSQL's processes. Commits that wait are never acknowledged.
@@ -163,7 +166,7 @@ func (s server) Inspect(ctx context.Context) (state postgres.DataState, err erro
 		d := &s.db.dir
 		state = postgres.DataState{
 			Exists: d.exists, Complete: d.complete, SystemID: d.system, Timeline: d.timeline,
-			MinRecovery: d.lsn(s.db.depth()), Promotion: d.marker, Damaged: d.damage == badPage,
+			MinRecovery: d.lsn(s.db.depth()), Promotion: d.marker, Damage: d.found,
 		}
 		if d.adopting {
 			state.What = postgres.Upgraded
@@ -221,7 +224,7 @@ func (s server) copyPeer(ctx context.Context, d time.Duration, begin func(peer *
 		}
 		end()
 		s.db.dir = peer.dir
-		s.db.dir.marker, s.db.dir.removed, s.db.dir.damage = postgres.Promotion{}, 0, intact
+		s.db.dir.marker, s.db.dir.removed, s.db.dir.found = postgres.Promotion{}, 0, damage.Finding{}
 		return nil
 	})
 }
@@ -254,16 +257,6 @@ func (s server) Rewind(ctx context.Context, _ func(postgres.Progress)) error {
 		s.db.dir.complete = false
 		return nil
 	}, func() {})
-}
-
-func (s server) CheckDamage(ctx context.Context) (failures int64, err error) {
-	err = s.query(ctx, 0, func() error {
-		if s.db.dir.damage == badPage {
-			failures = 1
-		}
-		return nil
-	})
-	return failures, err
 }
 
 // The model has nothing to do for these.

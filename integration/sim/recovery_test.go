@@ -5,7 +5,7 @@ import "time"
 // recoveryScenarios have one failure each, from which the cluster must recover by itself.
 var recoveryScenarios = []scenario{
 	{"an undisturbed cluster is quiet", func(w *world) {
-		w.sleep(10 * second)
+		w.sleep(20 * second) // for the first scrubs
 		lines := len(w.trace.lines)
 		w.stays("armed", time.Minute, w.armed)
 		w.require(len(w.trace.lines) == lines, "something was logged")
@@ -233,8 +233,8 @@ var recoveryScenarios = []scenario{
 	}},
 	{"a restarted primary that can't load its table falls back to the standby", func(w *world) {
 		w.blackout()
-		w.a.damage(func(_ *world, d *dataDir) { d.damage = badTablePage })
 		w.restartsProvisionally()
+		w.a.spoil(badCatalog) // after its check
 		w.b.takesOver(30 * second)
 	}},
 	{"a restarted primary is cut off before it serves", func(w *world) {

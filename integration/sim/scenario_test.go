@@ -14,7 +14,8 @@ type scenario struct {
 }
 
 func scenarios() []scenario {
-	return slices.Concat(matrixScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios)
+	return slices.Concat(matrixScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
+		damageScenarios)
 }
 
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {

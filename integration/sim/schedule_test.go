@@ -115,7 +115,7 @@ func (s *scheduler) sequence(forces bool) {
 		add(fault{kind: "crash-backend", node: x, at: 50*ms + s.upTo(500*ms)})
 		add(fault{kind: "power", node: x, at: 300*ms + s.upTo(800*ms), lasts: 3 * second})
 	case n == 4: // a power cut of both damages one, and they return in any order
-		add(fault{kind: s.oneOf("short-wal", "short-wal", "bad-table-page", "missing-wal"), node: x})
+		add(fault{kind: s.oneOf("short-wal", "short-wal", "bad-table-page", "bad-catalog", "missing-wal"), node: x})
 		add(fault{kind: "power", node: y, at: 1})
 		add(fault{kind: s.oneOf("no-resources", "slow-disk", "isolate"), node: y, at: s.upTo(10 * second)})
 	case n == 5: // the responses to a new member's first entries are late or lost

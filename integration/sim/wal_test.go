@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -65,22 +66,10 @@ type dataDir struct {
 	base, removed int32
 	// adopting: it is a new database that is half moved into place.
 	adopting bool
-	damage   damage
+	// damage is what is wrong, and found what the node has recorded about it.
+	damage defect
+	found  damage.Finding
 }
-
-// damage is what is wrong with a data directory.
-type damage int
-
-const (
-	intact damage = iota
-	// badPage: PostgreSQL counts checksum failures. badTablePage: nobody notices before the engine
-	// loads the table, which fails.
-	badPage
-	badTablePage
-	// missingWAL and badControlFile keep PostgreSQL from starting.
-	missingWAL
-	badControlFile
-)
 
 func (d *dataDir) lsn(depth int32) record.LSN { return record.LSN(depth-d.base) * recordBytes }
 

@@ -1,0 +1,250 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/failover/postgres"
+	"kineshim/failover/state"
+	"kineshim/internal/damage"
+	pb "kineshim/proto"
+)
+
+// This file has the model of damaged data, and its scenarios.
+
+const checkTakes, extentTakes, scrubTakes = 50 * ms, 20 * ms, 500 * ms
+
+// defect is what is wrong with a data directory.
+type defect int
+
+const (
+	intact defect = iota
+	// badPage and badApplicationPage: reads fail, and the scrub of the files finds them.
+	badPage
+	badApplicationPage
+	// badTablePage: the table doesn't match its digests.
+	badTablePage
+	// lostLastRow: it does, and only the other node's table shows the loss.
+	lostLastRow
+	// badCatalog: statements on the table fail with an error that isn't a symptom.
+	badCatalog
+	// missingWAL and badControlFile keep PostgreSQL from starting.
+	missingWAL
+	badControlFile
+)
+
+// tableError is the result of loading the table.
+func (d *dataDir) tableError() error {
+	switch d.damage {
+	case badTablePage:
+		return damage.Finding{Scope: damage.Keys, What: "the keys don't match their digest"}
+	case badCatalog:
+		return &pgconn.PgError{Code: "42883", Message: "operator does not exist"}
+	}
+	return nil
+}
+
+func (e *engine) CheckTable(ctx context.Context, _ bool) error {
+	return e.server().query(ctx, checkTakes, e.p.m.pg.dir.tableError)
+}
+
+func (e *engine) ScrubTable(ctx context.Context, _ damage.Pace, _ damage.Progress) (bool, error) {
+	return true, e.server().query(ctx, scrubTakes, e.p.m.pg.dir.tableError)
+}
+
+func (e *engine) TableExtent(ctx context.Context) (extent state.Extent, err error) {
+	db := e.p.m.pg
+	err = e.server().query(ctx, extentTakes, func() error {
+		visible := db.w.wal.at(db.dir.tip, cmp.Or(db.pausedAt, db.depth()))
+		extent = state.Extent{Row: int64(db.w.wal[visible].revision), LSN: db.dir.lsn(db.w.wal[visible].depth)}
+		if db.dir.damage == lostLastRow {
+			extent.Row--
+		}
+		return nil
+	})
+	return extent, err
+}
+
+func (e *engine) SalvageTable(ctx context.Context) error {
+	return e.server().asPrimary(ctx, func() { e.p.m.pg.dir.damage = intact })
+}
+
+func (*engine) ReplicaLoaded() bool { return true }
+func (*engine) DropReplica()        {}
+
+func (s server) Symptoms(ctx context.Context) (count int64, err error) {
+	err = s.query(ctx, 0, func() error {
+		if d := &s.db.dir; d.damage == badPage || d.damage == badApplicationPage {
+			count = int64(s.db.depth())
+		}
+		return nil
+	})
+	return count, err
+}
+
+func (s server) Scrub(ctx context.Context, _ damage.Pace, _ damage.Progress) error {
+	return s.query(ctx, scrubTakes, func() error {
+		scopes := map[defect]damage.Scope{badPage: damage.Files, badApplicationPage: damage.Applications}
+		if scope, ok := scopes[s.db.dir.damage]; ok {
+			return damage.Finding{Scope: scope, What: "invalid page"}
+		}
+		return nil
+	})
+}
+
+func (s server) MarkDamaged(f damage.Finding) error {
+	s.m.w.locked(func() {
+		if s.alive() {
+			s.db.dir.found = f
+		}
+	})
+	return nil
+}
+
+func (server) MarkVerified(postgres.Verified) error { return nil }
+func (server) MarkRepaired(postgres.Repair) error   { return nil }
+func (server) DiscardPrevious() error               { return nil }
+
+// whileRunning returns an injector that damages the data of a running node, if the other one has
+// everything.
+func whileRunning(d defect) injector {
+	return once(func(m *machine) {
+		if m.w.expendable(m) {
+			m.change(func() { m.pg.dir.damage, m.pg.unread = d, true })
+		}
+	})
+}
+
+// spoil damages the machine's data, whatever the other node has.
+func (m *machine) spoil(with defect) { m.damage(func(_ *world, d *dataDir) { d.damage = with }) }
+
+// restoreBackup stands for the operator who repairs the only copy that the record relies on.
+func (m *machine) restoreBackup() {
+	if m.pg == nil || m.w.record().InSyncHas(m.other().name) {
+		return
+	}
+	m.change(func() { m.pg.dir.damage, m.pg.dir.found = intact, damage.Finding{} })
+	if m.process != nil {
+		m.process.agent.ClearDamage()
+	}
+}
+
+func (m *machine) acceptLoss() {
+	m.command(10*second, func(ctx context.Context, p *process) bool {
+		r, _ := p.control.AcceptLoss(ctx, &pb.AcceptLossRequest{})
+		return r.GetDone()
+	})
+}
+
+// keepsData requires that the machine isn't rebuilt for a while.
+func (m *machine) keepsData(d time.Duration) {
+	m.w.stays(m.name+" keeps its data", d, func() bool {
+		return m.pg.dir.complete && !m.wants("rebuild-by-clone")() && !m.wants("rebuild-by-rewind")()
+	})
+}
+
+// restartsDamaged has a lead after a power cut that has damaged its data. b must serve.
+func (w *world) restartsDamaged(with defect) {
+	w.blackout()
+	w.a.spoil(with)
+	marker := w.a.pg.dir.marker
+	on(w.a, w.w)
+	w.await("a leads", 10*second, w.a.leads)
+	on(w.b)
+	w.b.takesOver(20 * second)
+	w.require(w.a.pg.dir.marker == marker, "the damaged data was promoted")
+	w.b.rearms()
+}
+
+var damageScenarios = []scenario{
+	{"a restarted primary has wrong keys", func(w *world) { w.restartsDamaged(badTablePage) }},
+	{"a restarted primary has lost its last row", func(w *world) { w.restartsDamaged(lostLastRow) }},
+	{"a restarted primary has lost a page of its catalog", func(w *world) { w.restartsDamaged(badCatalog) }},
+	{"a restarted standby has wrong keys", func(w *world) { w.standbyIsCloned("bad-table-page") }},
+	{"a running standby has lost its last row", func(w *world) {
+		w.a.stickWriter() // or the next row would replace it
+		w.b.spoil(lostLastRow)
+		w.await("b is cloned", time.Minute, w.b.wants("rebuild-by-clone"))
+	}},
+	{"a scrub finds damage that nothing reads", func(w *world) {
+		w.b.suffer("unread-table-page", 0)
+		w.await("b is cloned", 20*second, w.b.wants("rebuild-by-clone"))
+	}},
+	{"a standby takes over and can't serve", func(w *world) {
+		w.b.suffer("unread-table-page", 0)
+		off(w.a)
+		w.await("b gives up its epoch", 10*second, func() bool { return w.record().Provisional() })
+		on(w.a)
+		w.a.takesOver(20 * second)
+		w.require(w.check.forced == 0, "revisions have jumped")
+	}},
+	{"a standby takes over from a primary with less WAL, and can't serve", func(w *world) {
+		w.b.suffer("unread-table-page", 0)
+		off(w.a)
+		w.a.damage(shortenWAL)
+		on(w.a)
+		w.await("b gives up its epoch", 20*second, func() bool { return w.record().Provisional() })
+		w.staysUnavailable(time.Minute)
+	}},
+	{"a primary that has never served isn't copied", func(w *world) {
+		w.loseStandby()
+		off(w.a)
+		w.a.spoil(badCatalog)
+		on(w.a, w.b)
+		w.b.keepsData(time.Minute)
+	}},
+	{"a damaged primary isn't copied over other data", func(w *world) {
+		w.loseStandby()
+		w.a.spoil(badPage)
+		w.sleep(10 * second)
+		w.a.loseSlot()
+		on(w.b)
+		w.b.keepsData(time.Minute)
+		w.a.takesOver(second)
+	}},
+	{"a standby without data clones a damaged primary once", func(w *world) {
+		w.loseStandby()
+		w.a.spoil(badPage)
+		w.b.damage(func(_ *world, d *dataDir) { *d = dataDir{} })
+		w.sleep(10 * second)
+		on(w.b)
+		w.await("b streams", 20*second, func() bool { return w.b.pg.up && w.b.pg.receiver != nil })
+		w.b.keepsData(time.Minute)
+		w.require(w.b.pg.receiver != nil, "b doesn't stream")
+	}},
+	{"new copies are damaged again and again", func(w *world) {
+		for range 2 {
+			w.b.spoil(badPage)
+			w.await("b is cloned", 30*second, func() bool { return w.b.pg.dir.damage == intact })
+		}
+		w.b.spoil(badPage)
+		w.b.keepsData(9 * time.Minute)
+	}},
+	{"the only copy has wrong keys", func(w *world) {
+		w.loseStandby()
+		off(w.a)
+		w.a.spoil(badTablePage)
+		on(w.a)
+		w.staysUnavailable(time.Minute)
+		w.a.acceptLoss()
+		w.a.takesOver(10 * second)
+	}},
+	{"both copies have a damaged application's page", func(w *world) {
+		w.a.spoil(badApplicationPage)
+		w.b.spoil(badApplicationPage)
+		w.sleep(time.Minute)
+		w.require(w.paired() && !w.armed(), "it must be paired, but not armed")
+		survivor := w.primary().other()
+		off(w.primary())
+		survivor.takesOver(10 * second)
+	}},
+	{"a running primary falls behind its standby", func(w *world) {
+		w.a.stickWriter()
+		w.sleep(second)
+		w.a.damage(func(w *world, d *dataDir) { d.tip = w.wal.at(d.tip, w.wal[d.tip].depth-3) })
+		w.b.takesOver(2 * second)
+	}},
+}
