@@ -10,7 +10,7 @@ import (
 // dependencies returns all packages that a package of this module depends on.
 func dependencies(t *testing.T, pkg string) []string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "kineshim/"+pkg).Output()
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false", "-deps", "kineshim/"+pkg).Output()
 	if err != nil {
 		t.Fatalf("go list -deps kineshim/%s: %v", pkg, err)
 	}
@@ -87,7 +87,8 @@ func TestParts_DoNotImportEachOther(t *testing.T) {
 	parts := []string{"kineshim/kineshim", "kineshim/failover", "kineshim/raftwitness", "kineshim/node",
 		"kineshim/workloads"}
 	within := func(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg, part+"/") }
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`,
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false",
+		"-f", `{{.ImportPath}} {{join .Imports " "}}`,
 		"kineshim/kineshim/...", "kineshim/failover/...", "kineshim/raftwitness/...", "kineshim/internal/...",
 		"kineshim/workloads/...").Output()
 	if err != nil || len(out) == 0 {

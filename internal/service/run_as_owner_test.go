@@ -10,7 +10,7 @@ import (
 )
 
 func TestCommandRunsAsTheOwnerOfTheDirectory(t *testing.T) {
-	testenv.Root(t)
+	testenv.RootWith(t, testenv.NetAdmin)
 	testenv.Program(t, "setpriv")
 	dir := t.TempDir()
 	if got := CommandAsOwner(dir, "program"); got != "program" {

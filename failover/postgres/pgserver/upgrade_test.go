@@ -32,6 +32,7 @@ func usualPrograms(t *testing.T) string {
 
 // The new modules may call functions that the running server lacks.
 func TestServer_SurvivesPackageUpgrade(t *testing.T) {
+	testenv.Slow(t, "copies and starts PostgreSQL")
 	ctx := Context(t)
 	files, err := pgfiles.At(usualPrograms(t), TempDir(t))
 	Check(t, "copy PostgreSQL", err)
