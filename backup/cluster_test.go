@@ -100,8 +100,11 @@ func simulate(t *testing.T, night time.Duration, f func(*cluster), change ...fun
 		c.primary.Store(c.a)
 		c.write()
 		go c.kubernetes()
-		c.a.start()
-		c.b.start()
+		// Both are reachable before either runs. Otherwise a may find b down, and upload too.
+		c.a.create()
+		c.b.create()
+		c.a.run()
+		c.b.run()
 		defer func() { c.a.stop(); c.b.stop() }()
 		c.wait(30*time.Second + 50*time.Millisecond) // between the managers' ticks
 		if s := c.healthy(); s.GetVerified() == "" || s.GetDatabases() == "" || s.GetUploader() != "b" {
@@ -250,6 +253,12 @@ func (n *node) other() *node {
 }
 
 func (n *node) start() {
+	n.create()
+	n.run()
+}
+
+// create gives the node a manager that answers the other node, but doesn't run yet.
+func (n *node) create() {
 	c := n.c
 	m := New(Config{
 		Node: n.name, Other: n.other().name, Cluster: "c1", Leases: n, Peer: n, Databases: dumps{c: c},
@@ -265,10 +274,14 @@ func (n *node) start() {
 	m.open = func(context.Context, config.Backup, string, string) (*archive.Archive, error) {
 		return &archive.Archive{Store: link{c.store, n}, Key: c.archive.Key, TempDir: c.archive.TempDir}, nil
 	}
-	ctx, cancel := context.WithCancel(c.Context())
+	n.manager.Store(m)
+}
+
+func (n *node) run() {
+	m := n.manager.Load()
+	ctx, cancel := context.WithCancel(n.c.Context())
 	var done sync.WaitGroup
 	done.Go(func() { m.Run(ctx) })
-	n.manager.Store(m)
 	n.stop = func() {
 		n.manager.Store(nil)
 		cancel()
