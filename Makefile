@@ -176,7 +176,7 @@ $(TOOLS)/nfpm: scripts/tools/nfpm/go.mod scripts/tools/nfpm/go.sum
 surface: ## for RELEASE=1.2.0, list what the code here offers in integration/surface/: from then on tests fail when any of it is taken away
 	@[[ -n "$(RELEASE)" ]] || { echo "which release? make surface RELEASE=1.2.0" >&2; exit 1; }
 	@read=$$(mktemp); trap 'rm -f "$$read"' EXIT; \
-		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./failover/... ./proto ./raftwitness/...; \
+		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./failover/... ./internal/alarm ./proto ./raftwitness/...; \
 		LC_ALL=C sort -u "$$read" >"integration/surface/$(RELEASE).txt"
 
 .PHONY: failover-bench

@@ -65,8 +65,11 @@ join() {
 	return "$code"
 }
 
-# report STATUS prints the failed tests and the counts.
+# report STATUS prints the slowest tests (SLOWEST=n of them), the failed ones, and the counts.
 report() {
+	echo "the slowest tests:"
+	sort -t $'\t' -k 2,2rn "$bin/results" |
+		awk -F '\t' -v most="${SLOWEST:-5}" 'NR <= most { printf "%8.1f s  %s %s\n", $2, $3, $4 }'
 	awk -F '\t' -v status="$1" -v took=$((SECONDS - began)) '
 		$1 == "fail" { print "FAILED: " $3 " " $4 }
 		{ count[$1]++; if (!seen[$3]++) packages++ }

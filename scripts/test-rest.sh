@@ -111,8 +111,6 @@ for job in "${!jobs[@]}"; do
 	join "$job" || status=1
 done
 
-echo "the slowest tests:"
-sort -t $'\t' -k 2,2rn "$bin/results" | awk -F '\t' 'NR <= 10 { printf "%8.1f s  %s %s\n", $2, $3, $4 }'
 report "$status"
 if ! why=$("$bin/lab" --check 2>&1); then
 	echo "Left out: the tests in network namespaces: $why"

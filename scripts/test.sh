@@ -6,7 +6,9 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source scripts/test-lib.sh
 
 build_programs
-mapfile -t units < <(go list ./... | except "$simulation" "${in_full[@]}")
+# Of integration/, only the checks of the product: its layers, its compatibility and its manual.
+mapfile -t units < <(go list ./... | grep -v '^kineshim/integration/' | except "${in_full[@]}")
+units+=(kineshim/integration/{surface,doclinks})
 
 status=0
 step "the unit tests of ${#units[@]} packages; beside them, the engine and replication on PostgreSQL"
