@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
+	"kineshim/internal/testenv"
 )
 
 // A joining node authenticates clients like the other node, so a cluster of the first release can
@@ -51,9 +52,10 @@ func TestJoin_InheritsClientAuthentication(t *testing.T) {
 // Scripts for the first release may say so. The file then has what was decided.
 func TestInit_HTTPSelectsPlainText(t *testing.T) {
 	a := newMachine(t, "a")
-	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", "http://127.0.0.1:1")...)
+	url := "http://" + testenv.Address(t)
+	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", url)...)
 	if code != 0 || !strings.Contains(out, "This cluster is in plain text, because --client-listen has http://") ||
-		!strings.Contains(out, "Warning: http://127.0.0.1:1 requires no client certificate") {
+		!strings.Contains(out, "Warning: "+url+" requires no client certificate") {
 		t.Errorf("exit %d, %s", code, out)
 	}
 	if cfg := a.load(t); cfg.AcceptPlainText == nil || !*cfg.AcceptPlainText {
@@ -63,9 +65,10 @@ func TestInit_HTTPSelectsPlainText(t *testing.T) {
 
 func TestInit_RequiresClientCertificates(t *testing.T) {
 	a := newMachine(t, "a")
-	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", "127.0.0.1:1")...)
+	address := testenv.Address(t)
+	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", address)...)
 	dir := clientcerts.In(a.dataDir)
-	if code != 0 || !strings.Contains(out, dir.K3sCommand("https://127.0.0.1:1")) ||
+	if code != 0 || !strings.Contains(out, dir.K3sCommand("https://"+address)) ||
 		!strings.Contains(out, "\n  datastore-certfile: "+dir.Cert()+"\n") {
 		t.Errorf("exit %d, %s", code, out)
 	}

@@ -144,7 +144,8 @@ func serveJoins(t *testing.T, a machine, id member.Identity) {
 func TestInitAndJoin_WithTokens(t *testing.T) {
 	a, b := newMachine(t, "a"), newMachine(t, "b")
 	first, second := newK3sSystem(t, nil), newK3sSystem(t, nil)
-	out := first.run(t, "", 0, "", a.flags("init", "--k3s", "--vip", "10.99.0.50/24", "--client-listen", "127.0.0.1:1")...)
+	out := first.run(t, "", 0, "",
+		a.flags("init", "--k3s", "--vip", "10.99.0.50/24", "--client-listen", testenv.Address(t))...)
 	shown := tokens(t, out)
 	if len(shown) != 2 {
 		t.Fatalf("init printed %s", out)

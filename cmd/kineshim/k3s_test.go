@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/cli"
 	"kineshim/internal/k3sconfig"
 	"kineshim/internal/k3ssetup"
+	"kineshim/internal/testenv"
 )
 
 // k3sSystem is the root of a machine's k3s files.
@@ -113,12 +114,12 @@ func TestInitK3s_ChangesNothingIfRefusedOrDry(t *testing.T) {
 	system.run(t, "", 2, "need --k3s", a.flags("init", "--k3s-token-file", "t")...)
 	system.run(t, "", 1, "is missing or empty", a.flags("init", "--k3s", "--k3s-token-file", a.config)...)
 	system.run(t, "", 1, "the cluster's own certificates",
-		a.flags("init", "--k3s", "--client-listen", "http://127.0.0.1:1")...)
+		a.flags("init", "--k3s", "--client-listen", "http://"+testenv.Address(t))...)
 	newK3sSystem(t, map[string]string{k3sServerDir + "db/state.db": ""}).
 		run(t, "", 1, "its token is missing", a.flags("init", "--k3s")...)
 	newK3sSystem(t, map[string]string{k3sServerDir + "db/etcd/member/wal/0": "", k3sServerDir + "token": "old"}).
 		run(t, "", 0, "client_listen: 127.0.0.1:2385", a.flags("init", "--k3s", "--dry-run", "--client-listen", "",
-			"--http-listen", "127.0.0.1:1")...)
+			"--http-listen", testenv.Address(t))...)
 	expectAbsent(t, a.config, a.dataDir, system.inspect(t).DropIn)
 }
 

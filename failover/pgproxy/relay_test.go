@@ -452,7 +452,9 @@ func TestRelay_ClosesUnresponsiveClients(t *testing.T) {
 		nothing := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
 		attached = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
 			&unix.SockFprog{Len: 1, Filter: &nothing[0]})
-	}); err != nil || attached != nil {
+	}); errors.Is(attached, unix.EPERM) {
+		testenv.Lacks(t, "root, to attach a filter to a TCP socket on this kernel")
+	} else if err != nil || attached != nil {
 		t.Fatal(err, attached)
 	}
 	write(t, server, []byte("an answer"))

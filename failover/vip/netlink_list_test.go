@@ -46,6 +46,7 @@ func TestListConsistently_RetriesChangedList(t *testing.T) {
 // link that came back before the next watch would otherwise count as down for as long as nothing
 // else happens.
 func TestKernel_LinksReportsInitialState(t *testing.T) {
+	testenv.RootWith(t, testenv.NetAdmin)
 	all, err := net.Interfaces()
 	if err != nil || len(all) == 0 {
 		testenv.Lacks(t, "a network interface: %v", err)
