@@ -101,6 +101,7 @@ install_rest() {
 	local missing=()
 	command -v gcc >/dev/null || missing+=(gcc libc6-dev) # for the race detector
 	command -v git >/dev/null || missing+=(git)
+	command -v curl >/dev/null || missing+=(curl)
 	command -v chromium >/dev/null || missing+=(chromium)
 	install_for "make test-all" "${missing[@]}"
 }
