@@ -25,12 +25,20 @@ const (
 	// scrubPatience is how long a part of the scrub is repeated while the standby's table is behind, or
 	// compactions overtake it.
 	scrubPatience = 30 * time.Second
+	// loadPatience is how long a scrub waits for the replica, which a standby gets a moment after it
+	// starts streaming.
+	loadPatience = 5 * time.Second
 )
 
 // Scrub compares this node's table with the keyspace in memory, in either role. It reads every key
 // and value that clients can ask for, a part at a time. verifiable: the table has digests. The error
 // is a damage.Finding, or leaves the question open.
 func (r *Replica) Scrub(ctx context.Context, pace damage.Pace, progress damage.Progress) (verifiable bool, err error) {
+	for began := time.Now(); !r.Loaded() && time.Since(began) < loadPatience; {
+		if !timers.Sleep(ctx, replayPoll) {
+			return false, ctx.Err()
+		}
+	}
 	s := &scrub{Replica: r, k: r.keys.Load(), engine: r.serving.Load(), pace: pace, progress: progress}
 	if s.k == nil {
 		return false, keyspace.ErrDropped
