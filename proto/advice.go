@@ -43,7 +43,7 @@ func (st *StatusResponse) Advice() []string {
 	} else if st.isDisowned() {
 		return []string{"to make this machine a member again, on the other server: shimctl node replace " + st.GetNode()}
 	}
-	var out []string
+	out := st.DamageAdvice()
 	if st.GetPaused() {
 		out = append(out, "after the maintenance: shimctl resume")
 	}
@@ -86,8 +86,10 @@ const (
 func nodeAdvice(n *NodeStatus) string {
 	if !n.GetReachable() && !n.GetSelf() {
 		program, replace := "kineshim", "shimctl node replace"
+		command := replace + " " + n.GetName()
 		if n.GetRole() == WitnessRole {
 			program, replace = "raftwitness", "shimctl witness replace"
+			command = replace
 		}
 		if strings.Contains(n.GetHealth(), NotJoined) {
 			return fmt.Sprintf("join %s: on its machine, run the command that %s printed (%s join)",
@@ -97,8 +99,8 @@ func nodeAdvice(n *NodeStatus) string {
 			return fmt.Sprintf("re-enroll %s: %s", n.GetName(), remedy)
 		}
 		return fmt.Sprintf("check %s: is the machine up, is %s running there (systemctl status %s), "+
-			"and does the network between the nodes work?",
-			n.GetName(), program, program)
+			"and does the network between the nodes work? If its log reports damaged state: %s",
+			n.GetName(), program, program, command)
 	}
 	s := n.GetState()
 	if s.GetVoid() != "" {
