@@ -120,7 +120,23 @@ func (s *State) BeginScrub(now time.Time) (pace damage.Pace, ok bool) {
 	}
 	c.Due, c.Urgent = now.Add(scrubEvery), false
 	c.Started++
+	if session := &s.Primary.Session; pace == damage.Urgent && session.Engine && session.urgentScrub == 0 {
+		session.urgentScrub = c.Started
+	}
 	return pace, true
+}
+
+// scrubbedAsPrimary reports whether an urgent scrub has ended since the promotion, and otherwise asks for
+// one. A damaged primary's reads can mark live index entries as dead, which reaches the standby through
+// WAL, but has no effect there until it is promoted. Its clone would therefore pass as intact, and the
+// nodes would keep replacing each other's data.
+func (s *State) scrubbedAsPrimary(now time.Time) bool {
+	number := s.Primary.Session.urgentScrub
+	if number == 0 {
+		s.Scrubs.Urgent = true
+		s.Scrubs.ScrubBy(now)
+	}
+	return number != 0 && s.Scrubs.Finished >= number
 }
 
 // End takes a scrub's result, after any finding has been recorded.

@@ -65,6 +65,20 @@ func TestScrubs_SymptomsThatNoScrubConfirmsAreRateLimited(t *testing.T) {
 	}
 }
 
+func TestScrubbedAsPrimary_NeedsAnUrgentScrubInThisSession(t *testing.T) {
+	f := streaming()
+	if f.Suspect(f.Now); !f.scrubs(0, nil) {
+		t.Fatal("the standby doesn't scrub")
+	}
+	f.Primary.Session.Engine = true
+	if f.scrubbedAsPrimary(f.Now) {
+		t.Error("a scrub as the standby counts")
+	}
+	if !f.scrubs(0, errors.New("timeout")) || !f.scrubbedAsPrimary(f.Now) {
+		t.Error("no scrub has started, or one without a verdict blocks the repair")
+	}
+}
+
 func TestDamaged_KeepsTheWorstFinding(t *testing.T) {
 	var p Postgres
 	keys := damage.Finding{Scope: damage.Keys, What: "digest"}

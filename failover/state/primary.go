@@ -67,6 +67,8 @@ type Session struct {
 	flushed, standbyFlushed record.LSN
 	lag                     lagMark
 	joinedAt, noJoinUntil   time.Time
+	// urgentScrub is the number of the first urgent scrub in this session; 0: there was none.
+	urgentScrub uint64
 }
 
 // end forgets the promotion.
@@ -188,6 +190,8 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 		return "this node has not served in its epoch, so its data may be unusable"
 	case s.Postgres.Data.Damage.Scope != damage.None && (s.Peer.Last == nil || s.Peer.Last.DataComplete):
 		return "the data here is damaged, and must not replace another copy"
+	case s.Peer.Last.GetDataDamaged() && s.Primary.tookOverEpoch == rec.Epoch && !s.scrubbedAsPrimary(env.Now):
+		return "the data here is being verified first"
 	}
 	s.Primary.grant, s.Primary.Session.Proven = grant{q.Instance, q.Nonce, env.Now}, false
 	return ""
