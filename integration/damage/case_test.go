@@ -38,11 +38,20 @@ type trial struct {
 	logOffset, oldPID int
 	startedAt         time.Time
 	load              *clusterload.Load
+	// repairs counts the clones that have replaced damaged data, and repairedAt has each node's last.
+	repairs    int
+	repairedAt map[string]int64
+}
+
+// newTrial is for damage that is about to happen.
+func (r *rig) newTrial(victim string) *trial {
+	return &trial{rig: r, victim: victim, damagedAt: time.Now(), repairedAt: map[string]int64{}}
 }
 
 // run damages a file, and checks the promise.
 func (r *rig) run(p plan) outcome {
-	c := &trial{rig: r, plan: p}
+	c := r.newTrial("")
+	c.plan = p
 	stopAsking := c.damage()
 	defer stopAsking()
 	if c.settle(); c.spread {
@@ -134,13 +143,19 @@ func (c *trial) damage() (stopAsking func()) {
 			return ""
 		})
 	}
+	c.startedAt = time.Now()
 	c.must(c.StartAll(c.ctx))
 	return c.keepAsking()
 }
 
 func (c *trial) isVoterTarget() bool { return c.role == onWitness || c.target == ownFile }
 
-func (c *trial) isVoterState() bool { return c.role == onWitness || voterFile.MatchString(c.file) }
+func (c *trial) isVoterState() bool { return voterFile.MatchString(c.file) }
+
+// maySpread reports whether the case can fall under the exception.
+func (c *trial) maySpread() bool {
+	return c.mayPassChecksums() && pagedFile.MatchString(c.file)
+}
 
 // startLoad starts the checked load, unless it runs.
 func (c *trial) startLoad() {
@@ -208,7 +223,7 @@ func (c *trial) restartVictim() bool {
 	}
 	c.logf("restart %s", c.victim)
 	c.must(c.KillNode(c.victim))
-	c.must(c.Start(c.ctx, c.victim))
+	c.start(c.victim)
 	c.rearm()
 	return true
 }
@@ -217,7 +232,7 @@ func (c *trial) restartVictim() bool {
 // read then, but no client has had a wrong answer.
 func (c *trial) finishSpread() outcome {
 	c.spent = true
-	if !c.mayPassChecksums() || !pagedFile.MatchString(c.file) {
+	if !c.maySpread() {
 		c.t.Errorf("both copies are damaged, although only a page that passes its checksum may spread")
 	}
 	if c.load != nil {
@@ -241,6 +256,6 @@ func (c *trial) removeLatentDamage() {
 	c.must(c.KillNode(c.victim))
 	c.serves(cluster.Other(c.victim))
 	c.must(os.RemoveAll(c.pgdata(c.victim)))
-	c.must(c.Start(c.ctx, c.victim))
+	c.start(c.victim)
 	c.armed()
 }

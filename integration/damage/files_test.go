@@ -41,8 +41,9 @@ var (
 	walSegment = regexp.MustCompile(`^pgdata/pg_wal/[0-9A-F]{24}$`)
 	// pagedFile matches what a standby receives through WAL, and what a restart doesn't rewrite.
 	pagedFile = regexp.MustCompile(`^pgdata/(base/|global/\d|pg_xact/|pg_multixact/)`)
-	// voterFile matches a data node's identity, credentials and Raft state.
-	voterFile = regexp.MustCompile(`^(identity\.json|secrets\.json|tls/|raft[/-])`)
+	// voterFile matches a member's identity, credentials and Raft state. A witness has them in a
+	// directory that is named after the cluster.
+	voterFile = regexp.MustCompile(`^(identity\.json|secrets\.json|statement\.key|tls/(ca|member)|raft[/-]|[0-9a-f]{16}/)`)
 )
 
 // span is a range of bytes.

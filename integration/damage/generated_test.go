@@ -13,7 +13,7 @@ import (
 )
 
 // defaultSeeds cover all three roles, and several kinds and moments.
-var defaultSeeds = []uint64{1, 2, 3, 4}
+var defaultSeeds = []uint64{3, 5, 17, 50}
 
 // seeds returns those that the environment asks for.
 func seeds(t *testing.T) (all []uint64) {

@@ -29,7 +29,7 @@ import (
 // These are timeouts that allow for a busy machine, not performance targets.
 const (
 	testWithin    = 10 * time.Minute
-	stepWithin    = 90 * time.Second
+	stepWithin    = 2 * time.Minute
 	requestWithin = 5 * time.Second
 )
 

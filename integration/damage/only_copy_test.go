@@ -43,7 +43,7 @@ func (r *rig) settledPage(primary string, t target) func(node string, k kind, le
 		for file, live := range located {
 			if live != nil { // not an index
 				p := plan{kind: k, length: length}
-				what, _, _, err := inject(newRand(0, 0), filepath.Join(r.DataDir(node), file), p, live, nil)
+				what, _, _, err := inject(newRand(0, 0), filepath.Join(r.DataDir(node), file), p, live[:1], nil)
 				r.must(err)
 				r.logf("%s: %s %s", node, file, what)
 				return file
@@ -66,6 +66,7 @@ func TestOnlyCopy_WrongKeysAreServedOnlyAfterAcceptLoss(t *testing.T) {
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)
 	last := r.put(a, "solo", "only on the primary")
+	r.sql(a, kubernetes, "CHECKPOINT") // so that replay doesn't write to the table
 	r.must(r.Stop(r.ctx, a))
 	file := damagePage(a, zeroed, pageBytes)
 	read := func(node string) []byte {
@@ -135,7 +136,7 @@ func TestOnlyCopy_ServesDespiteDamagedApplication(t *testing.T) {
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)
 	r.must(r.Stop(r.ctx, a))
-	c := &trial{rig: r, victim: a, damagedAt: time.Now()}
+	c := r.newTrial(a)
 	c.file = damagePage(a, flipped, 16)
 	r.must(r.Start(r.ctx, a))
 	r.serves(a)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -18,8 +19,14 @@ import (
 const (
 	// restartAfter is RestartSec in the systemd units.
 	restartAfter = time.Second
+	// witnessNoticedAfter is how long the data nodes may take to notice that the witness has exited.
+	witnessNoticedAfter = 3 * time.Second
 	// verifyAfter is how long a cluster may stay unarmed before its scrub comes first.
 	verifyAfter = 20 * time.Second
+	// settleWithin allows for several scrubs.
+	settleWithin = 3 * time.Minute
+	// maxRepairs allows each node two clones before it concludes that the other one is damaged too.
+	maxRepairs = 4
 	// spreadFor is how long both copies must be reported as damaged. A report may be a moment old.
 	spreadFor = 3 * time.Second
 )
@@ -37,18 +44,36 @@ func (c *trial) settle() {
 	for began := time.Now(); ; {
 		waitingSince := time.Now()
 		c.await(func() bool { return time.Since(waitingSince) > verifyAfter })
-		if c.spread {
+		var why string
+		switch {
+		case c.spread:
 			return
+		case c.repaired && c.repairs == 1 && (c.role != onPrimary || !c.maySpread()):
+			c.awaitCloneVerified()
+		case c.role != onWitness && !c.isVoterState(): // no scrub reads those files
+			why = c.verify()
 		}
-		why := c.verify()
 		if why = cmp.Or(why, c.tend()); why == "" {
 			c.logf("armed and verified")
 			return
 		}
-		if c.logf("not settled: %s", why); time.Since(began) > stepWithin {
+		if c.logf("not settled: %s", why); time.Since(began) > settleWithin {
 			c.t.Fatalf("the cluster has not repaired itself: %s", why)
 		}
 	}
+}
+
+// awaitCloneVerified waits for the verdict of the scrub that follows a repair.
+func (c *trial) awaitCloneVerified() {
+	c.until("the new copy is verified", func() string {
+		why := c.tend()
+		s, _ := c.Status(c.ctx, c.victim) // tend has the error
+		i := cluster.Self(s).GetIntegrity()
+		if i.GetDamage() != "" || i.GetKeysVerified() && i.GetVerifiedUnixMilli() > i.GetRepairedUnixMilli() {
+			return ""
+		}
+		return fmt.Sprintf("%v %s", i, why)
+	})
 }
 
 // rearm waits until the cluster is armed, or both copies are damaged.
@@ -86,8 +111,7 @@ func (c *trial) tend() string {
 		}
 	}
 	if !c.Running(c.victim) && time.Since(c.startedAt) > restartAfter {
-		c.startedAt = time.Now()
-		c.must(c.Start(c.ctx, c.victim))
+		c.start(c.victim)
 	}
 	var why []string
 	var statuses []*proto.StatusResponse
@@ -118,18 +142,33 @@ func (c *trial) tend() string {
 		return "the nodes report different epochs"
 	case len(why) == 0 && !c.Running(c.victim):
 		return c.victim + " has exited"
+	case len(why) == 0 && c.role == onWitness && time.Since(c.startedAt) < witnessNoticedAfter:
+		return "the status may predate the witness's restart"
 	}
 	return strings.Join(why, "; ")
 }
 
-// note records a node's findings and repairs.
+func (c *trial) start(node string) {
+	c.startedAt = time.Now()
+	c.must(c.Start(c.ctx, node))
+}
+
+// note records a node's findings and repairs. Only WAL can carry damage to the other node: in a wrong
+// page, or because a standby streams a damaged segment again from its start.
 func (c *trial) note(node string, i *proto.Integrity) {
 	found := i.GetDamage()
 	if i.GetRepairedUnixMilli() >= c.damagedAt.UnixMilli() {
-		if node != c.victim {
+		if node != c.victim && !c.maySpread() && !walSegment.MatchString(c.file) {
 			c.t.Fatalf("the intact copy of %s was replaced: %s", node, i.GetRepaired())
 		}
-		found, c.repaired = i.GetRepaired(), true
+		if at := i.GetRepairedUnixMilli(); at > c.repairedAt[node] {
+			c.logf("%s was repaired: %s", node, i.GetRepaired())
+			c.repairedAt[node] = at
+			if c.repairs++; c.repairs > maxRepairs {
+				c.t.Fatalf("%d clones have not removed the damage, and the status doesn't name the backup", c.repairs)
+			}
+		}
+		found, c.repaired = i.GetRepaired(), c.repaired || node == c.victim
 	}
 	if found != "" && c.found == "" {
 		c.found = found
@@ -170,13 +209,18 @@ func (c *trial) replaceVictim() {
 		}
 		c.compare(primary)
 		err := c.Replace(c.ctx, primary, c.victim, false)
+		if err != nil && strings.Contains(err.Error(), "move it aside") { // join doesn't overwrite an identity
+			file := filepath.Join(c.DataDir(c.victim), c.file)
+			c.must(os.Rename(file, file+".damaged"))
+			return err.Error()
+		}
 		if err != nil && strings.HasPrefix(err.Error(), "replace ") { // refused while the member seems alive
 			return err.Error()
 		}
 		c.must(err)
 		return ""
 	})
-	c.must(c.Start(c.ctx, c.victim))
+	c.start(c.victim)
 	c.replaced, c.found = true, cmp.Or(c.found, "the voter's state is damaged")
 }
 

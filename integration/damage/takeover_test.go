@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,7 +23,7 @@ func TestTakeover_YieldsIfItCannotServe(t *testing.T) {
 	r.put(a, "last", "acknowledged")
 	r.evictBuffers(b)
 	epoch := r.status(a).GetEpoch()
-	c := &trial{rig: r, victim: b, damagedAt: time.Now()}
+	c := r.newTrial(b)
 	c.file = damagePage(b, zeroed, pageBytes)
 	stopAsking := r.keepAsking()
 	r.must(r.KillNode(a))
