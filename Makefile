@@ -217,8 +217,12 @@ upgrade-test: setup build ## clusters of released versions change to this one an
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
 
 .PHONY: damage-test
-damage-test: setup build ## damage a file of one member in CASES=150 generated ways, starting from SEED=1, and in fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`)
+damage-test: setup build ## damage a file of one member in CASES=150 generated ways, starting from SEED=1, and in fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`); COST=1 measures the scrub instead
+ifneq ($(filter-out 0,$(COST)),)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test ./integration -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+else
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/damage -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
+endif
 
 .PHONY: soak
 soak: setup-lab build ## NEMESIS=2h of it, simulated failures (MINUTES=30), then failover tests many times over (ROUNDS=10), the oracle's random sequences (CHECKS=100000), an hour of steady writes, requests while connections are lost, linearizability across hundreds of seeded failures, the cluster's mutants, and fuzzing (FUZZTIME=5m for each target)

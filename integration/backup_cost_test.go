@@ -24,7 +24,7 @@ const costValueBytes = 500
 // startForCost returns a cluster that backs up to a directory, and a connection to its primary.
 func startForCost(t *testing.T) (*backedUp, *benchmark.Server) {
 	if os.Getenv("KINESHIM_COST") != "1" {
-		t.Skip("make backup-test COST=1 runs it")
+		t.Skip("a measurement: make backup-test and make damage-test run it with COST=1")
 	}
 	r, _ := ownCluster(t, func(*cluster.Options) {})
 	server, err := benchmark.Dial(strings.TrimPrefix(r.ClientURL(r.primary(t)), "http://"))

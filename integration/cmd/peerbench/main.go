@@ -43,6 +43,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	chosen := flags.String("systems", "", "only these systems, comma-separated, such as kineshim,etcd-3")
 	flush := flags.Duration("flush", 0, "delay each fsync by this much, and measure few writers and the start")
 	steady := flags.Duration("steady", 0, "run a Kubernetes-shaped load for this long instead")
+	keys := flags.Int("keys", 0, "first store this many more keys, for example to time a start with them")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -87,6 +88,14 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		systems = strings.Split(*chosen, ",")
 	}
 	if err := b.start(ctx, systems); err != nil {
+		return err
+	}
+	err = b.each(func(c *contestant) error {
+		return c.fill(ctx, *keys, func(i int) *benchmark.Key {
+			return &benchmark.Key{Name: fmt.Sprintf("/registry/stored/%08d", i)}
+		})
+	})
+	if err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "all systems are ready after %.0f s\n", time.Since(begun).Seconds())

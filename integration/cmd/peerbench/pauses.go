@@ -20,7 +20,7 @@ const (
 )
 
 const (
-	starts = 3
+	starts = 5
 
 	expiringKeys   = 100_000
 	expiringPrefix = "/registry/events/expiring/"
