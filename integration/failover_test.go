@@ -100,6 +100,7 @@ func TestQuickRows_OnLoopback(t *testing.T) {
 	t.Cleanup(func() { must(t, l.Close()) })
 	for _, row := range lab.LoopbackRows(testnet.Supported() == nil) {
 		t.Run("row"+row.Number, func(t *testing.T) {
+			testenv.Slow(t, "runs a cluster of real processes")
 			for i := 0; i < rounds() && !t.Failed(); i++ {
 				result := l.Run(t.Context(), row)
 				t.Log(result.Report)
