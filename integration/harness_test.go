@@ -126,6 +126,9 @@ func armed(t *testing.T) *rig {
 	r.log.set(t)
 	t.Cleanup(func() {
 		r.log.set(nil)
+		if err := r.NoDamageFound(); err != nil {
+			t.Error(err)
+		}
 		if t.Failed() {
 			r.keepEvidence(t)
 			r.destroy()
@@ -150,6 +153,9 @@ func ownCluster(t *testing.T, change func(*cluster.Options)) (*rig, context.Cont
 	r.log.set(t)
 	t.Cleanup(func() {
 		r.log.set(nil)
+		if err := r.NoDamageFound(); err != nil {
+			t.Error(err)
+		}
 		if t.Failed() {
 			r.keepEvidence(t)
 		}
@@ -199,6 +205,13 @@ func (r *rig) destroy() {
 	if err := errors.Join(r.clients.Close(), r.Destroy()); err != nil {
 		fmt.Fprintln(os.Stderr, "destroy cluster:", err)
 	}
+}
+
+// verify requires that both copies pass a scrub.
+func (r *rig) verify(t *testing.T) {
+	t.Helper()
+	r.waitArmed(t)
+	must(t, r.Verify(t.Context()))
 }
 
 // keepEvidence keeps the logs and the requests.

@@ -66,6 +66,7 @@ func TestK3sData_ImportsAndExports(t *testing.T) {
 		t.Error(out)
 	}
 	namesLargeObjects(out)
+	r.verify(t)
 	r.create(t, cluster.B, "/registry/pods/new")
 
 	result := filepath.Join(t.TempDir(), "state.db")

@@ -26,5 +26,5 @@ func TestMainJob_FailoverSwitchoverBackupRestore(t *testing.T) {
 
 	b.waitStored(t, cluster.Other(b.primary(t)))
 	b.restoreEarlierMoment(t)
-	b.waitArmed(t)
+	b.verify(t)
 }

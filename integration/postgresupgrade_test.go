@@ -78,6 +78,7 @@ func TestPostgresUpgrade_CostsOnlyAPause(t *testing.T) {
 		}
 		l.waitPrimaryIs(t, standby)
 		l.expectStall(t, "upgrade", began, pauseAtMost)
+		r.verify(t)
 	})
 }
 

@@ -156,6 +156,9 @@ func createdBy(t *testing.T, release Release, change ...func(*cluster.Options)) 
 	r.Cluster, err = cluster.NewTemp(ctx, options)
 	must(t, err)
 	t.Cleanup(func() {
+		if err := r.NoDamageFound(); err != nil {
+			t.Error(err)
+		}
 		if t.Failed() {
 			t.Log(r.Evidence(t.Name()))
 		}

@@ -43,6 +43,7 @@ func TestPostgresUpgrade_OfReleasedCluster(t *testing.T) {
 		must(t, err)
 		t.Log(out)
 		r.waitArmed(t)
+		must(t, r.Verify(t.Context()))
 		s.check(t)
 		l.finish(t)
 		l.noErrors(t)

@@ -32,8 +32,12 @@ func rollForwardAndBack(t *testing.T, release Release) {
 	l.roll(t, r.now)
 	r.runsOn(t, release, false)
 	s.check(t)
+	must(t, r.Verify(t.Context()))
 	l.roll(t, r.old)
 	r.runsOn(t, release, true)
+	s.check(t)
+	l.roll(t, r.now) // the release has written rows without digests
+	must(t, r.Verify(t.Context()))
 	l.finish(t)
 	l.noErrors(t)
 	s.check(t)
