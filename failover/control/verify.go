@@ -81,7 +81,9 @@ func verifyOwn(ctx context.Context, n *datanode.Node, q *pb.VerifyRequest, send 
 }
 
 // verifyOther relays the other node's responses, and supplies the result if that node doesn't.
-func verifyOther(ctx context.Context, n *datanode.Node, q *pb.VerifyRequest, send func(*pb.VerifyResponse) error) error {
+func verifyOther(
+	ctx context.Context, n *datanode.Node, q *pb.VerifyRequest, send func(*pb.VerifyResponse) error,
+) error {
 	stream, err := n.Peer.Verify(ctx, q)
 	for err == nil {
 		var r *pb.VerifyResponse

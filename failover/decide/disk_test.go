@@ -21,7 +21,9 @@ func TestSwitchover_BecauseOfDisk(t *testing.T) {
 		{"nearly full, and so is the standby", []func(*Input){low, func(in *Input) { in.Peer.Disk.Roomy = false }}, ""},
 		{"the standby's disk is nearly full", []func(*Input){func(in *Input) { in.Peer.Disk.Low = true }}, ""},
 		{"damaged", []func(*Input){damaged}, "data here is damaged"},
-		{"damaged, and so is the standby", []func(*Input){damaged, func(in *Input) { in.Peer.Disk.Damage = scope.Files }}, ""},
+		{"damaged, and so is the standby", []func(*Input){damaged, func(in *Input) {
+			in.Peer.Disk.Damage = scope.Files
+		}}, ""},
 		{"damaged, and the standby's disk fails", []func(*Input){damaged, func(in *Input) {
 			in.Peer.Disk.Failing = true
 		}}, ""},

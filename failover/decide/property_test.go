@@ -118,9 +118,9 @@ func randomInput(t *rapid.T) *Input {
 	in.Local.Checked, in.Local.CheckFailingFor = often("checked"), age("check failing")
 	in.Local.TookOverAt, in.Local.Disowned = lsn("took over"), !often("owned")
 	in.Local.StandbyAhead, in.Peer.TablePending = !often("standby behind"), yes("table pending")
-	in.Request = OperatorRequest{AcceptLoss: !often("refuses loss"), SwitchTo: rapid.SampledFrom([]string{"", "", other(self)}).Draw(t, "switch"),
+	in.Request = OperatorRequest{SwitchTo: rapid.SampledFrom([]string{"", "", other(self)}).Draw(t, "switch"),
 		Drained: yes("drained"), Force: rapid.IntRange(0, 4).Draw(t, "force") == 0,
-		Stopping: rapid.IntRange(0, 5).Draw(t, "stopping") == 0}
+		Stopping: rapid.IntRange(0, 5).Draw(t, "stopping") == 0, AcceptLoss: !often("refuses loss")}
 	return in
 }
 

@@ -148,10 +148,12 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		set  []func(*Input)
 		want string // the promotion's notes, or what it does instead
 	}{
-		"same WAL":                  {nil, verified},
-		"standby behind":            {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
-		"standby one byte ahead":    {[]func(*Input){ahead}, yields},
-		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) { in.Peer.Disk.Damage = scope.Files }}, unverified},
+		"same WAL":               {nil, verified},
+		"standby behind":         {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
+		"standby one byte ahead": {[]func(*Input){ahead}, yields},
+		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) {
+			in.Peer.Disk.Damage = scope.Files
+		}}, unverified},
 		"standby without data":      {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
 		"standby down":              {[]func(*Input){otherUnreachable}, waits},
 		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},

@@ -106,7 +106,8 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 	})
 	if v := n.View(); damage.IsRefusal(err) && v.Streams() && v.In.Peer.GateOpen &&
 		state.Since(began, pg.Table.Check.Since) > refusedFor {
-		err = damage.Finding{Scope: damage.Keys, What: fmt.Sprintf("the table can't be read here, unlike on %s: %v", n.Other, err)}
+		err = damage.Finding{Scope: damage.Keys,
+			What: fmt.Sprintf("the table can't be read here, unlike on %s: %v", n.Other, err)}
 	}
 	n.LogFailure(ctx, "verify the table", err)
 	updateTable(n, &s, err, func(t *state.Table) {

@@ -183,7 +183,8 @@ var mutants = []mutant{
 		byScenario("a restarted primary that can't load"),
 		never(inDecide, "max(l.SetupFailingFor, l.CheckFailingFor) > writesFailingAfter")),
 	broken("promoted-unchecked", "no PostgreSQL is promoted before its table is checked",
-		byScenario("a restarted primary has lost a page"), inside(inDecide, "func (in *Input) checked() bool {", "return true")),
+		byScenario("a restarted primary has lost a page"),
+		inside(inDecide, "func (in *Input) checked() bool {", "return true")),
 	broken("extents-not-compared", "a restarted primary compares the end of its table with the standby's",
 		byScenario("a restarted primary has lost its last row"),
 		inside(inState, "replayed record.LSN) bool {", "return false")),
@@ -219,7 +220,7 @@ var mutants = []mutant{
 	broken("unwritable-witness-trusted", "the record stops relying on a witness that can't write",
 		byScenario("the witness's disk becomes read-only"),
 		patch{inDecide, "case in.Raft.WitnessUnwritable:", "case in.Raft.WitnessUnwritable && !MUTANT:"}),
-	broken("slow-votes", "a vote takes one write, and election timeouts adapt to the disk",
+	broken("slow-votes", "election timeouts adapt to the disk",
 		byScenario("all disks take 500 ms"),
 		skip(inVoter, "n.store.VoteIn, n.store.AfterWrite = n.voter.VoteIn, n.voter.AdaptTimeout")),
 }

@@ -176,7 +176,9 @@ func readState(ctx context.Context, conn *pgx.Conn) (state, error) {
 		stored.Sum = uint64(*newestSum)
 	}
 	s.reachedID = stored.Row
-	s.meta.Digest = Digest{Known: true, Keys: stored.Sum - xxhash.Sum64(s.meta.Access), CompleteAfter: stored.CompleteAfter}
+	s.meta.Digest = Digest{
+		Known: true, Keys: stored.Sum - xxhash.Sum64(s.meta.Access), CompleteAfter: stored.CompleteAfter,
+	}
 	return s, nil
 }
 

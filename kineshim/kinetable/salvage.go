@@ -48,3 +48,17 @@ func Salvage(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	return nil
 }
+
+// rebuildIndexesSQL includes the TOAST tables' indexes. It gives up if another session keeps a table locked.
+const rebuildIndexesSQL = `SET LOCAL search_path = public; SET LOCAL lock_timeout = '2s';
+	REINDEX TABLE kine; REINDEX TABLE ` + leaseTable + `; REINDEX TABLE ` + stateTable
+
+// RebuildIndexes rebuilds the indexes from the rows. That hides no lost row, because the digests and the scrub
+// don't rely on the indexes to know which rows must exist. It needs a superuser's session on a primary
+// without an engine.
+func RebuildIndexes(ctx context.Context, conn *pgconn.PgConn) error {
+	if _, err := conn.Exec(ctx, rebuildIndexesSQL).ReadAll(); err != nil {
+		return fmt.Errorf("rebuild the indexes: %w", err)
+	}
+	return nil
+}

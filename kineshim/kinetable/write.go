@@ -55,7 +55,8 @@ const oldValue = `(SELECT p.value FROM (SELECT) one LEFT JOIN kine p ON p.id = %
 
 func writeStatements(sequence string) map[string]string {
 	sequence = quote(sequence)
-	const insert = `INSERT INTO kine (` + kineColumns + `, ` + ourColumns + `, ` + attemptColumn + `, ` + digestColumn + `)`
+	const insert = `INSERT INTO kine (` + kineColumns + `, ` + ourColumns + `, ` + attemptColumn + `, ` +
+		digestColumn + `)`
 	return map[string]string{
 		insertOne: insert + ` SELECT
 			CASE WHEN ` + fmt.Sprintf(chain, "$15::text", "$16::text") + ` THEN setval(` + sequence + `, $1::bigint) END,
