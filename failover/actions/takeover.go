@@ -108,6 +108,10 @@ func startEngine(ctx context.Context, n *datanode.Node) error {
 		}
 		s.Forced = true // clients may have seen what is lost
 	}
+	// A primary that reads a lost page marks its index entries as dead, and WAL has brought that here.
+	if v.In.Local.TookOverAt != 0 && v.In.Peer.Disk.Damage > damage.Applications && v.Primary.Setup.Last == nil {
+		n.LogFailure(ctx, "rebuild the table's indexes", n.Engine.ReindexTable(ctx))
+	}
 	if err := n.Engine.StartEngine(ctx, s); err != nil {
 		n.NoteDamage(err)
 		// A canceled commit becomes visible without being replicated, so the next start needs another

@@ -94,6 +94,8 @@ type Table interface {
 	TableExtent(ctx context.Context) (state.Extent, error)
 	// SalvageTable discards what can't be read, on a primary without an engine.
 	SalvageTable(ctx context.Context) error
+	// ReindexTable rebuilds the table's indexes, on a primary without an engine.
+	ReindexTable(ctx context.Context) error
 	// ReplicaLoaded reports whether the keys are in memory, and DropReplica discards them.
 	ReplicaLoaded() bool
 	DropReplica()

@@ -25,6 +25,8 @@ func TestFixed(t *testing.T) {
 			length: pageBytes, moment: afterCut, frozen: true, idle: true, unprompted: true}},
 		{name: "ZeroedSectorOfLargeValue", long: true, plan: plan{role: onPrimary, target: toast, kind: zeroed,
 			length: sectorBytes, atPageStart: true, moment: afterCut, frozen: true, idle: true, unprompted: true}},
+		{name: "ZeroedPageReadByPrimary", long: true, plan: plan{role: onPrimary, target: heap, kind: zeroed,
+			length: pageBytes, moment: running, frozen: true, idle: true}},
 		{name: "LostLastPage", long: true, found: "has had", plan: plan{role: onPrimary, target: lastRows, kind: zeroed,
 			length: pageBytes, moment: afterCut, frozen: true, idle: true, unprompted: true}},
 	} {

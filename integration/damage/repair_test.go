@@ -130,6 +130,8 @@ func (c *trial) tend() string {
 		if c.note(node, cluster.Self(s).GetIntegrity()); cluster.Self(s).GetDataDamaged() {
 			damaged++
 			why = append(why, node+" is damaged: "+cluster.Self(s).GetIntegrity().GetDamage())
+		} else if node == c.victim && cluster.Self(s).GetStartFailed() { // so it can't look for damage
+			damaged++
 		}
 		if !s.GetArmed() || !s.GetServing() {
 			why = append(why, fmt.Sprintf("%s: %q", node, s.Reasons()))

@@ -72,6 +72,8 @@ func (e *engine) SalvageTable(ctx context.Context) error {
 	return e.server().asPrimary(ctx, func() { e.p.m.pg.dir.damage = intact })
 }
 
+func (*engine) ReindexTable(context.Context) error { return nil }
+
 func (*engine) ReplicaLoaded() bool { return true }
 func (*engine) DropReplica()        {}
 

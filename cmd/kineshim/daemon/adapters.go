@@ -97,6 +97,15 @@ func (e agentEngine) SalvageTable(ctx context.Context) error {
 	return kinetable.Salvage(ctx, conn)
 }
 
+func (e agentEngine) ReindexTable(ctx context.Context) error {
+	conn, err := e.pg.Process.Connect(ctx, postgres.Database, "on")
+	if err != nil {
+		return err
+	}
+	defer pgsession.CloseSession(conn)
+	return kinetable.RebuildIndexes(ctx, conn)
+}
+
 func (e agentEngine) ReplicaLoaded() bool { return e.replica == nil || e.replica.Loaded() }
 
 func (e agentEngine) DropReplica() {
