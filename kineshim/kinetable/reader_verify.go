@@ -48,8 +48,10 @@ type Extent struct {
 	LSN record.LSN
 }
 
-const extentSQL = `SELECT (SELECT coalesce(max(id), 0) FROM kine)::bigint, coalesce(c.prev_revision, 0)::bigint,
-	c.ks_key, s.access,
+// extentSQL's condition on ctid is always true. It prevents an index-only scan, which would return the
+// rows of a lost page that is marked all-visible.
+const extentSQL = `SELECT coalesce((SELECT id FROM kine WHERE ctid <> '(0,0)' ORDER BY id DESC LIMIT 1), 0)::bigint,
+	coalesce(c.prev_revision, 0)::bigint, c.ks_key, s.access,
 	CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END::text
 	FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + compactName + `'`
 
