@@ -1,7 +1,6 @@
 package damage
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -66,15 +65,17 @@ func TestOnlyCopy_WrongKeysAreServedOnlyAfterAcceptLoss(t *testing.T) {
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)
 	last := r.put(a, "solo", "only on the primary")
-	r.sql(a, kubernetes, "CHECKPOINT") // so that replay doesn't write to the table
+	r.sql(a, kubernetes, "CHECKPOINT") // so that replay doesn't repair the page
+	epoch := r.status(a).GetEpoch()
 	r.must(r.Stop(r.ctx, a))
 	file := damagePage(a, zeroed, pageBytes)
-	read := func(node string) []byte {
-		content, err := os.ReadFile(filepath.Join(r.DataDir(node), file))
+	// Replay may write to the table, but a clone would replace its file, and a promotion begin an epoch.
+	table := func(node string) os.FileInfo {
+		info, err := os.Stat(filepath.Join(r.DataDir(node), file))
 		r.must(err)
-		return content
+		return info
 	}
-	before := read(a)
+	before := map[string]os.FileInfo{a: table(a), b: table(b)}
 
 	r.must(r.Start(r.ctx, a))
 	stopAsking := r.keepAsking()
@@ -89,8 +90,11 @@ func TestOnlyCopy_WrongKeysAreServedOnlyAfterAcceptLoss(t *testing.T) {
 		return ""
 	})
 	stopAsking()
-	if !bytes.Equal(read(a), before) {
-		t.Errorf("the damaged table of %s was overwritten", a)
+	for node, info := range before {
+		s := r.status(node)
+		if !os.SameFile(table(node), info) || s.GetEpoch() != epoch || cluster.Self(s).GetRole() != "standby" {
+			t.Errorf("%s was cloned or promoted: %v", node, s)
+		}
 	}
 	// b may have replayed the last write, so only its rows can be compared.
 	rows := fmt.Sprintf("SELECT count(*) FROM kine WHERE name LIKE '%s%%' AND name <> '%ssolo'", dataPrefix, dataPrefix)
