@@ -57,7 +57,12 @@ func (r *run) superuser(database string) *session {
 	// damage.IsSymptom and refusal read some messages.
 	params["lc_messages"] = "C"
 	return &session{pace: r.pace, connect: func(ctx context.Context) (*pgconn.PgConn, error) {
-		return r.dialer.ConnectAs(ctx, false, postgres.Superuser, database, params)
+		conn, err := r.dialer.ConnectAs(ctx, false, postgres.Superuser, database, params)
+		// Any other database may have been dropped or renamed.
+		if database == "postgres" && pgsession.SQLState(err) == "3D000" {
+			return nil, damage.Mismatch("pg_database or its index has lost the database postgres")
+		}
+		return conn, err
 	}}
 }
 
