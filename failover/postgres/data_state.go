@@ -37,6 +37,8 @@ type DataState struct {
 	MinRecovery record.LSN
 	// Checkpoint is the position of the latest checkpoint. All WAL before it is in the data files.
 	Checkpoint record.LSN
+	// NextXID is the latest checkpoint's, without its epoch; 0: not known.
+	NextXID uint32
 	// WALSegmentBytes is the size of a WAL file.
 	WALSegmentBytes uint64
 	// Minimums are the smallest settings with which a standby can start from this data.
@@ -93,6 +95,8 @@ func (d *DataState) ParseControl(out string) error {
 	d.ControlState = fields["Database cluster state"]
 	d.MinRecovery = lsn("Minimum recovery ending location")
 	d.Checkpoint = lsn("Latest checkpoint location")
+	var xidEpoch uint32
+	_, _ = fmt.Sscanf(fields["Latest checkpoint's NextXID"], "%d:%d", &xidEpoch, &d.NextXID)
 	d.WALSegmentBytes = number("Bytes per WAL segment", 32)
 	d.Minimums = ParseMinimums(fields)
 	return errors.Join(errs...)
