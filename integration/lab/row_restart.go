@@ -1,9 +1,11 @@
 package lab
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,7 +33,7 @@ var restartRows = []Row{
 	}},
 	{"84", "A's WAL is cut short in a power cut; B returns after A has stopped waiting",
 		"no revision reused; B saves the writes, warns, and the operator recovers them", "A", recoversLostWrites},
-	{"85", "a page of A's table is damaged; both return from a power cut",
+	{"85", "pages of A's table are damaged; both return from a power cut",
 		"A finds it before it is promoted; B takes over, and A is cloned", "B", func(t *Trial) {
 			t.crashWithDamagedPage()
 			t.Heal("kill-node", t.A, t.B)
@@ -75,16 +77,23 @@ func (t *Trial) crashWithDamagedWAL(node string, write func()) {
 	})
 }
 
-// crashWithDamagedPage kills both data nodes, and changes one byte of a page on A that no WAL would
-// restore.
+// crashWithDamagedPage kills both data nodes, and changes one byte in each page of A's table that has
+// rows. Replay restores the few that the load has written since the checkpoint.
 func (t *Trial) crashWithDamagedPage() {
 	t.untilTrue("the load has filled some pages", serveWithin,
 		func() bool { return t.number(t.A, "SELECT pg_relation_size('kine')") > 8<<13 })
 	t.query(t.A, "VACUUM (FREEZE) kine") // or a later hint bit would put the whole page into the WAL
+	pages := t.query(t.A, "SELECT string_agg(DISTINCT (ctid::text::point)[0]::text, ' ') FROM kine")
 	t.query(t.A, "CHECKPOINT")
 	file := t.query(t.A, "SELECT pg_relation_filepath('kine')")
 	t.Fault("kill-node", t.A, t.B)
-	t.Do("one byte of A's table changes", func() error { return flipByte(filepath.Join(t.pgdata(t.A), file), 2<<13+5000) })
+	t.Do("bytes of A's table change", func() (err error) {
+		for text := range strings.FieldsSeq(pages) {
+			page, _ := strconv.ParseInt(text, 10, 64) // PostgreSQL has formatted it
+			err = errors.Join(err, flipByte(filepath.Join(t.pgdata(t.A), file), page<<13+5000))
+		}
+		return err
+	})
 }
 
 func flipByte(path string, offset int64) error {
