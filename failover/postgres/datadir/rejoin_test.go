@@ -351,7 +351,7 @@ func TestStart_RefusesForeignDataDirectory(t *testing.T) {
 	if err := a.Start(ctx, nil); !errors.Is(err, postgres.ErrDataIncomplete) {
 		t.Errorf("start of another database: %v", err)
 	}
-	Check(t, "marker", a.Dir.WriteDurably(marker, []byte(content)))
+	Check(t, "marker", a.Dir.WriteDurably(marker, []byte(content+"\n")))
 	Check(t, "start", a.Start(ctx, nil))
 }
 
