@@ -93,8 +93,9 @@ func ClusterFrom(primary string, others []Other) *Cluster {
 	}
 	var c Cluster
 	for _, o := range others {
-		c.Do = append(c.Do, fmt.Sprintf("check %s: is the machine up, is kineshim running there (systemctl status "+
-			"kineshim), and does the network between the nodes work?", o.Name))
+		c.Do = append(c.Do, fmt.Sprintf("check %[1]s: is the machine up, is kineshim running there (systemctl status "+
+			"kineshim), and does the network between the nodes work? If its log reports damaged state: "+
+			"shimctl node replace %[1]s", o.Name))
 	}
 	return &c
 }
