@@ -143,7 +143,7 @@ func mix(t *rapid.T, from, into reflect.Value) {
 		case f.Name == "Record":
 		case f.Type.Kind() == reflect.Struct:
 			mix(t, from.Field(i), into.Field(i))
-		case rapid.IntRange(0, 15).Draw(t, f.Name+" disturbed") > 0:
+		case rapid.IntRange(0, 15).Draw(t, f.Name+" disturbed") != 7: // rapid favors the ends
 			into.Field(i).Set(from.Field(i))
 		}
 	}
@@ -176,7 +176,8 @@ func TestDecide_SafeForRandomInputs(t *testing.T) {
 		if rapid.IntRange(0, 3).Draw(t, "everything at random") == 0 {
 			in = randomInput(t)
 		} else {
-			in = disturbed(t, bases[rapid.SampledFrom(names).Draw(t, "situation")])
+			// Not SampledFrom, which rarely draws some of so many.
+			in = disturbed(t, bases[names[rapid.Uint32().Draw(t, "situation")%uint32(len(names))]])
 		}
 		p := Decide(in)
 		NotArmed(in)
@@ -197,7 +198,8 @@ func TestDecide_SafeForRandomInputs(t *testing.T) {
 	})
 	for _, rules := range tables {
 		for _, r := range rules {
-			if !t.Failed() && seen[r.name] == 0 {
+			// With -short, rapid runs a fifth of the checks, and a rare rule may be missed by chance.
+			if !t.Failed() && !testing.Short() && seen[r.name] == 0 {
 				t.Errorf("rule %s was never drawn: the inputs are too narrow", r.name)
 			}
 		}
