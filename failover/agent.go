@@ -64,6 +64,7 @@ type Agent struct {
 // New creates an agent and starts nothing.
 func New(cfg datanode.Config) *Agent {
 	n := datanode.New(cfg)
+	n.Update(func(s *state.State, _ time.Time) { s.Postgres.Inspecting = true }) // the other node may ask before Run
 	return &Agent{Node: n, VIPPermit: gate.NewVIPPermit(n.Gate), router: gate.NewRouter(), runner: actions.NewRunner(n)}
 }
 

@@ -224,3 +224,10 @@ func TestAgent_KeepsRunningWithUnreadableData(t *testing.T) {
 		t.Errorf("it shows: %s: %s", s.Role, s.RoleReason)
 	}
 }
+
+func TestAgent_IsStartingUntilItHasReadItsData(t *testing.T) {
+	a, _ := newAgent("b", recordtest.Paired())
+	if role := report.NodeState(a.Node, a.View()).Role; role != "starting" {
+		t.Errorf("it reports %q, so a restarted primary wouldn't wait for its WAL position", role)
+	}
+}

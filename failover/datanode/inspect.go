@@ -40,6 +40,7 @@ func (n *Node) Inspect(ctx context.Context) error {
 		left, successor = n.findCopy(ctx, data)
 	}
 	n.Update(func(s *state.State, _ time.Time) {
+		s.Postgres.Inspecting = false
 		switch pg := &s.Postgres; {
 		case err == nil:
 			// The markers may be unwritable.

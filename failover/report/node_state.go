@@ -103,6 +103,9 @@ func roleText(v *datanode.View) (role, why string) {
 	case decide.Promote:
 		return "promoting", ""
 	}
+	if pg.Inspecting && v.In.Local.Role == decide.Absent { // or a restarted primary would not wait for this node
+		return "starting", "reading the data directory"
+	}
 	if v.In.Local.Role == decide.Broken && failure == "" {
 		if failure = pg.Unread; failure == "" {
 			failure = pg.Data.Why + "; it will be replaced as soon as there is a primary to clone"

@@ -15,6 +15,8 @@ type Postgres struct {
 	Data postgres.DataState
 	// Unread is why Data may be out of date: the last attempt to read it failed. "": it succeeded.
 	Unread string
+	// Inspecting: the first attempt is still to come, so Data says nothing.
+	Inspecting bool
 	// CopyLeft: there is a copy of the databases for an upgrade beside the data directory, complete
 	// or not. Successor is the system identifier of a complete one.
 	CopyLeft  bool
