@@ -3,6 +3,7 @@ package scrub
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -18,8 +19,10 @@ import (
 
 const (
 	applicationName = "kineshim_scrub"
-	// statementTimeout limits a statement if the server is frozen. Most take milliseconds.
+	// statementTimeout limits a statement if the server is frozen, or ignores its own timeout. Most take milliseconds.
 	statementTimeout = time.Minute
+	// terminateTimeout is how long a backend may then take to exit.
+	terminateTimeout = 10 * time.Second
 	// maxAttempts and retryPause limit the wait for a locked table to some 10 seconds.
 	maxAttempts, retryPause = 30, 250 * time.Millisecond
 )
@@ -48,7 +51,7 @@ var settings = map[string]string{
 // needed, since a recovery conflict may close the connection.
 type session struct {
 	connect func(context.Context) (*pgconn.PgConn, error)
-	pace    damage.Pace
+	run     *run
 	conn    *pgconn.PgConn
 }
 
@@ -56,7 +59,7 @@ func (r *run) superuser(database string) *session {
 	params := pgwire.SessionSettings(settings)
 	// damage.IsSymptom and refusal read some messages.
 	params["lc_messages"] = "C"
-	return &session{pace: r.pace, connect: func(ctx context.Context) (*pgconn.PgConn, error) {
+	return &session{run: r, connect: func(ctx context.Context) (*pgconn.PgConn, error) {
 		conn, err := r.dialer.ConnectAs(ctx, false, postgres.Superuser, database, params)
 		// Any other database may have been dropped or renamed.
 		if database == "postgres" && pgsession.SQLState(err) == "3D000" {
@@ -72,7 +75,7 @@ func (r *run) superuser(database string) *session {
 func (r *run) owner(database string) *session {
 	for _, a := range r.conf.Applications() {
 		if a.Database == database {
-			return &session{pace: r.pace, connect: func(ctx context.Context) (*pgconn.PgConn, error) {
+			return &session{run: r, connect: func(ctx context.Context) (*pgconn.PgConn, error) {
 				return pgsession.Connect(ctx, r.cfg.SocketDir, r.cfg.Port, a.ScrubRole(),
 					a.ScrubPassword(r.dialer.Secrets()), database, pgwire.SessionSettings(settings))
 			}}
@@ -114,7 +117,7 @@ func (s *session) query(ctx context.Context, sql string, out any) error {
 		began := time.Now()
 		err := s.attempt(ctx, sql, out)
 		if err == nil {
-			return s.pace.Rest(ctx, began)
+			return s.run.pace.Rest(ctx, began)
 		}
 		if !slices.Contains(conflicts, pgsession.SQLState(err)) || attempt == maxAttempts ||
 			!timers.Sleep(ctx, retryPause) {
@@ -123,20 +126,45 @@ func (s *session) query(ctx context.Context, sql string, out any) error {
 	}
 }
 
-func (s *session) attempt(ctx context.Context, sql string, out any) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+func (s *session) attempt(scrub context.Context, sql string, out any) (err error) {
+	ctx, cancel := context.WithTimeout(scrub, statementTimeout)
 	defer cancel()
 	if s.conn == nil || s.conn.IsClosed() {
 		if s.conn, err = s.connect(ctx); err != nil {
 			return refusal(err)
 		}
 	}
+	pid := s.conn.PID()
 	_, err = pgsession.QueryJSON(ctx, s.conn, sql, out)
+	if err != nil && ctx.Err() != nil && scrub.Err() == nil && s.run.isStuck(scrub, pid) {
+		return damage.Finding{Scope: damage.Files, What: "a read never ends, and PostgreSQL can't terminate it"}
+	}
 	// An application's function can raise any SQLSTATE.
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Routine == "exec_stmt_raise" {
 		return errors.New("an application's function failed: " + e.Message)
 	}
 	return err
+}
+
+// isStuck reports whether a backend that has outlived its statement_timeout also ignores its
+// termination, without waiting for the disk. A stale page can make an index's links circular. The
+// backend then holds a page's lock forever, which also stops replay.
+func (r *run) isStuck(ctx context.Context, pid uint32) (stuck bool) {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	conn, err := r.superuser("postgres").connect(ctx)
+	if err != nil {
+		return false
+	}
+	defer pgsession.CloseSession(conn)
+	backend := fmt.Sprintf("FROM pg_stat_activity WHERE pid = %d AND state = 'active'", pid)
+	err = pgsession.Execute(ctx, conn,
+		fmt.Sprintf("SELECT pg_terminate_backend(pid, %d) %s", terminateTimeout.Milliseconds(), backend))
+	if err == nil {
+		_, err = pgsession.QueryJSON(ctx, conn,
+			"SELECT to_json(coalesce(wait_event_type, 'LWLock') = 'LWLock') "+backend, &stuck)
+	}
+	return err == nil && stuck
 }
 
 // errRefused: the database has been dropped or renamed, or doesn't admit the role.
