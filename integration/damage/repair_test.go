@@ -211,7 +211,7 @@ func (c *trial) replaceVictim() {
 		}
 		c.compare(primary)
 		err := c.Replace(c.ctx, primary, c.victim, false)
-		if err != nil && strings.Contains(err.Error(), "move it aside") { // join doesn't overwrite an identity
+		if err != nil && strings.Contains(err.Error(), " aside") { // join doesn't overwrite an identity
 			file := filepath.Join(c.DataDir(c.victim), c.file)
 			c.must(os.Rename(file, file+".damaged"))
 			return err.Error()

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"kineshim/internal/checkedjson"
@@ -91,10 +92,13 @@ func LoadIdentity(dir string) (Identity, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return id, fmt.Errorf("%s: %w", path, ErrNotEnrolled)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, syscall.EIO) {
 		return id, fmt.Errorf("read identity: %w", err)
 	}
-	if err = checkedjson.Unmarshal(b, &id); err == nil {
+	if err == nil {
+		err = checkedjson.Unmarshal(b, &id)
+	}
+	if err == nil {
 		err = id.Validate()
 	}
 	if err != nil {
