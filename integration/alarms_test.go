@@ -19,6 +19,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/internal/alarm"
+	"kineshim/internal/testenv"
 	"kineshim/proto"
 )
 
@@ -64,6 +65,7 @@ func (p *alertReceiver) expect(t *testing.T, want string, alone time.Duration) {
 
 // All members have the same alarms, and each is sent once.
 func TestAlarms_AreSentOnce(t *testing.T) {
+	testenv.Slow(t, "starts a cluster of real processes")
 	t.Parallel()
 	var p alertReceiver
 	web := httptest.NewServer(&p)

@@ -6,9 +6,10 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source scripts/test-lib.sh
 
 build_programs
+voters=kineshim/raftwitness # first, because its tests mostly wait
 # Of integration/, only the checks of the product: its layers, its compatibility and its manual.
-mapfile -t units < <(go list ./... | grep -v '^kineshim/integration/' | except "${in_full[@]}")
-units+=(kineshim/integration/{surface,doclinks})
+mapfile -t units < <(go list ./... | grep -v '^kineshim/integration/' | except "${in_full[@]}" "$voters")
+units=("$voters" "${units[@]}" kineshim/integration/{surface,doclinks})
 
 status=0
 step "the unit tests of ${#units[@]} packages; beside them, the engine and replication on PostgreSQL"
