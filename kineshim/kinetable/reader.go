@@ -67,6 +67,7 @@ func OpenReader(c Config) *Reader {
 		return r
 	}
 	config.RuntimeParams["application_name"] = readerName
+	config.RuntimeParams["lock_timeout"] = fmt.Sprint(c.LockTimeout.Milliseconds())
 	never := func() error { return nil }
 	r.pool = newPool(config, readerConnections, never, anyServer, readSettings, map[string]string{
 		selectValues: valuesSQL, selectRows: rowsSQL, selectHistory: historyNowSQL, selectNewest: newestSQL,

@@ -54,6 +54,8 @@ type Config struct {
 	Continues bool
 	// Session is the session to use; nil: Open opens one. It belongs to Open, even if Open fails.
 	Session *Session
+	// LockTimeout limits how long a Reader's statement waits for a lock; 0: no limit.
+	LockTimeout time.Duration
 	// Log may be nil.
 	Log *slog.Logger
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"time"
 
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
@@ -10,6 +11,10 @@ import (
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/keyspace"
 )
+
+// checkLockTimeout ends a Check of a locked table. After a crash during an import or a restore,
+// recovery holds that transaction's lock until the promotion, which waits for the Check.
+const checkLockTimeout = time.Second
 
 // Check loads the table of a PostgreSQL in recovery, and compares it with its digests. That writes no
 // WAL, so it can't spread damage. A table without digests passes. existed says that a missing
@@ -20,7 +25,7 @@ func (r *Replica) Check(ctx context.Context, existed bool) error {
 	r.setSpare(nil)
 	return damage.Confirm(ctx, damage.Keys, func() error {
 		// Sessions that are open already wouldn't read the catalog again.
-		table := kinetable.OpenReader(kinetable.Config{DSN: r.cfg.DSN, Log: r.log})
+		table := kinetable.OpenReader(kinetable.Config{DSN: r.cfg.DSN, LockTimeout: checkLockTimeout, Log: r.log})
 		defer table.Close()
 		switch verifiable, err := table.CheckState(ctx); {
 		case errors.Is(err, kinetable.ErrNoTable) && existed:

@@ -195,6 +195,20 @@ func written(t *testing.T, pg *pgtest.Server, database string) (n *replicaNode, 
 	return n, edit
 }
 
+func TestCheck_GivesUpOnLockedTable(t *testing.T) {
+	pg := pgtest.New(t)
+	n, _ := written(t, pg, "locked")
+	if _, err := pg.Admin(t, "locked").Exec(t.Context(), "BEGIN; LOCK TABLE kine"); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := n.replica.Check(ctx, true); err == nil || ctx.Err() != nil || damage.IsRefusal(err) ||
+		damage.In(err).Scope != damage.None {
+		t.Errorf("got %v, want a prompt error without a verdict", err)
+	}
+}
+
 func TestVerdict_FindsWhatPassesChecksums(t *testing.T) {
 	const newest = "(SELECT max(id) FROM kine WHERE name = '%s')"
 	const keepXID = ", digest_xid = pg_current_xact_id()::xid"
