@@ -211,6 +211,9 @@ func (s *Server) startWithSettings(ctx context.Context, report postgres.Reporter
 	// PostgreSQL hasn't refused anything.
 	case c == before || !c.Exited() && pgsession.SQLState(err) != pgsession.UndefinedFile:
 		return err
+	// Another start could open for sessions just before its replay reaches the same record.
+	case strings.Contains(s.Process.LogSince(c.LogFrom), "CONTEXT:  WAL redo at "):
+		return err
 	}
 	if stopErr := s.stopLocked(ctx); stopErr != nil {
 		return errors.Join(err, stopErr)
