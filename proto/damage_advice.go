@@ -65,8 +65,8 @@ func (i *Integrity) RecentRepair(now time.Time) string {
 	return fmt.Sprintf("repaired %s; check the disk (%s). Found: %s", showTime(at), i.Disk, i.Repaired)
 }
 
-// damagedAgain reports, for a damaged copy, whether no scrub has passed since the last repair.
-func (i *Integrity) damagedAgain() bool { return i.GetRepairedUnixMilli() > i.GetVerifiedUnixMilli() }
+// DamagedAgain reports, for a damaged copy, whether no scrub has passed since the last repair.
+func (i *Integrity) DamagedAgain() bool { return i.GetRepairedUnixMilli() > i.GetVerifiedUnixMilli() }
 
 func showTime(unixMilli int64) string {
 	return time.UnixMilli(unixMilli).UTC().Format("2006-01-02 15:04 MST")
@@ -102,7 +102,7 @@ func damageRemedies(primary, standby *NodeStatus, paused bool) []string {
 	case !primary.GetReachable():
 		return []string{fmt.Sprintf("bring %s back, because the copy on %s is damaged. If %[1]s is permanently lost, "+
 			"recover from the backup: kineshim init --from", p, s)}
-	case damage == scope.None && standby.GetState().GetIntegrity().damagedAgain():
+	case damage == scope.None && standby.GetState().GetIntegrity().DamagedAgain():
 		return []string{fmt.Sprintf("the new copy on %s is damaged too, and is replaced again. If that keeps happening "+
 			"and its disk is fine, the cause is on %s: restore the backup (shimctl backup restore)", s, p)}
 	case damage == scope.None:

@@ -94,7 +94,7 @@ type Table interface {
 	TableExtent(ctx context.Context) (state.Extent, error)
 	// SalvageTable discards what can't be read, on a primary without an engine.
 	SalvageTable(ctx context.Context) error
-	// ReindexTable rebuilds the table's indexes, on a primary without an engine.
+	// ReindexTable rebuilds the table's indexes, on a primary. Requests wait for it.
 	ReindexTable(ctx context.Context) error
 	// ReplicaLoaded reports whether the keys are in memory, and DropReplica discards them.
 	ReplicaLoaded() bool

@@ -38,6 +38,7 @@ func watchTable(ctx context.Context, n *datanode.Node) {
 		}
 		compareExtent(ctx, n) // first: it is quick, and the other node may be waiting for it
 		checkTable(ctx, n)
+		reindexForClone(ctx, n)
 		pause := observeEvery
 		if n.Calm.Load() {
 			pause = time.Second
@@ -117,4 +118,17 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 	if n.Push.Send(); err != nil {
 		timers.Sleep(ctx, checkRetry)
 	}
+}
+
+// reindexForClone makes one attempt for each damaged clone.
+func reindexForClone(ctx context.Context, n *datanode.Node) {
+	before := n.State()
+	if !before.ReindexDue() {
+		return
+	}
+	n.Log.Info("rebuilding the table's indexes, because the last clone was damaged too")
+	n.LogFailure(ctx, "rebuild the table's indexes", datanode.WithTimeout(ctx, checkTimeout, n.Engine.ReindexTable))
+	n.Update(func(s *state.State, _ time.Time) {
+		s.Primary.ReindexedFor = before.Peer.Last.GetIntegrity().GetRepairedUnixMilli()
+	})
 }

@@ -139,6 +139,15 @@ func (s *State) scrubbedAsPrimary(now time.Time) bool {
 	return number != 0 && s.Scrubs.Finished >= number
 }
 
+// ReindexDue reports whether this primary must rebuild the table's indexes, because its clone was damaged.
+// A primary skips the index entries that it has marked as dead, but a standby doesn't. So a stale index
+// page may pass the scrub here, and fail it in every clone.
+func (s *State) ReindexDue() bool {
+	i := s.Peer.Last.GetIntegrity()
+	return s.Primary.Session.Engine && DamageOf(s.Peer.Last) > damage.Applications && i.DamagedAgain() &&
+		i.GetRepairedUnixMilli() != s.Primary.ReindexedFor
+}
+
 // End takes a scrub's result, after any finding has been recorded.
 func (s *Scrubs) End(pace damage.Pace, err error, began, now time.Time) {
 	s.Finished, s.Progress, s.Failure = s.Started, postgres.Progress{}, ""

@@ -8,6 +8,8 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
+	"kineshim/internal/record/recordtest"
+	pb "kineshim/proto"
 )
 
 func TestExtent_LacksOnlyWhatItHasReplayed(t *testing.T) {
@@ -98,5 +100,29 @@ func TestRepaired_PausesClonesThatKeepBeingDamaged(t *testing.T) {
 	}
 	if f.Repaired(postgres.Repair{}, f.Now); !backoff() {
 		t.Error("it clones again and again")
+	}
+}
+
+func TestReindexDue_OnceForEachDamagedClone(t *testing.T) {
+	for name, c := range map[string]struct {
+		scope                         string
+		repaired, verified, reindexed int64
+		want                          bool
+	}{
+		"the first damage":               {"files", 0, 5, 0, false},
+		"the last clone passed a scrub":  {"files", 4, 5, 0, false},
+		"the last clone was damaged":     {"files", 4, 0, 0, true},
+		"already rebuilt for that clone": {"files", 4, 0, 4, false},
+		"rebuilt for an earlier clone":   {"keys", 6, 0, 4, true},
+		"only applications are damaged":  {"applications", 4, 0, 0, false},
+	} {
+		f := newFixture("a", recordtest.Solo())
+		f.Primary.Session.Engine, f.Primary.ReindexedFor = true, c.reindexed
+		f.Peer.Last = &pb.NodeState{DataDamaged: true, Integrity: &pb.Integrity{
+			DamageScope: c.scope, RepairedUnixMilli: c.repaired, VerifiedUnixMilli: c.verified,
+		}}
+		if got := f.ReindexDue(); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
 	}
 }

@@ -39,6 +39,8 @@ type Primary struct {
 	tookOverAt                   record.LSN
 	// LostWAL: the standby was ahead, and that has yet to be recorded as damage.
 	LostWAL bool
+	// ReindexedFor is the time of the standby's last repair that made this node rebuild its indexes.
+	ReindexedFor int64
 	// Setup tracks the steps from the promotion to a running engine.
 	Setup Failure
 	// Generation counts the sessions.
@@ -190,6 +192,8 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 		return "this node has not served in its epoch, so its data may be unusable"
 	case s.Postgres.Data.Damage.Scope != damage.None && (s.Peer.Last == nil || s.Peer.Last.DataComplete):
 		return "the data here is damaged, and must not replace another copy"
+	case s.ReindexDue():
+		return "the indexes here are being rebuilt first"
 	case s.Peer.Last.GetDataDamaged() && s.Primary.tookOverEpoch == rec.Epoch && !s.scrubbedAsPrimary(env.Now):
 		return "the data here is being verified first"
 	}

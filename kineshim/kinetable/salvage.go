@@ -54,8 +54,7 @@ const rebuildIndexesSQL = `SET LOCAL search_path = public; SET LOCAL lock_timeou
 	REINDEX TABLE kine; REINDEX TABLE ` + leaseTable + `; REINDEX TABLE ` + stateTable
 
 // RebuildIndexes rebuilds the indexes from the rows. That hides no lost row, because the digests and the scrub
-// don't rely on the indexes to know which rows must exist. It needs a superuser's session on a primary
-// without an engine.
+// don't rely on the indexes to know which rows must exist. It needs a superuser's session on a primary.
 func RebuildIndexes(ctx context.Context, conn *pgconn.PgConn) error {
 	if _, err := conn.Exec(ctx, rebuildIndexesSQL).ReadAll(); err != nil {
 		return fmt.Errorf("rebuild the indexes: %w", err)
