@@ -118,6 +118,9 @@ func (b Bundle) Authority() (fingerprint [sha256.Size]byte, err error) {
 // Check verifies that the bundle is complete and belongs to the member id.
 func (b Bundle) Check(id ID) error {
 	ca, err := decodeCertificate([]byte(b.CA))
+	if err == nil {
+		err = checkIntact(ca)
+	}
 	if err != nil {
 		return fmt.Errorf("the authority's certificate: %w", err)
 	}
