@@ -112,13 +112,16 @@ func (s *Store) Check() {
 var (
 	errGone = errors.New("its Raft log was removed or replaced while in use: " +
 		"mount its data directory again, or replace the member")
-	errDamaged = errors.New("its Raft log is damaged: replace the member")
-	errFull    = errors.New("its disk is full: free some space")
+	errDamaged    = errors.New("its Raft log is damaged: replace the member")
+	errUnreadable = errors.New("its Raft log is unreadable (input/output error): check dmesg, and replace the member")
+	errFull       = errors.New("its disk is full: free some space")
 )
 
 // inspect looks for faults that can be found without writing.
 func (s *Store) inspect() error {
-	if err := s.verifier.verify(0); err != nil {
+	if err := s.verifier.verify(0); errors.Is(err, unix.EIO) {
+		return errUnreadable
+	} else if err != nil {
 		return errDamaged
 	}
 	path := s.verifier.path

@@ -20,7 +20,9 @@ const logAtMost = 16 << 20
 var alarms = []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", `"level":"ERROR"`}
 
 // excused are errors that a fault explains: a voter with a broken disk.
-var excused = []string{"the disk is not writable", "the disk is still not writable", "its disk is not writable"}
+var excused = []string{
+	"the disk is not writable", "the disk is still not writable", "its disk is not writable", "input/output error",
+}
 
 // logs is how far each log has been read, in bytes.
 type logs map[string]int
