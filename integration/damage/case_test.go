@@ -191,7 +191,8 @@ func (c *trial) compareShop() {
 		if !errors.Is(err, errWrong) {
 			return err
 		}
-		if c.target.database() != shop || !c.mayPassChecksums() {
+		// Replay recreates a deleted file, with zeros for the pages that aren't in the WAL.
+		if c.target.database() != shop || !c.mayPassChecksums() && c.kind != deleted {
 			c.t.Fatal(err)
 		}
 		c.logf("exception: %v", err)
