@@ -1,23 +1,24 @@
 package raftwitness
 
 import (
+	"bytes"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
 	"kineshim/internal/record"
+	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/incarnation/registry"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/raftwitness/votertest/scripted"
-
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-
-	"kineshim/internal/testenv"
 )
 
 // copyOf copies the voter's Raft log, and the key beside it, like an image of its disk. The voter
@@ -27,13 +28,30 @@ func (c *testCluster) copyOf(name string) string {
 	var all string
 	testenv.Until(c.t, "a copy of "+name, func() bool {
 		all = c.t.TempDir()
-		err := os.CopyFS(all, os.DirFS(filepath.Dir(c.nodes[name].cfg.Dir)))
+		original := os.DirFS(filepath.Dir(c.nodes[name].cfg.Dir))
+		err := os.CopyFS(all, original)
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file may have been renamed
 			c.t.Fatal(err)
 		}
-		return err == nil
+		return err == nil && unchanged(original, os.DirFS(all))
 	})
 	return filepath.Join(all, filepath.Base(c.nodes[name].cfg.Dir))
+}
+
+// unchanged reports whether all files still equal their copies. Otherwise the copy may mix files
+// from different moments, which no crash does.
+func unchanged(original, copied fs.FS) bool {
+	return fs.WalkDir(copied, ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		now, errNow := fs.ReadFile(original, path)
+		then, errThen := fs.ReadFile(copied, path)
+		if !bytes.Equal(now, then) {
+			return errors.New("changed")
+		}
+		return errors.Join(errNow, errThen)
+	}) == nil
 }
 
 // putBack replaces the directory of the stopped voter; from "", the directory is empty.

@@ -1,7 +1,6 @@
 package actions
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -42,11 +41,8 @@ func TestAdopt_ResumesAfterCrash(t *testing.T) {
 	}
 	f.Store.Set(recordtest.After(record.Command{Kind: record.Raise, By: "a", Level: 2},
 		record.Command{Kind: record.Migrate, By: "a", Node: "b", ServerID: "b-1", SystemID: d.SystemID}))
-	marker := filepath.Join(dir, "postgres", "data.json")
 	begun := func() error {
-		b, err := os.ReadFile(marker)
-		b = bytes.Replace(bytes.Replace(b, []byte("true"), []byte("false"), 1), []byte(`"initdb"`), []byte(`"upgrade"`), 1)
-		return errors.Join(err, os.WriteFile(marker, b, 0o600))
+		return os.WriteFile(filepath.Join(dir, "postgres", "data.json"), []byte(`{"complete": false, "what": "upgrade"}`), 0o600)
 	}
 	for _, step := range []struct {
 		name string

@@ -131,6 +131,14 @@ func (h *fakeHost) Open(p Place, heard func(Claim)) (Segment, error) {
 	return &fakeSegment{h, p}, nil
 }
 
+// hear delivers another host's claim.
+func (h *fakeHost) hear(c Claim) {
+	h.mu.Lock()
+	heard := h.heard
+	h.mu.Unlock()
+	heard(c)
+}
+
 func (h *fakeHost) Links(ctx context.Context, changed func(Link)) error {
 	h.mu.Lock()
 	h.links = changed
@@ -263,6 +271,12 @@ func inBubble(t *testing.T, f func(t *testing.T, r *rig), change ...func(*Config
 func (r *rig) after(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
+}
+
+// resume acts as if the process had been stopped for a minute, and now finds this epoch.
+func (r *rig) resume(epoch uint64) {
+	r.keepers[0].putAt = time.Now().Add(-time.Minute)
+	r.role.epoch.Store(epoch) // also publishes the line above to the keeper
 }
 
 var errBroken = errors.New("broken by the test")

@@ -92,7 +92,7 @@ func TestKeeper_KeepsAddressUntilPeerClaimsIt(t *testing.T) {
 			t.Error("it was removed, or is claimed without the role", r.host.log())
 		}
 		r.host.log()
-		r.host.heard(Claim{netip.MustParseAddr(testVIP), peerMAC})
+		r.host.hear(Claim{netip.MustParseAddr(testVIP), peerMAC})
 		r.after(0)
 		if diff := cmp.Diff([]string{severLine, delLine}, r.host.log()); diff != "" || r.host.has(testVIP) ||
 			r.Status()[0].Held {
@@ -154,8 +154,7 @@ func TestKeeper_DoesNotRenewAfterFreeze(t *testing.T) {
 		r.role.set(1)
 		r.after(time.Second)
 		r.host.log()
-		r.role.epoch.Store(0)
-		r.keepers[0].putAt = time.Now().Add(-time.Minute)
+		r.resume(0)
 		r.after(checkEvery)
 		if diff := cmp.Diff([]string{severLine, delLine}, r.host.log()); diff != "" {
 			t.Error(diff)
@@ -168,7 +167,7 @@ func TestKeeper_DoesNotKeepAddressThatExpiredDuringFreeze(t *testing.T) {
 	inBubble(t, func(t *testing.T, r *rig) {
 		r.role.set(1)
 		r.after(time.Second)
-		r.keepers[0].putAt = time.Now().Add(-time.Minute)
+		r.resume(1)
 		r.after(checkEvery)
 		r.role.set(0)
 		r.after(0)
@@ -294,7 +293,7 @@ func TestKeeper_IgnoresPeersExpiringAddress(t *testing.T) {
 // A standby that has just started doesn't know the other node's hardware address yet.
 func TestKeeper_NoConflictBeforePeerMACIsKnown(t *testing.T) {
 	inBubble(t, func(t *testing.T, r *rig) {
-		r.host.heard(Claim{netip.MustParseAddr(testVIP), strangerMAC})
+		r.host.hear(Claim{netip.MustParseAddr(testVIP), strangerMAC})
 		r.after(time.Second)
 		if s := r.Status()[0]; s.Conflicts != 0 {
 			t.Errorf("%+v", s)

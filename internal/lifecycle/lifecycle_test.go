@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,26 +21,26 @@ func TestRetryListen_WaitsForPortInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		address := other.Addr().String()
-		listening := false
+		var listening atomic.Bool
 		stop, err := g.RetryListen(func(context.Context) (func() error, error) {
 			ln, err := net.Listen("tcp", address)
 			if err != nil {
 				return nil, fmt.Errorf("http_listen: %w", err)
 			}
-			listening = true
+			listening.Store(true)
 			return ln.Close, nil
 		})(t.Context())
 		if err != nil {
 			t.Fatalf("the node doesn't start: %v", err)
 		}
 		time.Sleep(3 * listenRetry)
-		if listening {
+		if listening.Load() {
 			t.Fatal("two programs listen")
 		}
 		other.Close()
 		time.Sleep(2 * listenRetry)
-		if err := stop(); err != nil || !listening {
-			t.Errorf("the port is free: listening %v, %v", listening, err)
+		if err := stop(); err != nil || !listening.Load() {
+			t.Errorf("the port is free: listening %v, %v", listening.Load(), err)
 		}
 		again, err := net.Listen("tcp", address)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,8 +26,8 @@ type daemon struct {
 	*Reloader[testConfig]
 	file      testConfig
 	fileErr   error
-	override  int // the port in the cluster settings
-	forbidden int // a port that can't be opened
+	override  int          // the port in the cluster settings
+	forbidden atomic.Int64 // a port that can't be opened
 	events    []string
 	stop      func()
 }
@@ -53,7 +54,7 @@ func (d *daemon) start() error {
 		return nil
 	}})
 	stopPort, err := d.Restartable(func(context.Context) (func() error, error) {
-		if d.Current().Port == d.forbidden {
+		if int64(d.Current().Port) == d.forbidden.Load() {
 			return nil, errors.New("permission denied")
 		}
 		d.events = append(d.events, "open")
@@ -113,10 +114,13 @@ func TestReload_AppliesWhatItCan(t *testing.T) {
 
 func TestRestartable_OnlyTheFileCanPreventAStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if err := (&daemon{file: testConfig{Port: 2}, forbidden: 2}).start(); err == nil {
+		d := &daemon{file: testConfig{Port: 2}}
+		d.forbidden.Store(2)
+		if err := d.start(); err == nil {
 			t.Error("started although the file's port is forbidden")
 		}
-		d := &daemon{file: testConfig{Port: 1}, override: 2, forbidden: 2}
+		d = &daemon{file: testConfig{Port: 1}, override: 2}
+		d.forbidden.Store(2)
 		if err := d.start(); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +129,7 @@ func TestRestartable_OnlyTheFileCanPreventAStart(t *testing.T) {
 		if w := d.Warnings(); len(w) != 1 || !strings.Contains(w[0], "permission denied") {
 			t.Errorf("warnings: %q", w)
 		}
-		d.forbidden = 0
+		d.forbidden.Store(0)
 		time.Sleep(retryDelay)
 		synctest.Wait()
 		if len(d.Warnings()) > 0 || !slices.Equal(d.events, []string{"open"}) {

@@ -31,8 +31,8 @@ var (
 			},
 			{
 				File: "kineshim/native/load.go",
-				Old:  "	if err := commit(ctx, store, b); err != nil {\n		return fmt.Errorf(\"make the",
-				New:  "	if err := ctx.Err(); err != nil && store != nil && b.LeaseClock > 0 {\n		return fmt.Errorf(\"make the",
+				Old:  "	if err := commit(ctx, e.store, b); err != nil {\n		return fmt.Errorf(\"make the",
+				New:  "	if err := ctx.Err(); err != nil && b.LeaseClock > 0 {\n		return fmt.Errorf(\"make the",
 			},
 		},
 	}
