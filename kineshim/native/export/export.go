@@ -4,18 +4,24 @@ package export
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"kineshim/internal/timers"
 	"kineshim/kineshim/auth"
+	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/snapshot"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // pageRows and pageBytes limit the rows in memory, except for a single larger row or revision.
 const pageRows, pageBytes = 500, 2 << 20
+
+// replayPatience limits the wait for a standby's PostgreSQL, which is asked every replayPoll.
+const replayPatience, replayPoll = 30 * time.Second, 50 * time.Millisecond
 
 // Reader reads the durable revisions of one history. Once a restore or a forced promotion has ended
 // that, reads fail.
@@ -85,6 +91,9 @@ func (r Reader) Snapshot() (_ *snapshot.Content, release func(), _ error) {
 }
 
 func (r Reader) rows(ctx context.Context, revision int64, yield func(snapshot.Row) error) (err error) {
+	if err := r.awaitReplay(ctx); err != nil {
+		return err
+	}
 	var page []mvcc.Item
 	r.Keys.Index.Ascend(mvcc.Span{Open: true}, revision, func(i mvcc.Item) bool {
 		if page = append(page, i); len(page) == pageRows {
@@ -99,6 +108,18 @@ func (r Reader) rows(ctx context.Context, revision int64, yield func(snapshot.Ro
 		err = keyspace.ErrDropped
 	}
 	return err
+}
+
+// awaitReplay waits until the table has all rows of the keyspace. A standby's replica gets them from
+// the primary, and may be ahead of its PostgreSQL.
+func (r Reader) awaitReplay(ctx context.Context) error {
+	id := r.Keys.CommittedID()
+	for began := time.Now(); ; {
+		_, _, _, err := r.Keys.Table().HistoryPage(ctx, id, id, kinetable.Page{Rows: 1, Bytes: 1})
+		if !errors.Is(err, kinetable.ErrBehind) || time.Since(began) > replayPatience || !timers.Sleep(ctx, replayPoll) {
+			return err
+		}
+	}
 }
 
 func (r Reader) withValues(ctx context.Context, items []mvcc.Item, yield func(snapshot.Row) error) error {

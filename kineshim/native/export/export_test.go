@@ -1,6 +1,7 @@
 package export_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,16 +9,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native"
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/native/export"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/snapshot"
-
-	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 func must[T any](v T, err error) T {
@@ -116,5 +118,43 @@ func TestReader_AgreesWithTheEngine(t *testing.T) {
 	}
 	if err := content.Rows(ctx, func(snapshot.Row) error { return nil }); err == nil {
 		t.Error("read the keys of an abandoned history")
+	}
+}
+
+// lagging is a standby's table that lacks all rows until it has been asked for them a few times.
+type lagging struct {
+	keyspace.TableReader
+	behind *int
+}
+
+func (l lagging) HistoryPage(ctx context.Context, after, upto int64, p kinetable.Page) (
+	[]kinetable.HistoryRow, bool, int64, error) {
+	if *l.behind--; *l.behind > 0 {
+		return nil, false, 0, kinetable.ErrBehind
+	}
+	return l.TableReader.HistoryPage(ctx, after, upto, p)
+}
+
+func (l lagging) Values(ctx context.Context, ids []int64, each func(int64, []byte) error) error {
+	if *l.behind > 0 {
+		return kinetable.ErrMissing
+	}
+	return l.TableReader.Values(ctx, ids, each)
+}
+
+func TestSnapshot_WaitsForReplay(t *testing.T) {
+	e := must(native.Open(t.Context(), native.Config{}, enginetest.Session(t)))
+	defer e.Close()
+	must(e.Put(t.Context(), new(engine.Call), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))
+	e.Keys.SetTable(lagging{e.Keys.Table(), new(3)})
+	content, release, err := export.Reader{Keys: e.Keys}.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	var got string
+	err = content.Rows(t.Context(), func(r snapshot.Row) error { got += string(r.Value); return nil })
+	if err != nil || got != "v" {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
