@@ -51,6 +51,7 @@ func newFounder(t *testing.T) *founder {
 	f.host = &Server{
 		Store: f.store, Authority: f.authority, Lifetime: time.Hour, Secrets: []byte(`{"superuser":"s"}`), PostgresMajor: 15,
 		Settings: func() (string, error) { return "vips: []\n", nil }, Log: slog.New(slog.DiscardHandler),
+		VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.50")},
 	}
 	f.listen(t, cluster)
 	list := New(cluster, 500*time.Millisecond, member.Peer{
@@ -180,7 +181,6 @@ func TestJoin_Refusals(t *testing.T) {
 	older := f.visit(t, f.data, "b")
 	older.Request.PostgresMajor = 14
 	nameless := f.visit(t, f.data, "B and more")
-	f.host.VIPs = []netip.Addr{netip.MustParseAddr("192.0.2.50")}
 	atVIP := f.visit(t, f.data, "b")
 	atVIP.SetAddresses = func(q *Request, _ net.IP) error {
 		q.Raft, q.Peer, q.Postgres = "192.0.2.50:1", "192.0.2.50:2", "192.0.2.50:3"
