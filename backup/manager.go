@@ -80,7 +80,7 @@ type Manager struct {
 	session   *session
 	uploading bool
 	peer      peerState
-	health    health
+	health    outcomes
 }
 
 // job is a history, and where it is backed up. If either changes, it is replaced.
@@ -182,7 +182,7 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 		if old != nil && old.data == data && old.history == j.history && old.settings.To == j.settings.To {
 			j.journal = old.journal
 		}
-		m.job, m.health, m.uploading = j, health{}, false
+		m.job, m.health, m.uploading = j, outcomes{}, false
 	}
 	j, peer := m.job, m.peer.recent(now)
 	if peer != nil && !j.sharedWith(peer) {
@@ -190,7 +190,7 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 	}
 	if peer.GetUploading() && (!m.uploading || m.health.upload.err != nil && peer.GetAble()) {
 		j.handover, j.listed = m.peer, false
-		m.health.adopt(peer.GetStatus().GetProblems(), now)
+		m.health.adopt(Conditions(peer.GetStatus()), now)
 	}
 	asked := !m.peer.at.Before(j.began)
 	settling := now.Sub(j.began) < settleTime(j.settings)

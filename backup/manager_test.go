@@ -12,6 +12,7 @@ import (
 	"kineshim/backup/backuptest"
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -157,12 +158,12 @@ func TestManager_DestinationOutage(t *testing.T) {
 				c.write()
 				c.hold(minOverdue - 5*time.Second)
 				c.wait(10 * time.Second)
-				c.hold(time.Minute, problemUnstored)
+				c.hold(time.Minute, health.PhraseBackupBehind)
 				c.b.restart(5 * time.Second)
 				c.wait(3 * time.Second)
-				c.hold(time.Minute, problemUnstored)
+				c.hold(time.Minute, health.PhraseBackupBehind)
 				c.wait(idle)
-				s := c.problems(problemUnstored)
+				s := c.problems(health.PhraseBackupBehind)
 				if s.GetUnstoredMs() < (minOverdue+idle).Milliseconds() || s.GetError() == "" {
 					c.Fatalf("status %v", s)
 				}
@@ -184,7 +185,7 @@ func TestManager_DestinationFailsForOneNode(t *testing.T) {
 		c.works(1)
 		c.hold(minOverdue - time.Minute)
 		c.wait(2 * time.Minute)
-		c.hold(time.Minute, problemAlone+"b")
+		c.hold(time.Minute, health.PhraseBackupOneServer+"b")
 		c.wait(time.Hour)
 		c.works(1)
 		if calls := c.counts(); calls["list"] > 20 || calls["snapshot"] > 0 {
@@ -210,7 +211,7 @@ func TestManager_SnapshotAfterLostChanges(t *testing.T) {
 			}
 			c.data.Load().Commit(snapshot.Row{Key: "large"})
 			c.wait(idle)
-			c.problems(problemUnstored)
+			c.problems(health.PhraseBackupBehind)
 			for _, n := range []*node{c.a, c.b} {
 				m := n.manager.Load()
 				m.mu.Lock()
@@ -336,7 +337,7 @@ func TestManager_ProblemsSurviveHandovers(t *testing.T) {
 		c.store.Damage(c.list().Chain()[0].Name(), 1)
 		c.broken.Store(true)
 		c.wait(minOverdue + 7*time.Minute)
-		all := []string{"damaged", "lacks the token", problemDump}
+		all := []string{"damaged", "lacks the token", health.PhraseBackupDump}
 		c.problems(all...)
 		c.primary.Store(c.b)
 		c.hold(time.Minute, all...)
@@ -359,7 +360,7 @@ func TestManager_VerificationOverdue(t *testing.T) {
 		c.b.start()
 		c.hold(minOverdue - time.Minute)
 		c.wait(2 * time.Minute)
-		c.problems(problemUnstored, problemUnverified)
+		c.problems(health.PhraseBackupBehind, health.PhraseBackupUnverified)
 		c.setDestination(up)
 		c.wait(maxRetryPause)
 		c.healthy()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	pb "kineshim/proto"
 )
 
@@ -41,8 +41,8 @@ func (f failure) lasts(d time.Duration, now time.Time) bool {
 	return f.err != nil && now.Sub(f.since) >= d
 }
 
-// health has the outcomes of a job's parts on this node.
-type health struct {
+// outcomes has the outcomes of a job's parts on this node.
+type outcomes struct {
 	read, upload, config, verify, dump, maintain failure
 	// alone is the failure of uploads while the other node is able.
 	alone failure
@@ -53,36 +53,24 @@ type health struct {
 	unverified string
 }
 
-// Problems begin with these texts, by which the other node recognizes them.
-const (
-	problemUnstored   = "the backup lacks the changes since "
-	problemUnverified = "the backup has not been verified since "
-	problemConfig     = "the configuration is not being backed up: "
-	problemDump       = "an application database is not being backed up: "
-	problemAlone      = "only one server can make backups: "
-)
-
 // adopt replaces the outcomes of the slow work with the uploader's. If this node takes over, each
 // problem then lasts until the work succeeds.
-func (h *health) adopt(problems []string, now time.Time) {
-	*h = health{read: h.read, upload: h.upload, alone: h.alone, damageFound: h.damageFound}
-	overdue := func(text string) failure { return failure{err: errors.New(text), since: now.Add(-minOverdue)} }
-	damaged := false
-	for _, p := range problems {
-		switch has := func(prefix string) bool { return strings.HasPrefix(p, prefix) }; {
-		case has(errBroken.Error()):
-			h.damage, damaged = p, true
-		case has(problemUnverified):
-			h.unverified = p
-		case has(problemConfig):
-			h.config = overdue(p[len(problemConfig):])
-		case has(problemDump):
-			h.dump = overdue(p[len(problemDump):])
-		case !has(problemUnstored) && !has(problemAlone):
-			h.incomplete = p
+func (h *outcomes) adopt(theirs health.Report, now time.Time) {
+	problem := func(code health.Code) string { return strings.Join(theirs.Get(code, "").Details, "; ") }
+	overdue := func(code health.Code, prefix string) failure {
+		if problem(code) == "" {
+			return failure{}
 		}
+		return failure{err: errors.New(strings.TrimPrefix(problem(code), prefix)), since: now.Add(-minOverdue)}
 	}
-	if !damaged {
+	*h = outcomes{
+		read: h.read, upload: h.upload, alone: h.alone, damageFound: h.damageFound,
+		damage: problem(health.BackupDamaged), unverified: problem(health.BackupUnverified),
+		incomplete: problem(health.BackupIncomplete),
+		config:     overdue(health.BackupConfigFailing, health.PhraseBackupConfig),
+		dump:       overdue(health.BackupDumpFailing, health.PhraseBackupDump),
+	}
+	if h.damage == "" {
 		h.damageFound = now // so it is the time at which the problem appeared
 	}
 }
@@ -105,15 +93,13 @@ func (m *Manager) Status() *pb.BackupStatus {
 		own, other = other, own
 	}
 	own.Error = cmp.Or(own.GetError(), other.GetError())
-	for _, p := range other.GetProblems() {
-		if strings.HasPrefix(p, problemAlone) {
-			own.Problems = append(own.Problems, p)
-		}
+	if alone := Conditions(other).Get(health.BackupOneServer, ""); alone.Fails() {
+		setConditions(own, append(Conditions(own).Where(func(c health.Condition) bool { return c.Code != alone.Code }), alone))
 	}
 	return own
 }
 
-func (h *health) able(now time.Time) bool {
+func (h *outcomes) able(now time.Time) bool {
 	return h.upload.err == nil && !h.read.lasts(lagTimeout, now)
 }
 
@@ -123,12 +109,14 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 	if cfg.Backup.To == "" {
 		return nil
 	}
-	s := &pb.BackupStatus{Destination: cfg.Backup.To}
-	if cfg.BackupKeyFile == "" {
-		s.Problems = []string{"backups have a destination but no key, so none are made: run shimctl backup setup"}
-	}
-	j := m.job
+	s, j := &pb.BackupStatus{Destination: cfg.Backup.To, Unlisted: true}, m.job
 	if j == nil {
+		c := health.Unsure(health.BackupBehind, "", "The data isn't loaded on "+m.Node+".")
+		if cfg.BackupKeyFile == "" {
+			c = problem(health.BackupBehind,
+				"backups have a destination but no key, so none are made: run shimctl backup setup")
+		}
+		setConditions(s, health.Report{c})
 		return s
 	}
 	if s.History = string(j.history); m.uploading {
@@ -137,34 +125,26 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 	h := m.health
 	unverified := h.unverified
 	if j.listed {
+		s.Unlisted = false
 		unverified = m.describeListing(s, cfg.Applications.Databases, now)
 	} else {
 		last := j.handover.report.GetStatus()
+		s.Unlisted = last == nil || last.GetUnlisted()
 		s.StoredRevision, s.Snapshot, s.Databases = last.GetStoredRevision(), last.GetSnapshot(), last.GetDatabases()
 		s.Verified, s.VerifiedRevision = last.GetVerified(), last.GetVerifiedRevision()
 	}
 	if err := cmp.Or(h.upload.err, h.read.err, h.config.err, h.dump.err, h.verify.err, h.maintain.err); err != nil {
 		s.Error = fmt.Sprintf("%s: %v", m.Node, err)
 	}
-	all := []string{h.damage, h.incomplete, unverified}
+	var behind string
 	// An outage counts by the age of what isn't stored, not by its errors, so a silent one is noticed too.
 	if oldest := j.oldestUnstored(s.StoredRevision, m.uploading); !oldest.IsZero() {
 		s.UnstoredMs = max(1, now.Sub(oldest).Milliseconds())
 		if now.Sub(oldest) > max(minOverdue, 3*j.settings.Interval) {
-			why := cmp.Or(s.GetError(), "see the log of "+m.Node)
-			all = append(all, problemUnstored+catalog.Format(oldest)+": "+why)
+			behind = health.PhraseBackupBehind + catalog.Format(oldest) + ": " + cmp.Or(s.GetError(), "see the log of "+m.Node)
 		}
 	}
-	if h.config.lasts(minOverdue, now) {
-		all = append(all, problemConfig+h.config.err.Error())
-	}
-	if h.dump.lasts(minOverdue, now) {
-		all = append(all, problemDump+h.dump.err.Error())
-	}
-	if h.alone.lasts(minOverdue, now) {
-		all = append(all, fmt.Sprintf("%s%s: %v", problemAlone, m.Node, h.alone.err))
-	}
-	s.Problems = slices.DeleteFunc(all, func(p string) bool { return p == "" })
+	setConditions(s, m.conditions(s, behind, unverified, now))
 	return s
 }
 
@@ -190,7 +170,7 @@ func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Applica
 	if since.IsZero() || now.Sub(since).Abs() <= verificationOverdue || starting {
 		return ""
 	}
-	return problemUnverified + catalog.Format(since) + ": run shimctl backup verify"
+	return health.PhraseBackupUnverified + catalog.Format(since) + ": run shimctl backup verify"
 }
 
 // oldestUnstored returns the time of the oldest change that should be stored; zero if there is none.

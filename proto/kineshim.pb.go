@@ -170,6 +170,8 @@ type NodeState struct {
 	LostWrites string `protobuf:"bytes,93,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
 	// What is known about this copy of the data. Unset: the version is too old to verify it.
 	Integrity *Integrity `protobuf:"bytes,94,opt,name=integrity,proto3" json:"integrity,omitempty"`
+	// Applications' indexes don't match this machine's sort order.
+	CollationChanged bool `protobuf:"varint,95,opt,name=collation_changed,json=collationChanged,proto3" json:"collation_changed,omitempty"`
 	// The virtual addresses, in the order of this node's configuration.
 	Vips []*VipState `protobuf:"bytes,60,rep,name=vips,proto3" json:"vips,omitempty"`
 	// Clients' connections to them. If this machine fails, the other data node resets these connections
@@ -554,6 +556,13 @@ func (x *NodeState) GetIntegrity() *Integrity {
 		return x.Integrity
 	}
 	return nil
+}
+
+func (x *NodeState) GetCollationChanged() bool {
+	if x != nil {
+		return x.CollationChanged
+	}
+	return false
 }
 
 func (x *NodeState) GetVips() []*VipState {
@@ -3193,19 +3202,21 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 }
 
 type NodeStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // "data" or "witness"
-	Self          bool                   `protobuf:"varint,3,opt,name=self,proto3" json:"self,omitempty"`
-	Reachable     bool                   `protobuf:"varint,4,opt,name=reachable,proto3" json:"reachable,omitempty"`
-	HeardMs       int64                  `protobuf:"varint,5,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"`    // age of the fields below; -1: never received
-	State         *NodeState             `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`                        // data nodes only
-	LagBytes      uint64                 `protobuf:"varint,7,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"` // standby: how far it is behind the primary's flushed WAL
-	LagKnown      bool                   `protobuf:"varint,8,opt,name=lag_known,json=lagKnown,proto3" json:"lag_known,omitempty"`
-	Health        string                 `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"` // "ok", or a short description of the problem
-	InSync        bool                   `protobuf:"varint,10,opt,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
-	Version       string                 `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"` // empty: not known, or too old to report it
-	Level         uint32                 `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`    // the newest level of the cluster record that it supports; 0: not known
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role      string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // "data" or "witness"
+	Self      bool                   `protobuf:"varint,3,opt,name=self,proto3" json:"self,omitempty"`
+	Reachable bool                   `protobuf:"varint,4,opt,name=reachable,proto3" json:"reachable,omitempty"`
+	HeardMs   int64                  `protobuf:"varint,5,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"`    // age of the fields below; -1: never received
+	State     *NodeState             `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`                        // data nodes only
+	LagBytes  uint64                 `protobuf:"varint,7,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"` // standby: how far it is behind the primary's flushed WAL
+	LagKnown  bool                   `protobuf:"varint,8,opt,name=lag_known,json=lagKnown,proto3" json:"lag_known,omitempty"`
+	Health    string                 `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"` // "ok", or a short description of the problem
+	InSync    bool                   `protobuf:"varint,10,opt,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
+	Version   string                 `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"` // empty: not known, or too old to report it
+	Level     uint32                 `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`    // the newest level of the cluster record that it supports; 0: not known
+	// Why the reporting node has no contact with it, if health has the reason: "not_joined", "disowned" or "refused".
+	Exclusion     string `protobuf:"bytes,13,opt,name=exclusion,proto3" json:"exclusion,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3324,6 +3335,154 @@ func (x *NodeStatus) GetLevel() uint32 {
 	return 0
 }
 
+func (x *NodeStatus) GetExclusion() string {
+	if x != nil {
+		return x.Exclusion
+	}
+	return ""
+}
+
+// Condition is the result of one health check; docs/troubleshooting.md lists the codes.
+type Condition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Subject       string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`           // a member's name; empty: the cluster
+	Status        string                 `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`             // "ok", "failing" or "unknown"
+	Impact        string                 `protobuf:"bytes,4,opt,name=impact,proto3" json:"impact,omitempty"`             // if it fails: "notice", "attention", "not_armed", "applications_down" or "unavailable"
+	AgeMs         int64                  `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // how long it has had this status, since the observer started
+	Summary       string                 `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`
+	Details       []string               `protobuf:"bytes,7,rep,name=details,proto3" json:"details,omitempty"`
+	Remedy        []string               `protobuf:"bytes,8,rep,name=remedy,proto3" json:"remedy,omitempty"`
+	Waiting       bool                   `protobuf:"varint,9,opt,name=waiting,proto3" json:"waiting,omitempty"`                               // the remedy is to wait
+	Observer      string                 `protobuf:"bytes,10,opt,name=observer,proto3" json:"observer,omitempty"`                             // the member that has observed it
+	ImpliedBy     string                 `protobuf:"bytes,11,opt,name=implied_by,json=impliedBy,proto3" json:"implied_by,omitempty"`          // the code of the failing check that it follows from
+	Unsupported   bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // an older release can't report it
+	AtUnixMilli   int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Condition) Reset() {
+	*x = Condition{}
+	mi := &file_kineshim_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Condition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Condition) ProtoMessage() {}
+
+func (x *Condition) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Condition.ProtoReflect.Descriptor instead.
+func (*Condition) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Condition) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Condition) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Condition) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *Condition) GetImpact() string {
+	if x != nil {
+		return x.Impact
+	}
+	return ""
+}
+
+func (x *Condition) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *Condition) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *Condition) GetDetails() []string {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+func (x *Condition) GetRemedy() []string {
+	if x != nil {
+		return x.Remedy
+	}
+	return nil
+}
+
+func (x *Condition) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+func (x *Condition) GetObserver() string {
+	if x != nil {
+		return x.Observer
+	}
+	return ""
+}
+
+func (x *Condition) GetImpliedBy() string {
+	if x != nil {
+		return x.ImpliedBy
+	}
+	return ""
+}
+
+func (x *Condition) GetUnsupported() bool {
+	if x != nil {
+		return x.Unsupported
+	}
+	return false
+}
+
+func (x *Condition) GetAtUnixMilli() int64 {
+	if x != nil {
+		return x.AtUnixMilli
+	}
+	return 0
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -3349,13 +3508,14 @@ type StatusResponse struct {
 	Synchronous   bool                   `protobuf:"varint,17,opt,name=synchronous,proto3" json:"synchronous,omitempty"`                         // every commit waits for the standby, even in solo mode: a forced promotion would lose nothing
 	AlarmFailures []*AlarmFailure        `protobuf:"bytes,22,rep,name=alarm_failures,json=alarmFailures,proto3" json:"alarm_failures,omitempty"` // of all reachable members; each is also in warnings
 	Backup        *BackupStatus          `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`                                    // absent if no backup is configured
+	Conditions    []*Condition           `protobuf:"bytes,24,rep,name=conditions,proto3" json:"conditions,omitempty"`                            // the health report, worst impact first; empty before 0.4.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3367,7 +3527,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3380,7 +3540,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{41}
+	return file_kineshim_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -3544,6 +3704,13 @@ func (x *StatusResponse) GetBackup() *BackupStatus {
 	return nil
 }
 
+func (x *StatusResponse) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
 // BackupStatus is the same on both data nodes while they reach each other. Times are RFC 3339; "": never.
 type BackupStatus struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -3553,18 +3720,20 @@ type BackupStatus struct {
 	UnstoredMs       int64                  `protobuf:"varint,4,opt,name=unstored_ms,json=unstoredMs,proto3" json:"unstored_ms,omitempty"`             // age of the oldest change that isn't stored; 0: there is none
 	Verified         string                 `protobuf:"bytes,5,opt,name=verified,proto3" json:"verified,omitempty"`                                    // the last successful verification
 	VerifiedRevision int64                  `protobuf:"varint,6,opt,name=verified_revision,json=verifiedRevision,proto3" json:"verified_revision,omitempty"`
-	Snapshot         string                 `protobuf:"bytes,7,opt,name=snapshot,proto3" json:"snapshot,omitempty"`   // the newest snapshot
-	Databases        string                 `protobuf:"bytes,8,opt,name=databases,proto3" json:"databases,omitempty"` // the oldest of the application databases' newest dumps
-	Error            string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`         // why the last attempt failed; it is retried
-	Problems         []string               `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`  // what needs an operator, with the remedy; each is also in warnings
-	History          string                 `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`    // the folder that is being written; "" while the data isn't loaded
+	Snapshot         string                 `protobuf:"bytes,7,opt,name=snapshot,proto3" json:"snapshot,omitempty"`      // the newest snapshot
+	Databases        string                 `protobuf:"bytes,8,opt,name=databases,proto3" json:"databases,omitempty"`    // the oldest of the application databases' newest dumps
+	Error            string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`            // why the last attempt failed; it is retried
+	Problems         []string               `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`     // what needs an operator, with the remedy; each is also in warnings
+	History          string                 `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`       // the folder that is being written; "" while the data isn't loaded
+	Unlisted         bool                   `protobuf:"varint,12,opt,name=unlisted,proto3" json:"unlisted,omitempty"`    // what is stored isn't known here, so stored_revision and the times mean nothing
+	Conditions       []*Condition           `protobuf:"bytes,13,rep,name=conditions,proto3" json:"conditions,omitempty"` // only between the servers
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3745,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3758,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{42}
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -3669,6 +3838,20 @@ func (x *BackupStatus) GetHistory() string {
 	return ""
 }
 
+func (x *BackupStatus) GetUnlisted() bool {
+	if x != nil {
+		return x.Unlisted
+	}
+	return false
+}
+
+func (x *BackupStatus) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
 // AlarmFailure is an alarm channel whose last delivery failed. It contains no secrets.
 type AlarmFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3684,7 +3867,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3879,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3892,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -3762,7 +3945,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3774,7 +3957,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3787,7 +3970,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 type ReadIndexResponse struct {
@@ -3805,7 +3988,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +4000,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +4013,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -3878,7 +4061,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3890,7 +4073,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3903,7 +4086,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -3965,7 +4148,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4160,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4173,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -4059,7 +4242,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4071,7 +4254,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4084,7 +4267,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -4112,7 +4295,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4307,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4320,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -4163,7 +4346,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4358,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4371,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -4206,7 +4389,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4401,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4414,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 type TakeAuthorityRequest struct {
@@ -4243,7 +4426,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4255,7 +4438,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4268,7 +4451,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -4286,7 +4469,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4298,7 +4481,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4311,7 +4494,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 type RenewAuthorityRequest struct {
@@ -4324,7 +4507,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4519,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4532,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -4375,7 +4558,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4387,7 +4570,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4400,7 +4583,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -4423,7 +4606,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\xd1\x0e\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xfe\x0e\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -4479,7 +4662,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\rwrite_trouble\x18\\ \x01(\tR\fwriteTrouble\x12\x1f\n" +
 	"\vlost_writes\x18] \x01(\tR\n" +
 	"lostWrites\x124\n" +
-	"\tintegrity\x18^ \x01(\v2\x16.kineshim.v1.IntegrityR\tintegrity\x12)\n" +
+	"\tintegrity\x18^ \x01(\v2\x16.kineshim.v1.IntegrityR\tintegrity\x12+\n" +
+	"\x11collation_changed\x18_ \x01(\bR\x10collationChanged\x12)\n" +
 	"\x04vips\x18< \x03(\v2\x15.kineshim.v1.VipStateR\x04vips\x12C\n" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +
@@ -4688,7 +4872,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x03R\x06tookMs\"\x0f\n" +
-	"\rStatusRequest\"\xca\x02\n" +
+	"\rStatusRequest\"\xe8\x02\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -4703,7 +4887,24 @@ const file_kineshim_proto_rawDesc = "" +
 	"\ain_sync\x18\n" +
 	" \x01(\bR\x06inSync\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\f \x01(\rR\x05level\"\xb4\x05\n" +
+	"\x05level\x18\f \x01(\rR\x05level\x12\x1c\n" +
+	"\texclusion\x18\r \x01(\tR\texclusion\"\xe7\x02\n" +
+	"\tCondition\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
+	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
+	"\x06status\x18\x03 \x01(\tR\x06status\x12\x16\n" +
+	"\x06impact\x18\x04 \x01(\tR\x06impact\x12\x15\n" +
+	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x18\n" +
+	"\asummary\x18\x06 \x01(\tR\asummary\x12\x18\n" +
+	"\adetails\x18\a \x03(\tR\adetails\x12\x16\n" +
+	"\x06remedy\x18\b \x03(\tR\x06remedy\x12\x18\n" +
+	"\awaiting\x18\t \x01(\bR\awaiting\x12\x1a\n" +
+	"\bobserver\x18\n" +
+	" \x01(\tR\bobserver\x12\x1d\n" +
+	"\n" +
+	"implied_by\x18\v \x01(\tR\timpliedBy\x12 \n" +
+	"\vunsupported\x18\f \x01(\bR\vunsupported\x12\"\n" +
+	"\rat_unix_milli\x18\r \x01(\x03R\vatUnixMilli\"\xec\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -4729,7 +4930,10 @@ const file_kineshim_proto_rawDesc = "" +
 	"\bwarnings\x18\x15 \x03(\tR\bwarnings\x12 \n" +
 	"\vsynchronous\x18\x11 \x01(\bR\vsynchronous\x12@\n" +
 	"\x0ealarm_failures\x18\x16 \x03(\v2\x19.kineshim.v1.AlarmFailureR\ralarmFailures\x121\n" +
-	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\"\xe5\x02\n" +
+	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\x126\n" +
+	"\n" +
+	"conditions\x18\x18 \x03(\v2\x16.kineshim.v1.ConditionR\n" +
+	"conditions\"\xb9\x03\n" +
 	"\fBackupStatus\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
 	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
@@ -4743,7 +4947,11 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05error\x18\t \x01(\tR\x05error\x12\x1a\n" +
 	"\bproblems\x18\n" +
 	" \x03(\tR\bproblems\x12\x18\n" +
-	"\ahistory\x18\v \x01(\tR\ahistory\"\x94\x01\n" +
+	"\ahistory\x18\v \x01(\tR\ahistory\x12\x1a\n" +
+	"\bunlisted\x18\f \x01(\bR\bunlisted\x126\n" +
+	"\n" +
+	"conditions\x18\r \x03(\v2\x16.kineshim.v1.ConditionR\n" +
+	"conditions\"\x94\x01\n" +
 	"\fAlarmFailure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +
@@ -4843,7 +5051,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -4886,21 +5094,22 @@ var file_kineshim_proto_goTypes = []any{
 	(*RestoreResponse)(nil),         // 38: kineshim.v1.RestoreResponse
 	(*StatusRequest)(nil),           // 39: kineshim.v1.StatusRequest
 	(*NodeStatus)(nil),              // 40: kineshim.v1.NodeStatus
-	(*StatusResponse)(nil),          // 41: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 42: kineshim.v1.BackupStatus
-	(*AlarmFailure)(nil),            // 43: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 44: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 45: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 46: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 47: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 48: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 49: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 50: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 51: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 52: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 53: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 54: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 55: kineshim.v1.RenewAuthorityResponse
+	(*Condition)(nil),               // 41: kineshim.v1.Condition
+	(*StatusResponse)(nil),          // 42: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 43: kineshim.v1.BackupStatus
+	(*AlarmFailure)(nil),            // 44: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 45: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 46: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 47: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 48: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 49: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 50: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 51: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 52: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 53: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 54: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 55: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 56: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -4917,71 +5126,73 @@ var file_kineshim_proto_depIdxs = []int32{
 	35, // 11: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
 	1,  // 12: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
 	40, // 13: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	43, // 14: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	42, // 15: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	48, // 16: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	49, // 17: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 18: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	6,  // 19: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	8,  // 20: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	12, // 21: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	14, // 22: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	16, // 23: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	22, // 24: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	18, // 25: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	30, // 26: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	44, // 27: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	46, // 28: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	39, // 29: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	8,  // 30: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	10, // 31: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	12, // 32: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	14, // 33: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	16, // 34: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	20, // 35: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	22, // 36: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	24, // 37: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	28, // 38: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	34, // 39: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	37, // 40: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	30, // 41: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	32, // 42: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	52, // 43: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	50, // 44: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	54, // 45: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 46: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	7,  // 47: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	9,  // 48: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	13, // 49: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	15, // 50: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	17, // 51: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	23, // 52: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	19, // 53: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	31, // 54: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	45, // 55: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	47, // 56: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	41, // 57: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	9,  // 58: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	11, // 59: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	13, // 60: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	15, // 61: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	17, // 62: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	21, // 63: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	23, // 64: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	25, // 65: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	29, // 66: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	36, // 67: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	38, // 68: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	31, // 69: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	33, // 70: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	53, // 71: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	51, // 72: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	55, // 73: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	46, // [46:74] is the sub-list for method output_type
-	18, // [18:46] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	44, // 14: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	43, // 15: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	41, // 16: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
+	41, // 17: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	49, // 18: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	50, // 19: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 20: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	6,  // 21: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	8,  // 22: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	12, // 23: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	14, // 24: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	16, // 25: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	22, // 26: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	18, // 27: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	30, // 28: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	45, // 29: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	47, // 30: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	39, // 31: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	8,  // 32: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	10, // 33: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	12, // 34: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	14, // 35: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	16, // 36: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	20, // 37: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	22, // 38: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	24, // 39: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	28, // 40: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	34, // 41: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	37, // 42: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	30, // 43: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	32, // 44: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	53, // 45: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	51, // 46: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	55, // 47: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 48: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	7,  // 49: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	9,  // 50: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	13, // 51: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	15, // 52: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	17, // 53: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	23, // 54: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	19, // 55: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	31, // 56: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	46, // 57: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	48, // 58: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	42, // 59: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	9,  // 60: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	11, // 61: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	13, // 62: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	15, // 63: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	17, // 64: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	21, // 65: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	23, // 66: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	25, // 67: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	29, // 68: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	36, // 69: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	38, // 70: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	31, // 71: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	33, // 72: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	54, // 73: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	52, // 74: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	56, // 75: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	48, // [48:76] is the sub-list for method output_type
+	20, // [20:48] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -4989,14 +5200,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[46].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

@@ -103,7 +103,7 @@ func (n *Node) enrolledTooEarly(server string) {
 	if loud {
 		n.complained[server] = time.Now()
 	}
-	n.refusals[server] = refused{why, time.Now()}
+	n.refusals[server] = refused{why: why, at: time.Now()}
 	n.mu.Unlock()
 	if loud {
 		n.cfg.Log.Error("this member can't join", "server", server, "why", why)

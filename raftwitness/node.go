@@ -57,6 +57,8 @@ type Config struct {
 	Clock func() time.Duration
 	// Alarms returns the JSON response to another member's query about alarms. It may be nil.
 	Alarms func() []byte
+	// Report returns this member's encoded health report, for the other voters. It may be nil.
+	Report func() []byte
 	// Settings answers a data node's request about the cluster settings. It may be nil.
 	Settings func(caller string, request []byte) []byte
 	Log      *slog.Logger
@@ -267,7 +269,7 @@ func (n *Node) newGroup() *transport.Group {
 		Identity: n.cfg.Identity, Listener: n.cfg.Listener, Dial: n.dial, Address: n.address, Astray: n.astray,
 		Verifier: verifier{n},
 		Certify:  n.cfg.Certify, Alarms: n.cfg.Alarms, Settings: n.cfg.Settings, Health: n.health,
-		PingPeer: n.pingPeerOf,
+		PingPeer: n.pingPeerOf, Report: n.reportFor,
 	}
 	if n.cfg.Credentials != nil {
 		cfg.TLS = n.cfg.Credentials.Server(transport.AnyMember, transport.Protocol)

@@ -16,6 +16,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 	c := newTestCluster(t, votertest.Promise)
 	c.secure(votertest.NewAuthority(t, c.ids["a"].ClusterID))
 	c.nodes["a"].cfg.Alarms = func() []byte { return []byte(`{"able":true}`) }
+	c.nodes["a"].cfg.Report = func() []byte { return make([]byte, 9000) } // longer than a reply
 	for _, name := range votertest.Names {
 		c.start(name)
 	}
@@ -24,16 +25,26 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 		var got []string
 		testenv.Until(t, fmt.Sprintf("%s: %q", when, want), func() bool {
 			got = nil
-			for _, a := range c.node("w").AskAlarms() {
-				got = append(got, fmt.Sprintf("%s %s %v %s", a.Name, a.Role, a.Answered, a.Answer))
+			for _, a := range c.node("w").AskAlarms(true) {
+				got = append(got, fmt.Sprintf("%s %s %v %d %s", a.Name, a.Role, a.Answered, len(a.Report), a.Answer))
 			}
 			slices.Sort(got)
 			return slices.Equal(got, want)
 		})
 	}
-	answers("all run", `a data true {"able":true}`, "b data true ")
+	answers("all run", `a data true 9000 {"able":true}`, "b data true 0 ")
 	c.stop("b")
-	answers("b is down", `a data true {"able":true}`, "b data false ")
+	answers("b is down", `a data true 9000 {"able":true}`, "b data false 0 ")
 	c.stop("a")
-	answers("both are down", "a data false ", "b data false ")
+	answers("both are down", "a data false 0 ", "b data false 0 ")
+}
+
+func TestReportIsWithheldFromReplacedMember(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, votertest.Promise)
+	c.nodes["a"].cfg.Report = func() []byte { return []byte("[]") }
+	c.start("a")
+	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID) == nil || a.reportFor("w-replaced") != nil {
+		t.Error("only voters may get the report")
+	}
 }

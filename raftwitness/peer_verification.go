@@ -258,7 +258,7 @@ func (n verifier) refuse(server string, m record.Member, b incarnation.Breach, w
 	if loud {
 		n.complained[server+string(b)] = time.Now()
 	}
-	n.refusals[server] = refused{r.Why, time.Now()}
+	n.refusals[server] = refused{why: r.Why, at: time.Now()}
 	n.mu.Unlock()
 	if loud {
 		n.cfg.Log.Error("refusing a voter permanently", "server", server, "breach", string(b), "why", why, "do", b.Remedy(m))
@@ -281,7 +281,7 @@ func (n verifier) Refused(server string, r transport.Reply) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.refusals[server] = refused{why, time.Now()}
+	n.refusals[server] = refused{why: why, at: time.Now()}
 }
 
 // verdict returns why the reply to a hello voids this voter; "" if it doesn't. A data node needs no

@@ -35,7 +35,7 @@ func (n *Node) checkVersion(server string, c incarnation.Claim) error {
 	why := fmt.Sprintf("voter %s runs %s, which doesn't understand level %d of the cluster record: "+
 		"upgrade it to the version that the others run, and restart it",
 		server, versionOf(p), required)
-	n.refusals[server] = refused{why, time.Now()}
+	n.refusals[server] = refused{why: why, at: time.Now()}
 	return errors.New(why)
 }
 

@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
-
-	"github.com/hashicorp/raft"
 )
 
 // Status is a voter's view of Raft.
@@ -35,7 +36,9 @@ type Status struct {
 	// Void is why this voter is void; "" if it isn't. A void voter leads nothing.
 	Void string
 	// Apart maps the name of each voter that this one currently can't communicate with to the reason.
-	Apart map[string]string
+	// Exclusions classifies those reasons.
+	Apart      map[string]string
+	Exclusions map[string]health.Exclusion
 	// Programs maps voter names to the versions that they are known to run.
 	Programs map[string]record.Program
 	// LeaderHeard is, on a follower, the time since the leader was last heard, or centuries if none
@@ -58,7 +61,7 @@ func (n *Node) Status() Status {
 	}
 	// In this order, as in LeaseLeft.
 	s.Leader = n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && s.Void == ""
-	s.Apart = n.apart()
+	s.Apart, s.Exclusions = n.apart()
 	_, id := n.raft.LeaderWithID()
 	if s.Void != "" {
 		id = "" // it has no leader, although Raft still elects it if it is the only voter in its generation
@@ -103,26 +106,32 @@ func (n *Node) programsOf(peers []member.Peer) map[string]record.Program {
 type refused struct {
 	why string
 	at  time.Time
+	// disowned: it is this voter that was probably replaced.
+	disowned bool
 }
 
 // refusedFor is how long a voter counts as refused after its last attempt. A leader calls every
 // voter several times a second.
 const refusedFor = 10 * time.Second
 
-// apart is Status.Apart.
-func (n *Node) apart() map[string]string {
-	out := n.certificateProblems()
+// apart returns Status.Apart and Status.Exclusions.
+func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclusion) {
+	reasons, kinds = n.certificateProblems(), map[string]health.Exclusion{}
+	for name := range reasons {
+		kinds[name] = health.Refused
+	}
 	if f := n.raft.GetConfiguration(); f.Error() == nil {
 		for _, m := range n.notJoined(f.Configuration()) {
-			// shimctl of every version matches proto.NotJoined in this text.
-			out[m.Name] = fmt.Sprintf("re-enrolled as %s, it has not joined yet. If certificates were renewed since, %s",
-				m.ServerID, incarnation.Wiped.Remedy(m))
+			reasons[m.Name] = fmt.Sprintf("re-enrolled as %s, %s. If certificates were renewed since, %s",
+				m.ServerID, health.PhraseNotJoined, incarnation.Wiped.Remedy(m))
+			kinds[m.Name] = health.NotJoined
 		}
 	}
 	r, _ := n.Record()
 	for _, m := range r.Members {
 		if m.Lost {
-			out[m.Name] = "abandoned when this cluster continued without it; " + incarnation.Wiped.Remedy(m)
+			reasons[m.Name] = "abandoned when this cluster continued without it; " + incarnation.Wiped.Remedy(m)
+			kinds[m.Name] = health.Refused
 		}
 	}
 	n.mu.Lock()
@@ -131,10 +140,12 @@ func (n *Node) apart() map[string]string {
 		if time.Since(r.at) > refusedFor {
 			delete(n.refusals, server)
 		} else if p, ok := n.voterOf(server); ok {
-			out[p.Name] = r.why
+			if reasons[p.Name], kinds[p.Name] = r.why, health.Refused; r.disowned {
+				kinds[p.Name] = health.Disowned
+			}
 		}
 	}
-	return out
+	return reasons, kinds
 }
 
 // LeaseLeft is how long this node may answer clients as the leader; 0 if it may not. A new leader

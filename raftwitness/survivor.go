@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/transport"
@@ -95,15 +96,17 @@ func (n *Node) noteDisowned(m record.Member, address string, err error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.refusals[m.ServerID] = refused{why.Error(), time.Now()}
+	n.refusals[m.ServerID] = refused{why.Error(), time.Now(), errors.Is(why, errDisowned)}
 }
+
+var errDisowned = errors.New(health.PhraseDisowned)
 
 // disowned returns why the voter at the member's address is not in this node's cluster, although it
 // has the same cluster ID; nil if the error doesn't show that.
 func (n *Node) disowned(m record.Member, address string, err error) error {
 	if id, ok := transport.OtherAuthority(err); ok && id.Cluster == n.cfg.Identity.ClusterID && !n.replaced(id.Server) {
 		return fmt.Errorf("%s answers at %s, as a member of this cluster under a certificate authority that is "+
-			"unknown here: this node has probably been replaced", id.Server, address)
+			"unknown here: %w", id.Server, address, errDisowned)
 	}
 	if pki.RefusedByPeer(err) {
 		return fmt.Errorf("%s answers at %s, and refuses this node's certificate: "+

@@ -48,10 +48,12 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 	var attached []core.UniqueVolumeName
 	for ; ; timers.Sleep(ctx, drainEvery) {
 		c, err := a.snapshot(ctx, withPods)
+		if err == nil {
+			err = m.observe(ctx, a, c)
+		}
 		if err != nil {
 			return err
 		}
-		m.noteMaintenance(c)
 		own, err := m.drainable(c)
 		if err != nil {
 			return err

@@ -26,6 +26,8 @@ const (
 	// idleEvery is the interval of passes over Kubernetes' objects, and busyEvery replaces it while
 	// there is something to do.
 	idleEvery, busyEvery = 10 * time.Second, time.Second
+	// startingEvery replaces idleEvery while applications are starting.
+	startingEvery = 3 * time.Second
 	// loadTimeout limits the wait for the datastore when the identity is read.
 	loadTimeout = 3 * time.Second
 )
@@ -77,11 +79,11 @@ type Manager struct {
 	tracker  *liveness.Tracker
 	identity []byte
 	incident incident
-	// failure is the error of the last pass, and failingSince the time of the first in a row.
-	failure      error
-	failingSince time.Time
-	// maintenance has the servers that were in maintenance at the last pass.
-	maintenance []string
+	// identityLoaded means that it is known whether moving pods is enabled.
+	identityLoaded bool
+	// failure is the error of the last pass, and seen what the last successful one saw.
+	failure error
+	seen    observation
 	// forecast is kept up to date for the status page, if that has asked since forecastAt.
 	forecast            []*pb.ServerForecast
 	forecastAt, askedAt time.Time
@@ -118,14 +120,15 @@ func (m *Manager) Run(ctx context.Context) {
 type situation struct {
 	// act means that the other server's pods are to be moved, and off that there is proof.
 	act, off bool
-	primary  bool
+	// silent means that the other machine is.
+	primary, silent bool
 }
 
 func (m *Manager) situation() situation {
 	s := m.cfg.Standing()
 	v, in := m.current()
 	off := in.proof != ""
-	return situation{act: s.Primary && (off || v.Lost && !s.Paused), off: off, primary: s.Primary}
+	return situation{act: s.Primary && (off || v.Lost && !s.Paused), off: off, primary: s.Primary, silent: v.Silent}
 }
 
 // pass brings Kubernetes in line with the situation, and returns when the next one is due.
@@ -147,6 +150,11 @@ func (m *Manager) pass(ctx context.Context, a *api, s situation) time.Duration {
 	if busy || err != nil && s.act {
 		return busyEvery
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.seen.outage.Pending)+len(m.seen.outage.Starting) > 0 {
+		return startingEvery
+	}
 	return idleEvery
 }
 
@@ -154,7 +162,6 @@ func (m *Manager) noteResult(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil && m.failure == nil {
-		m.failingSince = time.Now()
 		m.cfg.Log.Info("can't manage pods at the moment; retrying", "error", err)
 	}
 	m.failure = err
@@ -164,10 +171,12 @@ func (m *Manager) noteResult(err error) {
 // unavailable, the last identity stays in use.
 func (m *Manager) followIdentity(ctx context.Context) {
 	for {
+		every := idleEvery
 		if err := m.loadIdentity(ctx); err != nil {
 			m.cfg.Log.Debug("can't load the identity for Kubernetes", "error", err)
+			every = busyEvery
 		}
-		if !timers.Sleep(ctx, timers.Align(idleEvery)) {
+		if !timers.Sleep(ctx, timers.Align(every)) {
 			return
 		}
 	}
@@ -183,6 +192,7 @@ func (m *Manager) loadIdentity(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if bytes.Equal(stored, m.identity) {
+		m.identityLoaded = true
 		return nil
 	}
 	var a *api
@@ -192,7 +202,7 @@ func (m *Manager) loadIdentity(ctx context.Context) error {
 		}
 	}
 	m.api.Store(a)
-	m.identity, m.failure, m.maintenance, m.forecast = stored, nil, nil, nil
+	m.identity, m.identityLoaded, m.failure, m.seen, m.forecast = stored, true, nil, observation{}, nil
 	m.cfg.Log.Info("moving pods between the servers", "enabled", a != nil)
 	return nil
 }

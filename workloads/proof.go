@@ -15,6 +15,8 @@ import (
 // rereadEvery is how often a power switch that gave no proof is read again.
 const rereadEvery = 10 * time.Second
 
+var errStillOn = errors.New("it reports on")
+
 // seekProof uses the other server's power switch in the background, if it has one.
 func (m *Manager) seekProof(ctx context.Context, a *api, node string, in incident) {
 	settings, ok := m.cfg.Settings().Fence[m.cfg.Other]
@@ -29,7 +31,10 @@ func (m *Manager) seekProof(ctx context.Context, a *api, node string, in inciden
 			m.cfg.Log.Warn("the power switch gives no proof", "node", m.cfg.Other, "error", err)
 		}
 		m.update(in, func(in *incident) {
-			if in.switchProblem, in.switchedAt = err, time.Now(); err == nil && in.proof == "" {
+			if in.switchProblem == nil || !errors.Is(err, errStillOn) { // which would hide why it is still on
+				in.switchProblem = err
+			}
+			if in.switchedAt = time.Now(); err == nil && in.proof == "" {
 				in.proof = "its power switch reports off"
 			}
 		})
@@ -69,5 +74,5 @@ func (m *Manager) switchOff(ctx context.Context, a *api, node string, power fenc
 	case err != nil:
 		return fmt.Errorf("read its state: %w", err)
 	}
-	return errors.New("it reports on")
+	return errStillOn
 }

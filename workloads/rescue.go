@@ -39,7 +39,6 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 	_, in := m.current()
 	node := c.Server(m.cfg.Other)
 	if node == nil || !m.situation().act { // an operator may have deleted the Node
-		m.update(in, func(in *incident) { in.waiting = nil })
 		return false, nil
 	}
 	if rules.Returned(node) {
@@ -47,13 +46,7 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 		return false, errKubeletAlive
 	}
 	plan := c.Rescue(rules.Incident{Node: node, Off: in.proof != "", Hostname: hostname})
-	m.update(in, func(in *incident) {
-		if len(in.waiting) == 0 {
-			in.waitingSince = time.Now()
-		}
-		in.waiting = plan.Waiting
-	})
-	err = m.carryOut(ctx, a, node, plan, in.proof)
+	err = errors.Join(m.carryOut(ctx, a, node, plan, in.proof), m.observe(ctx, a, c))
 	if len(plan.Waiting) > 0 {
 		m.seekProof(ctx, a, node.Name, in)
 	}

@@ -143,8 +143,7 @@ func (s Server) Uncordon(ctx context.Context, _ *pb.UncordonRequest) (*pb.Uncord
 			return nil, err
 		}
 		delete(n.Annotations, rules.CordonedAnnotation)
-		s.noteMaintenance(c)
-		return &pb.UncordonResponse{Text: s.cfg.Self + " takes pods again."}, nil
+		return &pb.UncordonResponse{Text: s.cfg.Self + " takes pods again."}, s.observe(ctx, a, c)
 	case n != nil && n.Spec.Unschedulable:
 		return nil, refuse("kineshim didn't cordon this node. To undo it anyway: kubectl uncordon %s", n.Name)
 	}
@@ -167,7 +166,8 @@ func (s Server) ConfirmOff(ctx context.Context, in *pb.ConfirmOffRequest) (*pb.C
 	node := c.Server(in.Node)
 	switch {
 	case !v.Silent:
-		return nil, refuse("the machine of %s answers on the network, or did a few seconds ago", in.Node)
+		return nil, refuse("the machine of %s answers on the network, or did a few seconds ago. "+
+			"Switch it off, wait five seconds, and run this again", in.Node)
 	case !s.cfg.Standing().Primary:
 		return nil, refuse("%s is not the primary: see shimctl status", s.cfg.Self)
 	case node == nil:

@@ -23,8 +23,7 @@ func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err 
 	if err != nil {
 		return false, err
 	}
-	m.noteMaintenance(c)
-	errs := []error{m.register(ctx, a, c), m.refreshForecast(ctx, a)}
+	errs := []error{m.observe(ctx, a, c), m.register(ctx, a, c), m.refreshForecast(ctx, a)}
 	if n := c.Server(m.cfg.Self); n != nil && m.cordonIsOver(n) {
 		errs = append(errs, a.uncordon(ctx, n.Name))
 	}

@@ -6,7 +6,6 @@ import (
 
 	"kineshim/internal/timers"
 	"kineshim/workloads/liveness"
-	"kineshim/workloads/rules"
 )
 
 // observeEvery is the shortest time between two observations of the other machine.
@@ -18,9 +17,6 @@ type incident struct {
 	heard time.Time
 	// proof says how the machine is known to be off; "" if it isn't.
 	proof string
-	// waiting are the workloads that need proof, since waitingSince.
-	waiting      []rules.Workload
-	waitingSince time.Time
 	// switchProblem is why the power switch gave no proof when it was last used, at switchedAt.
 	switchProblem error
 	switchedAt    time.Time

@@ -39,25 +39,24 @@ func status(ctx context.Context, cfg config.Witness, stdout io.Writer) (int, err
 		if i > 0 {
 			fmt.Fprintln(stdout)
 		}
-		fmt.Fprintf(stdout, "cluster %s\n  %s\n", c.ID, c.Headline)
-		if c.Since != 0 {
-			fmt.Fprintf(stdout, "  since %s\n", time.UnixMilli(c.Since).Format(time.DateTime))
-		}
-		for _, why := range c.Why {
-			fmt.Fprintf(stdout, "  why: %s\n", why)
-		}
-		for _, do := range c.Do {
-			fmt.Fprintf(stdout, "  do:  %s\n", do)
-		}
-		switch c.State {
-		case statuspage.Good:
-		case statuspage.Warn:
-			code = max(code, exitNotArmed)
-		default:
-			code = exitNotServing
-		}
+		fmt.Fprint(stdout, c.Text())
+		code = max(code, exitCodeFor(c))
 	}
 	return code, nil
+}
+
+func exitCodeFor(c statuspage.Cluster) int {
+	serving, armed := c.Conditions.Serving(), c.Conditions.Armed()
+	if c.Conditions == nil { // an older witness is still running
+		serving, armed = c.State == statuspage.Good || c.State == statuspage.Warn, c.State == statuspage.Good
+	}
+	switch {
+	case !serving:
+		return exitNotServing
+	case !armed:
+		return exitNotArmed
+	}
+	return 0
 }
 
 // explainService replaces the error of status if systemd knows why the witness isn't running.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -61,6 +62,6 @@ func (a *app) acceptLoss(ctx context.Context, dryRun bool) error {
 		return fmt.Errorf("the command failed on %s: %s", self, resp.GetReason())
 	}
 	fmt.Fprintf(a.stdout, "%s is serving. Restore the backup now (shimctl backup restore), or check what is missing.\n"+
-		"Then %s.\n", self, n.status.Member(self).GetState().GetIntegrity().CheckDisk(self))
+		"Then %s.\n", self, checks.CheckDisk(self, n.status.Member(self).GetState().GetIntegrity()))
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/termsafe"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -24,7 +25,8 @@ const (
 // what to do if not, and then each node.
 func renderStatus(st *proto.StatusResponse) string {
 	var b strings.Builder
-	b.WriteString(st.Headline() + "\n")
+	report := checks.Report(st)
+	b.WriteString(report.Headline() + "\n")
 	facts := func(label string, lines []string) {
 		for _, l := range lines {
 			fmt.Fprintf(&b, "  %-5s %s\n", label, l)
@@ -34,9 +36,18 @@ func renderStatus(st *proto.StatusResponse) string {
 	if busy := st.GetBusy(); busy != "" {
 		facts("now:", []string{busy})
 	}
-	facts("why:", st.Reasons())
-	facts("do:", st.Advice())
-	facts("warn:", st.GetWarnings())
+	facts("why:", report.Why())
+	facts("warn:", report.Warnings())
+	facts("do:", report.Do())
+	for _, c := range report.Notices() {
+		facts("note:", slices.Concat([]string{c.Summary}, c.Details, c.Remedy))
+	}
+	if report.Worst() == "" {
+		facts("open:", report.Doubts())
+	}
+	if keys := slices.Concat(report.Problems(), report.Notices()).Keys(); len(keys) > 0 {
+		facts("code:", []string{strings.Join(keys, ", ")})
+	}
 	fmt.Fprintf(&b, "  %s\n", recordLine(st))
 	if st.GetBackup() != nil {
 		fmt.Fprintf(&b, "  %s\n", backupLine(st.GetBackup()))
@@ -81,16 +92,20 @@ func recordLine(st *proto.StatusResponse) string {
 func backupLine(b *proto.BackupStatus) string {
 	stored := "all changes are stored"
 	switch {
+	case b.GetUnlisted():
+		stored = "it is not known here what is stored"
 	case b.GetStoredRevision() == 0:
 		stored = "nothing is stored yet"
 	case b.GetUnstoredMs() > 0:
 		stored = "the oldest unstored change is " + showMillis(b.GetUnstoredMs()) + " old"
 	}
-	verified := "not verified yet"
+	verified := ", not verified yet"
 	if at, err := time.Parse(time.RFC3339, b.GetVerified()); err == nil {
-		verified = "verified " + at.UTC().Format("2006-01-02 15:04 MST")
+		verified = ", verified " + at.UTC().Format("2006-01-02 15:04 MST")
+	} else if b.GetUnlisted() {
+		verified = ""
 	}
-	line := fmt.Sprintf("backup to %s: %s, %s", b.GetDestination(), stored, verified)
+	line := fmt.Sprintf("backup to %s: %s%s", b.GetDestination(), stored, verified)
 	if b.GetError() != "" {
 		line += "; retrying after an error: " + b.GetError()
 	}
@@ -229,11 +244,8 @@ func nodeNotes(n *proto.NodeStatus) []string {
 	if health := n.GetHealth(); shortHealth(health) != health && !slices.Contains(notes, health) {
 		notes = append(notes, health)
 	}
-	integrity := n.GetState().GetIntegrity()
-	for _, text := range []string{integrity.Verification(), integrity.RecentRepair(time.Now())} {
-		if text != "" && n.GetReachable() {
-			notes = append(notes, "data "+text)
-		}
+	if text := checks.Verification(n.GetState().GetIntegrity()); text != "" && n.GetReachable() {
+		notes = append(notes, "data "+text)
 	}
 	if unknown := n.GetState().GetUnknownOutcomes(); unknown > 0 {
 		notes = append(notes, fmt.Sprintf("writes with an outcome unknown to the client since startup: %d", unknown))

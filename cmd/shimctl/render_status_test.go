@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"kineshim/internal/health"
 	"kineshim/proto"
 )
 
@@ -65,13 +66,13 @@ func TestRenderStatus_Golden(t *testing.T) {
 			w := st.Nodes[2]
 			w.Reachable, w.HeardMs, w.Health = false, -1,
 				"re-enrolled as w-7bd340ab, it has not joined yet. If certificates were renewed since, "+
-					proto.EnrolAnew+"on the primary's machine, run shimctl witness replace"
+					health.PhraseEnrolAnew+"on the primary's machine, run shimctl witness replace"
 		}),
 		"standby-wiped": variant(paired, func(st *proto.StatusResponse) {
 			st.Mode, st.InSync, st.Armed, st.NotArmed = "solo", []string{"a"}, false, []string{"the standby b is not reachable"}
 			b := st.Nodes[1]
 			b.Reachable, b.HeardMs, b.InSync, b.Health = false, 65_000, false,
-				"b has lost its log; "+proto.EnrolAnew+"on the primary's machine, run shimctl node replace b"
+				"b has lost its log; "+health.PhraseEnrolAnew+"on the primary's machine, run shimctl node replace b"
 		}),
 		"standby-failed": variant(cloning, func(st *proto.StatusResponse) {
 			const why = "could not write to pg_wal: no space left on device"

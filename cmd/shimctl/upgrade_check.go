@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/internal/version"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -187,7 +188,7 @@ func restartBlockers(st *proto.StatusResponse, u upgrade) []string {
 	if st.GetBusy() != "" {
 		why = append(why, "in progress: "+st.GetBusy())
 	}
-	return append(why, st.Reasons()...)
+	return append(why, checks.Report(st).Why()...)
 }
 
 // versionOf returns the member's version; "" if it isn't known.

@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/internal/health"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -116,7 +118,7 @@ func verifyResult(r *proto.VerifyResponse) string {
 	case r.GetResult() != proto.VerifyIntact:
 		return "NOT VERIFIED: " + r.GetReason()
 	case !i.GetKeysVerified():
-		return "intact, but " + proto.KeysUnverified
+		return "intact, but " + checks.KeysUnverified
 	}
 	return "intact"
 }
@@ -126,13 +128,14 @@ func (a *app) afterDamage(ctx context.Context, n *node, results []*proto.VerifyR
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	st, err := n.control.Status(ctx, &proto.StatusRequest{})
-	if advice := st.DamageAdvice(); err == nil && len(advice) > 0 {
+	damaged := checks.Report(st).Where(func(c health.Condition) bool { return c.Code == health.DataDamaged })
+	if advice := damaged.Do(); err == nil && len(advice) > 0 {
 		return advice
 	}
 	advice := []string{"see shimctl status: the damaged copy may have been replaced already"}
 	for _, r := range results {
 		if r.GetResult() == proto.VerifyDamaged {
-			advice = append(advice, r.GetIntegrity().CheckDisk(r.GetNode()))
+			advice = append(advice, checks.CheckDisk(r.GetNode(), r.GetIntegrity()))
 		}
 	}
 	return advice

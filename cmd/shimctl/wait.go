@@ -33,7 +33,8 @@ func (a *app) waitCommand() *cobra.Command {
 		Use:   "wait",
 		Short: "wait until failover is armed, or for another condition",
 		Long: `wait returns as soon as automatic failover is armed, which means that any one member can be stopped.
-With --for, it waits until the datastore is available, or until a given node serves as the primary.
+With --for, it waits until the datastore is available, until a given node serves as the primary, or
+until the cluster is healthy: armed, with every check observed to be OK and no warning.
 It also waits while kineshim is starting, and prints what it is waiting for to standard error.
 
 Only responses from after the start of the command count, so it is safe to run immediately after
@@ -43,11 +44,12 @@ Exit codes: 0 the condition holds. After the timeout: 3 the datastore is availab
 unavailable, 1 no node is reachable. Other errors, such as an unknown node, exit with 1 at once.`,
 		Example: `  systemctl restart kineshim && shimctl wait
   shimctl wait --for available --timeout 30s
+  shimctl wait --for healthy
   shimctl wait --for primary=node2`,
 		Args: func(_ *cobra.Command, args []string) error {
 			switch {
 			case len(args) > 0:
-				return fmt.Errorf("wait takes no argument %q: use --for %s", args[0], until.Type())
+				return fmt.Errorf("wait takes no argument %q: use --for with %s", args[0], conditionNames)
 			case timeout < 0:
 				return fmt.Errorf("--timeout=%v must not be negative", timeout)
 			}
@@ -65,7 +67,7 @@ unavailable, 1 no node is reachable. Other errors, such as an unknown node, exit
 			return err
 		}),
 	}
-	cmd.Flags().Var(&until, "for", "the condition to wait for")
+	cmd.Flags().Var(&until, "for", "the `condition` to wait for: "+conditionNames)
 	// It replaces the global flag, because this is what users of kubectl wait expect.
 	cmd.Flags().DurationVar(&timeout, "timeout", defaultWaitTimeout, "how long to wait; 0 means no limit")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only errors")

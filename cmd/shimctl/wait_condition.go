@@ -3,9 +3,11 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -13,8 +15,11 @@ import (
 const (
 	untilArmed     = "armed"
 	untilAvailable = "available"
+	untilHealthy   = "healthy"
 	untilPrimary   = "primary"
 )
+
+const conditionNames = "armed, available, healthy or primary=NODE"
 
 const (
 	// armedFor is how long failover must stay armed. A node that has just started reports its old
@@ -35,8 +40,8 @@ func (c *condition) String() string { return strings.TrimSuffix(c.kind+"="+c.nod
 
 func (c *condition) Set(s string) error {
 	kind, node, _ := strings.Cut(s, "=")
-	if s != untilArmed && s != untilAvailable && (kind != untilPrimary || node == "") {
-		return fmt.Errorf("unknown condition %q: armed, available or primary=NODE", s)
+	if s != untilArmed && s != untilAvailable && s != untilHealthy && (kind != untilPrimary || node == "") {
+		return fmt.Errorf("unknown condition %q: %s", s, conditionNames)
 	}
 	*c = condition{kind, node}
 	return nil
@@ -48,6 +53,8 @@ func (c *condition) describe() string {
 	switch c.kind {
 	case untilAvailable:
 		return "the datastore is available"
+	case untilHealthy:
+		return "the cluster is healthy"
 	case untilPrimary:
 		return c.node + " is the primary"
 	}
@@ -83,17 +90,20 @@ func (c *condition) check(st *proto.StatusResponse) error {
 
 // unmet returns why the status doesn't satisfy the condition; "" if it does.
 func (c *condition) unmet(st *proto.StatusResponse) string {
-	reasons := strings.Join(st.GetNotArmed(), "; ")
+	report := checks.Report(st)
+	reasons := strings.Join(report.Why(), "; ")
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetReachable() && p.GetTotalBytes() > 0 {
 			reasons += fmt.Sprintf(" (%s on %s: %d%%)", p.GetWhat(), n.GetName(), 100*p.GetDoneBytes()/p.GetTotalBytes())
 		}
 	}
 	switch {
-	case !st.GetServing():
+	case !report.Available() || !st.GetServing():
 		return strings.TrimSuffix("the datastore is unavailable: "+reasons, ": ")
-	case c.kind == untilArmed && !st.GetArmed():
+	case c.needsAll() && !report.Armed():
 		return cmp.Or(reasons, "failover is not armed")
+	case c.kind == untilHealthy && !report.Healthy():
+		return "the cluster isn't healthy: " + strings.Join(slices.Concat(report.Why(), report.Warnings(), report.Doubts()), "; ")
 	case c.kind == untilPrimary && st.GetPrimary() != c.node:
 		return st.GetPrimary() + " is the primary"
 	}
@@ -108,10 +118,13 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	return ""
 }
 
+// needsAll reports whether the condition includes that failover is armed.
+func (c *condition) needsAll() bool { return c.kind == untilArmed || c.kind == untilHealthy }
+
 // dependsOn returns the members that must be running for the condition to hold.
 func (c *condition) dependsOn(st *proto.StatusResponse) (members []*proto.NodeStatus) {
 	for _, n := range st.GetNodes() {
-		if c.kind == untilArmed || n.GetName() == st.GetPrimary() {
+		if c.needsAll() || n.GetName() == st.GetPrimary() {
 			members = append(members, n)
 		}
 	}
@@ -159,7 +172,7 @@ func (w *conditionWatch) observe(st *proto.StatusResponse, asked, answered time.
 			return "no recent response from " + n.GetName()
 		}
 	}
-	if w.until.kind == untilArmed && held < armedFor {
+	if w.until.needsAll() && held < armedFor {
 		return "confirming that failover stays armed"
 	}
 	return ""

@@ -81,6 +81,20 @@ groups:
         annotations:
           summary: The backup has not passed verification for two nights.
           action: Run shimctl backup verify on either server to see why.
+      - alert: KineshimApplicationsDown
+        expr: kineshim_condition{impact="applications_down"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Applications are down because of a server ({{ $labels.code }})."
+          action: Run shimctl status on either server. It names the applications, and what to do.
+      - alert: KineshimNeedsAttention
+        expr: kineshim_condition{impact="attention"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The check {{ $labels.code }} has been failing for an hour."
+          action: Run shimctl status on either server, and look up the code in troubleshooting.md.
       - alert: KineshimAlarmDeliveryFailing
         expr: kineshim_alarm_delivery_failing == 1
         for: 10m

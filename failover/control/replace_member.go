@@ -5,17 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // replaceTimeout limits the wait until the record says solo, which a replacement requires: one
@@ -150,7 +150,7 @@ func mayReplace(n *datanode.Node, q *pb.ReplaceRequest) *pb.ReplaceResponse {
 	case heard && !q.Alive:
 		return no("%s is alive (%s) and needs no replacement. To replace it anyway, add --yes: it is removed first",
 			q.Node, last)
-	case strings.Contains(v.Raft.Apart[third], pb.NotJoined):
+	case v.Raft.Exclusions[third] == health.NotJoined:
 		return no("%s was replaced, and has not joined yet. Join it first", third)
 	case !other.Lost && !voterAnswers(&v.Raft, third):
 		return no("%s does not respond. Without %s, only %s and %s are left, and both must agree to admit "+

@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/state"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
 	pb "kineshim/proto"
@@ -116,7 +117,8 @@ func TestReplace_Refusals(t *testing.T) {
 			f.Store.Raft.Apart = map[string]string{"b": "it was wiped"}
 		}, "b does not respond"},
 		"before the third has joined": {&pb.ReplaceRequest{Node: "w"}, func(f nodetest.Node) {
-			f.Store.Raft.Apart = map[string]string{"b": pb.NotJoined}
+			f.Store.Raft.Apart = map[string]string{"b": "new"}
+			f.Store.Raft.Exclusions = map[string]health.Exclusion{"b": health.NotJoined}
 		}, "Join it first"},
 		"a live witness": {&pb.ReplaceRequest{Node: "w"}, func(f nodetest.Node) {
 			f.Store.Raft.Heard["w"] = 0

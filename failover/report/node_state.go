@@ -35,7 +35,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		DiskTrouble: diskTrouble(v), DataDamaged: l.Disk.Damage != damage.None, Integrity: integrity(node, v),
 		DiskLow: l.Disk.Low, DiskRoomy: l.Disk.Roomy, DiskFull: l.Disk.Full, DiskFailing: l.Disk.Failing,
 		DiskFreeBytes: uint64(v.Disk.Free), DiskTotalBytes: uint64(v.Disk.Total),
-		Vips: node.VIPStates(),
+		CollationChanged: len(v.Postgres.StaleCollations) > 0, Vips: node.VIPStates(),
 	}
 	s.Role, s.RoleReason = roleText(v)
 	s.TakeoverProblems = takeoverProblems(v, s.Vips)

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,13 +71,5 @@ func TestRehearsal_EachFailedPreconditionDisarms(t *testing.T) {
 				t.Errorf("armed %v: %q; it reports %v", st.Armed, st.NotArmed, stateOf(f).TakeoverProblems)
 			}
 		})
-	}
-}
-
-func TestStatus_WarnsWhileArmed(t *testing.T) {
-	f, _ := readyStandby()
-	f.Store.Raft.Probes["w"] = state.Probe{Reachable: true, Warning: "on tmpfs"}
-	if st := statusOf(f); !st.Armed || !slices.Equal(st.Warnings, []string{"w: on tmpfs"}) {
-		t.Errorf("armed %v, warnings %q", st.Armed, st.Warnings)
 	}
 }

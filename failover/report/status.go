@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
+	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
@@ -46,13 +47,16 @@ func Status(node *datanode.Node, v *datanode.View) *pb.StatusResponse {
 	}
 	// The cause first.
 	r.NotArmed = append(notePrograms(r, rs), notArmed(v, me, other, r.Serving)...)
-	r.Armed, r.Warnings = len(r.NotArmed) == 0, append(dataWarnings(r.Nodes, v), warnings(r.Nodes, rs)...)
+	r.Armed = len(r.NotArmed) == 0
 	for _, n := range r.Nodes[:2] {
 		n.InSync = slices.Contains(rec.InSync, n.Name)
 	}
 	certificates := node.Store.Certificates()
 	for _, n := range r.Nodes {
 		n.Health = withCertificate(n.Health, certificates[n.Name], v.Now)
+		if !n.Reachable {
+			n.Exclusion = string(rs.Exclusions[n.Name])
+		}
 	}
 	setLag(r)
 	return r
@@ -73,7 +77,7 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 	}
 	var why []string
 	switch {
-	case !serving && strings.Contains(v.Raft.Apart[v.Other], pb.ProbablyReplaced):
+	case !serving && v.Raft.Exclusions[v.Other] == health.Disowned:
 		return []string{v.Raft.Apart[v.Other]}
 	// The log's content is not confirmed before there is a leader.
 	case !in.Record.Initialized() && in.Local.Role != decide.Absent && other.Reachable:
@@ -122,6 +126,9 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 	if me.Health != "ok" &&
 		(!in.Record.Paired() || len(why) == 0 && (in.Local.Role != decide.Standby || !in.Local.Streaming)) {
 		why = append(why, v.Self+": "+me.Health)
+	}
+	if len(why) == 0 { // the primary may know more, such as that the witness doesn't store the record
+		return other.State.GetNotArmed()
 	}
 	return why
 }
@@ -173,42 +180,6 @@ func stalledWrites(primary *pb.NodeStatus) []string {
 		return []string{"on the primary " + primary.Name + ", " + t}
 	}
 	return nil
-}
-
-// warnings returns the problems that need an operator but don't prevent a failover.
-func warnings(nodes []*pb.NodeStatus, rs *state.RaftStatus) (all []string) {
-	for _, n := range nodes {
-		if lost := n.GetState().GetLostWrites(); lost != "" {
-			all = append(all, fmt.Sprintf("WRITES WERE LOST: %s has saved %s. On %[1]s, run shimctl lost-writes list",
-				n.Name, lost))
-		}
-		if w := rs.Probes[n.Name].Warning; w != "" {
-			all = append(all, n.Name+": "+w)
-		}
-	}
-	return all
-}
-
-// verifyOverdue is when a copy has missed two daily scrubs.
-const verifyOverdue = 48 * time.Hour
-
-// dataWarnings returns a warning for each copy that is damaged, or overdue for verification.
-func dataWarnings(nodes []*pb.NodeStatus, v *datanode.View) (all []string) {
-	for _, n := range nodes {
-		i := n.GetState().GetIntegrity()
-		var since time.Time
-		if at := i.GetVerifiedUnixMilli(); at != 0 {
-			since = time.UnixMilli(at)
-		} else if n.Self && v.Postgres.Up { // the age of the other node's copy isn't known
-			since = v.Postgres.UpSince
-		}
-		if w := n.DamageWarning(); w != "" {
-			all = append(all, w)
-		} else if n.Reachable && state.Since(v.Now, since) > verifyOverdue {
-			all = append(all, "the data on "+n.Name+" has not been verified for over two days: run shimctl verify")
-		}
-	}
-	return all
 }
 
 // whyClosed returns why a primary doesn't answer, including what keeps its PostgreSQL down.
@@ -314,24 +285,24 @@ func witnessStatus(v *datanode.View) *pb.NodeStatus {
 }
 
 // withCertificate adds a warning to a member's health if its certificate expires soon.
-func withCertificate(health string, v pki.Validity, now time.Time) string {
+func withCertificate(before string, v pki.Validity, now time.Time) string {
 	if !v.Overdue(now) {
-		return health
+		return before
 	}
 	text := fmt.Sprintf("its certificate expires on %s and was not renewed: see its log",
 		v.NotAfter.UTC().Format(time.DateTime))
 	if !v.NotAfter.After(now) {
 		text = fmt.Sprintf("its certificate expired on %s: see its log", v.NotAfter.UTC().Format(time.DateTime))
 	}
-	return withTrouble(health, text)
+	return withTrouble(before, text)
 }
 
 // withTrouble adds another problem to a member's health.
-func withTrouble(health, trouble string) string {
-	if health == "ok" {
+func withTrouble(before, trouble string) string {
+	if before == "ok" {
 		return trouble
 	}
-	return health + "; " + trouble
+	return before + "; " + trouble
 }
 
 // busyText describes the work in progress.

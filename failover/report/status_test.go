@@ -12,9 +12,11 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/node/checks"
 	pb "kineshim/proto"
 )
 
@@ -187,9 +189,10 @@ func TestNodeState_ReportsStaleCollations(t *testing.T) {
 // A server that was off while it was replaced only sees that the others have another CA.
 func TestStatus_DisownedServerClaimsNoOutage(t *testing.T) {
 	f := nodetest.New("b", recordtest.Solo())
-	f.Store.Raft.Apart = map[string]string{"a": "a-1 answers: " + pb.ProbablyReplaced}
-	st := statusOf(f)
-	text := strings.Join(slices.Concat([]string{st.Headline()}, st.Reasons(), st.Advice()), "\n")
+	f.Store.Raft.Apart = map[string]string{"a": "a-1 answers under another CA"}
+	f.Store.Raft.Exclusions = map[string]health.Exclusion{"a": health.Disowned}
+	r := checks.Report(statusOf(f))
+	text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do()), "\n")
 	if !strings.HasPrefix(text, "b has probably been replaced") || !strings.Contains(text, "node replace b") ||
 		strings.Contains(text, "--alone") || strings.Contains(text, "bring it back") {
 		t.Error(text)
@@ -202,25 +205,4 @@ func TestStatus_DoesNotRepeatWitnessName(t *testing.T) {
 	if why := decide.NotArmed(&f.View().In); !slices.Contains(why, "the witness is not reachable") {
 		t.Errorf("%q", why)
 	}
-}
-
-func TestStatus_WarnsAboutData(t *testing.T) {
-	f := nodetest.New("a", recordtest.Solo())
-	pg, now := &f.S.Postgres, f.View().Now
-	expect := func(want string) {
-		t.Helper()
-		if got := strings.Join(statusOf(f).Warnings, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-	pg.Up, pg.UpSince = true, now
-	expect("")
-	pg.UpSince = now.Add(-2 * verifyOverdue)
-	expect("on a has not been verified")
-	pg.Data.Verified.At = now.Add(-time.Hour)
-	expect("")
-	pg.Data.Verified.At = pg.UpSince
-	expect("on a has not been verified")
-	f.DiskName, pg.Data.Damage = "/dev/sda1", damage.Finding{Scope: damage.Applications, What: "invalid page"}
-	expect("DAMAGED on a (/dev/sda1): invalid page")
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -23,6 +24,8 @@ type RaftStatus struct {
 	// this voter exchanges no messages with another.
 	Void  string
 	Apart map[string]string
+	// Exclusions classifies the reasons in Apart.
+	Exclusions map[string]health.Exclusion
 	// Programs is the software that each voter runs, by name, as far as known.
 	Programs map[string]record.Program
 	// Probes has, by name, this voter's latest test of each voter; see raftwitness.Probe.

@@ -4,18 +4,24 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 // damageWorld is a cluster in which b's data is undamaged. repair replaces it.
 func damageWorld(t *testing.T) (w *world, b *simulated, repair func()) {
 	w = newWorld(t, "abw")
 	b = w.members["b"]
-	undamaged := &Facts{Headline: "gone", Do: []string{"check the disk"}}
-	b.data.Undamaged = undamaged
 	w.pass(time.Minute)
-	return w, b, func() {
-		b.data = Data{Undamaged: undamaged, RepairedAt: w.now, Repair: Facts{Headline: "repaired", Do: undamaged.Do}}
-	}
+	return w, b, func() { b.data = []health.Condition{repaired(w.now)} }
+}
+
+var damaged = health.Fail(health.DataDamaged, "b", "damaged").Do("wait", "check the disk")
+
+func repaired(at time.Time) health.Condition {
+	c := health.Fail(health.DataRepaired, "b", "repaired").Do("check the disk")
+	c.At = at
+	return c
 }
 
 func (w *world) expectLast(headline string) {
@@ -28,10 +34,10 @@ func (w *world) expectLast(headline string) {
 
 func TestDamage_ThenRepair(t *testing.T) {
 	w, b, repair := damageWorld(t)
-	b.data.Damaged = &Facts{Headline: "damaged"}
+	b.data = append(b.data, damaged)
 	w.pass(10 * time.Second)
 	w.expect("b damage wrong")
-	b.data = Data{} // it restarts, and clones
+	b.data = []health.Condition{health.Unsure(health.DataDamaged, "b", "")} // it restarts, and clones
 	w.revive("b")
 	w.pass(time.Minute)
 	w.expect()
@@ -59,21 +65,21 @@ func TestDamage_EachUnseenRepairIsSentOnce(t *testing.T) {
 
 func TestDamage_AgainRightAfterRepair(t *testing.T) {
 	w, b, repair := damageWorld(t)
-	b.data.Damaged = &Facts{Headline: "damaged"}
+	b.data = append(b.data, damaged)
 	w.pass(time.Minute)
 	repair()
-	b.data.Damaged = &Facts{Headline: "damaged"}
+	b.data = append(b.data, damaged)
 	w.pass(time.Minute)
 	w.expect("b damage wrong", "b damage well", "b damage wrong")
 }
 
 func TestDamage_ClearedWithoutRepair(t *testing.T) {
 	w, b, _ := damageWorld(t)
-	b.data.RepairedAt = anyTime.Add(-time.Hour) // before alarms were set up
-	b.data.Damaged = &Facts{Headline: "damaged"}
+	b.data = []health.Condition{repaired(anyTime.Add(-time.Hour))} // before alarms were set up
+	b.data = append(b.data, damaged)
 	w.pass(time.Minute)
-	b.data.Damaged = nil
+	b.data = b.data[:1]
 	w.pass(time.Minute)
 	w.expect("b damage wrong", "b damage well")
-	w.expectLast("gone")
+	w.expectLast("The data is no longer damaged, but the disk needs checking.")
 }

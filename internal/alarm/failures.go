@@ -1,22 +1,16 @@
 package alarm
 
 import (
-	"context"
 	"fmt"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/monitor"
 	"kineshim/internal/record"
-	"kineshim/internal/timers"
 )
 
-const (
-	// pollOften is how often a data node asks the other members for their failures. pollRarely
-	// applies while no member is known to have alarms, to save wake-ups.
-	pollOften, pollRarely = 10 * time.Second, time.Minute
-	// maxFailureText limits a failure's texts, in characters, so that several fit into an Answer.
-	maxFailureText = 200
-)
+// maxFailureText limits a failure's texts, in characters, so that several fit into an Answer.
+const maxFailureText = 200
 
 // Failure describes a channel whose last delivery failed. It contains no secrets.
 type Failure struct {
@@ -32,31 +26,39 @@ type Failure struct {
 	Error string    `json:"error"`
 }
 
-// String returns the failure as a warning for operators.
-func (f Failure) String() string {
-	channel := f.Target
-	if f.Channel != f.Target {
-		channel += " (" + f.Channel + ")"
+// Delivery returns the condition of a member's channels, from their failures.
+func Delivery(m record.Member, failures []Failure) health.Condition {
+	if len(failures) == 0 {
+		return health.Pass(health.AlarmsFailing, m.Name)
 	}
 	test := "shimctl notify test"
-	if f.Member.Role == record.Witness {
+	if m.Role == record.Witness {
 		test = "raftwitness notify-test"
 	}
-	return fmt.Sprintf("alarm delivery from %s by %s has been failing since %s: %s. "+
-		"For details, run on %[1]s: sudo %[5]s", f.Member.Name, channel, clock(f.Since), f.Error, test)
+	c := health.Fail(health.AlarmsFailing, m.Name, "Alarms from %s may not reach you.", m.Name).
+		Do(fmt.Sprintf("for details, run on %s: sudo %s", m.Name, test))
+	for _, f := range failures {
+		channel := f.Target
+		if f.Channel != f.Target {
+			channel += " (" + f.Channel + ")"
+		}
+		c = c.Because(fmt.Sprintf("alarm delivery from %s by %s has been failing since %s: %s", m.Name, channel,
+			clock(f.Since), f.Error))
+	}
+	return c
 }
 
-// health is the delivery record of one channel.
-type health struct {
+// deliveries is the record of one channel.
+type deliveries struct {
 	// failure has the times and the error; zero unless the last delivery failed.
 	failure Failure
 	// total counts the failures since the process started.
 	total uint64
 }
 
-func (h *health) failing() bool { return !h.failure.Since.IsZero() }
+func (h *deliveries) failing() bool { return !h.failure.Since.IsZero() }
 
-func (h *health) record(err error, now time.Time) {
+func (h *deliveries) record(err error, now time.Time) {
 	if err == nil {
 		h.failure = Failure{}
 		return
@@ -72,14 +74,14 @@ func (h *health) record(err error, now time.Time) {
 // channelState is a snapshot of one channel.
 type channelState struct {
 	name, title string
-	health
+	deliveries
 }
 
 func (n *Notifier) states() (all []channelState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, x := range n.targets {
-		all = append(all, channelState{x.name, x.title, x.health})
+		all = append(all, channelState{x.name, x.title, x.deliveries})
 	}
 	if h := n.cfg.Heartbeat; h != nil {
 		all = append(all, h.state())
@@ -95,7 +97,8 @@ func (n *Notifier) Channels() (all []monitor.AlarmChannel) {
 	return all
 }
 
-func (n *Notifier) ownFailures() (all []Failure) {
+// Failures returns this member's failing channels. It doesn't block.
+func (n *Notifier) Failures() (all []Failure) {
 	for _, s := range n.states() {
 		if f := s.failure; s.failing() {
 			f.Member, f.Channel, f.Target = n.cfg.Self, s.name, cut(line(s.title), maxFailureText)
@@ -105,37 +108,11 @@ func (n *Notifier) ownFailures() (all []Failure) {
 	return all
 }
 
-// Failures returns this member's failing channels and, on a data node, those of the other members
-// that it reaches. It doesn't block.
-func (n *Notifier) Failures() []Failure {
-	own := n.ownFailures()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return append(own, n.remote...)
-}
-
-// pollFailures keeps the other members' failures up to date until ctx is canceled.
-func (n *Notifier) pollFailures(ctx context.Context) {
-	for delay := pollOften; timers.Sleep(ctx, delay); {
-		delay = pollRarely
-		if n.askFailures() || n.cfg.Settings.Enabled() {
-			delay = pollOften
-		}
+// Failures returns the member's failing channels.
+func (o Other) Failures() (all []Failure) {
+	for _, f := range o.Answer.Failures {
+		f.Member, f.Channel, f.Target, f.Error = o.Member, line(f.Channel), line(f.Target), line(f.Error)
+		all = append(all, f)
 	}
-}
-
-// askFailures asks the other members once, and reports whether any of them has alarms.
-func (n *Notifier) askFailures() (configured bool) {
-	var all []Failure
-	for _, o := range n.cfg.Ask() {
-		configured = configured || o.Answer.Able || len(o.Answer.Failures) > 0
-		for _, f := range o.Answer.Failures {
-			f.Member, f.Channel, f.Target, f.Error = o.Member, line(f.Channel), line(f.Target), line(f.Error)
-			all = append(all, f)
-		}
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.remote = all
-	return configured
+	return all
 }

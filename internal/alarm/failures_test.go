@@ -1,7 +1,6 @@
 package alarm
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -25,10 +25,10 @@ type diskAlarm struct {
 }
 
 func newDiskAlarm(t *testing.T, a config.Alarms) *diskAlarm {
-	full := View{Record: &record.Record{}, Disk: &Facts{Headline: "The disk of a is nearly full."}}
+	full := View{Record: &record.Record{}, Report: health.Report{health.Disk("a", true)}}
 	c := &diskAlarm{t: t, now: anyTime, Notifier: New(Config{
 		Settings: a, Self: record.Member{Name: "a"}, File: filepath.Join(t.TempDir(), "alarms.json"),
-		See: func(context.Context) (View, bool) { return full, true }, Log: slog.New(slog.DiscardHandler),
+		See: func() (View, bool) { return full, true }, Log: slog.New(slog.DiscardHandler),
 	})}
 	c.load(c.now)
 	return c
@@ -50,7 +50,7 @@ func TestNotifier_HonorsRetryAfter(t *testing.T) {
 	}))
 	defer s.Close()
 	c := newDiskAlarm(t, config.Alarms{Webhooks: []config.AlarmWebhook{{URL: s.URL}}})
-	c.pass(diskAfter + 600*time.Second)
+	c.pass(health.DiskTrouble.Check().Grace + 600*time.Second)
 	if n := requests.Load(); n != 1 || len(c.Failures()) != 1 || c.Channels()[0].LastFailure.IsZero() {
 		t.Errorf("before the delay is over: %d requests, failures %v", n, c.Failures())
 	}
@@ -85,7 +85,7 @@ func TestNotifier_FailuresContainNoSecrets(t *testing.T) {
 	if strings.Contains(shown, "sesame") || strings.Contains(shown, basicAuth("me", "sesame")) {
 		t.Errorf("a secret in %s", shown)
 	}
-	if !strings.Contains(c.Failures()[0].String(), "from a by slack (webhooks.0)") ||
+	if !strings.Contains(fmt.Sprint(Delivery(c.cfg.Self, c.Failures())), "from a by slack (webhooks.0)") ||
 		!strings.Contains(c.Failures()[0].Error, "401 Unauthorized") ||
 		!strings.Contains(results[0].Err.Error(), "Cannot POST") {
 		t.Errorf("the cause is missing in %s", shown)
@@ -96,7 +96,7 @@ func TestNotifier_FailuresContainNoSecrets(t *testing.T) {
 func TestNotifier_FailureIsSharedSurvivesRestartAndClears(t *testing.T) {
 	w := newWorld(t, "ab")
 	a, b := w.members["a"], w.members["b"]
-	seenByB := func() []Failure { b.askFailures(); return b.Failures() }
+	seenByB := func() []Failure { return b.ask()[0].Failures() }
 	a.offline, w.armed = true, false
 	w.pass(20 * time.Minute)
 	w.expect("b not_armed wrong")
@@ -123,7 +123,7 @@ func TestNotifier_SuccessfulTestClearsFailure(t *testing.T) {
 }
 
 func TestAnswer_ManyFailuresFit(t *testing.T) {
-	for _, cluster := range []*Cluster{nil, {Facts: Facts{Headline: "a serves."}}} {
+	for _, cluster := range []*health.Brief{nil, {Headline: "a serves."}} {
 		a := Answer{Cluster: cluster, Able: true}
 		for range 22 {
 			a.Failures = append(a.Failures, Failure{Since: anyTime, Error: strings.Repeat("x", maxFailureText)})

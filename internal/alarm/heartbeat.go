@@ -34,8 +34,8 @@ type Heartbeat struct {
 	// running is a semaphore for Run.
 	running chan struct{}
 
-	mu     sync.Mutex // guards health
-	health health
+	mu         sync.Mutex // guards deliveries
+	deliveries deliveries
 }
 
 // NewHeartbeat returns nil if no heartbeat is configured.
@@ -91,8 +91,8 @@ func (h *Heartbeat) beat(ctx context.Context) error {
 		return err
 	}
 	h.mu.Lock()
-	wasFailing := h.health.failing()
-	h.health.record(err, time.Now())
+	wasFailing := h.deliveries.failing()
+	h.deliveries.record(err, time.Now())
 	h.mu.Unlock()
 	switch {
 	case err != nil && !wasFailing:
@@ -106,7 +106,7 @@ func (h *Heartbeat) beat(ctx context.Context) error {
 func (h *Heartbeat) state() channelState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return channelState{heartbeatName, heartbeatName, h.health}
+	return channelState{heartbeatName, heartbeatName, h.deliveries}
 }
 
 // ping uses GET, the only method that all versions of Uptime Kuma accept.

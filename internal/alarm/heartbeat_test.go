@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 )
 
 func TestHeartbeat_Schedule(t *testing.T) {
@@ -43,16 +44,16 @@ func TestHeartbeat_Schedule(t *testing.T) {
 func TestHeartbeat_Try(t *testing.T) {
 	const uri = "/api/push/sesame?status=up&msg=OK&ping="
 	for _, c := range []struct {
-		cluster    *Cluster
+		cluster    *health.Brief
 		status     int
 		body, want string
 	}{
-		{&Cluster{Serving: true}, 200, `{"ok":true}`, "<nil>"},
-		{&Cluster{Serving: true}, 200, "OK (rate limited)", "<nil>"}, // other members' pings have arrived
-		{&Cluster{Serving: true}, 200, "OK (not found)", "no check with this URL"},
-		{&Cluster{Serving: true}, 404, "no monitor sesame", "404 Not Found: no monitor ***"},
-		{&Cluster{Serving: true, Stalled: true}, 0, "", "unavailable"},
-		{&Cluster{}, 0, "", "unavailable"},
+		{&health.Brief{Serving: true}, 200, `{"ok":true}`, "<nil>"},
+		{&health.Brief{Serving: true}, 200, "OK (rate limited)", "<nil>"}, // other members' pings have arrived
+		{&health.Brief{Serving: true}, 200, "OK (not found)", "no check with this URL"},
+		{&health.Brief{Serving: true}, 404, "no monitor sesame", "404 Not Found: no monitor ***"},
+		{&health.Brief{Serving: true, Stalled: true}, 0, "", "unavailable"},
+		{&health.Brief{}, 0, "", "unavailable"},
 		{nil, 0, "", "unavailable"},
 	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -64,7 +65,7 @@ func TestHeartbeat_Try(t *testing.T) {
 			fmt.Fprint(w, c.body)
 		}))
 		settings := config.Alarms{Heartbeat: config.AlarmHeartbeat{URLFile: secretFile(t, s.URL+uri)}}
-		notifier := New(Config{Heartbeat: NewHeartbeat(settings, c.cluster.Available, slog.New(slog.DiscardHandler))})
+		notifier := New(Config{Heartbeat: NewHeartbeat(settings, c.cluster.Report().Available, slog.New(slog.DiscardHandler))})
 		all, err := notifier.Try(t.Context())
 		s.Close()
 		if err != nil || len(all) != 1 || !strings.Contains(fmt.Sprint(all[0].Err), c.want) {

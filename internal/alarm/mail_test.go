@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -26,7 +27,8 @@ func hostile() Message {
 		Headline: "DATASTORE UNAVAILABLE\r\nBcc: all@example.org\x1b[2J\u202e",
 		Why:      []string{"@everyone <!channel> *b* `x` $(reboot) ü"},
 		Do:       []string{"check a\r\n.\r\nMAIL FROM:<x@example.org>"},
-	}}, Facts{})
+		Act:      true,
+	}}, nil)
 	m.Node, m.Cluster = "a", "c-7f3a"
 	m.finish()
 	return m
@@ -150,7 +152,7 @@ func TestMailer_LocalServerNeedsNoCA(t *testing.T) {
 
 // One mailbox no longer exists. The other recipients still get the message, exactly once.
 func TestMailer_RejectedRecipientDoesNotBlockOthers(t *testing.T) {
-	diskFull := View{Record: &record.Record{}, Disk: &Facts{Headline: "The disk of a is nearly full."}}
+	diskFull := View{Record: &record.Record{}, Report: health.Report{health.Disk("a", true)}}
 	for _, c := range []struct {
 		to   []string
 		want int // messages
@@ -162,7 +164,7 @@ func TestMailer_RejectedRecipientDoesNotBlockOthers(t *testing.T) {
 		notifier := New(Config{
 			Settings: config.Alarms{Mail: config.AlarmMail{Server: s.ln.Addr().String(), From: "k@example.org", To: c.to}},
 			File:     filepath.Join(t.TempDir(), "alarms.json"), Log: slog.New(slog.DiscardHandler),
-			See: func(context.Context) (View, bool) { return diskFull, true },
+			Self: record.Member{Name: "a"}, See: func() (View, bool) { return diskFull, true },
 		})
 		notifier.load(anyTime)
 		for i := range 5 {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"kineshim/internal/health"
 )
 
 // Message is what an operator gets. Its JSON is what plain webhooks and commands get.
@@ -14,10 +16,12 @@ type Message struct {
 	// State is "wrong" (firing), "well" (resolved) or "news" (a past event).
 	State    string `json:"state"`
 	Headline string `json:"headline"`
-	// Act means that an operator must do something. Otherwise it is enough to wait.
+	// Act means that an operator must do something, about this or another problem.
 	Act bool     `json:"act"`
 	Why []string `json:"why,omitempty"`
 	Do  []string `json:"do,omitempty"`
+	// Codes are the health checks that it is about; docs/troubleshooting.md explains them.
+	Codes []health.Code `json:"codes,omitempty"`
 	// Since and Until are the incident's start and end.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
@@ -29,6 +33,9 @@ type Message struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Text is the whole message in human-readable form.
 	Text string `json:"text"`
+
+	// unsure means that action may yet turn out to be required.
+	unsure bool
 }
 
 // The values of Message.State.
@@ -49,50 +56,65 @@ func (t takeover) facts() Facts {
 	}
 }
 
-// compose creates the message about a condition. now describes the cluster's current state, which a
-// resolution includes if it is about availability or failover.
-func compose(k Kind, m condition, now Facts) Message {
-	msg := Message{Kind: k, State: stateFiring, Headline: m.Facts.Headline, Why: m.Facts.Why, Do: m.Facts.Do,
-		Since: m.From, Until: m.Until}
+// compose creates the message about a condition. now is the current report.
+func compose(k Kind, m condition, now health.Report) Message {
+	msg := Message{Kind: k, State: stateFiring, Since: m.From, Until: m.Until}
+	f := m.Facts
+	f.Why, f.Do, f.Codes = slices.Clone(f.Why), slices.Clone(f.Do), slices.Clone(f.Codes)
 	switch {
 	case k == FailedOver, k == Damage && !m.Open && m.From.Equal(m.Until):
 		msg.State, msg.Until = stateInfo, time.Time{}
-	case k == Damage && !m.Open: // its facts say that the disk still needs checking
-		msg.State = stateResolved
 	case !m.Open:
-		if !k.isAboutFailover() {
-			now = Facts{}
+		msg.State, f = stateResolved, resolved(k, f, now)
+	}
+	if !f.Act { // only the whole report can say that no action is required
+		for _, c := range now.Unsettled() {
+			msg.unsure = true
+			if c.Fails() && !(m.Open && slices.Contains(f.Codes, c.Code)) {
+				f.Why = append(f.Why, "still open: "+c.Summary)
+				if c.IsDue() {
+					f.add(c)
+				}
+			}
 		}
-		msg.State, msg.Headline, msg.Why, msg.Do = stateResolved, over(k, now.Headline), now.Why, now.Do
 	}
-	msg.Act = slices.ContainsFunc(msg.Do, needsAction)
-	if k != Trial {
-		msg.Do = append(slices.Clone(msg.Do), statusCommand)
-	}
+	msg.Headline, msg.Why, msg.Do, msg.Codes, msg.Act = f.Headline, f.Why, append(f.Do, statusCommand), f.Codes, f.Act
 	return msg
 }
 
-// needsAction distinguishes advice to act from advice to wait, by the prefix that package proto
-// uses. Advice to wait a few seconds and then act counts as action, because that time has passed.
-func needsAction(advice string) bool { return !strings.HasPrefix(advice, "wait: ") }
-
-// over is the headline of a resolution.
-func over(k Kind, headline string) string {
+// resolved returns the texts of a resolution, from those of the problem.
+func resolved(k Kind, problem Facts, now health.Report) Facts {
+	f := Facts{Codes: problem.Codes}
+	failover := now.Get(health.FailoverNotArmed, "")
 	switch k {
 	case NobodyServes:
-		return strings.TrimSpace("The datastore is available again. " + headline)
+		f.Headline = strings.TrimSpace("The datastore is available again. " + failover.Summary)
+		if failover.Fails() {
+			f.Why = slices.Clone(failover.Details)
+			f.add(failover)
+		}
 	case NotArmed:
-		return strings.TrimSpace("Resolved: " + headline)
+		f.Headline = strings.TrimSpace("Resolved: " + failover.Summary)
+	case Damage:
+		if slices.Contains(problem.Codes, health.DataRepaired) {
+			return problem
+		}
+		f.Headline, f.Act = "The data is no longer damaged, but the disk needs checking.", true
+		f.Do = problem.Do[max(0, len(problem.Do)-1):] // the last step names the disk
 	case LostWrites:
-		return "An operator has discarded the saved lost writes."
+		f.Headline = "An operator has discarded the saved lost writes."
 	case Workloads:
-		return "Resolved: no pods are waiting, and kineshim can move them."
+		f.Headline = "Resolved: the applications no longer need attention."
 	case Backup:
-		return "Resolved: the backup no longer needs attention."
+		f.Headline = "Resolved: the backup no longer needs attention."
 	case Disk:
-		return "The disk has free space again."
+		f.Headline = "The disk is writable and has free space again."
+	case Certificate:
+		f.Headline = "The certificate has been renewed."
+	default:
+		f.Headline = "Resolved. This is no longer the case: " + problem.Headline
 	}
-	return "The certificate has been renewed."
+	return f
 }
 
 const (
@@ -112,6 +134,8 @@ func (m *Message) finish() {
 	case m.Kind == Trial:
 	case m.Act:
 		b.WriteString("Action is required.\n")
+	case m.unsure:
+		b.WriteString("It is not known yet whether action is required.\n")
 	default:
 		b.WriteString("No action is required.\n")
 	}
@@ -120,6 +144,9 @@ func (m *Message) finish() {
 	}
 	for _, do := range m.Do {
 		b.WriteString("do: " + do + "\n")
+	}
+	for _, code := range m.Codes {
+		b.WriteString("code: " + line(string(code)) + "\n")
 	}
 	b.WriteString("\n")
 	switch {

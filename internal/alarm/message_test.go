@@ -2,48 +2,12 @@ package alarm
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
 
-	"kineshim/internal/record"
-	"kineshim/proto"
+	"kineshim/internal/health"
 )
-
-// These strings come from packages that alarm can't import, because the witness links it.
-func TestStrings_MatchOtherPackages(t *testing.T) {
-	down := &proto.StatusResponse{Nodes: []*proto.NodeStatus{{Name: "b", Role: "data"}}}
-	dark := ClusterFrom("b", []Other{{Member: record.Member{Name: "b", Role: record.Data}}})
-	if !slices.Contains(down.Advice(), dark.Do[0]) {
-		t.Errorf("shimctl status doesn't advise %q but %q", dark.Do[0], down.Advice())
-	}
-	for _, role := range []string{"cloning", "rewinding", "starting", "broken"} {
-		b := &proto.NodeStatus{Name: "b", Role: "data", Reachable: true, State: &proto.NodeState{Role: role}}
-		st := &proto.StatusResponse{Serving: true, Nodes: []*proto.NodeStatus{b}}
-		if m := compose(NotArmed, condition{Open: true, Facts: Facts{Do: st.Advice()}}, Facts{}); m.Act {
-			t.Errorf("action is required, although b is %s: %q", role, m.Do)
-		}
-	}
-	if m := compose(NobodyServes, condition{Open: true, Facts: Facts{Do: down.Advice()}}, Facts{}); !m.Act {
-		t.Errorf("no action is required, although b is down: %q", m.Do)
-	}
-}
-
-// A server that was replaced, but is still running, must not hide an outage.
-func TestClusterFrom_IgnoresReplacedServer(t *testing.T) {
-	members := []Other{
-		{Member: record.Member{Name: "a", Role: record.Data}},
-		{Member: record.Member{Name: "b", Role: record.Data}, Answered: true, Answer: Answer{Out: true}},
-	}
-	if c := ClusterFrom("a", members); c == nil || c.Serving {
-		t.Errorf("%+v", c)
-	}
-	members[1].Answer.Out = false // it doesn't know at the moment
-	if c := ClusterFrom("a", members); c != nil {
-		t.Errorf("%+v", c)
-	}
-}
 
 // The messages between voters are short, whatever the texts are.
 func TestAnswer_TruncatesLongTexts(t *testing.T) {
@@ -58,7 +22,7 @@ func TestAnswer_TruncatesLongTexts(t *testing.T) {
 		{"many lines", "a serves", strings.Repeat("why ", 50), strings.Repeat("do ", 50), 20, true, true, true},
 		{"one endless line", strings.Repeat("<ü>", 5000), "", "", 0, false, false, false},
 	} {
-		a := Answer{Able: true, Handling: kinds, Cluster: &Cluster{Serving: true, Facts: Facts{Headline: c.headline}}}
+		a := Answer{Able: true, Handling: kinds, Cluster: &health.Brief{Serving: true, Headline: c.headline}}
 		for range c.lines {
 			a.Cluster.Why, a.Cluster.Do = append(a.Cluster.Why, c.why), append(a.Cluster.Do, c.do)
 		}
@@ -83,7 +47,7 @@ func FuzzMessage(f *testing.F) {
 	f.Add("DATASTORE UNAVAILABLE\r\nBcc: x", "\x1b[2J\u202e\xff", "\u2028")
 	f.Fuzz(func(t *testing.T, headline, why, node string) {
 		texts := Facts{Headline: headline, Why: []string{why, why}, Do: []string{why}}
-		m := compose(NotArmed, condition{Open: true, Facts: texts}, Facts{})
+		m := compose(NotArmed, condition{Open: true, Facts: texts}, nil)
 		m.Node = node
 		m.finish()
 		for _, s := range append([]string{m.Headline}, m.Why...) {

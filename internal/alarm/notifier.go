@@ -16,19 +16,17 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
 const (
-	// maxCheckInterval and minCheckInterval limit the time between checks. In each check, a witness
-	// queries both data nodes.
+	// maxCheckInterval and minCheckInterval limit the time between checks.
 	maxCheckInterval, minCheckInterval = 10 * time.Second, time.Second
 	// sendTimeout limits the delivery of one message.
 	sendTimeout = 30 * time.Second
 	// logFailureEvery is how often a target that keeps failing is logged.
 	logFailureEvery = time.Hour
-	// diskAfter and certificateAfter are how long these problems must last before they fire.
-	diskAfter, certificateAfter = time.Minute, time.Minute
 )
 
 // Config is what a Notifier needs.
@@ -39,9 +37,8 @@ type Config struct {
 	Cluster string
 	// File records across restarts which alarms were sent.
 	File string
-	// See returns this member's view; false if it has none at the moment. On a data node, it must
-	// not block.
-	See func(context.Context) (View, bool)
+	// See returns this member's view, without blocking; false while the member starts or stops.
+	See func() (View, bool)
 	// Ask queries the other members. The result includes those that don't answer.
 	Ask func() []Other
 	// Heartbeat is this member's; nil: none. Service runs it.
@@ -63,8 +60,6 @@ type Notifier struct {
 	sending, later []Kind
 	// stored is the significant part of File's content.
 	stored []byte
-	// remote are the failures that the other members last reported.
-	remote []Failure
 }
 
 // New creates a Notifier. Run starts it.
@@ -72,7 +67,7 @@ func New(cfg Config) *Notifier {
 	n := &Notifier{cfg: cfg, after: map[Kind]time.Duration{
 		NobodyServes: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultNobodyServesAfter),
 		NotArmed:     cmp.Or(cfg.Settings.NotArmedAfter, config.DefaultNotArmedAfter),
-		Disk:         diskAfter, Certificate: certificateAfter,
+		Disk:         health.DiskTrouble.Check().Grace, Certificate: health.CertificateExpiring.Check().Grace,
 	}}
 	for _, s := range senders(cfg.Settings) {
 		n.targets = append(n.targets, &target{sender: s})
@@ -82,11 +77,6 @@ func New(cfg Config) *Notifier {
 
 // Run sends alarms until ctx is canceled.
 func (n *Notifier) Run(ctx context.Context) {
-	if n.cfg.Self.Role == record.Data { // even without alarms: its status shows the others' failures
-		var polling sync.WaitGroup
-		defer polling.Wait()
-		polling.Go(func() { n.pollFailures(ctx) })
-	}
 	if len(n.targets) == 0 {
 		<-ctx.Done()
 		return
@@ -115,22 +105,27 @@ func jitter(most time.Duration) time.Duration { return most - rand.N(most/5) }
 
 // Answer returns the encoded response to another member's alarm query.
 func (n *Notifier) Answer() []byte {
-	a := Answer{Failures: n.ownFailures()}
+	a := Answer{Failures: n.Failures()}
 	if n.cfg.Self.Role == record.Data {
-		v, _ := n.cfg.See(context.Background())
-		a.Cluster, a.Out = v.Cluster, v.Out
+		v, _ := n.cfg.See()
+		a.Cluster, a.Out = v.Report.Brief(), n.isOut(v)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	a.Handling = slices.Concat(n.sending, n.later)
-	a.Able = slices.ContainsFunc(n.targets, func(x *target) bool { return !x.health.failing() })
+	a.Able = slices.ContainsFunc(n.targets, func(x *target) bool { return !x.deliveries.failing() })
 	a.Reported = n.state.spans()
 	return a.encode()
 }
 
+// isOut reports whether this member is out of the cluster.
+func (n *Notifier) isOut(v View) bool {
+	return v.Report.Get(health.MemberExcluded, n.cfg.Self.Name).Fails()
+}
+
 // step runs one check, and sends what is due.
 func (n *Notifier) step(ctx context.Context, now time.Time) {
-	v, ok := n.cfg.See(ctx)
+	v, ok := n.cfg.See()
 	n.mu.Lock()
 	if !ok { // other members must not wait for this one
 		n.later = nil
@@ -171,7 +166,7 @@ func (n *Notifier) takeTurns(all []Kind, now time.Time) (held map[Kind]bool) {
 		return nil
 	}
 	others := n.cfg.Ask()
-	answered := slices.ContainsFunc(others, Other.isActive)
+	answered := slices.ContainsFunc(others, Other.IsActive)
 	cut := !answered && len(others) > 0 // there are no others after serve --alone
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -215,10 +210,6 @@ func (n *Notifier) notify(ctx context.Context, x *target, all []Kind, v View, no
 
 // notifyOf sends the target a message of one kind, unless the previous message covered it.
 func (n *Notifier) notifyOf(ctx context.Context, x *target, k Kind, v View, now time.Time) error {
-	var present Cluster
-	if v.Cluster != nil {
-		present = *v.Cluster
-	}
 	n.mu.Lock()
 	due, _ := n.state.due(x.name, now)
 	m, leftOut := *n.state.Conditions[k], n.state.omitted(x.name, k)
@@ -226,7 +217,7 @@ func (n *Notifier) notifyOf(ctx context.Context, x *target, k Kind, v View, now 
 	if !slices.Contains(due, k) {
 		return nil
 	}
-	msg := compose(k, m, present.Facts)
+	msg := compose(k, m, v.Report)
 	msg.LeftOut = leftOut
 	err := n.send(ctx, x, msg, now)
 	n.mu.Lock()
@@ -236,7 +227,7 @@ func (n *Notifier) notifyOf(ctx context.Context, x *target, k Kind, v View, now 
 		return err
 	}
 	n.state.markSent(x.name, k, m, now)
-	if k == NobodyServes && present.Serving && present.Armed {
+	if k == NobodyServes && v.Report.Armed() {
 		n.state.markArmedSent(x.name, now)
 	}
 	n.cfg.Log.Info("alert sent", "by", x.name, "kind", k, "headline", msg.Headline)
@@ -280,7 +271,7 @@ func (n *Notifier) load(now time.Time) {
 	defer n.mu.Unlock()
 	n.state = old
 	for _, x := range n.targets {
-		x.health.failure = old.Failures[x.name]
+		x.deliveries.failure = old.Failures[x.name]
 	}
 }
 
@@ -290,8 +281,8 @@ func (n *Notifier) save() {
 	n.mu.Lock()
 	n.state.Failures = map[string]Failure{}
 	for _, x := range n.targets {
-		if x.health.failing() {
-			n.state.Failures[x.name] = x.health.failure
+		if x.deliveries.failing() {
+			n.state.Failures[x.name] = x.deliveries.failure
 		}
 	}
 	n.mu.Unlock()

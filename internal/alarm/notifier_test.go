@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -59,9 +60,9 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.revive("a")
 		}, []string{"w failed_over news"}},
 		{"the backup has a problem", "abw", func(w *world) {
-			w.backup = &Facts{Headline: "behind"}
+			w.observed = []health.Condition{health.Fail(health.BackupBehind, "", "behind")}
 			w.pass(10 * time.Minute)
-			w.backup = nil
+			w.observed = nil
 		}, []string{"a backup wrong", "a backup well"}},
 		{"an operator switches over", "abw", func(w *world) { w.takeOver("b", record.WhyRelieved) }, nil},
 		{"both servers die", "abw", func(w *world) {
@@ -268,7 +269,11 @@ func TestNotifier_FiresOnlyAfterDelay(t *testing.T) {
 		var reported []Kind
 		for i, is := range c.steps {
 			now := anyTime.Add(time.Duration(i) * time.Second)
-			b.update(Disk, factsIf(is, Facts{}), map[Kind]time.Duration{Disk: 3 * time.Second}, now)
+			var f *Facts
+			if is {
+				f = &Facts{}
+			}
+			b.update(Disk, f, map[Kind]time.Duration{Disk: 3 * time.Second}, now)
 			soon, _ := b.due("mail", now)
 			reported = append(reported, soon...)
 		}
@@ -283,9 +288,9 @@ func TestNotifier_StoresOpenIncidentOnce(t *testing.T) {
 	w := newWorld(t, "a")
 	a := w.members["a"]
 	free := 100
-	a.cfg.See = func(context.Context) (View, bool) {
+	a.cfg.See = func() (View, bool) {
 		free--
-		return View{Record: &w.rec, Disk: &Facts{Headline: "full", Why: []string{fmt.Sprintf("%d MiB are free", free)}}}, true
+		return View{Record: &w.rec, Report: health.Report{health.Disk("a", true).Because(fmt.Sprint(free, " MiB"))}}, true
 	}
 	w.pass(2 * time.Minute)
 	w.expect("a disk wrong")
@@ -353,7 +358,7 @@ func TestNotifier_SimultaneousChecksDoNotLivelock(t *testing.T) {
 			all[name] = New(Config{
 				Self: record.Member{Name: name, Role: record.Data}, File: filepath.Join(dir, name),
 				Log: slog.New(slog.DiscardHandler),
-				See: func(context.Context) (View, bool) { return View{Record: &rec, Cluster: &Cluster{Serving: true}}, true },
+				See: func() (View, bool) { return View{Record: &rec, Report: (&health.Brief{Serving: true}).Report()}, true },
 				Ask: func() []Other {
 					time.Sleep(5 * time.Millisecond) // to connect
 					answer := all[other].Answer()
@@ -406,7 +411,7 @@ func TestNotifier_OthersTakeOverFromHungMember(t *testing.T) {
 		w.pass(3 * time.Minute)
 	}
 	w.expect(slices.Repeat([]string{"a failed_over news"}, perHour)...)
-	w.members["a"].cfg.See = func(context.Context) (View, bool) { return View{}, false }
+	w.members["a"].cfg.See = func() (View, bool) { return View{}, false }
 	w.pass(10 * time.Minute)
 	w.expect("b failed_over news")
 }

@@ -4,13 +4,15 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 const (
 	// clearAfter is the longest time that a problem must be absent before it counts as resolved. It
 	// keeps a flapping problem from sending a message each time.
 	clearAfter = time.Minute
-	// perHour limits the messages of one kind to one target.
+	// perHour limits the messages of one kind to one target, except for those that announce an outage.
 	perHour = 4
 	// staleAfter is the age at which a failover is no longer reported, for example when alarms are
 	// re-enabled after months.
@@ -47,6 +49,12 @@ type condition struct {
 	Count int `json:"count,omitempty"`
 	// Facts are the latest ones from while the problem existed.
 	Facts Facts `json:"facts,omitzero"`
+	// Fired has, by key, when each condition began to fire, until it is observed to be OK. Impact is the
+	// worst of those that fire. Older releases store neither.
+	Fired  map[string]time.Time `json:"fired,omitempty"`
+	Impact health.Impact        `json:"impact,omitempty"`
+	// Changes counts the changes within the incident that are worth another message.
+	Changes int `json:"changes,omitempty"`
 	// Epoch is the cluster's epoch at the start of the incident, or after the last failover.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Elsewhere means that another member reports this incident, or that it needs no report.
@@ -70,6 +78,9 @@ type lastSent struct {
 	Count int       `json:"count,omitempty"`
 	From  time.Time `json:"from,omitzero"`
 	Until time.Time `json:"until,omitzero"`
+	// Impact and Changes are the condition's too.
+	Impact  health.Impact `json:"impact,omitempty"`
+	Changes int           `json:"changes,omitempty"`
 	// Sent are the times of the messages within the last hour.
 	Sent []time.Time `json:"sent,omitempty"`
 }
@@ -124,94 +135,6 @@ func (a *alarmState) significant() alarmState {
 	return e
 }
 
-// observe updates the conditions from the view of the member named self. after is how long each
-// kind of problem must last before it fires.
-func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, now time.Time) {
-	if c := v.Cluster; c != nil && v.Record.Initialized() { // a cluster that is being created has no clients yet
-		a.updateOutage(self, v, after, now)
-		if c.Serving { // otherwise "not armed" is implied
-			a.update(NotArmed, factsIf(!c.Armed, c.Facts), after, now)
-		}
-	}
-	a.update(Disk, v.Disk, after, now)
-	a.update(Certificate, v.Certificate, after, now)
-	a.update(LostWrites, v.LostWrites, after, now)
-	a.update(Workloads, v.Workloads, after, now)
-	a.update(Backup, v.Backup, after, now)
-	a.updateDamage(v.Data, now)
-	a.updateTakeovers(takeoversIn(v.Record), now)
-}
-
-// updateOutage records whether the datastore is available. An isolated member can't know whether
-// another node was serving. Afterwards only the primary knows: if it is still the primary in the
-// same epoch, no other node was. The other members leave the report to it.
-func (a *alarmState) updateOutage(self string, v View, after map[Kind]time.Duration, now time.Time) {
-	c := a.Conditions[NobodyServes]
-	was := c.Open
-	a.update(NobodyServes, factsIf(!v.Cluster.Serving, v.Cluster.Facts), after, now)
-	r := v.Record
-	switch {
-	case c.Open && !was:
-		c.Epoch = r.Epoch
-	case !c.Open && was && c.Cut && (r.Primary != self || r.Epoch != c.Epoch):
-		a.skip(NobodyServes)
-	}
-}
-
-func factsIf(firing bool, f Facts) *Facts {
-	if !firing {
-		return nil
-	}
-	return &f
-}
-
-// update records that the problem exists, or that it doesn't if f is nil.
-func (a *alarmState) update(k Kind, f *Facts, after map[Kind]time.Duration, now time.Time) {
-	c := a.Conditions[k]
-	if f == nil {
-		if c.clearSince.IsZero() {
-			c.clearSince = now
-		}
-		if now.Sub(c.clearSince) < min(clearAfter, after[k]) {
-			return
-		}
-		c.firingSince = time.Time{}
-		if c.Open {
-			c.Open, c.Until = false, c.clearSince
-			c.Count++
-		}
-		return
-	}
-	switch {
-	case c.firingSince.IsZero():
-		c.firingSince = now
-	case !c.clearSince.IsZero() && !c.Open: // gaps don't count toward the delay
-		c.firingSince = c.firingSince.Add(now.Sub(c.clearSince))
-	}
-	c.clearSince = time.Time{}
-	if !c.Open && now.Sub(c.firingSince) >= after[k] {
-		*c = condition{Open: true, From: c.firingSince, Count: c.Count + 1, firingSince: c.firingSince}
-	}
-	if c.Open {
-		c.Facts = *f
-	}
-}
-
-// updateTakeovers records new failovers. Each counts as an incident that was resolved immediately.
-func (a *alarmState) updateTakeovers(all []takeover, now time.Time) {
-	c := a.Conditions[FailedOver]
-	for _, t := range all {
-		if t.epoch <= c.Epoch || t.at.Before(a.Began) {
-			continue
-		}
-		*c = condition{From: t.at, Until: t.at, Count: c.Count + 2, Epoch: t.epoch,
-			Facts: t.facts(), missed: t.at.Before(a.started)}
-		if now.Sub(t.at) > staleAfter {
-			a.skip(FailedOver)
-		}
-	}
-}
-
 // skip stops this member from reporting the incident. Targets that it has already notified still
 // get the resolution.
 func (a *alarmState) skip(k Kind) {
@@ -229,13 +152,17 @@ func (a *alarmState) due(target string, now time.Time) (soon, later []Kind) {
 	for _, k := range kinds {
 		c, n := a.Conditions[k], a.Targets[target][k]
 		n.forget(now)
-		began := c.Open && !n.Open && !c.Elsewhere && c.clearSince.IsZero()
+		firing := c.Open && c.clearSince.IsZero()
+		began := firing && !n.Open && !c.Elsewhere
+		// The target was last told about an earlier incident, or an earlier stage of this one.
+		again, changed := firing && n.Open && c.Count != n.Count, firing && n.Open && c.Changes != n.Changes
+		outage := c.Impact.IsOutage() && (began || again || changed && c.Impact.Rank() > n.Impact.Rank())
 		resolved := !c.Open && !a.firingAgain(k)
 		passed := resolved && !n.Open && c.Count >= n.Count+2
 		over := resolved && n.Open
 		switch {
-		case !began && !passed && !over:
-		case len(n.Sent) < perHour:
+		case !began && !changed && !outage && !passed && !over:
+		case len(n.Sent) < perHour || outage:
 			soon = append(soon, k)
 		default:
 			later = append(later, k)
@@ -259,7 +186,7 @@ func (n *lastSent) forget(now time.Time) {
 // markSent records that the target received a message about this state of the condition.
 func (a *alarmState) markSent(target string, k Kind, c condition, now time.Time) {
 	n := a.Targets[target][k]
-	n.Open, n.Count, n.From, n.Until = c.Open, c.Count, c.From, c.Until
+	n.Open, n.Count, n.From, n.Until, n.Impact, n.Changes = c.Open, c.Count, c.From, c.Until, c.Impact, c.Changes
 	n.Sent = append(n.Sent, now)
 }
 

@@ -25,9 +25,9 @@ func kindsAndStates() (items []string) {
 		items = append(items, "kind "+string(k))
 	}
 	return append(items,
-		"state of a problem: "+compose(Disk, condition{Open: true}, Facts{}).State,
-		"state of a resolved problem: "+compose(Disk, condition{}, Facts{}).State,
-		"state of a past event: "+compose(FailedOver, condition{}, Facts{}).State)
+		"state of a problem: "+compose(Disk, condition{Open: true}, nil).State,
+		"state of a resolved problem: "+compose(Disk, condition{}, nil).State,
+		"state of a past event: "+compose(FailedOver, condition{}, nil).State)
 }
 
 // webhookInput lists what a plain webhook receives.

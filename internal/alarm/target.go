@@ -17,7 +17,7 @@ const (
 // target is one channel with its retry state. Each mail recipient is a target of its own.
 type target struct {
 	sender
-	health health
+	deliveries deliveries
 	// retries counts the alarms that failed since the last success. Nothing is sent before retryAt.
 	retries int
 	retryAt time.Time
@@ -29,12 +29,12 @@ type target struct {
 
 // record takes the outcome of any attempt: an alarm, a test or a probe.
 func (x *target) record(err error, now time.Time) {
-	x.health.record(err, now)
+	x.deliveries.record(err, now)
 	if err == nil {
 		x.retries, x.retryAt, x.lastLogged = 0, time.Time{}, time.Time{}
 		return
 	}
-	x.nextProbe = now.Add(min(maxProbeDelay, max(minProbeDelay, now.Sub(x.health.failure.Since))))
+	x.nextProbe = now.Add(min(maxProbeDelay, max(minProbeDelay, now.Sub(x.deliveries.failure.Since))))
 	if d := asDeliveryError(err).retryAfter; d > 0 {
 		x.postpone(now.Add(d))
 	}

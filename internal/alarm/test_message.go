@@ -49,7 +49,7 @@ func (n *Notifier) Try(ctx context.Context) ([]Result, error) {
 // another member delivered it. Only a delivery shows that the channel works again.
 func (n *Notifier) probe(ctx context.Context, x *target, now time.Time) {
 	n.mu.Lock()
-	due, since := x.health.failing() && !now.Before(x.nextProbe), x.health.failure.Since
+	due, since := x.deliveries.failing() && !now.Before(x.nextProbe), x.deliveries.failure.Since
 	n.mu.Unlock()
 	if !due {
 		return

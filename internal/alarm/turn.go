@@ -6,13 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
 // Answer is a member's response to another member's alarm query.
 type Answer struct {
-	// Cluster is how a data node sees the cluster; nil from a witness, and while it doesn't know.
-	Cluster *Cluster `json:"cluster,omitempty"`
+	// Cluster is how a data node sees the cluster, for older releases; nil from a witness, and while it
+	// doesn't know.
+	Cluster *health.Brief `json:"cluster,omitempty"`
 	// Out means that it is no longer a member, for example after a replacement.
 	Out bool `json:"out,omitempty"`
 	// Able means that it has a channel whose last delivery didn't fail.
@@ -40,8 +42,8 @@ type Other struct {
 	Answer   Answer
 }
 
-// isActive reports whether the member is reachable and still in the cluster.
-func (o Other) isActive() bool { return o.Answered && !o.Answer.Out }
+// IsActive reports whether the member is reachable and still in the cluster.
+func (o Other) IsActive() bool { return o.Answered && !o.Answer.Out }
 
 // NewOther returns a member with its encoded answer, which is empty from older versions.
 func NewOther(m record.Member, answered bool, answer []byte) Other {
@@ -69,7 +71,7 @@ func (a Answer) encode() []byte {
 		if err != nil || len(b) <= maxAnswer {
 			return b
 		}
-		var c Cluster
+		var c health.Brief
 		if a.Cluster != nil {
 			c = *a.Cluster
 			a.Cluster = &c
@@ -84,7 +86,7 @@ func (a Answer) encode() []byte {
 		case len(a.Failures) > 0:
 			a.Failures = nil
 		case c.Headline != "":
-			c.Facts = Facts{}
+			c.Headline, c.Why, c.Do = "", nil, nil
 		default:
 			return nil
 		}

@@ -2,9 +2,11 @@ package alarm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -22,17 +24,20 @@ const (
 	Workloads    Kind = "workloads"
 	Backup       Kind = "backup"
 	Damage       Kind = "damage"
+	Health       Kind = "health"
 	// Trial is a test message.
 	Trial Kind = "test"
 )
 
 // kinds are those that alarmState tracks, in the order in which they are sent.
-var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Damage, Disk, Certificate, LostWrites, Workloads, Backup}
+var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Damage, Disk, Certificate, LostWrites, Workloads, Backup, Health}
 
 // isShared reports whether several members see this kind of problem, so that only one reports it.
-func (k Kind) isShared() bool { return k.isAboutFailover() || k == Backup }
+func (k Kind) isShared() bool {
+	return k.isAboutFailover() || k == Workloads || k == Backup || k == Health
+}
 
-// isAboutFailover reports whether the texts of Cluster describe this kind of problem.
+// isAboutFailover reports whether the state of failover belongs into its messages.
 func (k Kind) isAboutFailover() bool { return k == NobodyServes || k == FailedOver || k == NotArmed }
 
 // Facts are texts for operators: what is wrong, why, and what to do.
@@ -40,64 +45,50 @@ type Facts struct {
 	Headline string   `json:"headline,omitempty"`
 	Why      []string `json:"why,omitempty"`
 	Do       []string `json:"do,omitempty"`
+	// Codes are the conditions that they describe. Act means that one of them needs an operator.
+	Codes []health.Code `json:"codes,omitempty"`
+	Act   bool          `json:"act,omitempty"`
 }
 
-// Cluster is the state of a cluster as a data node sees it. The texts are those of shimctl status.
-type Cluster struct {
-	Serving bool `json:"serving"`
-	Armed   bool `json:"armed"`
-	// Stalled means that the primary serves, but its writes don't complete.
-	Stalled bool `json:"stalled,omitempty"`
-	Facts
+// factsOf describes failing conditions, the worst first.
+func factsOf(r health.Report) Facts {
+	f := Facts{Headline: r[0].Summary}
+	for i, c := range r {
+		if i > 0 {
+			f.Why = append(f.Why, c.Summary)
+		}
+		f.add(c)
+		f.Why = append(f.Why, c.Details...)
+	}
+	return f
 }
 
-// Available reports whether clients can read and write. An unknown state (nil) isn't available.
-func (c *Cluster) Available() bool { return c != nil && c.Serving && !c.Stalled }
+// add adds a condition's code and remedy.
+func (f *Facts) add(c health.Condition) {
+	if !slices.Contains(f.Codes, c.Code) {
+		f.Codes = append(f.Codes, c.Code)
+	}
+	for _, do := range c.Remedy {
+		if !slices.Contains(f.Do, do) {
+			f.Do = append(f.Do, do)
+		}
+	}
+	f.Act = f.Act || c.NeedsAction()
+}
 
 // View is what a member sees at one moment.
 type View struct {
-	// Cluster is nil if the state is unknown at the moment. The last known state then applies.
-	Cluster *Cluster
-	// Out: see Answer.
-	Out bool
-	// Record is the cluster record.
+	Report health.Report
 	Record *record.Record
-	// Disk and Certificate describe this member's own problems; nil if there are none.
-	Disk, Certificate *Facts
-	// LostWrites are those that this member has saved; nil: none.
-	LostWrites *Facts
-	// Workloads is why pods can't move; nil if they can.
-	Workloads *Facts
-	// Backup is what is wrong with the backup; nil if nothing is, and on a witness.
-	Backup *Facts
-	// Data is the state of this member's copy; zero on a witness.
-	Data Data
 }
 
-// ClusterFrom returns the cluster's state for a witness, from the data nodes' answers. The
-// primary's wins, unless only the other node sees the datastore available. It returns nil if they
-// don't know or run an older version.
-func ClusterFrom(primary string, others []Other) *Cluster {
-	var best *Cluster
-	answered := false
-	for _, o := range others {
-		answered = answered || o.isActive()
-		switch c := o.Answer.Cluster; {
-		case c == nil:
-		case best == nil, c.Serving && !best.Serving, c.Serving == best.Serving && o.Name == primary:
-			best = c
-		}
-	}
-	if answered {
-		return best
-	}
-	var c Cluster
-	for _, o := range others {
-		c.Do = append(c.Do, fmt.Sprintf("check %[1]s: is the machine up, is kineshim running there (systemctl status "+
-			"kineshim), and does the network between the nodes work? If its log reports damaged state: "+
-			"shimctl node replace %[1]s", o.Name))
-	}
-	return &c
+// conditions returns those that the member named self sends as this kind. A member that an operator has
+// abandoned has none.
+func (v View) conditions(k Kind, self string) health.Report {
+	return v.Report.Where(func(c health.Condition) bool {
+		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) &&
+			!slices.ContainsFunc(v.Record.Members, func(m record.Member) bool { return m.Lost && m.Name == c.Subject })
+	})
 }
 
 // cutOff is the headline of a member that reaches no other one. It can't know whether they are
@@ -134,12 +125,4 @@ func takeoversIn(r *record.Record) []takeover {
 		}
 	}
 	return all
-}
-
-// DiskHeadline is the headline of a member's Disk alarm.
-func DiskHeadline(member string, writable bool) string {
-	if writable {
-		return fmt.Sprintf("The disk of %s is nearly full.", member)
-	}
-	return fmt.Sprintf("The disk of %s is not writable.", member)
 }

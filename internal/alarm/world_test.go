@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 	"kineshim/internal/record"
 )
 
@@ -22,7 +24,8 @@ type world struct {
 	// members, by name. armed is what the data nodes report while the datastore is available.
 	members map[string]*simulated
 	armed   bool
-	backup  *Facts // as both data nodes see it
+	// observed are further conditions, as both data nodes see them. They replace those of a healthy cluster.
+	observed []health.Condition
 	// got are the messages, such as "a not_armed wrong".
 	got      []string
 	messages []Message
@@ -30,16 +33,17 @@ type world struct {
 
 type simulated struct {
 	*Notifier
-	world    *world
-	self     record.Member
-	cluster  string
-	alarms   bool
-	dead     bool
-	disk     bool // its disk is full
-	isolated bool // it reaches no other member
-	offline  bool // its messages don't get out
-	serves   bool
-	data     Data
+	world     *world
+	self      record.Member
+	cluster   string
+	alarms    bool
+	dead      bool
+	disk      bool // its disk is full
+	isolated  bool // it reaches no other member
+	offline   bool // its messages don't get out
+	serves    bool
+	data      []health.Condition // of its own copy
+	collector *health.Collector
 }
 
 var anyTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -64,6 +68,7 @@ func newWorld(t *testing.T, alarms string) *world {
 func (s *simulated) start(file string) {
 	s.Notifier = New(Config{Self: s.self, Cluster: s.cluster, File: file, See: s.update, Ask: s.ask,
 		Log: slog.New(slog.DiscardHandler)})
+	s.collector = &health.Collector{Self: s.self.Name}
 	if s.alarms {
 		s.targets = []*target{{sender: sender{name: "mail", send: s.deliver}}}
 	}
@@ -96,27 +101,46 @@ func (s *simulated) ask() (all []Other) {
 	return all
 }
 
-func (s *simulated) update(context.Context) (View, bool) {
-	w := s.world
-	rec := w.rec.Clone()
-	v := View{Record: &rec, Data: s.data}
-	if s.disk {
-		v.Disk = &Facts{Headline: "full"}
-	}
-	if s.self.Role == record.Witness {
-		data := slices.DeleteFunc(s.ask(), func(o Other) bool { return o.Role != record.Data })
-		v.Cluster = ClusterFrom(rec.Primary, data)
-		return v, true
-	}
-	v.Backup = w.backup
-	serving := false
-	for _, o := range w.members {
-		serving = serving || o.serves && !o.dead && (o == s || s.reaches(o))
-	}
-	v.Cluster = &Cluster{Serving: serving, Armed: w.armed && serving}
-	v.Cluster.Facts = Facts{Headline: "as it is", Do: []string{"wait: a moment"}}
-	return v, true
+func (s *simulated) update() (View, bool) {
+	rec := s.world.rec.Clone()
+	return View{Record: &rec, Report: s.report()}, true
 }
+
+// report is what the member observes. The witness gets the rest from the servers.
+func (s *simulated) report() health.Report {
+	w, name := s.world, s.self.Name
+	own, members := slices.Clone(s.data), []health.Member{}
+	if s.disk {
+		own = append(own, health.Disk(name, true))
+	}
+	own = append(own, health.Pass(health.DiskTrouble, name))
+	serving, alone := false, true
+	for _, other := range w.rec.Members {
+		o := w.members[other.Name]
+		m := health.Member{Name: other.Name, Server: other.Role == record.Data, Primary: other.Name == w.rec.Primary}
+		if m.Answered = o != s && s.reaches(o); m.Answered && s.self.Role == record.Witness {
+			m.Report, alone = o.report(), false
+		}
+		serving = serving || o.serves && !o.dead && (o == s || s.reaches(o))
+		if members = append(members, m); o != s && !m.Answered {
+			own = append(own, health.Unreachable(other.Name, m.Server).Wait("wait: it may return", "", ""))
+		}
+	}
+	if s.self.Role == record.Data || alone {
+		datastore := health.Pass(health.DatastoreUnavailable, "")
+		if !serving {
+			datastore = health.Fail(health.DatastoreUnavailable, "", "unavailable").Do("look")
+		}
+		own = append(own, datastore, health.Failover("a", "b", w.armed && serving).Wait("wait: a moment", "", ""))
+	}
+	if s.self.Role == record.Data {
+		own = slices.Concat(w.observed, own, healthy)
+	}
+	return s.collector.Collect(w.now, own, members)
+}
+
+// healthy has a passed check for each subject.
+var healthy = healthtest.Passed("a", "b", "w")
 
 // pass lets time pass, in which all members check every ten seconds, in turn.
 func (w *world) pass(d time.Duration) {

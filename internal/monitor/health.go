@@ -43,14 +43,14 @@ type Health struct {
 	Why string `json:"why,omitempty"`
 }
 
-// maxDecisionAge is how old the last decision may be before a node counts as hung. It is far longer
+// MaxDecisionAge is how old the last decision may be before a node counts as hung. It is far longer
 // than the busiest machine takes, and shorter than the timeouts of supervisors that restart a hung
 // process.
-const maxDecisionAge = 10 * time.Second
+const MaxDecisionAge = 10 * time.Second
 
 // alive returns why the node isn't alive; "" if it is.
 func (h *Health) alive() string {
-	if h.Decided > maxDecisionAge {
+	if h.Decided > MaxDecisionAge {
 		return fmt.Sprintf("the agent's loop has been stalled for %v", h.Decided.Round(time.Second))
 	}
 	return ""

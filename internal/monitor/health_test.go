@@ -27,7 +27,7 @@ var (
 		Mode: "solo", Streaming: true, Gate: "promoting"}
 	cloning = Health{Node: "b", Role: "cloning", Primary: "a", Forwards: true, Gate: "no data"}
 	hung    = Health{Node: "a", Role: "primary", Primary: "a",
-		GateOpen: true, Decided: maxDecisionAge + time.Second}
+		GateOpen: true, Decided: MaxDecisionAge + time.Second}
 )
 
 func TestNodePages_StatusByRole(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 // Certificate is a certificate's period of validity.
@@ -62,6 +64,7 @@ type WitnessVoter struct {
 	Apart                           int           `json:"-"`
 	// AlarmChannels are those by which the witness reports on this cluster.
 	AlarmChannels []AlarmChannel `json:"-"`
+	Report        health.Report  `json:"-"`
 }
 
 // WitnessPages returns the HTTP handler of a witness. It calls ask for each request; ask must not
@@ -172,6 +175,18 @@ func witnessAlarmMetrics() (all []witnessMetric) {
 	return all
 }
 
+func witnessConditionMetric() witnessMetric {
+	m := ConditionMetric("raftwitness")
+	m.Labels = append([]string{"cluster"}, m.Labels...)
+	return witnessMetric{m, func(s *Witness, emit func(float64, ...string)) {
+		for _, voter := range s.Voters {
+			EmitConditions(voter.Report, func(v float64, labels ...string) {
+				emit(v, append([]string{voter.Cluster}, labels...)...)
+			})
+		}
+	}}
+}
+
 var witnessMetrics = append([]witnessMetric{
 	{Metric{Name: "raftwitness_build_info", Type: Gauge, Help: "1, with the witness's name and version",
 		Labels: []string{"node", "version"}},
@@ -183,6 +198,7 @@ var witnessMetrics = append([]witnessMetric{
 				emit(BoolValue(v.Broken == ""), v.Cluster)
 			}
 		}},
+	witnessConditionMetric(),
 	ofVoters("raftwitness_raft_has_leader", "1 if a Raft leader is known",
 		func(v WitnessVoter) float64 { return BoolValue(v.Leader != "") }),
 	ofVoters("raftwitness_raft_leader", "1 if the witness itself leads, which it only does briefly",

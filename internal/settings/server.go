@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/internal/termsafe"
 	"kineshim/internal/timers"
@@ -168,13 +169,12 @@ func (s *Server) Answer(from string, request []byte) []byte {
 	})
 }
 
-// Status returns warnings about the configuration of this node, and of the members that it reaches.
-// It doesn't block.
-func (s *Server) Status() []string {
-	all := prefixed(s.Name, s.Warnings())
+// Conditions describes the configuration of this node, and of the members that it reaches. It doesn't block.
+func (s *Server) Conditions() []health.Condition {
+	all := []health.Condition{health.Settings(s.Name, prefixed(s.Name, s.Warnings()))}
 	for _, m := range s.Network.OtherVoters() {
 		if p := s.peer(m); !p.at.IsZero() && (p.err == nil || p.tooOld()) {
-			all = append(all, prefixed(m.Name, s.problems(m, p))...)
+			all = append(all, health.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
 		}
 	}
 	return all

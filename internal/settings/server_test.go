@@ -3,6 +3,7 @@ package settings
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -172,12 +173,12 @@ func TestChange_OverridesWhatOnlyTheWitnessKept(t *testing.T) {
 	s.members["a"].down, s.members["b"].down, s.primary, s.epoch = true, false, "b", 2
 	b := s.members["b"]
 	b.sync(t.Context(), false)
-	if w := b.Status(); len(w) != 1 || !strings.HasPrefix(w[0], "w: has newer cluster settings for alarms than b") {
+	if w := warnings(b); len(w) != 1 || !strings.HasPrefix(w[0], "w: has newer cluster settings for alarms than b") {
 		t.Errorf("status: %q", w)
 	}
 	s.set("b", "", "", "alarms")
 	s.expect("b w")
-	if w := b.Status(); len(w) > 0 {
+	if w := warnings(b); len(w) > 0 {
 		t.Errorf("status: %q", w)
 	}
 }
@@ -207,20 +208,21 @@ func TestChange_ReportsAnOldWitness(t *testing.T) {
 	s := newSite(t)
 	s.members["w"].old = true
 	const want = "w: its version ignores the cluster settings for alarms: upgrade it"
-	if members := s.set("a", alarms, "1"); members[2] != want || !slices.Contains(s.members["a"].Status(), want) {
-		t.Errorf("outcome %q, status %q", members, s.members["a"].Status())
+	if members := s.set("a", alarms, "1"); members[2] != want || !slices.Contains(warnings(s.members["a"]), want) {
+		t.Errorf("outcome %q, status %q", members, warnings(s.members["a"]))
 	}
 }
 
 func TestSync_TakesNothingFromTheWitness(t *testing.T) {
 	s := newSite(t)
-	s.members["w"].answer = message{
-		Sections: map[string]section{"alarms": {Version: Version{Epoch: 9}, YAML: "alarms: {}"}},
-		Warnings: slices.Repeat([]string{"two\nlines"}, 100),
-	}.encode()
+	forged := message{Sections: map[string]section{"alarms": {Version: Version{Epoch: 9}, YAML: "alarms: {}"}}}
+	for i := range 100 {
+		forged.Warnings = append(forged.Warnings, fmt.Sprint("two\nlines ", i))
+	}
+	s.members["w"].answer = forged.encode()
 	a := s.members["a"]
 	a.sync(t.Context(), true)
-	if names, w := a.Store.Snapshot().Names(), a.Status(); len(names) > 0 || len(w) != maxWarnings ||
+	if names, w := a.Store.Snapshot().Names(), warnings(a); len(names) > 0 || len(w) != maxWarnings ||
 		strings.Contains(w[0], "\n") {
 		t.Errorf("sections %v, status %q", names, w)
 	}
@@ -272,4 +274,11 @@ func TestStore_RecoversFromDamage(t *testing.T) {
 	if changed, err := s.members["w"].Store.merge(outside); changed || err == nil {
 		t.Error("stored a file outside the directory")
 	}
+}
+
+func warnings(s *testMember) (all []string) {
+	for _, c := range s.Conditions() {
+		all = append(all, c.Details...)
+	}
+	return all
 }

@@ -1,8 +1,17 @@
 // Package statuspage is the web page that shows a cluster's state. A data node shows its own
 // cluster, and a witness all those in which it votes. The page is read only.
 //
-// It links only the standard library and internal/record, to keep the witness small.
+// It links only the standard library and small packages, because the witness has it too.
 package statuspage
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kineshim/internal/health"
+)
 
 // State is a health level. It selects a color and a symbol.
 type State string
@@ -41,6 +50,10 @@ type Cluster struct {
 	// Why are the reasons if something is wrong, and Do is what an operator can do.
 	Why []string `json:"why"`
 	Do  []string `json:"do"`
+	// Codes name the failing checks. Conditions has all of them, without their ages, which would change
+	// the view all the time.
+	Codes      []string      `json:"codes"`
+	Conditions health.Report `json:"conditions"`
 	// Machines are the two data nodes and the witness, in this order.
 	Machines []Machine `json:"machines"`
 	Links    []Link    `json:"links"`
@@ -54,6 +67,47 @@ type Cluster struct {
 	Backup []Fact `json:"backup,omitempty"`
 	// Facts are further details.
 	Facts []Fact `json:"facts"`
+}
+
+// Show sets the state and the texts from a report.
+func (c *Cluster) Show(r health.Report) {
+	c.Headline, c.Why, c.Do = r.Headline(), slices.Concat(r.Why(), r.Warnings()), r.Do()
+	c.Codes, c.Conditions = slices.Concat(r.Problems().Keys(), r.Notices().Keys()), slices.Clone(r)
+	for i := range c.Conditions {
+		c.Conditions[i].Age = 0
+	}
+	for _, notice := range r.Notices() {
+		c.Why, c.Do = slices.Concat(c.Why, []string{notice.Summary}, notice.Details), append(c.Do, notice.Remedy...)
+	}
+	switch worst := r.Worst(); {
+	case worst.IsOutage() || worst != "" && !r.Serving():
+		c.State = Bad
+	case worst != "":
+		c.State = Warn
+	case len(r.Doubts()) > 0:
+		c.State, c.Why = Unknown, append(c.Why, r.Doubts()...)
+	default:
+		c.State = Good
+	}
+}
+
+// Text returns the state for a terminal.
+func (c *Cluster) Text() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "cluster %s\n  %s\n", c.ID, c.Headline)
+	if c.Since != 0 {
+		fmt.Fprintf(&b, "  since %s\n", time.UnixMilli(c.Since).Format(time.DateTime))
+	}
+	for _, why := range c.Why {
+		fmt.Fprintf(&b, "  why: %s\n", why)
+	}
+	for _, do := range c.Do {
+		fmt.Fprintf(&b, "  do:  %s\n", do)
+	}
+	if len(c.Codes) > 0 {
+		fmt.Fprintf(&b, "  code: %s\n", strings.Join(c.Codes, ", "))
+	}
+	return b.String()
 }
 
 // Forecast is what happens to a server's pods if it is lost now.

@@ -19,7 +19,6 @@ import (
 	"kineshim/kineshim/engine"
 	"kineshim/node/certs"
 	"kineshim/node/members"
-	"kineshim/node/recovery"
 	"kineshim/node/shutdown"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
@@ -43,7 +42,8 @@ type API struct {
 	Shutdown      *shutdown.Coordinator
 	Workloads     *workloads.Manager
 	Backup        *backup.Manager
-	Recovery      *recovery.Worker
+	// Complete adds the health report to the agent's status.
+	Complete func(*pb.StatusResponse)
 	// File returns the values of the configuration file that are in effect.
 	File       func() config.Node
 	SoleMember control.SoleMember
@@ -76,13 +76,26 @@ func (a *API) RemoteServer(conns *grpctls.PeerConns) *grpc.Server {
 }
 
 func (a *API) control() pb.ControlServer {
-	return controlWithAlarms{
-		alarms: a.Alarms, settings: a.Settings, workloads: a.Workloads, backup: a.Backup, recovery: a.Recovery,
+	return controlWithHealth{
+		complete: a.Complete,
 		Server: control.Server{
 			Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
 			ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
 		},
 	}
+}
+
+type controlWithHealth struct {
+	control.Server
+	complete func(*pb.StatusResponse)
+}
+
+func (c controlWithHealth) Status(ctx context.Context, in *pb.StatusRequest) (*pb.StatusResponse, error) {
+	st, err := c.Server.Status(ctx, in)
+	if err == nil {
+		c.complete(st)
+	}
+	return st, err
 }
 
 // restorer adapts the endpoint's restore to the control server. Snapshots are stored in the data

@@ -4,22 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/statuspage"
 	pb "kineshim/proto"
 )
-
-// backupAlarm returns nil if the backup has no problems. The manager has already applied the delays.
-func backupAlarm(b *pb.BackupStatus) *alarm.Facts {
-	if len(b.GetProblems()) == 0 {
-		return nil
-	}
-	return &alarm.Facts{
-		Headline: "The backup needs attention.", Why: b.Problems,
-		Do: []string{"fix the cause, and then check the backup on either server: sudo shimctl backup verify"},
-	}
-}
 
 // backupSample returns nil if no backup is configured.
 func backupSample(b *pb.BackupStatus) *nodemetrics.Backup {
@@ -52,21 +40,21 @@ func addBackupView(c *statuspage.Cluster, b *pb.BackupStatus) {
 	add("destination", b.Destination)
 	add("uploaded by", b.Uploader)
 	add("oldest unstored change", unstoredAge(b))
-	add("last verification", pageTime(b.Verified))
-	add("last snapshot", pageTime(b.Snapshot))
+	if !b.Unlisted {
+		add("last verification", pageTime(b.Verified))
+		add("last snapshot", pageTime(b.Snapshot))
+	}
 	if b.Databases != "" {
 		add("last database dump", pageTime(b.Databases))
 	}
 	add("retrying after an error", b.Error)
-	c.Why = append(c.Why, b.Problems...)
-	if len(b.Problems) > 0 && c.State == statuspage.Good {
-		c.State = statuspage.Warn
-	}
 }
 
 // unstoredAge is rounded, so that the page doesn't change all the time.
 func unstoredAge(b *pb.BackupStatus) string {
 	switch age := time.Duration(b.UnstoredMs) * time.Millisecond; {
+	case b.Unlisted:
+		return "unknown"
 	case b.StoredRevision == 0:
 		return "nothing is stored yet"
 	case age == 0:

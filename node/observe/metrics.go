@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/report"
+	"kineshim/internal/health"
 	"kineshim/internal/monitor"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/pki"
@@ -33,9 +34,9 @@ func (n *Node) sinceDecided(v *report.Metrics) time.Duration {
 	return time.Since(v.At)
 }
 
-// health returns the state for health checks. It asks the gate directly; the rest is at most as old
+// probes returns the state for health checks. It asks the gate directly; the rest is at most as old
 // as the last decision.
-func (n *Node) health() monitor.Health {
+func (n *Node) probes() monitor.Health {
 	v, closed, route := n.Agent.Metrics(), n.Agent.Gate.Closed(), n.Agent.Route()
 	h := monitor.Health{
 		Node: n.Config.Name, Version: version.Version, Role: "starting", Mode: "unknown",
@@ -97,7 +98,7 @@ func (n *Node) Sample() nodemetrics.Sample {
 		Requests: nodemetrics.Requests{Waiting: n.Endpoint.Waiting(), UnknownOutcomes: n.Endpoint.UnknownOutcomes(),
 			BytesReceived: received, BytesSent: sent},
 		Store: n.storeSample(), Connections: n.Limits.Sample(), AlarmChannels: n.Alarms.Channels(),
-		Backup: backupSample(n.Backup.Status()),
+		Backup: backupSample(n.Backup.Status()), Report: n.Report(),
 	}
 	open, refused := n.RaftPort.Greeting()
 	s.Connections["raft"] = nodemetrics.Connections{Open: open, Refused: refused}
@@ -117,8 +118,9 @@ func (n *Node) Sample() nodemetrics.Sample {
 
 // addAgentMetrics adds the agent's data.
 func addAgentMetrics(s *nodemetrics.Sample, v *report.Metrics) {
-	s.Armed, s.Synchronous = v.Status.Armed, v.Status.Synchronous
-	s.WritesStalled, s.LostWrites = stalledWrites(v.Status) != "", v.State().GetLostWrites() != ""
+	s.Armed, s.Synchronous = s.Report.Armed(), v.Status.Synchronous
+	s.WritesStalled = s.Report.Get(health.WritesStalled, "").Fails()
+	s.LostWrites = s.Report.Get(health.WritesLost, s.Node).Fails()
 	if standby := v.Status.Member(v.Status.OtherData(v.Status.Primary)); standby.GetReachable() {
 		s.TakeoverBlocked = map[string]bool{}
 		for _, need := range report.Needs {
@@ -205,7 +207,7 @@ func (n *Node) certificateValidity() map[string]monitor.Certificate {
 		}
 	}
 	for name, v := range n.Voter.Certificates() {
-		add("member "+name, v)
+		add(memberCertificate(name), v)
 	}
 	return all
 }

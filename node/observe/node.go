@@ -11,16 +11,17 @@ import (
 
 	"kineshim/backup"
 	"kineshim/failover"
-	"kineshim/internal/alarm"
 	"kineshim/internal/config"
 	"kineshim/internal/monitor"
 	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/settings"
 	"kineshim/internal/statuspage"
 	"kineshim/internal/tlsfiles"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native/replica"
 	"kineshim/node/certs"
 	"kineshim/node/ports"
+	"kineshim/node/recovery"
 	"kineshim/node/vips"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/transport"
@@ -43,7 +44,9 @@ type Node struct {
 	// ClientTLS is nil, and ApplicationTLS returns nil, if those connections are in plain text.
 	ClientTLS      *tlsfiles.Source
 	ApplicationTLS func() *tlsfiles.Source
-	Alarms         *alarm.Service
+	Alarms         *Alarms
+	Settings       *settings.Server
+	Recovery       *recovery.Worker
 	Workloads      *workloads.Manager
 	Backup         *backup.Manager
 	Metrics        *nodemetrics.Registry
@@ -63,6 +66,6 @@ func (n *Node) Serve(ctx context.Context, ln net.Listener, access config.Page) e
 	defer plotting.Wait()
 	defer cancel()
 	plotting.Go(func() { n.plot(ctx, page.Plots) })
-	pages := statuspage.Beside(monitor.NodePages(n.health, n.Metrics.Handler()), page.Handler(ctx))
+	pages := statuspage.Beside(monitor.NodePages(n.probes, n.Metrics.Handler()), page.Handler(ctx))
 	return monitor.Serve(ctx, ln, tls, pages, n.Log)
 }

@@ -27,9 +27,6 @@ func TestClusterView_HidesStaleState(t *testing.T) {
 	if a := c.Machines[0]; a.State != statuspage.Bad || a.Role != "no contact" || len(a.Facts) != 1 {
 		t.Errorf("%+v", a)
 	}
-	if c.State != statuspage.Warn || c.Headline != st.Headline() || len(c.Why) == 0 || len(c.Do) == 0 {
-		t.Errorf("%+v", c)
-	}
 	if o := c.IfLost[0]; o.Machine != "b" || o.State != statuspage.Bad {
 		t.Errorf("%+v", o)
 	}

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"kineshim/failover/report"
+	"kineshim/internal/monitor"
 	"kineshim/internal/record"
 	"kineshim/internal/statuspage"
 	"kineshim/internal/version"
+	"kineshim/node/checks"
 	pb "kineshim/proto"
 )
 
@@ -18,18 +20,17 @@ import (
 func (n *Node) view() statuspage.View {
 	out := statuspage.View{Node: n.Config.Name, Version: version.Version, Plots: true}
 	v := n.Agent.Metrics()
-	if v == nil {
-		starting := statuspage.Cluster{ID: n.ClusterID, State: statuspage.Unknown, Headline: "kineshim is starting."}
-		out.Clusters = []statuspage.Cluster{starting}
+	if v == nil || n.sinceDecided(v) > monitor.MaxDecisionAge {
+		out.Clusters = []statuspage.Cluster{{ID: n.ClusterID}}
+		out.Clusters[0].Show(n.Report())
 		return out
 	}
 	rec, _ := n.Voter.Record()
 	c, certificates := clusterView(v.Status, rec), n.Voter.Certificates()
-	for _, f := range n.Alarms.Failures() {
-		c.Why = append(c.Why, f.String())
-	}
-	c.Why, c.Applications = append(c.Why, n.Workloads.Warnings()...), applicationsView(n.Workloads.Forecast())
-	addBackupView(&c, n.Backup.Status())
+	backup := n.Backup.Status()
+	c.Show(n.report(v.Status, backup))
+	c.Applications = applicationsView(n.Workloads.Forecast())
+	addBackupView(&c, backup)
 	for i := range c.Machines {
 		m := &c.Machines[i]
 		if own, ok := certificates[m.Name]; ok {
@@ -56,23 +57,16 @@ func (n *Node) pageHistory() map[string][]statuspage.Entry {
 	return map[string][]statuspage.Entry{n.ClusterID: statuspage.History(rec.Events())}
 }
 
-// clusterView describes the cluster with the words of shimctl status.
+// clusterView describes the members and their links.
 func clusterView(st *pb.StatusResponse, rec *record.Record) statuspage.Cluster {
 	c := statuspage.Cluster{
-		ID: st.ClusterId, State: statuspage.Good, Headline: st.Headline(), Busy: st.Busy,
-		Why: slices.Concat(st.Reasons(), st.Warnings), Do: st.Advice(),
+		ID: st.ClusterId, Busy: st.Busy,
 		Since: statuspage.Since(rec, st.Serving && st.Armed), Links: links(st), Addresses: addresses(st),
 		Facts: []statuspage.Fact{
 			{Name: "cluster", Value: st.ClusterId}, {Name: "mode", Value: st.Mode}, {Name: "epoch", Value: fmt.Sprint(st.Epoch)},
 			{Name: "timeline", Value: fmt.Sprint(st.Timeline)}, {Name: "level", Value: fmt.Sprint(st.Level)},
 			{Name: "Raft leader", Value: cmp.Or(st.Leader, "none")}, {Name: "Raft term", Value: fmt.Sprint(st.Term)},
 		},
-	}
-	switch {
-	case !st.Serving:
-		c.State = statuspage.Bad
-	case !st.Armed || len(st.Warnings) > 0:
-		c.State = statuspage.Warn
 	}
 	for _, m := range st.Nodes {
 		c.Machines = append(c.Machines, machineView(st, m))
@@ -137,8 +131,7 @@ func machineView(st *pb.StatusResponse, m *pb.NodeStatus) statuspage.Machine {
 	out.Add("version", version.Name(m.Version))
 	out.Add("disk", diskSpace(s.DiskFreeBytes, s.DiskTotalBytes))
 	out.Add("disk problem", s.DiskTrouble)
-	out.Add("data", s.Integrity.Verification())
-	out.Add("damaged data", s.Integrity.RecentRepair(time.Now()))
+	out.Add("data", checks.Verification(s.Integrity))
 	return out
 }
 

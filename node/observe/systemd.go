@@ -68,8 +68,8 @@ func (n *Node) ReportStatus(ctx context.Context, systemd *service.Notifier) erro
 	for {
 		if why := n.Agent.State().Requests.StopDelayedBy; why != "" {
 			systemd.Status("still serving, and waiting for the standby before stopping: " + why)
-		} else if v := n.Agent.Metrics(); v != nil {
-			systemd.Status(v.Status.Headline())
+		} else {
+			systemd.Status(n.Report().Headline())
 		}
 		select {
 		case <-t.C:

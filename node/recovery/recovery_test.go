@@ -141,7 +141,7 @@ func (c *fakeCluster) run(t *testing.T) (warnings string) {
 			}
 		}()
 		w.Run(ctx)
-		warnings = strings.Join(w.Warnings(), "\n")
+		warnings = strings.Join(w.Condition().Details, "\n")
 	})
 	return warnings
 }

@@ -15,6 +15,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
 	"kineshim/internal/settings"
 	"kineshim/internal/termsafe"
 	"kineshim/internal/timers"
@@ -38,7 +39,7 @@ type Databases interface {
 }
 
 // Worker restores a stage. It may be killed at any point, and never overwrites what a client or an
-// operator has stored. Warnings may be called from any goroutine.
+// operator has stored. Condition may be called from any goroutine.
 type Worker struct {
 	Node, Cluster, DataDir string
 	Log                    *slog.Logger
@@ -60,12 +61,17 @@ type Worker struct {
 	failures map[string][]error
 }
 
-// Warnings says what the worker is doing or waiting for.
-func (w *Worker) Warnings() []string {
-	if all := w.warnings.Load(); all != nil {
-		return *all
+// Condition says what the worker is doing or waiting for.
+func (w *Worker) Condition() health.Condition {
+	switch all := w.warnings.Load(); {
+	case all == nil:
+		return health.Unsure(health.RecoveryIncomplete, w.Node, "")
+	case len(*all) == 0:
+		return health.Pass(health.RecoveryIncomplete, w.Node)
+	default:
+		return health.Fail(health.RecoveryIncomplete, w.Node, "The recovery from the backup is incomplete.").
+			Because(*all...).Do("follow the warning about the recovery")
 	}
-	return nil
 }
 
 func (w *Worker) report(texts ...string) {

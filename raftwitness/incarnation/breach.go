@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -34,8 +35,7 @@ func (b Breach) Remedy(m record.Member) string {
 	if b == Duplicated {
 		return "stop one of the two; if the refused one is the one to keep, re-enroll it: " + command
 	}
-	// shimctl of every version finds the remedy by this phrase; see proto.EnrolAnew.
-	return "it must be enrolled anew: " + command // released
+	return health.PhraseEnrolAnew + command
 }
 
 // damageErrnos are how file systems report a lost or corrupt file.

@@ -53,6 +53,8 @@ type Config struct {
 	Trust func(authority []byte) error
 	// Alarms answers AskAlarms, as JSON; nil: there is no answer.
 	Alarms func() []byte
+	// Report returns the health report for a caller; nil: it gets none.
+	Report func(caller string) []byte
 	// Settings answers the request of an ExchangeSettings by a data node; nil: there is no answer.
 	Settings func(caller string, request []byte) []byte
 	// Health answers a Probe by the given server; nil: there is no answer.
@@ -227,6 +229,9 @@ func (g *Group) Send(c net.Conn, to string, claim incarnation.Claim, m Message) 
 	if err == nil && r.Server != "" {
 		r.Role, err = g.authenticate(c, r.Server)
 	}
+	if err == nil && r.HasReport && h.Report {
+		r.Report, err = readPayload(c, maxReport, reportTimeout)
+	}
 	if err != nil {
 		return Reply{}, err
 	}
@@ -271,6 +276,10 @@ func (g *Group) act(c net.Conn, call Call) (r Reply, err error) {
 	case AskAlarms:
 		if g.cfg.Alarms != nil {
 			r.Alarms = g.cfg.Alarms()
+		}
+		if m.Report && g.cfg.Report != nil {
+			r.Report = g.cfg.Report(call.From)
+			r.HasReport = r.Report != nil
 		}
 	case Probe:
 		if g.cfg.Health != nil {

@@ -146,6 +146,10 @@ func (l *Listener) handshake(c net.Conn) error {
 	if err != nil {
 		return err
 	}
+	if r.HasReport {
+		defer c.Close()
+		return writePayload(c, r.Report)
+	}
 	if r.Settings {
 		defer c.Close()
 		return g.answerSettings(c, call.From)

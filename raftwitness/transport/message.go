@@ -33,8 +33,8 @@ type (
 	// nonce of another run that speaks as the called server; see [incarnation.Statement].
 	Ask struct{ Rival string }
 	// AskAlarms asks the called voter about alarms; see package alarm. Older versions treat it as
-	// Ask.
-	AskAlarms struct{}
+	// Ask. Report asks for its health report too, which versions before 0.4.0 leave out.
+	AskAlarms struct{ Report bool }
 	// Departed announces that the caller's process has exited, and that it led in no term beyond
 	// Term.
 	Departed struct{ Term uint64 }
@@ -67,7 +67,7 @@ func (Connect) put(*hello)              {}
 func (Introduce) put(h *hello)          { h.Meet = true }
 func (Probe) put(h *hello)              { h.Meet, h.Probe = true, true }
 func (m Ask) put(h *hello)              { h.Ask, h.Rival = true, m.Rival }
-func (AskAlarms) put(h *hello)          { h.Ask, h.Alarms = true, true }
+func (m AskAlarms) put(h *hello)        { h.Ask, h.Alarms, h.Report = true, true, m.Report }
 func (m Departed) put(h *hello)         { h.Departed = m.Term }
 func (m GiveUp) put(h *hello)           { h.Void = m.Why }
 func (m RenewCertificate) put(h *hello) { h.Renew = m.Request }
@@ -107,6 +107,7 @@ type hello struct {
 	Probe     bool              `json:"probe,omitempty"`
 	Settings  bool              `json:"settings,omitempty"`
 	Ping      bool              `json:"ping,omitempty"`
+	Report    bool              `json:"report,omitempty"`
 }
 
 // message is the message in the hello. No version sends several in one. If a caller does, the one
@@ -122,7 +123,7 @@ func (h hello) message() Message {
 	case h.Void != "":
 		return GiveUp{h.Void}
 	case h.Ask && h.Alarms:
-		return AskAlarms{}
+		return AskAlarms{h.Report}
 	case h.Ask:
 		return Ask{h.Rival}
 	case h.Meet && h.Settings:
@@ -158,6 +159,9 @@ type Reply struct {
 	Clock time.Time `json:"clock,omitzero"`
 	// Alarms answers AskAlarms, in place of Claim: both would be too long.
 	Alarms json.RawMessage `json:"alarms,omitempty"`
+	// Report answers AskAlarms too. It follows the reply as a payload, which HasReport announces.
+	HasReport bool   `json:"report,omitempty"`
+	Report    []byte `json:"-"`
 	// Health answers Probe. Versions that don't know that message leave it out.
 	Health Health `json:"health,omitzero"`
 	// Settings answers ExchangeSettings. Versions that don't know that message leave it out.

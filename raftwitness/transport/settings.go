@@ -2,10 +2,8 @@ package transport
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"time"
 
@@ -15,10 +13,8 @@ import (
 // Cluster settings don't fit into a hello. After ExchangeSettings and its reply, when each side has
 // verified the other, the caller sends one request and gets one response.
 const (
-	// maxPayload limits each of them. It allows for all sections twice, in base64.
-	maxPayload = 8 << 20
-	// payloadTimeout limits the transfer of each.
-	payloadTimeout = 5 * time.Second
+	// maxSettings limits each of them. It allows for all sections twice, in base64.
+	maxSettings = 8 << 20
 	// settingsTimeout limits the whole exchange, in which the called member applies the settings.
 	settingsTimeout = 30 * time.Second
 )
@@ -47,7 +43,7 @@ func (g *Group) ExchangeSettings(
 	if err := writePayload(c, request); err != nil {
 		return nil, err
 	}
-	return readPayload(c, settingsTimeout)
+	return readPayload(c, maxSettings, settingsTimeout)
 }
 
 // admitSettings is for data nodes only, so that a stolen witness can neither change nor read the
@@ -60,33 +56,9 @@ func (g *Group) admitSettings(caller pki.Role) (supported bool, err error) {
 }
 
 func (g *Group) answerSettings(c net.Conn, from string) error {
-	request, err := readPayload(c, payloadTimeout)
+	request, err := readPayload(c, maxSettings, payloadTimeout)
 	if err != nil {
 		return err
 	}
 	return writePayload(c, g.cfg.Settings(from, request))
-}
-
-func writePayload(c net.Conn, b []byte) error {
-	c.SetDeadline(time.Now().Add(payloadTimeout))
-	if _, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...)); err != nil {
-		return fmt.Errorf("send cluster settings: %w", err)
-	}
-	return nil
-}
-
-func readPayload(c net.Conn, timeout time.Duration) ([]byte, error) {
-	c.SetDeadline(time.Now().Add(timeout))
-	var size uint32
-	if err := binary.Read(c, binary.BigEndian, &size); err != nil {
-		return nil, fmt.Errorf("read cluster settings: %w", err)
-	}
-	if size > maxPayload {
-		return nil, fmt.Errorf("read cluster settings: message is %d bytes; the limit is %d", size, maxPayload)
-	}
-	b := make([]byte, size)
-	if _, err := io.ReadFull(c, b); err != nil {
-		return nil, fmt.Errorf("read cluster settings: %w", err)
-	}
-	return b, nil
 }

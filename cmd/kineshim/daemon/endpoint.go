@@ -63,8 +63,8 @@ func (n *node) startEndpoint(context.Context) (stop func() error, err error) {
 func (n *node) newObserved() *observe.Node {
 	o := &observe.Node{
 		Config: n.cfg, ClusterID: n.id.ClusterID, Voter: n.raft, RaftPort: n.listener, VIPs: n.vips, Limits: n.limits,
-		Certs: n.certs, ClientTLS: n.clientTLS, ApplicationTLS: n.applicationTLS, Alarms: n.alarms.Service,
-		Stopping: n.stopping.Load, Log: n.log,
+		Certs: n.certs, ClientTLS: n.clientTLS, ApplicationTLS: n.applicationTLS, Alarms: n.alarms,
+		Settings: n.settings, Stopping: n.stopping.Load, Log: n.log,
 		VerifyOperator: func(c *x509.Certificate) error {
 			return controlapi.VerifyOperator(c, n.certs.Credentials, n.members.IsRevoked)
 		},

@@ -58,7 +58,7 @@ func (n *node) controlAPI() *controlapi.API {
 		ClientAddress: config.DialAddress(n.cfg.ClientAddresses()[0].HostPort),
 		Members:       n.members, Agent: n.agent, Endpoint: n.endpoint, Renewer: n.renewer, Alarms: n.alarms.Service,
 		Settings: n.settings, File: n.config.File, Workloads: n.workloads, Backup: n.backup, Shutdown: n.shutdown,
-		SoleMember: soleMember(n.cfg, n.raft, n.group), Enroller: n.enroller, Recovery: n.recovery, Log: n.log,
+		SoleMember: soleMember(n.cfg, n.raft, n.group), Enroller: n.enroller, Complete: n.observed.Complete, Log: n.log,
 	}
 }
 

@@ -140,13 +140,13 @@ func (n *node) startDeathwatch(context.Context) (stop func() error, err error) {
 }
 
 func (n *node) startVoter(context.Context) (stop func() error, err error) {
-	n.alarms = observe.NewAlarms(n.cfg, n.id, n.log)
+	n.alarms = observe.NewAlarms(n.cfg, n.id, n.members, n.log)
 	n.raft, err = raftwitness.Open(raftwitness.Config{
 		Dir:      n.id.LogDir(n.cfg.DataDir, filepath.Join(n.cfg.DataDir, "raft")),
 		Identity: n.id, Credentials: n.certs.Credentials,
 		Certify: n.certs.SignMemberRequest, Listener: n.listener, Log: n.log,
 		Address: func(name string) string { return n.cfg.Members[name].Raft }, OnLead: n.deathwatch.Leads,
-		Alarms: n.alarms.Answer, Settings: n.settings.Answer, Dial: n.hosts.DialTimeout,
+		Alarms: n.alarms.Answer, Report: n.alarms.EncodedReport, Settings: n.settings.Answer, Dial: n.hosts.DialTimeout,
 	})
 	if err != nil {
 		return nil, err

@@ -28,5 +28,6 @@ func (n *node) createRecovery(context.Context) (stop func() error, err error) {
 			return err
 		},
 	}
+	n.observed.Recovery = n.recovery
 	return nil, nil
 }

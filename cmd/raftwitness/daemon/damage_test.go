@@ -15,6 +15,7 @@ import (
 
 	"kineshim/integration/memnet"
 	"kineshim/internal/hostcache"
+	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
@@ -30,7 +31,7 @@ func startAndStop(dataDir string) (member.Identity, error) {
 	l, hosts := transport.NewListener(memnet.New(1).Listen("w"), log), hostcache.Open(dataDir, log)
 	defer l.Close()
 	defer hosts.Close()
-	n, err := all[0].open(l, hosts, nil, nil, log)
+	n, err := all[0].open(raftwitness.Config{Listener: l, Dial: hosts.DialTimeout, Log: log})
 	if err != nil {
 		return member.Identity{}, err
 	}

@@ -1,37 +1,121 @@
 package daemon
 
 import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"kineshim/internal/alarm"
+	"kineshim/internal/health"
 	"kineshim/internal/monitor"
-	"kineshim/internal/version"
+	"kineshim/internal/pki"
+	"kineshim/internal/record"
+	"kineshim/internal/statuspage"
+	"kineshim/raftwitness"
 )
 
-// health is called for each request to the health pages.
-func (w *witness) health() monitor.Witness {
-	h := monitor.Witness{Node: w.cfg.Name, Version: version.Version, Started: w.started,
-		Certificates: map[string]monitor.Certificate{}, Disk: w.disk.last()}
-	_, h.Refused = w.listener.Greeting()
-	for _, v := range w.voters {
-		h.Voters = append(h.Voters, v.health())
-		if v.node != nil {
-			own := v.node.Certificates()[v.node.Identity().Name]
-			h.Certificates[v.cluster] = monitor.Certificate{Begins: own.NotBefore, Ends: own.NotAfter}
-		}
+// report returns the witness's health report about a cluster. It doesn't block.
+func (w *witness) report(v voter) health.Report {
+	if v.err != nil {
+		return (&health.Collector{Self: w.cfg.Name}).Collect(time.Now(),
+			excluded(w.cfg.Name, "This witness does not vote in this cluster.", v.err.Error()),
+			[]health.Member{{Name: w.cfg.Name}})
 	}
-	return h
+	self := v.node.Identity().Name
+	rec, _ := v.node.Record()
+	others, reports, asked := v.health.Others()
+	own := []health.Condition{disk(self, w.disk.last()), certificate(self, v.node.Certificates()[self], time.Now())}
+	if warnings := v.settings.Warnings(); len(warnings) > 0 { // only the servers know whether it has the current ones
+		own = append(own, health.Settings(self, warnings))
+	}
+	if s := v.node.Status(); s.Void != "" {
+		own = append(own, excluded(self, "This witness is no longer a member of the cluster.", s.Void)...)
+	} else if asked {
+		own = append(own, inferred(rec, s, self, others, reports)...)
+	}
+	return v.health.Report(own, v.alarms.Failures())
 }
 
-func (v voter) health() monitor.WitnessVoter {
-	h := monitor.WitnessVoter{Cluster: v.cluster}
-	if v.err != nil {
-		h.Broken = v.err.Error()
-		return h
+func excluded(self, headline, why string) []health.Condition {
+	return []health.Condition{
+		health.Unsure(health.DatastoreUnavailable, "", headline),
+		health.Fail(health.MemberExcluded, self, "%s", headline).Because(why).
+			Do("if the reason names no other remedy, on the primary's machine: shimctl witness replace"),
 	}
-	s := v.node.Status()
-	rec, applied := v.node.Record()
-	h.Leader, h.Leads, h.LeaderHeard = s.LeaderName, s.Leader, s.LeaderHeard
-	h.Broken, h.Term, h.Apart = s.Void, s.Term, len(s.Apart)
-	h.CommitIndex, h.AppliedIndex = s.CommitIndex, applied
-	h.AlarmChannels = v.alarms.Channels()
-	h.Epoch, h.Primary, h.Mode, h.Paused = rec.Epoch, rec.Primary, rec.Mode(), rec.Paused
-	return h
+}
+
+// inferred returns what the record and Raft show, if no server reports the state of the datastore. Unless
+// both are out of reach, that is only a guess.
+func inferred(r *record.Record, s raftwitness.Status, self string, servers []alarm.Other,
+	reports map[string]health.Report) (all []health.Condition) {
+	if slices.ContainsFunc(servers, func(o alarm.Other) bool { return reports[o.Name].Brief() != nil }) {
+		return nil
+	}
+	if !r.Initialized() {
+		return []health.Condition{
+			health.Unsure(health.DatastoreUnavailable, "", "This witness has not heard from the cluster yet."),
+		}
+	}
+	sit := situation(r, s, self)
+	datastore, failover := health.Pass(health.DatastoreUnavailable, ""), health.Failover(r.Primary, sit.Standby, sit.Armed)
+	if !sit.Armed {
+		failover = failover.Because(whyNotArmed(r, s, sit)...).Do(fmt.Sprintf("on %s: shimctl status", r.Primary))
+	}
+	if !sit.Serving {
+		datastore = health.Fail(health.DatastoreUnavailable, "",
+			"DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.", r.Primary)
+		for _, name := range slices.Sorted(maps.Keys(s.Apart)) {
+			datastore = datastore.Because(name + ": " + s.Apart[name])
+		}
+		for _, o := range servers {
+			if o.IsActive() || !sit.Unreachable[o.Name] {
+				datastore = datastore.Do(fmt.Sprintf("on %s: shimctl status", o.Name))
+			} else {
+				all = append(all, health.Unreachable(o.Name, true))
+			}
+		}
+	}
+	if sit.Serving || slices.ContainsFunc(servers, alarm.Other.IsActive) {
+		datastore.Unsupported, failover.Unsupported = true, true
+		failover.Summary += " This is unconfirmed, because no server reports its state."
+	}
+	return append(all, datastore, failover)
+}
+
+func whyNotArmed(r *record.Record, s raftwitness.Status, sit statuspage.Situation) (all []string) {
+	if r.Paused {
+		all = append(all, "an operator has paused automatic failover (shimctl resume)")
+	}
+	if problem := s.Probes[sit.Witness].Problem; problem != "" {
+		all = append(all, "this witness can't vote: "+problem)
+	}
+	if problem := s.Probes[sit.Standby].Problem; problem != "" {
+		all = append(all, "the standby "+sit.Standby+" can't be elected: "+problem)
+	}
+	return all
+}
+
+func disk(self string, d *monitor.WitnessDisk) health.Condition {
+	switch {
+	case d == nil:
+		return health.Unsure(health.DiskTrouble, self, "Its free space can't be read.")
+	case d.ReadOnly:
+		return health.Disk(self, false).Because(self + ": its disk is read-only. A witness that can't write doesn't vote").
+			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
+	case d.Low:
+		return health.Disk(self, true).Because(fmt.Sprintf(
+			"%s: %d MiB and %d inodes are free. A witness that can't write doesn't vote", self, d.FreeBytes>>20, d.FreeInodes))
+	}
+	return health.Pass(health.DiskTrouble, self)
+}
+
+func certificate(self string, v pki.Validity, now time.Time) health.Condition {
+	if !v.Overdue(now) {
+		return health.Pass(health.CertificateExpiring, self)
+	}
+	return health.Fail(health.CertificateExpiring, self, "The certificate of %s expires soon.", self).
+		Because(fmt.Sprintf("%s: its certificate expires on %s and was not renewed", self,
+			v.NotAfter.UTC().Format(time.DateTime))).
+		Do(fmt.Sprintf("read raftwitness's log on %s, which says why the renewal fails: journalctl -u raftwitness", self))
 }

@@ -7,12 +7,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"kineshim/internal/hostcache"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
-	"kineshim/raftwitness/transport"
 )
 
 // membership is a cluster that this witness has joined.
@@ -65,11 +63,8 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 // damaged adds the remedy to an error about a membership's identity or certificates.
 func damaged(err error) error { return incarnation.Damaged(err, record.Member{Role: record.Witness}) }
 
-// open starts the voter of the membership.
-func (m membership) open(
-	l *transport.Listener, hosts *hostcache.Cache, alarms func() []byte, settings func(string, []byte) []byte,
-	log *slog.Logger,
-) (*raftwitness.Node, error) {
+// open starts the voter of the membership, whose identity it adds to cfg.
+func (m membership) open(cfg raftwitness.Config) (*raftwitness.Node, error) {
 	if m.err != nil {
 		return nil, m.err
 	}
@@ -77,8 +72,6 @@ func (m membership) open(
 	if err != nil {
 		return nil, damaged(err)
 	}
-	return raftwitness.Open(raftwitness.Config{
-		Dir: m.id.LogDir(m.dir, m.dir), Identity: m.id, Credentials: credentials, Listener: l, Alarms: alarms, Log: log,
-		Settings: settings, Dial: hosts.DialTimeout,
-	})
+	cfg.Dir, cfg.Identity, cfg.Credentials = m.id.LogDir(m.dir, m.dir), m.id, credentials
+	return raftwitness.Open(cfg)
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/monitor"
 	"kineshim/internal/record"
 	"kineshim/internal/statuspage"
@@ -20,13 +21,13 @@ import (
 func (w *witness) pages(ctx context.Context) (http.Handler, *tls.Config) {
 	page := &statuspage.Page{View: w.view, History: w.history}
 	config := page.Secure(w.config.Current().Page, w.cfg.DataDir, w.log)
-	return statuspage.Beside(monitor.WitnessPages(w.health), page.Handler(ctx)), config
+	return statuspage.Beside(monitor.WitnessPages(w.probes), page.Handler(ctx)), config
 }
 
 func (w *witness) view() statuspage.View {
 	v := statuspage.View{Node: w.cfg.Name, Version: version.Version}
 	for _, one := range w.voters {
-		v.Clusters = append(v.Clusters, one.view(w.cfg.Name))
+		v.Clusters = append(v.Clusters, one.view(w.report(one)))
 	}
 	return v
 }
@@ -46,61 +47,31 @@ func (w *witness) history() map[string][]statuspage.Entry {
 // It is many times the leader lease.
 const leaderSilent = 5 * time.Second
 
-// view describes the cluster as far as the witness can tell. It exchanges messages with the server
-// that leads, and learns from the cluster record whether the other one could take over.
-func (v voter) view(self string) statuspage.Cluster {
-	c := statuspage.Cluster{ID: v.cluster, State: statuspage.Bad}
-	if v.err != nil {
-		c.Headline, c.Why = "This witness does not vote in this cluster.", []string{v.err.Error()}
+// view describes the cluster.
+func (v voter) view(report health.Report) statuspage.Cluster {
+	c := statuspage.Cluster{ID: v.cluster}
+	if c.Show(report); v.err != nil {
 		return c
 	}
 	r, _ := v.node.Record()
-	c = seen(c, r, v.node.Status(), self)
-	for _, f := range v.alarms.Failures() { // State stays: it decides the exit code of raftwitness status
-		c.Why = append(c.Why, f.String())
-	}
-	c.Why = append(c.Why, v.settings.Warnings()...)
-	return c
+	return withMembers(c, report, r, v.node.Status(), v.node.Identity().Name)
 }
 
-// seen completes the witness's description of a cluster from its record and its view of Raft.
-func seen(c statuspage.Cluster, r *record.Record, s raftwitness.Status, self string) statuspage.Cluster {
+// withMembers adds the members and their links, from the record and the witness's view of Raft.
+func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s raftwitness.Status,
+	self string) statuspage.Cluster {
 	if !r.Initialized() {
-		c.State, c.Headline = statuspage.Unknown, "This witness has not heard from the cluster yet."
 		return c
 	}
 	sit := situation(r, s, self)
-	c.Since = statuspage.Since(r, sit.Armed)
-	switch {
-	case s.Void != "":
-		c.Headline, c.Why = "This witness is no longer a member of the cluster.", []string{s.Void}
-	case !sit.Serving:
-		c.Headline = fmt.Sprintf("DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.",
-			r.Primary)
-		c.Do = []string{"check both servers: are they up, does kineshim run there (systemctl status kineshim), " +
-			"and does the network work?"}
-		c.Since = 0
-		if !sit.Unreachable[sit.Standby] {
-			c.Do = []string{fmt.Sprintf("on %s: shimctl status", sit.Standby),
-				fmt.Sprintf("check %s: is it up, does kineshim run there "+
-					"(systemctl status kineshim), and does the network work?", r.Primary)}
-		}
-	case sit.Armed:
-		c.State = statuspage.Good
-		c.Headline = fmt.Sprintf("%s is the primary. Automatic failover is armed: %s takes over if %s fails.",
-			r.Primary, sit.Standby, r.Primary)
-	default:
-		c.State = statuspage.Warn
-		c.Headline = fmt.Sprintf("%s is the primary. Automatic failover is NOT ARMED: "+
-			"if %s fails, the datastore becomes unavailable.",
-			r.Primary, r.Primary)
-		c.Do = []string{fmt.Sprintf("on %s: shimctl status", r.Primary)}
-		if r.Paused {
-			c.Why = []string{"an operator has paused automatic failover (shimctl resume)"}
+	sit.Serving, sit.Armed = report.Serving(), report.Armed()
+	for name := range sit.Unreachable {
+		if reachable := report.Get(health.MemberUnreachable, name); reachable.Status != health.Unknown {
+			sit.Unreachable[name] = reachable.Fails()
 		}
 	}
-	if s.Void == "" {
-		c.Why = append(c.Why, probeFindings(s, sit)...)
+	if sit.Serving {
+		c.Since = statuspage.Since(r, sit.Armed)
 	}
 	c.IfLost, c.Machines, c.Links = sit.IfLost(), machines(r, s, sit), links(s, sit)
 	c.Facts = []statuspage.Fact{
@@ -110,6 +81,8 @@ func seen(c statuspage.Cluster, r *record.Record, s raftwitness.Status, self str
 	return c
 }
 
+// situation is what the witness can tell by itself. It exchanges messages with the server that leads,
+// and learns from the cluster record whether the other one could take over.
 func situation(r *record.Record, s raftwitness.Status, self string) statuspage.Situation {
 	sit := statuspage.Situation{
 		Primary: r.Primary, Witness: self, Paused: r.Paused, Solo: r.Solo(),
@@ -129,20 +102,6 @@ func situation(r *record.Record, s raftwitness.Status, self string) statuspage.S
 		s.Probes[self].Problem == "" && s.Probes[sit.Standby].Problem == ""
 	sit.Unreachable[r.Primary], sit.Unreachable[sit.Standby] = !sit.Serving, !standbyLeads && (!led || r.Solo())
 	return sit
-}
-
-// probeFindings lists the problems and warnings of this witness and of the standby.
-func probeFindings(s raftwitness.Status, sit statuspage.Situation) []string {
-	var all []string
-	add := func(who, finding string) {
-		if finding != "" {
-			all = append(all, who+": "+finding)
-		}
-	}
-	add("this witness can't vote", s.Probes[sit.Witness].Problem)
-	add("the standby "+sit.Standby+" can't be elected", s.Probes[sit.Standby].Problem)
-	add("warning about this witness", s.Probes[sit.Witness].Warning)
-	return all
 }
 
 func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) []statuspage.Machine {

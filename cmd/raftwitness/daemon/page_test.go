@@ -5,10 +5,51 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/alarm"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/internal/statuspage"
 	"kineshim/raftwitness"
 )
+
+// seen is what the witness shows while the servers answer with these reports; nil: one doesn't answer.
+func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage.Cluster {
+	reports := map[string]health.Report{"a": a, "b": b}
+	members := []health.Member{{Name: "w"}}
+	var servers []alarm.Other
+	for _, m := range r.Members[:2] {
+		answered := reports[m.Name] != nil
+		servers = append(servers, alarm.Other{Member: m, Answered: answered})
+		members = append(members, health.Member{
+			Name: m.Name, Server: true, Primary: m.Name == r.Primary, Answered: answered, Report: reports[m.Name],
+		})
+	}
+	report := (&health.Collector{Self: "w"}).Collect(time.Now(), inferred(r, s, "w", servers, reports), members)
+	var c statuspage.Cluster
+	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }))
+	return withMembers(c, report, r, s, "w")
+}
+
+// mute is the report of version 0.1.0.
+var mute = health.Report{}
+
+func TestSeen_TrustsTheServers(t *testing.T) {
+	paired := &record.Record{Epoch: 1, Primary: "a", InSync: []string{"a", "b"}, Members: []record.Member{
+		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
+	}}
+	s := raftwitness.Status{LeaderName: "a"}
+	unarmed := (&health.Brief{Serving: true, Headline: "NOT ARMED", Why: []string{"b can't reach w"}}).Report()
+	if c := seen(paired, s, unarmed, unarmed); c.State != statuspage.Warn || c.Conditions.Armed() ||
+		c.Why[0] != "b can't reach w" || c.IfLost[0].State != statuspage.Bad {
+		t.Errorf("%+v", c)
+	}
+	if c := seen(paired, s, unarmed, (&health.Brief{}).Report()); !c.Conditions.Serving() {
+		t.Errorf("a standby that is cut off from the primary wins: %s", c.Headline)
+	}
+	if c := seen(paired, s, mute, mute); !c.Conditions.Armed() || !strings.Contains(c.Headline, "unconfirmed") {
+		t.Errorf("with old servers: %s", c.Headline)
+	}
+}
 
 func TestSeen_ShowsPrimary(t *testing.T) {
 	solo := &record.Record{Epoch: 1, Primary: "a", InSync: []string{"a"}, Members: []record.Member{
@@ -29,15 +70,18 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 		"solo": {solo, "a", 0, statuspage.Warn, "a is the primary",
 			"on a: shimctl status", "can't take over"},
 		"both are silent": {solo, "a", time.Minute, statuspage.Bad,
-			unavailable, "check both servers", "no contact"},
+			unavailable, "check a: is the machine up", "no contact"},
 		"a is lost, b lacks writes": {solo, "b", 0, statuspage.Bad, unavailable, "on b: shimctl status", "can't take over"},
 		"b is about to take over": {&paired, "b", 0, statuspage.Bad, unavailable,
 			"on b: shimctl status", "standby, in sync"},
 	} {
-		got := seen(statuspage.Cluster{State: statuspage.Bad}, c.record,
-			raftwitness.Status{LeaderName: c.leader, LeaderHeard: c.heard}, "w")
+		reports := map[string]health.Report{}
+		if c.heard == 0 {
+			reports[c.leader], reports["b"] = mute, mute
+		}
+		got := seen(c.record, raftwitness.Status{LeaderName: c.leader, LeaderHeard: c.heard}, reports["a"], reports["b"])
 		if got.State != c.state || !strings.HasPrefix(got.Headline, c.headline) ||
-			!strings.HasPrefix(strings.Join(got.Do, "; "), c.do) || got.Machines[1].Role != c.b {
+			!strings.Contains(strings.Join(got.Do, "; "), c.do) || got.Machines[1].Role != c.b {
 			t.Errorf("%s: %s, %q, %q, b %q", name, got.State, got.Headline, got.Do, got.Machines[1].Role)
 		}
 	}
@@ -52,12 +96,11 @@ func TestSeen_ShowsProbes(t *testing.T) {
 		own, standby probe
 		state, link  statuspage.State
 	}{
-		"volatile":    {probe{Warning: "cause"}, probe{Reachable: true}, statuspage.Good, statuspage.Good},
 		"unwritable":  {probe{Problem: "cause"}, probe{Reachable: true}, statuspage.Warn, statuspage.Good},
 		"unreachable": {probe{}, probe{Problem: "cause"}, statuspage.Warn, statuspage.Bad},
 	} {
 		s := raftwitness.Status{LeaderName: "a", Probes: map[string]probe{"w": c.own, "b": c.standby}}
-		got := seen(statuspage.Cluster{}, paired, s, "w")
+		got := seen(paired, s, mute, mute)
 		if got.State != c.state || got.Links[2].State != c.link ||
 			len(got.Why) != 1 || !strings.HasSuffix(got.Why[0], "cause") {
 			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, got.Why)

@@ -76,7 +76,7 @@ func (w *witness) configureAlarms(context.Context) {
 		alarms, fromCluster, _ := v.settings.Store.Snapshot().WitnessAlarms(file)
 		heartbeat := w.heartbeat
 		if fromCluster {
-			heartbeat = alarm.NewHeartbeat(alarms, func() bool { return available(v.node) }, w.log.With("cluster", v.cluster))
+			heartbeat = alarm.NewHeartbeat(alarms, func() bool { return w.report(v).Available() }, w.log.With("cluster", v.cluster))
 		}
 		v.alarms.Configure(alarms, heartbeat)
 	}

@@ -22,6 +22,7 @@ import (
 	"kineshim/internal/service"
 	"kineshim/internal/settings"
 	"kineshim/internal/version"
+	"kineshim/node/members"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/transport"
 )
@@ -64,6 +65,7 @@ type voter struct {
 	node     *raftwitness.Node
 	alarms   *alarm.Service
 	settings *settings.Member
+	health   *members.Health
 	err      error
 }
 
@@ -108,6 +110,7 @@ func (w *witness) run(ctx context.Context) error {
 		w.startAlarms,
 		w.config.Start,
 		w.config.Listen(w.cfg.DataDir, nil),
+		g.Worker(w.showStatus),
 		w.notifySystemd,
 	)
 	if err != nil && !errors.Is(err, context.Canceled) { // canceled: stopped while waiting for DNS
@@ -155,18 +158,27 @@ func (w *witness) startVoters(context.Context) (stop func() error, err error) {
 	var broken []error
 	for _, m := range w.memberships {
 		log := w.log.With("cluster", m.cluster)
-		var n *raftwitness.Node
-		notifier := w.newNotifier(m, func() *raftwitness.Node { return n })
-		shared := w.openSettings(m, log)
-		n, err := m.open(w.listener, w.hosts, notifier.Answer, shared.AnswerAsWitness, log)
-		if err != nil {
-			err = service.ExplainAccess(err, w.cfg.DataDir)
+		list := members.New(m.id)
+		v := &voter{cluster: m.cluster, settings: w.openSettings(m, log), health: members.NewHealth(list)}
+		v.alarms = w.newNotifier(m, v)
+		opened := make(chan struct{}) // a server may ask before Open returns
+		n, err := m.open(raftwitness.Config{
+			Listener: w.listener, Dial: w.hosts.DialTimeout, Log: log, Alarms: v.alarms.Answer,
+			Settings: v.settings.AnswerAsWitness, Report: func() []byte {
+				<-opened
+				return w.report(*v).Encode(m.id.Name)
+			},
+		})
+		v.node, v.err = n, service.ExplainAccess(err, w.cfg.DataDir)
+		list.SetVoter(n)
+		close(opened)
+		if err := v.err; err != nil {
 			log.Error("not voting in this cluster", "as", m.id.ServerID, "error", err)
 			broken = append(broken, fmt.Errorf("cluster %s: %w", m.cluster, err))
 			w.voters = append(w.voters, voter{cluster: m.cluster, err: err})
 			continue
 		}
-		w.voters = append(w.voters, voter{cluster: m.cluster, node: n, alarms: notifier, settings: shared})
+		w.voters = append(w.voters, *v)
 		stops = append(stops, w.group.Go(func(ctx context.Context) error {
 			if err := n.Run(ctx); err != nil {
 				return fmt.Errorf("cluster %s: %w", m.cluster, err)
@@ -212,6 +224,5 @@ func (w *witness) startWeb(ctx context.Context) (stop func() error, err error) {
 func (w *witness) notifySystemd(ctx context.Context) (stop func() error, err error) {
 	running := w.running()
 	w.systemd.Ready()
-	w.systemd.Status(statusLine(len(running), len(w.voters)-len(running)))
 	return w.group.Worker(func(ctx context.Context) { pingWatchdog(ctx, w.systemd, running) })(ctx)
 }

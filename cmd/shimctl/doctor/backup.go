@@ -3,7 +3,10 @@ package doctor
 import (
 	"time"
 
+	"kineshim/internal/alarm"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -12,11 +15,11 @@ const backupCheck = "backup"
 // checkBackup checks that there is a backup, and reports its problems.
 func (n *node) checkBackup() []Finding {
 	f := findings{check: backupCheck}
+	f.addConditions(checks.Report(n.status).Where(isAboutBackup))
 	switch b := n.status.GetBackup(); {
 	case len(b.GetProblems()) > 0:
-		for _, p := range b.GetProblems() {
-			f.warn(untilFixed, "%s", p)
-		}
+	case b.GetUnlisted():
+		f.warn("shimctl status shows any error", "it is not known here what is stored in %s", b.GetDestination())
 	case b.GetStoredRevision() > 0:
 		f.ok("%s", describeBackup(b, n.now))
 	case b != nil:
@@ -32,6 +35,8 @@ func (n *node) checkBackup() []Finding {
 	}
 	return f.all
 }
+
+func isAboutBackup(c health.Condition) bool { return alarm.Kind(c.Code.Check().Alarm) == alarm.Backup }
 
 func describeBackup(b *proto.BackupStatus, now time.Time) string {
 	text := b.GetDestination() + ": all changes are stored"

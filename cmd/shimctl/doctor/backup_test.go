@@ -31,12 +31,3 @@ func TestBackup_Findings(t *testing.T) {
 		})
 	}
 }
-
-func TestBackup_ProblemsAppearOnce(t *testing.T) {
-	n := newNode(t)
-	n.status = runningStatus()
-	n.status.Backup = &proto.BackupStatus{StoredRevision: 9, Problems: []string{"the backup is behind"}}
-	n.status.Warnings = []string{"something else", "the backup is behind"}
-	expect(t, append(n.checkBackup(), n.checkDaemon(nil, "v1")...),
-		"warn the backup is behind", "ok a is the primary", "warn something else", "ok kineshim v1")
-}

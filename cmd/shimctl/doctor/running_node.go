@@ -1,20 +1,19 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/version"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
 const daemonCheck = "kineshim"
-
-// untilFixed is the advice for a warning of the running kineshim, which includes its own remedy.
-const untilFixed = "shimctl status shows this warning until it is fixed"
 
 // StatusOf requests the status of the kineshim behind a control socket. It returns ErrNotRunning if
 // none listens there.
@@ -35,44 +34,30 @@ func (n *node) checkDaemon(statusErr error, version string) []Finding {
 		f.fail("journalctl -u kineshim -n 50", "kineshim is not responding: %v", statusErr)
 		return f.all
 	}
-	st := n.status
-	switch {
-	case !st.GetServing():
-		f.fail("shimctl status shows what to do", "%s", withReasons(st))
-	case !st.GetArmed():
-		f.warn("shimctl status shows what to do", "%s", withReasons(st))
-	default:
-		f.ok("%s", st.Headline())
+	report := checks.Report(n.status)
+	if report.Serving() && report.Armed() {
+		f.ok("%s", report.Get(health.FailoverNotArmed, "").Summary)
 	}
-	reported := slices.Concat(evaluateData(&f, st), st.GetBackup().GetProblems()) // the latter by checkBackup
-	for _, w := range st.GetWarnings() {
-		if !slices.Contains(reported, w) {
-			f.warn(untilFixed, "%s", w)
+	f.addConditions(report.Where(func(c health.Condition) bool { return !isAboutBackup(c) }))
+	for _, m := range n.status.GetNodes() {
+		if i := m.GetState().GetIntegrity(); i != nil && m.GetReachable() && !m.GetState().GetDataDamaged() {
+			f.ok("%s: data %s", m.GetName(), checks.Verification(i))
 		}
 	}
 	n.evaluateVersions(&f, version)
 	return f.all
 }
 
-// evaluateData reports the state of each copy of the data. It returns the warnings that this covers.
-func evaluateData(f *findings, st *proto.StatusResponse) (warnings []string) {
-	for _, m := range st.GetNodes() {
-		i := m.GetState().GetIntegrity()
-		if w := m.DamageWarning(); w != "" {
-			f.fail(strings.Join(st.DamageAdvice(), "\n"), "%s", w)
-			warnings = append(warnings, w)
-		} else if i != nil && m.GetReachable() {
-			f.ok("%s: data %s", m.GetName(), i.Verification())
+// addConditions adds a finding for each failing condition of the running kineshim.
+func (f *findings) addConditions(r health.Report) {
+	for _, c := range slices.Concat(r.Problems(), r.Notices()) {
+		level := Warn
+		if c.Impact.IsOutage() || c.Code == health.DataDamaged || c.Code == health.MemberExcluded && !r.Serving() {
+			level = Fail
 		}
-		if repair := i.RecentRepair(time.Now()); repair != "" {
-			f.warn(i.CheckDisk(m.GetName()), "%s: data %s", m.GetName(), repair)
-		}
+		do := cmp.Or(strings.Join(c.Remedy, "\n"), "shimctl status shows this warning until it is fixed")
+		f.add(level, do, "%s", strings.Join(slices.Concat([]string{c.Summary + " [" + string(c.Code) + "]"}, c.Details), "\n"))
 	}
-	return warnings
-}
-
-func withReasons(st *proto.StatusResponse) string {
-	return strings.Join(append([]string{st.Headline()}, st.GetNotArmed()...), "\n")
 }
 
 // evaluateVersions compares the running versions with the installed one, which is shimctl's.

@@ -3,9 +3,13 @@ package doctor
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
-	"kineshim/proto"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
+	"kineshim/node/checks"
 )
 
 func TestDaemon_Findings(t *testing.T) {
@@ -26,10 +30,10 @@ func TestDaemon_Findings(t *testing.T) {
 		"not armed": {running: true, spoil: func(n *node) {
 			n.status.Armed, n.status.NotArmed = false,
 				[]string{"b is unreachable"}
-		}, want: []string{"warn NOT ARMED: if a fails, the datastore becomes unavailable.\nb is unreachable // " +
-			"shimctl status", "ok kineshim v1"}},
+		}, want: []string{"warn NOT ARMED: if a fails, the datastore becomes unavailable. [failover_not_armed]\n" +
+			"b is unreachable // shimctl doctor", "ok kineshim v1"}},
 		"not serving": {running: true, spoil: func(n *node) { n.status.Serving = false },
-			want: []string{"FAIL DATASTORE UNAVAILABLE // shimctl status", "ok kineshim v1"}},
+			want: []string{"FAIL DATASTORE UNAVAILABLE // shimctl", "ok kineshim v1"}},
 		"an older one runs": {running: true, spoil: func(n *node) {
 			n.status.Version, n.status.Nodes[1].State.Version = "v0",
 				"v0"
@@ -53,18 +57,21 @@ func TestDaemon_Findings(t *testing.T) {
 	}
 }
 
-func TestDaemon_ReportsDamageOnce(t *testing.T) {
-	b := &proto.NodeStatus{Name: "b", Reachable: true,
-		State: &proto.NodeState{DataDamaged: true, Integrity: &proto.Integrity{Disk: "/dev/sdb1"}}}
-	n := &node{status: &proto.StatusResponse{Serving: true, Nodes: []*proto.NodeStatus{b},
-		Warnings: []string{b.DamageWarning()}}}
-	var got []Finding
-	for _, f := range n.checkDaemon(nil, "") {
-		if f.Found == b.DamageWarning() {
-			got = append(got, f)
+// Whatever a check finds, doctor shows it once.
+func TestDaemon_ShowsEveryCode(t *testing.T) {
+	for _, check := range health.Checks {
+		n := newNode(t)
+		n.status = runningStatus()
+		checks.Publish(n.status, healthtest.Report(check))
+		var got []Finding
+		for _, f := range append(n.checkDaemon(nil, "v1"), n.checkBackup()...) {
+			if strings.Contains(f.Found, "["+string(check.Code)+"]") {
+				got = append(got, f)
+			}
 		}
-	}
-	if len(got) != 1 || got[0].Level != Fail || got[0].Do[0] != b.State.Integrity.CheckDisk("b") {
-		t.Errorf("%+v", got)
+		if len(got) != 1 || got[0].Level == OK || check.Impact.IsOutage() && got[0].Level != Fail ||
+			!slices.Contains(got[0].Do, healthtest.Remedy) {
+			t.Errorf("%s: %+v", check.Code, got)
+		}
 	}
 }

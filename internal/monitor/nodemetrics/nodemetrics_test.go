@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/monitor"
-
 	"github.com/google/go-cmp/cmp"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"google.golang.org/grpc/codes"
+
+	"kineshim/internal/health"
+	"kineshim/internal/monitor"
 )
 
 var update = flag.Bool("update", false, "write docs/metrics.md")
@@ -26,7 +27,7 @@ var update = flag.Bool("update", false, "write docs/metrics.md")
 func full() Sample {
 	return Sample{
 		Node: "a", Version: "v1", Role: "primary", GateOpen: true, EndpointReady: true, Epoch: 3,
-		Primary: "a", Paired: true, Armed: true, Synchronous: true,
+		Primary: "a", Paired: true, Armed: true, Synchronous: true, Report: health.Report{health.Disk("a", true)},
 		RaftLeader: true, RaftHasLeader: true, RaftTerm: 7, Lease: 400 * time.Millisecond,
 		PeerHeard: 50 * time.Millisecond, WitnessHeard: 20 * time.Millisecond,
 		Replication:     &Replication{LagBytes: 4096, LagSeconds: 0.25, Streaming: true},

@@ -3,12 +3,14 @@ package nodemetrics
 import (
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/monitor"
 )
 
 // Sample is the state of a data node from which its metrics are read. Nil parts aren't known.
 type Sample struct {
 	Node, Version string
+	Report        health.Report
 	// Role is PostgreSQL's: one of Roles, or another state.
 	Role string
 	// GateOpen means that the node serves as the primary. EndpointReady means that its etcd

@@ -45,6 +45,7 @@ var table = append([]sampled{
 	// The node.
 	partly("kineshim_build_info", monitor.Gauge, "1, with the node's name and version", "",
 		func(s *Sample, e emit) { e(1, s.Node, s.Version) }, "node", "version"),
+	{monitor.ConditionMetric("kineshim"), func(s *Sample, e emit) { monitor.EmitConditions(s.Report, e) }},
 	truth("kineshim_gate_open", "1 if this node answers as the primary; at most one node does",
 		func(s *Sample) bool { return s.GateOpen }),
 	truth("kineshim_endpoint_ready", "1 if the etcd endpoint here can answer, itself or by asking the primary",

@@ -35,7 +35,8 @@ function banner(cluster, title) {
     cluster.since ? make("p", { class: "faint" }, "since ", when(cluster.since)) : null,
     cluster.busy ? make("p", {}, "In progress: " + cluster.busy) : null,
     some(cluster.why).length ? [make("h3", {}, "Why"), list("", cluster.why)] : [],
-    some(cluster.do).length ? [make("h3", {}, "What to do"), list("", cluster.do)] : []);
+    some(cluster.do).length ? [make("h3", {}, "What to do"), list("", cluster.do)] : [],
+    some(cluster.codes).length ? make("p", { class: "faint" }, "Look up in the troubleshooting guide: " + cluster.codes.join(", ")) : null);
 }
 
 // picture draws the two servers above the witness, with the links between them.

@@ -1,4 +1,4 @@
-package proto
+package checks
 
 import (
 	"cmp"
@@ -6,40 +6,79 @@ import (
 	"time"
 
 	"kineshim/internal/damage/scope"
+	"kineshim/internal/health"
+	pb "kineshim/proto"
 )
 
-// repairShownFor is how long the status mentions a repair: long enough for a weekly check.
-const repairShownFor = 7 * 24 * time.Hour
+const (
+	// repairShownFor is how long the status mentions a repair: long enough for a weekly check.
+	repairShownFor = 7 * 24 * time.Hour
+	// verifyOverdue is when a copy has missed two daily scrubs.
+	verifyOverdue = 48 * time.Hour
+)
 
-// damage returns the scope of the node's known damage. An unreachable node's report is out of date.
-func (n *NodeStatus) damage() scope.Scope {
+// damageOf returns the scope of the node's known damage. An unreachable node's report is out of date.
+func damageOf(n *pb.NodeStatus) scope.Scope {
 	if !n.GetReachable() || !n.GetState().GetDataDamaged() {
 		return scope.None
 	}
 	return scope.Parse(n.GetState().GetIntegrity().GetDamageScope())
 }
 
-// DamageWarning says what is damaged on the node, and on which disk; "" if nothing is known to be.
-func (n *NodeStatus) DamageWarning() string {
-	if n.damage() == scope.None {
-		return ""
+func (v view) intact(n *pb.NodeStatus) health.Condition {
+	name, s := n.GetName(), n.GetState()
+	i := s.GetIntegrity()
+	switch role := s.GetRole(); {
+	case s.GetDataDamaged():
+	case role == "primary" || role == "standby":
+		return health.Pass(health.DataDamaged, name)
+	default:
+		return health.Unsure(health.DataDamaged, name, "PostgreSQL is "+role+".")
 	}
-	i := n.GetState().GetIntegrity()
-	if i == nil { // an older version
-		return fmt.Sprintf("DATA IS DAMAGED on %s: see its postgres.log", n.GetName())
+	disk := cmp.Or(i.GetDisk(), "its data directory")
+	c := health.Fail(health.DataDamaged, name, "The data on %s is damaged (%s).", name, disk).
+		Because(fmt.Sprintf("DATA IS DAMAGED on %s (%s): %s", name, disk, cmp.Or(i.GetDamage(), "see its postgres.log")))
+	if primary := v.Member(v.GetPrimary()); primary != nil {
+		c = c.Do(damageRemedies(primary, v.Member(v.OtherData(primary.Name)), v.GetPaused())...)
 	}
-	return fmt.Sprintf("DATA IS DAMAGED on %s (%s): %s", n.GetName(), i.GetDisk(), i.GetDamage())
+	return c.Do(CheckDisk(name, i))
+}
+
+func (v view) repaired(n *pb.NodeStatus) health.Condition {
+	name, i := n.GetName(), n.GetState().GetIntegrity()
+	at := time.UnixMilli(i.GetRepairedUnixMilli())
+	if v.now.Sub(at) > repairShownFor {
+		return health.Pass(health.DataRepaired, name)
+	}
+	c := health.Fail(health.DataRepaired, name,
+		"Damaged data on %s was replaced by a copy from %s. The disk needs checking (%s).", name, v.OtherData(name), i.Disk)
+	c.At = at
+	return c.Because(fmt.Sprintf("repaired %s; found: %s", showTime(at), i.Repaired)).Do(CheckDisk(name, i))
+}
+
+func (v view) verified(n *pb.NodeStatus) health.Condition {
+	name, i := n.GetName(), n.GetState().GetIntegrity()
+	switch at := i.GetVerifiedUnixMilli(); {
+	case at == 0:
+		c := health.Unsure(health.DataUnverified, name, "The data on "+name+" has not passed its first scrub yet.")
+		c.Unsupported = i == nil
+		return c
+	case v.now.Sub(time.UnixMilli(at)) <= verifyOverdue:
+		return health.Pass(health.DataUnverified, name)
+	}
+	return health.Fail(health.DataUnverified, name, "The data on %s has not been verified for over two days.", name).
+		Do("run sudo shimctl verify")
 }
 
 // Verification describes the last scrub that found no damage, and the one in progress; "" from a
 // version that has none.
-func (i *Integrity) Verification() string {
+func Verification(i *pb.Integrity) string {
 	if i == nil {
 		return ""
 	}
 	text := "not verified yet"
 	if i.VerifiedUnixMilli != 0 {
-		text = "last verified " + showTime(i.VerifiedUnixMilli)
+		text = "last verified " + showTime(time.UnixMilli(i.VerifiedUnixMilli))
 		if !i.KeysVerified {
 			text += ", but " + KeysUnverified
 		}
@@ -56,48 +95,19 @@ func (i *Integrity) Verification() string {
 // KeysUnverified explains a scrub that had no digest to compare the keys with.
 const KeysUnverified = "the keys are unverified (engine: kine, or last written by an older release)"
 
-// RecentRepair describes a repair within the last week; "" if there was none.
-func (i *Integrity) RecentRepair(now time.Time) string {
-	at := i.GetRepairedUnixMilli()
-	if at == 0 || now.Sub(time.UnixMilli(at)) > repairShownFor {
-		return ""
-	}
-	return fmt.Sprintf("repaired %s; check the disk (%s). Found: %s", showTime(at), i.Disk, i.Repaired)
-}
-
-// DamagedAgain reports, for a damaged copy, whether no scrub has passed since the last repair.
-func (i *Integrity) DamagedAgain() bool { return i.GetRepairedUnixMilli() > i.GetVerifiedUnixMilli() }
-
-func showTime(unixMilli int64) string {
-	return time.UnixMilli(unixMilli).UTC().Format("2006-01-02 15:04 MST")
-}
+func showTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 
 // CheckDisk is the advice for a node that has, or had, damaged data.
-func (i *Integrity) CheckDisk(node string) string {
+func CheckDisk(node string, i *pb.Integrity) string {
 	return fmt.Sprintf("check the disk of %s (%s) with dmesg and smartctl, and replace it if it is failing",
 		node, cmp.Or(i.GetDisk(), "its data directory"))
 }
 
-// DamageAdvice returns what happens about damaged data, and what an operator can do; nil if no
-// reachable node has any. It has at most four entries, which is what an alarm can hold.
-func (st *StatusResponse) DamageAdvice() []string {
-	var out []string
-	if primary := st.Member(st.GetPrimary()); primary != nil {
-		out = damageRemedies(primary, st.Member(st.OtherData(primary.Name)), st.GetPaused())
-	}
-	for _, n := range st.GetNodes() {
-		if n.damage() != scope.None {
-			out = append(out, n.GetState().GetIntegrity().CheckDisk(n.GetName()))
-		}
-	}
-	return out
-}
-
 // damageRemedies returns the ways to get good data again, the best one first.
-func damageRemedies(primary, standby *NodeStatus, paused bool) []string {
+func damageRemedies(primary, standby *pb.NodeStatus, paused bool) []string {
 	p, s := primary.GetName(), standby.GetName()
-	switch damage := primary.damage(); {
-	case damage == scope.None && standby.damage() == scope.None:
+	switch damage := damageOf(primary); {
+	case damage == scope.None && damageOf(standby) == scope.None:
 		return nil
 	case !primary.GetReachable():
 		return []string{fmt.Sprintf("bring %s back, because the copy on %s is damaged. If %[1]s is permanently lost, "+
@@ -124,21 +134,21 @@ func damageRemedies(primary, standby *NodeStatus, paused bool) []string {
 
 // relieves reports whether the standby is going to take over from a damaged primary. One that
 // streams from a serving primary gets in sync by itself.
-func relieves(standby, primary *NodeStatus) bool {
+func relieves(standby, primary *pb.NodeStatus) bool {
 	s := standby.GetState()
-	return standby.GetReachable() && standby.damage() < min(primary.damage(), scope.Files) &&
+	return standby.GetReachable() && damageOf(standby) < min(damageOf(primary), scope.Files) &&
 		s.GetDataComplete() && !s.GetStartFailed() && !s.GetDiskFailing() &&
 		(standby.GetInSync() || s.GetStreaming() && primary.GetState().GetGateOpen())
 }
 
 // choicesWithoutGoodCopy is for a damaged primary that no standby relieves.
-func choicesWithoutGoodCopy(primary, standby *NodeStatus) (out []string) {
+func choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
 	p, s := primary.GetName(), standby.GetName()
 	force := fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
 		"(first shows what would be lost)", p, s)
 	backup := "or use the backup"
 	switch {
-	case standby.damage() > scope.Applications:
+	case damageOf(standby) > scope.Applications:
 		backup = "both copies are damaged, so use the backup"
 	case !standby.GetReachable():
 		out = append(out, fmt.Sprintf("bring %s back: its copy may be intact. If it isn't in sync then, %s", s, force))
@@ -151,7 +161,7 @@ func choicesWithoutGoodCopy(primary, standby *NodeStatus) (out []string) {
 	case primary.GetState().GetGateOpen():
 		return append(out, fmt.Sprintf("%s: stop k3s, and on %s run shimctl backup restore, which clears the damage. "+
 			"Don't restart kineshim there first: it may not serve again", backup, p))
-	case primary.damage() != scope.Keys:
+	case damageOf(primary) != scope.Keys:
 		return append(out, backup+": kineshim init --from creates a new cluster from it")
 	}
 	return append(out,

@@ -1,0 +1,94 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+// summaries has an entry for each of the backup's checks.
+var summaries = map[health.Code]string{
+	health.BackupBehind:        "The backup is behind.",
+	health.BackupDamaged:       "The backup has failed its verification.",
+	health.BackupUnverified:    "The backup has not been verified for over two days.",
+	health.BackupConfigFailing: "The configuration is not being backed up.",
+	health.BackupDumpFailing:   "An application database is not being backed up.",
+	health.BackupIncomplete:    "The backup is incomplete.",
+	health.BackupOneServer:     "Only one server can make backups.",
+}
+
+func problem(code health.Code, text string) health.Condition {
+	return health.Fail(code, "", "%s", summaries[code]).Because(text).
+		Do("fix the cause, and then check the backup on either server: sudo shimctl backup verify")
+}
+
+// Conditions returns those of a status, which is nil if no backup is configured.
+func Conditions(s *pb.BackupStatus) (all health.Report) {
+	if len(s.GetConditions()) > 0 {
+		return pb.ReportOf(s.GetConditions())
+	}
+	for _, text := range s.GetProblems() { // from an older release
+		all = append(all, problem(health.ReleasedBackupCode(text), text))
+	}
+	for code := range summaries {
+		switch {
+		case s == nil:
+			all = append(all, health.Pass(code, ""))
+		case !all.Get(code, "").Fails():
+			all = append(all, health.Condition{Code: code, Status: health.Unknown, Unsupported: true})
+		}
+	}
+	return all
+}
+
+// setConditions also derives the problems.
+func setConditions(s *pb.BackupStatus, all health.Report) {
+	s.Conditions, s.Problems = pb.Conditions(all), nil
+	for _, c := range all.Where(health.Condition.Fails) {
+		s.Problems = append(s.Problems, c.Details...)
+	}
+}
+
+// conditions are OK only after a success, because a restart forgets the failures. behind and unverified
+// are those problems; "" if they don't exist. The caller holds mu.
+func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now time.Time) health.Report {
+	h := &m.health
+	check := func(code health.Code, text string, succeeded bool, at time.Time) health.Condition {
+		switch {
+		case text != "":
+			return problem(code, text)
+		case succeeded:
+			return health.Condition{Code: code, Status: health.OK, At: at}
+		case s.GetError() != "":
+			return health.Unsure(code, "", "The backup is retrying after an error: "+s.GetError())
+		}
+		return health.Unsure(code, "", "The backup has not got that far yet.")
+	}
+	overdue := func(f failure, prefix string) string {
+		if !f.lasts(minOverdue, now) {
+			return ""
+		}
+		return prefix + f.err.Error()
+	}
+	var uploaded time.Time
+	if s.UnstoredMs > 0 {
+		uploaded = m.job.chain.Last().Time
+	}
+	uploads := m.job.listed && s.StoredRevision > 0 && cmp.Or(h.upload.err, h.read.err) == nil
+	verified, err := time.Parse(time.RFC3339, s.Verified)
+	return health.Report{
+		check(health.BackupDamaged, h.damage, err == nil, verified),
+		check(health.BackupIncomplete, h.incomplete, h.config.succeeded(), time.Time{}),
+		check(health.BackupUnverified, unverified, err == nil, verified),
+		check(health.BackupBehind, behind, uploads, uploaded),
+		check(health.BackupConfigFailing, overdue(h.config, health.PhraseBackupConfig), h.config.succeeded(), time.Time{}),
+		check(health.BackupDumpFailing, overdue(h.dump, health.PhraseBackupDump), h.dump.succeeded(), time.Time{}),
+		check(health.BackupOneServer, overdue(h.alone, fmt.Sprintf("%s%s: ", health.PhraseBackupOneServer, m.Node)),
+			uploads && h.alone.err == nil, time.Time{}),
+	}
+}
+
+func (f failure) succeeded() bool { return f.err == nil && !f.last.IsZero() }

@@ -1,0 +1,39 @@
+package daemon
+
+import (
+	"kineshim/internal/monitor"
+	"kineshim/internal/version"
+)
+
+// probes is called for each request to the health pages.
+func (w *witness) probes() monitor.Witness {
+	h := monitor.Witness{Node: w.cfg.Name, Version: version.Version, Started: w.started,
+		Certificates: map[string]monitor.Certificate{}, Disk: w.disk.last()}
+	_, h.Refused = w.listener.Greeting()
+	for _, v := range w.voters {
+		one := v.probes()
+		one.Report = w.report(v)
+		h.Voters = append(h.Voters, one)
+		if v.node != nil {
+			own := v.node.Certificates()[v.node.Identity().Name]
+			h.Certificates[v.cluster] = monitor.Certificate{Begins: own.NotBefore, Ends: own.NotAfter}
+		}
+	}
+	return h
+}
+
+func (v voter) probes() monitor.WitnessVoter {
+	h := monitor.WitnessVoter{Cluster: v.cluster}
+	if v.err != nil {
+		h.Broken = v.err.Error()
+		return h
+	}
+	s := v.node.Status()
+	rec, applied := v.node.Record()
+	h.Leader, h.Leads, h.LeaderHeard = s.LeaderName, s.Leader, s.LeaderHeard
+	h.Broken, h.Term, h.Apart = s.Void, s.Term, len(s.Apart)
+	h.CommitIndex, h.AppliedIndex = s.CommitIndex, applied
+	h.AlarmChannels = v.alarms.Channels()
+	h.Epoch, h.Primary, h.Mode, h.Paused = rec.Epoch, rec.Primary, rec.Mode(), rec.Paused
+	return h
+}

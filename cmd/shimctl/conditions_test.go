@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kineshim/internal/alarm"
+	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
+	"kineshim/internal/monitor"
+	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/record"
+	"kineshim/internal/statuspage"
+	"kineshim/node/checks"
+)
+
+// Each code reaches each place where an operator may look. doctor's package has its part of this.
+func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
+	for _, check := range health.Checks {
+		t.Run(string(check.Code), func(t *testing.T) {
+			report, code, problem := healthtest.Report(check), string(check.Code), check.Impact != health.Notice
+			st := current()
+			checks.Publish(st, report)
+			node := []string{serve(t, &control{status: always(st)})}
+			var page statuspage.Cluster
+			page.Show(report)
+			gauge := fmt.Sprintf(`code="%s"`, code)
+			type surface struct {
+				text string
+				want []string
+			}
+			all := []string{code, healthtest.Detail, healthtest.Remedy}
+			surfaces := map[string]surface{
+				"shimctl status":                {invoke(t, node, "", "status").stdout, all},
+				"its JSON":                      {invoke(t, node, "", "status", "-o", "json").stdout, all},
+				"the pages, raftwitness status": {page.Text(), all},
+				"a server's metrics":            {failingGauges(serverMetrics(report)), []string{gauge}},
+				"a witness's metrics":           {failingGauges(witnessMetrics(report)), []string{gauge}},
+			}
+			if problem {
+				surfaces["shimctl wait"] = surface{invoke(t, node, "", "wait", "--for", "healthy", "--timeout", "1ns").stderr,
+					[]string{"timeout", healthtest.Detail}}
+				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}
+			}
+			if check.Alarm != "" {
+				surfaces["the alarm"] = surface{sentAlarms(t, report), append(all, "Action is required", check.Alarm+" wrong")}
+			}
+			for name, s := range surfaces {
+				if slices.ContainsFunc(s.want, func(want string) bool { return !strings.Contains(s.text, want) }) {
+					t.Errorf("%s lacks one of %q:\n%s", name, s.want, s.text)
+				}
+			}
+			if (page.State != statuspage.Good) != problem || (page.State == statuspage.Bad) != check.Impact.IsOutage() {
+				t.Errorf("the page is %s", page.State)
+			}
+		})
+	}
+}
+
+func serverMetrics(r health.Report) http.Handler {
+	return nodemetrics.New(func() nodemetrics.Sample { return nodemetrics.Sample{Report: r} }).Handler()
+}
+
+func witnessMetrics(r health.Report) http.Handler {
+	return monitor.WitnessPages(func() monitor.Witness { return monitor.Witness{Voters: []monitor.WitnessVoter{{Report: r}}} })
+}
+
+func failingGauges(metrics http.Handler) (failing string) {
+	w := httptest.NewRecorder()
+	metrics.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	for line := range strings.Lines(w.Body.String()) {
+		if strings.Contains(line, "_condition{") && strings.HasSuffix(line, " 1\n") {
+			failing += line
+		}
+	}
+	return failing
+}
+
+// sentAlarms returns what a webhook gets within ten minutes.
+func sentAlarms(t *testing.T, r health.Report) (texts string) {
+	got := make(chan alarm.Message, 10)
+	web := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, q *http.Request) {
+		var m alarm.Message
+		if err := json.NewDecoder(q.Body).Decode(&m); err != nil {
+			t.Error(err)
+		}
+		got <- m
+	}))
+	defer web.Close()
+	file := filepath.Join(t.TempDir(), "alarms.json")
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		alarm.New(alarm.Config{
+			Settings: config.Alarms{Webhooks: []config.AlarmWebhook{{URL: web.URL}}}, File: file,
+			Self: record.Member{Name: "a", Role: record.Data}, Log: slog.New(slog.DiscardHandler),
+			See: func() (alarm.View, bool) { return alarm.View{Report: r, Record: &record.Record{Epoch: 1}}, true },
+			Ask: func() []alarm.Other { return nil },
+		}).Run(ctx)
+	})
+	for len(got) > 0 {
+		m := <-got
+		texts += fmt.Sprintln(m.Kind, m.State, m.Text)
+	}
+	return texts
+}

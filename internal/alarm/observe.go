@@ -1,0 +1,142 @@
+package alarm
+
+import (
+	"slices"
+	"time"
+
+	"kineshim/internal/health"
+)
+
+// observe updates the conditions from the view of the member named self. after is how long a kind of
+// problem must last before it fires. For the other kinds, that depends on the check.
+func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, now time.Time) {
+	outage := *a.Conditions[NobodyServes]
+	for _, k := range kinds {
+		switch {
+		case k == FailedOver:
+			a.updateTakeovers(takeoversIn(v.Record), now)
+		case k.isAboutFailover() && !v.Record.Initialized(): // a cluster that is being created has no clients yet
+		case k == Damage && a.noteRepair(v.Report.Get(health.DataRepaired, self)):
+		default:
+			a.track(k, v.conditions(k, self), after, now)
+		}
+	}
+	// An isolated member can't know whether another node was serving. Afterwards only the primary knows:
+	// if it is still the primary in the same epoch, no other node was. The others leave the report to it.
+	switch c := a.Conditions[NobodyServes]; {
+	case c.Open && !outage.Open:
+		c.Epoch = v.Record.Epoch
+	case !c.Open && outage.Open && c.Cut && (v.Record.Primary != self || v.Record.Epoch != c.Epoch):
+		a.skip(NobodyServes)
+	}
+}
+
+// track updates one kind from its conditions. While none fires and not all are known to be fine, nothing
+// changes.
+func (a *alarmState) track(k Kind, all health.Report, after map[Kind]time.Duration, now time.Time) {
+	c := a.Conditions[k]
+	firing := all.Where(func(x health.Condition) bool {
+		_, fired := c.Fired[x.Key()]
+		return x.Fails() && !x.Unsupported && x.ImpliedBy == "" && (after[k] > 0 || x.IsDue() || fired)
+	})
+	unresolved := all.Where(c.awaits)
+	switch {
+	case len(firing) > 0:
+		before := *c
+		a.update(k, new(factsOf(firing)), after, now)
+		if c.Open {
+			c.noteFiring(firing, unresolved, before, now)
+		}
+	case len(unresolved) == 0:
+		if a.update(k, nil, after, now); !c.Open {
+			c.Fired = nil
+		}
+	case c.Open:
+		c.clearSince = time.Time{}
+	}
+}
+
+// awaits reports whether a condition keeps the alarm from being resolved. One that has fired must be
+// observed to be OK, by evidence from after that. So must any that could mean an outage.
+func (c *condition) awaits(x health.Condition) bool {
+	if at, fired := c.Fired[x.Key()]; fired {
+		return x.Status != health.OK || x.Unsupported || !x.At.IsZero() && x.At.Before(at.Truncate(time.Second))
+	}
+	if x.Unsupported {
+		return x.Code == health.DatastoreUnavailable // a guess is no observation
+	}
+	return x.Status != health.OK && (x.Impact.IsOutage() || c.Fired == nil)
+}
+
+// noteFiring records which conditions fire. An incident that goes on is worth another message if another
+// check fails, if its impact changes, or if waiting hasn't helped.
+func (c *condition) noteFiring(firing, unresolved health.Report, before condition, now time.Time) {
+	fired, impact := map[string]time.Time{}, firing[0].Impact
+	for _, x := range unresolved {
+		if at, ok := c.Fired[x.Key()]; ok {
+			fired[x.Key()] = at
+		}
+		if c.Impact.IsOutage() && x.Impact.Rank() > impact.Rank() { // the outage isn't known to be over
+			impact, c.Facts = c.Impact, before.Facts
+		}
+	}
+	changed := impact != c.Impact || c.Facts.Act && !before.Facts.Act
+	for _, x := range firing {
+		if _, ok := fired[x.Key()]; !ok {
+			fired[x.Key()] = now
+			changed = changed || !slices.Contains(before.Facts.Codes, x.Code)
+		}
+	}
+	if changed && before.Open && before.Fired != nil {
+		c.Changes++
+		c.Elsewhere, c.waiting = false, time.Time{} // the member that sent it may be gone
+	}
+	c.Fired, c.Impact = fired, impact
+}
+
+// update records that the problem exists, or that it doesn't if f is nil.
+func (a *alarmState) update(k Kind, f *Facts, after map[Kind]time.Duration, now time.Time) {
+	c := a.Conditions[k]
+	if f == nil {
+		if c.clearSince.IsZero() {
+			c.clearSince = now
+		}
+		if now.Sub(c.clearSince) < min(clearAfter, after[k]) {
+			return
+		}
+		c.firingSince = time.Time{}
+		if c.Open {
+			c.Open, c.Until = false, c.clearSince
+			c.Count++
+		}
+		return
+	}
+	switch {
+	case c.firingSince.IsZero():
+		c.firingSince = now
+	case !c.clearSince.IsZero() && !c.Open: // gaps don't count toward the delay
+		c.firingSince = c.firingSince.Add(now.Sub(c.clearSince))
+	}
+	c.clearSince = time.Time{}
+	if !c.Open && now.Sub(c.firingSince) >= after[k] {
+		*c = condition{Open: true, From: c.firingSince, Count: c.Count + 1, firingSince: c.firingSince}
+	}
+	if c.Open {
+		c.Facts = *f
+	}
+}
+
+// updateTakeovers records new failovers. Each counts as an incident that was resolved immediately.
+func (a *alarmState) updateTakeovers(all []takeover, now time.Time) {
+	c := a.Conditions[FailedOver]
+	for _, t := range all {
+		if t.epoch <= c.Epoch || t.at.Before(a.Began) {
+			continue
+		}
+		*c = condition{From: t.at, Until: t.at, Count: c.Count + 2, Epoch: t.epoch,
+			Facts: t.facts(), missed: t.at.Before(a.started)}
+		if now.Sub(t.at) > staleAfter {
+			a.skip(FailedOver)
+		}
+	}
+}

@@ -1,0 +1,234 @@
+package health
+
+import (
+	"cmp"
+	"time"
+)
+
+// Code names a check. Codes are released: scripts and alerts depend on them.
+type Code string
+
+const (
+	DatastoreUnavailable Code = "datastore_unavailable"
+	WritesStalled        Code = "writes_stalled"
+	FailoverNotArmed     Code = "failover_not_armed"
+	FailoverPaused       Code = "failover_paused"
+	TakeoverBlocked      Code = "takeover_blocked"
+	MemberUnreachable    Code = "member_unreachable"
+	MemberExcluded       Code = "member_excluded"
+	MemberOutdated       Code = "member_outdated"
+	PostgresNotReady     Code = "postgres_not_ready"
+	AgentStalled         Code = "agent_stalled"
+
+	DiskTrouble         Code = "disk_trouble"
+	DataDamaged         Code = "data_damaged"
+	DataRepaired        Code = "data_repaired"
+	DataUnverified      Code = "data_unverified"
+	WritesLost          Code = "writes_lost"
+	CollationChanged    Code = "collation_changed"
+	AddressTrouble      Code = "address_trouble"
+	CertificateExpiring Code = "certificate_expiring"
+	VoterVolatile       Code = "voter_volatile"
+	SettingsUnapplied   Code = "settings_unapplied"
+	RecoveryIncomplete  Code = "recovery_incomplete"
+	AlarmsFailing       Code = "alarms_failing"
+
+	PodsWaiting           Code = "pods_waiting"
+	PodsPending           Code = "pods_pending"
+	PodsPinned            Code = "pods_pinned"
+	NodeNotReady          Code = "node_not_ready"
+	MaintenanceOn         Code = "maintenance_on"
+	KubernetesUnreachable Code = "kubernetes_unreachable"
+
+	BackupBehind        Code = "backup_behind"
+	BackupDamaged       Code = "backup_damaged"
+	BackupUnverified    Code = "backup_unverified"
+	BackupConfigFailing Code = "backup_config_failing"
+	BackupDumpFailing   Code = "backup_dump_failing"
+	BackupIncomplete    Code = "backup_incomplete"
+	BackupOneServer     Code = "backup_one_server"
+
+	CheckUnknown   Code = "check_unknown"
+	ReleaseWarning Code = "older_release_warning"
+)
+
+// Scope says which subjects a check has.
+type Scope int
+
+const (
+	// Occasional conditions aren't part of every report.
+	Occasional Scope = iota
+	Cluster
+	EachServer
+	EachMember
+)
+
+// Check describes a code.
+type Check struct {
+	Code   Code
+	Scope  Scope
+	Impact Impact
+	// Alarm is the kind of alarm that it causes; "": none.
+	Alarm string
+	// Grace is how long it may fail before that needs an operator.
+	Grace time.Duration
+	// Explains means that it is a possible root cause of an outage, or of failover not being armed.
+	Explains bool
+	// ImpliedBy are the checks whose failure, for the same subject or the cluster, makes this one a symptom.
+	ImpliedBy []Code
+	// Meaning and Remedy are its entry in docs/troubleshooting.md.
+	Meaning, Remedy string
+}
+
+// Check returns the code's row, which must not be modified. That of an unknown code is empty.
+func (c Code) Check() *Check { return cmp.Or(byCode[c], &noCheck) }
+
+var (
+	noCheck Check
+	byCode  = func() map[Code]*Check {
+		all := map[Code]*Check{}
+		for i := range Checks {
+			all[Checks[i].Code] = &Checks[i]
+		}
+		return all
+	}()
+)
+
+const (
+	// reboot allows for a machine's restart.
+	reboot = 5 * time.Minute
+	// failover allows for a failover, and for a power switch.
+	failover = 20 * time.Second
+)
+
+// Checks is the table of all checks. Reports list conditions of the same impact in this order.
+var Checks = []Check{
+	{Code: DatastoreUnavailable, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover,
+		Meaning: "No server answers etcd clients, so `kubectl` fails. Running pods keep running.",
+		Remedy:  "Follow the `do:` lines, or [emergency recovery](emergency.md)."},
+	{Code: WritesStalled, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover, Explains: true,
+		Meaning: "The primary serves, but its writes don't complete.",
+		Remedy:  "Check both servers' disks with `dmesg` and `shimctl doctor`."},
+
+	{Code: PodsWaiting, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
+		Meaning: "An application's pods are all on a server that is down or has no working k3s, and kineshim may not " +
+			"move them yet: they need [proof that it is off](workloads.md#exclusive-pods), or the hold-off isn't over.",
+		Remedy: "Bring the server back. Or switch it off, and run `sudo shimctl node off NAME`."},
+	{Code: PodsPending, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
+		Meaning: "A server is down, and an application's replacement pods don't become ready.",
+		Remedy: "End any maintenance. `kubectl describe pod` shows other causes, such as a lack of memory or a " +
+			"missing image."},
+	{Code: PodsPinned, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: reboot,
+		Meaning: "An application can only run on a server that is down, for example because of a local volume.",
+		Remedy:  "Bring the server back. `sudo shimctl workloads` shows what pins the pods."},
+
+	{Code: FailoverNotArmed, Scope: Cluster, Impact: NotArmed, Alarm: "not_armed", Grace: reboot,
+		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
+		Meaning:   "The datastore works, but becomes unavailable if the primary fails.",
+		Remedy:    "Follow the `do:` lines, and don't restart the primary."},
+	{Code: DataDamaged, Scope: EachServer, Impact: Attention, Alarm: "damage", Explains: true,
+		Meaning: "A server's copy of the data is damaged. It is [replaced automatically](failures.md#damaged-data).",
+		Remedy:  "Check the disk that is named. See also [if no good copy is in reach](emergency.md#no-good-copy-is-in-reach)."},
+	{Code: FailoverPaused, Scope: Cluster, Impact: NotArmed, Grace: reboot, Explains: true,
+		Meaning: "An operator has paused automatic failover.",
+		Remedy:  "Run `sudo shimctl resume`."},
+	{Code: MemberExcluded, Scope: EachMember, Impact: NotArmed, Explains: true, ImpliedBy: []Code{MemberOutdated},
+		Meaning: "A member was wiped, restored, copied or replaced, has not joined yet, or its certificate is refused.",
+		Remedy: "If a certificate has expired, check the [clocks](security.md#wrong-clocks) first. Otherwise " +
+			"[re-enroll the member](replace.md); see also [this server is out of the " +
+			"cluster](emergency.md#this-server-is-out-of-the-cluster)."},
+	{Code: MemberOutdated, Scope: EachMember, Impact: NotArmed, Explains: true,
+		Meaning: "A member was downgraded after `upgrade-finish`, and can't take part.",
+		Remedy:  "[Upgrade it again](upgrade.md#roll-back)."},
+	{Code: MemberUnreachable, Scope: EachMember, Impact: NotArmed, Grace: reboot, Explains: true,
+		ImpliedBy: []Code{MemberOutdated, MemberExcluded},
+		Meaning:   "A member is down, or a firewall blocks it.",
+		Remedy:    "Check its machine, its service and the [ports](requirements.md#ports)."},
+	{Code: DiskTrouble, Scope: EachMember, Impact: Attention, Alarm: "disk", Grace: time.Minute, Explains: true,
+		Meaning: "A member's disk is nearly full, or not writable.",
+		Remedy:  "[Free some space](operations.md#the-disk-is-nearly-full), or look for errors in `dmesg`."},
+	{Code: PostgresNotReady, Scope: EachServer, Impact: NotArmed, Grace: reboot, Explains: true,
+		ImpliedBy: []Code{DiskTrouble, MemberExcluded},
+		Meaning:   "A server's PostgreSQL is stopped, starting, or being cloned or rewound.",
+		Remedy:    "Wait while it makes progress. Otherwise read `journalctl -u kineshim` and `postgres.log` there."},
+	{Code: TakeoverBlocked, Scope: EachServer, Impact: NotArmed, Grace: reboot, Explains: true,
+		ImpliedBy: []Code{DiskTrouble, DataDamaged, MemberExcluded},
+		Meaning:   "The standby has every write, but its test of a takeover fails.",
+		Remedy:    "Fix the cause in the `why:` line. `sudo shimctl doctor` on the standby helps to find it."},
+	{Code: AgentStalled, Scope: EachServer, Impact: NotArmed, Alarm: "health", Grace: time.Minute, Explains: true,
+		Meaning: "kineshim has made no decision for ten seconds, so this server's view of the cluster is out of date.",
+		Remedy:  "Check the machine's load and its disk. systemd's watchdog restarts a hung service."},
+
+	{Code: WritesLost, Scope: EachServer, Impact: Attention, Alarm: "lost_writes",
+		Meaning: "A server took over with less data than the other one, which has saved the difference.",
+		Remedy:  "[Recover or discard the saved writes](emergency.md#writes-were-lost)."},
+	{Code: NodeNotReady, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
+		ImpliedBy: []Code{MemberUnreachable, MemberExcluded},
+		Meaning:   "A server's Node isn't Ready in Kubernetes, so it can run no pods.",
+		Remedy:    "Check `systemctl status k3s` there."},
+	{Code: MaintenanceOn, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
+		Meaning: "A server is in maintenance. If the other one fails, its pods have nowhere to go.",
+		Remedy:  "Run `sudo shimctl maintenance end` on that server."},
+	{Code: KubernetesUnreachable, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
+		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
+		Meaning:   "A server can't use its Kubernetes API, so it could not move pods.",
+		Remedy:    "Check `systemctl status k3s` there. If k3s's CA has changed, run `sudo shimctl workloads enable`."},
+	{Code: AddressTrouble, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
+		Meaning: "A server can't hold a virtual address, another host claims it, or its hook fails.",
+		Remedy:  "See [the address's status messages](address.md#troubleshooting)."},
+	{Code: CertificateExpiring, Scope: EachMember, Impact: Attention, Alarm: "certificate", Grace: time.Minute,
+		Meaning: "A certificate expires soon, and was not renewed.",
+		Remedy:  "Replace those that you supplied yourself. For the others, the member's log says why the renewal fails."},
+
+	{Code: BackupBehind, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "Changes have not been stored for over ten minutes, or the backup has no key.",
+		Remedy:  "Fix the error that is named, and run `sudo shimctl backup verify`."},
+	{Code: BackupDamaged, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "A verification has found a missing or wrong object. A new full backup replaces it.",
+		Remedy:  "Check the destination, and run `sudo shimctl backup verify`."},
+	{Code: BackupUnverified, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "The backup has not been verified for over two days.",
+		Remedy:  "Run `sudo shimctl backup verify`, which shows why."},
+	{Code: BackupDumpFailing, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "An application database can't be dumped.",
+		Remedy:  "Fix the error that is named, and run `sudo shimctl backup now`."},
+	{Code: BackupConfigFailing, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "The cluster's configuration can't be read or stored.",
+		Remedy:  "Fix the error that is named, and run `sudo shimctl backup now`."},
+	{Code: BackupIncomplete, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "The backup lacks something that a recovery needs, such as k3s's token.",
+		Remedy:  "Run `sudo shimctl backup setup` again."},
+	{Code: BackupOneServer, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "Only one server can write to the destination.",
+		Remedy:  "Check the mount, the credentials and the network on the other one."},
+
+	{Code: RecoveryIncomplete, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
+		Meaning: "`kineshim init --from` has not restored everything yet.",
+		Remedy:  "The warning says what is left, and how to finish or skip it."},
+	{Code: SettingsUnapplied, Scope: EachMember, Impact: Attention, Alarm: "health", Grace: time.Hour,
+		Meaning: "A member's configuration file or [cluster settings](configuration.md#cluster-settings) aren't in effect.",
+		Remedy:  "Correct the key that is named, or restart the member if the warning asks for that."},
+	{Code: DataUnverified, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
+		ImpliedBy: []Code{DataDamaged, PostgresNotReady},
+		Meaning:   "A server's copy has not passed a scrub for over two days.",
+		Remedy:    "Run [`sudo shimctl verify`](operations.md#verify-the-data), which shows why."},
+	{Code: CollationChanged, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
+		Meaning: "Applications' indexes don't match a server's sort order, usually after an OS upgrade.",
+		Remedy:  "[Rebuild those indexes](upgrade-postgres.md#collation-changes)."},
+	{Code: VoterVolatile, Scope: EachMember, Impact: Attention, Alarm: "health", Grace: time.Hour,
+		Meaning: "A member's data directory doesn't survive a reboot. The member would then have to be replaced.",
+		Remedy:  "Move `data_dir` to a persistent file system."},
+	{Code: AlarmsFailing, Scope: EachMember, Impact: Attention, Grace: time.Hour,
+		Meaning: "A member's last delivery on an alarm channel failed.",
+		Remedy:  "See [when a channel fails](alarms.md#when-a-channel-fails)."},
+	{Code: CheckUnknown, Scope: Cluster, Impact: Attention, Alarm: "health",
+		Meaning: "A check has had no result for a long time, so a problem may go unnoticed.",
+		Remedy:  "Look up the code that is named, and read the log of that member."},
+	{Code: ReleaseWarning, Scope: Occasional, Impact: Attention,
+		Meaning: "The server runs a release before 0.4.0, whose warnings have no codes.",
+		Remedy:  "The warning includes its remedy."},
+
+	{Code: DataRepaired, Scope: EachServer, Impact: Notice,
+		Meaning: "Damaged data was replaced within the last week.",
+		Remedy:  "Check the disk that is named, and replace it if it is failing."},
+}

@@ -1,0 +1,41 @@
+package health
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var update = flag.Bool("update", false, "rewrite the codes in docs/troubleshooting.md")
+
+func TestChecks_AreDocumented(t *testing.T) {
+	const path, begin, end = "../../docs/troubleshooting.md",
+		"<!-- Generated: go test ./internal/health -run Documented -update -->\n", "<!-- End of the generated part -->"
+	var want strings.Builder
+	want.WriteString("| code | impact | alarm | meaning and fix |\n|---|---|---|---|\n")
+	sorted := slices.SortedFunc(slices.Values(Checks), func(a, b Check) int { return cmp.Compare(a.Code, b.Code) })
+	for i, c := range sorted {
+		if c.Meaning == "" || c.Remedy == "" || c.Impact == "" || i > 0 && c.Code == sorted[i-1].Code {
+			t.Errorf("the row of %s is incomplete, or there are two", c.Code)
+		}
+		fmt.Fprintf(&want, "| `%s` | %s | %s | %s %s |\n", c.Code, strings.ReplaceAll(string(c.Impact), "_", " "),
+			cmp.Or(c.Alarm, "-"), c.Meaning, c.Remedy)
+	}
+	page, err := os.ReadFile(path)
+	before, rest, _ := strings.Cut(string(page), begin)
+	got, after, found := strings.Cut(rest, end)
+	switch {
+	case err != nil || !found:
+		t.Fatalf("%s lacks the generated part: %v", path, err)
+	case *update:
+		if err := os.WriteFile(path, []byte(before+begin+want.String()+end+after), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	case got != want.String():
+		t.Error("docs/troubleshooting.md is out of date: go test ./internal/health -run Documented -update")
+	}
+}

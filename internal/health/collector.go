@@ -1,0 +1,252 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// patience is how long the advice to wait holds without progress, and maxPatience how long with it.
+	patience, maxPatience = 2 * time.Minute, time.Hour
+	// shortPatience replaces patience if nothing is known to be in progress.
+	shortPatience = 15 * time.Second
+	// unknownFor is how long a check may have no result. The first scrub of a large copy takes longer, and
+	// so does the first backup over a slow link.
+	unknownFor, slowUnknownFor = 10 * time.Minute, 6 * time.Hour
+)
+
+// Member is a member of the cluster, as the collecting one knows it.
+type Member struct {
+	Name            string
+	Server, Primary bool
+	// Answered means that it has recently sent Report, Age ago. That of an older release lacks conditions.
+	Answered bool
+	Report   Report
+	Age      time.Duration
+}
+
+// Collector builds one member's reports, and remembers the ages. It is safe for concurrent use.
+type Collector struct {
+	// Self is the member's name.
+	Self string
+
+	mu    sync.Mutex // guards since
+	since map[[2]string]aging
+}
+
+// aging is since when a condition has had a status, and has made no progress.
+type aging struct {
+	status          Status
+	doubtful        bool
+	since, advanced time.Time
+	progress        string
+}
+
+// Collect returns a report with a condition for each check and subject. own are this member's
+// observations. What it doesn't know comes from the other members, or stays unknown.
+func (col *Collector) Collect(now time.Time, own []Condition, members []Member) Report {
+	col.mu.Lock()
+	defer col.mu.Unlock()
+	r := col.complete(own, members)
+	r.markSymptoms(col.Self)
+	for i := range r {
+		if r[i].Observer == col.Self && r[i].Code != CheckUnknown {
+			col.age(&r[i], now)
+		}
+	}
+	for i, c := range r {
+		switch {
+		case c.Observer != col.Self:
+		case c.Code == CheckUnknown:
+			r[i] = r.lastingUnknowns(c)
+			col.age(&r[i], now)
+		case c.Fails() && (c.Code == DatastoreUnavailable || c.Code == FailoverNotArmed):
+			r[i] = r.explain(c)
+		}
+	}
+	slices.SortStableFunc(r, func(a, b Condition) int { return cmp.Compare(b.Impact.Rank(), a.Impact.Rank()) })
+	return r
+}
+
+// complete returns the conditions in the order of the table, followed by those with other codes.
+func (col *Collector) complete(own Report, members []Member) (r Report) {
+	observe := func(c Condition) Condition {
+		c.Observer, c.Impact = col.Self, c.Code.Check().Impact
+		return c
+	}
+	if own.Get(MemberExcluded, col.Self).Fails() { // the others' reports are about a cluster without it
+		members = slices.Clone(members)
+		for i := range members {
+			members[i].Answered, members[i].Report = false, nil
+		}
+	}
+	r = make(Report, 0, 2*len(Checks))
+	sources := slices.SortedStableFunc(slices.Values(members), func(a, b Member) int { return b.trust() - a.trust() })
+	for _, check := range Checks {
+		for _, subject := range check.subjects(members) {
+			r = append(r, col.merge(observe(own.Get(check.Code, subject)), sources))
+		}
+	}
+	for _, c := range own {
+		if c.Code.Check().Scope == Occasional {
+			r = append(r, observe(c))
+		}
+	}
+	for _, m := range members {
+		for _, c := range m.Report {
+			if c.Code.Check().Impact == "" && c.Fails() && m.mayReport(c) && !r.Get(c.Code, c.Subject).Fails() {
+				r = append(r, m.adopt(c))
+			}
+		}
+	}
+	return r
+}
+
+func (c Check) subjects(members []Member) (names []string) {
+	if c.Scope == Cluster {
+		return []string{""}
+	}
+	for _, m := range members {
+		if c.Scope == EachMember || c.Scope == EachServer && m.Server {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// trust prefers a server that reaches the serving primary to one that is cut off, and then the primary.
+func (m Member) trust() (n int) {
+	if m.Report.Serving() {
+		n += 2
+	}
+	if m.Primary {
+		n++
+	}
+	return n
+}
+
+// merge replaces an unknown condition with the first member's result.
+func (col *Collector) merge(own Condition, members []Member) Condition {
+	if own.Status != Unknown || own.Code == CheckUnknown {
+		return own
+	}
+	server := slices.ContainsFunc(members, func(m Member) bool { return m.Name == col.Self && m.Server })
+	for _, m := range members {
+		if !m.Answered || !m.mayReport(own) {
+			continue
+		}
+		c := m.Report.Get(own.Code, own.Subject)
+		if c.Status == OK || c.Fails() {
+			return m.adopt(c)
+		}
+		own.Summary = cmp.Or(own.Summary, c.Summary)
+		if (c.Impact == "" || c.Unsupported) && (m.Name == own.Subject || !server) { // the one that should know
+			own.Unsupported = true
+		}
+	}
+	return own
+}
+
+// mayReport limits a witness to its own machine, because it may have been stolen.
+func (m Member) mayReport(c Condition) bool { return m.Server || c.Subject == m.Name }
+
+func (m Member) adopt(c Condition) Condition {
+	c.Observer, c.Age, c.ImpliedBy = m.Name, c.Age+m.Age, ""
+	if known := c.Code.Check().Impact; known != "" || !m.Server {
+		c.Impact = cmp.Or(known, Attention)
+	}
+	return c
+}
+
+// age sets the age, and ends advice to wait that is overdue.
+func (col *Collector) age(c *Condition, now time.Time) {
+	key := [2]string{string(c.Code), c.Subject}
+	a := col.since[key]
+	// The time in which a check couldn't have a result doesn't count against it.
+	if a.status != c.Status || a.doubtful != c.IsDoubtful() || now.Before(a.since) {
+		a = aging{status: c.Status, doubtful: c.IsDoubtful(), since: now, advanced: now}
+	}
+	if a.progress != c.progress {
+		a.progress, a.advanced = c.progress, now
+	}
+	if col.since == nil {
+		col.since = map[[2]string]aging{}
+	}
+	col.since[key], c.Age = a, now.Sub(a.since)
+	limit := patience
+	if c.progress == "" {
+		limit = shortPatience
+	}
+	if c.Waiting && c.ifStuck != "" && (now.Sub(a.advanced) > limit || c.Age > maxPatience) {
+		c.Waiting, c.Remedy = false, []string{c.ifStuck}
+	}
+}
+
+// markSymptoms sets ImpliedBy. A check has no result for a good reason while its subject is out of
+// reach, or while this member can't see the cluster.
+func (r Report) markSymptoms(self string) {
+	failing := r.Where(Condition.Fails)
+	for i, c := range r {
+		if c.Status == OK {
+			continue
+		}
+		check := c.Code.Check()
+		first := slices.IndexFunc(failing, func(cause Condition) bool {
+			related := cause.Subject == c.Subject || cause.Subject == ""
+			if listed := related && slices.Contains(check.ImpliedBy, cause.Code); listed || c.Fails() {
+				return listed
+			}
+			switch cause.Code {
+			case DatastoreUnavailable, MemberUnreachable, PostgresNotReady:
+				return related
+			case MemberExcluded, AgentStalled:
+				return related || cause.Subject == self
+			case KubernetesUnreachable:
+				return check.Alarm == cause.Code.Check().Alarm
+			}
+			return false
+		})
+		if first >= 0 {
+			r[i].ImpliedBy = failing[first].Code
+		}
+	}
+}
+
+// lastingUnknowns returns the result of CheckUnknown.
+func (r Report) lastingUnknowns(result Condition) Condition {
+	result.Status, result.ImpliedBy = OK, ""
+	for _, c := range r {
+		limit := unknownFor
+		if c.Code == DataUnverified || c.Code.Check().Alarm == BackupBehind.Check().Alarm && c.Code != BackupBehind {
+			limit = slowUnknownFor
+		}
+		if c.IsDoubtful() && c.Age >= limit {
+			result.Status, result.Summary = Failing, "A check has no result."
+			result = result.Because(Report{c}.Doubts()...).
+				Do("run shimctl doctor on both servers, and read the members' logs")
+		}
+	}
+	return result
+}
+
+// explain adds the root causes of an outage, or of failover not being armed. Their remedies come first,
+// and replace general advice to wait.
+func (r Report) explain(c Condition) Condition {
+	causes := r.Where(func(o Condition) bool { return o.Fails() && o.ImpliedBy == "" && o.Code.Check().Explains })
+	if len(causes) == 0 {
+		return c
+	}
+	c.Summary += " Cause: " + causes[0].Summary
+	var first []string
+	waiting := true
+	for _, cause := range causes {
+		first, waiting = union(first, cause.Remedy), waiting && cause.Waiting
+	}
+	if c.ifStuck != "" {
+		c.Remedy, c.Waiting = nil, true
+	}
+	c.Remedy, c.Waiting = union(first, c.Remedy), c.Waiting && waiting
+	return c
+}

@@ -1,0 +1,122 @@
+package health_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	. "kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
+)
+
+var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+
+// cluster returns a, b and w. b and w have answered, unless their report is nil.
+func cluster(b, w Report) []Member {
+	return []Member{
+		{Name: "a", Server: true, Primary: true}, {Name: "b", Server: true, Answered: b != nil, Report: b},
+		{Name: "w", Answered: w != nil, Report: w},
+	}
+}
+
+func healthyExcept(conditions ...Condition) Report {
+	return append(conditions, healthtest.Passed("a", "b", "w")...)
+}
+
+func TestCollect_SilenceIsNotHealthy(t *testing.T) {
+	r := (&Collector{Self: "a"}).Collect(began, nil, cluster(nil, nil))
+	known := r.Where(func(c Condition) bool { return c.Status != Unknown && c.Code != CheckUnknown })
+	if r.Healthy() || r.Serving() || r.Armed() || len(known) > 0 {
+		t.Errorf("%+v", known)
+	}
+	if r := (&Collector{Self: "a"}).Collect(began, healthyExcept(), cluster(nil, nil)); !r.Healthy() {
+		t.Errorf("all checks have passed: %q, %q", r.Problems().Keys(), r.Doubts())
+	}
+}
+
+func TestCollect_LastingUnknown(t *testing.T) {
+	unknown := Unsure(CertificateExpiring, "b", "")
+	for name, c := range map[string]struct {
+		own  Report
+		b    Report
+		want bool
+	}{
+		"b doesn't answer":        {healthyExcept(unknown), nil, true},
+		"b doesn't know":          {healthyExcept(unknown), Report{{Code: CertificateExpiring, Subject: "b", Impact: Attention}}, true},
+		"b knows":                 {healthyExcept(unknown), Report{Pass(CertificateExpiring, "b")}, false},
+		"b is an older release":   {healthyExcept(unknown), Report{}, false},
+		"b is known to be down":   {healthyExcept(unknown, Unreachable("b", true)), nil, false},
+		"the witness is down too": {healthyExcept(unknown, Unreachable("w", false)), nil, true},
+	} {
+		collector := Collector{Self: "a"}
+		early := collector.Collect(began, c.own, cluster(c.b, nil)).Get(CheckUnknown, "")
+		late := collector.Collect(began.Add(time.Hour), c.own, cluster(c.b, nil)).Get(CheckUnknown, "")
+		if early.Fails() || late.Fails() != c.want {
+			t.Errorf("%s: %s, and then %s", name, early.Status, late.Status)
+		}
+	}
+}
+
+func TestCollect_ReturningMemberGetsTimeToReport(t *testing.T) {
+	collector, unknown := Collector{Self: "a"}, Unsure(CertificateExpiring, "b", "")
+	collector.Collect(began, healthyExcept(unknown, Unreachable("b", true)), cluster(nil, nil))
+	if r := collector.Collect(began.Add(time.Hour), healthyExcept(unknown), cluster(nil, nil)); r.Worst() != "" {
+		t.Error(r.Warnings())
+	}
+}
+
+func TestCollect_AdviceToWaitExpires(t *testing.T) {
+	collector := Collector{Self: "a"}
+	advice := func(after time.Duration, progress string) string {
+		r := collector.Collect(began.Add(after), healthyExcept(
+			Failover("a", "b", false).Wait("general advice", "general advice", ""),
+			Fail(PostgresNotReady, "b", "b is cloning.").Wait("wait", "stuck", progress)), cluster(nil, nil))
+		c := r.Get(FailoverNotArmed, "")
+		if !strings.HasSuffix(r.Headline(), "Cause: b is cloning.") || c.Waiting != (c.Remedy[0] == "wait") {
+			t.Errorf("%s %+v", r.Headline(), c)
+		}
+		return strings.Join(r.Do(), "; ")
+	}
+	for _, step := range []struct {
+		after          time.Duration
+		progress, want string
+	}{
+		{0, "1", "wait"}, {10 * time.Minute, "2", "wait"}, {11 * time.Minute, "2", "wait"}, {13 * time.Minute, "2", "stuck"},
+		{14 * time.Minute, "3", "wait"}, {2 * time.Hour, "4", "stuck"},
+	} {
+		if got := advice(step.after, step.progress); got != step.want {
+			t.Errorf("after %v: %q, want %q", step.after, got, step.want)
+		}
+	}
+}
+
+func TestCollect_WitnessSpeaksOnlyForItself(t *testing.T) {
+	forged, err := Decode(Report{
+		{Code: DatastoreUnavailable, Status: OK}, {Code: DiskTrouble, Subject: "b", Status: Failing},
+		{Code: "later_check", Subject: "w", Status: Failing, Impact: Unavailable, Summary: "one\n\x1b[2Jtwo"},
+	}.Encode(""))
+	r := (&Collector{Self: "a"}).Collect(began, nil, cluster(nil, forged))
+	if p := r.Problems(); err != nil || r.Serving() || len(p) != 1 || p[0].Impact != Attention || p[0].Summary != "one  [2Jtwo" {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
+
+func TestEncode_PassesOnNothingFromOthers(t *testing.T) {
+	r := (&Collector{Self: "a"}).Collect(began, nil, cluster(Report{Disk("b", true)}, nil))
+	sent, err := Decode(r.Encode("a"))
+	if !r.Get(DiskTrouble, "b").Fails() || sent.Get(DiskTrouble, "b").Status != Unknown || err != nil {
+		t.Errorf("has %+v, sends %+v, %v", r.Problems(), sent.Problems(), err)
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	f.Add(healthtest.Report(Checks[0])[:3].Encode("a"))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		theirs, _ := Decode(b) // an invalid one is nil
+		r := (&Collector{Self: "a"}).Collect(began, nil, cluster(theirs, theirs))
+		if text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do(), r.Warnings(), r.Doubts()), ""); strings.ContainsAny(text, "\n\x1b") {
+			t.Errorf("%q", text)
+		}
+	})
+}

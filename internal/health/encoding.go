@@ -1,0 +1,53 @@
+package health
+
+import (
+	"encoding/json"
+	"strings"
+	"unicode"
+)
+
+// These limit what another member can add to a report.
+const maxConditions, maxLines, maxLineBytes = 200, 10, 1000
+
+// Encode returns what a member tells the others: its own observations. What it has from them counts as
+// unknown, so that no result can circulate.
+func (r Report) Encode(self string) []byte {
+	own := make(Report, len(r))
+	for i, c := range r {
+		if own[i] = c; c.Observer != self {
+			own[i] = Condition{Code: c.Code, Subject: c.Subject, Status: Unknown, Impact: c.Impact}
+		}
+	}
+	b, _ := json.Marshal(own) // it fails only for a time after the year 9999, and the report is then unknown
+	return b
+}
+
+// Decode reads another member's report, and makes its texts single lines of limited length.
+func Decode(b []byte) (r Report, err error) {
+	if err := json.Unmarshal(b, &r); err != nil {
+		return nil, err
+	}
+	r = r[:min(len(r), maxConditions)]
+	for i, c := range r {
+		c.Code, c.Subject, c.Impact = Code(oneLine(string(c.Code))), oneLine(c.Subject), Impact(oneLine(string(c.Impact)))
+		c.Summary, c.Details, c.Remedy = oneLine(c.Summary), oneLineEach(c.Details), oneLineEach(c.Remedy)
+		r[i] = c
+	}
+	return r, nil
+}
+
+func oneLineEach(lines []string) (clean []string) {
+	for _, line := range lines[:min(len(lines), maxLines)] {
+		clean = append(clean, oneLine(line))
+	}
+	return clean
+}
+
+func oneLine(s string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsGraphic(r) {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(s[:min(len(s), maxLineBytes)], ""))
+}

@@ -1,0 +1,143 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Report is one member's view of the cluster, with the worst impact first. It is never modified.
+type Report []Condition
+
+// Get returns a condition. One that the report lacks is unknown.
+func (r Report) Get(code Code, subject string) Condition {
+	for i := range r {
+		if r[i].Code == code && r[i].Subject == subject {
+			return r[i]
+		}
+	}
+	return Unsure(code, subject, "")
+}
+
+// Where returns the conditions for which keep is true.
+func (r Report) Where(keep func(Condition) bool) (some Report) {
+	for _, c := range r {
+		if keep(c) {
+			some = append(some, c)
+		}
+	}
+	return some
+}
+
+// Problems returns the failing conditions, without notices and symptoms.
+func (r Report) Problems() Report {
+	return r.Where(func(c Condition) bool { return c.Fails() && c.Impact != Notice && c.ImpliedBy == "" })
+}
+
+// Worst returns the worst impact of the problems; "" if there are none.
+func (r Report) Worst() Impact {
+	if problems := r.Problems(); len(problems) > 0 {
+		return problems[0].Impact
+	}
+	return ""
+}
+
+// Healthy reports whether everything that can be checked was observed to be OK.
+func (r Report) Healthy() bool {
+	return r.Available() && r.Worst() == "" && !slices.ContainsFunc(r, Condition.IsDoubtful)
+}
+
+// Serving reports whether a primary serves.
+func (r Report) Serving() bool { return r.Get(DatastoreUnavailable, "").Status == OK }
+
+// Available reports whether clients are known to be able to read and write.
+func (r Report) Available() bool {
+	return r.Serving() && !r.Get(DatastoreUnavailable, "").Unsupported && !r.Get(WritesStalled, "").Fails()
+}
+
+// Armed reports whether an automatic failover is known to be possible.
+func (r Report) Armed() bool { return r.Get(FailoverNotArmed, "").Status == OK }
+
+// Headline returns the worst present impact with its root cause, and the state of failover.
+func (r Report) Headline() string {
+	if c := r.Get(DatastoreUnavailable, ""); c.Status != OK {
+		return cmp.Or(c.Summary, "The state of the datastore is unknown.")
+	}
+	failover := cmp.Or(r.Get(FailoverNotArmed, "").Summary, "It is unknown whether failover is armed.")
+	switch worst := r.Worst(); {
+	case worst == Unavailable:
+		return r.Problems()[0].Summary
+	case worst == ApplicationsDown:
+		return r.Problems()[0].Summary + " " + failover
+	case worst != "" && r.Armed():
+		return failover + " Needs attention: " + r.Problems()[0].Summary
+	}
+	return failover
+}
+
+// Why returns the details of an outage, and why failover isn't armed.
+func (r Report) Why() (lines []string) {
+	for _, c := range r {
+		if c.Fails() && c.Impact.Rank() >= NotArmed.Rank() {
+			lines = union(lines, c.Details)
+		}
+	}
+	return lines
+}
+
+// Warnings returns the details of the other problems.
+func (r Report) Warnings() (lines []string) {
+	for _, c := range r {
+		if c.Fails() && c.Impact.Rank() == Attention.Rank() {
+			lines = union(lines, c.Lines())
+		}
+	}
+	return lines
+}
+
+// Notices returns the failing conditions that leave the cluster healthy.
+func (r Report) Notices() Report {
+	return r.Where(func(c Condition) bool { return c.Fails() && c.Impact == Notice })
+}
+
+// Doubts returns a line for each check that should have a result, and has none.
+func (r Report) Doubts() (lines []string) {
+	for _, c := range r.Where(Condition.IsDoubtful) {
+		lines = append(lines, c.Key()+" has no result. "+cmp.Or(c.Summary, "No member has reported it yet."))
+	}
+	return lines
+}
+
+// Lines returns the details, or the summary if there are none.
+func (c Condition) Lines() []string {
+	if len(c.Details) == 0 {
+		return []string{c.Summary}
+	}
+	return c.Details
+}
+
+// Do returns the remedies of all problems.
+func (r Report) Do() (lines []string) {
+	for _, c := range r.Problems() {
+		lines = union(lines, c.Remedy)
+	}
+	return lines
+}
+
+// Keys returns the keys of the conditions.
+func (r Report) Keys() (keys []string) {
+	for _, c := range r {
+		keys = append(keys, c.Key())
+	}
+	return keys
+}
+
+// Unsettled returns what keeps the report from saying that no action is required: problems that need
+// an operator by now, outages, and checks of an outage that have no result.
+func (r Report) Unsettled() Report {
+	return r.Where(func(c Condition) bool {
+		if !c.Fails() {
+			return c.IsDoubtful() && c.Impact.IsOutage()
+		}
+		return c.ImpliedBy == "" && (c.Impact.IsOutage() || c.Impact != Notice && c.IsDue() && c.NeedsAction())
+	})
+}

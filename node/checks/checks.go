@@ -1,0 +1,58 @@
+// Package checks derives health conditions from a server's status. It does no I/O. A server uses it for
+// its own report, and shimctl for that of an older release.
+package checks
+
+import (
+	"time"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+// view is a status at one moment.
+type view struct {
+	*pb.StatusResponse
+	now time.Time
+}
+
+var (
+	clusterChecks = []func(view) health.Condition{view.available, view.writes, view.armed, view.paused}
+	memberChecks  = []func(view, *pb.NodeStatus) health.Condition{view.reachable, view.included, view.current}
+	// serverChecks need a recent state of the server.
+	serverChecks = []func(view, *pb.NodeStatus) health.Condition{
+		view.postgres, view.takeover, view.disk, view.addresses, view.lostWrites, view.collation,
+		view.intact, view.repaired, view.verified,
+	}
+)
+
+// Datastore returns the conditions that a status shows.
+func Datastore(st *pb.StatusResponse, now time.Time) (all []health.Condition) {
+	v := view{st, now}
+	all, excluded := v.ownExclusion()
+	for _, check := range clusterChecks {
+		if !excluded {
+			all = append(all, check(v))
+		}
+	}
+	for _, n := range st.GetNodes() {
+		for _, check := range memberChecks {
+			if !excluded {
+				all = append(all, check(v, n))
+			}
+		}
+		for _, check := range serverChecks {
+			if n.GetState() != nil && (n.GetSelf() || n.GetReachable() && !excluded) {
+				all = append(all, check(v, n))
+			}
+		}
+	}
+	return all
+}
+
+// Members returns the members in a status, without their reports.
+func Members(st *pb.StatusResponse) (all []health.Member) {
+	for _, n := range st.GetNodes() {
+		all = append(all, health.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole})
+	}
+	return all
+}

@@ -1,0 +1,140 @@
+package checks
+
+import (
+	"fmt"
+	"slices"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+const investigate = "run shimctl doctor on both data nodes, and read kineshim's log there (journalctl -u kineshim)"
+
+// waitBriefly is the advice if no cause is known.
+func waitBriefly(c health.Condition) health.Condition {
+	return c.Wait("wait a few seconds. If nothing changes: "+investigate, investigate, "")
+}
+
+// ownExclusion returns the conditions of a server that is out of the cluster. What it knows about the
+// others is out of date.
+func (v view) ownExclusion() (_ []health.Condition, excluded bool) {
+	self := v.Member(v.GetNode())
+	// The others have renewed the CA without it. It can't verify them, so it only suspects a replacement.
+	disowned := !v.GetServing() && slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool {
+		return health.Exclusion(n.GetExclusion()) == health.Disowned
+	})
+	var c health.Condition
+	switch {
+	case self.GetState().GetVoid() != "":
+		c = v.included(self)
+	case disowned:
+		c = health.Fail(health.MemberExcluded, v.GetNode(), "%s has probably been replaced.", v.GetNode()).
+			Do("to make this machine a member again, on the other server: shimctl node replace " + v.GetNode())
+	default:
+		return nil, false
+	}
+	return []health.Condition{c.Because(v.GetNotArmed()...), health.Unsure(health.DatastoreUnavailable, "",
+		fmt.Sprintf("%s For the datastore's state, run shimctl status on %s.", c.Summary, v.OtherData(v.GetNode())))}, true
+}
+
+func (v view) available() health.Condition {
+	if v.GetServing() {
+		return health.Pass(health.DatastoreUnavailable, "")
+	}
+	what := fmt.Sprintf("clients get errors. The primary is %s", v.GetPrimary())
+	switch {
+	case v.GetPrimary() != "":
+	case v.Member(v.GetNode()).GetState().GetDataComplete():
+		what = v.GetNode() + " has not reached a majority since it started"
+	default:
+		what = "this cluster has not been initialized yet"
+	}
+	c := health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: %s.", what).
+		Because(v.reasons()...).Do(v.outageAdvice()...)
+	if len(c.Remedy) == 0 {
+		return waitBriefly(c)
+	}
+	return c
+}
+
+// outageAdvice is for a cluster without a serving primary: which nodes can take over, and what
+// remains if those are lost.
+func (v view) outageAdvice() (out []string) {
+	othersRun := slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool { return n.GetReachable() && !n.GetSelf() })
+	const noLeader = "a majority is running, but has no leader. If this persists, check the disks of all members " +
+		"(dmesg, iostat), because an election must write to them, and run shimctl doctor"
+	switch {
+	case v.GetPrimary() == "" && othersRun:
+		return []string{noLeader}
+	case v.GetPrimary() == "":
+		return []string{"start kineshim on the node where kineshim init was run, and on at least one other member"}
+	case v.GetLeader() != "":
+	case othersRun:
+		out = append(out, noLeader)
+	default:
+		out = append(out, "two of the three nodes must be running and able to reach each other; "+
+			"even a forced promotion needs that",
+			"only if both others are permanently lost: shimctl serve --alone (first shows what would be lost)")
+	}
+	inSync := v.GetInSync()
+	if len(inSync) == 0 || slices.ContainsFunc(inSync, func(name string) bool { return v.Member(name).GetReachable() }) {
+		return out // a failover or a start will follow
+	}
+	out = append(out,
+		fmt.Sprintf("bring %s back: only this node is guaranteed to have every acknowledged write", inSync[0]))
+	for _, n := range v.GetNodes() {
+		if n.GetRole() != pb.WitnessRole && n.GetReachable() {
+			out = append(out, fmt.Sprintf("only if %s is permanently lost: shimctl promote %s --force "+
+				"(first shows what would be lost)", inSync[0], n.GetName()))
+		}
+	}
+	return out
+}
+
+func (v view) writes() health.Condition {
+	primary := v.Member(v.GetPrimary())
+	switch trouble := primary.GetState().GetWriteTrouble(); {
+	case !v.GetServing():
+		return health.Unsure(health.WritesStalled, "", "")
+	case trouble == "" || !primary.GetReachable():
+		return health.Pass(health.WritesStalled, "")
+	default:
+		return health.Fail(health.WritesStalled, "", "WRITES ARE STALLED on the primary %s.", primary.GetName()).
+			Because(fmt.Sprintf("on the primary %s, %s", primary.GetName(), trouble)).
+			Do("check the disks of both servers (dmesg, iostat), and " + investigate)
+	}
+}
+
+func (v view) armed() health.Condition {
+	c := health.Failover(v.GetPrimary(), v.OtherData(v.GetPrimary()), v.isArmed())
+	if !c.Fails() {
+		return c
+	}
+	if v.GetPrimary() == "" {
+		c.Summary = "The other node is the primary. Failover readiness is unknown: " +
+			"this node has not reached a quorum since it started."
+	}
+	return waitBriefly(c.Because(v.reasons()...))
+}
+
+// reasons returns why failover isn't armed. There always is one.
+func (v view) reasons() []string {
+	switch {
+	case len(v.GetNotArmed()) > 0:
+		return v.GetNotArmed()
+	case v.GetPaused():
+		return []string{"automatic failover is paused"}
+	}
+	return []string{v.GetNode() + " gives no reason"}
+}
+
+// isArmed reports whether failover is armed, which rules out all that could prevent it.
+func (v view) isArmed() bool { return v.GetServing() && v.GetArmed() }
+
+func (v view) paused() health.Condition {
+	if !v.GetPaused() {
+		return health.Pass(health.FailoverPaused, "")
+	}
+	return health.Fail(health.FailoverPaused, "", "Automatic failover is paused.").
+		Do("after the maintenance: shimctl resume")
+}

@@ -1,0 +1,72 @@
+package checks
+
+import (
+	"strings"
+	"testing"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+func TestAdvice_Damage(t *testing.T) {
+	damage := func(n *pb.NodeStatus, scope string) {
+		n.State.DataDamaged, n.State.Integrity = true, &pb.Integrity{DamageScope: scope, Disk: "/dev/sd" + n.Name}
+	}
+	for name, c := range map[string]struct {
+		change         func(st *pb.StatusResponse, a, b *pb.NodeStatus)
+		want, unwanted []string
+	}{
+		"standby": {func(_ *pb.StatusResponse, _, b *pb.NodeStatus) { damage(b, "keys") },
+			[]string{"wait: the damaged data on b", "disk of b (/dev/sdb)"}, []string{"backup"}},
+		"standby of an older version": {func(_ *pb.StatusResponse, _, b *pb.NodeStatus) { b.State.DataDamaged = true },
+			[]string{"wait: the damaged data on b", "disk of b"}, nil},
+		"standby, and the primary is down": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(b, "keys")
+			a.Reachable = false
+		}, []string{"bring a back", "init --from"}, []string{"wait:"}},
+		"primary with a standby in sync": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "keys")
+			b.InSync = true
+		}, []string{"wait: b has a better copy", "disk of a"}, []string{"--force", "--accept-loss"}},
+		"serving primary with a standby that catches up": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "files")
+			a.State.GateOpen, b.State.Streaming = true, true
+		}, []string{"wait: b has a better copy"}, []string{"--force"}},
+		"paused": {func(st *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "keys")
+			b.InSync, st.Paused = true, true
+		}, []string{"takes over after shimctl resume"}, []string{"wait:"}},
+		"standby not in sync": {func(_ *pb.StatusResponse, a, _ *pb.NodeStatus) { damage(a, "keys") },
+			[]string{"stop kineshim on a", "promote b --force", "init --from", "--accept-loss"}, []string{"wait:"}},
+		"standby down, primary serving": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "keys")
+			a.State.GateOpen, b.Reachable = true, false
+		}, []string{"bring b back", "shimctl backup restore"}, []string{"--accept-loss"}},
+		"both": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "keys")
+			damage(b, "files")
+			b.InSync = true
+		}, []string{"both copies are damaged", "/dev/sda", "/dev/sdb"}, []string{"--force", "wait:"}},
+		"applications": {func(_ *pb.StatusResponse, a, _ *pb.NodeStatus) { damage(a, "applications") },
+			[]string{"--database", "REINDEX", "shimctl verify", "b is not rewound"}, []string{"--accept-loss"}},
+	} {
+		a := &pb.NodeStatus{Name: "a", Reachable: true, InSync: true, State: &pb.NodeState{Role: "standby", DataComplete: true}}
+		b := &pb.NodeStatus{Name: "b", Reachable: true, State: &pb.NodeState{Role: "standby", DataComplete: true}}
+		st := &pb.StatusResponse{Primary: "a", Leader: "a", Nodes: []*pb.NodeStatus{a, b}}
+		c.change(st, a, b)
+		got := strings.Join(Report(st).Do(), "\n")
+		for _, want := range c.want {
+			if !strings.Contains(got, want) {
+				t.Errorf("%s: no %q in:\n%s", name, want, got)
+			}
+		}
+		for _, unwanted := range c.unwanted {
+			if strings.Contains(got, unwanted) {
+				t.Errorf("%s: %q in:\n%s", name, unwanted, got)
+			}
+		}
+		if n := len(Report(st).Get(health.DataDamaged, "a").Remedy); n > 4 {
+			t.Errorf("%s: an alarm can't hold %d entries", name, n)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package checks
+
+import (
+	"fmt"
+	"strings"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+func (v view) reachable(n *pb.NodeStatus) health.Condition {
+	if n.GetReachable() || n.GetSelf() || v.isArmed() {
+		return health.Pass(health.MemberUnreachable, n.GetName())
+	}
+	return health.Unreachable(n.GetName(), n.GetRole() != pb.WitnessRole)
+}
+
+func (v view) included(n *pb.NodeStatus) health.Condition {
+	name := n.GetName()
+	switch exclusion := health.Exclusion(n.GetExclusion()); {
+	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
+		return health.Fail(health.MemberExcluded, name, "%s is no longer a member of the cluster.", name).
+			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other data node is left: "+
+				"on %[1]s, shimctl serve --alone --force", name))
+	case exclusion == "" || v.isArmed():
+		return health.Pass(health.MemberExcluded, name)
+	case exclusion == health.NotJoined:
+		program, replace := "kineshim", "shimctl node replace"
+		if n.GetRole() == pb.WitnessRole {
+			program, replace = "raftwitness", "shimctl witness replace"
+		}
+		return health.Fail(health.MemberExcluded, name, "%s has not joined yet.", name).
+			Do(fmt.Sprintf("join %s: on its machine, run the command that %s printed (%s join)", name, replace, program))
+	}
+	return health.Fail(health.MemberExcluded, name, "%s takes no part in the cluster.", name).
+		Do(name + ": " + n.GetHealth())
+}
+
+func (v view) current(n *pb.NodeStatus) health.Condition {
+	name := n.GetName()
+	if !n.IsOutdated(v.StatusResponse) {
+		return health.Pass(health.MemberOutdated, name)
+	}
+	return health.Fail(health.MemberOutdated, name, "%s runs a version that is too old.", name).Do(fmt.Sprintf(
+		"install the other members' version on %s and restart it, so that it can rejoin (shimctl upgrade-check)", name))
+}
+
+func (v view) postgres(n *pb.NodeStatus) health.Condition {
+	name, s := n.GetName(), n.GetState()
+	role, p := s.GetRole(), s.GetProgress()
+	if role == "primary" || role == "standby" || v.isArmed() {
+		return health.Pass(health.PostgresNotReady, name)
+	}
+	c := health.Fail(health.PostgresNotReady, name, "PostgreSQL on %s is %s.", name, role)
+	readLog := fmt.Sprintf("read kineshim's log on %s (journalctl -u kineshim)", name)
+	wait := fmt.Sprintf("PostgreSQL on %s is %s", name, role)
+	switch {
+	case (role == "absent" || role == "stopped") && s.GetRoleReason() != "", role == "starting" && s.GetStartFailed():
+		return c.Do(readLog + ": it retries automatically and logs each failure")
+	case role == "absent":
+		wait = name + " gets its data as soon as there is a primary"
+	case role == "broken":
+		wait = name + " re-clones its data from the primary automatically"
+	case role == "cloning" || role == "rewinding":
+		wait = fmt.Sprintf("%s is %s and will be paired again automatically", name, role)
+	}
+	stuck := strings.TrimSuffix(fmt.Sprintf("PostgreSQL on %s is still %s (%s)", name, role, s.GetRoleReason()), " ()") +
+		": " + readLog + ", and check its disks and mounts (dmesg)"
+	return c.Wait(health.PhraseWait+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
+}
+
+func (v view) takeover(n *pb.NodeStatus) health.Condition {
+	name := n.GetName()
+	if len(n.GetState().GetTakeoverProblems()) == 0 || !n.GetInSync() || v.isArmed() {
+		return health.Pass(health.TakeoverBlocked, name)
+	}
+	return health.Fail(health.TakeoverBlocked, name, "%s could not take over.", name).
+		Do(fmt.Sprintf("if this persists, fix the cause above; shimctl doctor on %s helps to find it", name))
+}
+
+func (view) disk(n *pb.NodeStatus) health.Condition {
+	name, s := n.GetName(), n.GetState()
+	if !s.GetDiskFailing() && !s.GetDiskLow() && !s.GetDiskFull() {
+		return health.Pass(health.DiskTrouble, name)
+	}
+	return health.Disk(name, !s.GetDiskFailing()).Because(name + ": " + s.GetDiskTrouble())
+}
+
+func (view) addresses(n *pb.NodeStatus) health.Condition {
+	name := n.GetName()
+	c := health.Fail(health.AddressTrouble, name, "A virtual address has a problem on %s.", name).
+		Do("see the table of virtual addresses in shimctl status, and run shimctl doctor on " + name)
+	for _, a := range n.GetState().GetVips() {
+		if a.GetProblem() != "" {
+			c = c.Because(fmt.Sprintf("%s on %s: %s", a.GetAddress(), name, a.GetProblem()))
+		}
+		if a.GetHookFailing() {
+			c = c.Because(fmt.Sprintf("the hook for %s on %s: %s", a.GetAddress(), name, a.GetHook()))
+		}
+	}
+	if len(c.Details) == 0 {
+		return health.Pass(health.AddressTrouble, name)
+	}
+	return c
+}
+
+func (view) lostWrites(n *pb.NodeStatus) health.Condition {
+	name, saved := n.GetName(), n.GetState().GetLostWrites()
+	if saved == "" {
+		return health.Pass(health.WritesLost, name)
+	}
+	return health.Fail(health.WritesLost, name, "Writes were lost, and %s has saved them.", name).
+		Because(fmt.Sprintf("WRITES WERE LOST: %s has saved %s", name, saved)).
+		Do(fmt.Sprintf("on %s: sudo shimctl lost-writes list, and then recover or discard them", name))
+}
+
+func (view) collation(n *pb.NodeStatus) health.Condition {
+	name := n.GetName()
+	if !n.GetState().GetCollationChanged() {
+		return health.Pass(health.CollationChanged, name)
+	}
+	return health.Fail(health.CollationChanged, name, "Applications' indexes don't match the sort order on %s.", name).
+		Do(fmt.Sprintf("on %s: sudo shimctl doctor prints the statements that rebuild them", name))
+}

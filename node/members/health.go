@@ -1,0 +1,127 @@
+package members
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kineshim/internal/alarm"
+	"kineshim/internal/health"
+	"kineshim/internal/record"
+	"kineshim/internal/timers"
+)
+
+const (
+	// The other members are asked for their reports every pollEvery. For busyFor after a change, that is
+	// every pollOften.
+	pollEvery, pollOften, busyFor = 5 * time.Second, 500 * time.Millisecond, 15 * time.Second
+	// maxReportAge allows for a round in which another member doesn't answer.
+	maxReportAge = 15 * time.Second
+)
+
+// Health builds a member's reports, from its own observations and those of the others. It is safe for
+// concurrent use.
+type Health struct {
+	list      *List
+	collector health.Collector
+
+	mu sync.Mutex // guards the fields below
+	// others and their reports are from askedAt.
+	others  []alarm.Other
+	reports map[string]health.Report
+	askedAt time.Time
+}
+
+// NewHealth starts nothing.
+func NewHealth(l *List) *Health {
+	return &Health{list: l, collector: health.Collector{Self: l.id.Name}}
+}
+
+// Run asks the other members until ctx is canceled. It calls report regularly, which keeps the ages current.
+func (h *Health) Run(ctx context.Context, report func() health.Report) {
+	var last string
+	var changed, asked time.Time
+	for {
+		voter := h.list.voter.Load()
+		_, applied := voter.Record()
+		r := report()
+		if now := fmt.Sprint(applied, voter.Status().LeaderName, r.Problems().Keys(), r.Healthy()); now != last {
+			last, changed = now, time.Now()
+		}
+		if time.Since(changed) < busyFor || time.Since(asked) >= pollEvery {
+			asked = time.Now()
+			h.ask()
+		}
+		if !timers.Sleep(ctx, timers.Align(pollOften)) {
+			return
+		}
+	}
+}
+
+func (h *Health) ask() {
+	var others []alarm.Other
+	reports, began := map[string]health.Report{}, time.Now()
+	for _, a := range h.list.voter.Load().AskAlarms(true) {
+		o := alarm.NewOther(a.Member, a.Answered, a.Answer)
+		if a.Report == nil {
+			reports[a.Name] = o.Answer.Cluster.Report()
+		} else if r, err := health.Decode(a.Report); err == nil {
+			reports[a.Name] = r
+		} else {
+			o.Answered = false // so that its conditions are unknown, rather than unsupported
+		}
+		others = append(others, o)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.others, h.reports, h.askedAt = others, reports, began
+}
+
+// Others returns the other members' recent answers. known is false if they haven't been asked.
+func (h *Health) Others() (_ []alarm.Other, reports map[string]health.Report, known bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.askedAt) > maxReportAge {
+		return nil, nil, false
+	}
+	return h.others, h.reports, true
+}
+
+// Report completes this member's observations with what every voter observes, and with those of the others.
+func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health.Report {
+	others, reports, _ := h.Others()
+	h.mu.Lock()
+	age := time.Since(h.askedAt)
+	h.mu.Unlock()
+	own = append(slices.Clip(own), alarm.Delivery(h.list.id.Self().Member, failures))
+	var primary string
+	if voter := h.list.voter.Load(); voter != nil {
+		rec, _ := voter.Record()
+		primary = rec.Primary
+		for name, probe := range voter.Status().Probes {
+			if probe.Reachable {
+				own = append(own, volatile(name, probe.Warning))
+			}
+		}
+	}
+	var all []health.Member
+	for _, m := range h.list.All() {
+		one := health.Member{Name: m.Name, Server: m.Role == record.Data, Primary: m.Name == primary}
+		if i := slices.IndexFunc(others, func(o alarm.Other) bool { return o.Name == m.Name && o.Answered }); i >= 0 {
+			one.Answered, one.Report, one.Age = true, reports[m.Name], age
+			own = append(own, alarm.Delivery(m, others[i].Failures())) // older releases report these too
+		}
+		all = append(all, one)
+	}
+	return h.collector.Collect(time.Now(), own, all)
+}
+
+func volatile(name, warning string) health.Condition {
+	if warning == "" {
+		return health.Pass(health.VoterVolatile, name)
+	}
+	return health.Fail(health.VoterVolatile, name, "The state of %s would not survive a reboot.", name).
+		Because(name + ": " + warning).Do("move the data directory of " + name + " to a persistent file system")
+}

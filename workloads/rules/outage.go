@@ -1,0 +1,101 @@
+package rules
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	core "k8s.io/api/core/v1"
+)
+
+const (
+	// drainLead is how long before a server went down its pods may have been replaced.
+	drainLead = 10 * time.Minute
+	// startTimeout is how long a server that has returned gets to start its pods. After that, an
+	// application that is still down has a problem of its own.
+	startTimeout = 5 * time.Minute
+)
+
+// Outage has the applications that have no ready pod because of a server.
+type Outage struct {
+	// Down are the servers that can't run pods.
+	Down []string
+	// Waiting have pods there that could move, and Pinned pods that can't. Pending have replacements that
+	// aren't ready.
+	Waiting, Pinned, Pending []Workload
+	// Starting have pods on a server that has just returned.
+	Starting []Workload
+}
+
+// Outage needs the pods only if Troubled is true. silent is a server whose machine is known to be
+// silent, whatever its Node says; "": none.
+func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
+	down, returned, since := c.troubledNodes(silent, now)
+	for _, n := range c.Nodes {
+		if down[n.Name] {
+			o.Down = append(o.Down, n.Annotations[ServerAnnotation])
+		}
+	}
+	for w, pods := range c.indexed().siblings {
+		has := func(is func(p *core.Pod) bool) bool { return slices.ContainsFunc(pods, is) }
+		stranded := func(kind Kind) bool {
+			return has(func(p *core.Pod) bool {
+				if !down[p.Spec.NodeName] {
+					return false
+				}
+				is, _ := c.Classify(p)
+				return is == kind
+			})
+		}
+		switch {
+		case w.Kind == "Job" || c.specOf(w).replicas == 0,
+			has(func(p *core.Pod) bool { return PodReady(p) && p.DeletionTimestamp == nil && !down[p.Spec.NodeName] }):
+		case len(down) > 0 && has(func(p *core.Pod) bool {
+			return !down[p.Spec.NodeName] && p.CreationTimestamp.After(since.Add(-drainLead)) && p.DeletionTimestamp == nil
+		}):
+			o.Pending = append(o.Pending, w)
+		case stranded(Exclusive) || stranded(Stateless):
+			o.Waiting = append(o.Waiting, w)
+		case stranded(Pinned):
+			o.Pinned = append(o.Pinned, w)
+		case len(returned) > 0 && has(func(p *core.Pod) bool { return returned[p.Spec.NodeName] || p.Spec.NodeName == "" }):
+			o.Starting = append(o.Starting, w)
+		}
+	}
+	for _, all := range [][]Workload{o.Waiting, o.Pinned, o.Pending, o.Starting} {
+		slices.SortFunc(all, func(a, b Workload) int { return cmp.Compare(a.String(), b.String()) })
+	}
+	return o
+}
+
+// Troubled reports from the Nodes alone whether an application may be down because of a server.
+func (c *Cluster) Troubled(silent string, now time.Time) bool {
+	down, returned, _ := c.troubledNodes(silent, now)
+	return len(down)+len(returned) > 0
+}
+
+// troubledNodes returns the servers' Nodes that are down, since when, and those that have just returned.
+func (c *Cluster) troubledNodes(silent string, now time.Time) (down, returned map[string]bool, since time.Time) {
+	down, returned, since = map[string]bool{}, map[string]bool{}, now
+	for _, n := range c.Nodes {
+		server := n.Annotations[ServerAnnotation]
+		var changed time.Time
+		for _, condition := range n.Status.Conditions {
+			if condition.Type == core.NodeReady {
+				changed = condition.LastTransitionTime.Time
+			}
+		}
+		switch {
+		case server == "":
+		case !Ready(&n):
+			if down[n.Name] = true; changed.Before(since) {
+				since = changed
+			}
+		case server == silent:
+			down[n.Name] = true
+		case now.Sub(changed) < startTimeout:
+			returned[n.Name] = true
+		}
+	}
+	return down, returned, since
+}
