@@ -21,7 +21,7 @@ func dependencies(t *testing.T, pkg string) []string {
 // forAll are small and depend only on each other, so any package may use them.
 var forAll = []string{
 	"kineshim/internal/fsutil", "kineshim/internal/textinput", "kineshim/internal/loglimit", "kineshim/internal/connlimit",
-	"kineshim/internal/timers", "kineshim/internal/rawio", "kineshim/internal/accept",
+	"kineshim/internal/timers", "kineshim/internal/rawio", "kineshim/internal/accept", "kineshim/internal/health",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that
@@ -44,6 +44,7 @@ func TestDependencies_PointOneWay(t *testing.T) {
 		"internal/record":              {"context", "log", "log/slog", "net", "github.com/"},
 		"internal/monitor":             {"kineshim/", "github.com/", "google.golang.org/"},
 		"internal/monitor/nodemetrics": {"kineshim/proto"},
+		"internal/health":              {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
 		"internal/pgwire":              {"kineshim/"},
 		"internal/sharedport":          {"kineshim/"},
 		"internal/tlsfiles":            {"kineshim/", "github.com/", "google.golang.org/"},
@@ -69,6 +70,16 @@ func TestDependencies_PointOneWay(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Failover must not depend on what operators are shown.
+func TestFailoverRules_DoNotReadHealthReport(t *testing.T) {
+	if slices.Contains(dependencies(t, "failover/decide"), "kineshim/internal/health") {
+		t.Error("failover/decide links internal/health")
+	}
+	if slices.Contains(dependencies(t, "failover/..."), "kineshim/node/checks") {
+		t.Error("failover links node/checks")
 	}
 }
 

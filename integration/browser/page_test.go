@@ -19,6 +19,7 @@ import (
 
 	"kineshim/integration/cluster"
 	"kineshim/internal/testenv"
+	"kineshim/node/checks"
 )
 
 // stepTimeout is the timeout for steps that take a second on an idle machine.
@@ -201,7 +202,7 @@ func compare(ctx context.Context, c *cluster.Cluster, page *tab) (late time.Dura
 		if err != nil {
 			return 0, err
 		}
-		if now := st.Headline(); now != headline {
+		if now := checks.Report(st).Headline(); now != headline {
 			headline, since, shown = now, time.Now(), false
 		}
 		if !shown && strings.Contains(page.text(), headline) {

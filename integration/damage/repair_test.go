@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/integration/cluster"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -134,7 +135,7 @@ func (c *trial) tend() string {
 			damaged++
 		}
 		if !s.GetArmed() || !s.GetServing() {
-			why = append(why, fmt.Sprintf("%s: %q", node, s.Reasons()))
+			why = append(why, fmt.Sprintf("%s: %q", node, checks.Report(s).Why()))
 		}
 	}
 	switch {
@@ -184,7 +185,7 @@ func (c *trial) needsReplacement(s *proto.StatusResponse) bool {
 	if c.victim == cluster.Witness {
 		command = "shimctl witness replace"
 	}
-	return slices.ContainsFunc(s.Advice(), func(advice string) bool {
+	return slices.ContainsFunc(checks.Report(s).Do(), func(advice string) bool {
 		if !strings.Contains(advice, command) {
 			return false
 		} else if !strings.Contains(advice, "If its log") {
@@ -267,7 +268,7 @@ func (r *rig) verifyVia(node string) (map[string]*proto.VerifyResponse, error) {
 
 // statusText returns what shimctl status prints below its table.
 func statusText(s *proto.StatusResponse) []string {
-	return slices.Concat(s.Reasons(), s.GetWarnings(), s.Advice())
+	return slices.Concat(checks.Report(s).Why(), s.GetWarnings(), checks.Report(s).Do())
 }
 
 // names waits until the node's status has all the words.

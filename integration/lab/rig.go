@@ -44,6 +44,9 @@ type Rig struct {
 
 	options Options
 	report  reportLog
+	// alarms is the file with the alarms, of which alarmsRead bytes have been checked.
+	alarms     string
+	alarmsRead int
 }
 
 // Change customizes how a cluster is created. dir is a directory that all users may enter.
@@ -87,7 +90,7 @@ func (r *Rig) createOnHosts(ctx context.Context, o cluster.Options, change Chang
 		}
 	}
 	o.Place = r.Net
-	if err := change(ctx, r.Net.Dir(), &o); err != nil {
+	if err := errors.Join(change(ctx, r.Net.Dir(), &o), r.addAlarms(&o)); err != nil {
 		return err
 	}
 	for _, node := range cluster.DataNodes {
@@ -101,7 +104,7 @@ func (r *Rig) createOnHosts(ctx context.Context, o cluster.Options, change Chang
 
 // createOnLoopback passes no directory to change.
 func (r *Rig) createOnLoopback(ctx context.Context, o cluster.Options, change Change) (err error) {
-	if err := change(ctx, "", &o); err != nil {
+	if err := errors.Join(change(ctx, "", &o), r.addAlarms(&o)); err != nil {
 		return err
 	}
 	if r.Cluster, err = cluster.NewTemp(ctx, o); err != nil {
@@ -170,6 +173,7 @@ func (r *Rig) restorePower(host string) error {
 }
 
 func (r *Rig) Close() error {
+	defer os.Remove(r.alarms)
 	err := r.Clients.Close()
 	switch {
 	case r.Cluster == nil:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/integration/lab/testnet"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -117,7 +118,7 @@ func losesLargePackets(t *Trial) {
 	t.solo(t.A)
 	const what = "the status names the MTU, and doesn't advise waiting"
 	t.untilStatus(t.A, what, armWithin, func(s *proto.StatusResponse) string {
-		if advice := strings.Join(s.Advice(), "; "); strings.HasPrefix(advice, "wait") {
+		if advice := strings.Join(checks.Report(s).Do(), "; "); strings.HasPrefix(advice, "wait") {
 			return "its advice is: " + advice
 		}
 		return lacks(strings.Join(s.GetNotArmed(), "; "), []string{"MTU"})

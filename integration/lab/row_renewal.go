@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/integration/cluster"
+	"kineshim/node/checks"
 	"kineshim/proto"
 	"kineshim/raftwitness/member"
 )
@@ -137,7 +138,7 @@ func offForAYear(t *Trial) {
 	for _, node := range cluster.DataNodes {
 		t.says(node, t.W, "its certificate expired on", "shimctl witness replace")
 		s := t.status(node)
-		if advice := strings.Join(append(s.Reasons(), s.Advice()...), "\n"); strings.Contains(advice, "network") {
+		if advice := strings.Join(append(checks.Report(s).Why(), checks.Report(s).Do()...), "\n"); strings.Contains(advice, "network") {
 			t.Failf("the status of %s blames the network: %s", node, advice)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"kineshim/integration/audit"
 	"kineshim/integration/cluster"
 	"kineshim/integration/clusterload"
+	"kineshim/integration/healthcheck"
 	"kineshim/integration/stalls"
 	"kineshim/integration/wait"
 	"kineshim/integration/watchcheck"
@@ -28,11 +29,13 @@ type Trial struct {
 	// Lives tracks the processes that faults kill, for the watch checks.
 	Lives *watchcheck.Lives
 
-	vips     *vipWatch
-	stalls   stalls.Detector
-	failures []string
-	broken   []fault        // what hasn't been healed, in the order in which it broke
-	asked    sync.WaitGroup // operators' requests in progress
+	vips *vipWatch
+	// stopHealth ends the standing check of the health reports.
+	stopHealth func() *healthcheck.Checker
+	stalls     stalls.Detector
+	failures   []string
+	broken     []fault        // what hasn't been healed, in the order in which it broke
+	asked      sync.WaitGroup // operators' requests in progress
 	// lossy: an operator forced a promotion that may lose writes, so the record can't be checked.
 	lossy bool
 	// splitBrain: the operator did so while the old primary served, so both may have served.
@@ -67,6 +70,8 @@ func (t *Trial) make(body func(*Trial)) []string {
 			watching.Go(func() { t.vips.watch(ctx, t.Rig, node) })
 		}
 	}
+	t.stopHealth = t.watchHealth(ctx)
+	defer t.stopHealth()
 	t.Rig.report.Store(t.report)
 	defer t.Rig.report.Store(nil)
 	defer t.Load.Abandon() // a no-op after Check
@@ -159,6 +164,9 @@ func (t *Trial) Finish() (whole bool) {
 			t.Writes(VIP)
 		}
 	})
+	for _, violation := range t.stopHealth().Violations {
+		t.Failf("the health reports: %s", violation)
+	}
 	t.Must(t.Load.Halt())
 	stats := audit.Summarize(t.Load.Entries())
 	t.Logf("load: %s", stats)

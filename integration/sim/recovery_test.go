@@ -1,6 +1,10 @@
 package sim
 
-import "time"
+import (
+	"time"
+
+	"kineshim/node/checks"
+)
 
 // recoveryScenarios have one failure each, from which the cluster must recover by itself.
 var recoveryScenarios = []scenario{
@@ -223,7 +227,7 @@ var recoveryScenarios = []scenario{
 		w.primaryLosesWrites()
 		on(w.b)
 		w.a.rearms()
-		w.require(len(w.b.status().Warnings) > 0, "the operator isn't warned")
+		w.require(len(checks.Report(w.b.status()).Warnings()) > 0, "the operator isn't warned")
 	}},
 	{"a late standby that doesn't start keeps the writes that the primary lost", func(w *world) {
 		w.primaryLosesWrites()

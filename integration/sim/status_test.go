@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/node/checks"
 	pb "kineshim/proto"
 )
 
@@ -69,8 +70,8 @@ var statusScenarios = []scenario{
 // shows requires that the headline, reasons and advice of the machine's status contain the first
 // text, and none of the others.
 func (m *machine) shows(want string, unwanted ...string) {
-	st := m.status()
-	text := strings.Join(slices.Concat([]string{st.Headline()}, st.Reasons(), st.Advice()), "\n")
+	r := checks.Report(m.status())
+	text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do()), "\n")
 	wrong := slices.ContainsFunc(unwanted, func(s string) bool { return strings.Contains(text, s) })
 	m.w.require(strings.Contains(text, want) && !wrong, "want %q without %q, but the status on %s is:\n%s",
 		want, unwanted, m.name, text)

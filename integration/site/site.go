@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/integration/healthcheck"
 	"kineshim/integration/lab/testnet"
 )
 
@@ -72,6 +73,7 @@ func New(t *testing.T, image Image) *Site {
 	t.Cleanup(s.close)
 	s.Logf("for a shell on a host: %s node1", s.script())
 	s.PowerOn(s.Node1, s.Node2, s.Witness)
+	s.WatchHealth(healthcheck.Source{})
 	return s
 }
 

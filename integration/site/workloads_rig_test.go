@@ -51,7 +51,8 @@ spec:
 // shop is a site with k3s, the three applications, and a Tasmota plug for each server.
 type shop struct {
 	*Site
-	mu sync.Mutex // guards switchedOff
+	inbox inbox
+	mu    sync.Mutex // guards switchedOff
 	// switchedOff counts the plugs' commands.
 	switchedOff int
 }
@@ -67,6 +68,7 @@ func newShop(t *testing.T) *shop {
 		fmt.Sprintf(workloadFormat, "StatefulSet", "db", 1, dbPort, "exclusive", "0.2"))
 	s.Node1.Run("k3s kubectl apply -f /root/apps.yaml")
 	s.awaitApplications(s.Node1)
+	s.watchApplications()
 	return s
 }
 
