@@ -94,7 +94,8 @@ func (m *Manager) Status() *pb.BackupStatus {
 	}
 	own.Error = cmp.Or(own.GetError(), other.GetError())
 	if alone := Conditions(other).Get(health.BackupOneServer, ""); alone.Fails() {
-		setConditions(own, append(Conditions(own).Where(func(c health.Condition) bool { return c.Code != alone.Code }), alone))
+		others := Conditions(own).Where(func(c health.Condition) bool { return c.Code != alone.Code })
+		setConditions(own, append(others, alone))
 	}
 	return own
 }

@@ -176,14 +176,15 @@ func TestRefusalByAWipedWitnessIsExplained(t *testing.T) {
 	verifier{n}.Refused(server, transport.Reply{
 		Server: server, Error: `"a-2" is not a voter of this cluster`, Claim: blank,
 	})
-	if got := n.apart()["w"]; !strings.Contains(got, "is not a voter") {
+	if got := n.Status().Apart["w"]; !strings.Contains(got, "is not a voter") {
 		t.Errorf("by the witness that is known: %q", got)
 	}
 	blank.Log = "another"
 	verifier{n}.Refused(server, transport.Reply{
 		Server: server, Error: `"a-2" is not a voter of this cluster`, Claim: blank,
 	})
-	if got := n.apart()["w"]; !strings.Contains(got, "was wiped") || !strings.Contains(got, "shimctl witness replace") {
+	if got := n.Status().Apart["w"]; !strings.Contains(got, "was wiped") ||
+		!strings.Contains(got, "shimctl witness replace") {
 		t.Errorf("by one with another log: %q", got)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
-	"kineshim/proto"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -164,8 +164,8 @@ func TestEnrollment_FromBeforeCARenewalIsExplained(t *testing.T) {
 		why := c.node("b").Status().Apart["a"]
 		return strings.Contains(why, "renewed its certificates since") && strings.Contains(why, remedy)
 	})
-	if why := c.node("a").Status().Apart["b"]; !strings.Contains(why, proto.NotJoined) ||
-		!strings.Contains(why, proto.EnrolAnew+"on the primary's machine, run "+remedy) {
+	if why := c.node("a").Status().Apart["b"]; !strings.Contains(why, health.PhraseNotJoined) ||
+		!strings.Contains(why, health.PhraseEnrolAnew+"on the primary's machine, run "+remedy) {
 		t.Errorf("the leader says %q", why)
 	}
 }

@@ -73,7 +73,8 @@ func serverMetrics(r health.Report) http.Handler {
 }
 
 func witnessMetrics(r health.Report) http.Handler {
-	return monitor.WitnessPages(func() monitor.Witness { return monitor.Witness{Voters: []monitor.WitnessVoter{{Report: r}}} })
+	w := monitor.Witness{Voters: []monitor.WitnessVoter{{Report: r}}}
+	return monitor.WitnessPages(func() monitor.Witness { return w })
 }
 
 func failingGauges(metrics http.Handler) (failing string) {

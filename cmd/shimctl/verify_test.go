@@ -110,5 +110,6 @@ func TestStatus_ShowsVerificationAndRepair(t *testing.T) {
 	st.Member("a").State.Integrity = &proto.Integrity{VerifiedUnixMilli: 1_800_000_000_000, KeysVerified: true}
 	st.Member("b").State.Integrity = &proto.Integrity{RepairedUnixMilli: time.Now().UnixMilli(), Disk: "/dev/sdb1"}
 	invoke(t, []string{serve(t, &control{status: always(st)})}, "", "status").expect(t, exitFine,
-		"a: data last verified 2027-01-15 08:00 UTC", "b: data not verified yet", "Damaged data on b was replaced", "/dev/sdb1")
+		"a: data last verified 2027-01-15 08:00 UTC", "b: data not verified yet",
+		"Damaged data on b was replaced", "/dev/sdb1")
 }

@@ -103,7 +103,8 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	case c.needsAll() && !report.Armed():
 		return cmp.Or(reasons, "failover is not armed")
 	case c.kind == untilHealthy && !report.Healthy():
-		return "the cluster isn't healthy: " + strings.Join(slices.Concat(report.Why(), report.Warnings(), report.Doubts()), "; ")
+		reasons := slices.Concat(report.Why(), report.Warnings(), report.Doubts())
+		return "the cluster isn't healthy: " + strings.Join(reasons, "; ")
 	case c.kind == untilPrimary && st.GetPrimary() != c.node:
 		return st.GetPrimary() + " is the primary"
 	}

@@ -42,7 +42,8 @@ func TestAdopt_ResumesAfterCrash(t *testing.T) {
 	f.Store.Set(recordtest.After(record.Command{Kind: record.Raise, By: "a", Level: 2},
 		record.Command{Kind: record.Migrate, By: "a", Node: "b", ServerID: "b-1", SystemID: d.SystemID}))
 	begun := func() error {
-		return os.WriteFile(filepath.Join(dir, "postgres", "data.json"), []byte(`{"complete": false, "what": "upgrade"}`), 0o600)
+		marker := []byte(`{"complete": false, "what": "upgrade"}`)
+		return os.WriteFile(filepath.Join(dir, "postgres", "data.json"), marker, 0o600)
 	}
 	for _, step := range []struct {
 		name string

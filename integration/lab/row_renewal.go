@@ -138,7 +138,8 @@ func offForAYear(t *Trial) {
 	for _, node := range cluster.DataNodes {
 		t.says(node, t.W, "its certificate expired on", "shimctl witness replace")
 		s := t.status(node)
-		if advice := strings.Join(append(checks.Report(s).Why(), checks.Report(s).Do()...), "\n"); strings.Contains(advice, "network") {
+		report := checks.Report(s)
+		if advice := strings.Join(append(report.Why(), report.Do()...), "\n"); strings.Contains(advice, "network") {
 			t.Failf("the status of %s blames the network: %s", node, advice)
 		}
 	}

@@ -65,7 +65,8 @@ func TestHeartbeat_Try(t *testing.T) {
 			fmt.Fprint(w, c.body)
 		}))
 		settings := config.Alarms{Heartbeat: config.AlarmHeartbeat{URLFile: secretFile(t, s.URL+uri)}}
-		notifier := New(Config{Heartbeat: NewHeartbeat(settings, c.cluster.Report().Available, slog.New(slog.DiscardHandler))})
+		heartbeat := NewHeartbeat(settings, c.cluster.Report().Available, slog.New(slog.DiscardHandler))
+		notifier := New(Config{Heartbeat: heartbeat})
 		all, err := notifier.Try(t.Context())
 		s.Close()
 		if err != nil || len(all) != 1 || !strings.Contains(fmt.Sprint(all[0].Err), c.want) {

@@ -68,7 +68,7 @@ func (c *condition) awaits(x health.Condition) bool {
 	return x.Status != health.OK && (x.Impact.IsOutage() || c.Fired == nil)
 }
 
-// noteFiring records which conditions fire. An incident that goes on is worth another message if another
+// noteFiring records which conditions fire. An ongoing incident is worth another message if another
 // check fails, if its impact changes, or if waiting hasn't helped.
 func (c *condition) noteFiring(firing, unresolved health.Report, before condition, now time.Time) {
 	fired, impact := map[string]time.Time{}, firing[0].Impact

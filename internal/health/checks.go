@@ -128,7 +128,8 @@ var Checks = []Check{
 		Remedy:    "Follow the `do:` lines, and don't restart the primary."},
 	{Code: DataDamaged, Scope: EachServer, Impact: Attention, Alarm: "damage", Explains: true,
 		Meaning: "A server's copy of the data is damaged. It is [replaced automatically](failures.md#damaged-data).",
-		Remedy:  "Check the disk that is named. See also [if no good copy is in reach](emergency.md#no-good-copy-is-in-reach)."},
+		Remedy: "Check the disk that is named. " +
+			"See also [if no good copy is in reach](emergency.md#no-good-copy-is-in-reach)."},
 	{Code: FailoverPaused, Scope: Cluster, Impact: NotArmed, Grace: reboot, Explains: true,
 		Meaning: "An operator has paused automatic failover.",
 		Remedy:  "Run `sudo shimctl resume`."},

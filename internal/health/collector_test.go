@@ -42,8 +42,9 @@ func TestCollect_LastingUnknown(t *testing.T) {
 		b    Report
 		want bool
 	}{
-		"b doesn't answer":        {healthyExcept(unknown), nil, true},
-		"b doesn't know":          {healthyExcept(unknown), Report{{Code: CertificateExpiring, Subject: "b", Impact: Attention}}, true},
+		"b doesn't answer": {healthyExcept(unknown), nil, true},
+		"b doesn't know": {healthyExcept(unknown),
+			Report{{Code: CertificateExpiring, Subject: "b", Impact: Attention}}, true},
 		"b knows":                 {healthyExcept(unknown), Report{Pass(CertificateExpiring, "b")}, false},
 		"b is an older release":   {healthyExcept(unknown), Report{}, false},
 		"b is known to be down":   {healthyExcept(unknown, Unreachable("b", true)), nil, false},
@@ -97,7 +98,8 @@ func TestCollect_WitnessSpeaksOnlyForItself(t *testing.T) {
 		{Code: "later_check", Subject: "w", Status: Failing, Impact: Unavailable, Summary: "one\n\x1b[2Jtwo"},
 	}.Encode(""))
 	r := (&Collector{Self: "a"}).Collect(began, nil, cluster(nil, forged))
-	if p := r.Problems(); err != nil || r.Serving() || len(p) != 1 || p[0].Impact != Attention || p[0].Summary != "one  [2Jtwo" {
+	if p := r.Problems(); err != nil || r.Serving() || len(p) != 1 || p[0].Impact != Attention ||
+		p[0].Summary != "one  [2Jtwo" {
 		t.Errorf("%+v, %v", p, err)
 	}
 }
@@ -115,7 +117,8 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		theirs, _ := Decode(b) // an invalid one is nil
 		r := (&Collector{Self: "a"}).Collect(began, nil, cluster(theirs, theirs))
-		if text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do(), r.Warnings(), r.Doubts()), ""); strings.ContainsAny(text, "\n\x1b") {
+		lines := slices.Concat([]string{r.Headline()}, r.Why(), r.Do(), r.Warnings(), r.Doubts())
+		if text := strings.Join(lines, ""); strings.ContainsAny(text, "\n\x1b") {
 			t.Errorf("%q", text)
 		}
 	})

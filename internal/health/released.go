@@ -10,7 +10,7 @@ import (
 // They look for these phrases too, so the texts that have them must keep them.
 const (
 	PhraseNotJoined = "it has not joined yet"
-	PhraseEnrolAnew = "it must be enrolled anew: "
+	PhraseEnrolAnew = "it must be enrolled anew: " // released
 	PhraseDisowned  = "this node has probably been replaced"
 	PhraseWait      = "wait: "
 

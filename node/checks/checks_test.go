@@ -35,7 +35,8 @@ func TestDatastore_FindsEachProblem(t *testing.T) {
 		"collation":       {func(_ status, b *pb.NodeState) { b.CollationChanged = true }, "collation_changed (b)", "doctor"},
 		"address": {func(_ status, b *pb.NodeState) { b.Vips = []*pb.VipState{{Problem: "no eth0"}} },
 			"address_trouble (b)", "no eth0"},
-		"unverified": {func(_ status, b *pb.NodeState) { b.Integrity.VerifiedUnixMilli = 1 }, "data_unverified (b)", "verify"},
+		"unverified": {func(_ status, b *pb.NodeState) { b.Integrity.VerifiedUnixMilli = 1 },
+			"data_unverified (b)", "verify"},
 		"damaged": {func(_ status, b *pb.NodeState) { b.DataDamaged, b.Integrity.Disk = true, "/dev/sdb" },
 			"data_damaged (b)", "DATA IS DAMAGED on b (/dev/sdb)"},
 	} {

@@ -50,7 +50,8 @@ func TestAdvice_Damage(t *testing.T) {
 		"applications": {func(_ *pb.StatusResponse, a, _ *pb.NodeStatus) { damage(a, "applications") },
 			[]string{"--database", "REINDEX", "shimctl verify", "b is not rewound"}, []string{"--accept-loss"}},
 	} {
-		a := &pb.NodeStatus{Name: "a", Reachable: true, InSync: true, State: &pb.NodeState{Role: "standby", DataComplete: true}}
+		a := &pb.NodeStatus{Name: "a", Reachable: true, InSync: true,
+			State: &pb.NodeState{Role: "standby", DataComplete: true}}
 		b := &pb.NodeStatus{Name: "b", Reachable: true, State: &pb.NodeState{Role: "standby", DataComplete: true}}
 		st := &pb.StatusResponse{Primary: "a", Leader: "a", Nodes: []*pb.NodeStatus{a, b}}
 		c.change(st, a, b)

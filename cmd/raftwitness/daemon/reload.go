@@ -76,7 +76,8 @@ func (w *witness) configureAlarms(context.Context) {
 		alarms, fromCluster, _ := v.settings.Store.Snapshot().WitnessAlarms(file)
 		heartbeat := w.heartbeat
 		if fromCluster {
-			heartbeat = alarm.NewHeartbeat(alarms, func() bool { return w.report(v).Available() }, w.log.With("cluster", v.cluster))
+			available := func() bool { return w.report(v).Available() }
+			heartbeat = alarm.NewHeartbeat(alarms, available, w.log.With("cluster", v.cluster))
 		}
 		v.alarms.Configure(alarms, heartbeat)
 	}

@@ -56,7 +56,8 @@ func (f *findings) addConditions(r health.Report) {
 			level = Fail
 		}
 		do := cmp.Or(strings.Join(c.Remedy, "\n"), "shimctl status shows this warning until it is fixed")
-		f.add(level, do, "%s", strings.Join(slices.Concat([]string{c.Summary + " [" + string(c.Code) + "]"}, c.Details), "\n"))
+		lines := append([]string{c.Summary + " [" + string(c.Code) + "]"}, c.Details...)
+		f.add(level, do, "%s", strings.Join(lines, "\n"))
 	}
 }
 
