@@ -100,6 +100,9 @@ func (v *Voter) isSlow(id raft.ServerID) bool {
 
 // Close closes the transport, and waits for requests in progress, which end with its timeout.
 func (v *Voter) Close() error {
+	v.closing.Lock()
+	v.closed = true
+	v.closing.Unlock()
 	defer v.background.Wait()
 	return v.NetworkTransport.Close()
 }

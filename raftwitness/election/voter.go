@@ -68,8 +68,12 @@ type Voter struct {
 	pending sync.Map
 	// background has the requests that Raft no longer waits for.
 	background sync.WaitGroup
-	latencies  latencies
-	candidacy  candidacy
+	// closing guards closed. Raft's shutdown doesn't wait for a leadership transfer, so TimeoutNow may
+	// run during Close, and must not add to background then.
+	closing   sync.Mutex
+	closed    bool
+	latencies latencies
+	candidacy candidacy
 	// early and queued belong to Run. queued has the requests that arrived while Raft was busy, at
 	// most one per connection.
 	early  earlyElection
@@ -279,9 +283,15 @@ func (v *Voter) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raf
 	defer limit.Stop()
 	var answer raft.TimeoutNowResponse
 	result := make(chan error, 1)
+	v.closing.Lock()
+	if v.closed {
+		v.closing.Unlock()
+		return raft.ErrTransportShutdown
+	}
 	v.background.Go(func() {
 		result <- v.again(func() error { return v.NetworkTransport.TimeoutNow(id, target, &r, &answer) })
 	})
+	v.closing.Unlock()
 	select {
 	case err := <-result:
 		if *resp = answer; err == nil {
