@@ -22,6 +22,7 @@ func dependencies(t *testing.T, pkg string) []string {
 var forAll = []string{
 	"kineshim/internal/fsutil", "kineshim/internal/textinput", "kineshim/internal/loglimit", "kineshim/internal/connlimit",
 	"kineshim/internal/timers", "kineshim/internal/rawio", "kineshim/internal/accept", "kineshim/internal/health",
+	"kineshim/internal/tickle",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that

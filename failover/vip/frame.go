@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+
+	"kineshim/internal/tickle"
 )
 
 // The frames are few and fixed, so they are built by hand. One packet socket sends and receives
@@ -88,22 +90,7 @@ func etherHeader(to, from net.HardwareAddr, kind uint16) []byte {
 func icmpChecksum(src, dst [16]byte, body []byte) uint16 {
 	pseudo := append(append([]byte{}, src[:]...), dst[:]...)
 	pseudo = binary.BigEndian.AppendUint32(pseudo, uint32(len(body)))
-	return checksum(append(append(pseudo, 0, 0, 0, 58), body...))
-}
-
-// checksum is the Internet checksum (RFC 1071).
-func checksum(b []byte) uint16 {
-	if len(b)%2 == 1 {
-		b = append(b, 0)
-	}
-	var sum uint32
-	for i := 0; i < len(b); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(b[i:]))
-	}
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
+	return tickle.Checksum(append(append(pseudo, 0, 0, 0, 58), body...))
 }
 
 const etherLen, ipv6Len = 14, 40

@@ -1,18 +1,17 @@
 package vip
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
+
+	"kineshim/internal/tickle"
 )
 
 // A machine that dies resets no connections. Its clients notice only when their TCP retransmits,
 // which takes seconds after a few failures; if they only wait, they never do. So the nodes report
-// to each other which clients are connected to a virtual address. The new holder sends each of
-// those clients a segment that doesn't fit its connection. The client replies with the sequence
-// number that it expects. That reply reaches the new holder, whose kernel knows no such connection
-// and resets it. This technique is known as a tickle.
+// to each other which clients are connected to a virtual address. The new holder tickles each of
+// those clients.
 
 // Connection is a client's connection to a port of a virtual address.
 type Connection struct{ At, Client netip.AddrPort }
@@ -58,7 +57,7 @@ func (k *Kernel) Tickle(addr netip.Addr, all []Connection) error {
 	defer conn.Close()
 	var failed []error
 	for _, c := range all {
-		if _, err := conn.WriteTo(tickle(c),
+		if _, err := conn.WriteTo(tickle.Segment(c.At, c.Client, tickle.ACK),
 			&net.IPAddr{IP: c.Client.Addr().AsSlice(), Zone: c.Client.Addr().Zone()}); err != nil {
 			failed = append(failed, err)
 		}
@@ -67,17 +66,4 @@ func (k *Kernel) Tickle(addr netip.Addr, all []Connection) error {
 		return fmt.Errorf("notify %d of %d clients of %s: %w", len(failed), len(all), addr, failed[0])
 	}
 	return nil
-}
-
-// tickle returns a TCP segment without data, with sequence and acknowledgment number 0.
-func tickle(c Connection) []byte {
-	const headerLen, ack = 20, 0x10
-	b := make([]byte, headerLen)
-	binary.BigEndian.PutUint16(b[0:], c.At.Port())
-	binary.BigEndian.PutUint16(b[2:], c.Client.Port())
-	b[12], b[13] = headerLen/4<<4, ack
-	pseudo := append(c.At.Addr().AsSlice(), c.Client.Addr().AsSlice()...)
-	pseudo = binary.BigEndian.AppendUint32(pseudo, headerLen)
-	binary.BigEndian.PutUint16(b[16:], checksum(append(append(pseudo, 0, 0, 0, 6), b...)))
-	return b
 }
