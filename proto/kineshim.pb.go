@@ -1143,6 +1143,7 @@ type PromoteRequest struct {
 	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the history
 	Confirm       string                 `protobuf:"bytes,4,opt,name=confirm,proto3" json:"confirm,omitempty"`   // with force: the token from PreviewForce
+	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`           // set if kineshim itself asks, which is refused unless the cluster is armed and at rest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1201,6 +1202,13 @@ func (x *PromoteRequest) GetOperator() string {
 func (x *PromoteRequest) GetConfirm() string {
 	if x != nil {
 		return x.Confirm
+	}
+	return ""
+}
+
+func (x *PromoteRequest) GetWhy() string {
+	if x != nil {
+		return x.Why
 	}
 	return ""
 }
@@ -4720,12 +4728,13 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05nonce\x18\x04 \x01(\tR\x05nonce\"H\n" +
 	"\x14BeginRebuildResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\bR\agranted\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"p\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x82\x01\n" +
 	"\x0ePromoteRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1a\n" +
 	"\boperator\x18\x03 \x01(\tR\boperator\x12\x18\n" +
-	"\aconfirm\x18\x04 \x01(\tR\aconfirm\"l\n" +
+	"\aconfirm\x18\x04 \x01(\tR\aconfirm\x12\x10\n" +
+	"\x03why\x18\x05 \x01(\tR\x03why\"l\n" +
 	"\x0fPromoteResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +

@@ -221,6 +221,9 @@ type WorkloadForecast struct {
 	Outcome        string                 `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"` // "moves", "needs proof" or "pinned"
 	Reason         string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	Obstacles      []string               `protobuf:"bytes,8,rep,name=obstacles,proto3" json:"obstacles,omitempty"` // to a start on another node
+	Data           string                 `protobuf:"bytes,9,opt,name=data,proto3" json:"data,omitempty"`           // its volumes without this server: "none", "available", "unavailable" or "unknown"
+	DataReason     string                 `protobuf:"bytes,10,opt,name=data_reason,json=dataReason,proto3" json:"data_reason,omitempty"`
+	Warnings       []string               `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -307,6 +310,27 @@ func (x *WorkloadForecast) GetReason() string {
 func (x *WorkloadForecast) GetObstacles() []string {
 	if x != nil {
 		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *WorkloadForecast) GetData() string {
+	if x != nil {
+		return x.Data
+	}
+	return ""
+}
+
+func (x *WorkloadForecast) GetDataReason() string {
+	if x != nil {
+		return x.DataReason
+	}
+	return ""
+}
+
+func (x *WorkloadForecast) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -403,7 +427,8 @@ type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The machine is shutting down: the drain has a time limit, and the next start undoes it.
 	Shutdown      bool `protobuf:"varint,1,opt,name=shutdown,proto3" json:"shutdown,omitempty"`
-	Check         bool `protobuf:"varint,2,opt,name=check,proto3" json:"check,omitempty"` // only check whether it is possible
+	Check         bool `protobuf:"varint,2,opt,name=check,proto3" json:"check,omitempty"`                                      // only check whether it is possible
+	IgnoreVolumes bool `protobuf:"varint,3,opt,name=ignore_volumes,json=ignoreVolumes,proto3" json:"ignore_volumes,omitempty"` // although this server has the only good copy of a volume
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,10 +477,17 @@ func (x *DrainRequest) GetCheck() bool {
 	return false
 }
 
+func (x *DrainRequest) GetIgnoreVolumes() bool {
+	if x != nil {
+		return x.IgnoreVolumes
+	}
+	return false
+}
+
 type DrainProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`       // what it is waiting for
-	Staying       []string               `protobuf:"bytes,2,rep,name=staying,proto3" json:"staying,omitempty"` // in the last message: pods that aren't pinned, but can't be moved
+	Staying       []string               `protobuf:"bytes,2,rep,name=staying,proto3" json:"staying,omitempty"` // in the last message: pods that aren't pinned, and volumes, that can't be moved
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -647,6 +679,7 @@ func (x *ConfirmOffRequest) GetCheck() bool {
 type ConfirmOffResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Workloads     []string               `protobuf:"bytes,1,rep,name=workloads,proto3" json:"workloads,omitempty"` // those that waited for proof
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`   // with check
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,6 +721,13 @@ func (x *ConfirmOffResponse) GetWorkloads() []string {
 	return nil
 }
 
+func (x *ConfirmOffResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_workloads_proto protoreflect.FileDescriptor
 
 const file_workloads_proto_rawDesc = "" +
@@ -705,7 +745,7 @@ const file_workloads_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
 	"\asummary\x18\x03 \x01(\tR\asummary\x12;\n" +
-	"\tworkloads\x18\x04 \x03(\v2\x1d.kineshim.v1.WorkloadForecastR\tworkloads\"\xe5\x01\n" +
+	"\tworkloads\x18\x04 \x03(\v2\x1d.kineshim.v1.WorkloadForecastR\tworkloads\"\xb6\x02\n" +
 	"\x10WorkloadForecast\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x12\n" +
@@ -714,14 +754,20 @@ const file_workloads_proto_rawDesc = "" +
 	"\x0fready_elsewhere\x18\x05 \x01(\rR\x0ereadyElsewhere\x12\x18\n" +
 	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x1c\n" +
-	"\tobstacles\x18\b \x03(\tR\tobstacles\"L\n" +
+	"\tobstacles\x18\b \x03(\tR\tobstacles\x12\x12\n" +
+	"\x04data\x18\t \x01(\tR\x04data\x12\x1f\n" +
+	"\vdata_reason\x18\n" +
+	" \x01(\tR\n" +
+	"dataReason\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"L\n" +
 	"\x12SetIdentityRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\fR\bidentity\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\"\x15\n" +
-	"\x13SetIdentityResponse\"@\n" +
+	"\x13SetIdentityResponse\"g\n" +
 	"\fDrainRequest\x12\x1a\n" +
 	"\bshutdown\x18\x01 \x01(\bR\bshutdown\x12\x14\n" +
-	"\x05check\x18\x02 \x01(\bR\x05check\"=\n" +
+	"\x05check\x18\x02 \x01(\bR\x05check\x12%\n" +
+	"\x0eignore_volumes\x18\x03 \x01(\bR\rignoreVolumes\"=\n" +
 	"\rDrainProgress\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x18\n" +
 	"\astaying\x18\x02 \x03(\tR\astaying\"\x11\n" +
@@ -731,9 +777,10 @@ const file_workloads_proto_rawDesc = "" +
 	"\x11ConfirmOffRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x14\n" +
-	"\x05check\x18\x03 \x01(\bR\x05check\"2\n" +
+	"\x05check\x18\x03 \x01(\bR\x05check\"N\n" +
 	"\x12ConfirmOffResponse\x12\x1c\n" +
-	"\tworkloads\x18\x01 \x03(\tR\tworkloads2\x85\x03\n" +
+	"\tworkloads\x18\x01 \x03(\tR\tworkloads\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings2\x85\x03\n" +
 	"\x10WorkloadsControl\x12E\n" +
 	"\x06Report\x12\x1d.kineshim.v1.WorkloadsRequest\x1a\x1c.kineshim.v1.WorkloadsReport\x12P\n" +
 	"\vSetIdentity\x12\x1f.kineshim.v1.SetIdentityRequest\x1a .kineshim.v1.SetIdentityResponse\x12@\n" +

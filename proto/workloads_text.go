@@ -2,6 +2,7 @@ package proto
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -10,7 +11,7 @@ func (w *WorkloadForecast) Title() string {
 	return fmt.Sprintf("%s %s/%s", w.GetKind(), w.GetNamespace(), w.GetName())
 }
 
-// Fate is the outcome, with its reason and obstacles.
+// Fate is the outcome, with its reason, obstacles, data and warnings.
 func (w *WorkloadForecast) Fate() string {
 	text := w.GetOutcome()
 	if w.GetReason() != "" {
@@ -18,6 +19,15 @@ func (w *WorkloadForecast) Fate() string {
 	}
 	if len(w.GetObstacles()) > 0 {
 		text += ", but " + strings.Join(w.GetObstacles(), ", and ")
+	}
+	if w.GetDataReason() != "" {
+		text += "; data " + w.GetData()
+		if !slices.Contains(w.GetObstacles(), w.GetDataReason()) {
+			text += " (" + w.GetDataReason() + ")"
+		}
+	}
+	for _, warning := range w.GetWarnings() {
+		text += "; warning: " + warning
 	}
 	return text
 }

@@ -35,6 +35,7 @@ var (
 	events       = kube.Resource{API: "/api/v1", Plural: "events"}
 	statefulSets = kube.Resource{API: "/apis/apps/v1", Plural: "statefulsets"}
 	leases       = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases", Namespace: metav1.NamespaceSystem}
+	replicas     = kube.Resource{API: "/apis/longhorn.io/v1beta2", Plural: "replicas"}
 	endpoints    = kube.Resource{API: "/apis/discovery.k8s.io/v1", Plural: "endpointslices"}
 )
 
@@ -86,6 +87,27 @@ func (a *api) snapshot(ctx context.Context, s scope) (*rules.Cluster, error) {
 		g.Go(list(ctx, a, endpoints, &c.Slices))
 	}
 	return &c, g.Wait()
+}
+
+// addReplicas adds Longhorn's replicas to a snapshot, if it needs them. They aren't part of every snapshot,
+// because a rescue must not wait for them.
+func (a *api) addReplicas(ctx context.Context, c *rules.Cluster) (err error) {
+	if !c.UsesLonghorn() {
+		return nil
+	}
+	if c.Volumes == nil {
+		err = list(ctx, a, volumes, &c.Volumes)()
+	}
+	if err == nil {
+		err = list(ctx, a, replicas, &c.Replicas)()
+	}
+	if c.ReplicasKnown = err == nil || apierrors.IsNotFound(err); c.ReplicasKnown { // or it was uninstalled
+		return nil
+	}
+	if apierrors.IsForbidden(err) {
+		return errors.New("kineshim may not read Longhorn's replicas: run sudo shimctl workloads enable")
+	}
+	return err
 }
 
 func list[T any](ctx context.Context, a *api, r kube.Resource, into *[]T) func() error {

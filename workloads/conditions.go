@@ -19,7 +19,7 @@ const (
 	maxObservationAge = 3 * idleEvery
 	// suspectAfter is the silence after which an earlier observation says nothing about the other server's pods.
 	suspectAfter = 3 * observeEvery
-	// maxNamed limits the workloads that a message names.
+	// maxNamed limits the workloads or volumes that a message names.
 	maxNamed = 5
 )
 
@@ -29,16 +29,29 @@ type observation struct {
 	// silent means that the other machine was known to be silent.
 	silent bool
 	outage rules.Outage
-	// notReady and maintenance are names of servers.
-	notReady, maintenance []string
+	// notReady, maintenance and lifted are names of servers.
+	notReady, maintenance, lifted []string
+	// rebuilding and single describe the Longhorn volumes that have one good copy, unless copiesUnknown.
+	rebuilding, single []string
+	copiesUnknown      error
 }
 
-// observe records the state of the servers' Nodes and, if one is in trouble, of the pods.
+// observe records the state of the servers' Nodes, of Longhorn's replicas, which it adds to c, and, if a server
+// is in trouble, of the pods.
 func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err error) {
 	v, _ := m.current()
 	o, silent := observation{at: time.Now(), silent: v.Silent}, ""
 	if v.Silent {
 		silent = m.cfg.Other
+	}
+	o.copiesUnknown = a.addReplicas(ctx, c)
+	canRebuild := rules.AcceptsPods(c.Server(m.cfg.Self)) && rules.AcceptsPods(c.Server(m.cfg.Other))
+	for _, n := range c.Nodes {
+		rebuilding, single := c.OnlyOn(n.Name)
+		if !canRebuild {
+			rebuilding, single = nil, append(single, rebuilding...)
+		}
+		o.rebuilding, o.single = appendCopies(o.rebuilding, n.Name, rebuilding), appendCopies(o.single, n.Name, single)
 	}
 	if c.Pods == nil && c.Troubled(silent, o.at) {
 		if c, err = a.snapshot(ctx, withPods); err != nil {
@@ -54,6 +67,9 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 		if n != nil && n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance {
 			o.maintenance = append(o.maintenance, name)
 		}
+		if n != nil && n.Annotations[rules.LiftedAnnotation] != "" {
+			o.lifted = append(o.lifted, name)
+		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,19 +77,27 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 	return nil
 }
 
+func appendCopies(lines []string, node string, volumes []string) []string {
+	if len(volumes) == 0 {
+		return lines
+	}
+	return append(lines, fmt.Sprintf("%s has the only good copy of volume %s", node, named(volumes)))
+}
+
 // Conditions returns what is known about the Nodes and pods. It doesn't block.
 func (m *Manager) Conditions() []health.Condition {
 	v, in := m.current()
-	paused := m.cfg.Standing().Paused
+	standing := m.cfg.Standing()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := standpoint{observation: m.seen, self: m.cfg.Self, other: m.cfg.Other, verdict: v, incident: in, paused: paused}
+	s := standpoint{observation: m.seen, self: m.cfg.Self, other: m.cfg.Other, verdict: v, incident: in,
+		Standing: standing}
 	switch {
 	case !m.identityLoaded:
 		return nil
 	case m.api.Load() == nil: // an operator has switched it off
 		s.observation = observation{}
-		return append(slices.Concat(s.nodes(), s.pods()), s.access(nil))
+		return append(slices.Concat(s.nodes(), s.volumes(), s.pods()), s.access(nil))
 	}
 	var all []health.Condition
 	current := time.Since(s.at) <= maxObservationAge
@@ -81,7 +105,7 @@ func (m *Manager) Conditions() []health.Condition {
 		all = append(all, s.access(m.failure))
 	}
 	if current {
-		all = append(all, s.nodes()...)
+		all = slices.Concat(all, s.nodes(), s.volumes())
 	}
 	if current && (s.silent || time.Since(v.Heard) < suspectAfter) {
 		all = append(all, s.pods()...)
@@ -95,7 +119,7 @@ type standpoint struct {
 	self, other string
 	verdict     liveness.Verdict
 	incident    incident
-	paused      bool
+	Standing
 }
 
 func (s standpoint) access(failure error) health.Condition {
@@ -115,12 +139,37 @@ func (s standpoint) nodes() (all []health.Condition) {
 		ready, inService := health.Pass(health.NodeNotReady, name), health.Pass(health.MaintenanceOn, name)
 		if slices.Contains(s.notReady, name) {
 			ready = health.Fail(health.NodeNotReady, name, "The Node of %s is not Ready.", name).Do(checkK3s(name))
+			if name == s.other && !s.Primary {
+				ready = ready.Do("if it has the virtual address, and applications don't answer: sudo shimctl promote " + s.self)
+			}
+		}
+		lifted := health.Pass(health.MaintenanceLifted, name)
+		if slices.Contains(s.lifted, name) {
+			lifted = health.Fail(health.MaintenanceLifted, name,
+				"The maintenance of %s was ended, because the other server is lost.", name).
+				Do("don't switch " + name + " off: it runs the applications. Bring the other server back first")
 		}
 		if slices.Contains(s.maintenance, name) {
 			inService = health.Fail(health.MaintenanceOn, name, "%s is in maintenance, and takes no pods.", name).
 				Do(endMaintenance(name))
 		}
-		all = append(all, ready, inService)
+		all = append(all, ready, inService, lifted)
+	}
+	return all
+}
+
+func (s standpoint) volumes() []health.Condition {
+	if s.copiesUnknown != nil {
+		return []health.Condition{health.Unsure(health.VolumeDegraded, "", s.copiesUnknown.Error())}
+	}
+	all := []health.Condition{health.Pass(health.VolumeDegraded, "")}
+	if len(s.rebuilding) > 0 {
+		all[0] = health.Fail(health.VolumeDegraded, "", "A Longhorn volume has only one good copy.").Because(s.rebuilding...).
+			Do("don't restart that server until Longhorn has rebuilt the other copy. Longhorn's page shows the progress")
+	}
+	if len(s.single) > 0 {
+		all = append(all, health.Fail(health.VolumeSingleCopy, "",
+			"A Longhorn volume has only one good copy, and is not being rebuilt.").Because(s.single...))
 	}
 	return all
 }
@@ -161,12 +210,15 @@ func (s standpoint) waiting(c health.Condition, down string) health.Condition {
 	}
 	c.Summary += fmt.Sprintf(" until %s is back, or is known to be off.", s.other)
 	switch {
-	case s.paused:
+	case s.Paused:
 		c = c.Because("failover is paused, so no pods move")
 	case s.verdict.Doubt != "":
 		c = c.Because("no pods move yet: " + s.verdict.Doubt)
 	default:
 		c = c.Because("pods that must not run twice need proof that " + s.other + " is off")
+	}
+	if s.incident.spared != "" {
+		c = c.Because("its power is left on: " + s.incident.spared)
 	}
 	if problem := s.incident.switchProblem; problem != nil {
 		c = c.Because("its power switch gives no proof: " + problem.Error())
@@ -191,10 +243,10 @@ func pinned(c health.Condition, down string) health.Condition {
 	return c.Do(fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down))
 }
 
-func named(all []rules.Workload) string {
+func named[T any](all []T) string {
 	var names []string
 	for _, w := range all[:min(len(all), maxNamed)] {
-		names = append(names, w.String())
+		names = append(names, fmt.Sprint(w))
 	}
 	if len(all) > maxNamed {
 		names = append(names, fmt.Sprintf("and %d more", len(all)-maxNamed))

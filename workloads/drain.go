@@ -40,6 +40,36 @@ func (m *Manager) drainable(c *rules.Cluster) (*core.Node, error) {
 	return own, nil
 }
 
+// requireCopies refuses while switching this server off would take a Longhorn volume away, or may.
+func (m *Manager) requireCopies(ctx context.Context, a *api) error {
+	const override = "To continue anyway, add --ignore-volumes"
+	c, err := a.snapshot(ctx, withNodes)
+	own := c.Server(m.cfg.Self)
+	if err != nil || own == nil {
+		return err
+	}
+	if err := a.addReplicas(ctx, c); err != nil {
+		return refuse("%v. %s", err, override)
+	}
+	if volumes, _ := c.OnlyOn(own.Name); len(volumes) > 0 {
+		return refuse("%s has the only good copy of volume %s. Wait until Longhorn has rebuilt the other: "+
+			"shimctl wait --for healthy. %s", m.cfg.Self, named(volumes), override)
+	}
+	return nil
+}
+
+// announceShutdown spares this server's power while it reboots, whoever has cordoned it, and whether or not
+// its pods can move.
+func (m *Manager) announceShutdown(ctx context.Context, a *api) error {
+	c, err := a.snapshot(ctx, withNodes)
+	own := c.Server(m.cfg.Self)
+	if err != nil || own == nil {
+		return err
+	}
+	return a.updateNode(ctx, own.Name, change{"ShuttingDown", "the machine is shutting down"},
+		func(n *core.Node) { n.Annotations[rules.ShutdownAnnotation] = timestamp() })
+}
+
 // drain cordons this server's Node, and returns when no pod that can move is left on it. It stops if
 // the other server no longer takes pods, for example because it is shutting down too.
 func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*pb.DrainProgress)) error {
@@ -67,7 +97,7 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 		}
 		step := c.Drain(own, began)
 		attached = slices.DeleteFunc(append(attached, step.Volumes...), func(v core.UniqueVolumeName) bool {
-			return !slices.Contains(own.Status.VolumesInUse, v)
+			return !slices.Contains(own.Status.VolumesInUse, v) && !rules.IsAttached(own, v)
 		})
 		slices.Sort(attached)
 		attached = slices.Compact(attached)
@@ -81,9 +111,10 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 		case len(step.Moves) > 0:
 			progress(&pb.DrainProgress{Text: fmt.Sprint("pods that are moving: ", len(step.Moves))})
 		case len(attached) > 0:
-			progress(&pb.DrainProgress{Text: fmt.Sprint("volumes that the kubelet has yet to release: ", len(attached))})
+			progress(&pb.DrainProgress{Text: fmt.Sprint("volumes that have yet to detach: ", len(attached))})
 		default:
-			progress(&pb.DrainProgress{Staying: step.Staying})
+			rebuilding, single := c.OnlyOn(own.Name)
+			progress(&pb.DrainProgress{Staying: appendCopies(step.Staying, m.cfg.Self, append(rebuilding, single...))})
 			return nil
 		}
 	}

@@ -28,6 +28,8 @@ const (
 	idleEvery, busyEvery = 10 * time.Second, time.Second
 	// startingEvery replaces idleEvery while applications are starting.
 	startingEvery = 3 * time.Second
+	// suspectEvery replaces it while the other server's API server is down.
+	suspectEvery = 2 * time.Second
 	// loadTimeout limits the wait for the datastore when the identity is read.
 	loadTimeout = 3 * time.Second
 )
@@ -49,10 +51,15 @@ type Ping func() (heard, silent bool)
 type Config struct {
 	Self, Other string
 	DataDir     string
-	Settings    func() config.Workloads
-	Standing    func() Standing
+	// RunDir is emptied when the machine boots; "": there is no such directory.
+	RunDir   string
+	Settings func() config.Workloads
+	Standing func() Standing
 	// Ping tests the other machine from here, and WitnessPing from the witness.
 	Ping, WitnessPing Ping
+	// Armed reports whether failover is, and TakeOver asks the primary for a switchover to this server.
+	Armed    func() bool
+	TakeOver func(ctx context.Context, why string) error
 	// Addresses returns this machine's own IP addresses.
 	Addresses func() ([]string, error)
 	Datastore etcdserverpb.KVClient
@@ -69,9 +76,12 @@ type Manager struct {
 	shuttingDown atomic.Bool
 	// rescuing is held during a pass over an incident.
 	rescuing sync.Mutex
-	// switching is true while a goroutine in workers uses the power switch.
-	switching atomic.Bool
-	workers   sync.WaitGroup
+	// switching is true while a goroutine in workers uses the power switch, and resetting while one resets
+	// connections.
+	switching, resetting atomic.Bool
+	// resetFailed means that such a failure has been logged.
+	resetFailed atomic.Bool
+	workers     sync.WaitGroup
 	// actedAt is the time of the last pass over an incident. Only the loop uses it.
 	actedAt time.Time
 
@@ -79,6 +89,8 @@ type Manager struct {
 	tracker  *liveness.Tracker
 	identity []byte
 	incident incident
+	// peerSince is the time since which the other data node is heard without a pause; zero: it isn't.
+	peerSince time.Time
 	// identityLoaded means that it is known whether moving pods is enabled.
 	identityLoaded bool
 	// failure is the error of the last pass, and seen what the last successful one saw.
@@ -90,7 +102,9 @@ type Manager struct {
 }
 
 // New creates a Manager and starts nothing.
-func New(cfg Config) *Manager { return &Manager{cfg: cfg, tracker: liveness.New(time.Now())} }
+func New(cfg Config) *Manager {
+	return &Manager{cfg: cfg, tracker: liveness.New(time.Now(), wasSettled(cfg.RunDir))}
+}
 
 // Run returns when ctx is done.
 func (m *Manager) Run(ctx context.Context) {
@@ -149,6 +163,9 @@ func (m *Manager) pass(ctx context.Context, a *api, s situation) time.Duration {
 	}
 	if busy || err != nil && s.act {
 		return busyEvery
+	}
+	if !s.silent && m.otherAPIServerIsDown(ctx) {
+		return suspectEvery
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,70 +9,79 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/workloads/fence"
+	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
 )
 
 // rereadEvery is how often a power switch that gave no proof is read again.
 const rereadEvery = 10 * time.Second
 
-var errStillOn = errors.New("it reports on")
-
 // seekProof uses the other server's power switch in the background, if it has one.
-func (m *Manager) seekProof(ctx context.Context, a *api, node string, in incident) {
+func (m *Manager) seekProof(ctx context.Context, a *api, c *rules.Cluster, node *core.Node, in incident) {
 	settings, ok := m.cfg.Settings().Fence[m.cfg.Other]
 	if !ok || time.Since(in.switchedAt) < rereadEvery || !m.switching.CompareAndSwap(false, true) {
 		return
 	}
+	spared := ""
+	switch volumes, _ := c.OnlyOn(node.Name); {
+	case node.Annotations[rules.FencedAnnotation] != "":
+	case len(volumes) > 0: // nothing would switch it on again
+		spared = "it has the only good copy of volume " + named(volumes)
+	case rules.Expected(node) && !m.overdue(in):
+		spared = fmt.Sprintf("it was shut down or drained, and gets %v to return", m.cfg.Settings().HoldOff)
+	}
 	m.workers.Go(func() {
 		defer m.switching.Store(false)
 		defer a.flush(ctx)
-		err := m.switchOff(ctx, a, node, fence.New(settings), in)
-		if err != nil && in.switchProblem == nil {
+		report := func(err error) {
 			m.cfg.Log.Warn("the power switch gives no proof", "node", m.cfg.Other, "error", err)
+			m.update(in, func(in *incident) { in.switchProblem = err })
+		}
+		power, first, err := fence.New(settings), false, error(nil)
+		if spared == "" {
+			first, err = m.announceCut(ctx, a, node.Name, in)
+		}
+		switch {
+		case err != nil:
+		case first:
+			err = fence.Cut(ctx, power, func() bool { return m.mayStillCut(ctx, a, node.Name, in) }, report)
+		default:
+			err = fence.Confirm(ctx, power)
+		}
+		_, now := m.current()
+		if err != nil && now.switchProblem == nil && (spared == "" || !errors.Is(err, fence.ErrOn)) {
+			report(err) // only the first, since a later "on" would hide why it is still on
 		}
 		m.update(in, func(in *incident) {
-			if in.switchProblem == nil || !errors.Is(err, errStillOn) { // which would hide why it is still on
-				in.switchProblem = err
-			}
-			if in.switchedAt = time.Now(); err == nil && in.proof == "" {
+			if in.switchedAt, in.spared = time.Now(), spared; err == nil && in.proof == "" {
 				in.proof = "its power switch reports off"
 			}
 		})
 	})
 }
 
-// switchOff returns nil once the switch reports off. It cuts the power at most once per incident,
-// even across restarts: someone may have switched the machine on again to repair it.
-func (m *Manager) switchOff(ctx context.Context, a *api, node string, power fence.Switch, in incident) error {
-	mayCut := func() bool {
-		v, now := m.current()
-		s := m.cfg.Standing()
-		return v.Lost && now.heard.Equal(in.heard) && s.Primary && s.Majority && !s.Paused
-	}
-	first := false
+func (m *Manager) overdue(in incident) bool { return time.Since(in.heard) >= m.cfg.Settings().HoldOff }
+
+func (m *Manager) mayCut(n *core.Node, in incident) bool {
+	v, now := m.current()
+	s := m.cfg.Standing()
+	return v.Lost && now.heard.Equal(in.heard) && now.proof == "" && s.Primary && s.Majority && !s.Paused &&
+		rules.MayCutPower(n, m.overdue(in))
+}
+
+func (m *Manager) mayStillCut(ctx context.Context, a *api, node string, in incident) bool {
+	n, err := kube.Get[core.Node](ctx, a.Client, kube.Nodes, node)
+	return err == nil && m.mayCut(n, in)
+}
+
+// announceCut reports whether this call may cut the power. That is true at most once per incident, even across
+// restarts: someone may have switched the machine on again to repair it.
+func (m *Manager) announceCut(ctx context.Context, a *api, node string, in incident) (first bool, err error) {
 	c := changef("Fencing", "switching off server %s, so that its exclusive pods can move", m.cfg.Other)
-	if err := a.updateNode(ctx, node, c, func(n *core.Node) {
-		// A server that has drained is probably rebooting, and would stay off.
-		expected := n.Annotations[rules.CordonedAnnotation] != "" && time.Since(in.heard) < m.cfg.Settings().HoldOff
-		first = n.Annotations[rules.FencedAnnotation] == "" && n.Annotations[rules.LostAnnotation] != "" &&
-			!rules.Ready(n) && !expected && mayCut()
-		if first {
+	err = a.updateNode(ctx, node, c, func(n *core.Node) {
+		if first = n.Annotations[rules.FencedAnnotation] == "" && m.mayCut(n, in); first {
 			n.Annotations[rules.FencedAnnotation] = timestamp()
 		}
-	}); err != nil {
-		return err
-	}
-	var notCut error
-	if first && mayCut() { // the write may have taken a while
-		notCut = power.Off(ctx)
-	}
-	switch off, err := power.IsOff(ctx); {
-	case off:
-		return nil
-	case notCut != nil:
-		return fmt.Errorf("switch off: %w", notCut)
-	case err != nil:
-		return fmt.Errorf("read its state: %w", err)
-	}
-	return errStillOn
+	})
+	return first, err
 }

@@ -93,6 +93,7 @@ func forecastOf(c *rules.Cluster, server string) *pb.ServerForecast {
 		f.Workloads = append(f.Workloads, &pb.WorkloadForecast{
 			Kind: o.Workload.Kind, Namespace: o.Workload.Namespace, Name: o.Workload.Name, Pods: uint32(o.Pods),
 			ReadyElsewhere: uint32(o.Elsewhere), Outcome: outcomes[o.Kind], Reason: o.Reason, Obstacles: o.Obstacles,
+			Data: o.Data.Availability.String(), DataReason: o.Data.Why, Warnings: o.Warnings,
 		})
 	}
 	f.Summary = fmt.Sprintf("pods that move: %d; need proof that it is off: %d; pinned: %d",

@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"os"
 	"slices"
 	"time"
@@ -14,8 +15,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"kineshim/internal/k3sdata"
+	"kineshim/internal/timers"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
+	"kineshim/workloads/watches"
 )
 
 // errKubeletAlive means that the machine is cut off from its Raft address only.
@@ -46,11 +49,26 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 		return false, errKubeletAlive
 	}
 	plan := c.Rescue(rules.Incident{Node: node, Off: in.proof != "", Hostname: hostname})
-	err = errors.Join(m.carryOut(ctx, a, node, plan, in.proof), m.observe(ctx, a, c))
+	err = errors.Join(m.liftMaintenance(ctx, a, c), m.carryOut(ctx, a, node, plan, in.proof), m.observe(ctx, a, c))
 	if len(plan.Waiting) > 0 {
-		m.seekProof(ctx, a, node.Name, in)
+		m.seekProof(ctx, a, c, node, in)
 	}
 	return plan.MarkUnknown || len(plan.Taints)+len(plan.Unready)+len(plan.Delete)+len(plan.ForceDelete) > 0, err
+}
+
+// liftMaintenance lets this server take pods, because no other one can.
+func (m *Manager) liftMaintenance(ctx context.Context, a *api, c *rules.Cluster) error {
+	own := c.Server(m.cfg.Self)
+	if own == nil || own.Annotations[rules.CordonedAnnotation] != rules.ForMaintenance || m.shuttingDown.Load() {
+		return nil
+	}
+	lifted := changef("MaintenanceLifted", "ended the maintenance: server %s is lost", m.cfg.Other)
+	return a.updateNode(ctx, own.Name, lifted, func(n *core.Node) {
+		if n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance {
+			n.Spec.Unschedulable, n.Annotations[rules.LiftedAnnotation] = false, timestamp()
+			delete(n.Annotations, rules.CordonedAnnotation)
+		}
+	})
 }
 
 func (m *Manager) distrustSilence() {
@@ -70,17 +88,10 @@ func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan ru
 		}), "coordination.k8s.io/v1", "Lease", l,
 			changef("LeaseReleased", "released the leader lease of lost server %s", lost))
 	})}
-	if err := m.markLost(ctx, a, node, plan, proof); err != nil { // replacements would land on it again
-		return errors.Join(append(errs, err)...)
-	}
 	for _, address := range plan.APIServers { // first, or the survivor's API server would add it again
 		errs = append(errs, k3sdata.Set(ctx, m.cfg.Datastore, k3sdata.APIServerKey(address), nil))
 	}
-	forced := changef("ForceDeleted", "force-deleted the pod: server %s is lost, and the pod is marked stateless", lost)
-	if proof != "" {
-		forced = changef("ForceDeleted", "force-deleted the pod: server %s is off", lost)
-	}
-	return errors.Join(append(errs,
+	errs = append(errs,
 		each(plan.Unready, func(p *core.Pod) error {
 			return a.markUnready(ctx, p, changef("ServerLost", "marked the pod as not ready: server %s is lost", lost))
 		}),
@@ -89,12 +100,45 @@ func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan ru
 				"metadata": fields{"resourceVersion": s.ResourceVersion}, "endpoints": s.Endpoints,
 			}), "discovery.k8s.io/v1", "EndpointSlice", s,
 				changef("ServerLost", "removed the endpoints of lost server %s", lost))
-		}),
+		}))
+	m.resetWatches(ctx, plan.Dead)
+	if err := m.markLost(ctx, a, node, plan, proof); err != nil { // replacements would land on it again
+		return errors.Join(append(errs, err)...)
+	}
+	forced := changef("ForceDeleted", "force-deleted the pod: server %s is lost, and the pod is marked stateless", lost)
+	if proof != "" {
+		forced = changef("ForceDeleted", "force-deleted the pod: server %s is off", lost)
+	}
+	return errors.Join(append(errs,
 		each(plan.Delete, func(p *core.Pod) error {
 			return a.deletePod(ctx, p, nil, changef("Deleted", "deleted the stateless pod: server %s is lost", lost))
 		}),
 		each(plan.ForceDelete, func(p *core.Pod) error { return a.deletePod(ctx, p, new(int64), forced) }),
 	)...)
+}
+
+// resetWatches resets this machine's connections to dead API servers in the background, as soon as kube-proxy
+// has updated its rules.
+func (m *Manager) resetWatches(ctx context.Context, dead []netip.AddrPort) {
+	if len(dead) == 0 || !m.resetting.CompareAndSwap(false, true) {
+		return
+	}
+	m.workers.Go(func() {
+		defer m.resetting.Store(false)
+		for _, server := range dead {
+			n, err := watches.Reset(ctx, server)
+			for began := time.Now(); errors.Is(err, watches.ErrStillInService) && time.Since(began) < idleEvery &&
+				timers.Sleep(ctx, alertEvery) && m.situation().act; {
+				n, err = watches.Reset(ctx, server)
+			}
+			if n > 0 {
+				m.cfg.Log.Info("reset the pods' connections to the lost API server", "address", server, "connections", n)
+			}
+			if err != nil && ctx.Err() == nil && !m.resetFailed.Swap(true) {
+				m.cfg.Log.Warn("pods may need 45 s to notice the lost API server", "address", server, "error", err)
+			}
+		}
+	})
 }
 
 func (m *Manager) markLost(ctx context.Context, a *api, node *core.Node, plan rules.Plan, proof string) error {

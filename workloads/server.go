@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -111,16 +112,23 @@ func (s Server) Drain(in *pb.DrainRequest, stream pb.WorkloadsControl_DrainServe
 	if err != nil {
 		return err
 	}
-	if in.Check {
-		c, err := a.snapshot(ctx, withNodes)
-		if err == nil {
+	switch {
+	case in.Check:
+		var c *rules.Cluster
+		if c, err = a.snapshot(ctx, withNodes); err == nil {
 			_, err = s.drainable(c)
 		}
-		return err
+	case in.Shutdown:
+		err = s.announceShutdown(ctx, a)
 	}
-	err = s.drain(ctx, a, why, func(p *pb.DrainProgress) {
-		_ = stream.Send(p) // a broken stream cancels ctx
-	})
+	if err == nil && !in.Check {
+		err = s.drain(ctx, a, why, func(p *pb.DrainProgress) {
+			_ = stream.Send(p) // a broken stream cancels ctx
+		})
+	}
+	if err == nil && !in.Shutdown && !in.IgnoreVolumes { // also after the drain, during which a copy may have failed
+		err = s.requireCopies(ctx, a)
+	}
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()
 	}
@@ -178,6 +186,14 @@ func (s Server) ConfirmOff(ctx context.Context, in *pb.ConfirmOffRequest) (*pb.C
 		r.Workloads = append(r.Workloads, w.String())
 	}
 	if in.Check {
+		if err := a.addReplicas(ctx, c); err != nil {
+			r.Warnings = append(r.Warnings, err.Error())
+		}
+		if rebuilding, single := c.OnlyOn(node.Name); len(rebuilding)+len(single) > 0 {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s has the only good copy of volume %s. Its pods can't start "+
+				"elsewhere, unless Longhorn salvages an outdated copy, which loses writes", in.Node,
+				named(append(rebuilding, single...))))
+		}
 		return r, nil
 	}
 	s.update(now, func(now *incident) { now.proof = in.Operator + " has confirmed that it is off" })

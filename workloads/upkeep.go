@@ -15,18 +15,16 @@ import (
 // kubeletTimeout is how long a machine that has returned is checked often for its kubelet.
 const kubeletTimeout = 5 * time.Minute
 
-// upkeep maintains this server's own Node and, with all, undoes the effects of past incidents. It
-// reports whether it expects more to do soon.
+// upkeep maintains this server's own Node, relieves a server without k3s and, with all, undoes the effects of
+// past incidents. It reports whether it expects more to do soon.
 func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err error) {
 	defer a.flush(ctx)
 	c, err := a.snapshot(ctx, withNodes)
 	if err != nil {
 		return false, err
 	}
-	errs := []error{m.observe(ctx, a, c), m.register(ctx, a, c), m.refreshForecast(ctx, a)}
-	if n := c.Server(m.cfg.Self); n != nil && m.cordonIsOver(n) {
-		errs = append(errs, a.uncordon(ctx, n.Name))
-	}
+	errs := []error{m.relieve(ctx, a, c), m.observe(ctx, a, c), m.register(ctx, a, c), m.refreshForecast(ctx, a),
+		m.tidyOwnNode(ctx, a, c)}
 	silent := m.cfg.Standing().PeerHeard.IsZero()
 	for _, n := range c.Nodes {
 		switch {
@@ -35,6 +33,8 @@ func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err 
 			errs = append(errs, a.readmit(ctx, n.Name))
 		case n.Annotations[rules.LostAnnotation] != "":
 			busy = !silent && time.Since(m.actedAt) < kubeletTimeout
+		case n.Annotations[rules.VacatedAnnotation] != "" && rules.Ready(&n):
+			errs = append(errs, a.endVacancy(ctx, n.Name))
 		case n.Annotations[rules.ReturnedAnnotation] != "" && !m.cfg.Standing().Paused:
 			errs = append(errs, a.spread(ctx, n.Name))
 		}
@@ -72,10 +72,28 @@ func (m *Manager) register(ctx context.Context, a *api, c *rules.Cluster) error 
 		}))
 }
 
-// cordonIsOver reports whether the machine has rebooted, or someone else has uncordoned the Node.
-func (m *Manager) cordonIsOver(n *core.Node) bool {
-	why := n.Annotations[rules.CordonedAnnotation]
-	return why == rules.ForShutdown && !m.shuttingDown.Load() || why != "" && !n.Spec.Unschedulable
+// tidyOwnNode removes the marks of a shutdown or a maintenance that is over.
+func (m *Manager) tidyOwnNode(ctx context.Context, a *api, c *rules.Cluster) (err error) {
+	n, other := c.Server(m.cfg.Self), c.Server(m.cfg.Other)
+	if n == nil {
+		return nil
+	}
+	running, why := !m.shuttingDown.Load(), n.Annotations[rules.CordonedAnnotation]
+	if why == rules.ForShutdown && running || why != "" && !n.Spec.Unschedulable { // by someone else
+		err = a.uncordon(ctx, n.Name)
+	}
+	if n.Annotations[rules.ShutdownAnnotation] != "" && running {
+		err = errors.Join(err, a.updateNode(ctx, n.Name, change{"Booted", "the shutdown is over"}, func(n *core.Node) {
+			if !m.shuttingDown.Load() {
+				delete(n.Annotations, rules.ShutdownAnnotation)
+			}
+		}))
+	}
+	if n.Annotations[rules.LiftedAnnotation] != "" && !m.cfg.Standing().PeerHeard.IsZero() && rules.AcceptsPods(other) {
+		err = errors.Join(err, a.updateNode(ctx, n.Name, changef("Relieved", "server %s takes pods again", m.cfg.Other),
+			func(n *core.Node) { delete(n.Annotations, rules.LiftedAnnotation) }))
+	}
+	return err
 }
 
 // readmit ends an incident. Kubernetes removes the other taint, and the kubelet marks pods as ready.

@@ -2,6 +2,8 @@ package workloads
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"time"
 
 	"kineshim/internal/timers"
@@ -20,6 +22,8 @@ type incident struct {
 	// switchProblem is why the power switch gave no proof when it was last used, at switchedAt.
 	switchProblem error
 	switchedAt    time.Time
+	// spared is why the power is left on; "": nothing stands in the way.
+	spared string
 }
 
 // current returns the verdict and the incident. Any sign of life ends an incident, with its proof.
@@ -46,20 +50,54 @@ func (m *Manager) update(in incident, change func(*incident)) {
 // watch observes the other machine until ctx is done. It also runs on the standby, which may be the
 // primary by the time that there is a verdict.
 func (m *Manager) watch(ctx context.Context) {
+	recorded := wasSettled(m.cfg.RunDir)
 	for began := time.Now(); timers.Sleep(ctx, timers.Align(max(0, observeEvery-time.Since(began)))); {
 		began = time.Now()
-		heard, confirmed := m.cfg.Standing().PeerHeard, false
-		if heard.IsZero() && m.api.Load() != nil {
-			heard, confirmed = m.ping()
+		if settled := m.observeMachine(); settled != recorded && m.cfg.RunDir != "" {
+			recorded = settled
+			if err := recordSettled(m.cfg.RunDir, settled); err != nil {
+				m.cfg.Log.Warn("can't record whether a hold-off is in effect", "error", err)
+			}
 		}
-		m.mu.Lock()
-		if heard.IsZero() {
-			m.tracker.Silent(confirmed, time.Now())
-		} else {
-			m.tracker.Heard(heard, time.Now())
-		}
-		m.mu.Unlock()
 	}
+}
+
+// observeMachine makes one observation, and reports whether the tracker is settled.
+func (m *Manager) observeMachine() (settled bool) {
+	heard, confirmed := m.cfg.Standing().PeerHeard, false
+	m.mu.Lock()
+	if heard.IsZero() || m.peerSince.IsZero() {
+		m.peerSince = heard
+	}
+	disabled := m.identityLoaded && m.api.Load() == nil
+	m.mu.Unlock()
+	if heard.IsZero() && !disabled {
+		heard, confirmed = m.ping()
+	}
+	holdOff := m.cfg.Settings().HoldOff
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if heard.IsZero() {
+		m.tracker.Silent(confirmed, time.Now())
+	} else {
+		m.tracker.Heard(heard, time.Now())
+	}
+	return m.tracker.Settled(holdOff, time.Now())
+}
+
+// settledFile exists in Config.RunDir while no hold-off is in effect.
+const settledFile = "workloads-settled"
+
+func wasSettled(runDir string) bool {
+	_, err := os.Stat(filepath.Join(runDir, settledFile))
+	return runDir != "" && err == nil
+}
+
+func recordSettled(runDir string, settled bool) error {
+	if settled {
+		return os.WriteFile(filepath.Join(runDir, settledFile), nil, 0o600)
+	}
+	return os.RemoveAll(filepath.Join(runDir, settledFile))
 }
 
 // ping returns as soon as either observer has heard the machine. Otherwise heard is zero, and

@@ -17,23 +17,26 @@ import (
 
 func (a *app) maintenanceCommand() *cobra.Command {
 	var wait time.Duration
-	var atShutdown bool
+	var atShutdown, ignoreVolumes bool
 	start := &cobra.Command{
 		Use:   "start",
 		Short: "prepare this server for being switched off",
 		Long: `start makes the other server the primary, cordons this one, and moves all pods that aren't pinned. It
 respects PodDisruptionBudgets, and keeps one replica serving where there are several. It returns when
-this server can be switched off. The cordon lasts, across reboots, until shimctl maintenance end.`,
+this server can be switched off. The cordon lasts, across reboots, until shimctl maintenance end, or
+until the other server is lost. It is refused while a Longhorn volume is being rebuilt from this server.`,
 		Example: `  sudo shimctl maintenance start && sudo poweroff`,
 		Args:    noArgs,
 		RunE: command(func(ctx context.Context, _ []string) error {
 			if atShutdown {
 				return a.drainAtShutdown(ctx)
 			}
-			return a.startMaintenance(ctx, wait)
+			return a.startMaintenance(ctx, wait, ignoreVolumes)
 		}),
 	}
 	start.Flags().DurationVar(&wait, "wait", defaultWaitTimeout, "timeout for the pods to move")
+	start.Flags().BoolVar(&ignoreVolumes, "ignore-volumes", false,
+		"continue although this server has the only good copy of a Longhorn volume")
 	start.Flags().BoolVar(&atShutdown, "at-shutdown", false,
 		"for systemd: only if the machine is shutting down, and only until it is back")
 	return group("maintenance", "take this server out of service, and back", start, &cobra.Command{
@@ -54,14 +57,14 @@ this server can be switched off. The cordon lasts, across reboots, until shimctl
 	})
 }
 
-func (a *app) startMaintenance(ctx context.Context, wait time.Duration) error {
+func (a *app) startMaintenance(ctx context.Context, wait time.Duration, ignoreVolumes bool) error {
 	n, c, err := a.openLocal(ctx)
 	if err != nil {
 		return err
 	}
 	defer n.close()
 	self := n.status.GetNode()
-	if err := a.drain(ctx, c, &proto.DrainRequest{Check: true}); err != nil {
+	if err := a.drain(ctx, c, &proto.DrainRequest{Check: true, IgnoreVolumes: ignoreVolumes}); err != nil {
 		return explainRefusal(n, err)
 	}
 	if n.status.GetPrimary() == self {
@@ -72,9 +75,10 @@ func (a *app) startMaintenance(ctx context.Context, wait time.Duration) error {
 	}
 	draining, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	const unfinished = "%s is cordoned, but still has pods that should move. Run this command again, " +
+	const unfinished = "%s is cordoned, but can't be switched off yet. Run this command again, " +
 		"or undo it with shimctl maintenance end"
-	if err := a.drain(draining, c, &proto.DrainRequest{}); status.Code(err) == codes.DeadlineExceeded {
+	request := &proto.DrainRequest{IgnoreVolumes: ignoreVolumes}
+	if err := a.drain(draining, c, request); status.Code(err) == codes.DeadlineExceeded {
 		return fmt.Errorf("timeout after %v: "+unfinished, wait, self)
 	} else if err != nil {
 		return fmt.Errorf("%w\n"+unfinished, explainRefusal(n, err), self)

@@ -32,7 +32,7 @@ Run it on the other server. It changes nothing until you type "NODE is off".`,
 }
 
 func (a *app) nodeOff(ctx context.Context, name string) error {
-	var waiting []string
+	var waiting, warnings []string
 	ask := func(check bool) error {
 		return a.withWorkloads(ctx, func(ctx context.Context, n *node, c proto.WorkloadsControlClient) error {
 			if name == witnessName(n.status) {
@@ -42,7 +42,7 @@ func (a *app) nodeOff(ctx context.Context, name string) error {
 				return err
 			}
 			r, err := c.ConfirmOff(ctx, &proto.ConfirmOffRequest{Node: name, Operator: operator(), Check: check})
-			waiting = r.GetWorkloads()
+			waiting, warnings = r.GetWorkloads(), r.GetWarnings()
 			return explainRefusal(n, err)
 		})
 	}
@@ -51,6 +51,9 @@ func (a *app) nodeOff(ctx context.Context, name string) error {
 	}
 	if len(waiting) > 0 {
 		fmt.Fprintf(a.stdout, "These will start on another node:\n%s\n", indent(strings.Join(waiting, "\n")))
+	}
+	for _, w := range warnings {
+		fmt.Fprintf(a.stdout, "Warning: %s.\n", w)
 	}
 	fmt.Fprintf(a.stdout, "Make sure that %s has no power. If it is only cut off from the network, its pods run twice.\n",
 		name)

@@ -54,7 +54,7 @@ func (s Server) Promote(ctx context.Context, in *pb.PromoteRequest) (*pb.Promote
 	case in.Force:
 		return forcePromotion(ctx, n, in)
 	case rec.Primary == n.Self || rec.Primary == in.Node:
-		return switchOver(ctx, n, in.Node, requestedBy(in))
+		return switchOverOnRequest(ctx, n, in)
 	}
 	r, err := n.Peer.Switchover(ctx, in)
 	if err != nil && !notSent(err) {

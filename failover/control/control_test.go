@@ -105,3 +105,17 @@ func TestSwitchOver_SuccessBetweenReadsIsNotFailure(t *testing.T) {
 		}
 	})
 }
+
+func TestSwitchOver_OnlyAnOperatorInterruptsWork(t *testing.T) {
+	for want, begin := range map[string]func(*datanode.View){
+		"restored": func(v *datanode.View) { v.Requests.Restores++ },
+		"replaced": func(v *datanode.View) { v.Requests.Replace = "w" },
+	} {
+		f := nodetest.New("a", recordtest.Paired()).Serving(1)
+		f.Transact(begin)
+		r, err := PeerServer{Node: f.Node}.Switchover(t.Context(), &pb.PromoteRequest{Node: "b", Why: "k3s has failed"})
+		if err != nil || !strings.Contains(r.Reason, want) || f.State().Requests.SwitchTo != "" {
+			t.Errorf("got %v, %v; want a refusal with %q", r, err, want)
+		}
+	}
+}

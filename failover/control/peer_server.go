@@ -36,7 +36,7 @@ func (s PeerServer) Migrate(stream pb.Peer_MigrateServer) error { return cutover
 
 // Switchover handles an operator's request that reached the standby first.
 func (s PeerServer) Switchover(ctx context.Context, in *pb.PromoteRequest) (*pb.PromoteResponse, error) {
-	return switchOver(ctx, s.Node, in.Node, requestedBy(in))
+	return switchOverOnRequest(ctx, s.Node, in)
 }
 
 // Replace handles an operator's request that reached the standby first.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"kineshim/failover/datanode"
 	pb "kineshim/proto"
 )
 
@@ -33,6 +34,8 @@ func (s Server) Restore(stream pb.Control_RestoreServer) error {
 		return err
 	}
 	began := time.Now()
+	s.Node.Transact(func(v *datanode.View) { v.Requests.Restores++ })
+	defer s.Node.Transact(func(v *datanode.View) { v.Requests.Restores-- })
 	s.Node.Log.Warn("restoring a snapshot at an operator's request", "operator", first.Operator,
 		"replace", first.Replace, "keepRevision", first.KeepRevision)
 	keys, revision, err := s.Restorer.Restore(stream.Context(), &uploaded{stream: stream, rest: first.Data},

@@ -31,14 +31,19 @@ import (
 
 // switchOver hands the primary role to the named node. It returns when that node answers clients,
 // or why it doesn't.
-func switchOver(ctx context.Context, n *datanode.Node, to, why string) (*pb.PromoteResponse, error) {
+func switchOver(ctx context.Context, n *datanode.Node, to, why string, refusals ...func(*datanode.View) string) (
+	*pb.PromoteResponse, error) {
 	var (
 		refusal string
 		began   time.Time
 		epoch   uint64
 	)
 	n.Transact(func(v *datanode.View) {
-		if refusal = switchoverRefused(v, to); refusal == "" {
+		refusal = switchoverRefused(v, to)
+		for _, refused := range refusals {
+			refusal = cmp.Or(refusal, refused(v))
+		}
+		if refusal == "" {
 			n.Log.Info("switchover begins", "to", to, "why", why) // before the gate closes
 			v.Requests.BeginSwitchover(to, why, v.Now)
 			began, epoch = v.Now, v.Record.Epoch
@@ -69,6 +74,14 @@ func switchOver(ctx context.Context, n *datanode.Node, to, why string) (*pb.Prom
 	return nil, datanode.InDoubt("%s is the primary now, but isn't serving yet: see shimctl status and its log", to)
 }
 
+// switchOverOnRequest is switchOver for an operator, or for the standby's kineshim.
+func switchOverOnRequest(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest) (*pb.PromoteResponse, error) {
+	if in.Why != "" {
+		return switchOver(ctx, n, in.Node, in.Why, notAtRest)
+	}
+	return switchOver(ctx, n, in.Node, requestedBy(in))
+}
+
 // requestedBy is the reason for an operator's switchover.
 func requestedBy(in *pb.PromoteRequest) string {
 	return "shimctl promote, by " + cmp.Or(in.Operator, "an operator")
@@ -90,4 +103,15 @@ func switchoverRefused(v *datanode.View, to string) string {
 		return to + " is taking over with a new database at the moment"
 	}
 	return ""
+}
+
+// notAtRest returns why only an operator may begin a switchover now; "" if kineshim may.
+func notAtRest(v *datanode.View) string {
+	switch {
+	case v.Requests.Restores > 0:
+		return "a snapshot is being restored"
+	case v.Requests.Replace != "":
+		return v.Requests.Replace + " is being replaced"
+	}
+	return strings.Join(decide.NotArmed(&v.In), "; ")
 }

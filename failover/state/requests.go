@@ -36,6 +36,8 @@ type Requests struct {
 	AcceptLoss bool
 	// Replace is the member that is being replaced; "": none. Pairing is suspended meanwhile.
 	Replace string
+	// Restores counts the snapshots that are being restored or imported.
+	Restores int
 	// Migrating: the other node is taking over with a new database. WritesStopped: nothing is written
 	// to this one anymore.
 	Migrating, WritesStopped bool

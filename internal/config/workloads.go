@@ -13,7 +13,7 @@ import (
 type Workloads struct {
 	// MoveAfter is how long the other server's machine must be silent before its pods are moved.
 	MoveAfter time.Duration `yaml:"move_after,omitempty"`
-	// HoldOff is how long nothing is moved after a start or a loss of the majority, unless the other
+	// HoldOff is how long nothing is moved after a boot or a loss of the majority, unless the other
 	// server has been heard since.
 	HoldOff time.Duration `yaml:"hold_off,omitempty"`
 	// DrainTimeout limits how long a reboot waits for pods to move.

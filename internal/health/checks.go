@@ -38,6 +38,9 @@ const (
 	PodsPinned            Code = "pods_pinned"
 	NodeNotReady          Code = "node_not_ready"
 	MaintenanceOn         Code = "maintenance_on"
+	MaintenanceLifted     Code = "maintenance_lifted"
+	VolumeDegraded        Code = "volume_degraded"
+	VolumeSingleCopy      Code = "volume_single_copy"
 	KubernetesUnreachable Code = "kubernetes_unreachable"
 
 	BackupBehind        Code = "backup_behind"
@@ -168,8 +171,14 @@ var Checks = []Check{
 		Meaning:   "A server's Node isn't Ready in Kubernetes, so it can run no pods.",
 		Remedy:    "Check `systemctl status k3s` there."},
 	{Code: MaintenanceOn, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
-		Meaning: "A server is in maintenance. If the other one fails, its pods have nowhere to go.",
+		Meaning: "A server is in maintenance, and takes pods only if the other machine is lost.",
 		Remedy:  "Run `sudo shimctl maintenance end` on that server."},
+	{Code: MaintenanceLifted, Scope: EachServer, Impact: Attention, Alarm: "workloads",
+		Meaning: "kineshim has ended a server's maintenance, because the other machine was lost.",
+		Remedy:  "Leave it running until the other server is back. Then start the maintenance again."},
+	{Code: VolumeDegraded, Scope: Cluster, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
+		Meaning: "An attached Longhorn volume has a good copy on only one node. That is normal after a reboot.",
+		Remedy:  "Don't restart that server until [Longhorn](volumes.md#longhorn) has rebuilt the other copy."},
 	{Code: KubernetesUnreachable, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
 		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
 		Meaning:   "A server can't use its Kubernetes API, so it could not move pods.",
@@ -232,4 +241,8 @@ var Checks = []Check{
 	{Code: DataRepaired, Scope: EachServer, Impact: Notice,
 		Meaning: "Damaged data was replaced within the last week.",
 		Remedy:  "Check the disk that is named, and replace it if it is failing."},
+	{Code: VolumeSingleCopy, Scope: Occasional, Impact: Notice,
+		Meaning: "A Longhorn volume has a good copy on only one node, and is detached, has a single replica, or waits " +
+			"for a server that is down or cordoned.",
+		Remedy: "See [Longhorn](volumes.md#longhorn)."},
 }

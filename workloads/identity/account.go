@@ -48,6 +48,7 @@ var clusterRules = []rbac.PolicyRule{
 	allow("apps", "deployments", "list"),
 	allow("apps", "statefulsets", "list"),
 	allow("discovery.k8s.io", "endpointslices", "list", "patch"),
+	allow("longhorn.io", "replicas", "list"),
 }
 
 // object is one of the objects that make up the identity.

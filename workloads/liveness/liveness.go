@@ -33,11 +33,19 @@ type Tracker struct {
 	holdOffCause string
 }
 
-// New returns a tracker that starts with a hold-off, because the other machine may still be booting.
-func New(now time.Time) *Tracker {
+// New returns a tracker. It starts with a hold-off, because the other machine may still be booting, unless
+// its predecessor since this machine's boot was Settled.
+func New(now time.Time, settled bool) *Tracker {
 	t := &Tracker{observed: now, heard: now}
-	t.HoldOff("kineshim has started", now)
+	if !settled {
+		t.HoldOff("kineshim has started", now)
+	}
 	return t
+}
+
+// Settled reports whether no hold-off of this length is in effect.
+func (t *Tracker) Settled(holdOff time.Duration, now time.Time) bool {
+	return t.holdOffCause == "" || now.Sub(t.holdOffSince) >= holdOff
 }
 
 // HoldOff suspends verdicts, until the machine has been heard steadily or the time is over.
@@ -87,11 +95,11 @@ type Verdict struct {
 // Verdict judges the machine. after is how long it must be silent, and holdOff how long that lasts.
 func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
 	v := Verdict{Heard: t.heard, Silent: now.Sub(t.heard) >= after && t.steadySince.IsZero()}
-	switch left := holdOff - now.Sub(t.holdOffSince); {
+	switch {
 	case !v.Silent:
 	case t.silentSince.IsZero() || now.Sub(t.silentSince) < after || now.Sub(t.observed) > maxGap:
 		v.Doubt = "the witness hasn't confirmed it: it is unreachable, or older than version 0.3.0"
-	case t.holdOffCause != "" && left > 0:
+	case !t.Settled(holdOff, now):
 		v.Doubt = fmt.Sprintf("%s, so the other one gets %v to return", t.holdOffCause, holdOff)
 	default:
 		v.Lost = true

@@ -10,7 +10,7 @@ func TestTracker_Verdict(t *testing.T) {
 	const after, holdOff = 5 * time.Second, 30 * time.Second
 	s := strings.Repeat
 	up := s("h", 12)
-	// One letter per second: heard, silent, unconfirmed by the witness, or frozen.
+	// One letter per second: heard, silent, unconfirmed by the witness, or frozen. r is a restart.
 	for name, c := range map[string]struct {
 		history      string
 		silent, lost bool
@@ -30,16 +30,22 @@ func TestTracker_Verdict(t *testing.T) {
 		"it fails after a switch's restart":  {up + s("u", 10) + up + "sssss", true, true},
 		"it boots more slowly":               {s("s", 29), true, false},
 		"it doesn't boot":                    {s("s", 30), true, true},
+		"a restart during the silence":       {up + "sssr" + "ssssss", true, true},
+		"a restart without the witness":      {up + "sssr" + "uuuu" + s("s", 20), true, false},
+		"a restart during a hold-off":        {up + s("u", 10) + "r" + s("s", 20), true, false},
+		"a restart soon after the boot":      {"sssr" + s("s", 20), true, false},
 		"this process was frozen":            {up + s("f", 20) + "s", true, false},
 		"frozen after the silence had begun": {up + "ss" + s("f", 20), true, false},
 		"frozen, and no observation yet":     {up + s("f", 20), false, false},
 	} {
 		now := time.Unix(1e9, 0)
-		tracker := New(now)
+		tracker := New(now, false)
 		for _, second := range c.history {
 			switch now = now.Add(time.Second); second {
 			case 'h':
 				tracker.Heard(now, now)
+			case 'r':
+				tracker = New(now, tracker.Settled(holdOff, now))
 			case 's', 'u':
 				tracker.Silent(second == 's', now)
 			}

@@ -27,6 +27,15 @@ const (
 	CordonedAnnotation = "kineshim/cordoned"
 	// ReturnedAnnotation has the time since which the Node accepts pods again, until they are spread.
 	ReturnedAnnotation = "kineshim/returned"
+	// ShutdownAnnotation has the time at which the machine began a clean shutdown, until it is back.
+	ShutdownAnnotation = "kineshim/shutdown"
+	// LiftedAnnotation has the time at which kineshim ended the Node's maintenance, because the other
+	// machine was lost. It is removed when that is back.
+	LiftedAnnotation = "kineshim/maintenance-lifted"
+	// VacatedAnnotation has the time at which pods were evicted because k3s had failed, until it works again.
+	VacatedAnnotation = "kineshim/vacated"
+	// TookOverAnnotation has the time at which the server last asked to become the primary.
+	TookOverAnnotation = "kineshim/took-over"
 )
 
 // The values of CordonedAnnotation.
@@ -46,6 +55,9 @@ type Cluster struct {
 	// Leases are those in kube-system. Only Rescue needs them and the slices.
 	Leases []coordination.Lease
 	Slices []discovery.EndpointSlice
+	// Replicas are Longhorn's, if ReplicasKnown.
+	Replicas      []Replica
+	ReplicasKnown bool
 
 	index *index
 }
@@ -57,6 +69,7 @@ type index struct {
 	deployments  map[string]*apps.Deployment
 	statefulSets map[string]*apps.StatefulSet
 	siblings     map[Workload][]*core.Pod
+	replicas     map[string][]*Replica // by Longhorn's volume; built on first use
 }
 
 func (c *Cluster) indexed() *index {
@@ -140,10 +153,20 @@ func (c *Cluster) serving(w Workload, node string) (here, elsewhere int) {
 }
 
 // Ready reports whether the Node's kubelet is known to be healthy.
-func Ready(n *core.Node) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c core.NodeCondition) bool {
-		return c.Type == core.NodeReady && c.Status == core.ConditionTrue
-	})
+func Ready(n *core.Node) bool { return readiness(n).Status == core.ConditionTrue }
+
+// readiness returns the Node's Ready condition, or an empty one.
+func readiness(n *core.Node) core.NodeCondition {
+	for _, c := range n.Status.Conditions {
+		if c.Type == core.NodeReady {
+			return c
+		}
+	}
+	return core.NodeCondition{}
+}
+
+func hasAddress(n *core.Node, address string) bool {
+	return slices.ContainsFunc(n.Status.Addresses, func(a core.NodeAddress) bool { return a.Address == address })
 }
 
 // AcceptsPods reports whether the Node exists, is ready and isn't cordoned.

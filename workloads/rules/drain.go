@@ -66,15 +66,18 @@ func (c *Cluster) Drain(n *core.Node, began time.Time) (step DrainStep) {
 func (c *Cluster) staysBecause(p *core.Pod, kind Kind, n *core.Node, began time.Time) string {
 	// Only a StatefulSet waits until the kubelet confirms that the old pod has stopped. For others,
 	// an attached volume has the same effect.
-	attached := slices.ContainsFunc(n.Status.VolumesAttached, func(v core.AttachedVolume) bool {
-		return slices.Contains(c.attachedVolumes(p), v.Name)
-	})
+	attached := slices.ContainsFunc(c.attachedVolumes(p), func(v core.UniqueVolumeName) bool { return IsAttached(n, v) })
 	cordon := core.Node{Spec: core.NodeSpec{
 		Taints: []core.Taint{{Key: core.TaintNodeUnschedulable, Effect: core.TaintEffectNoSchedule}}}}
 	switch {
 	case p.DeletionTimestamp != nil:
 	case kind == Exclusive && c.workloadOf(p).Kind != "StatefulSet" && !attached:
 		return "it is exclusive, and its replacement would start before it has stopped"
+	case slices.ContainsFunc(p.Spec.Volumes, func(v core.Volume) bool {
+		_, volume := c.volumeOf(p, v)
+		return volume != nil && isLonghorn(volume) && c.copiesOf(volume).onlyOn(n.Name)
+	}):
+		return "the only good copy of its volume is here"
 	case p.CreationTimestamp.After(began) && tolerates(p, &cordon):
 		return "it was scheduled here despite the cordon"
 	}
@@ -86,8 +89,7 @@ func (c *Cluster) staysBecause(p *core.Pod, kind Kind, n *core.Node, began time.
 func (c *Cluster) attachedVolumes(p *core.Pod) (names []core.UniqueVolumeName) {
 	for _, v := range p.Spec.Volumes {
 		if claim, volume := c.volumeOf(p, v); volume != nil && volume.Spec.CSI != nil && !c.isShared(p, claim) {
-			csi := volume.Spec.CSI
-			names = append(names, core.UniqueVolumeName("kubernetes.io/csi/"+csi.Driver+"^"+csi.VolumeHandle))
+			names = append(names, uniqueName(volume))
 		}
 	}
 	return names

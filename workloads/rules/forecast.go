@@ -22,20 +22,21 @@ type Outcome struct {
 	Pods, Elsewhere int
 	// Obstacles would prevent or delay their start on another node.
 	Obstacles []string
+	// Data is the worst of their volumes, and Warnings has risks to it.
+	Data     Data
+	Warnings []string
 }
 
 // Forecast returns the outcome for each workload on the node, by namespace and name. Memory is
 // judged by requests, as the scheduler does.
 func (c *Cluster) Forecast(node string) (all []Outcome) {
 	free := c.freeMemory()
-	pods := c.podsOn(node)
-	slices.SortStableFunc(pods, func(p, q *core.Pod) int { return cmp.Compare(priority(q), priority(p)) })
 	type group struct {
 		Workload
 		kind Kind
 	}
 	index := map[group]int{}
-	for _, p := range pods {
+	for _, p := range byPriority(c.podsOn(node)) {
 		if p.DeletionTimestamp != nil {
 			continue
 		}
@@ -47,14 +48,18 @@ func (c *Cluster) Forecast(node string) (all []Outcome) {
 			i, index[group{w, kind}] = len(all), len(all)
 			all = append(all, Outcome{Workload: w, Kind: kind, Reason: reason, Elsewhere: elsewhere})
 		}
-		if all[i].Pods++; kind == Pinned {
+		o, data := &all[i], c.dataOf(p)
+		if o.Pods++; data.Availability > o.Data.Availability {
+			o.Data = data
+		}
+		if kind == Pinned {
 			continue
 		}
-		for _, obstacle := range c.place(p, free) {
-			if !slices.Contains(all[i].Obstacles, obstacle) {
-				all[i].Obstacles = append(all[i].Obstacles, obstacle)
-			}
+		if data.Availability == Unavailable {
+			o.Obstacles = union(o.Obstacles, data.Why)
 		}
+		o.Obstacles = union(o.Obstacles, c.obstacles(p, free)...)
+		o.Warnings = union(o.Warnings, c.secondWriter(p))
 	}
 	slices.SortFunc(all, func(a, b Outcome) int {
 		return cmp.Or(cmp.Compare(a.Workload.Namespace, b.Workload.Namespace), cmp.Compare(a.Workload.Name, b.Workload.Name))
@@ -62,27 +67,44 @@ func (c *Cluster) Forecast(node string) (all []Outcome) {
 	return all
 }
 
-// place reserves the pod's memory on the other node that has the most, and returns the obstacles.
-func (c *Cluster) place(p *core.Pod, free map[string]int64) (obstacles []string) {
+// union appends the lines that are new and not empty.
+func union(lines []string, more ...string) []string {
+	for _, line := range more {
+		if line != "" && !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+// obstacles places the pod, and returns what would prevent or delay its start.
+func (c *Cluster) obstacles(p *core.Pod, free map[string]int64) []string {
+	n, obstacle := c.place(p, free)
+	all := []string{obstacle}
+	for _, container := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+		if n != nil && lacksImage(n, container.Image) {
+			all = append(all, fmt.Sprintf("%s lacks the image %s", n.Name, container.Image))
+		}
+	}
+	return all
+}
+
+// place reserves the pod's memory on the other node that has the most. obstacle is why it doesn't fit.
+func (c *Cluster) place(p *core.Pod, free map[string]int64) (n *core.Node, obstacle string) {
 	nodes := slices.DeleteFunc(c.destinations(p), func(n *core.Node) bool {
 		return n.Name == p.Spec.NodeName || !AcceptsPods(n) || !tolerates(p, n)
 	})
 	if len(nodes) == 0 {
-		return []string{"no other node accepts it at the moment"}
+		return nil, "no other node accepts it at the moment"
 	}
-	n := slices.MaxFunc(nodes, func(a, b *core.Node) int { return cmp.Compare(free[a.Name], free[b.Name]) })
-	if need := memoryOf(p); need > 0 && need > free[n.Name] {
-		obstacles = append(obstacles, fmt.Sprintf("it requests %d MiB of memory, and %s would have %d MiB left",
-			need>>20, n.Name, max(0, free[n.Name])>>20))
-	} else {
-		free[n.Name] -= need
+	n = slices.MaxFunc(nodes, func(a, b *core.Node) int { return cmp.Compare(free[a.Name], free[b.Name]) })
+	need := memoryOf(p)
+	if need > 0 && need > free[n.Name] {
+		return n, fmt.Sprintf("it requests %d MiB of memory, and %s would have %d MiB left",
+			need>>20, n.Name, max(0, free[n.Name])>>20)
 	}
-	for _, container := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
-		if lacksImage(n, container.Image) {
-			obstacles = append(obstacles, fmt.Sprintf("%s lacks the image %s", n.Name, container.Image))
-		}
-	}
-	return obstacles
+	free[n.Name] -= need
+	return n, ""
 }
 
 // freeMemory returns the bytes that no pod has requested, by node.
@@ -104,7 +126,12 @@ func memoryOf(p *core.Pod) int64 {
 	return requests.Memory().Value()
 }
 
-func priority(p *core.Pod) int32 { return *cmp.Or(p.Spec.Priority, new(int32)) }
+// byPriority sorts the pods in the order in which the scheduler would place them.
+func byPriority(pods []*core.Pod) []*core.Pod {
+	priority := func(p *core.Pod) int32 { return *cmp.Or(p.Spec.Priority, new(int32)) }
+	slices.SortStableFunc(pods, func(p, q *core.Pod) int { return cmp.Compare(priority(q), priority(p)) })
+	return pods
+}
 
 func tolerates(p *core.Pod, n *core.Node) bool {
 	return !slices.ContainsFunc(n.Spec.Taints, func(taint core.Taint) bool {

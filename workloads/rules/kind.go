@@ -2,6 +2,8 @@ package rules
 
 import (
 	"fmt"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -172,12 +174,20 @@ func reachableFrom(v *core.PersistentVolume, nodes []*core.Node) bool {
 	})
 }
 
+// pluginSockets matches the directories in which a CSI driver and its sidecars meet.
+var pluginSockets = regexp.MustCompile(`/kubelet/plugins(_registry)?(/|$)`)
+
 // holdsData reports whether the pod may keep files in a hostPath volume. Elsewhere it would start
 // without them.
 func holdsData(p *core.Pod, v core.Volume) bool {
-	if t := v.HostPath.Type; t != nil && *t == core.HostPathSocket || v.HostPath.Path == "/etc/localtime" {
+	if t := v.HostPath.Type; t != nil && *t == core.HostPathSocket || v.HostPath.Path == "/etc/localtime" ||
+		pluginSockets.MatchString(path.Clean(v.HostPath.Path)) {
 		return false
 	}
+	return mountsWritable(p, v)
+}
+
+func mountsWritable(p *core.Pod, v core.Volume) bool {
 	return slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), func(c core.Container) bool {
 		return slices.ContainsFunc(c.VolumeMounts, func(m core.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly })
 	})

@@ -36,6 +36,8 @@ func TestClassify(t *testing.T) {
 		want  Kind
 	}{
 		"a Deployment":             {"Deployment", nil, Stateless},
+		"a CSI sidecar":            {"Deployment", hostPath("/var/lib/kubelet/plugins/csi", false), Stateless},
+		"a path with dots":         {"Deployment", hostPath("/var/lib/kubelet/plugins/../../shop", false), Pinned},
 		"a ReplicaSet":             {"ReplicaSet", nil, Stateless},
 		"a StatefulSet":            {"StatefulSet", nil, Exclusive},
 		"a Job":                    {"Job", nil, Exclusive},

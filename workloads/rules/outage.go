@@ -78,13 +78,7 @@ func (c *Cluster) Troubled(silent string, now time.Time) bool {
 func (c *Cluster) troubledNodes(silent string, now time.Time) (down, returned map[string]bool, since time.Time) {
 	down, returned, since = map[string]bool{}, map[string]bool{}, now
 	for _, n := range c.Nodes {
-		server := n.Annotations[ServerAnnotation]
-		var changed time.Time
-		for _, condition := range n.Status.Conditions {
-			if condition.Type == core.NodeReady {
-				changed = condition.LastTransitionTime.Time
-			}
-		}
+		server, changed := n.Annotations[ServerAnnotation], readiness(&n).LastTransitionTime.Time
 		switch {
 		case server == "":
 		case !Ready(&n):

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -36,19 +37,21 @@ type Incident struct {
 type Plan struct {
 	// Leases are released, so that the survivor's controllers take over at once.
 	Leases []*coordination.Lease
-	// MarkUnknown sets the Node's Ready condition. It precedes Taints, which Kubernetes would
-	// otherwise remove.
+	// APIServers are addresses whose registration is deleted from the datastore.
+	APIServers []string
+	// Unready are taken out of their Services. Kubernetes does that only if it has set the Node's
+	// condition itself.
+	Unready []*core.Pod
+	// Slices have new endpoints. Kubernetes would compute the same, once it has a leader again.
+	Slices []*discovery.EndpointSlice
+	// Dead are the lost API server's addresses, whose connections are reset in each pass.
+	Dead []netip.AddrPort
+	// MarkUnknown sets the Node's Ready condition. It follows the endpoints, because a webhook that validates
+	// Nodes may be among them. It precedes Taints, which Kubernetes would otherwise remove.
 	MarkUnknown bool
 	// MarkLost sets LostAnnotation.
 	MarkLost bool
 	Taints   []core.Taint
-	// Unready are taken out of their Services. Kubernetes does that only if it has set the Node's
-	// condition itself.
-	Unready []*core.Pod
-	// APIServers are addresses whose registration is deleted from the datastore.
-	APIServers []string
-	// Slices have new endpoints. Kubernetes would compute the same, once it has a leader again.
-	Slices []*discovery.EndpointSlice
 	// Delete are deleted with their grace period, and ForceDelete without the kubelet's confirmation.
 	Delete, ForceDelete []*core.Pod
 
@@ -62,7 +65,7 @@ func Returned(n *core.Node) bool { return n.Annotations[LostAnnotation] != "" &&
 // Rescue returns the plan for an incident.
 func (c *Cluster) Rescue(in Incident) Plan {
 	lostAt, lost := annotatedTime(in.Node, LostAnnotation)
-	plan := Plan{Leases: c.leasesOf(in), MarkUnknown: !isUnknown(in.Node), MarkLost: !lost}
+	plan := Plan{Leases: c.leasesOf(in), MarkUnknown: readiness(in.Node).Status != core.ConditionUnknown, MarkLost: !lost}
 	wanted := []core.Taint{Unreachable}
 	if in.Off && (len(in.Node.Status.VolumesAttached) > 0 || !c.hasPinnedStatefulSet(in.Node)) {
 		wanted = append(wanted, OutOfService)
@@ -102,12 +105,6 @@ func (c *Cluster) hasPinnedStatefulSet(n *core.Node) bool {
 	})
 }
 
-func isUnknown(n *core.Node) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c core.NodeCondition) bool {
-		return c.Type == core.NodeReady && c.Status == core.ConditionUnknown
-	})
-}
-
 // leasesOf returns the leases of the lost machine. Kubernetes' programs hold them as HOSTNAME_UUID,
 // and k3s's own as HOSTNAME.
 func (c *Cluster) leasesOf(in Incident) (leases []*coordination.Lease) {
@@ -134,15 +131,15 @@ func (c *Cluster) planSlices(plan *Plan, node *core.Node) {
 	}
 	isLost := func(e discovery.Endpoint) bool { return e.TargetRef != nil && unready[e.TargetRef.UID] }
 	isLostAPIServer := func(e discovery.Endpoint) bool {
-		return slices.ContainsFunc(node.Status.Addresses, func(a core.NodeAddress) bool {
-			return slices.Contains(e.Addresses, a.Address)
-		})
+		return slices.ContainsFunc(e.Addresses, func(a string) bool { return hasAddress(node, a) })
 	}
 	for i := range c.Slices {
 		s := c.Slices[i].DeepCopy()
 		switch {
 		case s.Namespace == core.NamespaceDefault && s.Name == "kubernetes":
-			s.Endpoints = slices.DeleteFunc(s.Endpoints, isLostAPIServer)
+			if s.Endpoints = slices.DeleteFunc(s.Endpoints, isLostAPIServer); len(s.Endpoints) > 0 {
+				plan.Dead = append(plan.Dead, addressesOf(node, s.Ports)...)
+			}
 			if len(s.Endpoints) == 0 || len(s.Endpoints) == len(c.Slices[i].Endpoints) {
 				continue
 			}
@@ -162,4 +159,26 @@ func (c *Cluster) planSlices(plan *Plan, node *core.Node) {
 		}
 		plan.Slices = append(plan.Slices, s)
 	}
+}
+
+func addressesOf(n *core.Node, ports []discovery.EndpointPort) (all []netip.AddrPort) {
+	for _, a := range n.Status.Addresses {
+		for _, p := range ports {
+			if ip, err := netip.ParseAddr(a.Address); err == nil && p.Port != nil {
+				all = append(all, netip.AddrPortFrom(ip, uint16(*p.Port)))
+			}
+		}
+	}
+	return all
+}
+
+// MayCutPower reports whether a lost server's Node allows that. A server that has drained or shut down is
+// probably rebooting, and would stay off, so it is spared until it is overdue.
+func MayCutPower(n *core.Node, overdue bool) bool {
+	return n.Annotations[LostAnnotation] != "" && !Ready(n) && (overdue || !Expected(n))
+}
+
+// Expected reports whether the server's silence was announced.
+func Expected(n *core.Node) bool {
+	return n.Annotations[CordonedAnnotation] != "" || n.Annotations[ShutdownAnnotation] != ""
 }

@@ -105,3 +105,33 @@ func TestRescue_Endpoints(t *testing.T) {
 		t.Error("the last API server is removed")
 	}
 }
+
+func TestRescue_NamesDeadAPIServerOnlyIfAnotherRemains(t *testing.T) {
+	for want, addresses := range map[string][]string{
+		"[10.0.0.1:16443] [10.0.0.1]": {"10.0.0.1", "10.0.0.2"}, "[10.0.0.1:16443] []": {"10.0.0.2"}, "[] []": {"10.0.0.1"},
+	} {
+		c := newCluster()
+		s := discovery.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"},
+			Ports: []discovery.EndpointPort{{Port: new(int32(16443))}}}
+		for _, a := range addresses {
+			s.Endpoints = append(s.Endpoints, discovery.Endpoint{Addresses: []string{a}})
+		}
+		c.Slices = append(c.Slices, s)
+		if p := c.Rescue(Incident{Node: &c.Nodes[0]}); fmt.Sprint(p.Dead, p.APIServers) != want {
+			t.Errorf("%v: %+v", addresses, p)
+		}
+	}
+}
+
+func TestMayCutPower_SparesAnAnnouncedSilence(t *testing.T) {
+	for annotation, spared := range map[string]bool{"none": false, CordonedAnnotation: true, ShutdownAnnotation: true} {
+		n := &newCluster().Nodes[0]
+		n.Spec.Unschedulable, n.Annotations[LostAnnotation], n.Annotations[annotation] = true, ago(0), ago(0)
+		if MayCutPower(n, true) {
+			t.Errorf("%s: although its kubelet reports", annotation)
+		}
+		if setReady(n, core.ConditionUnknown, 0); MayCutPower(n, false) == spared || !MayCutPower(n, true) {
+			t.Errorf("%s: want spared: %v, until it is overdue", annotation, spared)
+		}
+	}
+}

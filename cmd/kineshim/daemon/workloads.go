@@ -2,12 +2,18 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/failover/control"
+	"kineshim/failover/report"
 	"kineshim/internal/config"
+	"kineshim/node/recovery"
+	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
 	"kineshim/workloads"
 )
@@ -18,6 +24,7 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 		Self: n.cfg.Name, Other: n.cfg.Other(), DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: func() config.Workloads { return n.config.Current().Workloads },
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
+		RunDir: os.Getenv("RUNTIME_DIRECTORY"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.PingPeer), WitnessPing: asPing(n.raft.AskWitnessAboutPeer),
 	})
 	n.observed.Workloads = n.workloads
@@ -38,6 +45,20 @@ func (n *node) standing() workloads.Standing {
 		s.PeerHeard = n.agent.State().Peer.At
 	}
 	return s
+}
+
+func (n *node) armed() bool {
+	v := n.agent.View()
+	return v.Requests.UpgradeTo == 0 && !recovery.Restoring(n.cfg.DataDir) && report.Status(n.agent.Node, v).GetArmed()
+}
+
+func (n *node) takeOver(ctx context.Context, why string) error {
+	r, err := control.Server{Node: n.agent.Node}.Promote(ctx,
+		&pb.PromoteRequest{Node: n.cfg.Name, Why: why, Operator: "kineshim"})
+	if err == nil && !r.GetDone() {
+		err = errors.New(r.GetReason())
+	}
+	return err
 }
 
 // ownAddresses leaves out the virtual addresses, which the other server has at times.
