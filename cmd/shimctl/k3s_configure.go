@@ -73,6 +73,9 @@ func (a *app) readK3sCluster(ctx context.Context, configPath string) (k3sHost, *
 
 // configureK3s stores the tokens and writes the drop-in. given may be "".
 func (a *app) configureK3s(h k3sHost, c *k3sdata.Cluster, given string) error {
+	if h.k3s.Agent {
+		return exitWith(exitUnsafe, "%w", k3ssetup.ErrAgent)
+	}
 	if h.k3s.HasData && !h.k3s.UsesKineshim() {
 		return exitWith(exitUnsafe, "the k3s in %s has data in another datastore, so nothing was changed. "+
 			"To move it into kineshim: shimctl k3s migrate", h.k3s.ServerDir)

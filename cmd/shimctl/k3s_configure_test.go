@@ -154,3 +154,16 @@ func TestK3sInstallCommand_ForAgents(t *testing.T) {
 		k3stest.ServerDir + "token": "K10ab::server:servers\n", k3stest.ServerDir + "agent-token": "K10ab::node:it's\n",
 	}).expect(exitFine, `K3S_URL=https://192.0.2.50:7443 K3S_TOKEN='K10ab::node:it'\''s' sh -`, forAgent)
 }
+
+func TestK3sConfigure_LeavesAnAgentAlone(t *testing.T) {
+	const enabled = "etc/systemd/system/multi-user.target.wants/k3s-agent.service"
+	m, c := newK3sMachine(t, map[string]string{enabled: "[Unit]"}), runningK3s(t, "old", "agents")
+	m.expect(exitUnsafe, "systemctl disable --now k3s-agent", configuring(c, "old"))
+	m.expect(exitUnsafe, "systemctl disable --now k3s-agent", installing(c))
+	if _, err := os.Stat(m.host().k3s.DropIn); err == nil {
+		t.Error("the agent has a server's configuration")
+	}
+	k3stest.Must(t, os.Remove(m.root+"/"+enabled))
+	m.expect(exitFine, "Wrote", configuring(c, "old"))
+	m.expect(exitFine, pinnedInstall, installing(c))
+}

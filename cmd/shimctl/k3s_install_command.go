@@ -21,8 +21,9 @@ func (a *app) k3sInstallCommandCommand() *cobra.Command {
 		Use:   "install-command",
 		Short: "print the command that installs the cluster's version of k3s",
 		Long: `install-command prints the command that runs k3s's installer on this server, pinned to the newest
-version among the cluster's servers. For the first server, it installs k3s's stable release. It
-prints no command if k3s would fail to start, or would start without the cluster's data.
+version among the cluster's servers, with the options that all servers must share. For the first
+server, it installs k3s's stable release. It prints no command if k3s would fail to start, would
+start without the cluster's data, or has options that conflict with the other server's.
 
 With --agent, it prints the command for an additional worker machine, which contains the agent token.`,
 		Example: `  sudo shimctl k3s install-command | sudo sh
@@ -78,6 +79,8 @@ func (a *app) printServerInstall(h k3sHost, c *k3sdata.Cluster) error {
 	tokens := h.k3s.EffectiveTokens()
 	b, err := c.Bootstrap(tokens.Server)
 	switch {
+	case h.k3s.Agent:
+		return exitWith(exitUnsafe, "%w", k3ssetup.ErrAgent)
 	case awaitsBackup(h, c):
 		return exitWith(exitUnsafe, "the backup has not been restored yet. Run this again when shimctl status on %s "+
 			"no longer warns of that", h.settings.RestoreOn)
@@ -95,10 +98,14 @@ func (a *app) printServerInstall(h k3sHost, c *k3sdata.Cluster) error {
 		return exitWith(exitUnsafe, "the datastore is empty, so k3s would create a new cluster. "+
 			"First run this on %s: shimctl k3s migrate", h.settings.MigrateFrom)
 	}
+	flags, err := c.InstallFlags(h.k3s)
+	if err != nil {
+		return exitWith(exitUnsafe, "%w", err)
+	}
 	if c.ServerVersion() == "" {
 		fmt.Fprintln(a.stderr, "shimctl: no k3s server has registered yet, so this installs the stable release")
 	}
-	_, err = fmt.Fprintln(a.stdout, k3ssetup.ServerInstallCommand(c.ServerVersion()))
+	_, err = fmt.Fprintln(a.stdout, k3ssetup.ServerInstallCommand(c.ServerVersion(), flags...))
 	return err
 }
 

@@ -52,7 +52,7 @@ func (a *app) printKubeconfig(configPath string) error {
 
 // kubernetesURL returns the address for kubectl and agents, and warns if it depends on this server.
 func (a *app) kubernetesURL(h k3sHost) string {
-	url, highlyAvailable := k3ssetup.APIURL(h.cfg)
+	url, highlyAvailable := k3ssetup.APIURL(h.cfg, h.k3s)
 	if !highlyAvailable {
 		fmt.Fprintf(a.stderr, "shimctl: the cluster has no virtual address, so %s works only while %s is up\n",
 			url, h.cfg.Name)

@@ -1,8 +1,10 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net"
 	"path/filepath"
 	"slices"
@@ -13,9 +15,11 @@ import (
 type APIServer struct {
 	// Listen is host:port, and the host may be empty; "": there is no balancer.
 	Listen string `yaml:"listen,omitempty"`
-	// Servers are the API servers, host:port. The default is DefaultAPIPort at the hosts of both
+	// Servers are the API servers, host:port. The default is ServerPort at the hosts of both
 	// data nodes' peer addresses.
 	Servers []string `yaml:"servers,omitempty"`
+	// ServerPort is k3s's https-listen-port; 0 is DefaultAPIPort.
+	ServerPort int `yaml:"server_port,omitempty"`
 	// CAFile verifies the servers' certificates in health checks; "": they aren't verified.
 	CAFile string `yaml:"ca_file,omitempty"`
 	// CertFile and KeyFile authenticate kineshim in health checks; "": its requests are anonymous.
@@ -45,8 +49,8 @@ func (n *Node) setAPIServerDefaults() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Members)) {
 		if e := n.Members[name]; !e.Witness() {
-			if host, _, err := net.SplitHostPort(e.Peer); err == nil {
-				a.Servers = append(a.Servers, net.JoinHostPort(host, fmt.Sprint(DefaultAPIPort)))
+			if _, _, err := net.SplitHostPort(e.Peer); err == nil {
+				a.Servers = append(a.Servers, a.On(e))
 			}
 		}
 	}
@@ -54,16 +58,20 @@ func (n *Node) setAPIServerDefaults() {
 
 func (m *fieldErrors) apiServer(a APIServer) {
 	if a.Listen == "" {
-		if len(a.Servers) > 0 || a.CAFile != "" || a.CertFile != "" || a.KeyFile != "" || a.MaxConnections != 0 {
+		if len(a.Servers) > 0 || a.CAFile != "" || a.CertFile != "" || a.KeyFile != "" || a.MaxConnections != 0 ||
+			a.ServerPort != 0 {
 			m.add("apiserver.listen", "is not set, so the other apiserver keys have no effect")
 		}
 		return
 	}
 	m.hostPort("apiserver.listen", a.Listen)
 	host, port, err := net.SplitHostPort(a.Listen)
-	if err == nil && len(a.Servers) == 0 && isUnspecifiedHost(host) && port == strconv.Itoa(DefaultAPIPort) {
+	if err == nil && len(a.Servers) == 0 && isUnspecifiedHost(host) && port == a.port() {
 		m.add("apiserver.listen", "port %s is used by the API server on this machine: choose another port, such as :7443",
 			port)
+	}
+	if a.ServerPort < 0 || a.ServerPort > math.MaxUint16 {
+		m.add("apiserver.server_port", "%d is not a port", a.ServerPort)
 	}
 	if len(a.Servers) > maxAPIServers {
 		m.add("apiserver.servers", "has %d entries; the limit is %d", len(a.Servers), maxAPIServers)
@@ -95,17 +103,19 @@ func (m *fieldErrors) apiServer(a APIServer) {
 	}
 }
 
-// APIServer returns the default address of the Kubernetes API server on the member's machine.
-func (m Member) APIServer() string {
+func (a APIServer) port() string { return strconv.Itoa(cmp.Or(a.ServerPort, DefaultAPIPort)) }
+
+// On returns the default address of the Kubernetes API server on the member's machine.
+func (a APIServer) On(m Member) string {
 	host, _, _ := net.SplitHostPort(m.Peer)
-	return net.JoinHostPort(host, strconv.Itoa(DefaultAPIPort))
+	return net.JoinHostPort(host, a.port())
 }
 
 // MoveMember changes a member's addresses, and that of the API server on its machine.
 func (n *Node) MoveMember(name string, to Member) {
-	if i := slices.Index(n.APIServer.Servers, n.Members[name].APIServer()); i >= 0 {
+	if i := slices.Index(n.APIServer.Servers, n.APIServer.On(n.Members[name])); i >= 0 {
 		n.APIServer.Servers = slices.Clone(n.APIServer.Servers)
-		n.APIServer.Servers[i] = to.APIServer()
+		n.APIServer.Servers[i] = n.APIServer.On(to)
 	}
 	n.Members = maps.Clone(n.Members)
 	n.Members[name] = to

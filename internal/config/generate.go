@@ -139,9 +139,9 @@ func yamlQuote(s string) string {
 	return strings.TrimSuffix(string(b), "\n")
 }
 
-// SharedYAML returns YAML for the shared settings that the founder's command line can have. Both
+// SharedYAML returns YAML for the shared settings that the founder's command line can have. All
 // may be empty.
-func SharedYAML(vips []string, apiServerListen string) (string, error) {
+func SharedYAML(vips []string, apiServerListen string, serverPort int) (string, error) {
 	var n struct {
 		VIPs      []VIP     `yaml:"vips,omitempty"`
 		APIServer APIServer `yaml:"apiserver,omitempty"`
@@ -149,7 +149,9 @@ func SharedYAML(vips []string, apiServerListen string) (string, error) {
 	for _, v := range vips {
 		n.VIPs = append(n.VIPs, VIP{Address: v})
 	}
-	n.APIServer.Listen = apiServerListen
+	if apiServerListen != "" {
+		n.APIServer.Listen, n.APIServer.ServerPort = apiServerListen, serverPort
+	}
 	if len(n.VIPs) == 0 && apiServerListen == "" {
 		return "", nil
 	}

@@ -48,7 +48,7 @@ func TestCompleteMembers_UsesEnrolledAddresses(t *testing.T) {
 }
 
 func TestWrittenFilesAreRead(t *testing.T) {
-	shared, err := SharedYAML([]string{"192.0.2.50/24", "2001:db8::50/64"}, ":7443")
+	shared, err := SharedYAML([]string{"192.0.2.50/24", "2001:db8::50/64"}, ":7443", 0)
 	if err != nil {
 		t.Fatal(err)
 	}

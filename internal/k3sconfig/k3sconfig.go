@@ -136,6 +136,13 @@ func IsYAML(name string) bool {
 }
 
 func visitFiles(configFile string, visit visitFunc) error {
+	return readFiles(configFile, func(path string, mapping *yaml.Node) {
+		visit(path, func(flag string) (string, bool) { return lastValue(mapping, flag) })
+	})
+}
+
+// readFiles parses a configuration file and its drop-ins, in order.
+func readFiles(configFile string, visit func(path string, mapping *yaml.Node)) error {
 	files, err := Files(configFile)
 	if err != nil {
 		return err
@@ -150,7 +157,7 @@ func visitFiles(configFile string, visit visitFunc) error {
 			return fmt.Errorf("%s is not valid YAML", path)
 		}
 		if len(document.Content) > 0 && document.Content[0].Kind == yaml.MappingNode {
-			visit(path, func(flag string) (string, bool) { return lastValue(document.Content[0], flag) })
+			visit(path, document.Content[0])
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -22,6 +23,12 @@ const dropInName = "kineshim.yaml"
 const DefaultDropIn = DefaultFile + ".d/" + dropInName
 
 const defaultKubeconfig = "/etc/rancher/k3s/k3s.yaml"
+
+// agentLinks exist while systemd has an agent enabled or running, or OpenRC has it enabled.
+var agentLinks = []string{
+	"/etc/systemd/system/multi-user.target.wants/k3s-agent.service", "/run/systemd/units/invocation:k3s-agent.service",
+	"/etc/runlevels/default/k3s-agent",
+}
 
 // Server describes the k3s server of a machine, which need not be installed yet.
 type Server struct {
@@ -39,6 +46,10 @@ type Server struct {
 	NodeIP, FlannelInterface, ClusterCIDR, DropInNodeIP string
 	// Kubeconfig is the file to which k3s writes the administrator's kubeconfig.
 	Kubeconfig string
+	// FileFlags are those in its configuration files.
+	FileFlags Flags
+	// Agent means that a k3s agent is running here, or starts at boot. It reads the same files.
+	Agent bool
 
 	program string // from the unit
 	service service
@@ -78,6 +89,13 @@ func Inspect(root string) (Server, error) {
 	if err != nil {
 		return k, err
 	}
+	if k.FileFlags, err = readFlags(filepath.Join(root, s.configFile())); err != nil {
+		return k, err
+	}
+	k.Agent = slices.ContainsFunc(agentLinks, func(link string) bool {
+		_, err := os.Lstat(filepath.Join(root, link))
+		return err == nil
+	})
 	k.Kubeconfig = cmp.Or(k.Kubeconfig, s.env["K3S_KUBECONFIG_OUTPUT"].value, defaultKubeconfig)
 	k.ServerDir = filepath.Join(root, cmp.Or(k.DataDir, DefaultDataDir), "server")
 	if err := k.findData(); err != nil {

@@ -19,8 +19,11 @@ func (k Server) Setting(flag string) string {
 
 // Enabled reports whether a boolean flag is on.
 func (k Server) Enabled(flag string) bool {
-	return slices.Contains(k.service.command, "--"+flag) ||
-		!slices.Contains([]string{"", "false", "0", "no", "off"}, strings.ToLower(k.Setting(flag)))
+	return slices.Contains(k.service.command, "--"+flag) || isOn(k.Setting(flag))
+}
+
+func isOn(value string) bool {
+	return !slices.Contains([]string{"", "false", "0", "no", "off"}, strings.ToLower(value))
 }
 
 // NodeName returns the name of this machine's Node.
@@ -38,3 +41,6 @@ func (k Server) NodeName() (string, error) {
 func (k Server) EffectiveTokens() Tokens {
 	return Tokens{Server: cmp.Or(k.Configured.Server, k.Stored.Server), Agent: k.Configured.Agent}.Short()
 }
+
+// APIPort returns the port of k3s's API server.
+func (k Server) APIPort() string { return k.Flags().Shared("https-listen-port") }

@@ -22,6 +22,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"kineshim/internal/k3sconfig"
@@ -174,4 +175,25 @@ func (b *Bootstrap) conflicts(serverDir string) (newer []string, otherCA bool, e
 		}
 	}
 	return newer, otherCA, nil
+}
+
+// lacksKeyIn reports whether the server directory has a key for Secrets, and the bootstrap data has none. k3s
+// stores that data only once, so a key that it generates later stays on one disk. storable means that the
+// directory has all other files too, so that k3s can store them again.
+func (b *Bootstrap) lacksKeyIn(serverDir string) (lacks, storable bool, err error) {
+	hasKey := func(config []byte) bool { return bytes.Contains(config, []byte(`"secret"`)) }
+	config, err := os.ReadFile(filepath.Join(serverDir, encryptionFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, false, err
+	}
+	if !hasKey(config) || hasKey(b.files[encryptionFile].Content) {
+		return false, false, nil
+	}
+	for name, stored := range b.files {
+		content, _ := os.ReadFile(filepath.Join(serverDir, name)) // conflicts reports an error
+		if !strings.HasPrefix(name, "cred/encryption-") && !bytes.Equal(content, stored.Content) {
+			return true, false, nil
+		}
+	}
+	return true, true, nil
 }

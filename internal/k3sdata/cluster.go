@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+
+	"kineshim/internal/k3sconfig"
 )
 
 // Keys in the datastore.
@@ -48,6 +50,8 @@ type Node struct {
 	Server bool
 	// Addresses has the internal ones first.
 	Addresses []string
+	// Flags are those with which its k3s last started; nil: unknown.
+	Flags k3sconfig.Flags
 
 	stored *mvccpb.KeyValue
 }
@@ -71,7 +75,7 @@ func (c *Cluster) Add(key string, value []byte, modRevision int64) {
 		labels := object(value).first(objectMetadata).entries(metaLabels)
 		addresses := object(value).first(nodeStatus).entries(statusAddresses)
 		c.Nodes = append(c.Nodes, Node{
-			Name: strings.TrimPrefix(key, nodesPrefix), stored: keep(),
+			Name: strings.TrimPrefix(key, nodesPrefix), stored: keep(), Flags: flagsOf(value),
 			Server:    slices.ContainsFunc(serverRoles, func(role string) bool { return labels[role] != nil }),
 			Addresses: slices.Concat(addresses["InternalIP"], addresses["ExternalIP"]),
 		})

@@ -31,6 +31,10 @@ type Diagnosis struct {
 	LostToken bool
 	// NeedsEncryption means that k3s lacks secrets-encryption, which the data was written with.
 	NeedsEncryption bool
+	// UnsharedKey means that the key for Secrets is only on this disk. If the entry is deleted, k3s stores it.
+	// OwnKeysOn are the other servers that may have generated another one, which they would then lose.
+	UnsharedKey bool
+	OwnKeysOn   []string
 
 	serverDir string
 	// files must leave the server directory, and keys the datastore.
@@ -59,7 +63,7 @@ func Diagnose(ctx context.Context, kv etcdserverpb.KVClient, k k3sconfig.Server,
 	case err != nil:
 		return nil, err
 	case b != nil:
-		if err := d.compare(ctx, kv, k, b); err != nil {
+		if err := cmp.Or(d.compare(ctx, kv, k, b), d.findUnsharedKey(c, k, b)); err != nil {
 			return nil, err
 		}
 	}
@@ -148,6 +152,28 @@ func (d *Diagnosis) compare(ctx context.Context, kv etcdserverpb.KVClient, k k3s
 		}
 	}
 	return nil
+}
+
+func (d *Diagnosis) findUnsharedKey(c *Cluster, k k3sconfig.Server, b *Bootstrap) error {
+	lacks, storable, err := b.lacksKeyIn(k.ServerDir)
+	if !lacks {
+		return err
+	}
+	d.UnsharedKey = true
+	d.problem("the key that encrypts Secrets, %s, is not in the datastore: the other server can't read them, "+
+		"and a backup can't restore them", encryptionFile)
+	if storable { // otherwise after this repair, when k3s has fetched its other files
+		// The key's file is what must be kept, even if it is newer than one without a key.
+		d.files = slices.DeleteFunc(d.files, func(name string) bool { return strings.HasPrefix(name, "cred/encryption-") })
+		d.keys = slices.AppendSeq(d.keys, maps.Values(c.bootstrap))
+	}
+	others, _, err := c.otherServers(k)
+	for _, n := range others {
+		if n.Flags.Shared("secrets-encryption") == "true" {
+			d.OwnKeysOn = append(d.OwnKeysOn, n.Name)
+		}
+	}
+	return err
 }
 
 // Problems describes what Repair and the right tokens would fix.

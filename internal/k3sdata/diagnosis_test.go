@@ -80,7 +80,10 @@ func TestDiagnose_RepairsEachCase(t *testing.T) {
 			wrongTokens: true, problem: "token is not the one"},
 		"the token is gone": {files: map[string]string{config: "token: new\n"}, problem: "has the cluster's CA",
 			removed: []string{bootstrapKey}},
-		"a new machine": {files: map[string]string{nodePasswordFile: ""}, removed: []string{password}},
+		"a key that is only on this disk": {files: map[string]string{server + encryptionFile: `{"secret": "a"}`},
+			problem: "is not in the datastore", removed: []string{bootstrapKey}},
+		"encryption without a key": {files: map[string]string{server + encryptionFile: `{"identity": {}}`}},
+		"a new machine":            {files: map[string]string{nodePasswordFile: ""}, removed: []string{password}},
 		"a certificate from the discarded CA": {keys: map[string][]byte{serving: withData("tls.crt", otherCA)},
 			removed: []string{serving}},
 		"the operator's certificate": {keys: map[string][]byte{serving: k3stest.Object(
@@ -128,6 +131,24 @@ func TestDiagnose_RepairsEachCase(t *testing.T) {
 				t.Errorf("after the repair: %+v, %v", d, err)
 			}
 		})
+	}
+}
+
+// k3s would generate what is missing, and store another CA than the cluster's.
+func TestDiagnose_KeepsBootstrapDataUnlessAllFilesAreHere(t *testing.T) {
+	kv, root := k3stest.Datastore(t), t.TempDir()
+	key, sealed := k3stest.Bootstrap(t, "old", map[string]string{"ServerCAKey": "key"})
+	k3stest.Store(t, kv, map[string][]byte{key: sealed, nodesPrefix + "node2": serverWith(`["--secrets-encryption"]`)})
+	k3stest.WriteFiles(t, root, map[string]string{
+		k3sconfig.DefaultFile: "token: old", k3stest.ServerDir + encryptionFile: `{"secret": "a"}`,
+	})
+	k, err := k3sconfig.Inspect(root)
+	k3stest.Must(t, err)
+	d, err := Diagnose(t.Context(), kv, k)
+	k3stest.Must(t, err)
+	k3stest.Must(t, d.Repair(t.Context(), kv, t.TempDir()))
+	if !d.UnsharedKey || !slices.Equal(d.OwnKeysOn, []string{"node2"}) || k3stest.Keys(t, kv)[key] == nil {
+		t.Errorf("got %+v", d)
 	}
 }
 

@@ -5,19 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 
 	"go.yaml.in/yaml/v3"
 
 	"kineshim/internal/config"
+	"kineshim/internal/k3sconfig"
 	"kineshim/internal/service"
 )
 
 // APIURL returns the address at which kubectl and agents reach the Kubernetes API: the balancer on
 // the virtual address, if both exist. highlyAvailable is false if it is this server's own address.
-func APIURL(cfg config.Node) (url string, highlyAvailable bool) {
+func APIURL(cfg config.Node, k k3sconfig.Server) (url string, highlyAvailable bool) {
 	host, _, _ := net.SplitHostPort(cfg.Self().Peer) // it has been validated
-	port := strconv.Itoa(config.DefaultAPIPort)
+	port := k.APIPort()
 	vips := virtualAddresses(cfg)
 	if len(vips) > 0 {
 		host = vips[0].String()
@@ -30,7 +30,13 @@ func APIURL(cfg config.Node) (url string, highlyAvailable bool) {
 
 // ServerInstallCommand returns the command that installs a k3s server, as root. Without a version,
 // it installs the current stable release.
-func ServerInstallCommand(version string) string { return installer(version) + "sh -s - server" }
+func ServerInstallCommand(version string, flags ...string) string {
+	command := installer(version) + "sh -s - server"
+	for _, flag := range flags {
+		command += " " + service.ShellQuote(flag)
+	}
+	return command
+}
 
 // AgentInstallCommand returns the command that installs a k3s agent, as root.
 func AgentInstallCommand(version, url, token string) string {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -17,7 +18,7 @@ import (
 )
 
 // DropIn is kineshim's file in k3s's config.yaml.d. Its keys override those in config.yaml, except
-// for tls-san+, which appends.
+// for those with a plus, which append.
 type DropIn struct {
 	Endpoint   string   `yaml:"datastore-endpoint"`
 	CAFile     string   `yaml:"datastore-cafile"`
@@ -27,11 +28,22 @@ type DropIn struct {
 	AgentToken string   `yaml:"agent-token,omitempty"`
 	NodeIP     string   `yaml:"node-ip,omitempty"`
 	TLSSANs    []string `yaml:"tls-san+,omitempty"`
+
+	ControllerArgs []string `yaml:"kube-controller-manager-arg+,omitempty"`
+	SchedulerArgs  []string `yaml:"kube-scheduler-arg+,omitempty"`
 }
 
 // ErrOwnCertificates means that kineshim doesn't know which certificates k3s should use.
 var ErrOwnCertificates = errors.New("kineshim configures k3s only with the cluster's own certificates: " +
 	"that needs accept_plain_text: false, https:// in client_listen, and no client_tls")
+
+// ErrAgent means that a drop-in would keep the machine's k3s agent from starting.
+var ErrAgent = errors.New(`this machine is a k3s agent, which can't start with a server's configuration. Don't uninstall
+it, because that deletes its volumes. To make it a server, once the other server's k3s uses kineshim, as root:
+
+  systemctl disable --now k3s-agent
+  shimctl k3s configure
+  shimctl k3s install-command | sh`)
 
 // Supported returns ErrOwnCertificates unless the node's k3s can be configured.
 func Supported(cfg config.Node) error {
@@ -44,6 +56,9 @@ func Supported(cfg config.Node) error {
 // NewDropIn returns the drop-in for the k3s on this machine. cfg must have the node's own addresses
 // in Members.
 func NewDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens) (DropIn, error) {
+	if k.Agent {
+		return DropIn{}, ErrAgent
+	}
 	if err := errors.Join(Supported(cfg), tokens.Check()); err != nil {
 		return DropIn{}, err
 	}
@@ -51,6 +66,7 @@ func NewDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens) (Dr
 	d := DropIn{
 		Endpoint: strings.Join(Endpoints(cfg), ","), CAFile: files.CA(), CertFile: files.Cert(), KeyFile: files.Key(),
 		Token: tokens.Server, AgentToken: tokens.Agent,
+		ControllerArgs: electionArgs(k, "kube-controller-manager-arg"), SchedulerArgs: electionArgs(k, "kube-scheduler-arg"),
 	}
 	for _, vip := range virtualAddresses(cfg) {
 		d.TLSSANs = append(d.TLSSANs, vip.String())
@@ -61,6 +77,18 @@ func NewDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens) (Dr
 	}
 	d.NodeIP = nodeIP(cfg, k, addresses)
 	return d, nil
+}
+
+// electionArgs makes a new k3s look for a released leader lease twice as often as by default, unless the
+// operator has chosen a period.
+func electionArgs(k k3sconfig.Server, flag string) []string {
+	const option, ours = "leader-elect-retry-period", "leader-elect-retry-period=1s"
+	args := k.Flags()[flag]
+	chosen := slices.ContainsFunc(args, func(arg string) bool { return arg != ours && strings.Contains(arg, option) })
+	if chosen || k.HasData && !slices.Contains(args, ours) {
+		return nil
+	}
+	return []string{ours}
 }
 
 // Endpoints returns the URLs at which an API server on this machine should reach its datastore: the

@@ -2,6 +2,7 @@ package k3ssetup
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -122,7 +123,7 @@ users:
     user:
       client-key-data: S0VZ
 `
-	url, highlyAvailable := APIURL(nodeAt(t, "192.168.1.10", withVIP))
+	url, highlyAvailable := APIURL(nodeAt(t, "192.168.1.10", withVIP), k3sconfig.Server{})
 	got, err := Kubeconfig([]byte(original), url)
 	if want := strings.Replace(original, "127.0.0.1:6443", "192.168.1.50:7443", 1); string(got) != want ||
 		err != nil || !highlyAvailable {
@@ -131,6 +132,36 @@ users:
 	for _, bad := range []string{"", "a: [", "clusters: []", "clusters: [{name: x}]"} {
 		if _, err := Kubeconfig([]byte(bad), url); err == nil {
 			t.Errorf("%q was accepted", bad)
+		}
+	}
+}
+
+func TestRequireNodeIP_OnlyIfFlannelSharesTheInterface(t *testing.T) {
+	addresses := []hostAddress{
+		{netip.MustParsePrefix("192.168.1.10/24"), "eth0"}, {netip.MustParsePrefix("10.9.0.1/24"), "wg0"},
+	}
+	for link, want := range map[string]string{"eth0": "node-ip: 192.168.1.10", "wg0": "<nil>"} {
+		k := k3sconfig.Server{HasData: true, FlannelInterface: link}
+		if got := fmt.Sprint(requireNodeIP(nodeAt(t, "10.9.0.1", withVIP), k, addresses)); !strings.HasSuffix(got, want) {
+			t.Errorf("%s: %s", link, got)
+		}
+	}
+}
+
+func TestElectionArgs_OnlyForANewK3s(t *testing.T) {
+	const flag, ours = "kube-scheduler-arg", "leader-elect-retry-period=1s"
+	for name, c := range map[string]struct {
+		hasData bool
+		args    []string
+		want    bool
+	}{
+		"new": {false, nil, true}, "existing": {true, []string{"v=2"}, false},
+		"configured before":     {true, []string{ours}, true},
+		"the operator's choice": {false, []string{"--leader-elect-retry-period=5s", ours}, false},
+	} {
+		k := k3sconfig.Server{HasData: c.hasData, FileFlags: k3sconfig.Flags{flag: c.args}}
+		if got := electionArgs(k, flag); (got != nil) != c.want {
+			t.Errorf("%s: %v", name, got)
 		}
 	}
 }

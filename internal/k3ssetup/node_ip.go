@@ -1,6 +1,8 @@
 package k3ssetup
 
 import (
+	"cmp"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -74,6 +76,44 @@ func nodeIP(cfg config.Node, k k3sconfig.Server, addresses []hostAddress) string
 		chosen = append(chosen, a.prefix.Addr().String())
 	}
 	return strings.Join(chosen, ",")
+}
+
+// RequireNodeIP returns an error if an existing k3s couldn't restart while this server has a virtual address.
+// The drop-in can't fix that: it doesn't exist before a migration, or after its rollback.
+func RequireNodeIP(cfg config.Node, k k3sconfig.Server) error {
+	if !k.HasData || k.FlannelInterface == "" || k.NodeIP != "" || k.UsesKineshim() && k.DropInNodeIP != "" {
+		return nil
+	}
+	addresses, err := hostAddresses()
+	if err != nil {
+		return fmt.Errorf("list this machine's addresses: %w", err)
+	}
+	return requireNodeIP(cfg, k, addresses)
+}
+
+func requireNodeIP(cfg config.Node, k k3sconfig.Server, addresses []hostAddress) error {
+	for _, v := range cfg.VIPs {
+		vip, _ := v.Prefix() // it has been validated
+		inSubnet := func(a hostAddress) bool { return a.link == k.FlannelInterface && a.prefix.Contains(vip.Addr()) }
+		shared := v.Interface == k.FlannelInterface || v.Interface == "" && slices.ContainsFunc(addresses, inSubnet)
+		if shared && !v.HookOnly {
+			return fmt.Errorf("k3s has flannel-iface but no node-ip, so it can't start while %s also has the virtual "+
+				"address. Add this line to %s, and run this again:\n\n  node-ip: %s", k.FlannelInterface,
+				k3sconfig.DefaultFile, cmp.Or(nodeIP(cfg, k, addresses), "ADDRESS"))
+		}
+	}
+	return nil
+}
+
+// StaleNodeIP returns an address in the drop-in's node-ip that this machine doesn't have; "" if there is none.
+func StaleNodeIP(k k3sconfig.Server) (string, error) {
+	addresses, err := hostAddresses()
+	for ip := range strings.SplitSeq(k.DropInNodeIP, ",") {
+		if err == nil && !slices.ContainsFunc(addresses, func(a hostAddress) bool { return a.prefix.Addr().String() == ip }) {
+			return ip, nil
+		}
+	}
+	return "", err
 }
 
 // families returns, for each address in node-ip, whether it is IPv6. k3s requires the families of

@@ -25,8 +25,8 @@ import (
 // Tokens are generated only if there are none. In particular, a server token from an existing
 // cluster gets no agent token: k3s would rewrite its password file, and then refuse to start.
 func (o Options) newK3sSettings(cfg config.Node) (*k3ssetup.Settings, error) {
-	if !o.K3s {
-		return nil, nil
+	if err := o.requireRestartableK3s(cfg); err != nil || !o.K3s {
+		return nil, err
 	}
 	if err := k3ssetup.Supported(cfg); err != nil {
 		return nil, fmt.Errorf("--k3s: %w", err)
@@ -111,6 +111,8 @@ func (o Options) printK3sPlan(stdout io.Writer) error {
 	switch {
 	case err != nil:
 		return err
+	case k.Agent:
+		fmt.Fprintln(stdout, "  keep the configuration of the k3s agent on this machine")
 	case k.HasData:
 		fmt.Fprintf(stdout, "  keep the tokens and the configuration of the k3s in %s\n", k.ServerDir)
 	default:

@@ -30,7 +30,7 @@ const (
 // InitWithTokens creates a cluster with this machine as its first node, and prints a token for each
 // of the other two.
 func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-	shared, err := config.SharedYAML(o.vips(), o.apiServer())
+	shared, err := config.SharedYAML(o.vips(), o.apiServer(), o.k3sPort())
 	if err != nil {
 		return err
 	}

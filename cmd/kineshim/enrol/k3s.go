@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,6 +36,25 @@ func (o Options) inspectK3s() (k3sconfig.Server, error) {
 // needsMigration reports whether k3s has data in another datastore.
 func needsMigration(k k3sconfig.Server) bool { return k.HasData && !k.UsesKineshim() }
 
+// requireRestartableK3s refuses a virtual address beside which the k3s on this machine can't start.
+func (o Options) requireRestartableK3s(cfg config.Node) error {
+	k, err := o.inspectK3s()
+	if err != nil { // it is reported later, if k3s is to be configured
+		return nil
+	}
+	return k3ssetup.RequireNodeIP(cfg, k)
+}
+
+// k3sPort returns apiserver.server_port for the k3s on this machine; 0 is the default.
+func (o Options) k3sPort() int {
+	k, _ := o.inspectK3s()               // an error is reported later, if k3s is to be configured
+	port, _ := strconv.Atoi(k.APIPort()) // k3s itself rejects anything else
+	if port == config.DefaultAPIPort {
+		return 0
+	}
+	return port
+}
+
 // defaultClientListen returns client_listen for a generated configuration; "" is the usual default.
 // Beside an embedded etcd it is another port, so that k3s can keep running until it is migrated.
 func (o Options) defaultClientListen() string {
@@ -64,10 +84,10 @@ func (o Options) saveK3sSettings(dataDir string, e member.Enrolment) error {
 
 // prepareK3s issues the certificate of the k3s on a newly enrolled node, so that it exists before the
 // node starts. If the cluster configures k3s, it writes the drop-in too, but never for a k3s with
-// data, which would start on an empty datastore and overwrite its token.
+// data, which would start on an empty datastore and overwrite its token, or for an agent.
 func (o Options) prepareK3s(cfg config.Node) error {
-	if !cfg.IssuesCertificates() {
-		return nil
+	if err := o.requireRestartableK3s(cfg); err != nil || !cfg.IssuesCertificates() {
+		return err
 	}
 	renewer, err := certs.ClientRenewer(cfg)
 	if err == nil {
@@ -77,7 +97,7 @@ func (o Options) prepareK3s(cfg config.Node) error {
 		return err
 	}
 	s, k, err := o.managedK3s(cfg)
-	if s == nil || err != nil || k.HasData {
+	if s == nil || err != nil || k.HasData || k.Agent {
 		return err
 	}
 	_, err = writeK3sDropIn(cfg, k, s.Tokens)
@@ -103,7 +123,8 @@ func writeK3sDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens
 // finishK3s updates the drop-in of a node that may have received virtual addresses since it started,
 // and prints what is left to do.
 func (o Options) finishK3s(ctx context.Context, cfg config.Node, stdout io.Writer) {
-	if s, k, err := o.managedK3s(cfg); s != nil && err == nil && !k.HasData { // printK3sSteps reports an error
+	// printK3sSteps reports an error.
+	if s, k, err := o.managedK3s(cfg); s != nil && err == nil && !k.HasData && !k.Agent {
 		d, err := writeK3sDropIn(cfg, k, s.Tokens)
 		if err == nil {
 			err = d.CheckEffective(k.Root)
@@ -139,6 +160,8 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 			fmt.Fprintf(stdout, "\nThe k3s in %s has data. Don't change its configuration: it would start an empty "+
 				"cluster. To move its data into kineshim: shimctl k3s migrate\n", k.ServerDir)
 		}
+	case k.Agent:
+		fmt.Fprintf(stdout, "\nk3s's configuration is unchanged: %v\n", k3ssetup.ErrAgent)
 	case needsMigration(k) && s.MigrateFrom == cfg.Name:
 		fmt.Fprintf(stdout, "\nThe k3s in %s has data. It keeps its tokens, and its configuration is unchanged.\n"+
 			"When all three machines have joined, move its data into kineshim, as root:\n\n  shimctl k3s migrate\n",
@@ -152,15 +175,15 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 			"If the datastore is empty, restore a backup before you start k3s: see backup.md.\n")
 	case s.RestoreOn != "":
 		fmt.Fprintf(stdout, "\nk3s is configured in %s, with the backup's tokens.\n%s", k.DropIn,
-			installSteps(*s, readK3sCluster(ctx, cfg.ControlSocket)))
+			installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
 	default:
 		fmt.Fprintf(stdout, "\nk3s is configured in %s.\nKeep a copy of that file: a backup can't be restored "+
-			"without the token in it.\n%s", k.DropIn, installSteps(*s, readK3sCluster(ctx, cfg.ControlSocket)))
+			"without the token in it.\n%s", k.DropIn, installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
 	}
 }
 
 // installSteps explains how to install k3s. c is nil if the datastore isn't available yet.
-func installSteps(s k3ssetup.Settings, c *k3sdata.Cluster) string {
+func installSteps(s k3ssetup.Settings, k k3sconfig.Server, c *k3sdata.Cluster) string {
 	const pinned = "\n\n  shimctl k3s install-command | sh\n"
 	switch {
 	case s.MigrateFrom != "" && (c == nil || c.UID == ""):
@@ -177,7 +200,12 @@ func installSteps(s k3ssetup.Settings, c *k3sdata.Cluster) string {
 		return "But k3s's tokens have changed since they were stored. As root, run shimctl k3s configure, and then:" + pinned
 	}
 	if version := c.ServerVersion(); version != "" {
-		return "Install the cluster's version of k3s, as root:\n\n  " + k3ssetup.ServerInstallCommand(version) + "\n"
+		flags, err := c.InstallFlags(k)
+		if err != nil {
+			return err.Error() + ". Then install k3s, as root:" + pinned
+		}
+		return "Install the cluster's version of k3s, as root:\n\n  " +
+			k3ssetup.ServerInstallCommand(version, flags...) + "\n"
 	}
 	return "No server runs k3s yet. Install it on one of them, as root:\n\n  " + k3ssetup.ServerInstallCommand("") +
 		"\n\nThen install the same version on the other:" + pinned

@@ -37,6 +37,7 @@ func (n *node) checkK3sData(ctx context.Context, root string, keysOf KeysOf) []F
 		f.fail("fix that file", "can't read k3s's files: %v", err)
 	case unfinished != "":
 		f.fail("if it isn't running, run it again: sudo "+unfinished, "%s has not finished", unfinished)
+	case k.Agent: // see checkK3sSettings
 	case !k3smove.UsesNode(k, n.cfg):
 		if k.HasData && !strings.HasPrefix(k.Endpoint, "http") { // an etcd endpoint may be kineshim's, by another name
 			f.warn("to move its data here: sudo shimctl k3s migrate", "k3s on this machine doesn't use kineshim")
@@ -70,6 +71,7 @@ func (n *node) checkBootstrap(ctx context.Context, f *findings, k k3sconfig.Serv
 	if err == nil {
 		defer done()
 		d, err = k3sdata.Diagnose(ctx, kv, k)
+		defer checkOptions(ctx, f, k, kv)
 	}
 	switch {
 	case errors.Is(err, k3sdata.ErrWrongToken):
@@ -79,7 +81,7 @@ func (n *node) checkBootstrap(ctx context.Context, f *findings, k k3sconfig.Serv
 	case err != nil:
 		f.warn("run this again", "can't compare k3s's files with the datastore: %v", err)
 		return
-	case d.NeedsRestart():
+	case d.NeedsRestart() || d.UnsharedKey:
 		f.fail(repair, "%s", strings.Join(d.Problems(), "\n"))
 	case len(d.Problems()) > 0:
 		f.warn(repair, "%s", strings.Join(d.Problems(), "\n"))

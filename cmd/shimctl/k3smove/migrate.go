@@ -62,7 +62,9 @@ func (h *Host) Migrate(ctx context.Context) error {
 		when(m.Imports, "Import the data, and compare every key."),
 		"Write "+h.K3s.DropIn+", with the cluster's tokens.",
 		when(len(m.edits) > 0, "Remove the old datastore and token settings from "+strings.Join(m.edits.paths(), ", ")+"."),
-		"Start k3s, and verify it. If any step fails, go back to the old datastore."); !ok {
+		"Start k3s, and verify it. If any step fails, go back to the old datastore.",
+		when(m.Imports && exists(filepath.Join(h.Config.DataDir, k3ssetup.WorkloadsRequestFile)),
+			"Enable moving pods. That gives CoreDNS and Traefik two replicas, and restarts them.")); !ok {
 		return err
 	}
 	if m.Imports {
@@ -163,6 +165,9 @@ func (h *Host) checkSupported() error {
 			return refuse("k3s has %s, which it doesn't allow with an external datastore: remove that first", flag)
 		}
 	}
+	if err := k3ssetup.RequireNodeIP(h.Config, h.K3s); err != nil {
+		return refuse("%v", err)
+	}
 	return nil
 }
 
@@ -236,6 +241,11 @@ func (h *Host) switchToKineshim(ctx context.Context, m *migration) (err error) {
 		return err
 	}
 	h.say("Configuring k3s.")
+	if len(d.OwnKeysOn) > 0 {
+		h.say("Warning: the key for Secrets was never in the datastore, and this server's is stored now. If %s has "+
+			"another server/cred/encryption-config.json, keep a copy before you start k3s there: see docs/k3s.md.",
+			strings.Join(d.OwnKeysOn, " and "))
+	}
 	if err := d.Repair(ctx, h.Datastore, filepath.Join(m.dir, removedDir)); err != nil {
 		return err
 	}
@@ -265,7 +275,7 @@ func (h *Host) reportMigrated(j *journal) {
 		h.say("  If the other server has no k3s, install it there: sudo shimctl k3s install-command | sudo sh\n" +
 			"  If k3s has already run there with kineshim, run there: sudo shimctl k3s repair")
 	}
-	if url, highlyAvailable := k3ssetup.APIURL(h.Config); highlyAvailable {
+	if url, highlyAvailable := k3ssetup.APIURL(h.Config, h.K3s); highlyAvailable {
 		h.say("  Point agents and kubectl at %s (shimctl k3s kubeconfig).", url)
 	}
 	h.say("  Delete %s when you are sure. It contains every Secret.\n\n"+

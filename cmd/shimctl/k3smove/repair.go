@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"kineshim/internal/k3sdata"
 )
@@ -18,6 +19,10 @@ const lostTokenWarning = `no token on this server decrypts k3s's keys in the dat
 still has the keys themselves. k3s will store them again with its current token, which agents and
 other servers then need too. To keep the old token instead, pass it with --token-file. An agent may
 have it, in /etc/systemd/system/k3s-agent.service.env.`
+
+const ownKeysWarning = `%s has secrets-encryption too, and may have generated a key of its own, which
+it will lose. First save its server/cred/encryption-config.json, and the Secrets that only it can read:
+see docs/k3s.md.`
 
 // MissingEncryption explains Diagnosis.NeedsEncryption.
 const MissingEncryption = "the data is from a k3s with secrets-encryption, and its Secrets are unreadable without it"
@@ -85,6 +90,13 @@ func (h *Host) Repair(ctx context.Context) error {
 			return err
 		}
 	}
+	if len(d.OwnKeysOn) > 0 {
+		// Not skipped by --yes, because the other key's Secrets would become unreadable.
+		h.say("Warning: "+ownKeysWarning, strings.Join(d.OwnKeysOn, " and "))
+		if err := h.Confirm(ctx, "keep only this key"); err != nil {
+			return err
+		}
+	}
 	if !d.NeedsRestart() || !h.mayRun(ctx) {
 		return h.apply(ctx, d)
 	}
@@ -140,7 +152,7 @@ func (h *Host) RepairAfterRestore(ctx context.Context) error {
 		return err
 	}
 	h.listProblems(d)
-	if d.LostToken || d.NeedsRestart() && h.mayRun(ctx) {
+	if d.LostToken || len(d.OwnKeysOn) > 0 || d.NeedsRestart() && h.mayRun(ctx) {
 		return errors.New("k3s on this server needs a repair: run sudo " + repairCommand)
 	}
 	return h.apply(ctx, d)

@@ -18,7 +18,6 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3sdata"
 	"kineshim/internal/timers"
@@ -148,7 +147,7 @@ type apiAnswer struct {
 }
 
 func (h *Host) apiPort() string {
-	return cmp.Or(h.K3s.Setting("https-listen-port"), strconv.Itoa(config.DefaultAPIPort))
+	return h.K3s.APIPort()
 }
 
 // askLocalAPI reads the certificates each time, because a starting k3s may replace them.

@@ -1,0 +1,65 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3ssetup"
+)
+
+// checkK3sSettings finds settings with which the k3s below root can't start, or can't be reached.
+func (n *node) checkK3sSettings(root string) []Finding {
+	k, err := k3sconfig.Inspect(root)
+	if err != nil { // checkK3sData reports it
+		return nil
+	}
+	f := findings{check: datastoreCheck}
+	failWith := func(err error) { f.fail("follow those steps", "%v", err) }
+	switch {
+	case k.Agent && k.Endpoint != "":
+		failWith(k3ssetup.ErrAgent)
+	case k.Agent:
+		f.warn("see docs/migrate.md", "this machine runs a k3s agent, so the Kubernetes API depends on the other server")
+	}
+	if err := k3ssetup.RequireNodeIP(n.cfg, k); err != nil {
+		failWith(err)
+	}
+	if stale, err := k3ssetup.StaleNodeIP(k); err != nil {
+		f.warn("run this again", "can't check k3s's node-ip: %v", err)
+	} else if stale != "" {
+		f.fail("shimctl k3s configure && systemctl restart k3s",
+			"%s has node-ip %s, which isn't an address of this machine", k.DropIn, stale)
+	}
+	servers, port := n.cfg.APIServer.Servers, k.APIPort()
+	hasPort := func(server string) bool { return strings.HasSuffix(server, ":"+port) }
+	if k.HasData && len(servers) > 0 && !slices.ContainsFunc(servers, hasPort) {
+		f.fail("set apiserver.server_port: "+port+" with shimctl config edit",
+			"k3s has https-listen-port %s, but the load balancer connects to %s", port, strings.Join(servers, " and "))
+	}
+	return f.all
+}
+
+func checkOptions(ctx context.Context, f *findings, k k3sconfig.Server, kv etcdserverpb.KVClient) {
+	var (
+		differences []string
+		compared    bool
+	)
+	c, err := k3sdata.Read(ctx, kv)
+	if err == nil && k.HasData {
+		differences, compared, err = c.CompareOptions(k)
+	}
+	switch {
+	case err != nil:
+		f.warn("run this again", "can't compare the servers' k3s options: %v", err)
+	case len(differences) > 0:
+		f.fail("give both servers the same options in "+k3sconfig.DefaultFile+", and restart k3s; or, for a server "+
+			"that is gone: kubectl delete node NAME", "k3s's options differ: %s", strings.Join(differences, "\n"))
+	case compared:
+		f.ok("k3s has the same cluster-wide options on both servers")
+	}
+}

@@ -1,0 +1,95 @@
+package k3sconfig
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Flags has all values of each flag, in order.
+type Flags map[string][]string
+
+// ParseFlags parses k3s's arguments. A flag without a value is true.
+func ParseFlags(args []string) Flags {
+	f := Flags{}
+	for i := 0; i < len(args); i++ {
+		if !strings.HasPrefix(args[i], "-") {
+			continue
+		}
+		flag, value, attached := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
+		if !attached {
+			if value = "true"; i+1 < len(args) && !strings.HasPrefix(args[i+1], "-") {
+				i++
+				value = args[i]
+			}
+		}
+		f[flag] = append(f[flag], value)
+	}
+	return f
+}
+
+// readFlags reads the configuration files. A key replaces the values of earlier files, and key+ adds to them.
+func readFlags(configFile string) (Flags, error) {
+	f := Flags{}
+	return f, readFiles(configFile, func(_ string, mapping *yaml.Node) {
+		for pair := range slices.Chunk(mapping.Content, 2) {
+			flag, appends := strings.CutSuffix(pair[0].Value, "+")
+			if !appends {
+				delete(f, flag)
+			}
+			v := cmp.Or(pair[1].Alias, pair[1])
+			for _, item := range append([]*yaml.Node{v}, v.Content...) {
+				if item = cmp.Or(item.Alias, item); item.Kind == yaml.ScalarNode && item.Tag != "!!null" {
+					f[flag] = append(f[flag], item.Value)
+				}
+			}
+		}
+	})
+}
+
+// Flags returns FileFlags, followed by the service's command line.
+func (k Server) Flags() Flags {
+	all := ParseFlags(k.service.command)
+	for flag, values := range k.FileFlags {
+		all[flag] = slices.Concat(values, all[flag])
+	}
+	return all
+}
+
+// sharedDefaults has the flags that must be the same on all servers. With an external datastore, k3s doesn't
+// check that.
+var sharedDefaults = map[string]string{
+	"cluster-cidr": "10.42.0.0/16", "service-cidr": "10.43.0.0/16", "cluster-dns": "10.43.0.10",
+	"cluster-domain": "cluster.local", "https-listen-port": "6443", "egress-selector-mode": "agent",
+	"flannel-backend": "vxlan", "flannel-ipv6-masq": "false", "flannel-external-ip": "false",
+	"disable": "", "disable-network-policy": "false", "disable-kube-proxy": "false",
+	"disable-cloud-controller": "false", "disable-helm-controller": "false", "secrets-encryption": "false",
+}
+
+// Shared returns the effective value of a flag that must be the same on all servers, in a canonical form.
+func (f Flags) Shared(flag string) string {
+	values, fallback := f[flag], sharedDefaults[flag]
+	items := strings.FieldsFunc(strings.Join(values, ","), func(r rune) bool { return r == ',' || r == ' ' })
+	switch {
+	case len(items) == 0:
+		return fallback
+	case flag == "disable":
+		slices.Sort(items)
+		return strings.Join(slices.Compact(items), ",")
+	case strings.HasSuffix(flag, "-cidr") || flag == "cluster-dns":
+		return strings.Join(items, ",")
+	case fallback == "false":
+		return strconv.FormatBool(isOn(values[len(values)-1]))
+	}
+	return values[len(values)-1]
+}
+
+// Differences returns the flags that must be the same on all servers, and aren't.
+func (f Flags) Differences(other Flags) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(sharedDefaults)),
+		func(flag string) bool { return f.Shared(flag) == other.Shared(flag) })
+}
