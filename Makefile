@@ -33,7 +33,7 @@ PACKAGING = $(foreach name,VERSION ARCHS FORMATS MAINTAINER PREFIX DESTDIR BIN U
 	DIST="$$(realpath -m $(call quote,$(DIST)))" NFPM=$(TOOLS)/nfpm MANUAL=$(MANUAL)
 
 # The product, and the modules of tests that need more than it may link.
-MODULES := . integration/oracle integration/kubernetes integration/controlplane integration/linearizability integration/kinereleases integration/browser deploy/oci
+MODULES := . integration/oracle integration/kubernetes integration/controlplane integration/linearizability integration/kinereleases integration/browser integration/csi deploy/oci
 
 .PHONY: help
 help: ## list the targets
@@ -263,7 +263,7 @@ workloads-bench: setup-lab ## how long applications are down after a power cut i
 	@ROUNDS=$(or $(ROUNDS),5) $(SITE) -run TestPowerCutBenchmark
 
 .PHONY: site
-site: setup-lab ## such a site to try things by hand, for HOLD=1h, set up to STAGE=packages, cluster or k3s
+site: setup-lab ## such a site to try things by hand, for HOLD=1h, set up to STAGE=packages, cluster, k3s or shop (applications, Traefik and power switches)
 	@SITE_HOLD=$(or $(HOLD),1h) SITE_STAGE=$(or $(STAGE),k3s) $(SITE) -run TestSandbox
 
 .PHONY: lab-clean

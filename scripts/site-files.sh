@@ -5,6 +5,7 @@
 #   postgres/    a second layer, with PostgreSQL installed but no cluster
 #   runtime/     containerd, runc, CNI plugins and busybox, unpacked from Debian's packages
 #   kubernetes/  Kubernetes' programs, from conda-forge
+#   addons/      Traefik and CoreDNS, from conda-forge
 set -euo pipefail
 
 die() {
@@ -74,11 +75,21 @@ make_runtime() {
 	done
 }
 
-make_kubernetes() {
+# from_conda DIR PACKAGE... installs them into DIR/env.
+from_conda() {
 	command -v micromamba || { echo "install micromamba (https://mamba.readthedocs.io)"; return 1; }
-	MAMBA_ROOT_PREFIX=$1/cache micromamba create -y -q -p "$1/env" --override-channels -c conda-forge \
-		"kubernetes-server=$kubernetes" "kubernetes-node=$kubernetes" "kubernetes-client=$kubernetes"
+	MAMBA_ROOT_PREFIX=$1/cache micromamba create -y -q -p "$1/env" --override-channels -c conda-forge "${@:2}"
+}
+
+make_kubernetes() {
+	from_conda "$1" "kubernetes-server=$kubernetes" "kubernetes-node=$kubernetes" "kubernetes-client=$kubernetes"
 	mv "$1"/env/bin/kube{-apiserver,-controller-manager,-scheduler,-proxy,let,ctl} "$1"
+	rm -rf "$1/env" "$1/cache"
+}
+
+make_addons() {
+	from_conda "$1" traefik=3.7 coredns
+	mv "$1"/env/bin/{traefik,coredns} "$1"
 	rm -rf "$1/env" "$1/cache"
 }
 
@@ -86,3 +97,4 @@ once debian
 once postgres
 once runtime
 once kubernetes
+once addons

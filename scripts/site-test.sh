@@ -21,6 +21,7 @@ rm -rf "$SITE_BUILD"/dist/{*.deb,repository} # of other versions
 make --no-print-directory repository URL=https://packages.example.com/kineshim KEY="$SITE_BUILD/key.asc" \
 	ARCHS="$(go env GOARCH)" FORMATS=deb DIST="$SITE_BUILD/dist"
 
+go -C integration/csi build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/csi" .
 if [[ -n ${K3S:-} ]]; then
 	"$K3S" --version
 	install -m 755 "$K3S" "$SITE_BUILD/bin/k3s"

@@ -5,13 +5,16 @@ set -eu
 
 # shellcheck disable=SC2086 # the variable has several words
 set -- ${INSTALL_K3S_EXEC:-} "$@"
-case ${1:--} in
--*) set -- server "$@" ;;
-esac
-if [ "$1" != server ] || [ -n "${K3S_URL:-}" ]; then
-	echo "the lab installs only servers, and none that joins through K3S_URL" >&2
+unit=k3s${K3S_URL:+-agent}.service
+case ${1:--}:$unit in
+-*:k3s.service) set -- server "$@" ;;
+-*) set -- agent "$@" ;;
+server:k3s.service | agent:k3s-agent.service) ;;
+*)
+	echo "the lab installs no server that joins through K3S_URL" >&2
 	exit 1
-fi
+	;;
+esac
 
 mkdir -p /etc/rancher/k3s/config.yaml.d /var/lib/rancher/k3s/agent/images
 ln -sf /lab/bin/k3s /usr/local/bin/k3s
@@ -26,8 +29,8 @@ snapshotter: native
 disable: [coredns, local-storage, metrics-server, servicelb, traefik]
 END
 
-(umask 077 && { env | grep '^K3S_' || true; } >/etc/systemd/system/k3s.service.env)
-cat >/etc/systemd/system/k3s.service <<END
+(umask 077 && { env | grep '^K3S_' || true; } >"/etc/systemd/system/$unit.env")
+cat >"/etc/systemd/system/$unit" <<END
 [Unit]
 Description=Lightweight Kubernetes
 Wants=network-online.target
@@ -35,7 +38,7 @@ After=network-online.target
 
 [Service]
 Type=notify
-EnvironmentFile=-/etc/systemd/system/k3s.service.env
+EnvironmentFile=-/etc/systemd/system/$unit.env
 ExecStart=/usr/local/bin/k3s $*
 KillMode=process
 Delegate=yes
@@ -63,6 +66,6 @@ END
 chmod +x /usr/local/bin/k3s-uninstall.sh
 
 [ "${INSTALL_K3S_SKIP_ENABLE:-}" != true ] || exit 0
-systemctl enable k3s.service
+systemctl enable "$unit"
 systemctl daemon-reload
-[ "${INSTALL_K3S_SKIP_START:-}" = true ] || systemctl restart k3s.service
+[ "${INSTALL_K3S_SKIP_START:-}" = true ] || systemctl restart "$unit"

@@ -108,6 +108,10 @@ func TestHealth_AlarmStaysOpenWhileApplicationsAreDown(t *testing.T) {
 	const broken = "/etc/rancher/k3s/config.yaml.d/zz.yaml"
 	s.Node1.Run("echo 'broken: [' >" + broken + " && sync")
 	s.Node1.PowerOff()
+	cut := time.Now()
+	time.Sleep(3 * time.Second)
+	s.Node2.Run("systemctl restart kineshim")
+	s.awaitRecovery("a power cut, and a restart of the survivor's kineshim", cut, time.Minute, tillPort)
 	s.awaitAlarm("wrong", health.PodsWaiting, "shimctl node off node1")
 	s.Node2.Run("systemctl restart kineshim")
 	s.requireAlarmStays(s.Node2, health.PodsWaiting)
@@ -125,10 +129,15 @@ func TestHealth_AlarmStaysOpenWhileApplicationsAreDown(t *testing.T) {
 	s.Witness.Until("raftwitness status", string(health.MaintenanceOn))
 	time.Sleep(steady)
 	s.Node2.PowerOff()
-	s.awaitAlarm("wrong", health.PodsPending, "shimctl maintenance end")
-	s.Node1.Run("echo node2 is off | shimctl node off node2")
+	s.awaitRecovery("a power cut during the other's maintenance", time.Now(), time.Minute, tillPort)
+	s.awaitAlarm("wrong", health.MaintenanceLifted, "don't switch node1 off")
+
+	// Someone else's cordon stays, so db's replacement is pending.
+	s.Node1.Run("k3s kubectl cordon node1 && echo node2 is off | shimctl node off node2")
+	s.awaitAlarm("wrong", health.PodsPending, "StatefulSet default/db")
 	s.requireAlarmStays(s.Node1, health.PodsPending)
-	s.Node1.Run("shimctl maintenance end")
-	s.awaitAlarm("well", health.PodsPending, "Resolved")
+	s.Node1.Run("k3s kubectl uncordon node1")
+	s.readmit(s.Node2)
+	s.awaitAlarm("well", health.MaintenanceLifted, "Resolved")
 	s.requireOneWriter()
 }

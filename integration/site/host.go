@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"kineshim/integration/program"
 )
@@ -121,9 +122,32 @@ func (h *Host) firmware(cmd *exec.Cmd) {
 			h.boot = nil
 			return
 		}
-		var err error
-		if cmd, err = h.start(); err != nil {
+		err := h.site.Net.SetPort(h.Name, false)
+		for end := time.Now().Add(h.site.BIOS); time.Now().Before(end) && !h.powerCut; h.mu.Lock() {
+			h.mu.Unlock()
+			time.Sleep(50 * time.Millisecond)
+		}
+		if h.boot = nil; err == nil && !h.powerCut {
+			cmd, err = h.start()
+		}
+		if err != nil {
 			h.site.t.Errorf("reboot %s: %v", h.Name, err)
+		}
+	}
+}
+
+// obeyButton acts on the file that host.sh --power writes, once it is due.
+func (h *Host) obeyButton() {
+	path := filepath.Join(h.dir, "button")
+	state, _ := os.ReadFile(path) // it usually doesn't exist
+	switch pressed, err := os.Stat(path); {
+	case err != nil:
+	case string(state) == "off\n":
+		h.site.must(os.Remove(path))
+		h.PowerOff()
+	case string(state) == "on\n" && time.Since(pressed.ModTime()) >= h.site.BIOS:
+		if h.site.must(os.Remove(path)); !h.isOn() {
+			h.site.PowerOn(h)
 		}
 	}
 }

@@ -1,5 +1,6 @@
 #!/bin/bash
 # host.sh HOST [COMMAND]: a root shell on a running host of the site in this directory.
+# host.sh --power off|on HOST: its power button, while the site is held.
 # The lab also calls it with --boot, which continues with --init in the host's new namespaces.
 set -euo pipefail
 site=$(dirname "$(realpath "$0")")
@@ -67,5 +68,9 @@ enter() {
 case ${1:?usage: host.sh HOST [COMMAND]} in
 --boot) boot "$2" ;;
 --init) init "$2" ;;
+--power)
+	[[ $# == 3 && $2 =~ ^(off|on)$ ]] || { echo "usage: host.sh --power off|on HOST" >&2; exit 2; }
+	echo "$2" >"$site/$3/button"
+	;;
 *) enter "$@" ;;
 esac

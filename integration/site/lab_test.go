@@ -3,6 +3,7 @@ package site
 import (
 	"os"
 	"testing"
+	"time"
 )
 
 // The lab's own test: the stand-in runs pods on SQLite, and hosts survive a reboot and a power cut.
@@ -18,13 +19,25 @@ func TestLab_RunsK3sWithoutKineshim(t *testing.T) {
 	s.Node1.CheckApplication()
 }
 
+// bios is how long a small server takes until its kernel boots.
+const bios = 25 * time.Second
+
 // TestSandbox is make site: it sets up a site to try things by hand.
 func TestSandbox(t *testing.T) {
 	stage := os.Getenv("SITE_STAGE")
 	if stage == "" {
 		t.Skip("make site runs it")
 	}
+	if stage == "shop" {
+		s := newShop(t)
+		s.installIngress()
+		s.installPlugs()
+		s.BIOS = bios
+		s.Logf("try: curl -I -H 'Host: till' http://%s/busybox", VIP)
+		return
+	}
 	s := New(t, WithPostgres)
+	s.BIOS = bios
 	if s.InstallPackages(); stage == "packages" {
 		return
 	}

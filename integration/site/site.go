@@ -36,6 +36,8 @@ type Site struct {
 	Node1, Node2, Witness, Spare *Host
 	// Net can cut links between hosts.
 	Net *testnet.Network
+	// BIOS is how long a host is silent when it reboots, or after its power button was pressed.
+	BIOS time.Duration
 
 	t     *testing.T
 	began time.Time
@@ -150,10 +152,14 @@ func (s *Site) hold() {
 	}
 	flag := filepath.Join(s.Net.Dir(), "hold")
 	s.must(os.WriteFile(flag, nil, 0o600))
-	s.Logf("the site runs for %v, or until you remove %s. For a shell: %s node1", d, flag, s.script())
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+	s.Logf("the site runs for %v, or until you remove %s. For a shell: %s node1\n"+
+		"For the power button: %[3]s --power off|on node1", d, flag, s.script())
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if _, err := os.Stat(flag); err != nil {
 			return
+		}
+		for _, h := range []*Host{s.Node1, s.Node2, s.Witness, s.Spare} {
+			h.obeyButton()
 		}
 	}
 }

@@ -2,6 +2,7 @@ package site
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,9 +54,12 @@ spec:
 type shop struct {
 	*Site
 	inbox inbox
-	mu    sync.Mutex // guards switchedOff
-	// switchedOff counts the plugs' commands.
-	switchedOff int
+	// ingress means that requests go through Traefik.
+	ingress atomic.Bool
+	mu      sync.Mutex // guards the fields below
+	// switchedOff counts the plugs' commands. The next refusals of them fail, and onOff precedes the next one.
+	switchedOff, refusals int
+	onOff                 func()
 }
 
 func newShop(t *testing.T) *shop {
@@ -108,8 +113,16 @@ func (s *shop) servePlug(w http.ResponseWriter, r *http.Request) {
 	h := map[string]*Host{"1": s.Node1, "2": s.Node2}[relay]
 	if off {
 		s.mu.Lock()
-		s.switchedOff++
+		refuse, onOff := s.refusals > 0, s.onOff
+		s.switchedOff, s.refusals, s.onOff = s.switchedOff+1, max(0, s.refusals-1), nil
 		s.mu.Unlock()
+		if refuse {
+			http.Error(w, "busy", http.StatusServiceUnavailable)
+			return
+		}
+		if onOff != nil {
+			onOff()
+		}
 		h.PowerOff()
 	}
 	fmt.Fprintf(w, `{"POWER%s":%q}`, relay, map[bool]string{true: "ON", false: "OFF"}[h.isOn()])
@@ -175,10 +188,15 @@ func (s *shop) promote(h *Host) {
 func (s *shop) request(port int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second) // allows for one lost SYN
 	defer cancel()
+	name := map[int]string{webPort: "web", tillPort: "till", dbPort: "db"}[port]
+	if name != "" && s.ingress.Load() {
+		port = 80
+	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodHead, fmt.Sprintf("http://%s:%d/busybox", VIP, port), nil)
 	if err != nil {
 		return err
 	}
+	r.Host = name
 	response, err := (&http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
@@ -188,7 +206,10 @@ func (s *shop) request(port int) error {
 	if err != nil {
 		return err
 	}
-	return response.Body.Close()
+	if err = response.Body.Close(); response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
+	}
+	return err
 }
 
 // traffic is the result of ten requests per second to one application.
@@ -247,4 +268,26 @@ func (s *shop) requireOneWriter() {
 		s.t.Fatal("db has never written")
 	}
 	s.Logf("db has had %d pods, one after the other", len(ended)-1)
+}
+
+// awaitRecovery waits until the applications answer, and fails if that took longer than the limit.
+func (s *shop) awaitRecovery(fault string, at time.Time, limit time.Duration, ports ...int) {
+	s.t.Helper()
+	for _, port := range ports {
+		s.await("an application answers after "+fault, func() string { return problem(s.request(port)) })
+	}
+	took := time.Since(at)
+	if s.Logf("%s: the applications answer after %.1f s", fault, took.Seconds()); took > limit {
+		s.t.Errorf("the limit is %v", limit)
+	}
+}
+
+// killWhenLogged kills kineshim as soon as it logs a text. The result waits for that.
+func (h *Host) killWhenLogged(text string) (result func() string) {
+	return h.Start(fmt.Sprintf(`pid=$(systemctl show --value -p MainPID kineshim)
+		grep -m1 %q < <(timeout 90 journalctl -f -n all _PID=$pid --since "$(date '+%%F %%T')" 2>&1); kill -KILL $pid`, text))
+}
+
+func (h *Host) events() string {
+	return h.until("k3s kubectl get events -A --field-selector source=kineshim", "Registered")
 }

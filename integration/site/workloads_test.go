@@ -1,13 +1,11 @@
 package site
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -136,8 +134,9 @@ func TestWorkloads_StayThroughHarmlessFaults(t *testing.T) {
 		time.Sleep(steady)
 		fault(primary, standby)
 		s.Primary()
-		primary.Until("k3s kubectl get events -A --field-selector source=kineshim", "Registered")
-		primary.Run("! k3s kubectl get events -A --field-selector source=kineshim | grep -E 'ServerLost|Deleted|Lease'")
+		if events := primary.events(); regexp.MustCompile("ServerLost|Deleted|Lease|Evicted|TakingOver").MatchString(events) {
+			t.Fatal(events)
+		}
 	}
 	if n := s.timesSwitchedOff(); n > 0 {
 		t.Errorf("a server was switched off %d times", n)
@@ -180,71 +179,4 @@ func TestWorkloads_ExclusivePodRunsOnceInPartitions(t *testing.T) {
 		s.readmit(holder)
 		s.requireOneWriter()
 	}
-}
-
-// TestPowerCutBenchmark is make workloads-bench. It has no limits.
-func TestPowerCutBenchmark(t *testing.T) {
-	rounds, _ := strconv.Atoi(os.Getenv("ROUNDS"))
-	if rounds == 0 {
-		t.Skip("make workloads-bench runs it")
-	}
-	s := newShop(t)
-	s.installPlugs()
-	cases := []struct {
-		name           string
-		primary, leads bool
-		seconds        [3][]float64
-	}{
-		{name: "the primary, with the controllers' leader", primary: true, leads: true},
-		{name: "the primary, without it", primary: true},
-		{name: "the standby, with it", leads: true},
-	}
-	for range rounds {
-		for i := range cases {
-			c := &cases[i]
-			for j, d := range s.cutPower(c.primary, c.leads) {
-				c.seconds[j] = append(c.seconds[j], d.Seconds())
-			}
-			s.Logf("%s: %.1f", c.name, c.seconds)
-		}
-	}
-	s.requireOneWriter()
-	table := "seconds, median (highest): out of Services | Deployment | StatefulSet"
-	for _, c := range cases {
-		table += "\n" + c.name
-		for _, all := range c.seconds {
-			slices.Sort(all)
-			table += fmt.Sprintf(" | %.1f (%.1f)", all[len(all)/2], all[len(all)-1])
-		}
-	}
-	t.Log(table)
-}
-
-// cutPower returns how long web, till and db had failed or delayed requests.
-func (s *shop) cutPower(primary, leads bool) (outages [3]time.Duration) {
-	leader := s.Node1.until("k3s kubectl -n kube-system get lease kube-controller-manager -o jsonpath={..holderIdentity}")
-	victim := s.Node1
-	if strings.HasPrefix(leader, victim.Name) != leads {
-		victim = s.Node2
-	}
-	s.gather(victim)
-	s.promote(map[bool]*Host{true: victim, false: s.other(victim)}[primary])
-	time.Sleep(steady / 2) // it has been back for longer than the other half
-	results := []func() traffic{s.send(webPort), s.send(tillPort), s.send(dbPort)}
-	cut := time.Now()
-	victim.PowerOff()
-	for _, port := range []int{tillPort, dbPort} {
-		s.await("an application moves", func() string { return problem(s.request(port)) })
-	}
-	time.Sleep(time.Second)
-	var stopping sync.WaitGroup
-	for i, result := range results {
-		stopping.Go(func() {
-			all := result()
-			outages[i] = max(0, all.lastFailure.Sub(cut), all.lastDelayed.Sub(cut))
-		})
-	}
-	stopping.Wait()
-	s.readmit(victim)
-	return outages
 }

@@ -17,7 +17,10 @@ import (
 var errNotFound = errors.New("not found")
 
 // api is a client of the local API server, with the administrator's rights.
-type api struct{ client http.Client }
+type api struct {
+	client http.Client
+	url    string
+}
 
 func (s *server) newAPI() (*api, error) {
 	admin, err := tls.LoadX509KeyPair(s.path("tls/client-admin.crt"), s.path("tls/client-admin.key"))
@@ -27,7 +30,8 @@ func (s *server) newAPI() (*api, error) {
 	ca, err := os.ReadFile(s.path("tls/server-ca.crt"))
 	config := &tls.Config{Certificates: []tls.Certificate{admin}, RootCAs: x509.NewCertPool()}
 	config.RootCAs.AppendCertsFromPEM(ca)
-	return &api{http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: config}}}, err
+	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: config}}
+	return &api{client, "https://127.0.0.1:" + s.config.port()}, err
 }
 
 // do sends a request with a JSON body, and decodes the response into result unless that is nil.
@@ -38,7 +42,7 @@ func (a *api) do(ctx context.Context, method, path string, body, result any) err
 			return err
 		}
 	}
-	request, err := http.NewRequestWithContext(ctx, method, "https://127.0.0.1:6443"+path, &encoded)
+	request, err := http.NewRequestWithContext(ctx, method, a.url+path, &encoded)
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,7 @@ var sharedFiles = map[string]string{
 	"ETCDServerCA": "tls/etcd/server-ca.crt", "ETCDServerCAKey": "tls/etcd/server-ca.key",
 	"ETCDPeerCA": "tls/etcd/peer-ca.crt", "ETCDPeerCAKey": "tls/etcd/peer-ca.key",
 	"ServiceKey": "tls/service.key", "PasswdFile": "cred/passwd", "IPSECKey": "cred/ipsec.psk",
+	"EncryptionConfig": encryptionFile,
 }
 
 type storedFile struct {
@@ -191,6 +192,9 @@ func (s *server) writePasswords(token string) error {
 func (s *server) seal(token string) ([]byte, error) {
 	files := map[string]storedFile{}
 	for name, path := range sharedFiles {
+		if path == encryptionFile && !exists(s.path(path)) {
+			continue
+		}
 		var err error
 		if files[name], err = readStored(s.path(path)); err != nil {
 			return nil, err

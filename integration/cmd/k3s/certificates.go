@@ -107,13 +107,26 @@ func (s *server) createSharedFiles(token string) error {
 		return err
 	}
 	service, err := s.sign("", leaf("service accounts", nil))
-	for name, content := range map[string][]byte{"tls/service.key": service.Key, "cred/ipsec.psk": []byte(rand.Text())} {
+	files := map[string][]byte{"tls/service.key": service.Key, "cred/ipsec.psk": []byte(rand.Text())}
+	if s.encrypts() {
+		key := (rand.Text() + rand.Text())[:32]
+		files[encryptionFile] = fmt.Appendf(nil, encryptionFormat, base64.StdEncoding.EncodeToString([]byte(key)))
+	}
+	for name, content := range files {
 		if err == nil && !exists(s.path(name)) {
 			err = writeFile(s.path(name), content)
 		}
 	}
 	return errors.Join(err, s.writePasswords(token))
 }
+
+const encryptionFile = "cred/encryption-config.json"
+
+const encryptionFormat = `{"kind":"EncryptionConfiguration","apiVersion":"apiserver.config.k8s.io/v1",
+"resources":[{"resources":["secrets"],
+"providers":[{"aescbc":{"keys":[{"name":"aescbckey","secret":%q}]}},{"identity":{}}]}]}`
+
+func (s *server) encrypts() bool { return s.config.last("secrets-encryption") == "true" }
 
 // issueServingCertificate reuses the one in dynamic-cert.json while it covers all names. Like k3s,
 // it doesn't check which CA has signed it.
@@ -143,7 +156,7 @@ const kubeconfigFormat = `apiVersion: v1
 clusters:
 - cluster:
     certificate-authority-data: %s
-    server: https://127.0.0.1:6443
+    server: https://127.0.0.1:%s
   name: default
 contexts:
 - context:
@@ -180,7 +193,7 @@ func (s *server) issueCredentials() error {
 			return err
 		}
 		encode := base64.StdEncoding.EncodeToString
-		text := fmt.Appendf(nil, kubeconfigFormat, encode(ca), encode(p.Cert), encode(p.Key))
+		text := fmt.Appendf(nil, kubeconfigFormat, encode(ca), s.config.port(), encode(p.Cert), encode(p.Key))
 		if err = writeFile(s.kubeconfig(part), text); err == nil && part == "admin" {
 			err = writeFile(adminKubeconfig, text)
 		}

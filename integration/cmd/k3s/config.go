@@ -2,9 +2,11 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -106,11 +108,49 @@ func (c config) node() (name, address string, err error) {
 		return "", "", err
 	}
 	if addresses := c.list("node-ip"); len(addresses) > 0 {
-		return name, addresses[0], nil
+		ln, err := net.Listen("tcp", net.JoinHostPort(addresses[0], "0"))
+		if err != nil {
+			return "", "", fmt.Errorf("failed to find interface with specified node ip: %w", err)
+		}
+		return name, addresses[0], ln.Close()
+	}
+	if link := c.last("flannel-iface"); link != "" {
+		address, err = onlyAddressOf(link)
+		return name, address, err
 	}
 	route, err := net.Dial("udp", "192.0.2.1:9") // sends nothing; it only selects the default route
 	if err != nil {
 		return "", "", err
 	}
 	return name, route.LocalAddr().(*net.UDPAddr).IP.String(), route.Close()
+}
+
+func onlyAddressOf(name string) (string, error) {
+	link, err := net.InterfaceByName(name)
+	if err != nil {
+		return "", err
+	}
+	all, err := link.Addrs()
+	all = slices.DeleteFunc(all, func(a net.Addr) bool { return !a.(*net.IPNet).IP.IsGlobalUnicast() })
+	if err != nil || len(all) != 1 {
+		return "", cmp.Or(err, fmt.Errorf("multiple global unicast addresses defined for %s", name))
+	}
+	return all[0].(*net.IPNet).IP.String(), nil
+}
+
+func (c config) port() string { return cmp.Or(c.last("https-listen-port"), "6443") }
+
+// nodeArgs is the annotation k3s.io/node-args.
+func (c config) nodeArgs() string {
+	args := []string{"server"}
+	for _, key := range slices.Sorted(maps.Keys(c)) {
+		for _, value := range c[key] {
+			if strings.HasSuffix(key, "token") || key == "datastore-endpoint" {
+				value = "********"
+			}
+			args = append(args, "--"+key, value)
+		}
+	}
+	text, _ := json.Marshal(args) // strings can always be encoded
+	return string(text)
 }

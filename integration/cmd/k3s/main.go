@@ -7,10 +7,14 @@
 //     token is wrong or a file on disk is newer.
 //   - It caches its serving certificate, checks node passwords and, with embedded etcd, puts a
 //     finalizer on nodes.
+//   - With secrets-encryption, it generates a key if it has none, but never updates /bootstrap/.
+//   - It publishes its flags on its Node, and doesn't compare them with another server's.
+//   - It exits if node-ip isn't its own, or if flannel-iface has several addresses.
 //   - It exits when one of its parts does. Pods keep running.
 //
-// It has no supervisor API, so agents and further etcd members can't join, and it installs no
-// add-ons. It shares no code with the product, so that each checks the other's reading of k3s.
+// It has no supervisor API, so further etcd members can't join, and an agent only checks its flags and takes
+// the kubelet's port. It installs no add-ons. It shares no code with the product, so that each checks the
+// other's reading of k3s.
 package main
 
 import (
@@ -57,8 +61,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return err
 		}
 		return nil
+	case "agent":
+		return runAgent(ctx, args[1:])
 	default:
-		return fmt.Errorf("the stand-in has no command %q: only server, kubectl and --version", command)
+		return fmt.Errorf("the stand-in has no command %q: only server, agent, kubectl and --version", command)
 	}
 }
 
@@ -67,6 +73,28 @@ func kubectl(args []string) error {
 		return err
 	}
 	return syscall.Exec(kubernetesDir+"/kubectl", append([]string{"kubectl"}, args...), os.Environ())
+}
+
+// runAgent reads the same files as a server, and doesn't skip a server's flags.
+func runAgent(ctx context.Context, args []string) error {
+	c, err := loadConfig(args)
+	if err != nil {
+		return err
+	}
+	for _, flag := range []string{"datastore-endpoint", "agent-token", "tls-san"} {
+		if c[flag] != nil {
+			return fmt.Errorf("flag provided but not defined: -%s", flag)
+		}
+	}
+	kubelet, err := net.Listen("tcp", ":10250")
+	if err != nil {
+		return err
+	}
+	defer kubelet.Close()
+	if err = notifyReady(); err == nil {
+		<-ctx.Done()
+	}
+	return err
 }
 
 // server is a running k3s server.

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -24,6 +25,7 @@ const (
 	reconcileEvery = 2 * time.Second
 	passwordFile   = "/etc/rancher/node/password"
 	secretsPath    = "/api/v1/namespaces/kube-system/secrets"
+	argsAnnotation = "k3s.io/node-args"
 	etcdFinalizer  = "wrangler.cattle.io/managed-etcd-controller"
 )
 
@@ -32,7 +34,7 @@ type object = map[string]any
 type node struct {
 	Metadata struct {
 		Name, UID, ResourceVersion, DeletionTimestamp string
-		Labels                                        map[string]string
+		Labels, Annotations                           map[string]string
 		Finalizers                                    []string
 	}
 	Spec   struct{ PodCIDR string }
@@ -50,6 +52,12 @@ func (s *server) runNode(ctx context.Context, a *api, embeddedEtcd bool) error {
 	}
 	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0); err != nil {
 		return err
+	}
+	// As k3s's network policy controller does for each pod.
+	const dropInvalid = "OUTPUT -d " + podNetwork + " -m conntrack --ctstate INVALID -j DROP"
+	if out, err := exec.CommandContext(ctx, "sh", "-c",
+		"iptables -w -C "+dropInvalid+" || iptables -w -I "+dropInvalid).CombinedOutput(); err != nil {
+		return fmt.Errorf("iptables: %w: %s", err, out)
 	}
 	for _, err := s.checkPassword(ctx, a); err != nil; _, err = s.checkPassword(ctx, a) {
 		if log.Print(err); !wait.For(ctx, reconcileEvery) {
@@ -118,10 +126,14 @@ func (s *server) storePassword(ctx context.Context, a *api, n node) error {
 	}, nil)
 }
 
-// markNode sets this node's roles. With embedded etcd, it also manages every node's finalizer.
+// markNode sets this node's roles and arguments. With embedded etcd, it also manages every node's finalizer.
 func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool) error {
 	labels, finalizers := maps.Clone(n.Metadata.Labels), slices.Clone(n.Metadata.Finalizers)
+	annotations := object{}
 	if n.Metadata.Name == s.name {
+		if args := s.config.nodeArgs(); n.Metadata.Annotations[argsAnnotation] != args {
+			annotations[argsAnnotation] = args
+		}
 		if labels["node-role.kubernetes.io/control-plane"] = "true"; embeddedEtcd {
 			labels["node-role.kubernetes.io/etcd"] = "true"
 		}
@@ -132,11 +144,11 @@ func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool
 			finalizers = append(finalizers, etcdFinalizer)
 		}
 	}
-	if maps.Equal(labels, n.Metadata.Labels) && len(finalizers) == len(n.Metadata.Finalizers) {
+	if maps.Equal(labels, n.Metadata.Labels) && len(finalizers) == len(n.Metadata.Finalizers) && len(annotations) == 0 {
 		return nil
 	}
 	return a.do(ctx, "PATCH", "/api/v1/nodes/"+n.Metadata.Name, object{"metadata": object{
-		"labels": labels, "finalizers": finalizers, "resourceVersion": n.Metadata.ResourceVersion,
+		"labels": labels, "annotations": annotations, "finalizers": finalizers, "resourceVersion": n.Metadata.ResourceVersion,
 	}}, nil)
 }
 

@@ -79,7 +79,12 @@ func (s *server) runParts(ctx context.Context, d datastore) error {
 
 func (s *server) startAPIServer(ctx context.Context, d datastore) error {
 	tls := func(name string) string { return s.path("tls/" + name) }
+	encryption := ""
+	if s.encrypts() {
+		encryption = s.path(encryptionFile)
+	}
 	return s.startKubernetes(ctx, "kube-apiserver",
+		"--secure-port="+s.config.port(), "--encryption-provider-config="+encryption,
 		"--etcd-servers="+strings.Join(d.endpoints, ","),
 		"--etcd-cafile="+d.ca, "--etcd-certfile="+d.cert, "--etcd-keyfile="+d.key,
 		"--advertise-address="+s.address, "--service-cluster-ip-range=10.43.0.0/16", "--allow-privileged",

@@ -1,0 +1,84 @@
+package site
+
+import (
+	"testing"
+	"time"
+)
+
+// recreated is exclusive, and a drain leaves it.
+const recreated = `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: recreated}
+spec:
+  strategy: {type: Recreate}
+  selector: {matchLabels: {app: recreated}}
+  template:
+    metadata: {labels: {app: recreated}}
+    spec: {terminationGracePeriodSeconds: 1, containers: [{name: main, image: ` + ContainerImage + `}]}
+`
+
+func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
+	s := newShop(t)
+	s.installPlugs()
+	requireCommands := func(want int) {
+		t.Helper()
+		if got := s.timesSwitchedOff(); got != want {
+			t.Fatalf("the plugs have had %d commands, not %d", got, want)
+		}
+	}
+	prepare := func(victim *Host) {
+		s.gather(victim)
+		s.promote(s.other(victim))
+		time.Sleep(steady)
+	}
+
+	// kineshim is killed during a rescue, and the plug refuses the first command.
+	prepare(s.Node1)
+	s.mu.Lock()
+	s.refusals = 1
+	s.mu.Unlock()
+	killed := s.Node2.killWhenLogged("marked the pod as not ready")
+	s.Node1.SetCable(false)
+	began := time.Now()
+	killed()
+	s.awaitRecovery("a crash during a rescue, and a refused off", began, time.Minute, tillPort, dbPort)
+	s.Node2.Run("journalctl -u kineshim | grep 'gives no proof'", "switch off with")
+	requireCommands(2)
+	s.readmit(s.Node1)
+
+	// It is killed while the plug switches off.
+	prepare(s.Node1)
+	s.mu.Lock()
+	s.onOff = func() { s.Node2.Try("systemctl kill --signal KILL --kill-who main kineshim") }
+	s.mu.Unlock()
+	s.Node1.SetCable(false)
+	s.awaitRecovery("a crash during a power-off", time.Now(), time.Minute, tillPort, dbPort)
+	requireCommands(3)
+	s.readmit(s.Node1)
+
+	// It is killed during a drain.
+	s.gather(s.Node1)
+	web := s.send(webPort)
+	killed = s.Node1.killWhenLogged("evicted the pod")
+	if _, code := s.Node1.Try("sleep 1; shimctl maintenance start"); code == 0 {
+		t.Error("the interrupted drain has succeeded")
+	}
+	killed()
+	s.Node1.Until("shimctl maintenance start", "can be switched off")
+	s.Node1.Run("shimctl maintenance end")
+	s.requireNoFailure("a crash during a drain", web())
+
+	// A server that someone else has cordoned reboots, with an exclusive pod.
+	s.Node1.Write("/root/recreated.yaml", recreated)
+	s.Node1.Run(`k3s kubectl cordon node2 && k3s kubectl apply -f /root/recreated.yaml
+		k3s kubectl wait --for=condition=Available deployment/recreated && k3s kubectl uncordon node2
+		k3s kubectl cordon node1`)
+	s.BIOS = bios
+	s.Node1.Reboot("reboot")
+	s.AwaitNodes(s.Node1)
+	s.Node2.Run("k3s kubectl get events --field-selector source=kineshim,reason=ShuttingDown", "node1")
+	s.Node1.Until("! k3s kubectl get node node1 -o yaml | grep kineshim/shutdown && k3s kubectl get node node1",
+		"SchedulingDisabled")
+	requireCommands(3)
+	s.requireOneWriter()
+}

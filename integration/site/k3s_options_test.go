@@ -1,0 +1,50 @@
+package site
+
+import (
+	"strings"
+	"testing"
+)
+
+// Most people with two machines start with one server and one agent.
+func TestMigrate_FromAServerWithOptionsAndAnAgent(t *testing.T) {
+	const config = "/etc/rancher/k3s/config.yaml"
+	s := New(t, WithPostgres)
+	s.InstallPackages()
+	refuses := func(h *Host, command, advice string) {
+		t.Helper()
+		if out, code := h.Try(command); code == 0 || !strings.Contains(out, advice) {
+			t.Fatalf("it must fail with %q", advice)
+		}
+	}
+	s.Node1.Write(config, "flannel-iface: eth0\nhttps-listen-port: 16443\n")
+	s.InstallK3s(s.Node1)
+	s.Node1.Run("echo 'secrets-encryption: true' >>" + config + " && systemctl restart k3s")
+	s.Node1.Until("k3s kubectl create secret generic late --from-literal=a=readable")
+	s.Node2.Run("curl -sfL https://get.k3s.io | K3S_URL=https://" + s.Node1.Address + ":16443 sh -")
+
+	refuses(s.Node1, "kineshim init --k3s --vip "+VIP, "node-ip: "+s.Node1.Address)
+	s.Node1.Run("echo 'node-ip: " + s.Node1.Address + "' >>" + config)
+	joins := JoinCommands(s.Node1.Run("kineshim init --k3s --vip " + VIP))
+	Wait(s.Node2.Start(joins[0], "systemctl disable --now k3s-agent"), s.Witness.Start(joins[1]))
+	s.Node2.Run("systemctl restart k3s-agent")
+	refuses(s.Node2, "shimctl k3s install-command", "disable --now k3s-agent")
+	s.Node1.Run("systemctl restart k3s")
+	s.Node1.Run("shimctl k3s migrate --yes", "CoreDNS and Traefik")
+
+	s.Node2.Run("systemctl disable --now k3s-agent && shimctl k3s configure")
+	s.Node2.Write(config, "cluster-domain: shop.example\n")
+	refuses(s.Node2, "shimctl k3s install-command", "cluster-domain")
+	s.Node2.Run("rm "+config+" && shimctl k3s install-command | tee /dev/stderr | sh",
+		"--secrets-encryption=true", "--https-listen-port=16443")
+	s.AwaitNodes(s.Node2)
+	s.Node2.Run("k3s kubectl get secret late -o jsonpath={.data.a} | base64 -d", "readable")
+	s.Witness.Until("curl -sk https://"+VIP+":7443/readyz", "Unauthorized")
+	s.Node2.Until("shimctl doctor || true", "the same cluster-wide options", "tokens and files match")
+
+	s.Node2.Write(config, "flannel-backend: host-gw\n")
+	refuses(s.Node2, "shimctl doctor", `flannel-backend is "host-gw" here`)
+	s.Node2.Run("rm " + config + " && sed -i 's/^node-ip:.*/node-ip: 10.78.0.2/' " + config + ".d/kineshim.yaml")
+	refuses(s.Node2, "shimctl doctor", "isn't an address of this machine")
+	s.Node2.Run("shimctl k3s configure && systemctl restart k3s")
+	s.AwaitNodes(s.Node2)
+}
