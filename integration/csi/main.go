@@ -6,11 +6,11 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"log"
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
@@ -43,8 +43,10 @@ func run(args []string) error {
 	server := grpc.NewServer()
 	csi.RegisterNodeServer(server, d)
 	registration.RegisterRegistrationServer(server, d)
-	failed := make(chan error, 2)
-	go func() { failed <- server.Serve(ln) }()
-	go func() { failed <- fmt.Errorf("attach volumes: %w", d.attach()) }()
-	return <-failed
+	go func() { // exits with the process
+		for ; ; time.Sleep(time.Second) {
+			log.Print("attach volumes: ", d.attach())
+		}
+	}()
+	return server.Serve(ln)
 }

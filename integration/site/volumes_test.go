@@ -17,11 +17,8 @@ const ledgerPort = 30084
 // The test driver has Longhorn's name, so that its volume also stands for one of Longhorn's.
 const driverUnit = `[Unit]
 Before=k3s.service
-StartLimitIntervalSec=0
 [Service]
 ExecStart=/lab/bin/csi driver.longhorn.io
-Restart=always
-RestartSec=1
 [Install]
 WantedBy=multi-user.target
 `
