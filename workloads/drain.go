@@ -163,14 +163,27 @@ func (a *api) moveOne(ctx context.Context, m rules.Move, purpose string) error {
 		if err := evict(metav1.DryRunAll); err != nil {
 			return err
 		}
-		if err := a.markUnready(ctx, p, change{"Moving", "took the pod out of its Services: " + purpose}); err != nil {
-			return err
-		}
-		timers.Sleep(ctx, proxyLag)
-		now, err := kube.Get[core.Pod](ctx, a.Client, pods, p.Name)
-		if err != nil || rules.PodReady(now) { // its kubelet has undone it, and the next step starts over
-			return err
+		if out, err := a.takeOutOfServices(ctx, p, purpose); !out {
+			return err // the next step starts over
 		}
 	}
 	return a.record(evict(), "v1", "Pod", p, change{"Evicted", "evicted the pod: " + purpose})
+}
+
+// takeOutOfServices reports whether the pod has had no new requests for proxyLag. Its kubelet marks it as
+// ready again every ten seconds. A second attempt right after that has the time, whereas the next step
+// may always come at the same point of the kubelet's cycle.
+func (a *api) takeOutOfServices(ctx context.Context, p *core.Pod, purpose string) (bool, error) {
+	for range 2 {
+		if err := a.markUnready(ctx, p, change{"Moving", "took the pod out of its Services: " + purpose}); err != nil {
+			return false, err
+		}
+		timers.Sleep(ctx, proxyLag)
+		now, err := kube.Get[core.Pod](ctx, a.Client, kube.Pods.In(p.Namespace), p.Name)
+		if err != nil || !rules.PodReady(now) {
+			return err == nil, err
+		}
+		p = now
+	}
+	return false, nil
 }

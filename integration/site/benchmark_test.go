@@ -83,6 +83,7 @@ func (s *shop) cutPower(primary, leads bool) (outages [4]time.Duration) {
 		stopping.Go(func() {
 			all := result()
 			outages[i] = max(0, all.lastFailure.Sub(cut), all.lastDelayed.Sub(cut))
+			s.Logf("application %d: the last failure after %v: %v", i, max(0, all.lastFailure.Sub(cut)), all.lastError)
 		})
 	}
 	stopping.Wait()

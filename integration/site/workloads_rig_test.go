@@ -218,6 +218,7 @@ type traffic struct {
 	// lastFailure is when the last failed request was sent, and lastDelayed when the last one that
 	// needed a second attempt to connect was answered.
 	lastFailure, lastDelayed time.Time
+	lastError                error
 }
 
 // send sends requests until the result is called.
@@ -239,7 +240,7 @@ func (s *shop) send(port int) (result func() traffic) {
 					all.lastDelayed = time.Now()
 				} else if err != nil {
 					if all.failed++; sent.After(all.lastFailure) {
-						all.lastFailure = sent
+						all.lastFailure, all.lastError = sent, err
 					}
 				}
 			})

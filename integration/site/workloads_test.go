@@ -81,7 +81,7 @@ func problem(err error) string {
 func (s *shop) requireNoFailure(during string, result traffic) {
 	s.t.Helper()
 	if s.Logf("%s: %d of %d requests failed", during, result.failed, result.sent); result.failed > 0 {
-		s.t.Errorf("the last one %v ago", time.Since(result.lastFailure))
+		s.t.Errorf("the last one %v ago: %v", time.Since(result.lastFailure), result.lastError)
 	}
 }
 
