@@ -63,6 +63,10 @@ func (g *Group) take(c net.Conn, from string, level uint32) error {
 func (g *Group) keep(c net.Conn, to string, level uint32) (net.Conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.closed {
+		c.Close()
+		return nil, net.ErrClosed
+	}
 	if g.isolated {
 		c.Close()
 		return nil, incarnation.ErrVoid
@@ -86,15 +90,19 @@ func closeMatching(among map[*conn]struct{}, is func(*conn) bool) {
 	}
 }
 
+// closeAll is closeMatching for the connections of both directions.
+func (g *Group) closeAll(is func(*conn) bool) {
+	closeMatching(g.accepted, is)
+	closeMatching(g.dialled, is)
+}
+
 // Disconnect closes all connections with the server. They are from a previous run, which may still
 // be alive if the current one is an undetected copy. Whichever calls next has to send a hello
 // again.
 func (g *Group) Disconnect(server string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, among := range []map[*conn]struct{}{g.accepted, g.dialled} {
-		closeMatching(among, func(c *conn) bool { return c.server == server })
-	}
+	g.closeAll(func(c *conn) bool { return c.server == server })
 }
 
 // DisconnectUnless closes the connections with one voter that were established with a certificate
@@ -104,16 +112,14 @@ func (g *Group) DisconnectUnless(trusted func(*x509.Certificate) bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	server := ""
-	for _, among := range []map[*conn]struct{}{g.accepted, g.dialled} {
-		closeMatching(among, func(c *conn) bool {
-			tc, secure := c.Conn.(*pki.Conn)
-			if !secure || server != "" && c.server != server || trusted(tc.ConnectionState().PeerCertificates[0]) {
-				return false
-			}
-			server = c.server
-			return true
-		})
-	}
+	g.closeAll(func(c *conn) bool {
+		tc, secure := c.Conn.(*pki.Conn)
+		if !secure || server != "" && c.server != server || trusted(tc.ConnectionState().PeerCertificates[0]) {
+			return false
+		}
+		server = c.server
+		return true
+	})
 	return server != ""
 }
 
@@ -129,9 +135,7 @@ func (g *Group) Isolate() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.isolated = true
-	for _, among := range []map[*conn]struct{}{g.accepted, g.dialled} {
-		closeMatching(among, func(*conn) bool { return true })
-	}
+	g.closeAll(func(*conn) bool { return true })
 }
 
 // RequireLevel closes the connections with voters that don't understand the level of the cluster
@@ -140,9 +144,7 @@ func (g *Group) RequireLevel(level uint32) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.level = level
-	for _, among := range []map[*conn]struct{}{g.accepted, g.dialled} {
-		closeMatching(among, func(c *conn) bool { return c.level < level })
-	}
+	g.closeAll(func(c *conn) bool { return c.level < level })
 }
 
 // RequiredLevel is the level that the other voters must understand.

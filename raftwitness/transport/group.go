@@ -132,8 +132,8 @@ type serverAddr string
 func (serverAddr) Network() string  { return "raft" }
 func (a serverAddr) String() string { return string(a) }
 
-// Close unregisters the group and closes the accepted connections, which hashicorp/raft leaves
-// open.
+// Close unregisters the group and closes its connections. hashicorp/raft leaves both the accepted
+// and the pooled ones open.
 func (g *Group) Close() error {
 	if l := g.cfg.Listener; l != nil {
 		l.mu.Lock()
@@ -149,10 +149,7 @@ func (g *Group) Close() error {
 	}
 	g.closed = true
 	close(g.done)
-	for c := range g.accepted {
-		c.Conn.Close()
-	}
-	clear(g.accepted)
+	g.closeAll(func(*conn) bool { return true })
 	return nil
 }
 

@@ -1,12 +1,16 @@
 package transport
 
 import (
+	"errors"
+	"net"
 	"slices"
 	"testing"
 	"time"
 
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/votertest"
+
+	"github.com/hashicorp/raft"
 )
 
 // trustingVerifier admits every call, and records the servers whose replies it is given.
@@ -38,5 +42,25 @@ func TestCall_DoesNotAttributeReplyOfReplacedVoterToItsSuccessor(t *testing.T) {
 	}
 	if want := []string{old}; !slices.Equal(v.answered, want) {
 		t.Errorf("replies were attributed to %v, want %v", v.answered, want)
+	}
+}
+
+func TestClose_ClosesTheConnectionsThatRaftKeepsInItsPool(t *testing.T) {
+	l := listen(t, "a")
+	ids := votertest.Identities(votertest.Promise,
+		map[string]string{"a": l.Addr().String(), "b": "127.0.0.1:1", "w": "127.0.0.1:1"})
+	testGroup(t, ids["a"], l, nil)
+	b := testGroup(t, ids["b"], listen(t, "b"), nil)
+	a := raft.ServerAddress(ids["a"].ServerID)
+	pooled, err := b.Dial(a, time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.Close()
+	if _, err := pooled.Write([]byte{0}); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("write after Close: %v", err)
+	}
+	if _, err := b.Dial(a, time.Minute); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("dial after Close: %v", err)
 	}
 }
