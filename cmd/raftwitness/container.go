@@ -22,7 +22,7 @@ issued it. The token of another cluster adds that cluster.
 
 Environment:
   ` + enrol.TokenEnv + `       the witness's join token
-  ` + enrol.AdvertiseEnv + `   the address at which the servers reach port 2384; required for joining
+  ` + enrol.AdvertiseEnv + `   ADDRESS[:PORT] at which the servers reach port 2384; required for joining
   ` + enrol.NameEnv + `        the witness's name, for a new configuration (default "witness")
   ` + configEnv + `   the default of --config, for all commands`
 	cmd.Example = "  " + enrol.TokenEnv + "=TOKEN " + enrol.AdvertiseEnv + "=192.168.1.12 raftwitness run"

@@ -81,17 +81,33 @@ find_packages() {
 	fi
 }
 
-# put FILE replaces the file with standard input.
+# put FILE replaces the file with standard input, and records that for undo.
 put() {
-	mkdir -p "${1%/*}"
+	mkdir -p "${1%/*}" "$work/before${1%/*}"
+	[ ! -e "$1" ] || cp -p "$1" "$work/before$1"
+	echo "$1" >>"$work/changed"
 	cat >"$1.tmp"
 	mv "$1.tmp" "$1"
+}
+
+# undo restores the files that put has changed, so that a failure leaves the package manager working.
+undo() {
+	[ -s "$work/changed" ] || return 0
+	while read -r file; do
+		rm -f "$file" "$file.tmp"
+		[ ! -e "$work/before$file" ] || cp -p "$work/before$file" "$file"
+	done <"$work/changed"
+	say "the repository's settings are as they were before" >&2
 }
 
 refuse_repository() { die "$url/$1 is unreachable, or is not signed with this script's key. Nothing was installed"; }
 
 install_with_apt() {
 	key=/etc/apt/keyrings/kineshim.asc
+	# apt verifies signatures as its own user, whom a strict umask may have locked out of that directory.
+	if [ -d "${key%/*}" ] && [ -z "$(find "${key%/*}/." -prune -perm -o+x)" ]; then
+		key=/usr/share/keyrings/kineshim.asc
+	fi
 	# needrestart must not restart other services on our account.
 	export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l
 	# The repository is checked before it is added, so that a failure doesn't break apt-get update.
@@ -109,19 +125,15 @@ install_with_apt() {
 		-o Dpkg::Options::=--force-confold "$package" || install_failed
 }
 
-# add_rpm_repository FILE REFRESH... writes the file, which dnf and zypper both understand. If the
-# refresh command fails, it restores the previous state, so that other installations don't fail too.
+# add_rpm_repository FILE REFRESH... writes the file, which dnf and zypper both understand, and tests it.
 add_rpm_repository() {
 	file=$1 key=/etc/pki/rpm-gpg/RPM-GPG-KEY-kineshim
 	shift
-	[ ! -e "$file" ] || cp "$file" "$work/previous"
 	public_key | put "$key"
 	rpm --import "$key"
 	printf '%s\n' '[kineshim]' name=kineshim "baseurl=$url/rpm/$arch" enabled=1 gpgcheck=1 repo_gpgcheck=1 \
 		"gpgkey=file://$key" | put "$file"
-	"$@" && return
-	if [ -e "$work/previous" ]; then put "$file" <"$work/previous"; else rm "$file"; fi
-	refuse_repository "rpm/$arch"
+	"$@" || refuse_repository "rpm/$arch"
 }
 
 # enable_postgresql_module selects a supported PostgreSQL on RHEL 8 and 9, whose defaults are 10 and
@@ -172,12 +184,14 @@ install_package() {
 	say "installing $package for $arch from $url"
 	umask 022
 	work=$(mktemp -d)
-	trap 'rm -rf "$work"' EXIT
+	trap 'undo; rm -rf "$work"' EXIT
+	trap 'exit 1' HUP INT TERM
 	chmod 755 "$work" # apt verifies signatures as its own user
 	# Standard input may be this script.
 	"install_with_$manager" </dev/null
 	# With this file, kineshim and shimctl print commands for other machines that use this script.
 	echo "$url/install.sh" | put "/etc/$package/installer-url"
+	rm "$work/changed"
 }
 
 # Programs that the package manager starts must not inherit the token.

@@ -86,6 +86,9 @@ func (s *Store) open(f *os.File) (err error) {
 				return os.NewFile(uintptr(fd), path), err
 			},
 		}})
+		if errors.Is(err, unix.ENODEV) {
+			return fsutil.ErrNoMmap
+		}
 		return err
 	})
 }

@@ -220,11 +220,14 @@ func (o Options) setAddresses(s witnessSetup, q *join.Request, local net.IP) err
 	if err != nil {
 		return err
 	}
-	number, err := strconv.Atoi(port)
-	if err != nil {
-		return err
-	}
 	host := o.Advertise
+	if published, at, err := net.SplitHostPort(host); err == nil && o.portForwarded {
+		host, port = published, at
+	}
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil || number == 0 {
+		return fmt.Errorf("%q is not a port: advertise an address such as 192.168.1.12, or 192.168.1.12:12384", port)
+	}
 	if ip := net.ParseIP(listen); host == "" && listen != "" && (ip == nil || !ip.IsUnspecified()) {
 		host = listen
 	}
@@ -236,7 +239,7 @@ func (o Options) setAddresses(s witnessSetup, q *join.Request, local net.IP) err
 		}
 	}
 	// a witness that has a configuration may be running on the port
-	if q.Raft, err = join.At(host, number); err != nil || s.Text == nil || o.portForwarded {
+	if q.Raft, err = join.At(host, int(number)); err != nil || s.Text == nil || o.portForwarded {
 		return err
 	}
 	return join.CanListen(q.Raft, s.cfg.HTTPListen)

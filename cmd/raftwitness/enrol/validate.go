@@ -9,13 +9,16 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/configcheck"
+	"kineshim/internal/fsutil"
 	"kineshim/node/setup"
 )
 
 // Validate finds everything that keeps a witness from working on this machine. It serves --check
 // and join.
 func Validate(ctx context.Context, cfg config.Witness) configcheck.Problems {
-	return append(configcheck.Witness(cfg), configcheck.WitnessListeners(ctx, cfg)...)
+	all := append(configcheck.Witness(cfg), configcheck.WitnessListeners(ctx, cfg)...)
+	all.Add("data_dir", fsutil.CheckMmap(cfg.DataDir))
+	return all
 }
 
 // validate refuses a setup that won't work, and prints warnings and the result of --check.
