@@ -5,7 +5,9 @@ import (
 
 	"kineshim/kineshim/caller"
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/waitqueue"
+	"kineshim/kineshim/wire"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -95,6 +97,22 @@ func (d *dispatcher) newCall(req any, method string) call {
 		}
 	}
 	return c
+}
+
+// admit passes a call's result through its reservation. The response to a write never waits there:
+// the write is committed.
+func (c *call) admit(ctx context.Context, r *membudget.Reservation, response any, err error) (any, error) {
+	if err == nil {
+		size := int64(0)
+		if c.kind == readOnly {
+			size = wire.SizeOf(response)
+		}
+		response, err = r.Admit(ctx, response, size)
+	}
+	if err != nil {
+		r.Release()
+	}
+	return response, err
 }
 
 // passMetadataBack relays the primary's response metadata to the client, if the call was forwarded.

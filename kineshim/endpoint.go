@@ -106,11 +106,12 @@ func New(opt Options) (*Endpoint, error) {
 	if opt.MaxWait == 0 {
 		opt.MaxWait = DefaultMaxWait
 	}
-	e := &Endpoint{opt: opt, budget: membudget.New(memory.Here().Responses, membudget.DefaultStall)}
+	sizes := memory.Here()
+	e := &Endpoint{opt: opt, budget: membudget.New(sizes.Responses, sizes.LargestResponse, membudget.DefaultStall)}
 	e.life, e.endLife = context.WithCancel(context.Background())
 	d := &e.dispatcher
 	*d = dispatcher{
-		node: opt.Node, router: opt.Router, life: e.life, budget: e.budget,
+		node: opt.Node, router: opt.Router, life: e.life,
 		local: localServer{gate: opt.Gate, router: opt.Router, header: opt.HeaderInfo, queue: &d.queue},
 		replica: replicaServer{
 			data: opt.Replica, router: opt.Router, header: opt.HeaderInfo, queue: &d.queue, life: e.life,

@@ -6,13 +6,14 @@ import (
 	"net"
 
 	"kineshim/kineshim/caller"
-	"kineshim/kineshim/httpapi"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/wire"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
 )
 
 // innerConn is an in-process connection to the endpoint itself. Multi-call operations that this
@@ -72,9 +73,12 @@ func ownUnlessForClient(ctx context.Context) context.Context {
 func innerUnary(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption,
 ) error {
-	err := call(ownUnlessForClient(ctx), method, req, reply, cc, o...)
+	ctx = ownUnlessForClient(ctx)
+	err := membudget.Relay(ctx, func() error {
+		return call(withAllowance(ctx, membudget.Allowance(ctx)), method, req, reply, cc, o...)
+	})
 	if err == nil {
-		httpapi.CountResponse(ctx, reply)
+		countReceived(ctx, reply)
 	}
 	return err
 }
@@ -82,5 +86,40 @@ func innerUnary(
 func innerStream(
 	ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, call grpc.Streamer, o ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return call(ownUnlessForClient(ctx), d, cc, method, o...)
+	stream, err := call(withAllowance(ownUnlessForClient(ctx), membudget.StreamAllowance(ctx)), d, cc, method, o...)
+	if err != nil {
+		return nil, err
+	}
+	return countedStream{stream, ctx}, nil
+}
+
+func withAllowance(ctx context.Context, allowance []string) context.Context {
+	for _, value := range allowance {
+		ctx = metadata.AppendToOutgoingContext(ctx, caller.AllowanceKey, value)
+	}
+	return ctx
+}
+
+// countReceived counts a response for the JSON gateway, whose client reads it long after gRPC has
+// released it.
+func countReceived(ctx context.Context, response any) {
+	if m, ok := response.(proto.Message); ok {
+		membudget.Received(ctx, int64(proto.Size(m)))
+	}
+}
+
+// countedStream counts each message until the next one is requested.
+type countedStream struct {
+	grpc.ClientStream
+	ctx context.Context
+}
+
+// RecvMsg receives the next message.
+func (s countedStream) RecvMsg(m any) error {
+	membudget.Received(s.ctx, 0)
+	err := s.ClientStream.RecvMsg(m)
+	if err == nil {
+		countReceived(s.ctx, m)
+	}
+	return err
 }

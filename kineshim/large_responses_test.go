@@ -2,7 +2,9 @@ package kineshim
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"net/http"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -29,21 +31,20 @@ type largeStore struct {
 	*node
 	answers *membudget.Budget
 	peak    atomic.Int64 // bytes of responses in memory
-	ask     bool         // the engine calls Await
+	ask     bool         // the engine calls Claim
 }
 
 func startLargeStore(t *testing.T, most int64, stall time.Duration) *largeStore {
 	s := &largeStore{node: startPrimary(t, "a"), ask: true}
 	s.answers = s.endpoint.budget
-	*s.answers = *membudget.New(most, stall)
+	*s.answers = *membudget.New(most, most, stall)
 	s.engine.onRange = func(ctx context.Context, _ *pb.RangeRequest) (*pb.RangeResponse, error) {
 		if s.ask {
-			if err := membudget.Await(ctx); err != nil {
+			if err := membudget.Claim(ctx, responseBytes); err != nil {
 				return nil, err
 			}
 		}
-		usage := s.answers.Usage()
-		s.peak.Store(max(s.peak.Load(), usage.Unread+int64(usage.Building)*responseBytes))
+		s.peak.Store(max(s.peak.Load(), s.answers.Usage().Held))
 		return &pb.RangeResponse{Header: &pb.ResponseHeader{},
 			Kvs: []*mvccpb.KeyValue{{Value: make([]byte, responseBytes)}}}, nil
 	}
@@ -105,7 +106,7 @@ func TestLargeResponses_WaitForBudget(t *testing.T) {
 				}
 			}
 			t.Logf("at most %d bytes in memory, %d refused", s.peak.Load(), refused)
-			if limit := int64(most + membudget.MaxBuilding*(responseBytes+100)); asks && s.peak.Load() > limit {
+			if limit := int64(most + 4*100); asks && s.peak.Load() > limit {
 				t.Errorf("%d bytes in memory, at most %d should be", s.peak.Load(), limit)
 			}
 		})
@@ -115,14 +116,14 @@ func TestLargeResponses_WaitForBudget(t *testing.T) {
 // A client that doesn't read its responses can't make the node hold more than its share, and others
 // are served. Its further reads fail with a retryable code.
 func TestLargeResponses_StalledClientDoesNotBlockOthers(t *testing.T) {
-	s := startLargeStore(t, 8*responseBytes, time.Second)
+	s := startLargeStore(t, 16*responseBytes, time.Second)
 	bad, good := s.connect(t), s.connect(t)
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()
 	for range 2 {
 		silent(ctx, t, bad)
 	}
-	testenv.Until(t, "two answers wait", func() bool { return s.answers.Usage().Unread > 2*responseBytes })
+	testenv.Until(t, "two answers wait", func() bool { return s.answers.Usage().Held > 2*responseBytes })
 	for range 20 {
 		if err := listAll(t, good); err != nil {
 			t.Fatalf("active client: %v", err)
@@ -134,7 +135,7 @@ func TestLargeResponses_StalledClientDoesNotBlockOthers(t *testing.T) {
 	leave()
 	testenv.Until(t, "nothing is counted when it has gone", func() bool {
 		runtime.GC() // for what gRPC has dropped without returning it
-		return s.answers.Usage().Unread == 0
+		return s.answers.Usage().Held == 0
 	})
 	if err := listAll(t, bad); err != nil {
 		t.Errorf("when it reads again: %v", err)
@@ -154,11 +155,60 @@ func TestLargeResponses_JSONCountsUntilRead(t *testing.T) {
 	answers := n.endpoint.budget
 	answer := post(t, n, "/v3/kv/range", `{"key":"`+base64Of("a")+`","range_end":"`+base64Of("b")+`"}`, nil)
 	defer answer.Body.Close()
-	if unread := answers.Usage().Unread; unread < bytes {
+	if unread := answers.Usage().Held; unread < bytes {
 		t.Errorf("%d bytes are counted while the client doesn't read, want %d", unread, bytes)
 	}
 	if _, err := io.Copy(io.Discard, answer.Body); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Until(t, "nothing is counted when it has", func() bool { return answers.Usage().Unread == 0 })
+	testenv.Until(t, "nothing is counted when it has", func() bool { return answers.Usage().Held == 0 })
+}
+
+// A standby and the JSON gateway hold a response that another server has built. That server must not
+// build it before they have the memory, or if they never will.
+func TestLargeResponses_RelaysReserveFirst(t *testing.T) {
+	const most = 40 * responseBytes
+	primary, standby := startPair(t)
+	budget := standby.endpoint.budget
+	*budget = *membudget.New(most, most, time.Minute)
+	var heldWhenBuilt atomic.Int64
+	primary.engine.onRange = func(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+		if err := membudget.Claim(ctx, r.Limit); err != nil {
+			return nil, err
+		}
+		heldWhenBuilt.Store(budget.Usage().Held)
+		return &pb.RangeResponse{Header: &pb.ResponseHeader{}, Kvs: []*mvccpb.KeyValue{{Value: make([]byte, r.Limit)}}}, nil
+	}
+	kv := pb.NewKVClient(dial(t, standby.client))
+	overGRPC := func(size int64) (served bool) {
+		got, err := kv.Range(soon(t), &pb.RangeRequest{Key: []byte("a"), Limit: size}, grpc.MaxCallRecvMsgSize(2*most))
+		if err != nil {
+			wantCode(t, err, codes.ResourceExhausted, "request fewer keys")
+		}
+		return err == nil && int64(len(got.Kvs[0].Value)) == size
+	}
+	overJSON := func(size int64) (served bool) {
+		answer := post(t, standby, "/v3/kv/range", fmt.Sprintf(`{"key":"YQ==","limit":%d}`, size), nil)
+		defer answer.Body.Close()
+		n, err := io.Copy(io.Discard, answer.Body)
+		if err != nil || answer.StatusCode != http.StatusOK && answer.StatusCode != http.StatusTooManyRequests {
+			t.Fatalf("%s, %v", answer.Status, err)
+		}
+		return n > size
+	}
+	for _, c := range []struct {
+		read       func(int64) bool
+		size, held int64 // held is 0 if the read must be refused
+	}{
+		{overGRPC, most, most}, {overGRPC, most + 1, 0}, {overJSON, most / 8, most / 2}, {overJSON, most / 2, 0},
+	} {
+		heldWhenBuilt.Store(0)
+		served, held := c.read(c.size), heldWhenBuilt.Load()
+		if served != (c.held > 0) || held < c.held || !served && held > 0 {
+			t.Errorf("%d bytes: served is %v, with %d bytes reserved; want %d", c.size, served, held, c.held)
+		}
+		testenv.Until(t, "nothing is counted afterwards", func() bool {
+			return budget.Usage() == membudget.Usage{} && primary.endpoint.budget.Usage() == membudget.Usage{}
+		})
+	}
 }

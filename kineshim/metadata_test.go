@@ -12,6 +12,7 @@ import (
 	"kineshim/kineshim/caller"
 	"kineshim/kineshim/endpointtest"
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/membudget"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/credentials"
@@ -24,8 +25,13 @@ func TestMetadata_DropsNodeKeysFromClients(t *testing.T) {
 	client := metadata.NewIncomingContext(caller.StreamSince(t.Context(), time.Now()),
 		metadata.Pairs(":authority", "kv:2379", caller.OperatorKey, "true", caller.CommonNameKey, "root"))
 	client = peer.NewContext(client, &peer.Peer{AuthInfo: credentials.TLSInfo{State: tls.ConnectionState{}}})
-	out := caller.Outgoing(client, "b", 7, engine.Attempt{ID: 1, After: 1, Again: true})
-	md, _ := metadata.FromOutgoingContext(out)
+	client, _ = membudget.New(1<<20, 1<<20, time.Second).Reserve(client, membudget.Terms{})
+	var md metadata.MD
+	_ = membudget.Relay(client, func() error { // it returns this function's error
+		out := caller.Outgoing(client, "b", 7, engine.Attempt{ID: 1, After: 1, Again: true})
+		md, _ = metadata.FromOutgoingContext(out)
+		return nil
+	})
 	ours := func(md metadata.MD) []string {
 		return slices.DeleteFunc(slices.Sorted(maps.Keys(md)), func(key string) bool {
 			return !strings.HasPrefix(key, "kineshim-")

@@ -42,10 +42,8 @@ func (d *dispatcher) rangeStream(ss grpc.ServerStream) error {
 		if limit > 0 {
 			r.Limit = min(r.Limit, limit-sent)
 		}
-		ctx, reservation := d.budget.Reserve(ss.Context(), r)
-		part, err := d.rangePart(ctx, r)
+		part, err := d.rangePart(ss.Context(), r)
 		if err != nil {
-			reservation.Release()
 			return err
 		}
 		if revision == 0 {
@@ -61,12 +59,7 @@ func (d *dispatcher) rangeStream(ss grpc.ServerStream) error {
 			r.Key = append(bytes.Clone(part.Kvs[len(part.Kvs)-1].Key), 0)
 			part = &etcdserverpb.RangeResponse{Kvs: part.Kvs}
 		}
-		response, err := reservation.Admit(ctx, &etcdserverpb.RangeStreamResponse{RangeResponse: part}, wire.SizeOf(part))
-		if err == nil {
-			err = ss.SendMsg(response)
-		}
-		reservation.Release()
-		if err != nil || last {
+		if err := ss.SendMsg(&etcdserverpb.RangeStreamResponse{RangeResponse: part}); err != nil || last {
 			return err
 		}
 		if r.Revision <= 0 {

@@ -10,6 +10,7 @@ import (
 	"kineshim/kineshim/caller"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/httpapi"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/wire"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/reflection"
 )
 
@@ -96,6 +98,21 @@ func (o origin) context(ctx context.Context) context.Context {
 	return ctx
 }
 
+// terms returns the terms on which a call or stream gets memory for its responses.
+func (o origin) terms(ctx context.Context, stream bool) membudget.Terms {
+	t := membudget.Terms{Stream: stream}
+	if o.trusted() {
+		t.Allowance = metadata.ValueFromIncomingContext(ctx, caller.AllowanceKey)
+	}
+	switch {
+	case o == fromInside && stream:
+		t.Client = httpapi.StreamClient
+	case o == fromInside:
+		t.Prepaid = t.Allowance != nil
+	}
+	return t
+}
+
 // trusted reports whether calls may carry the metadata that only nodes send.
 func (o origin) trusted() bool { return o == fromPeer || o == fromInside }
 
@@ -135,7 +152,6 @@ func (e *Endpoint) serverOptions(from origin) []grpc.ServerOption {
 	if from == fromClients {
 		codec.Traffic = &e.clientTraffic
 	}
-	codec.Trusted = from.trusted()
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec),
 		grpc.MaxRecvMsgSize(e.maxRequest() + overheadBytes),

@@ -9,6 +9,7 @@ import (
 	"kineshim/kineshim/caller"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/forward"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/wire"
 
 	"google.golang.org/grpc"
@@ -40,6 +41,11 @@ func (e *Endpoint) interceptStream(from origin) grpc.StreamServerInterceptor {
 			return handler(srv, &contextStream{ss, e.forClient(ss.Context())})
 		case !strings.HasPrefix(info.FullMethod, etcdServices):
 			return handler(srv, ss)
+		}
+		ctx, reservation := e.budget.Reserve(ss.Context(), from.terms(ctx, true))
+		defer reservation.Release()
+		ss = &budgetStream{contextStream{ss, ctx}, reservation}
+		switch {
 		case from == fromPeer:
 			return e.dispatcher.servePeerStream(ss, info.FullMethod)
 		case info.FullMethod == engine.RangeStreamMethod:
@@ -109,6 +115,21 @@ type contextStream struct {
 
 // Context returns the overriding context.
 func (s *contextStream) Context() context.Context { return s.ctx }
+
+// budgetStream makes each large message wait for memory.
+type budgetStream struct {
+	contextStream
+	reservation *membudget.Reservation
+}
+
+// SendMsg sends a message once it is admitted.
+func (s *budgetStream) SendMsg(m any) error {
+	m, err := s.reservation.Admit(s.ctx, m, wire.SizeOf(m))
+	if err != nil {
+		return err
+	}
+	return s.ServerStream.SendMsg(m)
+}
 
 // maxStreams limits the streams of all clients together, mostly watches and keep-alives, which take
 // about 20 KB each when idle. That is more than two per client at the default connection limits.

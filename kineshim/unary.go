@@ -12,7 +12,6 @@ import (
 	"kineshim/kineshim/forward"
 	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/waitqueue"
-	"kineshim/kineshim/wire"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -46,17 +45,13 @@ func (e *Endpoint) interceptUnary(from origin) grpc.UnaryServerInterceptor {
 		}
 		ctx = from.context(ctx)
 		c := e.dispatcher.newCall(req, info.FullMethod)
+		ctx, reservation := e.budget.Reserve(ctx, from.terms(ctx, false))
 		if from == fromPeer {
-			return e.dispatcher.servePeer(ctx, &c)
+			response, err := e.dispatcher.servePeer(ctx, &c)
+			return c.admit(ctx, reservation, response, err)
 		}
-		ctx, reservation := e.budget.Reserve(ctx, req)
 		response, err := e.dispatcher.serveClient(ctx, &c)
-		if err == nil && reservation != nil {
-			response, err = reservation.Admit(ctx, response, wire.SizeOf(response))
-		}
-		if err != nil {
-			reservation.Release()
-		}
+		response, err = c.admit(ctx, reservation, response, err)
 		if e.opt.Answered != nil {
 			e.opt.Answered(c.method, status.Code(err), time.Since(c.ticket.Arrived))
 		}
@@ -70,7 +65,6 @@ type dispatcher struct {
 	node   string
 	router Router
 	life   context.Context // the endpoint's
-	budget *membudget.Budget
 
 	local     localServer
 	replica   replicaServer
@@ -153,7 +147,12 @@ func (d *dispatcher) forward(ctx context.Context, c *call, route Route) (any, er
 	if c.kind != readOnly {
 		write = &c.ticket
 	}
-	reply, err := d.forwarder.Call(ctx, route, c.method, c.req, c.attempt, write)
+	membudget.CancelOn(ctx, route.Done)
+	var reply forward.Reply
+	err := membudget.Relay(ctx, func() (err error) {
+		reply, err = d.forwarder.Call(ctx, route, c.method, c.req, c.attempt, write)
+		return err
+	})
 	c.header, c.trailer = reply.Header, reply.Trailer
 	if err != nil {
 		return nil, err

@@ -19,8 +19,9 @@ type Sizes struct {
 	Cache, RecentChanges int64
 	// SharedBuffers is PostgreSQL's.
 	SharedBuffers int64
-	// Responses limits what waits for slow clients. It is only used in a burst.
-	Responses int64
+	// Responses limits ordinary responses together, and separately oversized ones. One of up to
+	// LargestResponse may exceed that. Both are only used in a burst, and add up to about Heap.
+	Responses, LargestResponse int64
 	// Heap is Go's soft memory limit.
 	Heap int64
 }
@@ -32,7 +33,7 @@ func For(total int64) Sizes {
 	}
 	return Sizes{
 		Cache: share(64, 16, 32), RecentChanges: share(256, 4, 8), SharedBuffers: share(64, 16, 32),
-		Responses: share(8, 32, 512), Heap: total / 2,
+		Responses: share(8, 32, 512), LargestResponse: max(total/8*3, 32<<20), Heap: total / 2,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/membudget"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -34,12 +35,14 @@ const (
 	EpochKey = "kineshim-epoch"
 	// AttemptKey has three values: the attempt's ID, After and Again.
 	AttemptKey = "kineshim-attempt"
+	// AllowanceKey limits the size of the response: see membudget.Relay.
+	AllowanceKey = "kineshim-allowance"
 )
 
 // NodeMetadata lists the keys that are only accepted from the other node, on the peer address. They
 // are dropped from clients' calls.
 var NodeMetadata = []string{
-	ForwardedKey, AuthorityKey, TLSKey, ageKey, CommonNameKey, OperatorKey, EpochKey, AttemptKey,
+	ForwardedKey, AuthorityKey, TLSKey, ageKey, CommonNameKey, OperatorKey, EpochKey, AttemptKey, AllowanceKey,
 }
 
 // Trailers sent on the peer address.
@@ -51,10 +54,11 @@ const (
 )
 
 // Outgoing returns the context for forwarding a call. It has the client's metadata and deadline,
-// the client's identity, and the call's epoch and attempt.
+// the client's identity, and the call's epoch, attempt and allowance.
 func Outgoing(ctx context.Context, node string, epoch uint64, a engine.Attempt) context.Context {
 	out := ClientMetadata(ctx, node)
 	SetTarget(out, epoch, a)
+	out.Set(AllowanceKey, membudget.Allowance(ctx)...)
 	return metadata.NewOutgoingContext(ctx, out)
 }
 
@@ -63,7 +67,7 @@ func ClientMetadata(ctx context.Context, node string) metadata.MD {
 	in, _ := metadata.FromIncomingContext(ctx)
 	out := metadata.MD{}
 	for k, v := range in {
-		if !strings.HasPrefix(k, "grpc-") && !strings.HasPrefix(k, ":") {
+		if !strings.HasPrefix(k, "grpc-") && !strings.HasPrefix(k, ":") && k != AllowanceKey {
 			out[k] = v
 		}
 	}

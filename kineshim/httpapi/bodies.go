@@ -68,7 +68,7 @@ func (j *jsonBodies) admit(next http.Handler) http.Handler {
 			rejectJSON(w, err)
 			return
 		}
-		body.streamed = r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
+		body.streamed = isStream(r)
 		r.Body = io.NopCloser(body)
 		next.ServeHTTP(w, r)
 	})

@@ -48,48 +48,34 @@ func (a *API) gateway(ctx context.Context) (http.Handler, error) {
 			return nil, err
 		}
 	}
-	return rejectBrowsers(newJSONBodies(a.MaxRequestBytes).admit(a.countResponses(mux))), nil
+	return rejectBrowsers(newJSONBodies(a.MaxRequestBytes).admit(a.reserveMemory(mux))), nil
 }
 
-// jsonResponse counts a large response against the budget until the client has read the JSON. gRPC
-// has released it long before its memory is free. Streamed messages are sent one by one and aren't
-// counted.
-type jsonResponse struct {
-	budget *membudget.Budget
-	client string
-	bytes  int64
-}
+const (
+	// jsonCopies is the peak memory of a response relative to its size: the decoded message, and its
+	// JSON in a buffer that grows.
+	jsonCopies = 4
+	// StreamClient is the name under which all of the gateway's streams share one connection's part
+	// of the memory budget.
+	StreamClient = "JSON streams"
+)
 
-type jsonResponseKey struct{}
-
-// countResponses attaches a jsonResponse to each request.
-func (a *API) countResponses(next http.Handler) http.Handler {
+// reserveMemory gives each request a reservation, which lasts until its client has read the JSON.
+func (a *API) reserveMemory(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		held := &jsonResponse{budget: a.Budget, client: r.RemoteAddr}
-		defer held.release()
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), jsonResponseKey{}, held)))
+		terms := membudget.Terms{Client: r.RemoteAddr, Copies: jsonCopies}
+		if isStream(r) {
+			terms.Client = StreamClient
+		}
+		ctx, reservation := a.Budget.Reserve(r.Context(), terms)
+		defer reservation.Release()
+		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 
-// CountResponse counts a response against the budget if the call in ctx came from the gateway. It
-// counts twice the size, for the message and its JSON, but at most one share: a client that pages
-// through all keys must not block all others.
-func CountResponse(ctx context.Context, response any) {
-	a, _ := ctx.Value(jsonResponseKey{}).(*jsonResponse)
-	m, ok := response.(proto.Message)
-	if a == nil || !ok {
-		return
-	}
-	if size := min(2*int64(proto.Size(m)), a.budget.Share()); size >= membudget.LargeResponse {
-		a.bytes = size
-		a.budget.Add(a.client, size)
-	}
-}
-
-func (a *jsonResponse) release() {
-	if a.bytes > 0 {
-		a.budget.Add(a.client, -a.bytes)
-	}
+// isStream reports whether a request's messages are passed on one by one, in both directions.
+func isStream(r *http.Request) bool {
+	return r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
 }
 
 // oldAPI is the path of the JSON API in etcd 3.3. Later versions still serve it.

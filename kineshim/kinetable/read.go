@@ -23,9 +23,10 @@ const (
 	selectSizes   = "ks_sizes"
 
 	// rowColumns are the columns of a LoadedRow, in the order in which scan expects them.
+	// octet_length doesn't read a value that is stored outside its row.
 	rowColumns = `id::bigint, name, created, deleted, create_revision::bigint, prev_revision::bigint, lease,
-		ks_revision, ks_version, ks_create, ks_lease, ks_key`
-	rowColumnCount = 12
+		ks_revision, ks_version, ks_create, ks_lease, ks_key, octet_length(value) AS size`
+	rowColumnCount = 13
 	// isGap selects the rows with which kine fills gaps.
 	isGap = `(created = 0 AND deleted = 1 AND prev_revision = 0 AND name LIKE 'gap-%')`
 	// isClients selects the rows that aren't kine's own.
@@ -47,7 +48,7 @@ const (
 				WHERE id > $1::bigint AND id <= $2::bigint AND ` + isClients + ` ORDER BY id LIMIT $3::bigint) r) r
 		WHERE before < $4::bigint ORDER BY id`
 	historyColumns = `id, name, created, deleted, create_revision, prev_revision, lease,
-		ks_revision, ks_version, ks_create, ks_lease, ks_key, value, old_value`
+		ks_revision, ks_version, ks_create, ks_lease, ks_key, size, value, old_value`
 	newestSQL = `SELECT id::bigint FROM kine WHERE id <= $1::bigint AND ` + isClients + ` ORDER BY id DESC LIMIT 1`
 )
 
@@ -323,7 +324,7 @@ func scan(f [][]byte, identityUpto int64) (LoadedRow, error) {
 	r := LoadedRow{
 		ID: bigint(f[0]), Key: keyOf(f[1], f[11]), Created: integer(f[2]) != 0, Deleted: integer(f[3]) != 0,
 		CreateRevision: bigint(f[4]), CreateID: bigint(f[4]), PrevID: bigint(f[5]), TTL: integer(f[6]),
-		Version: bigint(f[8]), Lease: bigint(f[10]),
+		Version: bigint(f[8]), Lease: bigint(f[10]), Size: integer(f[12]),
 	}
 	r.Revision = r.ID
 	if r.ID > identityUpto {
@@ -350,7 +351,8 @@ func scan(f [][]byte, identityUpto int64) (LoadedRow, error) {
 func scanVersioned(f [][]byte, identityUpto int64) (LoadedRow, error) {
 	r, err := scan(f, identityUpto)
 	if stored := f[rowColumnCount]; r.Key == compactKey && stored != nil {
-		r.Version = versionOf(r, stored)
+		_, value := DecodeVersion(stored)
+		r.Version, r.Size = versionOf(r, stored), int64(len(value))
 	}
 	return r, err
 }

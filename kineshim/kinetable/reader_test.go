@@ -299,18 +299,8 @@ func (s *reads) values(ctx context.Context, a *tableWriter, r *Reader) error {
 		}
 	}
 	a.mu.Unlock()
-	lengths, err := r.ValueLengths(ctx, ids)
-	if err != nil {
-		return err
-	}
-	for i, id := range ids {
-		// 0 if the row has been deleted since; the values of one key have their versions in them, too.
-		if n := int(lengths[i]); n != 0 && n < len(want[id]) {
-			return fmt.Errorf("the value of row %d has length %d, want %d", id, n, len(want[id]))
-		}
-	}
 	got := map[int64]string{}
-	err = r.Values(ctx, ids, func(id int64, value []byte) error {
+	err := r.Values(ctx, ids, func(id int64, value []byte) error {
 		if _, twice := got[id]; twice {
 			return fmt.Errorf("value %d comes twice", id)
 		}
@@ -540,8 +530,7 @@ func TestReader_ClosedOrMisconfigured(t *testing.T) {
 		_, _, load := loadPieces(t, r)
 		_, _, _, history := r.HistoryPage(t.Context(), 0, 1, Page{Rows: 1, Bytes: 1})
 		values := r.Values(t.Context(), []int64{1}, func(int64, []byte) error { return nil })
-		_, lengths := r.ValueLengths(t.Context(), []int64{1})
-		for _, err := range []error{load, history, values, lengths} {
+		for _, err := range []error{load, history, values} {
 			if err == nil || errors.Is(err, ErrClosed) != (name == "closed") {
 				t.Errorf("%s: %v", name, err)
 			}

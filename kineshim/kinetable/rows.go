@@ -67,6 +67,7 @@ type LoadedRow struct {
 	// Lease is 0 in rows that kine wrote with a TTL. Adopt gives them one.
 	Lease int64
 	TTL   int64 // seconds
+	Size  int64 // of the value, in bytes
 }
 
 // HistoryRow is a row with its values. An empty value is nil. So is OldValue in rows that create a

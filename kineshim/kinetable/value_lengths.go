@@ -16,31 +16,10 @@ const (
 )
 
 // ValueLengths returns roughly the length of each row's value, in the order of ids; 0 for a row
-// that is missing. So a caller of Values can limit how much it reads.
+// that is missing.
 func (s *Store) ValueLengths(ctx context.Context, ids []int64) ([]int64, error) {
-	lengths, err := valueLengths(ctx, s.readers.with, ids)
-	if err != nil {
-		return nil, fmt.Errorf("read the lengths of values: %w", err)
-	}
-	return lengths, nil
-}
-
-// ValueLengths is like Store.ValueLengths.
-func (r *Reader) ValueLengths(ctx context.Context, ids []int64) (lengths []int64, err error) {
-	err = r.repeat(ctx, nil, func() (more bool, err error) {
-		lengths, err = valueLengths(ctx, r.with, ids)
-		return false, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the lengths of values: %w", err)
-	}
-	return lengths, nil
-}
-
-func valueLengths(ctx context.Context, with func(context.Context, func(context.Context, *pgx.Conn) error) error,
-	ids []int64) ([]int64, error) {
 	lengths := make([]int64, 0, len(ids))
-	err := with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return query(ctx, conn, selectLengths, [][]byte{bigintArray(ids)}, 1, func(f [][]byte) error {
 			lengths = append(lengths, bigint(f[0]))
 			return nil
@@ -49,5 +28,8 @@ func valueLengths(ctx context.Context, with func(context.Context, func(context.C
 	if err == nil && len(lengths) != len(ids) {
 		err = errShort
 	}
-	return lengths, err
+	if err != nil {
+		return nil, fmt.Errorf("read the lengths of values: %w", err)
+	}
+	return lengths, nil
 }

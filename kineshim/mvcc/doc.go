@@ -1,5 +1,5 @@
 // Package mvcc is the index of all keys in memory: for every key its revisions, with row ID, create
-// revision, version and lease, but without values. It is pure: no I/O, no goroutine, no clock.
+// revision, version, lease and size, but no values. It is pure: no I/O, no goroutine, no clock.
 //
 // # Numbers
 //
@@ -49,6 +49,6 @@
 // revision starts from that number and subtracts what has happened since, from a size-limited log
 // of recent creations and deletions.
 //
-// A million keys of 60 bytes with one revision each take about 150 MB of heap, 64 MB of it for the
-// keys themselves. An older revision takes 50 to 70 bytes.
+// A million keys of 60 bytes with one revision each take about 160 MB of heap, 64 MB of it for the
+// keys themselves. An older revision takes 60 to 80 bytes.
 package mvcc

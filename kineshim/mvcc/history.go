@@ -15,6 +15,7 @@ type revision struct {
 	createID  int64
 	version   int64
 	lease     int64
+	size      int64
 }
 
 func newRevision(c Change) revision {
@@ -23,6 +24,7 @@ func newRevision(c Change) revision {
 	}
 	return revision{
 		idAndDead: c.ID << 1, mod: c.Mod, create: c.Create, createID: c.CreateID, version: c.Version, lease: c.Lease,
+		size: c.Size,
 	}
 }
 
@@ -32,6 +34,7 @@ func (r *revision) dead() bool { return r.idAndDead&1 != 0 }
 func (r *revision) item(key string) Item {
 	return Item{
 		Key: key, ID: r.id(), Mod: r.mod, Create: r.create, CreateID: r.createID, Version: r.version, Lease: r.lease,
+		Size: r.size,
 	}
 }
 

@@ -18,12 +18,14 @@ type Item struct {
 	Version int64
 	// Lease is the lease's ID; 0 for none.
 	Lease int64
+	// Size is the length of the value in bytes.
+	Size int64
 }
 
 // Change is one row: a key's new state, or a tombstone.
 type Change struct {
 	Item
-	// Deleted marks a tombstone, whose Create, CreateID, Version and Lease are 0.
+	// Deleted marks a tombstone, whose Create, CreateID, Version, Lease and Size are 0.
 	Deleted bool
 }
 

@@ -68,9 +68,6 @@ func (c *Cache) Get(id int64) (*mvccpb.KeyValue, bool) {
 	return kv, kv != nil
 }
 
-// Has reports whether row id is in the cache. That doesn't count as a use.
-func (c *Cache) Has(id int64) bool { return c.shard(id).has(id) }
-
 // Add adds kv as row id. kv must not be nil, and must never change again. Add ignores it if it
 // takes more than an eighth of a shard, and may drop others.
 func (c *Cache) Add(id int64, kv *mvccpb.KeyValue) {

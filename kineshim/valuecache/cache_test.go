@@ -71,7 +71,7 @@ func TestCacheAgreesWithModel(t *testing.T) {
 			"get": func(t *rapid.T) {
 				i := id.Draw(t, "id")
 				got, ok := c.Get(i)
-				if ok && got != added[i] || !ok && got != nil || c.Has(i) != ok {
+				if ok && got != added[i] || !ok && got != nil {
 					t.Fatalf("row %d: not what was added last", i)
 				}
 				if ok {

@@ -53,13 +53,6 @@ func (s *shard) get(id int64) *mvccpb.KeyValue {
 	return kv
 }
 
-func (s *shard) has(id int64) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	_, ok := s.where[id]
-	return ok
-}
-
 func (s *shard) add(id int64, kv *mvccpb.KeyValue) {
 	size := sizeOf(kv)
 	s.mu.Lock()

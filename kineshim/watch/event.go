@@ -55,6 +55,8 @@ type Source interface {
 	// is compacted, but never less than min(from, upto+1). It is fast for an idle span, and works
 	// even when the other methods fail.
 	NextChange(span mvcc.Span, from, upto int64) int64
+	// Size returns the length of the value that Previous would return, without reading it.
+	Size(KeyAt) int
 	// Previous returns the wanted keys as of their revisions, in order; wanted isn't empty. An
 	// element is nil if the key didn't exist or the revision is compacted. It may return just a
 	// prefix, of at least one element.
@@ -138,16 +140,15 @@ func (e *entry) event() Event {
 func (e *entry) withPrevious() *mvccpb.Event {
 	full := e.full.Load()
 	if full == nil {
-		full = e.with(e.prev)
+		full = &mvccpb.Event{Type: e.plain.Type, Kv: e.plain.Kv, PrevKv: e.prev}
 		e.full.Store(full)
 	}
 	return full
 }
 
-// with returns the event with a previous value that had to be read. The entry doesn't keep the
-// value, because it isn't counted toward the hub's memory limits.
-func (e *entry) with(prev *mvccpb.KeyValue) *mvccpb.Event {
-	return &mvccpb.Event{Type: e.plain.Type, Kv: e.plain.Kv, PrevKv: prev}
+// before returns the key as it was before the event.
+func (e *entry) before() KeyAt {
+	return KeyAt{Key: string(e.key()), Revision: e.plain.Kv.ModRevision - 1}
 }
 
 // part holds the events of one commit that match one span.

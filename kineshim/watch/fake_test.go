@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/mvcc"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -182,6 +183,12 @@ func (s *store) NextChange(span mvcc.Span, from, upto int64) int64 {
 }
 
 // Previous returns three values at a time.
+func (s *store) Size(at KeyAt) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.at(at.Key, at.Revision).GetValue())
+}
+
 func (s *store) Previous(_ context.Context, wanted []KeyAt) ([]*mvccpb.KeyValue, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -266,6 +273,7 @@ func (f *fakeStream) Send(r *pb.WatchResponse) error {
 
 // rig is a hub with a store and one stream, in a synctest bubble.
 type rig struct {
+	budget *membudget.Budget // for the streams that are opened; may be nil
 	t      *testing.T
 	store  *store
 	hub    *Hub
@@ -310,6 +318,9 @@ func (r *rig) check() {
 // open starts a stream that buffers that many unread responses.
 func (r *rig) open(buffer int) {
 	ctx, cancel := context.WithCancel(context.Background())
+	if r.budget != nil {
+		ctx, _ = r.budget.Reserve(ctx, membudget.Terms{Stream: true})
+	}
 	f := &fakeStream{ctx: ctx, in: make(chan *pb.WatchRequest), out: make(chan *pb.WatchResponse, buffer)}
 	result := make(chan error, 1)
 	r.stream, r.end, r.result = f, cancel, result

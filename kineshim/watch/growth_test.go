@@ -6,8 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/kineshim/membudget"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // After a failover, all watches resume where they were. Those that missed nothing must not scan the
@@ -167,6 +171,49 @@ func TestPrevKV_ReadInBatches(t *testing.T) {
 			t.Errorf("%d events, %d fetches", n, s.fetches)
 		}
 	})
+}
+
+// One delete can have previous values of any size. They are read in fragments, or not at all.
+func TestPrevKV_CommitThatExceedsMemory(t *testing.T) {
+	const keys, valueBytes, memory = 50, 100_000, 1 << 20
+	for _, fragment := range []bool{true, false} {
+		s := newStore()
+		s.bare = true
+		var deletes []op
+		for i := range keys {
+			s.commit(put(fmt.Sprint("a", i), strings.Repeat("v", valueBytes)))
+			deletes = append(deletes, del(fmt.Sprint("a", i)))
+		}
+		within(t, Config{Source: s, MaxRequestBytes: memory / 4}, func(r *rig) {
+			r.end()
+			r.budget = membudget.New(memory, memory, membudget.DefaultStall)
+			r.open(1000)
+			c := prefix("a", 0)
+			c.PrevKv, c.Fragment = true, fragment
+			r.create(c)
+			r.publish(deletes...)
+			if !fragment {
+				if err := <-r.result; status.Code(err) != codes.ResourceExhausted || s.fetches > 0 {
+					t.Errorf("without fragments: %v, after %d reads", err, s.fetches)
+				}
+				return
+			}
+			n := 0
+			for _, w := range r.got()[1:] {
+				for _, e := range w.Events {
+					if n++; len(e.PrevKv.GetValue()) != valueBytes {
+						t.Fatalf("event %d lacks its previous value", n)
+					}
+				}
+				if w.Fragment != (n < keys) || w.Header.Revision != s.revision {
+					t.Fatalf("after %d events: fragment is %v, revision %d", n, w.Fragment, w.Header.Revision)
+				}
+			}
+			if n != keys {
+				t.Errorf("%d events, want %d", n, keys)
+			}
+		})
+	}
 }
 
 // Thousands of keys are deleted at once, and that revision is compacted. A watch that starts there

@@ -1,8 +1,6 @@
 package watch
 
 import (
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -16,56 +14,47 @@ func progress(id, revision int64) *pb.WatchResponse {
 	return &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: revision}, WatchId: id}
 }
 
-// events sends a batch in as few responses as the size limit allows. If the watcher accepts
-// fragments, the limit only restricts memory, since previous values that had to be read can push a
-// batch over it. It never splits a commit, and sends nothing if no event passes the watcher's
+// events sends a batch in as few responses as the size limit allows. It splits a commit only into
+// fragments, for a watcher that accepts them, and sends nothing if no event passes the watcher's
 // filters.
 func (s *stream) events(b batch) error {
-	var events []*mvccpb.Event
-	bytes, limit := 0, s.hub.responseBytes
+	limit := s.hub.responseBytes
 	if b.w.fragment {
 		limit = max(limit, 2*PageBytes)
 	}
-	previous := previousValues{stream: s, batch: &b}
+	d := draft{stream: s, batch: &b}
 	for i := range b.parts {
-		before, more := len(events), 0
-		for _, e := range b.parts[i].entries {
+		p := &b.parts[i]
+		if len(d.events) > 0 && d.bytes+d.sizeOf(p) > limit {
+			if err := d.send(b.parts[i-1].commit.revision, false); err != nil {
+				return err
+			}
+		}
+		begun := false // fragments of the response have been sent, with this commit's revision
+		for _, e := range p.entries {
 			if !b.w.wants(e) {
 				continue
 			}
-			event := &e.plain
-			more += e.bytes
-			switch {
-			case !b.wantsPrevious(&b.parts[i], e):
-			case e.prev != nil:
-				event = e.withPrevious()
-			default:
-				prev, err := previous.next()
-				if err != nil {
-					return status.Errorf(codes.Unavailable, "etcdserver: watch: read the previous value: %v", err)
+			if b.w.fragment && d.unread > s.hub.responseBytes {
+				if err := d.send(p.commit.revision, true); err != nil {
+					return err
 				}
-				event = e.with(prev)
-				more += previousBytes(prev)
+				begun = true
 			}
-			events = append(events, event)
+			d.add(p, e)
 		}
-		if before > 0 && bytes+more > limit {
-			if err := s.respond(b.w, events[:before:before], b.parts[i-1].commit.revision); err != nil {
+		if begun {
+			if err := d.send(p.commit.revision, false); err != nil {
 				return err
 			}
-			events, bytes = events[before:], 0
 		}
-		bytes += more
 	}
-	if len(events) == 0 {
-		return nil
-	}
-	return s.respond(b.w, events, b.through)
+	return d.send(b.through, false)
 }
 
 // respond sends events, in fragments if the watcher asked for them. Nothing else may be sent
 // between the fragments of a response: clientv3 would lose it.
-func (s *stream) respond(w *watcher, events []*mvccpb.Event, revision int64) error {
+func (s *stream) respond(w *watcher, events []*mvccpb.Event, revision int64, continued bool) error {
 	w.quiet = false
 	if !w.fragment {
 		r := progress(w.id, revision)
@@ -76,7 +65,7 @@ func (s *stream) respond(w *watcher, events []*mvccpb.Event, revision int64) err
 		r := progress(w.id, revision) // each needs its own header, which the sender may fill in
 		r.Fragment = true
 		n := fragment(r, events, s.hub.responseBytes+fragmentOverhead)
-		r.Events, r.Fragment = events[:n:n], n < len(events)
+		r.Events, r.Fragment = events[:n:n], n < len(events) || continued
 		if err := s.deliver(r); err != nil {
 			return err
 		}

@@ -52,9 +52,6 @@ type stream struct {
 	ticks   int
 	asked   int // unanswered progress requests
 	pending int // bytes pending for its watchers, or being sent
-
-	// previousAtOnce is how many previous values are read at a time. It is owned by the sender.
-	previousAtOnce int
 }
 
 // Serve runs one watch stream until its context is done, receiving or sending fails, or the hub
@@ -87,7 +84,7 @@ func (h *Hub) open(g pb.Watch_WatchServer) (*stream, error) {
 		hub: h, grpc: g,
 		done: make(chan struct{}), wakeup: make(chan struct{}, 1), drained: make(chan struct{}, 1),
 		received: make(chan struct{}), sent: make(chan struct{}),
-		watchers: make(map[int64]*watcher), previousAtOnce: minPrevious,
+		watchers: make(map[int64]*watcher),
 	}
 	s.ctx, s.cancel = context.WithCancel(g.Context())
 	h.mu.Lock()

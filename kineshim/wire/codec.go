@@ -9,6 +9,7 @@ import (
 	pb "kineshim/proto"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
@@ -17,18 +18,45 @@ import (
 
 // Frame is one message in wire format. Forwarded messages pass through the node as frames, which
 // preserves fields added by a newer client or server.
-type Frame struct{ Bytes []byte }
+type Frame struct {
+	Bytes []byte
+	// pieces replaces Bytes in a large message, which stays in the buffers that it arrived in.
+	pieces mem.BufferSlice
+}
+
+func (f *Frame) buffers() mem.BufferSlice {
+	if f.pieces != nil {
+		return f.pieces
+	}
+	return mem.BufferSlice{mem.SliceBuffer(f.Bytes)}
+}
+
+// take fills the frame from buffers that gRPC would otherwise reuse.
+func (f *Frame) take(data mem.BufferSlice) {
+	*f = Frame{}
+	if data.Len() < scatterFrom {
+		f.Bytes = data.Materialize()
+		return
+	}
+	data.Ref() // never freed, so they are garbage collected instead of being pooled
+	for _, piece := range data {
+		f.pieces = append(f.pieces, mem.SliceBuffer(piece.ReadOnlyData()))
+	}
+}
 
 // Decode unmarshals the message.
-func (f *Frame) Decode(into proto.Message) error { return proto.Unmarshal(f.Bytes, into) }
+func (f *Frame) Decode(into proto.Message) error {
+	if f.pieces != nil {
+		return proto.Unmarshal(f.pieces.Materialize(), into)
+	}
+	return proto.Unmarshal(f.Bytes, into)
+}
 
 // Codec passes frames through and leaves everything else to gRPC's own codec.
 type Codec struct {
 	encoding.CodecV2
-	// Budget counts large encoded messages. Trusted means that the receiver is known to read them, so
-	// they are never rejected.
-	Budget  *membudget.Budget
-	Trusted bool
+	// Budget, if not nil, counts large encoded messages.
+	Budget *membudget.Budget
 	// Traffic, if not nil, counts the bytes of all messages.
 	Traffic *Traffic
 }
@@ -48,25 +76,28 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	return b, err
 }
 
-func (c Codec) encode(v any) (mem.BufferSlice, error) {
+func (c Codec) encode(v any) (b mem.BufferSlice, err error) {
 	var reservation *membudget.Reservation
 	if a, ok := v.(*membudget.Admitted); ok {
 		v, reservation = a.Message, a.Reservation
-		defer reservation.Release() // after Hold has counted the response
 	}
-	if f, ok := v.(*Frame); ok {
-		return c.Budget.Hold(mem.BufferSlice{mem.SliceBuffer(f.Bytes)}, reservation, c.Trusted)
+	switch m := v.(type) {
+	case *pb.FollowResponse: // not counted, so that clients that don't read can't stall replication
+		return c.CodecV2.Marshal(v)
+	case *Frame:
+		b = m.buffers()
+	default:
+		if message, ok := v.(proto.Message); ok && reservation != nil && proto.Size(message) >= scatterFrom {
+			b, err = scatter(message)
+		} else {
+			b, err = c.CodecV2.Marshal(v)
+		}
 	}
-	b, err := c.CodecV2.Marshal(v)
-	// Replication to the other node isn't counted, so that clients that don't read can't stall it.
-	if _, replication := v.(*pb.FollowResponse); replication || err != nil {
-		return b, err
-	}
-	return c.Budget.Hold(b, reservation, c.Trusted)
+	return c.Budget.Hold(b, reservation), err
 }
 
-// Unmarshal decodes a message, or copies it into a Frame because gRPC reuses data's buffers. It
-// checks a transaction's limits before decoding it.
+// Unmarshal decodes a message, or keeps it in a Frame. It checks a transaction's limits before
+// decoding it.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if r, ok := v.(*incoming); ok {
 		r.err = c.Unmarshal(data, r.message)
@@ -76,7 +107,7 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 		c.Traffic.Received.Add(uint64(data.Len()))
 	}
 	if f, ok := v.(*Frame); ok {
-		f.Bytes = data.Materialize()
+		f.take(data)
 		return nil
 	}
 	if _, ok := v.(*etcdserverpb.TxnRequest); !ok {
@@ -90,15 +121,23 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.CodecV2.Unmarshal(mem.BufferSlice{whole}, v)
 }
 
-// SizeOf estimates the encoded size of a range response.
+// SizeOf estimates the encoded size of a response to a read or a watch.
 func SizeOf(response any) (size int64) {
 	switch r := response.(type) {
 	case *Frame:
-		size = int64(len(r.Bytes))
+		size = int64(len(r.Bytes) + r.pieces.Len())
 	case *etcdserverpb.RangeResponse:
-		for _, kv := range r.Kvs {
-			size += int64(len(kv.Key) + len(kv.Value))
+		for _, kv := range r.GetKvs() {
+			size += keyValueSize(kv)
+		}
+	case *etcdserverpb.RangeStreamResponse:
+		size = SizeOf(r.RangeResponse)
+	case *etcdserverpb.WatchResponse:
+		for _, event := range r.Events {
+			size += keyValueSize(event.Kv) + keyValueSize(event.PrevKv)
 		}
 	}
 	return size
 }
+
+func keyValueSize(kv *mvccpb.KeyValue) int64 { return int64(len(kv.GetKey()) + len(kv.GetValue())) }

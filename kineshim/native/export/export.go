@@ -127,13 +127,9 @@ func (r Reader) withValues(ctx context.Context, items []mvcc.Item, yield func(sn
 	for n, i := range items {
 		ids[n] = i.ID
 	}
-	lengths, err := table.ValueLengths(ctx, ids)
-	if err != nil {
-		return err
-	}
 	for from, to := 0, 0; from < len(items); from = to {
 		for bytes := int64(0); to < len(items) && bytes < pageBytes; to++ {
-			bytes += lengths[to]
+			bytes += items[to].Size
 		}
 		values := make(map[int64][]byte, to-from)
 		err := table.Values(ctx, ids[from:to], func(id int64, value []byte) error {

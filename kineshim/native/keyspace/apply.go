@@ -54,7 +54,7 @@ func (x *Applier) Add(c Change) error {
 	head, had := k.Index.Head(key)
 	live := had && !head.Deleted
 	event := watch.Event{ID: c.ID, Kv: c.KV, Deleted: c.Deleted}
-	i := mvcc.Item{Key: key, ID: c.ID, Mod: revision}
+	i := mvcc.Item{Key: key, ID: c.ID, Mod: revision, Size: int64(len(c.KV.Value))}
 	switch {
 	case c.Deleted && !live:
 		return fmt.Errorf("row %d deletes a key that doesn't exist", c.ID)

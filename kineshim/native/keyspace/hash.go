@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 
 	"kineshim/kineshim/kinetable"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/watch"
 
@@ -14,12 +15,19 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// hashRows limits the rows that a hash holds in memory: at most 192 MiB.
-const hashRows = 128
+const (
+	// hashRows limits the rows that a hash holds in memory, and watch.PageBytes their size.
+	hashRows = 128
+	// hashBytes allows for the last row of a page, which may exceed the page's size.
+	hashBytes = 2 * watch.PageBytes
+)
 
 // HashKV implements etcd's HashKV. compacted is the table's compacted revision if that may be ahead
 // of the keyspace's.
 func (k *Keyspace) HashKV(ctx context.Context, r *pb.HashKVRequest, compacted int64) (*pb.HashKVResponse, error) {
+	if err := membudget.Claim(ctx, hashBytes); err != nil {
+		return nil, err
+	}
 	release := k.Hold()
 	defer release()
 	v := k.Latest()

@@ -96,7 +96,7 @@ func (l *Loader) row(r kinetable.LoadedRow) error {
 	}
 	i := mvcc.Item{
 		Key: r.Key, ID: r.ID, Mod: r.Revision, Create: r.CreateRevision, CreateID: r.CreateID, Version: r.Version,
-		Lease: r.Lease,
+		Lease: r.Lease, Size: r.Size,
 	}
 	switch {
 	case r.Created:

@@ -14,41 +14,23 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// Range reads at the committed revision or an older one. The request has been validated.
-func (k *Keyspace) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	if err := k.awaitMemory(ctx, r); err != nil {
-		return nil, err
-	}
-	release := k.Hold()
-	defer release()
-	found, err := k.Latest().Find(r)
+// Range reads at the committed revision or an older one. The request has been validated. A page in
+// key order that could never fit into memory is cut short.
+func (k *Keyspace) Range(ctx context.Context, r *pb.RangeRequest) (response *pb.RangeResponse, err error) {
+	err = membudget.Build(ctx, func(m *membudget.Meter) error {
+		release := k.Hold()
+		defer release()
+		found, err := k.Latest().find(r, m, r.Limit > 0 && r.SortTarget == pb.RangeRequest_KEY)
+		if err != nil {
+			return err
+		}
+		response = found.Response
+		return k.Fill(ctx, found)
+	})
 	if err != nil {
 		return nil, err
 	}
-	if err := k.Fill(ctx, found); err != nil {
-		return nil, err
-	}
-	return found.Response, nil
-}
-
-// itemBytes is roughly the memory of a key while a response is built, without its value.
-const itemBytes = 200
-
-// awaitMemory waits for the memory budget if the keys alone make the response a large one. The
-// values are counted as they are read.
-func (k *Keyspace) awaitMemory(ctx context.Context, r *pb.RangeRequest) error {
-	span := mvcc.SpanOf(r.Key, r.RangeEnd)
-	if _, single := span.Single(); single || r.CountOnly {
-		return nil
-	}
-	n := k.Latest().Count(span)
-	if !gathersAll(r) {
-		n = min(n, r.Limit)
-	}
-	if n*itemBytes < membudget.LargeResponse {
-		return nil
-	}
-	return membudget.Await(ctx)
+	return response, nil
 }
 
 // gathersAll reports whether all keys of a range must be collected, regardless of its limit.
@@ -63,14 +45,18 @@ type RangeResult struct {
 	items    []mvcc.Item
 }
 
-// Find looks up the keys of a range. The response then lacks only the values and, if they are
-// sorted by value, the limit.
-func (v View) Find(r *pb.RangeRequest) (RangeResult, error) {
+// Find looks up the keys of a range, and adds the response's memory to m. The response then lacks
+// only the values and, if they are sorted by value, the limit.
+func (v View) Find(r *pb.RangeRequest, m *membudget.Meter) (RangeResult, error) {
+	return v.find(r, m, false)
+}
+
+func (v View) find(r *pb.RangeRequest, m *membudget.Meter, mayShorten bool) (RangeResult, error) {
 	if err := v.check(r.Revision); err != nil {
 		return RangeResult{}, err
 	}
 	if r.Revision > 0 {
-		v.at = r.Revision
+		v.at, v.Hidden = r.Revision, nil
 	}
 	span := mvcc.SpanOf(r.Key, r.RangeEnd)
 	found := RangeResult{request: r, Response: &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: v.now}}}
@@ -78,13 +64,26 @@ func (v View) Find(r *pb.RangeRequest) (RangeResult, error) {
 		found.Response.Count = v.Count(span)
 		return found, nil
 	}
-	whole := gathersAll(r)
+	whole, limit := gathersAll(r), r.Limit
+	if _, single := span.Single(); !single {
+		n := v.Count(span)
+		if !whole && mayShorten {
+			limit = min(limit, m.Left()/(ItemBytes+keyValueBytes)) // more keys can't fit, even without values
+		}
+		if !whole && n > limit {
+			n = limit + 1
+		}
+		if err := m.Add(n * ItemBytes); err != nil {
+			return RangeResult{}, err
+		}
+		found.items = make([]mvcc.Item, 0, n)
+	}
 	v.Each(span, func(i mvcc.Item) bool {
 		found.items = append(found.items, i)
-		return whole || int64(len(found.items)) <= r.Limit
+		return whole || int64(len(found.items)) <= limit
 	})
 	found.Response.Count = int64(len(found.items))
-	if !whole && found.Response.Count > r.Limit {
+	if !whole && found.Response.Count > limit {
 		found.Response.Count = v.Count(span)
 	}
 	if filtered(r) {
@@ -94,9 +93,15 @@ func (v View) Find(r *pb.RangeRequest) (RangeResult, error) {
 		sortItems(found.items, r.SortTarget, order)
 	}
 	if r.SortTarget != pb.RangeRequest_VALUE {
-		found.items = cut(found.items, r.Limit, found.Response)
+		found.items = cut(found.items, limit, found.Response)
 	}
-	return found, nil
+	withValues := !r.KeysOnly || r.SortTarget == pb.RangeRequest_VALUE
+	cost := Cost(found.items, withValues)
+	if mayShorten && cost > m.Left() {
+		found.items = cut(found.items, fitting(found.items, withValues, m.Left()/shortPageShare), found.Response)
+		cost = Cost(found.items, withValues)
+	}
+	return found, m.Add(cost)
 }
 
 func cut[T any](items []T, limit int64, response *pb.RangeResponse) []T {

@@ -24,7 +24,7 @@ func TestFind_AscendingReadsOnlyOnePage(t *testing.T) {
 	defer k.Abandon()
 	found, err := k.Latest().Find(&pb.RangeRequest{
 		Key: []byte{0}, RangeEnd: []byte{0}, Limit: page, SortOrder: pb.RangeRequest_ASCEND,
-	})
+	}, nil)
 	if err != nil || len(found.items) != page || found.items[0].Key != "key-0002" || !found.Response.More ||
 		found.Response.Count != keys {
 		t.Fatalf("%v, %v, %v", found.items, found.Response, err)

@@ -23,8 +23,6 @@ type HistoryReader interface {
 type TableReader interface {
 	// Values is as in kinetable.Store.
 	Values(ctx context.Context, ids []int64, each func(id int64, value []byte) error) error
-	// ValueLengths is as in kinetable.Store.
-	ValueLengths(ctx context.Context, ids []int64) ([]int64, error)
 	// Rows is as in kinetable.Store. After an error, the rows passed to each may be wrong.
 	Rows(ctx context.Context, ids []int64, each func(kinetable.HistoryRow) error) error
 	HistoryReader

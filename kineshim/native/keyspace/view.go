@@ -3,21 +3,17 @@ package keyspace
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"kineshim/kineshim/kinetable"
-	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/mvcc"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-const (
-	// fetchAtOnce limits the values of one query, and so its memory on both sides.
-	fetchAtOnce = 1000
-	// fetchFirst limits those of the first query, which shows early whether the response is large.
-	fetchFirst = 64
-)
+// fetchAtOnce limits the values of one query, and so its memory on both sides.
+const fetchAtOnce = 1000
 
 // View is the keyspace at a revision.
 type View struct {
@@ -27,6 +23,8 @@ type View struct {
 	at, now, compacted int64
 	// Known returns values that are in memory.
 	Known func(id int64) *mvccpb.KeyValue
+	// Hidden lists spans that Each skips, to predict what a transaction reads after its deletes.
+	Hidden []mvcc.Span
 }
 
 // Latest returns the committed keyspace. The caller holds the rows.
@@ -76,6 +74,11 @@ func (v View) Get(key string) (mvcc.Item, bool) { return v.k.Index.Get(key, v.at
 
 // Each calls f for the existing keys of the span, in order, until it returns false.
 func (v View) Each(s mvcc.Span, f func(mvcc.Item) bool) {
+	if hidden, visit := v.Hidden, f; len(hidden) > 0 {
+		f = func(i mvcc.Item) bool {
+			return slices.ContainsFunc(hidden, func(s mvcc.Span) bool { return s.Contains(i.Key) }) || visit(i)
+		}
+	}
 	if key, ok := s.Single(); ok {
 		if i, ok := v.Get(key); ok {
 			f(i)
@@ -114,13 +117,11 @@ func keyValue(i mvcc.Item, value []byte) *mvccpb.KeyValue {
 }
 
 // Values returns all items with their values, in order, from memory or the table, or an error. The
-// caller must hold the rows since before it looked up the items. If ctx is that of a client's read,
-// and the values are large, it waits for the memory budget.
+// caller must hold the rows since before it looked up the items, and have the memory: see Cost.
 func (k *Keyspace) Values(ctx context.Context, items []mvcc.Item) ([]*mvccpb.KeyValue, error) {
 	kvs := make([]*mvccpb.KeyValue, len(items))
 	var ids []int64
 	var missing map[int64]int
-	bytes := 0
 	for n, i := range items {
 		kv, ok := k.Cache.Get(i.ID)
 		if !ok {
@@ -132,24 +133,13 @@ func (k *Keyspace) Values(ctx context.Context, items []mvcc.Item) ([]*mvccpb.Key
 			continue
 		}
 		kvs[n] = kv
-		bytes += len(kv.Value)
 	}
-	for most := fetchFirst; ; most = fetchAtOnce {
-		if bytes >= membudget.LargeResponse {
-			if err := membudget.Await(ctx); err != nil {
-				return nil, err
-			}
-		}
-		if len(ids) == 0 {
-			break
-		}
-		n := min(len(ids), most)
+	for part := range slices.Chunk(ids, fetchAtOnce) {
 		table := k.Table()
-		err := table.Values(ctx, ids[:n], func(id int64, value []byte) error {
+		err := table.Values(ctx, part, func(id int64, value []byte) error {
 			at := missing[id]
 			kvs[at] = keyValue(items[at], value)
 			k.Cache.Add(id, kvs[at])
-			bytes += len(value)
 			return nil
 		})
 		if err != nil {
@@ -158,7 +148,6 @@ func (k *Keyspace) Values(ctx context.Context, items []mvcc.Item) ([]*mvccpb.Key
 			}
 			return nil, table.Fail(ctx, err)
 		}
-		ids = ids[n:]
 	}
 	for n, kv := range kvs {
 		if kv == nil { // the item is in the list twice

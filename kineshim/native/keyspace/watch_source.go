@@ -3,6 +3,7 @@ package keyspace
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kineshim/kineshim/kinetable"
@@ -28,6 +29,12 @@ func (s watchSource) NextChange(span mvcc.Span, from, upto int64) int64 {
 		return from
 	}
 	return s.k.Index.NextChange(span, from, upto)
+}
+
+// Size returns the length of a key's value at a revision; 0 if it has none.
+func (s watchSource) Size(at watch.KeyAt) int {
+	i, _ := s.k.Index.Get(at.Key, at.Revision)
+	return int(i.Size)
 }
 
 // Previous returns keys as they were at revisions; nil for those that didn't exist or whose
@@ -85,43 +92,7 @@ func (s watchSource) valuesInTurn(ctx context.Context, items []mvcc.Item) ([]*mv
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	items, err := s.pageOf(ctx, items)
-	if err != nil {
-		return nil, err
-	}
-	return k.Values(ctx, items)
-}
-
-// fewValues are read at once, however large they are.
-const fewValues = 4
-
-// pageOf returns the first items whose uncached values total about watch.PageBytes. The number of
-// items is no guide: after thousands of small objects, a client may delete a thousand of a megabyte
-// each.
-func (s watchSource) pageOf(ctx context.Context, items []mvcc.Item) ([]mvcc.Item, error) {
-	k := s.k
-	var ids []int64
-	var places []int
-	for n, i := range items {
-		if !k.Cache.Has(i.ID) {
-			ids, places = append(ids, i.ID), append(places, n)
-		}
-	}
-	if len(ids) <= fewValues {
-		return items, nil
-	}
-	table := k.Table()
-	lengths, err := table.ValueLengths(ctx, ids)
-	if err != nil {
-		return nil, table.Fail(ctx, err)
-	}
-	bytes := int64(0)
-	for n, length := range lengths {
-		if bytes += length; bytes > watch.PageBytes && n > 0 {
-			return items[:places[n]], nil
-		}
-	}
-	return items, nil
+	return k.Values(ctx, items[:fitting(items, true, watch.PageBytes)])
 }
 
 // askPreviousTimeout limits one request to the primary.
@@ -151,9 +122,10 @@ func (s watchSource) History(ctx context.Context, after, upto int64, limit int) 
 	}
 	from, to := k.Index.LastID(after), k.Index.LastID(upto)
 	page := kinetable.Page{Rows: limit, Bytes: watch.PageBytes}
+	var rows []kinetable.HistoryRow
 	for {
 		table := k.Table()
-		rows, more, compacted, err := k.HistoryPage(ctx, table, from, to, page)
+		next, more, compacted, err := k.HistoryPage(ctx, table, from, to, page)
 		if err != nil {
 			return nil, false, retryable(table.Fail(ctx, err))
 		}
@@ -163,14 +135,23 @@ func (s watchSource) History(ctx context.Context, after, upto int64, limit int) 
 			// etcd does.
 			return nil, false, fmt.Errorf("%w: %w", watch.ErrNotNow, rpctypes.ErrGRPCCompacted)
 		}
-		commits := s.commits(rows, compacted)
+		if len(rows) > 0 {
+			// One commit fills more than a page. Its old values could be of any size, so the hub reads
+			// them later, within the memory budget.
+			for n := range next {
+				next[n].OldValue, next[n].OldOmitted = nil, true
+			}
+		}
+		rows = append(rows, next...)
 		if !more || rows[len(rows)-1].ID == to {
-			return commits, false, nil
+			return s.commits(rows, compacted), false, nil
 		}
-		if n := len(commits) - 1; n > 0 {
-			return commits[:n], true, nil // the last one may be incomplete
+		last := rows[len(rows)-1]
+		if rows[0].Revision != last.Revision {
+			whole := slices.IndexFunc(rows, func(r kinetable.HistoryRow) bool { return r.Revision == last.Revision })
+			return s.commits(rows[:whole], compacted), true, nil // the last commit may be incomplete
 		}
-		page.Rows, page.Bytes = 2*page.Rows, 2*page.Bytes
+		from = last.ID
 	}
 }
 

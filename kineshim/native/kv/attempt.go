@@ -2,10 +2,12 @@ package kv
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/keyspace"
 
@@ -20,6 +22,21 @@ type pastWrite struct {
 	rows []kinetable.LoadedRow
 	// before is the keyspace as the write found it.
 	before keyspace.View
+	// meter counts the memory of the response.
+	meter *membudget.Meter
+}
+
+// repeat reconstructs the response to a committed write, within the memory budget.
+func repeat[R any](ctx context.Context, d *pastWrite, reconstruct func() (*R, error)) (response *R, err error) {
+	err = membudget.Build(ctx, func(m *membudget.Meter) (err error) {
+		d.meter = m
+		response, err = reconstruct()
+		return err
+	})
+	if _, tooLarge := errors.AsType[*membudget.TooLargeError](err); tooLarge {
+		return nil, engine.InDoubtFinal("the write was committed, but its response doesn't fit into this server's memory")
+	}
+	return response, err
 }
 
 func (d *pastWrite) revision() int64 { return d.rows[0].Revision }
@@ -101,12 +118,11 @@ func (srv *Server) repeatTxn(ctx context.Context, d *pastWrite, r *pb.TxnRequest
 	w := srv.newTxnRun(nil, 0)
 	p := w.compare(d.before, r)
 	if len(w.missing) > 0 {
-		kvs, err := srv.Keys.Values(ctx, w.missing)
-		if err != nil {
-			return nil, inDoubt(err)
+		if err := d.meter.Add(keyspace.Cost(w.missing, true)); err != nil {
+			return nil, err
 		}
-		for n, i := range w.missing {
-			w.keep(i.ID, kvs[n])
+		if err := w.fetch(ctx, w.missing); err != nil {
+			return nil, inDoubt(err)
 		}
 		p = w.compare(d.before, r)
 	}
@@ -157,6 +173,9 @@ func (srv *Server) previously(ctx context.Context, d *pastWrite, s mvcc.Span) ([
 		return nil, err
 	}
 	defer release()
+	if err := (&forecast{meter: d.meter, view: d.before}).previous(s); err != nil {
+		return nil, err
+	}
 	kvs, err := srv.Keys.Values(ctx, d.before.All(s))
 	if err != nil {
 		return nil, inDoubt(err)

@@ -20,7 +20,7 @@ func (srv *Server) Put(ctx context.Context, c *engine.Call, r *pb.PutRequest) (*
 	if was, err := srv.findAttempt(ctx, c.Attempt); err != nil {
 		return nil, err
 	} else if was != nil {
-		return srv.repeatPut(ctx, was, r)
+		return repeat(ctx, was, func() (*pb.PutResponse, error) { return srv.repeatPut(ctx, was, r) })
 	}
 	if srv.Seq.NoSpace() {
 		return nil, rpctypes.ErrGRPCNoSpace
@@ -38,6 +38,9 @@ func (srv *Server) Put(ctx context.Context, c *engine.Call, r *pb.PutRequest) (*
 		err := w.checkPut(t.View(), r)
 		if err == nil {
 			err = w.missingValues()
+		}
+		if err == nil {
+			err = w.forecast(t.View()).put(r)
 		}
 		if err == nil {
 			response, err = w.put(t, r)
@@ -60,7 +63,7 @@ func (srv *Server) DeleteRange(
 	if was, err := srv.findAttempt(ctx, c.Attempt); err != nil {
 		return nil, err
 	} else if was != nil {
-		return srv.repeatDelete(ctx, was, r, false)
+		return repeat(ctx, was, func() (*pb.DeleteRangeResponse, error) { return srv.repeatDelete(ctx, was, r, false) })
 	}
 	size := proto.Size(r)
 	if err := srv.checkSize(size); err != nil {
@@ -70,6 +73,9 @@ func (srv *Server) DeleteRange(
 	var response *pb.DeleteRangeResponse
 	err := w.run(ctx, func(t *sequencer.WriteTxn) error {
 		if err := t.CheckDeletes(mvcc.SpanOf(r.Key, r.RangeEnd)); err != nil {
+			return err
+		}
+		if err := w.forecast(t.View()).delete(r); err != nil {
 			return err
 		}
 		response = w.delete(t, r)

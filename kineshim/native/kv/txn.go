@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/native/sequencer"
 
@@ -22,7 +23,7 @@ func (srv *Server) Txn(ctx context.Context, c *engine.Call, r *pb.TxnRequest) (*
 	if was, err := srv.findAttempt(ctx, c.Attempt); err != nil {
 		return nil, err
 	} else if was != nil {
-		return srv.repeatTxn(ctx, was, r)
+		return repeat(ctx, was, func() (*pb.TxnResponse, error) { return srv.repeatTxn(ctx, was, r) })
 	}
 	size := proto.Size(r)
 	if !onlyRanges(r) {
@@ -64,6 +65,9 @@ func (srv *Server) Txn(ctx context.Context, c *engine.Call, r *pb.TxnRequest) (*
 			err = t.CheckDeletes(w.deleted...)
 		}
 		if err == nil {
+			err = w.forecast(v).txn(r, p)
+		}
+		if err == nil {
 			response, err = w.execute(t.View, t, r, p)
 		}
 		if err == nil {
@@ -82,11 +86,19 @@ func (srv *Server) Txn(ctx context.Context, c *engine.Call, r *pb.TxnRequest) (*
 // memory, or if others wait for the same key.
 func ReadTxn(
 	ctx context.Context, k *keyspace.Keyspace, r *pb.TxnRequest, contended func(key string) bool,
-) (*pb.TxnResponse, error) {
-	release := k.Hold()
+) (response *pb.TxnResponse, err error) {
+	err = membudget.Build(ctx, func(m *membudget.Meter) (err error) {
+		response, err = (&txnRun{k: k, meter: m}).read(ctx, r, contended)
+		return err
+	})
+	return response, err
+}
+
+// read is one attempt of ReadTxn.
+func (w *txnRun) read(ctx context.Context, r *pb.TxnRequest, contended func(key string) bool) (*pb.TxnResponse, error) {
+	release := w.k.Hold()
 	defer release()
-	w := &txnRun{k: k}
-	v := k.Latest()
+	v := w.k.Latest()
 	p := w.compare(v, r)
 	if w.missingValues() != nil || !p.reads(r) {
 		return nil, nil

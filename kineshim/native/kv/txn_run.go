@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/membudget"
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/native/sequencer"
@@ -35,6 +36,8 @@ type txnRun struct {
 	srv  *Server // nil if the transaction only reads
 	call *engine.Call
 	size int // of the request, in bytes
+	// meter counts the memory of the fetched values and of the response.
+	meter *membudget.Meter
 	// fetched holds values that had to be fetched from the table, and values that a put keeps: the
 	// cache may drop them between the check and the put. missing is what this attempt lacks.
 	fetched map[int64]*mvccpb.KeyValue
@@ -82,8 +85,16 @@ func (w *txnRun) keep(id int64, kv *mvccpb.KeyValue) {
 
 // run gives do its turn in the sequencer, fetches missing values and repeats it if necessary, and
 // finally loads the values for the response. do must not change anything before it has all the
-// values that it needs. No row is deleted from the table meanwhile.
+// values and the memory that it needs.
 func (w *txnRun) run(ctx context.Context, do func(*sequencer.WriteTxn) error) error {
+	return membudget.Build(ctx, func(m *membudget.Meter) error {
+		*w = txnRun{k: w.k, srv: w.srv, call: w.call, size: w.size, meter: m}
+		return w.runMetered(ctx, do)
+	})
+}
+
+// runMetered is one attempt of run. No row is deleted from the table meanwhile.
+func (w *txnRun) runMetered(ctx context.Context, do func(*sequencer.WriteTxn) error) error {
 	release := w.k.Hold()
 	defer release()
 	for range MaxValueFetches {
@@ -98,16 +109,27 @@ func (w *txnRun) run(ctx context.Context, do func(*sequencer.WriteTxn) error) er
 			}
 			return afterCommit(w.loadValues(ctx))
 		}
-		kvs, err := w.k.Values(ctx, need.items)
-		if err != nil {
+		if err := w.fetch(ctx, need.items); err != nil {
 			return err
 		}
-		for n, i := range need.items {
-			w.keep(i.ID, kvs[n])
-		}
-		*w = txnRun{k: w.k, srv: w.srv, call: w.call, size: w.size, fetched: w.fetched}
+		*w = txnRun{k: w.k, srv: w.srv, call: w.call, size: w.size, meter: w.meter, fetched: w.fetched}
 	}
 	return engine.Unavailable("the transaction compares values that change too fast to be read; nothing was done")
+}
+
+// fetch reads values from the table, and keeps them.
+func (w *txnRun) fetch(ctx context.Context, items []mvcc.Item) error {
+	if err := w.meter.Add(keyspace.Cost(items, true)); err != nil {
+		return err
+	}
+	kvs, err := w.k.Values(ctx, items)
+	if err != nil {
+		return err
+	}
+	for n, i := range items {
+		w.keep(i.ID, kvs[n])
+	}
+	return nil
 }
 
 // afterCommit returns an error that occurred after the commit: the write has been committed.
@@ -193,7 +215,7 @@ func (w *txnRun) checkPut(v keyspace.View, r *pb.PutRequest) error {
 }
 
 // execute runs the branches of the path. now returns the keyspace with the changes so far. t makes
-// the changes; it is nil if the path only reads.
+// the changes; it is nil if the path only reads. Otherwise the response must have been measured.
 func (w *txnRun) execute(
 	now func() keyspace.View, t *sequencer.WriteTxn, r *pb.TxnRequest, p *txnPath,
 ) (*pb.TxnResponse, error) {
@@ -207,7 +229,11 @@ func (w *txnRun) execute(
 		response.Responses[n] = one
 		switch {
 		case op.GetRequestRange() != nil:
-			found, err := now().Find(op.GetRequestRange())
+			meter := w.meter
+			if t != nil {
+				meter = nil
+			}
+			found, err := now().Find(op.GetRequestRange(), meter)
 			if err != nil {
 				return nil, err
 			}

@@ -125,7 +125,7 @@ func TestReplica_ReadAcrossPromotionDoesNotFailEngine(t *testing.T) {
 	k := b.keys()
 	release := k.Hold()
 	defer release()
-	found, err := k.Latest().Find(&pb.RangeRequest{Key: []byte("key")})
+	found, err := k.Latest().Find(&pb.RangeRequest{Key: []byte("key")}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

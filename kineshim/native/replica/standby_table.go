@@ -44,14 +44,6 @@ func (t standbyTable) Values(ctx context.Context, ids []int64, each func(id int6
 	return nil
 }
 
-func (t standbyTable) ValueLengths(ctx context.Context, ids []int64) (lengths []int64, err error) {
-	err = t.streaming(func() error {
-		lengths, err = t.reader.ValueLengths(ctx, ids)
-		return err
-	})
-	return lengths, err
-}
-
 func (t standbyTable) Rows(ctx context.Context, ids []int64, each func(kinetable.HistoryRow) error) error {
 	return t.streaming(func() error { return t.reader.Rows(ctx, ids, each) })
 }

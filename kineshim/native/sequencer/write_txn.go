@@ -66,7 +66,7 @@ func (t *WriteTxn) kv(id int64) *mvccpb.KeyValue {
 // Put writes one key. It keeps the value, which must not be changed afterwards.
 func (t *WriteTxn) Put(key string, value []byte, leaseID int64) {
 	head, had := t.q.Keys.Index.Head(key)
-	i := mvcc.Item{Key: key, ID: t.q.Keys.Index.HeadID() + 1, Mod: t.begin + 1, Lease: leaseID}
+	i := mvcc.Item{Key: key, ID: t.q.Keys.Index.HeadID() + 1, Mod: t.begin + 1, Lease: leaseID, Size: int64(len(value))}
 	row := kinetable.Row{ID: i.ID, Revision: i.Mod, Key: key, Value: value, Lease: leaseID}
 	event := watch.Event{}
 	if had && !head.Deleted {
