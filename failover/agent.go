@@ -118,7 +118,7 @@ func (a *Agent) step(ctx context.Context) time.Duration {
 		v       *datanode.View
 		changes state.Changes
 	)
-	a.Update(func(s *state.State, now time.Time) { s.NoteVIPs(a.VIPStates(), now) })
+	a.Update(func(s *state.State, now time.Time) { s.NoteVIPs(a.VIPStates(), len(a.UnavailablePorts()), now) })
 	a.Transact(func(live *datanode.View) {
 		changes = live.Decide(&live.In, live.Now)
 		v, live.State = live, new(*live.State)

@@ -116,6 +116,12 @@ func TestSettings_ChangeWithoutRestart(t *testing.T) {
 	must(t, prints(edit, 0, "Changed alarms."))
 	must(t, prints(r.shimctlCommand(ctx, standby, "config", "get"), 0, "not_armed_after: 1h", r.DataDir(standby)))
 	r.waitAlarmsWork(t, standby)
+	empty := r.shimctlCommand(ctx, p, "config", "edit")
+	empty.Env = append(os.Environ(), "VISUAL=truncate -s 0")
+	must(t, prints(empty, 0, "canceled"))
+	must(t, prints(r.shimctlCommand(ctx, p, "config", "unset", "alarms"), 0, "Removed alarms.", "config undo"))
+	must(t, prints(r.shimctlCommand(ctx, p, "config", "undo"), 0, "Changed alarms."))
+	r.waitAlarmsWork(t, standby) // with the secret, whose original is empty by now
 	must(t, prints(r.shimctlCommand(ctx, p, "config", "unset", "alarms"), 0, "Changed alarms."))
 	must(t, prints(r.shimctlCommand(ctx, standby, "notify", "test"), 1, "no alarms are configured"))
 

@@ -171,7 +171,8 @@ type NodeState struct {
 	// What is known about this copy of the data. Unset: the version is too old to verify it.
 	Integrity *Integrity `protobuf:"bytes,94,opt,name=integrity,proto3" json:"integrity,omitempty"`
 	// Applications' indexes don't match this machine's sort order.
-	CollationChanged bool `protobuf:"varint,95,opt,name=collation_changed,json=collationChanged,proto3" json:"collation_changed,omitempty"`
+	CollationChanged bool     `protobuf:"varint,95,opt,name=collation_changed,json=collationChanged,proto3" json:"collation_changed,omitempty"`
+	UnavailablePorts []string `protobuf:"bytes,96,rep,name=unavailable_ports,json=unavailablePorts,proto3" json:"unavailable_ports,omitempty"` // why it can't listen where the virtual addresses' clients connect
 	// The virtual addresses, in the order of this node's configuration.
 	Vips []*VipState `protobuf:"bytes,60,rep,name=vips,proto3" json:"vips,omitempty"`
 	// Clients' connections to them. If this machine fails, the other data node resets these connections
@@ -563,6 +564,13 @@ func (x *NodeState) GetCollationChanged() bool {
 		return x.CollationChanged
 	}
 	return false
+}
+
+func (x *NodeState) GetUnavailablePorts() []string {
+	if x != nil {
+		return x.UnavailablePorts
+	}
+	return nil
 }
 
 func (x *NodeState) GetVips() []*VipState {
@@ -4614,7 +4622,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\xfe\x0e\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xab\x0f\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -4671,7 +4679,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\vlost_writes\x18] \x01(\tR\n" +
 	"lostWrites\x124\n" +
 	"\tintegrity\x18^ \x01(\v2\x16.kineshim.v1.IntegrityR\tintegrity\x12+\n" +
-	"\x11collation_changed\x18_ \x01(\bR\x10collationChanged\x12)\n" +
+	"\x11collation_changed\x18_ \x01(\bR\x10collationChanged\x12+\n" +
+	"\x11unavailable_ports\x18` \x03(\tR\x10unavailablePorts\x12)\n" +
 	"\x04vips\x18< \x03(\v2\x15.kineshim.v1.VipStateR\x04vips\x12C\n" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +

@@ -132,6 +132,7 @@ type ChangeSettingsRequest struct {
 	Yaml          []byte                 `protobuf:"bytes,1,opt,name=yaml,proto3" json:"yaml,omitempty"`                                                                             // the sections to replace
 	Files         map[string][]byte      `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the content of each file that they name, by path
 	Unset         []string               `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`                                                                           // the sections to remove
+	Undo          bool                   `protobuf:"varint,4,opt,name=undo,proto3" json:"undo,omitempty"`                                                                            // instead, revert the last change that was made on this node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,6 +186,13 @@ func (x *ChangeSettingsRequest) GetUnset() []string {
 		return x.Unset
 	}
 	return nil
+}
+
+func (x *ChangeSettingsRequest) GetUndo() bool {
+	if x != nil {
+		return x.Undo
+	}
+	return false
 }
 
 type ChangeSettingsResponse struct {
@@ -261,11 +269,12 @@ const file_settings_proto_rawDesc = "" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xc0\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd4\x01\n" +
 	"\x15ChangeSettingsRequest\x12\x12\n" +
 	"\x04yaml\x18\x01 \x01(\fR\x04yaml\x12C\n" +
 	"\x05files\x18\x02 \x03(\v2-.kineshim.v1.ChangeSettingsRequest.FilesEntryR\x05files\x12\x14\n" +
-	"\x05unset\x18\x03 \x03(\tR\x05unset\x1a8\n" +
+	"\x05unset\x18\x03 \x03(\tR\x05unset\x12\x12\n" +
+	"\x04undo\x18\x04 \x01(\bR\x04undo\x1a8\n" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

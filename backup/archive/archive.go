@@ -31,7 +31,7 @@ type Archive struct {
 // FromConfig opens a destination. keyFile has the servers' key or the recovery key. The caller
 // closes the store.
 func FromConfig(ctx context.Context, c config.Backup, keyFile, tempDir string) (*Archive, error) {
-	text, err := fsutil.ReadFile(keyFile)
+	text, err := fsutil.Within(fsutil.ExternalTimeout, "read", keyFile, fsutil.ReadFile)
 	if err != nil {
 		return nil, fmt.Errorf("read the backup key: %w", err)
 	}

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 
 	"kineshim/backup/store"
 	"kineshim/backup/store/dirstore"
 	"kineshim/backup/store/s3store"
 	"kineshim/backup/store/sftpstore"
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 )
 
 // Options describe a destination, with the content of its files. The fields are those of
@@ -31,7 +31,7 @@ type Options struct {
 }
 
 // Read reads the files that the configuration names.
-func Read(c config.Backup) (Options, error) { return ReadWith(c, os.ReadFile) }
+func Read(c config.Backup) (Options, error) { return ReadWith(c, fsutil.ReadExternal) }
 
 // ReadWith is Read with another source of the files, whose errors are *fs.PathError.
 func ReadWith(c config.Backup, readFile func(path string) ([]byte, error)) (Options, error) {

@@ -10,17 +10,20 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/backup/store/dirstore"
 	"kineshim/cmd/kineshim/daemon"
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
 	"kineshim/internal/configcheck"
+	"kineshim/internal/journal"
 	"kineshim/internal/reload"
 	"kineshim/internal/service"
 )
 
 func main() {
 	daemon.RunDeathwatch(os.Args[1:])
+	dirstore.Isolate(os.Args[1:])
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)
 	defer stop()
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
@@ -56,7 +59,9 @@ func (o *options) load() (config.Node, configcheck.Problems, error) {
 func (o *options) serve(cmd *cobra.Command) error {
 	return o.configured(func(cfg config.Node, misread configcheck.Problems) error {
 		file := &daemon.File{Path: o.Config, Config: cfg, Load: o.load}
-		log := cfg.Log.AdjustableLogger(cmd.ErrOrStderr(), &file.LogLevel)
+		output := journal.NewQueue(cmd.ErrOrStderr())
+		defer output.Flush()
+		log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
 		append(misread, enrol.ValidateQuickly(cfg)...).Log(o.Config, log)
 		return daemon.Serve(cmd.Context(), file, log)
 	})

@@ -19,6 +19,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/configcheck"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/journal"
 	"kineshim/internal/reload"
 	"kineshim/internal/service"
 )
@@ -56,7 +57,9 @@ func (o *options) serveUntil(ctx context.Context, cmd *cobra.Command) error {
 		return err
 	}
 	file := &daemon.File{Path: o.Config, Config: cfg, Load: o.loadAndValidate}
-	log := cfg.Log.AdjustableLogger(cmd.ErrOrStderr(), &file.LogLevel)
+	output := journal.NewQueue(cmd.ErrOrStderr())
+	defer output.Flush()
+	log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
 	append(misread, configcheck.Witness(cfg)...).Log(o.Config, log)
 	return daemon.Serve(ctx, file, log)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -64,10 +65,18 @@ change a secret, run set again.`,
 	edit := &cobra.Command{
 		Use: "edit", Short: "change the cluster settings in an editor", Args: noArgs,
 		Long: `edit opens the cluster settings in $VISUAL, $EDITOR or the system's editor. It sets the sections
-that you change, and unsets those that you delete.`,
+that you change, and unsets those that you delete. An empty file cancels the edit.`,
 		RunE: a.withSettings(a.editSettings),
 	}
-	cmd := group("config", "set alarms, virtual addresses and applications for all members", get, set, unset, edit)
+	undo := &cobra.Command{
+		Use: "undo", Short: "bring back the settings from before the last change", Args: noArgs,
+		Long: `undo restores the sections that the last change on this server has replaced or removed, with their
+secrets. Run it on the server where you made that change. A second undo makes the change again.`,
+		RunE: a.withSettings(func(ctx context.Context, n *node, _ []string) error {
+			return a.changeSettings(ctx, n, &proto.ChangeSettingsRequest{Undo: true})
+		}),
+	}
+	cmd := group("config", "set alarms, virtual addresses and applications for all members", get, set, unset, edit, undo)
 	cmd.Long = `config manages the cluster settings, on either server. They can have these sections of the
 configuration file: ` + strings.Join(config.ClusterSections, ", ") + `. A section that is set
 takes precedence over the members' files, and needs no restart. Members that are down or replaced
@@ -196,5 +205,10 @@ func (a *app) changeSettings(ctx context.Context, n *node, request *proto.Change
 		fmt.Fprintf(a.stdout, "Changed %s.\n", strings.Join(r.GetChanged(), ", "))
 	}
 	fmt.Fprintln(a.stdout, indent(strings.Join(r.GetMembers(), "\n")))
+	removed := slices.DeleteFunc(r.GetChanged(), func(name string) bool { return !slices.Contains(request.Unset, name) })
+	if len(removed) > 0 {
+		fmt.Fprintf(a.stdout, "Removed %s. To bring back the previous settings, with their secrets: shimctl config undo\n",
+			strings.Join(removed, ", "))
+	}
 	return nil
 }

@@ -66,6 +66,11 @@ func (a *app) applyEdit(ctx context.Context, n *node, before config.Sections, pa
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
+	if len(after.Names) == 0 { // as in kubectl and git; a full disk or a crashed editor may leave that too
+		_, err := fmt.Fprintln(a.stdout, "The edit is canceled, because the file has no settings. "+
+			"To remove sections: shimctl config unset")
+		return err
+	}
 	deleted := slices.DeleteFunc(slices.Clone(before.Names), func(name string) bool {
 		return slices.Contains(after.Names, name)
 	})

@@ -152,6 +152,8 @@ type Config struct {
 	ClientAdvice func() string
 	// VIPs returns this node's virtual addresses for the status. Nil: there are none.
 	VIPs func() []*pb.VipState
+	// Ports returns why this node can't listen on ports that clients expect at those addresses. Nil: it can.
+	Ports func() []string
 	// VIPConnections returns the client connections to them, which are reported to the other data
 	// node. Nil: none are known.
 	VIPConnections func() []*pb.VipConnection

@@ -174,6 +174,14 @@ func (n *Node) VIPStates() []*pb.VipState {
 	return n.VIPs()
 }
 
+// UnavailablePorts returns why clients of the virtual addresses would not be served here.
+func (n *Node) UnavailablePorts() []string {
+	if n.Ports == nil {
+		return nil
+	}
+	return n.Ports()
+}
+
 // LogFailure logs why work failed that is repeated every few seconds, maybe for weeks: a new error
 // immediately, and the same one every hour. After a success, the next error is new.
 func (n *Node) LogFailure(ctx context.Context, what string, err error) {

@@ -184,6 +184,8 @@ type Local struct {
 	// StandbyStalled is how long the standby has failed to acknowledge what it should have; 0: it
 	// keeps up.
 	StandbyStalled time.Duration
+	// HeldUp: the standby makes progress, but is so far behind that clients' writes wait too long.
+	HeldUp bool
 	// StandbyStreams: the standby's walsender is streaming. LagBytes is what the standby has yet to
 	// flush.
 	StandbyStreams bool

@@ -99,6 +99,7 @@ func randomInput(t *rapid.T) *Input {
 		StartFailures:    rapid.IntRange(0, 6).Draw(t, "failures"), RewoundEpoch: epoch("rewound"),
 		Session: often("session"), EpochCommitted: often("committed"), Engine: often("engine"), Solo: yes("solo"),
 		StandbyStalled: rapid.SampledFrom([]time.Duration{0, 0, 1, time.Minute}).Draw(t, "stalled"),
+		HeldUp:         rapid.IntRange(0, 9).Draw(t, "held up") == 0,
 		StandbyStreams: often("streams"), LagBytes: rapid.SampledFrom([]uint64{0, joinLagBytes, joinLagBytes + 1}).Draw(t,
 			"lag"), Proven: often("proven"), JoinBackoff: yes("backoff"),
 		Slot: yes("slot"), StaleWalsender: yes("stale"), Granted: rapid.IntRange(0, 4).Draw(t, "granted") == 0,

@@ -23,6 +23,8 @@ func (in *Input) soloBecause() string {
 	case l.StandbyStalled > in.Timing.ReplicationStall &&
 		!(l.WritesFailingFor > 0 && in.CanHandOver() && !in.Record.Paused):
 		return fmt.Sprintf("the standby has acknowledged nothing for %v", in.Timing.ReplicationStall)
+	case l.HeldUp:
+		return "the standby is so far behind that writes wait for seconds"
 	case in.Raft.WitnessSilent > in.Timing.WitnessLostAfter:
 		return fmt.Sprintf("the witness has been silent for %v", in.Timing.WitnessLostAfter)
 	// Otherwise no majority could record the loss of the standby.
@@ -48,7 +50,7 @@ func (in *Input) wantSolo() bool {
 	// Commits wait for the standby. Keep it that way as long as the standby keeps up.
 	if !l.Solo {
 		return l.StandbyStalled > in.Timing.ReplicationStall || !l.StandbyStreams && l.StandbyStalled > 0 ||
-			!l.EpochCommitted && !in.standbyEligible()
+			l.HeldUp || !l.EpochCommitted && !in.standbyEligible()
 	}
 	join := l.EpochCommitted && l.Engine && in.standbyEligible() && !l.JoinBackoff
 	return !join

@@ -87,7 +87,7 @@ func inspectUnusable(ctx context.Context, n *datanode.Node) {
 type prober struct{ last time.Time }
 
 func (p *prober) probe(ctx context.Context, n *datanode.Node) {
-	n.Transact(func(v *datanode.View) { v.Primary.WritesWaited(n.Engine.WritesStalledFor(), v.Solo) })
+	n.Transact(func(v *datanode.View) { v.WritesWaited(n.Engine.WritesStalledFor(), v.Solo) })
 	s, now := n.State(), n.Now()
 	// Not during a switchover: this write would be WAL that only this node has.
 	if !s.Postgres.Up || s.Primary.Epoch == 0 || !s.Primary.Session.EpochCommitted || s.Requests.SwitchTo != "" {

@@ -127,7 +127,7 @@ func (l *link) serve(ctx context.Context) {
 	go func() {
 		defer close(clientGone)
 		defer l.close()
-		_, _ = io.Copy(server, from) // whatever the reason, the connection ends
+		_, _ = io.Copy(pausingWriter{ctx, server, l.relay.cfg.Pause}, from) // whatever the reason, the connection ends
 		if l.relay.cfg.Linger > 0 {
 			_, _ = io.Copy(io.Discard, from) // if PostgreSQL has closed, wait for the client
 		}
@@ -139,6 +139,20 @@ func (l *link) serve(ctx context.Context) {
 	}
 	l.close()
 	<-clientGone
+}
+
+// pausingWriter calls pause, unless that is nil, before each write.
+type pausingWriter struct {
+	ctx   context.Context
+	to    io.Writer
+	pause func(context.Context)
+}
+
+func (w pausingWriter) Write(b []byte) (int, error) {
+	if w.pause != nil && len(b) > 0 {
+		w.pause(w.ctx)
+	}
+	return w.to.Write(b)
 }
 
 // begin reads the startup packet, and returns the reader for the rest. nil: there is nothing to

@@ -62,8 +62,8 @@ func (Always) Over() bool { return false }
 // Account is a database and a user that may connect to it.
 type Account struct{ Database, User string }
 
-// Config is what a Relay needs. All fields are required except Committed, Replicator, Everywhere,
-// From, Proven, TLS, NoPlainText, Linger and Hint.
+// Config is what a Relay needs. All fields are required except Committed, Pause, Replicator,
+// Everywhere, From, Proven, TLS, NoPlainText, Linger and Hint.
 type Config struct {
 	// For names the clients in the log: "applications".
 	For string
@@ -85,6 +85,8 @@ type Config struct {
 	// must have it. Responses that may report a commit without that are held back until then. Nil:
 	// none are.
 	Committed func(context.Context) error
+	// Pause may delay what a client has sent, before it is passed on. Nil: nothing is delayed.
+	Pause func(context.Context)
 	// Socket is PostgreSQL's unix socket.
 	Socket string
 	// Linger is how long a client's connection stays open after PostgreSQL has closed its side.

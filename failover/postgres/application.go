@@ -17,6 +17,27 @@ type Application struct {
 	// Connections limits the role's sessions. A session whose client has disconnected still counts
 	// while its commit waits for the standby.
 	Connections int
+	// Locale is that of a new database.
+	Locale Locale
+}
+
+// Locale is a database's LC_COLLATE and LC_CTYPE. The zero value is DefaultLocale.
+type Locale struct{ Collate, Ctype string }
+
+// DefaultLocale knows the letters of all languages, and sorts by code point. No upgrade of the system changes
+// that order, so the servers can be upgraded one after the other.
+var DefaultLocale = Locale{Collate: "C", Ctype: "C.UTF-8"}
+
+var localeName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.@-]{0,62}$`)
+
+// Validate returns an error unless the names need no escaping.
+func (l Locale) Validate() error {
+	for _, name := range []string{l.Collate, l.Ctype} {
+		if l != (Locale{}) && !localeName.MatchString(name) {
+			return fmt.Errorf("%q is not the name of a locale, such as de_DE.UTF-8", name)
+		}
+	}
+	return nil
 }
 
 // ScrubRole returns the role that reads the application's tables in a scrub. It has the
@@ -58,7 +79,7 @@ func ValidateApplicationName(name string) error {
 func ValidateApplications(all []Application) error {
 	var errs []error
 	for _, a := range all {
-		errs = append(errs, ValidateApplicationName(a.Database), ValidateApplicationName(a.User))
+		errs = append(errs, ValidateApplicationName(a.Database), ValidateApplicationName(a.User), a.Locale.Validate())
 		if a.Connections < 1 {
 			errs = append(errs, fmt.Errorf("application %s: connections is %d; the minimum is 1", a.Database, a.Connections))
 		}

@@ -20,7 +20,7 @@ func TestValidateApplicationName(t *testing.T) {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
-	if err := ValidateApplications([]Application{{"all", "x;y", 0}}); err == nil ||
+	if err := ValidateApplications([]Application{{Database: "all", User: "x;y"}}); err == nil ||
 		strings.Count(fmt.Sprint(err), "\n") != 2 {
 		t.Errorf("not all errors are reported: %v", err)
 	}

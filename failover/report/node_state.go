@@ -36,9 +36,10 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		DiskLow: l.Disk.Low, DiskRoomy: l.Disk.Roomy, DiskFull: l.Disk.Full, DiskFailing: l.Disk.Failing,
 		DiskFreeBytes: uint64(v.Disk.Free), DiskTotalBytes: uint64(v.Disk.Total),
 		CollationChanged: len(v.Postgres.StaleCollations) > 0, Vips: node.VIPStates(),
+		UnavailablePorts: node.UnavailablePorts(),
 	}
 	s.Role, s.RoleReason = roleText(v)
-	s.TakeoverProblems = takeoverProblems(v, s.Vips)
+	s.TakeoverProblems = takeoverProblems(v, s.Vips, s.UnavailablePorts...)
 	_, s.AppliedIndex = node.Store.Record()
 	if v.Record.Primary == v.Self {
 		s.NotArmed = v.NotArmed

@@ -37,7 +37,7 @@ const unreadyAfter = 5 * time.Second
 
 // takeoverProblems returns why a takeover by this node would fail, or leave clients without service;
 // nil on the primary.
-func takeoverProblems(view *datanode.View, vips []*pb.VipState) (problems []*pb.TakeoverProblem) {
+func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string) (problems []*pb.TakeoverProblem) {
 	in, rs := &view.In, &view.Raft
 	if in.Record.Primary != in.Other {
 		return nil
@@ -66,6 +66,9 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState) (problems []*pb.
 		"the standby %s would refuse writes, because its disk is nearly full", self)
 	for _, v := range vips {
 		check(v.Unusable, NeedVIP, "the standby %s could not take the virtual address %s: %s", self, v.Address, v.Problem)
+	}
+	for _, why := range ports {
+		check(true, NeedVIP, "the standby %s could not serve its clients: %s", self, why)
 	}
 	for _, v := range view.Peer.Last.GetVips() {
 		check(state.FindVIP(vips, v.Address) == nil, NeedVIP,

@@ -68,6 +68,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		}
 		in.LSN = pg.Obs.FlushLSN
 		addReplication(&in, &pg.Obs, Since(now, session.StalledSince))
+		in.HeldUp = session.HeldUp
 	}
 	return in
 }

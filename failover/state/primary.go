@@ -17,6 +17,11 @@ const (
 	// writesStalledAfter is how long clients' writes may make no progress before that counts as a
 	// failed probe: several times a commit of the largest batch on a slow disk.
 	writesStalledAfter = 5 * time.Second
+	// heldUpAfter is how long they may wait for a standby that lags. With the time to go solo, that is well below
+	// the 10 s within which Kubernetes' leaders must renew their leases.
+	heldUpAfter = 3 * time.Second
+	// laggingBytes is more WAL than a standby lacks while it keeps up.
+	laggingBytes = 256 << 10
 	// joinTrial is how long commits must have waited for a standby before its next stall counts as
 	// a new one. joinPause is the pause after a standby that stalled sooner.
 	joinTrial, joinPause = 10 * time.Second, 5 * time.Second
@@ -64,6 +69,8 @@ type Session struct {
 	Proven, Slot bool
 	// StalledSince is when the standby stopped keeping up; zero: it keeps up.
 	StalledSince time.Time
+	// HeldUp: the standby makes progress, but is so far behind that clients' writes wait too long.
+	HeldUp bool
 
 	// flushed and standbyFlushed are the positions at the last observation.
 	flushed, standbyFlushed record.LSN
@@ -107,11 +114,13 @@ func (s *State) SoloConnected(now time.Time) {
 // SoloDisconnected notes that commits wait for the standby, which has yet to be verified.
 func (p *Primary) SoloDisconnected(now time.Time) { p.Session.Proven, p.Session.joinedAt = false, now }
 
-// WritesWaited takes how long clients' writes have made no progress, and sets WriteTrouble. Waiting
-// for a standby that doesn't keep up doesn't count here: other rules handle that.
-func (p *Primary) WritesWaited(waited time.Duration, solo bool) {
-	p.WriteTrouble = ""
-	if waited >= writesStalledAfter && p.Session.Engine && (p.Session.StalledSince.IsZero() || solo) {
+// WritesWaited takes how long clients' writes have made no progress, and sets WriteTrouble or HeldUp.
+// Waiting for the standby is never this node's trouble. A restore makes writes wait anyway.
+func (s *State) WritesWaited(waited time.Duration, solo bool) {
+	p := &s.Primary
+	lags := !solo && p.Session.flushed > p.Session.standbyFlushed+laggingBytes
+	p.WriteTrouble, p.Session.HeldUp = "", lags && waited >= heldUpAfter && s.Requests.Restores == 0
+	if waited >= writesStalledAfter && p.Session.Engine && !lags && (p.Session.StalledSince.IsZero() || solo) {
 		p.WriteTrouble = fmt.Sprintf("writes are stalled: none has completed for %v, "+
 			"because PostgreSQL is hung or waiting for a lock", waited.Round(time.Second))
 	}

@@ -103,3 +103,26 @@ func TestVIPHealth_IgnoresShortChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestWritesWaited_LagIsNeverThePrimarysTrouble(t *testing.T) {
+	for name, c := range map[string]struct {
+		waited          time.Duration
+		lag             record.LSN
+		solo            bool
+		restores        int
+		trouble, heldUp bool
+	}{
+		"a short wait":       {waited: 2 * time.Second, lag: 100 << 20},
+		"a lagging standby":  {waited: time.Minute, lag: 100 << 20, heldUp: true},
+		"a restore":          {waited: time.Minute, lag: 100 << 20, restores: 1},
+		"a lock":             {waited: time.Minute, lag: 1 << 10, trouble: true},
+		"a lock, while solo": {waited: time.Minute, lag: 100 << 20, solo: true, trouble: true},
+	} {
+		var s State
+		s.Primary.Session, s.Requests.Restores = Session{Engine: true, flushed: c.lag}, c.restores
+		s.WritesWaited(c.waited, c.solo)
+		if p := s.Primary; (p.WriteTrouble != "") != c.trouble || p.Session.HeldUp != c.heldUp {
+			t.Errorf("%s: %q, held up: %v", name, p.WriteTrouble, p.Session.HeldUp)
+		}
+	}
+}

@@ -32,9 +32,10 @@ func (h *VIPHealth) note(down int, now time.Time, worse, better time.Duration) {
 	}
 }
 
-// NoteVIPs takes the state of this node's virtual addresses, and updates both nodes' VIPHealth.
-func (s *State) NoteVIPs(vips []*pb.VipState, now time.Time) {
-	var here, there int
+// NoteVIPs takes the state of this node's virtual addresses, and updates both nodes' VIPHealth. A port
+// that it can't listen on counts like an address.
+func (s *State) NoteVIPs(vips []*pb.VipState, ports int, now time.Time) {
+	here, there := ports, len(s.Peer.Last.GetUnavailablePorts())
 	for _, v := range vips {
 		if v.Unusable {
 			here++

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"kineshim/internal/fsutil"
 )
 
 const (
@@ -97,7 +99,7 @@ func (h *hook) missing(now time.Time) string {
 	}
 	if now.Sub(h.checkedAt) >= idleEvery {
 		h.problem, h.checkedAt = "", now
-		if _, err := exec.LookPath(h.argv[0]); err != nil {
+		if _, err := fsutil.Within(fsutil.PollTimeout, "find", h.argv[0], exec.LookPath); err != nil {
 			h.problem = "its hook can't be run: " + err.Error()
 		}
 	}
@@ -245,7 +247,10 @@ func (h *hook) attempt(ctx context.Context, e hookEvent, n int) bool {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	// For children that have left the process group and keep the output open.
 	cmd.WaitDelay = time.Second
-	err := cmd.Run()
+	err := fsutil.ProbeProgram(cmd.Path)
+	if err == nil {
+		err = cmd.Run()
+	}
 	// It has succeeded, but left a child that keeps its output open.
 	if errors.Is(err, exec.ErrWaitDelay) {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)

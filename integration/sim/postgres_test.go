@@ -41,6 +41,9 @@ type database struct {
 	unread bool
 	// noResources counts the faults that keep PostgreSQL from starting, whatever the data.
 	noResources int
+	// recordTakes is how long a thin link needs for each record to this standby; 0: no time. The next one
+	// arrives at nextRecord.
+	recordTakes, nextRecord time.Duration
 
 	// exited is the postmaster's; nil before the first start.
 	exited chan struct{}

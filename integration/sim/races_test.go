@@ -19,6 +19,20 @@ var raceScenarios = []scenario{
 		w.b.suffer("freeze-postgres", forever)
 		w.await("a is solo", 10*second, w.solo)
 	}},
+	{"one statement writes more than the link carries", func(w *world) {
+		epoch := w.record().Epoch
+		w.b.change(func() { w.b.pg.recordTakes = 100 * ms })
+		w.a.change(func() {
+			for start := w.a.pg.dir.lsn(w.a.pg.depth()); w.a.pg.dir.lsn(w.a.pg.depth()) < start+512<<10; {
+				w.a.pg.write(false)
+			}
+		})
+		w.await("a is solo", 6*second, w.solo)
+		w.stays("a serves", 10*second, w.a.serves)
+		w.b.change(func() { w.b.pg.recordTakes = 0 })
+		w.await("paired", time.Minute, w.paired)
+		w.require(w.record().Epoch == epoch, "the primary has changed")
+	}},
 	{"a lagging standby is paired", func(w *world) {
 		for range 3 {
 			w.b.suffer("freeze-postgres", 2*second)

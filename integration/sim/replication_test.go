@@ -189,7 +189,10 @@ func (c *replication) send() {
 			if to.receiver != c || !to.runs() {
 				return
 			}
-			if w.wal[source.tip].depth > to.depth() {
+			if w.wal[source.tip].depth > to.depth() && w.now() >= to.nextRecord {
+				if to.recordTakes > 0 {
+					source.tip, to.nextRecord = w.wal.at(source.tip, to.depth()+1), w.now()+to.recordTakes
+				}
 				w.check.must(w.wal.holds(source.tip, to.dir.tip), "%s appends WAL that doesn't continue its own", to.m.name)
 				to.dir.followTo(w.wal, source.tip, &source)
 			}

@@ -25,7 +25,8 @@ func TestSettings(t *testing.T) {
 	standby.Run(configuration.Command("config set <<"), "Changed alarms.", "witness: up to date")
 	primary.Run(`printf '#!/bin/sh\nsed -i s/10m0s/20m/ $1\n' | install /dev/stdin /usr/local/bin/editor`)
 	primary.Run(configuration.Block("config edit"), "not_armed_after: 10m", "Changed alarms.\n  "+primary.Name)
-	standby.Run("shimctl config get", "There are no cluster settings")
+	standby.Run("shimctl config get", "not_armed_after: 20m")
+	standby.Run("shimctl config unset alarms && shimctl config get", "There are no cluster settings")
 	configuration.RequireAllUsed()
 
 	checkAlarms(t, s, standby)

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/internal/textinput"
 )
 
@@ -48,6 +49,10 @@ const maxSecret = 4 << 10
 // readSecret returns the first line of the file, which is read for each message, so that it may be
 // replaced at any time.
 func readSecret(path string) (string, error) {
+	return fsutil.Within(fsutil.ExternalTimeout, "read", path, readLine)
+}
+
+func readLine(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
@@ -71,7 +76,7 @@ func trust(caFile string) (*tls.Config, error) {
 	if caFile == "" {
 		return c, nil
 	}
-	pem, err := os.ReadFile(caFile)
+	pem, err := fsutil.ReadExternal(caFile)
 	if err != nil {
 		return nil, fmt.Errorf("alarms.ca_file: %w", err)
 	}
@@ -100,7 +105,7 @@ func Problems(a config.Alarms) (all []string) {
 		}
 	}
 	if len(a.Command) > 0 {
-		if _, err := exec.LookPath(a.Command[0]); err != nil {
+		if _, err := fsutil.Within(fsutil.ExternalTimeout, "find", a.Command[0], exec.LookPath); err != nil {
 			all = append(all, fmt.Sprintf("alarms.command: %v", err))
 		}
 	}

@@ -114,16 +114,12 @@ func (a Alarms) Enabled() bool {
 
 // Files returns the files that the section names, by key.
 func (a Alarms) Files() map[string]string {
-	files := map[string]string{
-		"alarms.ca_file": a.CAFile, "alarms.mail.password_file": a.Mail.PasswordFile,
-		"alarms.heartbeat.url_file": a.Heartbeat.URLFile,
+	files := map[string]string{}
+	for _, f := range filesIn(AlarmsSection, a) {
+		if !f.Program {
+			files[f.Key] = f.Path
+		}
 	}
-	for i, w := range a.Webhooks {
-		files[fmt.Sprintf("alarms.webhooks.%d.url_file", i)] = w.URLFile
-		files[fmt.Sprintf("alarms.webhooks.%d.token_file", i)] = w.TokenFile
-		files[fmt.Sprintf("alarms.webhooks.%d.password_file", i)] = w.PasswordFile
-	}
-	maps.DeleteFunc(files, func(_, path string) bool { return path == "" })
 	return files
 }
 

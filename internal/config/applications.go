@@ -3,11 +3,11 @@ package config
 import (
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
+	"kineshim/internal/fsutil"
 	"kineshim/internal/textinput"
 )
 
@@ -40,11 +40,13 @@ type Application struct {
 	PasswordFile string `yaml:"password_file"`
 	// Connections limits the role's sessions; 0 is DefaultAppConnections.
 	Connections int `yaml:"connections,omitempty"`
+	// Locale is that of a new database, for linguistic sorting; "": it sorts by code point.
+	Locale string `yaml:"locale,omitempty"`
 }
 
 // ReadPassword returns the content of PasswordFile, without the trailing newline.
 func (a Application) ReadPassword() (string, error) {
-	b, err := os.ReadFile(a.PasswordFile)
+	b, err := fsutil.ReadExternal(a.PasswordFile)
 	return strings.TrimRight(string(textinput.Lenient(b)), "\r\n"), err
 }
 

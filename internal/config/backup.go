@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 )
@@ -103,16 +102,6 @@ func (b *Backup) setDefaults() {
 	setInt(&b.Keep.Hours, DefaultKeepHours)
 	setInt(&b.Keep.Days, DefaultKeepDays)
 	setInt(&b.Keep.Weeks, DefaultKeepWeeks)
-}
-
-// BackupFiles returns the files that the backup sections name.
-func (n *Node) BackupFiles() []File {
-	return slices.DeleteFunc([]File{
-		{Key: "backup.credentials_file", Path: n.Backup.CredentialsFile},
-		{Key: "backup.ca_file", Path: n.Backup.CAFile},
-		{Key: "backup.k3s_token_file", Path: n.Backup.K3sTokenFile},
-		{Key: BackupKeySection, Path: n.BackupKeyFile},
-	}, File.unset)
 }
 
 func (m *fieldErrors) backup(n *Node) {

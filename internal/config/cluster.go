@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"kineshim/internal/textinput"
@@ -18,18 +16,6 @@ import (
 
 // AlarmsSection is the only one of ClusterSections that the witness gets.
 const AlarmsSection = "alarms"
-
-// ClusterSections are the top-level keys that can be set for all members at once.
-var ClusterSections = []string{
-	AlarmsSection, "vips", "vip_etcd", "apiserver", "applications", BackupSection, BackupKeySection,
-}
-
-// machineKey matches the keys in those sections that only a machine's own file can set. Programs,
-// so that no member can make another one run something; and files that belong to the local k3s.
-var machineKey = regexp.MustCompile(`^(alarms\.command|vips\.\d+\.hook\w*|apiserver\.\w+_file)$`)
-
-// IsMachineKey reports whether a key, such as vips.0.hook, always comes from the machine's file.
-func IsMachineKey(key string) bool { return machineKey.MatchString(key) }
 
 // CheckClusterSection returns an error if name isn't one of ClusterSections.
 func CheckClusterSection(name string) error {
@@ -111,7 +97,7 @@ func (s *Sections) Text(name string) string {
 func (s *Sections) ReplacePaths(name string, f func(key, path string) (string, error)) error {
 	var m fieldErrors
 	s.walk(name, func(key string, v reflect.Value) {
-		if !strings.HasSuffix(key, "_file") {
+		if !(public | secret).of(key) {
 			return
 		}
 		path, err := f(key, v.String())
@@ -125,23 +111,7 @@ func (s *Sections) ReplacePaths(name string, f func(key, path string) (string, e
 
 // walk calls visit for each key in a section that has a value, parents first.
 func (s *Sections) walk(name string, visit func(key string, v reflect.Value)) {
-	var walk func(key string, v reflect.Value)
-	walk = func(key string, v reflect.Value) {
-		if v.IsZero() {
-			return
-		}
-		switch visit(key, v); v.Kind() {
-		case reflect.Struct:
-			for i := range v.NumField() {
-				walk(subkey(key, keyOf(v.Type().Field(i))), v.Field(i))
-			}
-		case reflect.Slice:
-			for i := range v.Len() {
-				walk(subkey(key, strconv.Itoa(i)), v.Index(i))
-			}
-		}
-	}
-	walk(name, fieldFor(reflect.ValueOf(&s.values).Elem(), name))
+	walk(name, fieldFor(reflect.ValueOf(&s.values).Elem(), name), visit)
 }
 
 // Override returns the configuration with these sections in place of its own. What describes the

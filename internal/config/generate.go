@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"kineshim/internal/textinput"
@@ -28,14 +27,6 @@ const (
 
 // defaultHTTPListen is in generated files, so that new nodes can be monitored.
 const defaultHTTPListen = "127.0.0.1:8008"
-
-// sharedKeys are the settings that a joining data node copies from the founder. Files, addresses
-// and accounts of a single machine aren't among them. accept_plain_text is, so that both k3s
-// servers are configured alike, and so that a cluster of the first release, whose files lack it,
-// can be downgraded as a whole.
-var sharedKeys = []string{
-	"accept_plain_text", "engine", "native", "max_wait", "timing", "vips", "apiserver", "certificate_lifetime",
-}
 
 // The files of new clusters contain one of these, as YAML. With RefusePlainText, etcd clients need a
 // certificate, which the cluster issues.
@@ -71,7 +62,7 @@ func SharedSettings(path string) (string, error) {
 	clusterCertificates := n.IssuesCertificates() && !n.ClientTLS.Enabled()
 	var kept []*yaml.Node
 	for i := 0; i+1 < len(top.Content); i += 2 {
-		if key := top.Content[i].Value; slices.Contains(sharedKeys, key) || key == "vip_etcd" && clusterCertificates {
+		if key := top.Content[i].Value; IsShared(key) || key == "vip_etcd" && clusterCertificates {
 			kept = append(kept, top.Content[i], top.Content[i+1])
 		}
 	}
@@ -80,12 +71,6 @@ func SharedSettings(path string) (string, error) {
 	}
 	top.Content = kept
 	return encode(top)
-}
-
-// IsShared reports whether a key, such as vips.0.hook, is among the shared settings.
-func IsShared(key string) bool {
-	top, _, _ := strings.Cut(key, ".")
-	return slices.Contains(sharedKeys, top)
 }
 
 // NodeFile generates a data node's configuration file.

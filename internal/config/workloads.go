@@ -52,18 +52,6 @@ func (w *Workloads) setDefaults() {
 	}
 }
 
-// files returns the programs and files of all switches.
-func (w Workloads) files() (all []File) {
-	for _, name := range slices.Sorted(maps.Keys(w.Fence)) {
-		f, key := w.Fence[name], fenceKey(name)
-		if len(f.Command) > 0 {
-			all = append(all, File{Key: key + ".command", Path: f.Command[0], Program: true})
-		}
-		all = append(all, File{Key: key + ".options_file", Path: f.OptionsFile})
-	}
-	return all
-}
-
 func fenceKey(server string) string { return "workloads.fence." + server }
 
 func (m *fieldErrors) workloads(n *Node) {

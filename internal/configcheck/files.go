@@ -8,11 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/internal/service"
 )
 
@@ -21,6 +21,13 @@ const scriptHeaderBytes = 256
 
 // checkFile checks that this process can read the file, or run it if it is a program.
 func checkFile(named config.File) error {
+	_, err := fsutil.Within(fsutil.ExternalTimeout, "check", named.Path, func(string) (struct{}, error) {
+		return struct{}{}, tryFile(named)
+	})
+	return err
+}
+
+func tryFile(named config.File) error {
 	f, err := os.OpenFile(named.Path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO would block
 	switch {
 	case named.Program && errors.Is(err, fs.ErrPermission): // binaries run without being readable
@@ -51,17 +58,10 @@ func checkFile(named config.File) error {
 	return checkScript(named.Path, header)
 }
 
-// secretKeys are the suffixes of the keys that name secret files. checkTLS reports TLS keys of the
-// etcd endpoint and of applications.
-var secretKeys = []string{
-	".password_file", ".token_file", ".url_file", ".options_file", "page.key_file", "apiserver.key_file",
-}
-
 // isExposedSecret reports whether the file holds a secret, and every user may read it.
 func isExposedSecret(f config.File) bool {
-	info, err := os.Stat(f.Path)
-	return err == nil && info.Mode().Perm()&0o004 != 0 &&
-		slices.ContainsFunc(secretKeys, func(suffix string) bool { return strings.HasSuffix(f.Key, suffix) })
+	info, err := fsutil.Within(fsutil.PollTimeout, "stat", f.Path, os.Stat)
+	return err == nil && info.Mode().Perm()&0o004 != 0 && f.NeedsPrivacyCheck()
 }
 
 func checkExecutable(path string) error {

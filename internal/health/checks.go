@@ -18,6 +18,7 @@ const (
 	MemberExcluded       Code = "member_excluded"
 	MemberOutdated       Code = "member_outdated"
 	PostgresNotReady     Code = "postgres_not_ready"
+	BulkWrite            Code = "bulk_write"
 	AgentStalled         Code = "agent_stalled"
 
 	DiskTrouble         Code = "disk_trouble"
@@ -159,6 +160,10 @@ var Checks = []Check{
 		ImpliedBy: []Code{DiskTrouble, DataDamaged, MemberExcluded},
 		Meaning:   "The standby has every write, but its test of a takeover fails.",
 		Remedy:    "Fix the cause in the `why:` line. `sudo shimctl doctor` on the standby helps to find it."},
+	{Code: BulkWrite, Scope: Cluster, Impact: Attention, Grace: reboot, Explains: true,
+		Meaning: "A single statement of an application writes faster than the standby can store. If that holds up " +
+			"Kubernetes, the primary continues without the standby.",
+		Remedy: "Wait until it has finished. Split [large statements](applications.md) into batches."},
 	{Code: AgentStalled, Scope: EachServer, Impact: NotArmed, Alarm: "health", Grace: time.Minute, Explains: true,
 		Meaning: "kineshim has made no decision for ten seconds, so this server's view of the cluster is out of date.",
 		Remedy:  "Check the machine's load and its disk. systemd's watchdog restarts a hung service."},

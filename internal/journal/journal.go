@@ -18,6 +18,9 @@ import (
 // Receives reports whether w writes to the journal. Child processes inherit JOURNAL_STREAM even if
 // their output goes elsewhere, so the device and inode in it must be w's.
 func Receives(w io.Writer) bool {
+	if q, ok := w.(*Queue); ok {
+		w = q.to
+	}
 	f, ok := termsafe.Raw(w).(*os.File)
 	if !ok {
 		return false

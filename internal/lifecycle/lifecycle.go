@@ -94,6 +94,28 @@ func (g *Group) Worker(f func(context.Context)) Component {
 	})
 }
 
+// optionalStopTimeout is how long a stop waits for an optional part.
+const optionalStopTimeout = 8 * time.Second
+
+// Optional is like Worker, for work that the datastore doesn't need and that depends on other
+// machines or programs. If it doesn't stop in time, the others stop without it.
+func (g *Group) Optional(name string, f func(context.Context)) Component {
+	return func(ctx context.Context) (func() error, error) {
+		stop, err := g.Worker(f)(ctx)
+		return func() error {
+			stopped := make(chan error, 1)
+			go func() { stopped <- stop() }()
+			select {
+			case err := <-stopped:
+				return err
+			case <-time.After(optionalStopTimeout):
+				g.log.Warn("a component doesn't stop; continuing without it", "component", name)
+				return nil
+			}
+		}, err
+	}
+}
+
 // RaisePriority is a component that raises the process's scheduling priority and keeps it raised.
 func (g *Group) RaisePriority(ctx context.Context) (stop func() error, err error) {
 	if !service.RaisePriority(g.log) {

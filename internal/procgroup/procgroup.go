@@ -9,11 +9,16 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kineshim/internal/fsutil"
 )
 
 // Run is like cmd.Run, for a command from exec.CommandContext. The command and its children are
 // killed when the context is done, and the children also when the command exits.
 func Run(cmd *exec.Cmd) error {
+	if err := fsutil.ProbeProgram(cmd.Path); err != nil {
+		return err
+	}
 	// The child gets its death signal when the thread that started it exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

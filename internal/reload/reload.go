@@ -66,6 +66,8 @@ type state[T any] struct {
 	// pending are the keys that wait for a restart.
 	pending  []string
 	warnings []string
+	// unavailable has the error of each part whose port is unavailable, by its first key.
+	unavailable map[string]error
 }
 
 // New returns a Reloader for a daemon that starts with the values in file.
@@ -92,6 +94,16 @@ func (r *Reloader[T]) Warnings() []string {
 		return slices.Clone(s.warnings)
 	}
 	return append(slices.Clone(s.warnings), restartNeeded(s.pending))
+}
+
+// UnavailablePorts returns why the parts of these sections can't listen. It doesn't block.
+func (r *Reloader[T]) UnavailablePorts(sections ...string) (all []string) {
+	for _, name := range sections {
+		if err := r.state.Load().unavailable[name]; err != nil {
+			all = append(all, err.Error())
+		}
+	}
+	return all
 }
 
 func restartNeeded(keys []string) string {
@@ -248,7 +260,8 @@ func (r *Reloader[T]) apply(ctx context.Context, file T, pending []string) (chan
 	old := r.state.Load()
 	current, warnings := r.o.Override(file)
 	changed = config.Changed(old.current, current)
-	r.state.Store(&state[T]{file, current, pending, old.warnings}) // first, because parts read Current
+	r.state.Store(&state[T]{file, current, pending, old.warnings, old.unavailable}) // first: parts read Current
+	unavailable := map[string]error{}
 	for _, p := range r.parts {
 		if p.err != nil || len(p.concerns(changed)) > 0 {
 			p.err = p.Apply(ctx, current)
@@ -256,9 +269,12 @@ func (r *Reloader[T]) apply(ctx context.Context, file T, pending []string) (chan
 		if p.err != nil {
 			failed = append(failed, fmt.Sprintf("applying the configuration failed; retrying: %v", p.err))
 		}
+		if lifecycle.PortUnavailable(p.err) {
+			unavailable[p.Keys[0]] = p.err
+		}
 	}
 	warnings = slices.Concat(warnings, failed)
-	r.state.Store(&state[T]{file, current, pending, warnings})
+	r.state.Store(&state[T]{file, current, pending, warnings, unavailable})
 	if len(changed) > 0 {
 		r.o.Log.Info("configuration changed", "keys", strings.Join(changed, ","))
 	}

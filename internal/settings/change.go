@@ -27,13 +27,24 @@ type Change struct {
 	Files map[string][]byte
 	// Unset are the sections to remove.
 	Unset []string
+	// Undo reverts the last change that was made on this node instead.
+	Undo bool
 }
 
 // Change validates a change on both data nodes, has the primary store it, and sends it to the
 // members that are reachable. It returns the sections that differed, and the outcome per member.
 func (s *Server) Change(ctx context.Context, c Change) (changed, members []string, err error) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	s.sync(ctx, true) // so that the change is compared with the newest settings
-	proposal, err := s.Store.Snapshot().propose(c, s.witnessVersion())
+	before := s.Store.Snapshot()
+	proposal, err := before.propose(c, s.witnessVersion())
+	if c.Undo {
+		proposal, err = before.proposeUndo()
+	}
+	if err == nil && len(proposal) > 0 {
+		err = before.prepareUndo(proposal)
+	}
 	if err != nil {
 		return nil, nil, unchanged(err)
 	}

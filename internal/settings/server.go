@@ -47,6 +47,7 @@ type Server struct {
 	// Check returns why the settings, in which these sections have changed, don't suit this machine.
 	Check func(ctx context.Context, proposed Snapshot, changed []string) error
 
+	changing sync.Mutex // held during a Change
 	checking sync.Mutex // held while a proposal's files are on the disk
 
 	mu sync.Mutex // guards peers

@@ -4,16 +4,15 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/internal/textinput"
 )
 
@@ -41,7 +40,7 @@ func ReadPassword(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	b, err := os.ReadFile(path)
+	b, err := fsutil.ReadExternal(path)
 	if err != nil {
 		return "", fmt.Errorf("page.password_file: %w", err)
 	}
@@ -60,7 +59,7 @@ func Problems(cfg config.Page) (all []string) {
 		all = append(all, err.Error())
 	}
 	if cfg.CertFile != "" {
-		if _, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
+		if _, err := fsutil.ReadKeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
 			all = append(all, fmt.Sprintf("page.cert_file: %v", err))
 		}
 	}

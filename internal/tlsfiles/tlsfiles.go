@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"kineshim/internal/fsutil"
 )
 
 // Files are the paths of PEM files.
@@ -69,7 +71,8 @@ func Open(files Files, log *slog.Logger) (*Source, error) {
 // Await is like Open, but also returns a Source with the error. Its handshakes fail until the files
 // can be used.
 func Await(files Files, log *slog.Logger) (*Source, error) {
-	s := &Source{files: files, log: log, seen: files.stat()}
+	s := &Source{files: files, log: log}
+	s.seen, _ = files.stat() // if that times out, they are read again later
 	if err := s.load(); err != nil {
 		return s, err
 	}
@@ -101,8 +104,8 @@ func (s *Source) Leaf() *x509.Certificate {
 func (s *Source) current() *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.files.stat()
-	if sameFile(now[0], s.seen[0]) && sameFile(now[1], s.seen[1]) && sameFile(now[2], s.seen[2]) {
+	now, known := s.files.stat()
+	if !known || sameFile(now[0], s.seen[0]) && sameFile(now[1], s.seen[1]) && sameFile(now[2], s.seen[2]) {
 		return s.served
 	}
 	s.seen = now // taken before reading the files, so that a concurrent write causes another reload
@@ -124,13 +127,16 @@ func (s *Source) current() *tls.Config {
 }
 
 // stat returns the state of Cert, Key and CA; nil for a file that is missing or not configured.
-func (f Files) stat() (all [3]fs.FileInfo) {
+// known is false if their file system doesn't respond.
+func (f Files) stat() (all [3]fs.FileInfo, known bool) {
 	for i, path := range [3]string{f.Cert, f.Key, f.CA} {
-		if info, err := os.Stat(path); err == nil {
-			all[i] = info
+		info, err := fsutil.Within(fsutil.PollTimeout, "stat", path, os.Stat)
+		if errors.Is(err, fsutil.ErrStalled) {
+			return all, false
 		}
+		all[i] = info
 	}
-	return all
+	return all, true
 }
 
 // suites are the cipher suites of TLS 1.2 that HTTP/2 allows (RFC 9113, appendix A), all with
@@ -144,7 +150,7 @@ var suites = []uint16{
 // load reads the files and serves their content if all are valid. The caller holds mu, or s isn't
 // shared yet.
 func (s *Source) load() error {
-	cert, err := readPair(s.files.Cert, s.files.Key)
+	cert, err := fsutil.ReadKeyPair(s.files.Cert, s.files.Key)
 	var ca *x509.CertPool
 	if s.files.CA != "" {
 		var caErr error
@@ -166,21 +172,8 @@ func (s *Source) load() error {
 	return nil
 }
 
-func readPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := os.ReadFile(certFile)
-	key, keyErr := os.ReadFile(keyFile)
-	if err := errors.Join(err, keyErr); err != nil {
-		return tls.Certificate{}, err // each names its file
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return pair, fmt.Errorf("%s with %s: %w", certFile, keyFile, err)
-	}
-	return pair, nil
-}
-
 func readCA(path string) (*x509.CertPool, error) {
-	pem, err := os.ReadFile(path)
+	pem, err := fsutil.ReadExternal(path)
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +203,7 @@ func (s *Source) warnings(now time.Time) []string {
 	if len(s.leaf.DNSNames) == 0 && len(s.leaf.IPAddresses) == 0 {
 		all = append(all, fmt.Sprintf("%s names no host or address (subjectAltName): clients refuse it", s.files.Cert))
 	}
-	if info, err := os.Stat(s.files.Key); err == nil && info.Mode().Perm()&0o007 != 0 {
+	if info := s.seen[1]; info != nil && info.Mode().Perm()&0o007 != 0 {
 		all = append(all, fmt.Sprintf("%s can be read by every user on this machine (%v): chmod o= %s",
 			s.files.Key, info.Mode().Perm(), s.files.Key))
 	}

@@ -85,7 +85,8 @@ func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
 
 // Restore replaces the content of a database with a dump, atomically; see admin.ReplaceDatabase. It
 // works on the primary only, and needs disk space for both contents. The configured user owns all
-// objects, and the dump's privileges are ignored. r must not block once ctx is done.
+// objects, and the dump's privileges are ignored. The locale is the dump's. r must not block once
+// ctx is done.
 func (d Databases) Restore(ctx context.Context, name string, r io.Reader) error {
 	a, err := d.find(name)
 	if err != nil {
@@ -93,6 +94,9 @@ func (d Databases) Restore(ctx context.Context, name string, r io.Reader) error 
 	}
 	if !d.IsPrimary() {
 		return fmt.Errorf("restore database %s: %w: run this on the primary", name, postgres.ErrNotPrimary)
+	}
+	if a.Locale, r, err = localeOf(r); err != nil {
+		return fmt.Errorf("restore database %s: read the dump: %w", name, err)
 	}
 	err = d.Postgres.ReplaceDatabase(ctx, a, func(conninfo string) error {
 		if err := d.load(ctx, conninfo, a.User, r); err != nil {

@@ -264,3 +264,27 @@ func TestDatabases_OnAPair(t *testing.T) {
 		t.Errorf("the new primary has %s rows", got)
 	}
 }
+
+func TestRestore_KeepsTheDumpsLocale(t *testing.T) {
+	ctx := Context(t)
+	n := NewNode(t, testenv.Port(t), 1, withApplications).WithData(ctx)
+	n.StartPrimary(ctx, 1)
+	d, old := databases(n, true), shop
+	old.Locale = postgres.Locale{Collate: "C", Ctype: "C"}
+	Check(t, "create as version 0.3.0 does", n.EnsureApplication(ctx, old, password))
+	Check(t, "create", n.EnsureApplication(ctx, order, password))
+	const letters = `SELECT lower('ÉCOLE') || (SELECT min(x) FROM unnest('{a,B}'::text[]) x)`
+	var modern bytes.Buffer
+	Check(t, "dump", d.Dump(ctx, order.Database, &modern))
+	for _, step := range []struct {
+		dump []byte
+		want string
+	}{{nil, "écoleB"}, {dump(t, ctx, d), "ÉcoleB"}, {modern.Bytes(), "écoleB"}} {
+		if step.dump != nil {
+			Check(t, "restore", d.Restore(ctx, order.Database, bytes.NewReader(step.dump)))
+		}
+		if got := Value(t, ctx, login(t, ctx, n, order, ``), letters); got != step.want {
+			t.Errorf("got %s, want %s", got, step.want)
+		}
+	}
+}

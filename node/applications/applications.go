@@ -14,7 +14,9 @@ import (
 	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/failover/postgres/replication"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/hostcache"
 	"kineshim/internal/lifecycle"
 	"kineshim/internal/timers"
@@ -42,6 +44,8 @@ type Server struct {
 	Limits   *ports.Limits
 	Log      *slog.Logger
 
+	// pacer is nil if there are no applications.
+	pacer *pacer
 	// provisioned means that all databases have been created, and failure why the last attempt failed.
 	provisioned atomic.Bool
 	failure     atomic.Pointer[error]
@@ -69,8 +73,15 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	if s.TLS != nil {
 		cfg.TLS, cfg.NoPlainText = s.TLS.ServerConfig(), !apps.AcceptPlainText
 	}
-	r, err := pgproxy.New(cfg)
-	if err != nil {
+	var r *pgproxy.Relay
+	s.pacer = newPacer(func(ctx context.Context) (replication.Backlog, error) {
+		if open, _ := r.Count(); open == 0 || !s.Gate.Admits() {
+			return replication.Backlog{}, nil
+		}
+		return s.Postgres.Backlog(ctx)
+	})
+	cfg.Pause = s.pacer.pause
+	if r, err = pgproxy.New(cfg); err != nil {
 		return nil, err
 	}
 	lns, err := s.applicationListeners()
@@ -79,8 +90,19 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	}
 	s.Limits.AddCounter("applications", r)
 	stopRelay := g.Go(func(ctx context.Context) error { return r.Run(ctx, lns) })
-	stopProvision := g.Go(s.provisionDatabases)
-	return func() error { return errors.Join(stopProvision(), stopRelay()) }, nil
+	stopProvision, stopPacer := g.Go(s.provisionDatabases), g.Go(s.pacer.run)
+	return func() error { return errors.Join(stopProvision(), stopRelay(), stopPacer()) }, nil
+}
+
+// Condition returns the result of the check BulkWrite on the primary. s may be nil.
+func (s *Server) Condition() health.Condition {
+	if s == nil || s.pacer == nil {
+		return health.Pass(health.BulkWrite, "")
+	}
+	if !s.Gate.Admits() {
+		return health.Unsure(health.BulkWrite, "", "")
+	}
+	return s.pacer.condition()
 }
 
 func (s *Server) applicationListeners() ([]net.Listener, error) {
@@ -184,5 +206,8 @@ func (s applicationsSession) Over() bool                     { return s.g.Over(s
 
 // Postgres converts a configured application for package postgres.
 func Postgres(d config.Application) postgres.Application {
-	return postgres.Application{Database: d.Name, User: d.User, Connections: d.Connections}
+	return postgres.Application{
+		Database: d.Name, User: d.User, Connections: d.Connections,
+		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale},
+	}
 }

@@ -39,7 +39,8 @@ func (c settingsControl) Get(_ context.Context, in *pb.GetSettingsRequest) (*pb.
 
 // Change changes the settings of all members.
 func (c settingsControl) Change(ctx context.Context, in *pb.ChangeSettingsRequest) (*pb.ChangeSettingsResponse, error) {
-	changed, members, err := c.settings.Change(ctx, settings.Change{YAML: in.Yaml, Files: in.Files, Unset: in.Unset})
+	changed, members, err := c.settings.Change(ctx,
+		settings.Change{YAML: in.Yaml, Files: in.Files, Unset: in.Unset, Undo: in.Undo})
 	if err != nil {
 		return &pb.ChangeSettingsResponse{Errors: strings.Split(strings.ToValidUTF8(err.Error(), "?"), "\n")}, nil
 	}

@@ -12,6 +12,7 @@ import (
 	"kineshim/backup"
 	"kineshim/failover"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/monitor"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/settings"
@@ -44,12 +45,14 @@ type Node struct {
 	// ClientTLS is nil, and ApplicationTLS returns nil, if those connections are in plain text.
 	ClientTLS      *tlsfiles.Source
 	ApplicationTLS func() *tlsfiles.Source
-	Alarms         *Alarms
-	Settings       *settings.Server
-	Recovery       *recovery.Worker
-	Workloads      *workloads.Manager
-	Backup         *backup.Manager
-	Metrics        *nodemetrics.Registry
+	// BulkWrite returns that check's condition.
+	BulkWrite func() health.Condition
+	Alarms    *Alarms
+	Settings  *settings.Server
+	Recovery  *recovery.Worker
+	Workloads *workloads.Manager
+	Backup    *backup.Manager
+	Metrics   *nodemetrics.Registry
 	// VerifyOperator returns nil if the certificate's owner may read the status page.
 	VerifyOperator func(*x509.Certificate) error
 	// Stopping reports whether the node is shutting down.

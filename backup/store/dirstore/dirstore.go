@@ -22,7 +22,10 @@ func New(dir string) store.Store { return filestore.New(backend{dir}, dir) }
 type backend struct{ dir string }
 
 func (b backend) Use(_ context.Context, f func(filestore.FS) error) error {
-	err := f(local{})
+	fsys, err := fileSystem()
+	if err == nil {
+		err = f(fsys)
+	}
 	switch {
 	case errors.Is(err, unix.EROFS):
 		// A share in ReadWritePaths= would keep the service from starting while its server is down.

@@ -37,6 +37,12 @@ func TestStore_Contract(t *testing.T) {
 	storetest.Run(t, func(_ *testing.T, name string) store.Store { return New(filepath.Join(dir, name)) })
 }
 
+// All tests go through the helper process, as the daemon does.
+func TestMain(m *testing.M) {
+	Isolate(os.Args[1:])
+	os.Exit(m.Run())
+}
+
 func TestStore_NeverOverwrites(t *testing.T) {
 	dir := t.TempDir()
 	s := setUp(t, dir)

@@ -6,10 +6,10 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os"
 
 	"kineshim/failover/apibalancer"
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/node/apiservers"
 	"kineshim/node/ports"
 	pb "kineshim/proto"
@@ -54,7 +54,7 @@ func apiServerTLS(cfg config.APIServer) *tls.Config {
 	}
 	if cfg.CertFile != "" {
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			c, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile)
+			c, err := fsutil.ReadKeyPair(cfg.CertFile, cfg.KeyFile)
 			return &c, err
 		}
 	}
@@ -63,7 +63,7 @@ func apiServerTLS(cfg config.APIServer) *tls.Config {
 
 // verifyAPIServer does what crypto/tls does by itself if the CA is known in advance.
 func verifyAPIServer(s tls.ConnectionState, caFile string) error {
-	pem, err := os.ReadFile(caFile)
+	pem, err := fsutil.ReadExternal(caFile)
 	if err != nil {
 		return fmt.Errorf("apiserver.ca_file: %w", err)
 	}

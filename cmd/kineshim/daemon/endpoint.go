@@ -16,6 +16,7 @@ import (
 	"kineshim/failover/pgupgrade/cutover"
 	"kineshim/failover/state"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/monitor/nodemetrics"
 	"kineshim/internal/version"
 	"kineshim/kineshim"
@@ -64,7 +65,8 @@ func (n *node) newObserved() *observe.Node {
 	o := &observe.Node{
 		Config: n.cfg, ClusterID: n.id.ClusterID, Voter: n.raft, RaftPort: n.listener, VIPs: n.vips, Limits: n.limits,
 		Certs: n.certs, ClientTLS: n.clientTLS, ApplicationTLS: n.applicationTLS, Alarms: n.alarms,
-		Settings: n.settings, Stopping: n.stopping.Load, Log: n.log,
+		BulkWrite: func() health.Condition { return n.applications.Load().Condition() },
+		Settings:  n.settings, Stopping: n.stopping.Load, Log: n.log,
 		VerifyOperator: func(c *x509.Certificate) error {
 			return controlapi.VerifyOperator(c, n.certs.Credentials, n.members.IsRevoked)
 		},
@@ -97,7 +99,8 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		},
 		Peer: pb.NewPeerClient(peer), PeerLink: peer, PeerAddress: n.cfg.Members[n.cfg.Other()].Peer,
 		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: func() string { return n.certs.Advice(n.cfg, n.cfgPath) },
-		VIPs: n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
+		Ports: func() []string { return n.config.UnavailablePorts("vip_etcd", "apiserver", "applications") },
+		VIPs:  n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
 	})
 	n.agentGate.Store(n.agent.Gate)
 	if err := n.vips.Attach(n.agent, n.cfg); err != nil {

@@ -89,9 +89,9 @@ func (n *node) start(ctx context.Context) error {
 		g.Task(func(ctx context.Context) error { return n.observed.ReportStatus(ctx, n.systemd) }),
 		n.keepVoterForShutdown,
 		g.Task(n.agent.Run),
-		g.Worker(func(ctx context.Context) { n.alarms.Watch(ctx, n.observed) }),
-		g.Worker(n.workloads.Run),
-		g.Worker(n.backup.Run),
+		g.Optional("alarms", func(ctx context.Context) { n.alarms.Watch(ctx, n.observed) }),
+		g.Optional("workloads", n.workloads.Run),
+		g.Optional("backup", n.backup.Run),
 		n.startReloads,
 		n.config.Listen(n.cfg.DataDir, func(ln net.Listener) net.Listener { return controlapi.RefusePostgres(ln, n.log) }),
 		g.Worker(func(context.Context) { n.settings.Run(ctx) }), // ends when the shutdown begins

@@ -155,7 +155,7 @@ func newNode(ctx context.Context, file *File, id member.Identity,
 	if n.pg, err = pgserver.New(n.pc); err != nil {
 		return nil, err
 	}
-	if err := n.pg.CheckSettings(ctx); err != nil {
+	if err := n.pg.AcceptSettings(ctx); err != nil {
 		return nil, err
 	}
 	own := cfg.ClientTLS

@@ -54,8 +54,10 @@ func (n *node) openConfig(file config.Node) {
 		},
 	})
 	n.settings = &settings.Server{
-		Member: settings.Member{Store: store, Apply: n.config.Refresh, Warnings: n.config.Warnings},
-		Name:   file.Name, Primary: n.primaryVersion, Check: n.checkSettings,
+		Member: settings.Member{Store: store, Apply: n.config.Refresh, Warnings: func() []string {
+			return append(n.config.Warnings(), n.pg.BrokenSettings()...)
+		}},
+		Name: file.Name, Primary: n.primaryVersion, Check: n.checkSettings,
 	}
 }
 
@@ -198,7 +200,7 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 	}
 	var errs []error
 	for _, p := range slices.Concat(enrol.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
-		n.checkChange(cfg)) {
+		n.checkChange(cfg), enrol.CheckLocales(ctx, cfg)) {
 		key, _, _ := strings.Cut(p.Error(), ":")
 		// A node starts with an unusable secret, but there is no reason to store one.
 		refused := !p.Warning || strings.HasSuffix(key, "_file")

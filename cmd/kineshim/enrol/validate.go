@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
 	"kineshim/internal/configcheck"
+	"kineshim/internal/fsutil"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )
@@ -28,7 +29,8 @@ func Validate(ctx context.Context, cfg config.Node) configcheck.Problems {
 		}
 	}
 	all.Add(checkPostgres(ctx, cfg))
-	return all
+	all.Add("data_dir", fsutil.CheckMmap(cfg.DataDir))
+	return append(all, CheckLocales(ctx, cfg)...)
 }
 
 // installation stands in for a key in problems of PostgreSQL's programs, user and directories.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -19,8 +20,8 @@ var noCancel = []string{
 }
 
 // EnsureApplication creates the application's role and database on a primary if they are missing,
-// and sets the role's password and connection limit. The password is printable ASCII, or a verifier
-// as PostgreSQL stores it (SCRAM-SHA-256$...). The database's contents are not changed. Each step
+// gives it a database that another role owns, and sets its password and connection limit.
+// The password is printable ASCII, or a verifier as PostgreSQL stores it (SCRAM-SHA-256$...). Each step
 // is a commit that waits for the standby. If ctx is done first, a step may still be committed
 // later; it is safe to call EnsureApplication again.
 func (ad *Admin) EnsureApplication(ctx context.Context, a postgres.Application, password string) error {
@@ -79,7 +80,7 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 		verb = "CREATE"
 	}
 	// In quotes, because they may be keywords, such as order.
-	owner, name := `"`+a.User+`"`, `"`+a.Database+`"`
+	owner := `"` + a.User + `"`
 	// The attributes are repeated in case the role has been granted more.
 	err = pgsession.Execute(ctx, conn,
 		fmt.Sprintf(`%s ROLE %s LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPASSRLS CONNECTION LIMIT %d `+
@@ -103,10 +104,12 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 		return err
 	}
 	if !database {
-		if err := pgsession.Execute(ctx, conn, fmt.Sprintf(createDatabase, name, owner)); err != nil {
+		if err := pgsession.Execute(ctx, conn, createDatabase(a.Database, a)); err != nil {
 			return err
 		}
 		ad.log.Info("created application database", "database", a.Database, "owner", a.User)
+	} else if err := ad.takeOverDatabase(ctx, a); err != nil {
+		return fmt.Errorf("give the database to %s: %w", a.User, err)
 	}
 	return ad.restrictDatabase(ctx, conn, a.Database, a.User)
 }
@@ -131,8 +134,43 @@ func (ad *Admin) ensureScrubRole(ctx context.Context, conn *pgconn.PgConn, a pos
 		verb, a.ScrubRole(), verifier, a.User))
 }
 
-// createDatabase takes the quoted names of the database and its owner.
-const createDatabase = `CREATE DATABASE %s OWNER %s ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`
+func createDatabase(name string, a postgres.Application) string {
+	l := cmp.Or(a.Locale, postgres.DefaultLocale)
+	return fmt.Sprintf(`CREATE DATABASE "%s" OWNER "%s" ENCODING 'UTF8' LC_COLLATE '%s' LC_CTYPE '%s' TEMPLATE template0`,
+		name, a.User, l.Collate, l.Ctype)
+}
+
+// reassign takes the new owner of the current database. REASSIGN OWNED also affects the old owner's other
+// databases, which are given back. A schema with its name was first in the default search path.
+const reassign = `SET search_path = pg_catalog, pg_temp;
+DO $$
+DECLARE
+	previous name := (SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database());
+	others name[] := ARRAY(SELECT datname FROM pg_database
+		WHERE pg_get_userbyid(datdba) = previous AND datname <> current_database());
+	other name;
+BEGIN
+	IF previous = '%[1]s' THEN RETURN; END IF;
+	EXECUTE format('REASSIGN OWNED BY %%I TO "%[1]s"', previous);
+	FOREACH other IN ARRAY others LOOP
+		EXECUTE format('ALTER DATABASE %%I OWNER TO %%I', other, previous);
+	END LOOP;
+	IF EXISTS (SELECT FROM pg_namespace WHERE nspname = previous) THEN
+		EXECUTE format('ALTER ROLE "%[1]s" IN DATABASE %%I SET search_path = "$user", %%I, public',
+			current_database(), previous);
+	END IF;
+END $$`
+
+// takeOverDatabase makes the application's user the owner of its database and of all that the previous owner
+// has in it, atomically.
+func (ad *Admin) takeOverDatabase(ctx context.Context, a postgres.Application) error {
+	conn, err := ad.process.Connect(ctx, a.Database, "on")
+	if err != nil {
+		return err
+	}
+	defer pgsession.CloseSession(conn)
+	return pgsession.Execute(ctx, conn, fmt.Sprintf(reassign, a.User))
+}
 
 // restrictDatabase admits only the user to the database, and applies noCancel.
 func (ad *Admin) restrictDatabase(ctx context.Context, conn *pgconn.PgConn, database, user string) error {

@@ -157,3 +157,30 @@ func TestEnsureApplication_RequiresPrimary(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Two applications swap their users, and one has its tables in a schema with its user's name.
+func TestEnsureApplication_GivesTablesToANewUser(t *testing.T) {
+	ctx := Context(t)
+	app := func(database, user string) postgres.Application {
+		return postgres.Application{Database: database, User: user, Connections: 2}
+	}
+	before := []postgres.Application{app("shop", "one"), app("wiki", "two")}
+	after := []postgres.Application{app("shop", "two"), app("wiki", "one")}
+	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.Applications = append(before, after...) }).WithData(ctx)
+	a.StartPrimary(ctx, 1)
+	use := func(all []postgres.Application, statements ...string) {
+		for _, app := range all {
+			Check(t, "ensure", a.EnsureApplication(ctx, app, "long password"))
+		}
+		for i, app := range all {
+			conn, err := pgsession.Connect(ctx, a.Config.SocketDir, a.Config.Port, app.User, "long password", app.Database, nil)
+			Check(t, "connect", err)
+			Check(t, statements[i], pgsession.Execute(ctx, conn, statements[i]))
+			pgsession.CloseSession(conn)
+		}
+	}
+	const create = `CREATE TABLE item (id serial, name text); INSERT INTO item (name) VALUES ('tea')`
+	use(before, `CREATE SCHEMA one; `+create, create)
+	const change = `INSERT INTO item (name) VALUES ('jam'); ALTER TABLE item ADD price int; CREATE TABLE basket ()`
+	use(after, change, change)
+}

@@ -29,7 +29,7 @@ const (
 
 // ReplaceDatabase replaces the content of an application's database, on a primary.
 //
-// fill gets a connection string for an empty database. Its sessions log in as a temporary role that
+// fill gets a connection string for an empty database with a.Locale. Its sessions log in as a temporary role that
 // has the application's privileges and no others, so they may run untrusted SQL. They must run SET
 // ROLE to the application's user before they create anything. If fill succeeds, one transaction
 // exchanges the two databases, and the application's sessions are terminated. Until then, the
@@ -75,7 +75,7 @@ func (ad *Admin) replaceDatabase(
 		return err
 	}
 	defer pgsession.CloseSession(conn)
-	conninfo, err := ad.createStaging(ctx, conn, a.User)
+	conninfo, err := ad.createStaging(ctx, conn, a)
 	if err != nil {
 		return fmt.Errorf("create the staging database: %w", err)
 	}
@@ -111,7 +111,7 @@ func (ad *Admin) stagingPassfile() string { return ad.dir.Path("staging.pgpass")
 // createStaging creates the role and the database, and returns their connection string. A superuser
 // session with another role wouldn't do, because SQL can reset that. The application's own login
 // isn't available if the configuration only has the password's verifier.
-func (ad *Admin) createStaging(ctx context.Context, conn *pgconn.PgConn, user string) (conninfo string, err error) {
+func (ad *Admin) createStaging(ctx context.Context, conn *pgconn.PgConn, a postgres.Application) (string, error) {
 	if err := ad.dropStaging(ctx, conn); err != nil {
 		return "", err
 	}
@@ -121,14 +121,14 @@ func (ad *Admin) createStaging(ctx context.Context, conn *pgconn.PgConn, user st
 		return "", err
 	}
 	for _, sql := range []string{
-		fmt.Sprintf(`CREATE ROLE %s LOGIN PASSWORD '%s' IN ROLE "%s"`, staging, verifier, user),
-		fmt.Sprintf(createDatabase, staging, `"`+user+`"`),
+		fmt.Sprintf(`CREATE ROLE %s LOGIN PASSWORD '%s' IN ROLE "%s"`, staging, verifier, a.User),
+		createDatabase(postgres.Staging, a),
 	} {
 		if err := pgsession.Execute(ctx, conn, sql); err != nil {
 			return "", err
 		}
 	}
-	if err := ad.restrictDatabase(ctx, conn, postgres.Staging, user); err != nil {
+	if err := ad.restrictDatabase(ctx, conn, postgres.Staging, a.User); err != nil {
 		return "", err
 	}
 	err = ad.dir.WriteFile(ad.stagingPassfile(), fmt.Appendf(nil, "*:*:*:%s:%s\n", postgres.Staging, password))

@@ -36,6 +36,8 @@ type Writer struct {
 	ignoreSettings atomic.Bool
 	// reconfigured replaces the values in cfg, unless it is nil.
 	reconfigured atomic.Pointer[operatorConfig]
+	// broken has the settings that are left out, by name; nil: none is.
+	broken atomic.Pointer[map[string]brokenSetting]
 	// minimums are those of the data that was last started. The operation lock guards them.
 	minimums postgres.Minimums
 
@@ -144,10 +146,12 @@ func (w *Writer) renderConf(started bool) []byte {
 	for _, kv := range slices.Concat(defaultSettings, w.machineSettings()) {
 		put(kv[0], kv[1])
 	}
-	for _, name := range slices.Sorted(maps.Keys(w.settings())) {
-		if started || name != LanguageSetting {
-			put(name, w.settings()[name])
+	configured, effective := w.operator().settings, w.settings()
+	for _, name := range slices.Sorted(maps.Keys(configured)) {
+		if _, ok := effective[name]; !ok || !started && name == LanguageSetting {
+			b.WriteString(notInEffect)
 		}
+		put(name, configured[name])
 	}
 	libraries := preloaded
 	// With an empty item in the list, PostgreSQL would load none of them.
@@ -239,12 +243,14 @@ func (w *Writer) WithoutSettings(f func() error) error {
 	return f()
 }
 
-// settings returns the operator's settings, unless they are being ignored.
+// settings returns the operator's settings, unless they are broken or being ignored.
 func (w *Writer) settings() map[string]string {
 	if w.ignoreSettings.Load() {
 		return nil
 	}
-	return w.operator().settings
+	usable := maps.Clone(w.operator().settings)
+	maps.DeleteFunc(usable, func(name, value string) bool { return w.whyBroken(name, value) != "" })
+	return usable
 }
 
 // applicationHBA admits each application to its own database only. The names are quoted because

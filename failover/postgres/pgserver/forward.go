@@ -39,6 +39,12 @@ func (s *Server) Run(ctx context.Context, p pgexec.Program) error { return s.Run
 // CheckSettings calls pgconf.Writer.CheckSettings.
 func (s *Server) CheckSettings(ctx context.Context) error { return s.Conf.CheckSettings(ctx) }
 
+// AcceptSettings calls pgconf.Writer.AcceptSettings.
+func (s *Server) AcceptSettings(ctx context.Context) error { return s.Conf.AcceptSettings(ctx) }
+
+// BrokenSettings calls pgconf.Writer.BrokenSettings.
+func (s *Server) BrokenSettings() []string { return s.Conf.BrokenSettings() }
+
 // Secrets calls pgsession.Dialer.Secrets.
 func (s *Server) Secrets() postgres.Secrets { return s.Dialer.Secrets() }
 

@@ -68,7 +68,7 @@ func (s *Server) start(ctx context.Context, report postgres.Reporter) (err error
 	if _, err := s.MajorVersion(ctx); err != nil {
 		return err
 	}
-	if err := s.CheckSettings(ctx); err != nil {
+	if err := s.AcceptSettings(ctx); err != nil {
 		return err
 	}
 	if err := s.Dir.Prepare(); err != nil {

@@ -1,6 +1,7 @@
 package pgserver_test
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -104,5 +105,35 @@ func TestFinishRecovery_AfterInterruptedTransaction(t *testing.T) {
 	Check(t, "start", n.Start(ctx, nil))
 	if got := n.Value(ctx, `SELECT sum(i) FROM t`); got != "1" {
 		t.Errorf("the rows' sum is %s", got)
+	}
+}
+
+func TestStart_LeavesOutASettingThatUsedToWork(t *testing.T) {
+	ctx := Context(t)
+	settings := map[string]string{"timezone": "Europe/Berlin", "work_mem": "7MB"}
+	n := NewNode(t, testenv.Port(t), 1, WithSettings(settings)).WithData(ctx)
+	Check(t, "start", n.Start(ctx, nil))
+	Check(t, "stop", n.StopFast(ctx))
+	settings["timezone"] = "Removed/Zone"
+	if err := n.Start(ctx, nil); !errors.Is(err, postgres.ErrSettings) {
+		t.Fatalf("with a value that has never worked: %v", err)
+	}
+
+	// As if the zone had existed at the last start.
+	conf, err := os.ReadFile(n.Conf.ConfPath())
+	Check(t, "read", err)
+	conf = bytes.ReplaceAll(conf, []byte("Europe/Berlin"), []byte("Removed/Zone"))
+	Check(t, "write", os.WriteFile(n.Conf.ConfPath(), conf, 0o600))
+	for range 2 {
+		Check(t, "start without it", n.Start(ctx, nil))
+		if got := n.BrokenSettings(); len(got) != 1 || !strings.Contains(got[0], "postgres.settings.timezone") ||
+			n.Value(ctx, "SHOW work_mem") != "7MB" {
+			t.Errorf("the warnings are %q", got)
+		}
+		Check(t, "stop", n.StopFast(ctx))
+	}
+	Check(t, "correct it", n.Reconfigure(ctx, map[string]string{"timezone": "UTC"}, nil))
+	if got := n.BrokenSettings(); got != nil {
+		t.Errorf("after the correction: %q", got)
 	}
 }

@@ -1,0 +1,47 @@
+package replication
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgsession"
+)
+
+// Backlog is the WAL that a streaming standby has yet to store.
+type Backlog struct {
+	// Bytes includes WAL that isn't flushed here yet, because the next commit must wait for that too.
+	Bytes int64
+	// Solo means that commits don't wait for the standby.
+	Solo bool
+	// Writer is the application's session that has been writing for longest; nil if there is none.
+	Writer *Writer
+}
+
+// Writer is a session with an open transaction that has written.
+type Writer struct {
+	PID      int
+	Database string
+	// Command is the first word of its statement. The rest may contain the application's data.
+	Command string
+}
+
+const backlogQuery = `SELECT json_build_object(
+	'Bytes', coalesce(pg_current_wal_lsn() - max(flush_lsn) FILTER (
+		WHERE application_name = '` + postgres.StandbyName + `' AND state = 'streaming'), 0),
+	'Solo', coalesce(bool_or(application_name = '` + postgres.SoloName + `'), false),
+	'Writer', (SELECT json_build_object('PID', pid, 'Database', datname,
+			'Command', upper(substring(query FROM '^\s*([A-Za-z]{1,12})')))
+		FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND backend_type = 'client backend'
+			AND datname NOT IN ('postgres', '` + postgres.Database + `') ORDER BY xact_start LIMIT 1))
+	FROM pg_stat_replication`
+
+// Backlog measures how far the standby is behind this primary.
+func (pr *Primary) Backlog(ctx context.Context) (b Backlog, err error) {
+	err = pr.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
+		_, err := pgsession.QueryJSON(ctx, conn, backlogQuery, &b)
+		return err
+	})
+	return b, err
+}
