@@ -67,7 +67,7 @@ func compareExtent(ctx context.Context, n *datanode.Node) {
 	s := n.State()
 	rec, _ := n.Store.Record()
 	pg := &s.Postgres
-	due := n.Now().Sub(pg.Table.ExtentAt) >= extentEvery || s.ExtentPending() || s.LacksPeersRows(rec)
+	due := n.Now().Sub(pg.Table.ExtentAt) >= extentEvery || s.ExtentPending() || s.PeerExtentIsNewer(rec)
 	if !due || pg.ObsAt.IsZero() || pg.Data.Damage.Scope == damage.Keys {
 		return
 	}

@@ -208,6 +208,13 @@ func (s *State) LacksPeersRows(rec *record.Record) bool {
 	return t.ExtentKnown && t.Extent.Lacks(s.PeerExtent(rec), t.Replayed)
 }
 
+// PeerExtentIsNewer reports whether the other node has more rows, in WAL that is replayed by now, than
+// this one had at its last read.
+func (s *State) PeerExtentIsNewer(rec *record.Record) bool {
+	pg := &s.Postgres
+	return pg.Table.ExtentKnown && pg.Table.Extent.Lacks(s.PeerExtent(rec), max(pg.Table.Replayed, pg.Obs.ReplayLSN))
+}
+
 // ExtentPending reports whether a standby that receives no more WAL has yet to read its final extent.
 func (s *State) ExtentPending() bool {
 	pg := &s.Postgres
