@@ -55,6 +55,11 @@ type cluster struct {
 	primary  atomic.Pointer[node]
 	// partitioned cuts the managers' connection; broken fails dumps, and hides k3s's token.
 	partitioned, broken atomic.Bool
+	// version and dumpTakes describe the database, and tried is the result of loading its dump.
+	version, dumpTakes atomic.Int64
+	tried              atomic.Pointer[pb.RestoreDatabaseResponse]
+	// capacity limits the objects in the destination, unless it is 0.
+	capacity atomic.Int64
 
 	mu    sync.Mutex
 	calls map[string]int // "list", "get", "delete", and for uploads the kind
@@ -268,6 +273,7 @@ func (n *node) create() {
 		Log: slog.New(slog.DiscardHandler), Settings: func() config.Node { return c.settings },
 		Damage: func() damage.Finding { return *cmp.Or(n.damage.Load(), &damage.Finding{}) },
 		Data:   func() (Data, bool) { return c.data.Load(), true }, Primary: func() bool { return c.primary.Load() == n },
+		LastForced: func() uint64 { return 0 },
 		Describe: func(context.Context) (_ archive.Config, problem string, _ error) {
 			if c.broken.Load() {
 				problem = "lacks the token"
@@ -313,6 +319,15 @@ func (n *node) Dump(context.Context, *pb.DumpRequest, ...grpc.CallOption) (pb.Ba
 	return dumps{c: n.c}, nil
 }
 
+func (n *node) DescribeDatabase(ctx context.Context, r *pb.DumpRequest,
+	_ ...grpc.CallOption) (*pb.DatabaseDescription, error) {
+	return dumps{c: n.c}.Describe(ctx, r.GetName())
+}
+
+func (n *node) TryDump(context.Context, ...grpc.CallOption) (pb.BackupPeer_TryDumpClient, error) {
+	return dumps{c: n.c}, nil
+}
+
 func (*node) LeaseLeases(context.Context, *etcdserverpb.LeaseLeasesRequest,
 	...grpc.CallOption) (*etcdserverpb.LeaseLeasesResponse, error) {
 	return &etcdserverpb.LeaseLeasesResponse{}, nil
@@ -330,7 +345,22 @@ type dumps struct {
 	c *cluster
 }
 
-func (d dumps) Dump(context.Context, string, io.Writer) error {
+func (d dumps) Describe(context.Context, string) (*pb.DatabaseDescription, error) {
+	return &pb.DatabaseDescription{Version: fmt.Sprint(d.c.version.Load()), Settings: []byte("[]")}, nil
+}
+
+func (d dumps) Try(context.Context, *pb.RestoreDatabaseRequest, io.Reader) (*pb.RestoreDatabaseResponse, error) {
+	return d.CloseAndRecv()
+}
+
+func (dumps) Send(*pb.RestoreDatabaseRequest) error { return nil }
+
+func (d dumps) CloseAndRecv() (*pb.RestoreDatabaseResponse, error) { return d.c.tried.Load(), nil }
+
+func (d dumps) Dump(ctx context.Context, _ string, _ io.Writer) error {
+	if takes := time.Duration(d.c.dumpTakes.Load()); takes > 0 && !timers.Sleep(ctx, takes) {
+		return ctx.Err()
+	}
 	if d.c.broken.Load() {
 		return errors.New("pg_dump failed")
 	}
@@ -366,8 +396,11 @@ func (l link) call(ctx context.Context, what string) error {
 
 func (l link) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
 	e, _ := catalog.Parse(name, size)
-	if err := l.call(ctx, string(e.Kind)); err != nil {
+	if err := l.call(ctx, cmp.Or(string(e.Kind), "probe")); err != nil {
 		return err
+	}
+	if most := l.n.c.capacity.Load(); most > 0 && int64(len(must(l.Store.List(ctx)))) >= most {
+		return errors.New("the destination is full")
 	}
 	return l.Store.Put(ctx, name, content, size)
 }
@@ -387,7 +420,11 @@ func (l link) List(ctx context.Context) ([]store.Object, error) {
 }
 
 func (l link) Delete(ctx context.Context, name string) error {
-	if err := l.call(ctx, "delete"); err != nil {
+	what := "delete"
+	if _, ours := catalog.Parse(name, 0); !ours {
+		what = "probe"
+	}
+	if err := l.call(ctx, what); err != nil {
 		return err
 	}
 	return l.Store.Delete(ctx, name)

@@ -3,8 +3,10 @@ package backup
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
+	"kineshim/backup/catalog"
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 )
@@ -16,6 +18,7 @@ var summaries = map[health.Code]string{
 	health.BackupUnverified:    "The backup has not been verified for over two days.",
 	health.BackupConfigFailing: "The configuration is not being backed up.",
 	health.BackupDumpFailing:   "An application database is not being backed up.",
+	health.BackupDumpUnusable:  "The dump of an application database can't be fully restored.",
 	health.BackupIncomplete:    "The backup is incomplete.",
 	health.BackupOneServer:     "Only one server can make backups.",
 }
@@ -79,6 +82,11 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 	}
 	uploads := m.job.listed && s.StoredRevision > 0 && cmp.Or(h.upload.err, h.read.err) == nil
 	verified, err := time.Parse(time.RFC3339, s.Verified)
+	unusable, loaded := m.dumpProblems(s)
+	access, able := h.alone, uploads && h.alone.err == nil
+	if !m.uploading {
+		access, able = h.probe, h.probe.succeeded()
+	}
 	return health.Report{
 		check(health.BackupDamaged, h.damage, err == nil, verified),
 		check(health.BackupIncomplete, h.incomplete, h.config.succeeded(), time.Time{}),
@@ -86,9 +94,27 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 		check(health.BackupBehind, behind, uploads, uploaded),
 		check(health.BackupConfigFailing, overdue(h.config, health.PhraseBackupConfig), h.config.succeeded(), time.Time{}),
 		check(health.BackupDumpFailing, overdue(h.dump, health.PhraseBackupDump), h.dump.succeeded(), time.Time{}),
-		check(health.BackupOneServer, overdue(h.alone, fmt.Sprintf("%s%s: ", health.PhraseBackupOneServer, m.Node)),
-			uploads && h.alone.err == nil, time.Time{}),
+		check(health.BackupDumpUnusable, unusable, loaded, time.Time{}),
+		check(health.BackupOneServer, overdue(access, fmt.Sprintf("%s%s: ", health.PhraseBackupOneServer, m.Node)),
+			able, time.Time{}),
 	}
+}
+
+// dumpProblems describes the dumps that don't load, and reports whether all have been tried. The
+// caller holds mu.
+func (m *Manager) dumpProblems(s *pb.BackupStatus) (text string, tried bool) {
+	var all []string
+	tried = !s.GetUnlisted()
+	for _, d := range s.GetDumps() {
+		switch d.GetLoaded() {
+		case "":
+			tried = tried && (d.GetCurrentAt() == "" || m.health.load.succeeded()) // an older primary can't
+		case catalog.LoadsPartly.String(), catalog.FailsToLoad.String():
+			all = append(all, fmt.Sprintf("the database %s: %s", d.GetName(),
+				cmp.Or(m.job.databases[d.GetName()].problem, "its dump can't be fully restored: see shimctl backup verify")))
+		}
+	}
+	return strings.Join(all, "; "), tried
 }
 
 func (f failure) succeeded() bool { return f.err == nil && !f.last.IsZero() }

@@ -8,32 +8,136 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"kineshim/backup/catalog"
+	"kineshim/internal/config"
 	"kineshim/internal/damage"
 	pb "kineshim/proto"
 )
 
-// dumpDatabases dumps those whose last dump is at least that old.
-func (s *session) dumpDatabases(ctx context.Context, age time.Duration, p progress) error {
+const (
+	// dumpShare keeps the default schedule from spending more than a twentieth of the time on a dump.
+	dumpShare = 20
+	// maxDumpAge applies to a database without changes, whose dump could otherwise outlive its object
+	// lock, or a change that the statistics have missed.
+	maxDumpAge = 24 * time.Hour
+)
+
+// databaseState is what the uploader knows about a database besides the listing.
+type databaseState struct {
+	// dump is the last one that it has made, of that version of the database. It took that long, and had
+	// all changes at currentAt.
+	dump      catalog.Entry
+	version   string
+	took      time.Duration
+	currentAt time.Time
+	// problem is why the last dump that it has loaded isn't complete.
+	problem string
+}
+
+// database returns a database's newest dump, and the state, which is about that dump.
+func (j *job) database(name string, now time.Time) databaseState {
+	d, newest := j.databases[name], j.stored.Dumps(name).Until(now).Newest()
+	if d.dump != newest {
+		d.dump, d.version, d.currentAt = newest, "", newest.Time
+	}
+	return d
+}
+
+func (s *session) updateDatabase(name string, change func(*databaseState)) databaseState {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	d := s.database(name, time.Now())
+	change(&d)
+	s.databases[name] = d
+	return d
+}
+
+// eachDatabase calls f for all configured databases, even if it fails for some.
+func (s *session) eachDatabase(f func(name string, d databaseState) error) error {
 	var errs []error
-	for _, d := range s.m.Settings().Applications.Databases {
-		now := time.Now()
-		if stored, _ := s.known(); now.Sub(stored.Dumps(d.Name).Until(now).Newest().Time) < age {
-			continue
+	for _, a := range s.m.Settings().Applications.Databases {
+		if err := f(a.Name, s.updateDatabase(a.Name, func(*databaseState) {})); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", a.Name, err))
 		}
-		p.doing("dumping the database " + d.Name)
-		e, err := s.put(ctx, catalog.Entry{Kind: catalog.Database, Time: now, Database: d.Name},
-			func(w io.Writer) error { return s.m.dump(ctx, d.Name, w) })
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", d.Name, err))
-			continue
-		}
-		s.m.Log.Info("backed up a database", "database", d.Name, "bytes", e.Size)
-		p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", d.Name, catalog.FormatSize(e.Size)))
 	}
 	return errors.Join(errs...)
+}
+
+// dumpIfDue dumps the databases whose turn it is, unless they haven't changed.
+func (s *session) dumpIfDue(ctx context.Context, p progress) error {
+	return s.eachDatabase(func(name string, d databaseState) error {
+		every := s.settings.DatabasesEvery
+		if every == config.DefaultDatabasesEvery {
+			every = max(every, dumpShare*d.took)
+		}
+		if time.Since(d.currentAt) < every {
+			return nil
+		}
+		if time.Since(d.dump.Time) >= maxDumpAge {
+			d.version = ""
+		}
+		return s.dumpDatabase(ctx, name, d.version, 0, p)
+	})
+}
+
+// dumpAll dumps all databases, as part of the moment at a revision.
+func (s *session) dumpAll(ctx context.Context, revision int64, p progress) error {
+	return s.eachDatabase(func(name string, _ databaseState) error { return s.dumpDatabase(ctx, name, "", revision, p) })
+}
+
+// dumpDatabase dumps a database unless it is still at that version. Revision 0 is the present one.
+func (s *session) dumpDatabase(ctx context.Context, name, unless string, revision int64, p progress) error {
+	began := time.Now()
+	now, err := s.m.describe(ctx, name) // before the dump, so that changes during it count for the next one
+	switch {
+	case err != nil || now.GetSkip():
+		return err
+	case unless != "" && now.GetVersion() == unless:
+		s.updateDatabase(name, func(d *databaseState) { d.currentAt = began })
+		return nil
+	}
+	p.doing("dumping the database " + name)
+	e := catalog.Entry{Kind: catalog.Database, Time: began, Through: revision, Database: name}
+	e, err = s.put(ctx, e, func(w io.Writer) error {
+		if err := s.m.dump(ctx, name, w); err != nil || len(now.GetSettings()) == 0 {
+			return err
+		}
+		e.Kind = catalog.Settings // they are stored first, so that no dump lacks them
+		return s.putBytes(ctx, e, now.GetSettings())
+	})
+	if err != nil {
+		return err
+	}
+	s.updateDatabase(name, func(d *databaseState) {
+		d.dump, d.version, d.took, d.currentAt = e, now.GetVersion(), time.Since(began), began
+	})
+	s.m.Log.Info("backed up a database", "database", name, "bytes", e.Size)
+	p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", name, catalog.FormatSize(e.Size)))
+	return nil
+}
+
+// describe asks the primary. The result is nil if that runs a version before 0.4.0.
+func (m *Manager) describe(ctx context.Context, name string) (*pb.DatabaseDescription, error) {
+	if m.Primary() {
+		return m.Databases.Describe(ctx, name)
+	}
+	d, err := m.Peer.DescribeDatabase(ctx, &pb.DumpRequest{Name: name})
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return nil, errors.New(status.Convert(err).Message())
+	}
+	return d, nil
+}
+
+// DescribeDatabase implements BackupPeer.
+func (p PeerServer) DescribeDatabase(ctx context.Context, r *pb.DumpRequest) (*pb.DatabaseDescription, error) {
+	d, err := p.Manager.Databases.Describe(ctx, r.GetName())
+	if err != nil {
+		return nil, refuse(err)
+	}
+	return d, nil
 }
 
 // dump gets a dump from the primary.
@@ -84,10 +188,11 @@ func (c ControlServer) RestoreDatabase(in pb.BackupControl_RestoreDatabaseServer
 		return err
 	}
 	c.Manager.Log.Warn("restoring a database", "database", first.GetName(), "operator", first.GetOperator())
-	if err := c.Manager.Databases.Restore(in.Context(), first.GetName(), &dumpReader{in, first.GetData()}); err != nil {
+	r, err := c.Manager.Databases.Restore(in.Context(), first, &dumpReader{in, first.GetData()})
+	if err != nil {
 		return refuse(err)
 	}
-	return in.SendAndClose(&pb.RestoreDatabaseResponse{})
+	return in.SendAndClose(r)
 }
 
 type dumpReader struct {

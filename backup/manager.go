@@ -42,8 +42,10 @@ type Data interface {
 
 // Databases are the application databases; see appdump.Databases.
 type Databases interface {
+	Describe(ctx context.Context, name string) (*pb.DatabaseDescription, error)
 	Dump(ctx context.Context, name string, to io.Writer) error
-	Restore(ctx context.Context, name string, from io.Reader) error
+	Try(ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader) (*pb.RestoreDatabaseResponse, error)
+	Restore(ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader) (*pb.RestoreDatabaseResponse, error)
 }
 
 // Config connects a Manager to its node. All fields are required.
@@ -56,8 +58,10 @@ type Config struct {
 	// Damage is what is known to be damaged on this node.
 	Damage  func() damage.Finding
 	Primary func() bool
-	Leases  etcdserverpb.LeaseClient
-	Peer    pb.BackupPeerClient
+	// LastForced returns the epoch of the last promotion that may have discarded writes, or 0.
+	LastForced func() uint64
+	Leases     etcdserverpb.LeaseClient
+	Peer       pb.BackupPeerClient
 	// Describe returns the content of a config object, and a problem for the operator if that isn't
 	// enough to start k3s.
 	Describe  func(context.Context) (_ archive.Config, problem string, _ error)
@@ -98,6 +102,8 @@ type job struct {
 	// listed the destination since. The manager's mu guards both.
 	handover peerState
 	listed   bool
+	// databases has what is known beyond the listing, by name. The manager's mu guards it.
+	databases map[string]databaseState
 }
 
 // New returns a manager. Call Run once.
@@ -127,6 +133,7 @@ func (m *Manager) Run(ctx context.Context) {
 	var polling sync.WaitGroup
 	defer polling.Wait()
 	polling.Go(func() { m.pollPeer(ctx) })
+	polling.Go(func() { m.proveAccess(ctx) })
 	var running *job
 	stop := func() {}
 	defer func() { stop() }()
@@ -178,6 +185,7 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 		j := &job{
 			settings: cfg.Backup, keyFile: cfg.BackupKeyFile, data: data, began: now,
 			history: catalog.HistoryOf(m.Cluster, data.Lineage()), journal: journal.New(revision, now),
+			databases: map[string]databaseState{},
 		}
 		if old != nil && old.data == data && old.history == j.history && old.settings.To == j.settings.To {
 			j.journal = old.journal

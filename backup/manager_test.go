@@ -51,8 +51,8 @@ func TestManager_StoresEachChangeWithinTheInterval(t *testing.T) {
 
 func TestManager_IdleDayAndNight(t *testing.T) {
 	simulate(t, 3*time.Hour, func(c *cluster) {
-		c.wait(2*time.Hour + 59*time.Minute)
-		if calls := c.counts(); len(calls) > 0 || c.healthy().GetUnstoredMs() != 0 {
+		c.wait(2*time.Hour + 59*time.Minute) // the primary writes and deletes a test object each hour
+		if calls := c.counts(); len(calls) > 1 || calls["probe"] != 2*2 || c.healthy().GetUnstoredMs() != 0 {
 			c.Fatalf("while idle: %v, %v", calls, c.healthy())
 		}
 		c.b.restart(time.Second)
@@ -73,7 +73,7 @@ func TestManager_NightVerifiesTakesSnapshotAndExpires(t *testing.T) {
 			c.works(1)
 			c.wait(9 * time.Minute)
 		}
-		c.expect(map[string]int{"list": 2, "verified": 1, "snapshot": 1, "config": 0, "database": 0})
+		c.expect(map[string]int{"list": 2, "verified": 1, "snapshot": 1, "config": 1, "database": 0})
 		if all := c.list(); slices.Contains(all, first) || len(all.Of(catalog.Verified)) != 1 {
 			c.Fatalf("not expired: %v", all)
 		}
@@ -261,7 +261,10 @@ func TestManager_NewHistory(t *testing.T) {
 		old := c.list().Where(func(e catalog.Entry) bool { return e.Kind != catalog.Verified })
 		c.data.Store(backuptest.NewData(2, 1000))
 		c.works(0)
-		c.expect(map[string]int{"snapshot": 1, "config": 1, "verified": 1})
+		c.expect(map[string]int{"origin": 1, "snapshot": 1, "config": 1, "verified": 1})
+		if o := c.list().Of(catalog.Origin)[0]; o.Parent() != old[0].History || o.Through != old.End(o.Parent()) {
+			c.Fatalf("the origin is %s", o.Name())
+		}
 		if got := c.list().In(old[0].History); !slices.Equal(got, old) {
 			c.Fatalf("the old history was %v, and is %v", old, got)
 		}
@@ -336,6 +339,7 @@ func TestManager_ProblemsSurviveHandovers(t *testing.T) {
 	simulate(t, 5*time.Minute, func(c *cluster) {
 		c.store.Damage(c.list().Chain()[0].Name(), 1)
 		c.broken.Store(true)
+		c.version.Add(1)
 		c.wait(minOverdue + 7*time.Minute)
 		all := []string{"damaged", "lacks the token", health.PhraseBackupDump}
 		c.problems(all...)

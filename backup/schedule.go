@@ -34,11 +34,10 @@ func (s *session) runSchedule(ctx context.Context) {
 		if _, chain := s.known(); len(chain) == 0 || !s.m.isCurrent() || s.working.take(ctx) != nil {
 			continue
 		}
-		s.attempt(ctx, &s.m.health.config, retryAfter, s.storeConfig)
-		s.attempt(ctx, &s.m.health.dump, retryAfter, func(ctx context.Context) error {
-			return s.dumpDatabases(ctx, s.settings.DatabasesEvery, quiet{})
-		})
+		s.attempt(ctx, &s.m.health.config, retryAfter, func(ctx context.Context) error { return s.storeConfig(ctx, false) })
+		s.attempt(ctx, &s.m.health.dump, retryAfter, func(ctx context.Context) error { return s.dumpIfDue(ctx, quiet{}) })
 		s.attempt(ctx, &s.m.health.verify, retryAfter, s.verifyIfDue)
+		s.attempt(ctx, &s.m.health.load, retryAfter, s.loadDumpsIfDue)
 		s.attempt(ctx, &s.m.health.maintain, retryAfter, s.maintain)
 		s.working.release()
 	}
@@ -65,8 +64,8 @@ func (s *session) attempt(ctx context.Context, f *failure, maxPause time.Duratio
 	f.set(err, time.Now())
 }
 
-// storeConfig uploads the configuration at the start of a session, and when it has changed.
-func (s *session) storeConfig(ctx context.Context) error {
+// storeConfig uploads the configuration at the start of a session, when it has changed, or always.
+func (s *session) storeConfig(ctx context.Context, always bool) error {
 	c, problem, err := s.m.Describe(ctx)
 	if err == nil {
 		c.Access, err = s.data.Access()
@@ -76,19 +75,22 @@ func (s *session) storeConfig(ctx context.Context) error {
 	}
 	s.m.mu.Lock()
 	s.m.health.incomplete = problem
+	last := s.configDigest
 	s.m.mu.Unlock()
 	body, err := json.Marshal(c)
-	if err != nil || sha256.Sum256(body) == s.configDigest {
+	if err != nil || sha256.Sum256(body) == last && !always {
 		return err
 	}
-	_, err = s.put(ctx, catalog.Entry{Kind: catalog.Config, Time: time.Now()}, func(w io.Writer) error {
-		_, err := w.Write(body)
+	if err := s.putBytes(ctx, catalog.Entry{Kind: catalog.Config, Time: time.Now()}, body); err != nil {
 		return err
-	})
-	if err == nil {
-		s.configDigest = sha256.Sum256(body)
 	}
-	return s.succeeded(err)
+	s.m.mu.Lock()
+	s.configDigest = sha256.Sum256(body)
+	s.m.mu.Unlock()
+	if always { // the snapshot that follows may not fit
+		return nil
+	}
+	return s.succeeded(nil)
 }
 
 // lastNight returns the last time of day that verify_at names.

@@ -77,7 +77,7 @@ func (m *Manager) run(r *pb.RunBackupRequest, out progressStream, mayForward boo
 		case forward:
 			err = m.forward(r, out)
 		case current && s != nil:
-			err = s.serve(ctx, r.GetJob(), streamed{out})
+			err = s.serve(ctx, r, streamed{out})
 		case current && failed.err != nil && failed.last.After(began):
 			return refuse(failed.err)
 		case !uploading && !mayForward:
@@ -112,11 +112,11 @@ func (m *Manager) forward(r *pb.RunBackupRequest, out progressStream) error {
 	return err
 }
 
-func (s *session) serve(caller context.Context, job pb.RunBackupRequest_Job, p progress) error {
+func (s *session) serve(caller context.Context, r *pb.RunBackupRequest, p progress) error {
 	ctx, cancel := context.WithCancel(caller)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	err := s.do(ctx, job, p)
+	err := s.do(ctx, r, p)
 	switch {
 	case err == nil:
 		return nil
@@ -126,7 +126,8 @@ func (s *session) serve(caller context.Context, job pb.RunBackupRequest_Job, p p
 	return refuse(err)
 }
 
-func (s *session) do(ctx context.Context, job pb.RunBackupRequest_Job, p progress) error {
+func (s *session) do(ctx context.Context, r *pb.RunBackupRequest, p progress) error {
+	job := r.GetJob()
 	p.doing("storing the latest changes")
 	revision, _ := s.data.Position()
 	revision = max(revision, s.m.primaryRevision(ctx, s.job))
@@ -141,13 +142,10 @@ func (s *session) do(ctx context.Context, job pb.RunBackupRequest_Job, p progres
 	if job == pb.RunBackupRequest_SNAPSHOT {
 		return s.backUpAll(ctx, p)
 	}
-	if err := s.storeConfig(ctx); err != nil {
+	if err := s.storeConfig(ctx, false); err != nil {
 		return err
 	}
-	if err := s.dumpDatabases(ctx, s.settings.DatabasesEvery, p); err != nil {
-		return errors.Join(err, s.verify(ctx, p))
-	}
-	return s.verify(ctx, p)
+	return errors.Join(s.dumpIfDue(ctx, p), s.verify(ctx, p), s.loadDumps(ctx, r, p))
 }
 
 // primaryRevision returns the other node's revision, which a standby may not have reached yet; 0 if

@@ -34,9 +34,9 @@ type session struct {
 	expected int64
 	// shipping is held while changes are uploaded, and while the listing is replaced.
 	shipping turn
-	// working is held by slow work, which never delays the changes. It guards configDigest, which
-	// identifies the session's last config object.
-	working      turn
+	// working is held by slow work, which never delays the changes.
+	working turn
+	// configDigest identifies the session's last config object. The manager's mu guards it.
 	configDigest [sha256.Size]byte
 }
 
@@ -159,10 +159,33 @@ func (s *session) put(ctx context.Context, e catalog.Entry, write func(io.Writer
 		e.Through, _ = s.data.Position() // orders configs and dumps, whatever the clock says
 	}
 	e, err := s.archive.Put(ctx, e, previous, write)
-	if err == nil {
+	switch {
+	case err == nil:
 		s.add(e)
+	case errors.Is(err, archive.ErrUpload) && ctx.Err() == nil:
+		s.freeSpace(ctx)
 	}
 	return e, err
+}
+
+// putBytes is put for a small object.
+func (s *session) putBytes(ctx context.Context, e catalog.Entry, body []byte) error {
+	_, err := s.put(ctx, e, func(w io.Writer) error {
+		_, err := w.Write(body)
+		return err
+	})
+	return err
+}
+
+// freeSpace deletes what has expired by the last stored verification. A destination that is full
+// can't store another one, and not every store reports that it is.
+func (s *session) freeSpace(ctx context.Context) {
+	s.m.mu.Lock()
+	stored, damaged := s.stored, s.m.health.damage != ""
+	s.m.mu.Unlock()
+	if !damaged && s.m.isCurrent() {
+		s.removeIfAllowed(ctx, stored.ExpiredUnverified(s.history, catalog.Policy(s.settings.Keep), time.Now()))
+	}
 }
 
 func (s *session) add(e catalog.Entry) {
@@ -273,7 +296,7 @@ func (s *session) flush(ctx context.Context, revision int64) error {
 	return nil
 }
 
-// snapshot uploads all keys. After an error, the entry is zero.
+// snapshot uploads all keys, after what a recovery needs with them. After an error, the entry is zero.
 func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 	if !s.m.isCurrent() {
 		return catalog.Entry{}, errDetached
@@ -281,6 +304,9 @@ func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 	if err := s.m.refuseDamage(damage.Files); err != nil {
 		return catalog.Entry{}, err
 	}
+	if err := s.storeConfig(ctx, true); errors.Is(err, archive.ErrUpload) {
+		return catalog.Entry{}, err
+	} // the schedule reports other errors, and the keys are worth having anyway
 	began := time.Now()
 	content, release, err := s.data.Snapshot()
 	if err != nil {
@@ -289,6 +315,9 @@ func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 	release = sync.OnceFunc(release)
 	defer release()
 	if content.Leases, err = s.m.allLeases(ctx); err != nil {
+		return catalog.Entry{}, err
+	}
+	if err := s.storeOrigins(ctx, content); err != nil {
 		return catalog.Entry{}, err
 	}
 	h := &content.Header
@@ -307,4 +336,25 @@ func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 	s.m.Log.Info("backed up a snapshot", "revision", h.Revision, "keys", h.Keys, "bytes", e.Size,
 		"took", time.Since(began).Round(time.Millisecond))
 	return e, nil
+}
+
+// storeOrigins records which histories a new one follows. That comes before its first snapshot, so
+// that no reader has to judge it by its dates.
+func (s *session) storeOrigins(ctx context.Context, content *snapshot.Content) error {
+	var errs []error
+	stored, _ := s.known()
+	for _, e := range stored.MissingOrigins(s.history, s.m.LastForced(), func(limit int64) (fork int64) {
+		errs = append(errs, content.Rows(ctx, func(r snapshot.Row) error {
+			if r.Mod <= limit {
+				fork = max(fork, r.Mod)
+			}
+			return nil
+		}))
+		return fork
+	}) {
+		if errors.Join(errs...) == nil {
+			errs = append(errs, s.putBytes(ctx, e, nil))
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -43,9 +43,11 @@ func (f failure) lasts(d time.Duration, now time.Time) bool {
 
 // outcomes has the outcomes of a job's parts on this node.
 type outcomes struct {
-	read, upload, config, verify, dump, maintain failure
+	read, upload, config, verify, dump, load, maintain failure
 	// alone is the failure of uploads while the other node is able.
 	alone failure
+	// probe is the outcome of proveAccess.
+	probe failure
 	// damage is what the last verification found, and incomplete the problem from Config.Describe.
 	damage, incomplete string
 	damageFound        time.Time
@@ -64,7 +66,7 @@ func (h *outcomes) adopt(theirs health.Report, now time.Time) {
 		return failure{err: errors.New(strings.TrimPrefix(problem(code), prefix)), since: now.Add(-minOverdue)}
 	}
 	*h = outcomes{
-		read: h.read, upload: h.upload, alone: h.alone, damageFound: h.damageFound,
+		read: h.read, upload: h.upload, alone: h.alone, probe: h.probe, damageFound: h.damageFound,
 		damage: problem(health.BackupDamaged), unverified: problem(health.BackupUnverified),
 		incomplete: problem(health.BackupIncomplete),
 		config:     overdue(health.BackupConfigFailing, health.PhraseBackupConfig),
@@ -81,21 +83,23 @@ func (m *Manager) Status() *pb.BackupStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	own, peer := m.ownStatus(now), m.peer.recent(now)
-	if own == nil || !peer.GetUploading() || peer.GetStatus() == nil || m.uploading && !m.job.sharedWith(peer) {
+	if own == nil || peer.GetStatus() == nil || (m.uploading || !peer.GetUploading()) &&
+		(m.job == nil || !m.job.sharedWith(peer)) {
 		return own
 	}
+	// If both upload, usually because one of them fails, the backup is as good as the other one's.
 	other := proto.CloneOf(peer.GetStatus())
-	if !m.uploading {
-		return other
-	}
-	// Both upload, usually because one of them fails. The backup is as good as the other one's.
-	if peer.GetAble() && !m.health.able(now) {
+	if peer.GetUploading() && (!m.uploading || peer.GetAble() && !m.health.able(now)) {
 		own, other = other, own
 	}
-	own.Error = cmp.Or(own.GetError(), other.GetError())
-	if alone := Conditions(other).Get(health.BackupOneServer, ""); alone.Fails() {
-		others := Conditions(own).Where(func(c health.Condition) bool { return c.Code != alone.Code })
-		setConditions(own, append(others, alone))
+	// Only the other node knows whether it could take over.
+	second, conditions := Conditions(other).Get(health.BackupOneServer, ""), Conditions(own)
+	if m.uploading && peer.GetUploading() || second.Status != health.OK {
+		own.Error = cmp.Or(own.GetError(), other.GetError())
+	}
+	if first := conditions.Get(second.Code, ""); second.Fails() ||
+		first.Status == health.OK && second.Status == health.Unknown && !second.Unsupported {
+		setConditions(own, append(conditions.Where(func(c health.Condition) bool { return c.Code != second.Code }), second))
 	}
 	return own
 }
@@ -132,9 +136,13 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 		last := j.handover.report.GetStatus()
 		s.Unlisted = last == nil || last.GetUnlisted()
 		s.StoredRevision, s.Snapshot, s.Databases = last.GetStoredRevision(), last.GetSnapshot(), last.GetDatabases()
-		s.Verified, s.VerifiedRevision = last.GetVerified(), last.GetVerifiedRevision()
+		s.Verified, s.VerifiedRevision, s.Dumps = last.GetVerified(), last.GetVerifiedRevision(), last.GetDumps()
 	}
-	if err := cmp.Or(h.upload.err, h.read.err, h.config.err, h.dump.err, h.verify.err, h.maintain.err); err != nil {
+	err := cmp.Or(h.upload.err, h.read.err, h.config.err, h.dump.err, h.verify.err, h.load.err, h.maintain.err)
+	if !m.uploading {
+		err = cmp.Or(h.probe.err, err)
+	}
+	if err != nil {
 		s.Error = fmt.Sprintf("%s: %v", m.Node, err)
 	}
 	var behind string
@@ -160,11 +168,16 @@ func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Applica
 	var dumps catalog.Catalog
 	for _, d := range databases {
 		dumps = append(dumps, j.stored.Dumps(d.Name).Latest())
+		outcome, at := j.stored.OutcomeOf(j.stored.LastLoaded(d.Name, catalog.FailsToLoad))
+		s.Dumps = append(s.Dumps, &pb.DatabaseBackup{
+			Name: d.Name, CurrentAt: timestamp(j.database(d.Name, now).currentAt),
+			Loaded: outcome.String(), LoadedAt: timestamp(at),
+		})
 	}
 	s.Databases = timestamp(dumps.Oldest().Time)
 	since := verified.Time
 	if since.IsZero() {
-		since = own.Oldest().Time
+		since = own.Of(catalog.Snapshot).Oldest().Time
 	}
 	// A cluster that was switched off gets some time to catch up.
 	starting := now.Sub(j.began) <= minOverdue && m.health.unverified == ""

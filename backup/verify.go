@@ -39,7 +39,7 @@ func (s *session) verify(ctx context.Context, p progress) error {
 		return err
 	}
 	s.setDamage("")
-	if _, err := s.put(ctx, marker, func(io.Writer) error { return nil }); err != nil {
+	if err := s.putBytes(ctx, marker, nil); err != nil {
 		return err
 	}
 	stored, _ := s.known()
@@ -67,8 +67,7 @@ func (s *session) backUpAll(ctx context.Context, p progress) error {
 		return err
 	}
 	p.done(fmt.Sprintf("Stored a snapshot of revision %d (%s).", e.Through, catalog.FormatSize(e.Size)))
-	s.configDigest = [sha256.Size]byte{}
-	return errors.Join(s.storeConfig(ctx), s.dumpDatabases(ctx, 0, p))
+	return errors.Join(s.storeConfig(ctx, false), s.dumpAll(ctx, e.Through, p))
 }
 
 // compare returns the entry that records its success.
@@ -159,7 +158,11 @@ func (s *session) readDumps(ctx context.Context, stored catalog.Catalog, p progr
 			continue // it is new, or dumping it fails, which is reported
 		}
 		p.doing("reading the dump of " + d.Name)
-		if err := s.archive.Copy(ctx, io.Discard, dumps.Latest()); archive.IsLost(err) {
+		_, err := s.archive.DumpSettings(ctx, stored, dumps.Latest())
+		if err == nil {
+			err = s.archive.Copy(ctx, io.Discard, dumps.Latest())
+		}
+		if archive.IsLost(err) {
 			return broken(err)
 		} else if err != nil {
 			return err

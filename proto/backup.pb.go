@@ -69,7 +69,67 @@ func (x RunBackupRequest_Job) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RunBackupRequest_Job.Descriptor instead.
 func (RunBackupRequest_Job) EnumDescriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{4, 0}
+	return file_backup_proto_rawDescGZIP(), []int{5, 0}
+}
+
+type DatabaseDescription struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`   // differs after any change; "": unknown
+	Settings      []byte                 `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"` // JSON: those of the database and its role
+	Skip          bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`        // it is empty because a recovery hasn't restored it yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DatabaseDescription) Reset() {
+	*x = DatabaseDescription{}
+	mi := &file_backup_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DatabaseDescription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DatabaseDescription) ProtoMessage() {}
+
+func (x *DatabaseDescription) ProtoReflect() protoreflect.Message {
+	mi := &file_backup_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DatabaseDescription.ProtoReflect.Descriptor instead.
+func (*DatabaseDescription) Descriptor() ([]byte, []int) {
+	return file_backup_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *DatabaseDescription) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *DatabaseDescription) GetSettings() []byte {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *DatabaseDescription) GetSkip() bool {
+	if x != nil {
+		return x.Skip
+	}
+	return false
 }
 
 type DumpRequest struct {
@@ -81,7 +141,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_backup_proto_msgTypes[0]
+	mi := &file_backup_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -93,7 +153,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[0]
+	mi := &file_backup_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -106,7 +166,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{0}
+	return file_backup_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *DumpRequest) GetName() string {
@@ -125,7 +185,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_backup_proto_msgTypes[1]
+	mi := &file_backup_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -137,7 +197,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[1]
+	mi := &file_backup_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -150,7 +210,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{1}
+	return file_backup_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DumpResponse) GetData() []byte {
@@ -171,7 +231,7 @@ type TestBackupRequest struct {
 
 func (x *TestBackupRequest) Reset() {
 	*x = TestBackupRequest{}
-	mi := &file_backup_proto_msgTypes[2]
+	mi := &file_backup_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -183,7 +243,7 @@ func (x *TestBackupRequest) String() string {
 func (*TestBackupRequest) ProtoMessage() {}
 
 func (x *TestBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[2]
+	mi := &file_backup_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -196,7 +256,7 @@ func (x *TestBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestBackupRequest.ProtoReflect.Descriptor instead.
 func (*TestBackupRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{2}
+	return file_backup_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TestBackupRequest) GetDestination() []byte {
@@ -229,7 +289,7 @@ type TestBackupResponse struct {
 
 func (x *TestBackupResponse) Reset() {
 	*x = TestBackupResponse{}
-	mi := &file_backup_proto_msgTypes[3]
+	mi := &file_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +301,7 @@ func (x *TestBackupResponse) String() string {
 func (*TestBackupResponse) ProtoMessage() {}
 
 func (x *TestBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[3]
+	mi := &file_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +314,7 @@ func (x *TestBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestBackupResponse.ProtoReflect.Descriptor instead.
 func (*TestBackupResponse) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{3}
+	return file_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TestBackupResponse) GetNotes() []string {
@@ -267,13 +327,15 @@ func (x *TestBackupResponse) GetNotes() []string {
 type RunBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           RunBackupRequest_Job   `protobuf:"varint,1,opt,name=job,proto3,enum=kineshim.v1.RunBackupRequest_Job" json:"job,omitempty"`
+	Rows          bool                   `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`                                          // VERIFY also loads the dumps' rows, not only their schemas
+	DumpsOnlyWarn bool                   `protobuf:"varint,3,opt,name=dumps_only_warn,json=dumpsOnlyWarn,proto3" json:"dumps_only_warn,omitempty"` // VERIFY succeeds even if a dump doesn't load
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunBackupRequest) Reset() {
 	*x = RunBackupRequest{}
-	mi := &file_backup_proto_msgTypes[4]
+	mi := &file_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +347,7 @@ func (x *RunBackupRequest) String() string {
 func (*RunBackupRequest) ProtoMessage() {}
 
 func (x *RunBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[4]
+	mi := &file_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +360,7 @@ func (x *RunBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBackupRequest.ProtoReflect.Descriptor instead.
 func (*RunBackupRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{4}
+	return file_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RunBackupRequest) GetJob() RunBackupRequest_Job {
@@ -306,6 +368,20 @@ func (x *RunBackupRequest) GetJob() RunBackupRequest_Job {
 		return x.Job
 	}
 	return RunBackupRequest_FLUSH
+}
+
+func (x *RunBackupRequest) GetRows() bool {
+	if x != nil {
+		return x.Rows
+	}
+	return false
+}
+
+func (x *RunBackupRequest) GetDumpsOnlyWarn() bool {
+	if x != nil {
+		return x.DumpsOnlyWarn
+	}
+	return false
 }
 
 type BackupProgress struct {
@@ -318,7 +394,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_backup_proto_msgTypes[5]
+	mi := &file_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -330,7 +406,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[5]
+	mi := &file_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -343,7 +419,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{5}
+	return file_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BackupProgress) GetDoing() string {
@@ -364,14 +440,17 @@ type RestoreDatabaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // in the first message
 	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"` // pg_dump's custom format
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`                                      // pg_dump's custom format
+	Settings      []byte                 `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`                              // as in DatabaseDescription
+	AllowPartial  bool                   `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"` // replace a database that has tables even if objects are skipped
+	SchemaOnly    bool                   `protobuf:"varint,6,opt,name=schema_only,json=schemaOnly,proto3" json:"schema_only,omitempty"`       // for TryDump
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreDatabaseRequest) Reset() {
 	*x = RestoreDatabaseRequest{}
-	mi := &file_backup_proto_msgTypes[6]
+	mi := &file_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +462,7 @@ func (x *RestoreDatabaseRequest) String() string {
 func (*RestoreDatabaseRequest) ProtoMessage() {}
 
 func (x *RestoreDatabaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[6]
+	mi := &file_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +475,7 @@ func (x *RestoreDatabaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDatabaseRequest.ProtoReflect.Descriptor instead.
 func (*RestoreDatabaseRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{6}
+	return file_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RestoreDatabaseRequest) GetName() string {
@@ -420,15 +499,38 @@ func (x *RestoreDatabaseRequest) GetData() []byte {
 	return nil
 }
 
+func (x *RestoreDatabaseRequest) GetSettings() []byte {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *RestoreDatabaseRequest) GetAllowPartial() bool {
+	if x != nil {
+		return x.AllowPartial
+	}
+	return false
+}
+
+func (x *RestoreDatabaseRequest) GetSchemaOnly() bool {
+	if x != nil {
+		return x.SchemaOnly
+	}
+	return false
+}
+
 type RestoreDatabaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Skipped       []string               `protobuf:"bytes,1,rep,name=skipped,proto3" json:"skipped,omitempty"` // the indexes, constraints and the like that couldn't be created
+	Failure       string                 `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"` // from TryDump: why the dump can't be restored at all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreDatabaseResponse) Reset() {
 	*x = RestoreDatabaseResponse{}
-	mi := &file_backup_proto_msgTypes[7]
+	mi := &file_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +542,7 @@ func (x *RestoreDatabaseResponse) String() string {
 func (*RestoreDatabaseResponse) ProtoMessage() {}
 
 func (x *RestoreDatabaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[7]
+	mi := &file_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +555,21 @@ func (x *RestoreDatabaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDatabaseResponse.ProtoReflect.Descriptor instead.
 func (*RestoreDatabaseResponse) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{7}
+	return file_backup_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RestoreDatabaseResponse) GetSkipped() []string {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *RestoreDatabaseResponse) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
 }
 
 type BackupReportRequest struct {
@@ -464,7 +580,7 @@ type BackupReportRequest struct {
 
 func (x *BackupReportRequest) Reset() {
 	*x = BackupReportRequest{}
-	mi := &file_backup_proto_msgTypes[8]
+	mi := &file_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +592,7 @@ func (x *BackupReportRequest) String() string {
 func (*BackupReportRequest) ProtoMessage() {}
 
 func (x *BackupReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[8]
+	mi := &file_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +605,7 @@ func (x *BackupReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReportRequest.ProtoReflect.Descriptor instead.
 func (*BackupReportRequest) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{8}
+	return file_backup_proto_rawDescGZIP(), []int{9}
 }
 
 type BackupReport struct {
@@ -507,7 +623,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_backup_proto_msgTypes[9]
+	mi := &file_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -519,7 +635,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_backup_proto_msgTypes[9]
+	mi := &file_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -532,7 +648,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_backup_proto_rawDescGZIP(), []int{9}
+	return file_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BackupReport) GetStatus() *BackupStatus {
@@ -588,7 +704,11 @@ var File_backup_proto protoreflect.FileDescriptor
 
 const file_backup_proto_rawDesc = "" +
 	"\n" +
-	"\fbackup.proto\x12\vkineshim.v1\x1a\x0ekineshim.proto\"!\n" +
+	"\fbackup.proto\x12\vkineshim.v1\x1a\x0ekineshim.proto\"_\n" +
+	"\x13DatabaseDescription\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1a\n" +
+	"\bsettings\x18\x02 \x01(\fR\bsettings\x12\x12\n" +
+	"\x04skip\x18\x03 \x01(\bR\x04skip\"!\n" +
 	"\vDumpRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\"\n" +
 	"\fDumpResponse\x12\x12\n" +
@@ -598,9 +718,11 @@ const file_backup_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
 	"\tsame_disk\x18\x03 \x01(\bR\bsameDisk\"*\n" +
 	"\x12TestBackupResponse\x12\x14\n" +
-	"\x05notes\x18\x01 \x03(\tR\x05notes\"s\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xaf\x01\n" +
 	"\x10RunBackupRequest\x123\n" +
-	"\x03job\x18\x01 \x01(\x0e2!.kineshim.v1.RunBackupRequest.JobR\x03job\"*\n" +
+	"\x03job\x18\x01 \x01(\x0e2!.kineshim.v1.RunBackupRequest.JobR\x03job\x12\x12\n" +
+	"\x04rows\x18\x02 \x01(\bR\x04rows\x12&\n" +
+	"\x0fdumps_only_warn\x18\x03 \x01(\bR\rdumpsOnlyWarn\"*\n" +
 	"\x03Job\x12\t\n" +
 	"\x05FLUSH\x10\x00\x12\f\n" +
 	"\bSNAPSHOT\x10\x01\x12\n" +
@@ -608,12 +730,18 @@ const file_backup_proto_rawDesc = "" +
 	"\x06VERIFY\x10\x02\":\n" +
 	"\x0eBackupProgress\x12\x14\n" +
 	"\x05doing\x18\x01 \x01(\tR\x05doing\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\tR\x04done\"\\\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"\xbe\x01\n" +
 	"\x16RestoreDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\x19\n" +
-	"\x17RestoreDatabaseResponse\"\x15\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1a\n" +
+	"\bsettings\x18\x04 \x01(\fR\bsettings\x12#\n" +
+	"\rallow_partial\x18\x05 \x01(\bR\fallowPartial\x12\x1f\n" +
+	"\vschema_only\x18\x06 \x01(\bR\n" +
+	"schemaOnly\"M\n" +
+	"\x17RestoreDatabaseResponse\x12\x18\n" +
+	"\askipped\x18\x01 \x03(\tR\askipped\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\"\x15\n" +
 	"\x13BackupReportRequest\"\xe2\x01\n" +
 	"\fBackupReport\x121\n" +
 	"\x06status\x18\x01 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06status\x12\x1a\n" +
@@ -626,13 +754,15 @@ const file_backup_proto_rawDesc = "" +
 	"\rBackupControl\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12^\n" +
-	"\x0fRestoreDatabase\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x012\xa0\x02\n" +
+	"\x0fRestoreDatabase\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x012\xc8\x03\n" +
 	"\n" +
 	"BackupPeer\x12E\n" +
 	"\x06Report\x12 .kineshim.v1.BackupReportRequest\x1a\x19.kineshim.v1.BackupReport\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12=\n" +
-	"\x04Dump\x12\x18.kineshim.v1.DumpRequest\x1a\x19.kineshim.v1.DumpResponse0\x01B\x10Z\x0ekineshim/protob\x06proto3"
+	"\x04Dump\x12\x18.kineshim.v1.DumpRequest\x1a\x19.kineshim.v1.DumpResponse0\x01\x12N\n" +
+	"\x10DescribeDatabase\x12\x18.kineshim.v1.DumpRequest\x1a .kineshim.v1.DatabaseDescription\x12V\n" +
+	"\aTryDump\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x01B\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_backup_proto_rawDescOnce sync.Once
@@ -647,40 +777,45 @@ func file_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_backup_proto_goTypes = []any{
 	(RunBackupRequest_Job)(0),       // 0: kineshim.v1.RunBackupRequest.Job
-	(*DumpRequest)(nil),             // 1: kineshim.v1.DumpRequest
-	(*DumpResponse)(nil),            // 2: kineshim.v1.DumpResponse
-	(*TestBackupRequest)(nil),       // 3: kineshim.v1.TestBackupRequest
-	(*TestBackupResponse)(nil),      // 4: kineshim.v1.TestBackupResponse
-	(*RunBackupRequest)(nil),        // 5: kineshim.v1.RunBackupRequest
-	(*BackupProgress)(nil),          // 6: kineshim.v1.BackupProgress
-	(*RestoreDatabaseRequest)(nil),  // 7: kineshim.v1.RestoreDatabaseRequest
-	(*RestoreDatabaseResponse)(nil), // 8: kineshim.v1.RestoreDatabaseResponse
-	(*BackupReportRequest)(nil),     // 9: kineshim.v1.BackupReportRequest
-	(*BackupReport)(nil),            // 10: kineshim.v1.BackupReport
-	(*BackupStatus)(nil),            // 11: kineshim.v1.BackupStatus
+	(*DatabaseDescription)(nil),     // 1: kineshim.v1.DatabaseDescription
+	(*DumpRequest)(nil),             // 2: kineshim.v1.DumpRequest
+	(*DumpResponse)(nil),            // 3: kineshim.v1.DumpResponse
+	(*TestBackupRequest)(nil),       // 4: kineshim.v1.TestBackupRequest
+	(*TestBackupResponse)(nil),      // 5: kineshim.v1.TestBackupResponse
+	(*RunBackupRequest)(nil),        // 6: kineshim.v1.RunBackupRequest
+	(*BackupProgress)(nil),          // 7: kineshim.v1.BackupProgress
+	(*RestoreDatabaseRequest)(nil),  // 8: kineshim.v1.RestoreDatabaseRequest
+	(*RestoreDatabaseResponse)(nil), // 9: kineshim.v1.RestoreDatabaseResponse
+	(*BackupReportRequest)(nil),     // 10: kineshim.v1.BackupReportRequest
+	(*BackupReport)(nil),            // 11: kineshim.v1.BackupReport
+	(*BackupStatus)(nil),            // 12: kineshim.v1.BackupStatus
 }
 var file_backup_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.RunBackupRequest.job:type_name -> kineshim.v1.RunBackupRequest.Job
-	11, // 1: kineshim.v1.BackupReport.status:type_name -> kineshim.v1.BackupStatus
-	3,  // 2: kineshim.v1.BackupControl.Test:input_type -> kineshim.v1.TestBackupRequest
-	5,  // 3: kineshim.v1.BackupControl.Run:input_type -> kineshim.v1.RunBackupRequest
-	7,  // 4: kineshim.v1.BackupControl.RestoreDatabase:input_type -> kineshim.v1.RestoreDatabaseRequest
-	9,  // 5: kineshim.v1.BackupPeer.Report:input_type -> kineshim.v1.BackupReportRequest
-	3,  // 6: kineshim.v1.BackupPeer.Test:input_type -> kineshim.v1.TestBackupRequest
-	5,  // 7: kineshim.v1.BackupPeer.Run:input_type -> kineshim.v1.RunBackupRequest
-	1,  // 8: kineshim.v1.BackupPeer.Dump:input_type -> kineshim.v1.DumpRequest
-	4,  // 9: kineshim.v1.BackupControl.Test:output_type -> kineshim.v1.TestBackupResponse
-	6,  // 10: kineshim.v1.BackupControl.Run:output_type -> kineshim.v1.BackupProgress
-	8,  // 11: kineshim.v1.BackupControl.RestoreDatabase:output_type -> kineshim.v1.RestoreDatabaseResponse
-	10, // 12: kineshim.v1.BackupPeer.Report:output_type -> kineshim.v1.BackupReport
-	4,  // 13: kineshim.v1.BackupPeer.Test:output_type -> kineshim.v1.TestBackupResponse
-	6,  // 14: kineshim.v1.BackupPeer.Run:output_type -> kineshim.v1.BackupProgress
-	2,  // 15: kineshim.v1.BackupPeer.Dump:output_type -> kineshim.v1.DumpResponse
-	9,  // [9:16] is the sub-list for method output_type
-	2,  // [2:9] is the sub-list for method input_type
+	12, // 1: kineshim.v1.BackupReport.status:type_name -> kineshim.v1.BackupStatus
+	4,  // 2: kineshim.v1.BackupControl.Test:input_type -> kineshim.v1.TestBackupRequest
+	6,  // 3: kineshim.v1.BackupControl.Run:input_type -> kineshim.v1.RunBackupRequest
+	8,  // 4: kineshim.v1.BackupControl.RestoreDatabase:input_type -> kineshim.v1.RestoreDatabaseRequest
+	10, // 5: kineshim.v1.BackupPeer.Report:input_type -> kineshim.v1.BackupReportRequest
+	4,  // 6: kineshim.v1.BackupPeer.Test:input_type -> kineshim.v1.TestBackupRequest
+	6,  // 7: kineshim.v1.BackupPeer.Run:input_type -> kineshim.v1.RunBackupRequest
+	2,  // 8: kineshim.v1.BackupPeer.Dump:input_type -> kineshim.v1.DumpRequest
+	2,  // 9: kineshim.v1.BackupPeer.DescribeDatabase:input_type -> kineshim.v1.DumpRequest
+	8,  // 10: kineshim.v1.BackupPeer.TryDump:input_type -> kineshim.v1.RestoreDatabaseRequest
+	5,  // 11: kineshim.v1.BackupControl.Test:output_type -> kineshim.v1.TestBackupResponse
+	7,  // 12: kineshim.v1.BackupControl.Run:output_type -> kineshim.v1.BackupProgress
+	9,  // 13: kineshim.v1.BackupControl.RestoreDatabase:output_type -> kineshim.v1.RestoreDatabaseResponse
+	11, // 14: kineshim.v1.BackupPeer.Report:output_type -> kineshim.v1.BackupReport
+	5,  // 15: kineshim.v1.BackupPeer.Test:output_type -> kineshim.v1.TestBackupResponse
+	7,  // 16: kineshim.v1.BackupPeer.Run:output_type -> kineshim.v1.BackupProgress
+	3,  // 17: kineshim.v1.BackupPeer.Dump:output_type -> kineshim.v1.DumpResponse
+	1,  // 18: kineshim.v1.BackupPeer.DescribeDatabase:output_type -> kineshim.v1.DatabaseDescription
+	9,  // 19: kineshim.v1.BackupPeer.TryDump:output_type -> kineshim.v1.RestoreDatabaseResponse
+	11, // [11:20] is the sub-list for method output_type
+	2,  // [2:11] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
 	2,  // [2:2] is the sub-list for extension extendee
 	0,  // [0:2] is the sub-list for field type_name
@@ -698,7 +833,7 @@ func file_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_backup_proto_rawDesc), len(file_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

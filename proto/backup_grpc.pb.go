@@ -206,10 +206,12 @@ var BackupControl_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	BackupPeer_Report_FullMethodName = "/kineshim.v1.BackupPeer/Report"
-	BackupPeer_Test_FullMethodName   = "/kineshim.v1.BackupPeer/Test"
-	BackupPeer_Run_FullMethodName    = "/kineshim.v1.BackupPeer/Run"
-	BackupPeer_Dump_FullMethodName   = "/kineshim.v1.BackupPeer/Dump"
+	BackupPeer_Report_FullMethodName           = "/kineshim.v1.BackupPeer/Report"
+	BackupPeer_Test_FullMethodName             = "/kineshim.v1.BackupPeer/Test"
+	BackupPeer_Run_FullMethodName              = "/kineshim.v1.BackupPeer/Run"
+	BackupPeer_Dump_FullMethodName             = "/kineshim.v1.BackupPeer/Dump"
+	BackupPeer_DescribeDatabase_FullMethodName = "/kineshim.v1.BackupPeer/DescribeDatabase"
+	BackupPeer_TryDump_FullMethodName          = "/kineshim.v1.BackupPeer/TryDump"
 )
 
 // BackupPeerClient is the client API for BackupPeer service.
@@ -223,6 +225,9 @@ type BackupPeerClient interface {
 	Run(ctx context.Context, in *RunBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupProgress], error)
 	// Dump runs pg_dump on the primary, for a standby that uploads.
 	Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DumpResponse], error)
+	DescribeDatabase(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DatabaseDescription, error)
+	// TryDump loads a dump into the primary's staging database, and discards the result.
+	TryDump(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreDatabaseRequest, RestoreDatabaseResponse], error)
 }
 
 type backupPeerClient struct {
@@ -291,6 +296,29 @@ func (c *backupPeerClient) Dump(ctx context.Context, in *DumpRequest, opts ...gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupPeer_DumpClient = grpc.ServerStreamingClient[DumpResponse]
 
+func (c *backupPeerClient) DescribeDatabase(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DatabaseDescription, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DatabaseDescription)
+	err := c.cc.Invoke(ctx, BackupPeer_DescribeDatabase_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupPeerClient) TryDump(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreDatabaseRequest, RestoreDatabaseResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &BackupPeer_ServiceDesc.Streams[2], BackupPeer_TryDump_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreDatabaseRequest, RestoreDatabaseResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type BackupPeer_TryDumpClient = grpc.ClientStreamingClient[RestoreDatabaseRequest, RestoreDatabaseResponse]
+
 // BackupPeerServer is the server API for BackupPeer service.
 // All implementations must embed UnimplementedBackupPeerServer
 // for forward compatibility.
@@ -302,6 +330,9 @@ type BackupPeerServer interface {
 	Run(*RunBackupRequest, grpc.ServerStreamingServer[BackupProgress]) error
 	// Dump runs pg_dump on the primary, for a standby that uploads.
 	Dump(*DumpRequest, grpc.ServerStreamingServer[DumpResponse]) error
+	DescribeDatabase(context.Context, *DumpRequest) (*DatabaseDescription, error)
+	// TryDump loads a dump into the primary's staging database, and discards the result.
+	TryDump(grpc.ClientStreamingServer[RestoreDatabaseRequest, RestoreDatabaseResponse]) error
 	mustEmbedUnimplementedBackupPeerServer()
 }
 
@@ -323,6 +354,12 @@ func (UnimplementedBackupPeerServer) Run(*RunBackupRequest, grpc.ServerStreaming
 }
 func (UnimplementedBackupPeerServer) Dump(*DumpRequest, grpc.ServerStreamingServer[DumpResponse]) error {
 	return status.Error(codes.Unimplemented, "method Dump not implemented")
+}
+func (UnimplementedBackupPeerServer) DescribeDatabase(context.Context, *DumpRequest) (*DatabaseDescription, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeDatabase not implemented")
+}
+func (UnimplementedBackupPeerServer) TryDump(grpc.ClientStreamingServer[RestoreDatabaseRequest, RestoreDatabaseResponse]) error {
+	return status.Error(codes.Unimplemented, "method TryDump not implemented")
 }
 func (UnimplementedBackupPeerServer) mustEmbedUnimplementedBackupPeerServer() {}
 func (UnimplementedBackupPeerServer) testEmbeddedByValue()                    {}
@@ -403,6 +440,31 @@ func _BackupPeer_Dump_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupPeer_DumpServer = grpc.ServerStreamingServer[DumpResponse]
 
+func _BackupPeer_DescribeDatabase_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DumpRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupPeerServer).DescribeDatabase(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupPeer_DescribeDatabase_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupPeerServer).DescribeDatabase(ctx, req.(*DumpRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _BackupPeer_TryDump_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(BackupPeerServer).TryDump(&grpc.GenericServerStream[RestoreDatabaseRequest, RestoreDatabaseResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type BackupPeer_TryDumpServer = grpc.ClientStreamingServer[RestoreDatabaseRequest, RestoreDatabaseResponse]
+
 // BackupPeer_ServiceDesc is the grpc.ServiceDesc for BackupPeer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -418,6 +480,10 @@ var BackupPeer_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Test",
 			Handler:    _BackupPeer_Test_Handler,
 		},
+		{
+			MethodName: "DescribeDatabase",
+			Handler:    _BackupPeer_DescribeDatabase_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -429,6 +495,11 @@ var BackupPeer_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Dump",
 			Handler:       _BackupPeer_Dump_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "TryDump",
+			Handler:       _BackupPeer_TryDump_Handler,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "backup.proto",

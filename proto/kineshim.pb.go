@@ -3743,6 +3743,7 @@ type BackupStatus struct {
 	History          string                 `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`       // the folder that is being written; "" while the data isn't loaded
 	Unlisted         bool                   `protobuf:"varint,12,opt,name=unlisted,proto3" json:"unlisted,omitempty"`    // what is stored isn't known here, so stored_revision and the times mean nothing
 	Conditions       []*Condition           `protobuf:"bytes,13,rep,name=conditions,proto3" json:"conditions,omitempty"` // only between the servers
+	Dumps            []*DatabaseBackup      `protobuf:"bytes,14,rep,name=dumps,proto3" json:"dumps,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3868,6 +3869,82 @@ func (x *BackupStatus) GetConditions() []*Condition {
 	return nil
 }
 
+func (x *BackupStatus) GetDumps() []*DatabaseBackup {
+	if x != nil {
+		return x.Dumps
+	}
+	return nil
+}
+
+// DatabaseBackup is what the backup has of an application database. Times are in RFC 3339.
+type DatabaseBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	CurrentAt     string                 `protobuf:"bytes,2,opt,name=current_at,json=currentAt,proto3" json:"current_at,omitempty"` // when the newest dump last had all changes; "": there is no dump
+	Loaded        string                 `protobuf:"bytes,3,opt,name=loaded,proto3" json:"loaded,omitempty"`                        // the last verification: "schema", "rows", "partly" or "failed"; "": none
+	LoadedAt      string                 `protobuf:"bytes,4,opt,name=loaded_at,json=loadedAt,proto3" json:"loaded_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DatabaseBackup) Reset() {
+	*x = DatabaseBackup{}
+	mi := &file_kineshim_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DatabaseBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DatabaseBackup) ProtoMessage() {}
+
+func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DatabaseBackup.ProtoReflect.Descriptor instead.
+func (*DatabaseBackup) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *DatabaseBackup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DatabaseBackup) GetCurrentAt() string {
+	if x != nil {
+		return x.CurrentAt
+	}
+	return ""
+}
+
+func (x *DatabaseBackup) GetLoaded() string {
+	if x != nil {
+		return x.Loaded
+	}
+	return ""
+}
+
+func (x *DatabaseBackup) GetLoadedAt() string {
+	if x != nil {
+		return x.LoadedAt
+	}
+	return ""
+}
+
 // AlarmFailure is an alarm channel whose last delivery failed. It contains no secrets.
 type AlarmFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3883,7 +3960,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +3972,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +3985,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -3961,7 +4038,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4050,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4063,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 type ReadIndexResponse struct {
@@ -4004,7 +4081,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4093,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4106,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -4077,7 +4154,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4166,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4179,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -4164,7 +4241,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4176,7 +4253,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4189,7 +4266,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -4258,7 +4335,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +4347,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +4360,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -4311,7 +4388,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4323,7 +4400,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4336,7 +4413,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -4362,7 +4439,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4374,7 +4451,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4387,7 +4464,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -4405,7 +4482,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4494,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4507,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 type TakeAuthorityRequest struct {
@@ -4442,7 +4519,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4531,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4544,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -4485,7 +4562,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4497,7 +4574,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4510,7 +4587,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 type RenewAuthorityRequest struct {
@@ -4523,7 +4600,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4535,7 +4612,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4548,7 +4625,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -4574,7 +4651,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4663,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4676,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -4951,7 +5028,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\x126\n" +
 	"\n" +
 	"conditions\x18\x18 \x03(\v2\x16.kineshim.v1.ConditionR\n" +
-	"conditions\"\xb9\x03\n" +
+	"conditions\"\xec\x03\n" +
 	"\fBackupStatus\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
 	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
@@ -4969,7 +5046,14 @@ const file_kineshim_proto_rawDesc = "" +
 	"\bunlisted\x18\f \x01(\bR\bunlisted\x126\n" +
 	"\n" +
 	"conditions\x18\r \x03(\v2\x16.kineshim.v1.ConditionR\n" +
-	"conditions\"\x94\x01\n" +
+	"conditions\x121\n" +
+	"\x05dumps\x18\x0e \x03(\v2\x1b.kineshim.v1.DatabaseBackupR\x05dumps\"x\n" +
+	"\x0eDatabaseBackup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"current_at\x18\x02 \x01(\tR\tcurrentAt\x12\x16\n" +
+	"\x06loaded\x18\x03 \x01(\tR\x06loaded\x12\x1b\n" +
+	"\tloaded_at\x18\x04 \x01(\tR\bloadedAt\"\x94\x01\n" +
 	"\fAlarmFailure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +
@@ -5069,7 +5153,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -5115,19 +5199,20 @@ var file_kineshim_proto_goTypes = []any{
 	(*Condition)(nil),               // 41: kineshim.v1.Condition
 	(*StatusResponse)(nil),          // 42: kineshim.v1.StatusResponse
 	(*BackupStatus)(nil),            // 43: kineshim.v1.BackupStatus
-	(*AlarmFailure)(nil),            // 44: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 45: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 46: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 47: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 48: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 49: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 50: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 51: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 52: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 53: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 54: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 55: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 56: kineshim.v1.RenewAuthorityResponse
+	(*DatabaseBackup)(nil),          // 44: kineshim.v1.DatabaseBackup
+	(*AlarmFailure)(nil),            // 45: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 46: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 47: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 48: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 49: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 50: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 51: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 52: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 53: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 54: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 55: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 56: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 57: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -5144,73 +5229,74 @@ var file_kineshim_proto_depIdxs = []int32{
 	35, // 11: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
 	1,  // 12: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
 	40, // 13: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	44, // 14: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	45, // 14: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
 	43, // 15: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
 	41, // 16: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
 	41, // 17: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	49, // 18: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	50, // 19: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 20: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	6,  // 21: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	8,  // 22: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	12, // 23: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	14, // 24: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	16, // 25: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	22, // 26: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	18, // 27: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	30, // 28: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	45, // 29: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	47, // 30: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	39, // 31: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	8,  // 32: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	10, // 33: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	12, // 34: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	14, // 35: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	16, // 36: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	20, // 37: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	22, // 38: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	24, // 39: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	28, // 40: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	34, // 41: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	37, // 42: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	30, // 43: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	32, // 44: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	53, // 45: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	51, // 46: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	55, // 47: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 48: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	7,  // 49: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	9,  // 50: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	13, // 51: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	15, // 52: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	17, // 53: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	23, // 54: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	19, // 55: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	31, // 56: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	46, // 57: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	48, // 58: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	42, // 59: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	9,  // 60: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	11, // 61: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	13, // 62: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	15, // 63: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	17, // 64: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	21, // 65: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	23, // 66: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	25, // 67: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	29, // 68: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	36, // 69: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	38, // 70: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	31, // 71: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	33, // 72: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	54, // 73: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	52, // 74: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	56, // 75: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	48, // [48:76] is the sub-list for method output_type
-	20, // [20:48] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	44, // 18: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	50, // 19: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	51, // 20: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 21: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	6,  // 22: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	8,  // 23: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	12, // 24: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	14, // 25: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	16, // 26: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	22, // 27: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	18, // 28: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	30, // 29: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	46, // 30: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	48, // 31: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	39, // 32: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	8,  // 33: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	10, // 34: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	12, // 35: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	14, // 36: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	16, // 37: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	20, // 38: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	22, // 39: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	24, // 40: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	28, // 41: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	34, // 42: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	37, // 43: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	30, // 44: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	32, // 45: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	54, // 46: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	52, // 47: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	56, // 48: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 49: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	7,  // 50: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	9,  // 51: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	13, // 52: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	15, // 53: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	17, // 54: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	23, // 55: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	19, // 56: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	31, // 57: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	47, // 58: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	49, // 59: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	42, // 60: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	9,  // 61: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	11, // 62: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	13, // 63: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	15, // 64: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	17, // 65: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	21, // 66: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	23, // 67: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	25, // 68: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	29, // 69: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	36, // 70: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	38, // 71: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	31, // 72: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	33, // 73: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	55, // 74: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	53, // 75: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	57, // 76: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	49, // [49:77] is the sub-list for method output_type
+	21, // [21:49] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -5218,14 +5304,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[47].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

@@ -2,6 +2,7 @@
 package archive
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -49,6 +50,9 @@ func FromConfig(ctx context.Context, c config.Backup, keyFile, tempDir string) (
 // ErrMissing is wrapped by the error for an object that doesn't exist.
 var ErrMissing = errors.New("missing")
 
+// ErrUpload is wrapped by Put's error if the destination has refused the object.
+var ErrUpload = errors.New("upload")
+
 // IsLost reports whether an error is about an object that is missing or damaged, so that a retry
 // won't help.
 func IsLost(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, envelope.ErrDamaged) }
@@ -87,7 +91,7 @@ func (a *Archive) Put(ctx context.Context, e catalog.Entry, previous string,
 		err = a.Store.Put(ctx, e.Name(), content, e.Size)
 	}
 	if err != nil {
-		return e, fmt.Errorf("upload the %s: %w", e.Kind, err)
+		return e, fmt.Errorf("%w the %s: %w", ErrUpload, e.Kind, err)
 	}
 	return e, nil
 }
@@ -105,7 +109,7 @@ type Object struct {
 
 // Open authenticates an object. The caller closes it.
 func (a *Archive) Open(ctx context.Context, e catalog.Entry) (*Object, error) {
-	stored, err := a.Store.Get(ctx, e.Name())
+	stored, err := a.download(ctx, e.Name())
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, fmt.Errorf("%s is %w", e.Name(), ErrMissing)
 	} else if err != nil {
@@ -156,6 +160,17 @@ func (a *Archive) Copy(ctx context.Context, to io.Writer, e catalog.Entry) error
 	return err
 }
 
+// DumpSettings returns the settings that belong to a dump; nil if it has none.
+func (a *Archive) DumpSettings(ctx context.Context, c catalog.Catalog, dump catalog.Entry) ([]byte, error) {
+	var body bytes.Buffer
+	if e, ok := c.SettingsOf(dump); ok {
+		if err := a.Copy(ctx, &body, e); err != nil {
+			return nil, err
+		}
+	}
+	return body.Bytes(), nil
+}
+
 // keyTrials is how many objects must reject a key before it counts as wrong.
 const keyTrials = 3
 
@@ -164,6 +179,7 @@ var ErrWrongKey = errors.New("the backups at this destination were made with ano
 
 // CheckKey returns ErrWrongKey if the key opens none of the newest objects.
 func (a *Archive) CheckKey(ctx context.Context, c catalog.Catalog) error {
+	c = c.Where(func(e catalog.Entry) bool { return e.Kind != catalog.Unreadable })
 	c = slices.SortedFunc(slices.Values(c), func(a, b catalog.Entry) int { return b.Time.Compare(a.Time) })
 	var verdict error
 	for _, e := range c[:min(len(c), keyTrials)] {

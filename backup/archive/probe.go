@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
+	"kineshim/backup/catalog"
 	"kineshim/backup/store"
 )
 
@@ -17,6 +19,8 @@ const markerText = `{"about": "Encrypted backups of a kineshim cluster. Keep thi
 
 // probeBytes is more than one chunk of a streamed S3 upload, whose framing some servers store.
 const probeBytes = 100 << 10
+
+const probePrefix = "kineshim-test-"
 
 // HasMarker reports whether the destination has been set up.
 func (a *Archive) HasMarker(ctx context.Context) (bool, error) {
@@ -44,13 +48,22 @@ func (a *Archive) Probe(ctx context.Context) (undeletable, err error) {
 	if err != nil {
 		return nil, err
 	}
-	name, content := "kineshim-test-"+randomID(), make([]byte, probeBytes)
+	name, content := probePrefix+randomID(), make([]byte, probeBytes)
 	rand.Read(content) // never fails
 	if err := a.Store.Put(ctx, name, bytes.NewReader(content), probeBytes); err != nil {
 		return nil, fmt.Errorf("write a test object: %w", err)
 	}
 	err = a.readBack(ctx, name, content)
 	return a.Store.Delete(ctx, name), err
+}
+
+// ProbeFolder checks that an object can be written where a history's next one will go.
+func (a *Archive) ProbeFolder(ctx context.Context, h catalog.History) (undeletable, err error) {
+	name := string(h) + "/" + probePrefix + randomID()
+	if err := a.Store.Put(ctx, name, strings.NewReader(name), int64(len(name))); err != nil {
+		return nil, fmt.Errorf("write a test object to %s: %w", h, err)
+	}
+	return a.Store.Delete(ctx, name), nil
 }
 
 func (a *Archive) readBack(ctx context.Context, name string, content []byte) error {

@@ -157,7 +157,7 @@ func (m *Moment) Add(f *pflag.FlagSet) {
 
 // Parse returns the moment.
 func (m *Moment) Parse(now time.Time) (moment catalog.Moment, err error) {
-	moment = catalog.Moment{Revision: m.revision, History: m.history}
+	moment = catalog.Moment{Revision: m.revision, History: m.history, Now: now}
 	switch {
 	case m.revision < 0:
 		return moment, errors.New("--revision must be positive")

@@ -24,6 +24,15 @@ const (
 	Database Kind = "database"
 	// Verified is empty. It records that Through was restored correctly, from the snapshot at After.
 	Verified Kind = "verified"
+	// Origin is empty. It records a parent of the history; see origin.go.
+	Origin Kind = "origin"
+	// Settings has those of a database and its role, for the dump with the same time.
+	Settings Kind = "settings"
+	// Loaded is empty. It records the Outcome, in After, of loading the dump whose time in Unix
+	// milliseconds is Through.
+	Loaded Kind = "loaded"
+	// Unreadable stands for the unknown content of a folder that can't be listed.
+	Unreadable Kind = "unreadable"
 )
 
 // History is a sequence of revisions of one cluster. A restore or a forced promotion begins a new
@@ -50,7 +59,7 @@ type Entry struct {
 	After, Through int64
 	// ID is random, so that two writers never choose the same name.
 	ID string
-	// Database is the name of a dump's database.
+	// Database is the name of a dump's database. In an Origin, it has the cause and the parent.
 	Database string
 	Size     int64
 }
@@ -58,7 +67,11 @@ type Entry struct {
 const timeLayout = "20060102T150405.000Z"
 
 var entryName = regexp.MustCompile(`^([0-9a-f]+-[0-9a-f]{16})/(\d{8}T\d{6}\.\d{3}Z)_` +
-	`(snapshot|changes|config|database|verified)_(\d{1,18})_(\d{1,18})_([a-z2-7]{8})(?:_([\w-]+))?\.zst\.age$`)
+	`(snapshot|changes|config|database|verified|origin|settings|loaded)` +
+	`_(\d{1,18})_(\d{1,18})_([a-z2-7]{8})(?:_([\w-]+))?\.zst\.age$`)
+
+// unreadableName is how a store lists such a folder.
+var unreadableName = regexp.MustCompile(`^[0-9a-f]+-[0-9a-f]{16}/$`)
 
 // Name returns the object's name in the destination.
 func (e Entry) Name() string {
@@ -71,6 +84,9 @@ func (e Entry) Name() string {
 
 // Parse returns false for an object that isn't ours.
 func Parse(name string, size int64) (Entry, bool) {
+	if unreadableName.MatchString(name) {
+		return Entry{History: History(strings.TrimSuffix(name, "/")), Kind: Unreadable}, true
+	}
 	m := entryName.FindStringSubmatch(name)
 	if m == nil {
 		return Entry{}, false

@@ -17,6 +17,8 @@ type Moment struct {
 	// Current is the running cluster's history, if there is one. It is preferred to its cluster's other
 	// histories, and those to other clusters'.
 	Current History
+	// Now is the present, after which dates are false. The zero time trusts all dates.
+	Now time.Time
 }
 
 // ErrEmpty means that a destination has nothing to restore.
@@ -25,11 +27,14 @@ var ErrEmpty = errors.New("the destination has no backup: check the bucket and t
 // Bases returns the snapshots from which the moment can be replayed, the nearest first. They are of
 // one history.
 func (c Catalog) Bases(m Moment) (Catalog, error) {
-	if len(c.Of(Snapshot)) == 0 {
-		return nil, ErrEmpty
-	}
+	all := c
 	c = c.Where(func(e Entry) bool { return strings.HasPrefix(string(e.History), m.History) })
-	if len(c.Of(Snapshot)) == 0 {
+	switch unreadable := c.Of(Unreadable); {
+	case len(unreadable) > 0 && len(c.In(m.Current).Of(Snapshot).Until(m.Time)) == 0:
+		return nil, all.ambiguous("a folder of the backup can't be read, and may have newer data", c.Histories(), m)
+	case len(all.Of(Snapshot)) == 0:
+		return nil, ErrEmpty
+	case len(c.Of(Snapshot)) == 0:
 		return nil, fmt.Errorf("there is no history %q: see shimctl backup list", m.History)
 	}
 	bases := c.Of(Snapshot).Until(m.Time)
@@ -52,57 +57,8 @@ func (c Catalog) Bases(m Moment) (Catalog, error) {
 			bases = own
 		}
 	}
-	h, err := c.choose(bases.Histories(), m)
+	h, err := all.choose(bases.Histories(), m)
 	return bases.In(h).Snapshots(), err
-}
-
-// DumpAt returns a database's last dump before the moment.
-func (c Catalog) DumpAt(database string, m Moment) (Entry, error) {
-	bases, err := c.Bases(m)
-	if err != nil {
-		return Entry{}, err
-	}
-	dumps := c.OfCluster(bases[0].History.Cluster()).Dumps(database).Until(m.Time).Where(func(e Entry) bool {
-		return m.Revision == 0 || e.Through <= m.Revision
-	})
-	if own := dumps.In(bases[0].History); len(own) > 0 {
-		dumps = own
-	}
-	if len(dumps) == 0 {
-		return Entry{}, fmt.Errorf("the backup has no dump of the database %q from that time: see shimctl backup list",
-			database)
-	}
-	return dumps.Latest(), nil
-}
-
-// clockSkew is how far the clocks of two histories' writers may differ.
-const clockSkew = time.Minute
-
-// choose returns the history that was being written at the moment. Normally that is the last to
-// begin. But an older one may have continued: after a trial restore, or when both servers were
-// forced to serve alone.
-func (c Catalog) choose(candidates []History, m Moment) (History, error) {
-	data := c.Where(Entry.isData)
-	end := func(h History) time.Time {
-		if last := data.In(h).Newest().Time; m.Time.IsZero() || last.Before(m.Time) {
-			return last
-		}
-		return m.Time
-	}
-	youngest := candidates[len(candidates)-1]
-	replaced := data.In(youngest).Of(Snapshot).Oldest().Time.Add(clockSkew)
-	rivals := slices.DeleteFunc(candidates, func(h History) bool {
-		return h != youngest && data.In(h).Newest().Time.Before(replaced)
-	})
-	outlasts := func(h History) bool { return end(rivals[0]).Sub(end(h)) > day }
-	if !slices.ContainsFunc(rivals[1:], func(h History) bool { return !outlasts(h) }) {
-		return rivals[0], nil
-	}
-	var list strings.Builder
-	for _, h := range rivals {
-		fmt.Fprintf(&list, "\n  %s  %s to %s", h, Format(data.In(h).Oldest().Time), Format(data.In(h).Newest().Time))
-	}
-	return "", fmt.Errorf("several histories were written at the same time; choose one with --history:%s", &list)
 }
 
 // Format returns a local time in a form that ParseTime accepts. It rounds up, so that the result

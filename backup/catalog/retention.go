@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -19,7 +20,7 @@ type Policy struct{ Hours, Days, Weeks int }
 // revision first: deleting them in that order never leaves changes without their predecessor.
 // Nothing expires until the current history has been verified.
 func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
-	all := c.OfCluster(current.Cluster())
+	all := c.OfCluster(current.Cluster()).Where(func(e Entry) bool { return e.Kind != Unreadable })
 	dated := all.Until(now) // the others may have false dates, and must not displace anything
 	verified := dated.In(current).Of(Verified).Latest()
 	if verified.Kind == "" {
@@ -27,7 +28,9 @@ func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 	}
 	keep := kept{}
 	keep.add(verified)
-	keep.from(all.In(current), verified.After)
+	isBase := func(s Entry) bool { return s.Through == verified.After }
+	base := all.In(current).Of(Snapshot).Until(verified.Time).Where(isBase)
+	keep.from(all.In(current), cmp.Or(base.Latest(), Entry{Through: verified.After}))
 
 	data := dated.Where(Entry.isData)
 	since := data.startOfLast(p.Hours+1, time.Hour) // the newest hour is incomplete
@@ -41,12 +44,17 @@ func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 	for _, name := range dated.Databases() {
 		keep.onePerPeriod(dated.Dumps(name), p)
 		keep.add(dated.Dumps(name).Until(since).Latest())
+		for _, worst := range []Outcome{RowsLoad, LoadsPartly, FailsToLoad} {
+			keep.add(all.LastLoaded(name, worst))
+		}
 	}
 	for _, e := range all { // changes go by their revisions alone, so that a false date leaves no gap
 		if e.Kind != Changes && e.Kind != Verified && !e.Time.Before(since) {
 			keep.add(e)
 		}
 	}
+	keep.origins(all)
+	keep.companions(all)
 	configs := all.Of(Config)
 	for _, s := range all.Of(Snapshot) {
 		for _, t := range []time.Time{s.Time, since} {
@@ -60,18 +68,28 @@ func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 	return expired
 }
 
-// baseFor returns the revision of the snapshot that a history's moments since a time need; 0 if all
-// are needed. A snapshot with an earlier date that follows some of them is from a wrong clock.
-func (c Catalog) baseFor(since time.Time) (revision int64) {
+// ExpiredUnverified is Expired for a destination that may be too full to store another verification.
+// If the current history has none, an earlier one's counts.
+func (c Catalog) ExpiredUnverified(current History, p Policy, now time.Time) Catalog {
+	verified := c.OfCluster(current.Cluster()).Of(Verified).Until(now)
+	if len(verified) == 0 || len(verified.In(current)) > 0 {
+		return c.Expired(current, p, now)
+	}
+	return c.Expired(verified.Latest().History, p, now).Where(func(e Entry) bool { return e.History != current })
+}
+
+// baseFor returns the snapshot that a history's moments since a time need; the zero Entry if all are
+// needed. A snapshot with an earlier date that follows some of them is from a wrong clock.
+func (c Catalog) baseFor(since time.Time) (base Entry) {
 	for _, e := range slices.SortedFunc(slices.Values(c), byRevision) {
 		if !e.Time.Before(since) {
 			break
 		}
 		if e.Kind == Snapshot {
-			revision = e.Through
+			base = e
 		}
 	}
-	return revision
+	return base
 }
 
 // startOfLast returns when the last n periods that have entries begin; the zero time if there are
@@ -92,11 +110,39 @@ type kept map[string]bool
 
 func (k kept) add(e Entry) { k[e.Name()] = true }
 
-// from keeps every moment of a history from the snapshot at a revision on.
-func (k kept) from(history Catalog, revision int64) {
+// from keeps every moment of a history from a snapshot on.
+func (k kept) from(history Catalog, base Entry) {
 	for _, e := range history {
-		if e.Kind == Snapshot && e.Through >= revision || e.Kind == Changes && e.Through > revision {
+		if e.Kind == Snapshot && byRevision(e, base) >= 0 || e.Kind == Changes && e.Through > base.Through {
 			k.add(e)
+		}
+	}
+}
+
+// origins keeps all origins, and the writes that a forced promotion has left behind, of which the backup
+// may have the only copy.
+func (k kept) origins(c Catalog) {
+	for _, o := range c.Of(Origin) {
+		parent := c.In(o.Parent())
+		if k.add(o); !o.isForced() || c.End(o.Parent()) <= o.After {
+			continue
+		}
+		k.from(parent, parent.Of(Snapshot).Where(func(s Entry) bool { return s.Through <= o.After }).Latest())
+		for _, name := range parent.Databases() {
+			k.add(parent.Dumps(name).Latest())
+		}
+	}
+}
+
+// companions keeps what belongs to the dumps that are kept. An unchanged dump is loaded again each night,
+// so only its last outcome is.
+func (k kept) companions(c Catalog) {
+	companions := c.Where(func(e Entry) bool { return e.Kind == Settings || e.Kind == Loaded })
+	for _, dump := range c.Of(Database) {
+		if k[dump.Name()] {
+			own := companions.Where(func(e Entry) bool { return e.accompanies(dump) })
+			k.add(own.Of(Settings).Newest())
+			k.add(own.Of(Loaded).Newest())
 		}
 	}
 }

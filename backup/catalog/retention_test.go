@@ -211,3 +211,16 @@ func TestCatalog_BackdatedSnapshotExpiresNothingRecent(t *testing.T) {
 		t.Errorf("expired %v", got)
 	}
 }
+
+func TestCatalog_SnapshotsOfOneRevisionExpire(t *testing.T) {
+	var c Catalog
+	for d := range time.Duration(30) {
+		c = append(c, entry(old, Snapshot, d*day, 0, 1))
+	}
+	verified := c.Last()
+	c = append(c, entry(old, Verified, 29*day+time.Minute, 1, 1))
+	expired := c.Expired(old, Policy{1, 1, 1}, start.Add(30*day))
+	if len(expired) != 27 || slices.Contains(expired, verified) {
+		t.Errorf("%d of 30 expire: %v", len(expired), expired)
+	}
+}

@@ -3,6 +3,7 @@
 package overview
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -29,6 +30,8 @@ type History struct {
 	Name     catalog.History `json:"name"`
 	Current  bool            `json:"current"`
 	Verified time.Time       `json:"verified,omitzero"`
+	// Origin says where its data came from, if that is recorded.
+	Origin string `json:"origin,omitempty"`
 	// K3sVersion is from its newest configuration.
 	K3sVersion string   `json:"k3sVersion,omitempty"`
 	Periods    []Period `json:"periods"`
@@ -50,6 +53,8 @@ type Dump struct {
 	History  catalog.History `json:"history"`
 	Time     time.Time       `json:"time"`
 	Bytes    int64           `json:"bytes"`
+	// Loaded is the outcome of its verification, if it has had one.
+	Loaded string `json:"loaded,omitempty"`
 }
 
 // Read lists a destination, and checks that the key fits.
@@ -66,6 +71,9 @@ func Read(ctx context.Context, a *archive.Archive, current catalog.History) (*Ov
 		return nil, err
 	}
 	histories := slices.Concat(c, missing).Histories()
+	for _, e := range c.Of(catalog.Unreadable) {
+		histories = append(histories, e.History)
+	}
 	if len(histories) == 0 {
 		return nil, catalog.ErrEmpty
 	}
@@ -80,7 +88,9 @@ func Read(ctx context.Context, a *archive.Archive, current catalog.History) (*Ov
 	}
 	for _, name := range c.Databases() {
 		for _, e := range c.Dumps(name).ByTime() {
-			o.Dumps = append(o.Dumps, Dump{Database: name, History: e.History, Time: e.Time, Bytes: e.Size})
+			outcome, _ := c.OutcomeOf(e)
+			o.Dumps = append(o.Dumps,
+				Dump{Database: name, History: e.History, Time: e.Time, Bytes: e.Size, Loaded: outcome.String()})
 		}
 	}
 	return o, ctx.Err()
@@ -89,6 +99,10 @@ func Read(ctx context.Context, a *archive.Archive, current catalog.History) (*Ov
 func readHistory(ctx context.Context, a *archive.Archive, c catalog.Catalog, name catalog.History) History {
 	own := c.In(name)
 	h := History{Name: name, Verified: own.Of(catalog.Verified).Latest().Time, Periods: []Period{}}
+	h.Origin = c.Provenance(name)
+	if len(own.Of(catalog.Unreadable)) > 0 {
+		h.Problems = append(h.Problems, "its folder can't be read: check the permissions")
+	}
 	for _, s := range own.Spans() {
 		h.Periods = append(h.Periods, Period{s.First.Time, s.Last.Time, s.First.Through, s.Last.Through})
 		if err := replay.FindMissing(ctx, a, own, s.Last.Through); err != nil {
@@ -118,16 +132,19 @@ func (o *Overview) Write(to io.Writer) error {
 					p.FromRevision, p.ToRevision)
 			}
 		}
+		if h.Origin != "" {
+			fmt.Fprintf(w, "  Origin: %s\n", h.Origin)
+		}
 		for _, p := range h.Problems {
 			fmt.Fprintf(w, "  Warning: %s\n", p)
 		}
 		fmt.Fprintln(w)
 	}
 	if len(o.Dumps) > 0 {
-		fmt.Fprintln(w, "DATABASE\tDUMPED\tSIZE\tHISTORY")
+		fmt.Fprintln(w, "DATABASE\tDUMPED\tSIZE\tHISTORY\tLOADED")
 		for _, d := range o.Dumps {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Database, catalog.Format(d.Time),
-				catalog.FormatSize(d.Bytes), d.History)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", d.Database, catalog.Format(d.Time),
+				catalog.FormatSize(d.Bytes), d.History, cmp.Or(d.Loaded, "-"))
 		}
 		fmt.Fprintln(w)
 	}

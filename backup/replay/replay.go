@@ -66,6 +66,10 @@ func (r *Result) Warnings() (all []string) {
 	return all
 }
 
+// DataTime returns how old the data is. That may be before Header.Taken, which a restore or a recovery
+// renews.
+func (r *Result) DataTime() time.Time { return r.Catalog.DataTime(r.Base.History, r.Header.Taken) }
+
 // Close discards the data.
 func (r *Result) Close() { r.rows.Close() }
 

@@ -35,7 +35,8 @@ type Store interface {
 	Put(ctx context.Context, name string, content io.ReaderAt, size int64) error
 	// Get opens an object. ErrNotFound comes from Get itself, never from a read.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns all complete objects, in any order, including those that aren't ours.
+	// List returns all complete objects, in any order, including those that aren't ours. A folder
+	// that can't be read is listed as "FOLDER/".
 	List(ctx context.Context) ([]Object, error)
 	// Delete removes an object. One that doesn't exist is no error.
 	Delete(ctx context.Context, name string) error

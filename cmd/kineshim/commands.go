@@ -121,6 +121,8 @@ enrolment file for each of the other two.`,
 	o.From.Add(backup)
 	o.From.AddVersions(backup)
 	o.Moment.Add(backup)
+	backup.BoolVar(&o.Rehearsal, "rehearsal", false,
+		"only test the recovery: write nothing to the destination, and use none of the cluster's alarms or addresses")
 	f.AddFlagSet(backup)
 	return cmd
 }

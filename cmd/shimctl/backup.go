@@ -22,8 +22,11 @@ import (
 const flushTimeout = 20 * time.Second
 
 func (a *app) backupCommand() *cobra.Command {
+	var rows bool
 	job := func(job proto.RunBackupRequest_Job) func(*cobra.Command, []string) error {
-		return a.withBackupNode(func(ctx context.Context, n *node, _ []string) error { return a.runBackup(ctx, n, job) })
+		return a.withBackupNode(func(ctx context.Context, n *node, _ []string) error {
+			return a.runBackup(ctx, n, &proto.RunBackupRequest{Job: job, Rows: rows})
+		})
 	}
 	now := &cobra.Command{
 		Use: "now", Short: "take a snapshot and dump the application databases now", Args: noArgs,
@@ -35,11 +38,16 @@ All of that also happens by itself. Use it before an upgrade of an application, 
 		Use: "verify", Short: "restore the newest backup aside, and compare it with the live data", Args: noArgs,
 		Long: `verify does now what happens every night. A server downloads the newest backup, rebuilds the keys in
 a temporary file, and compares their hash with that of the live data at the same revision. If they
-are equal, expired backups are deleted. If not, it makes a new full backup, and exits with code 1.`,
+are equal, expired backups are deleted. If not, it makes a new full backup, and exits with code 1.
+
+The primary then loads the schema of each database's newest dump into a temporary database. If any of
+it fails, the exit code is 1 too.`,
 		Example: `  sudo shimctl backup verify`, RunE: job(proto.RunBackupRequest_VERIFY),
 	}
+	verify.Flags().BoolVar(&rows, "rows", false, "also load the dumps' rows; the servers need space for the largest")
 	cmd := group("backup", "set up continuous off-site backups, and restore from them",
-		a.backupSetupCommand(), a.backupListCommand(), a.backupShowCommand(), a.backupRestoreCommand(), verify, now)
+		a.backupSetupCommand(), a.backupListCommand(), a.backupShowCommand(), a.backupRestoreCommand(),
+		a.backupExportCommand(), verify, now)
 	cmd.Long = `backup manages continuous, encrypted backups in S3, on an SFTP server or in a directory. They contain
 all Kubernetes objects, k3s's token and version, kineshim's configuration and the application
 databases. They don't contain the files in volumes.`
@@ -62,10 +70,10 @@ func (a *app) withBackupNode(f func(context.Context, *node, []string) error) fun
 }
 
 // runBackup has the cluster do a job, and shows its progress.
-func (a *app) runBackup(ctx context.Context, n *node, job proto.RunBackupRequest_Job) error {
+func (a *app) runBackup(ctx context.Context, n *node, r *proto.RunBackupRequest) error {
 	show := a.newProgress("")
 	defer show.end()
-	in, err := proto.NewBackupControlClient(n.conn).Run(ctx, &proto.RunBackupRequest{Job: job})
+	in, err := proto.NewBackupControlClient(n.conn).Run(ctx, r)
 	for err == nil {
 		var p *proto.BackupProgress
 		if p, err = in.Recv(); p.GetDone() != "" {
@@ -93,7 +101,7 @@ func (a *app) updateBackup(ctx context.Context, n *node, job proto.RunBackupRequ
 	if n == nil || n.status.GetBackup() == nil {
 		return nil
 	}
-	return a.runBackup(ctx, n, job)
+	return a.runBackup(ctx, n, &proto.RunBackupRequest{Job: job})
 }
 
 // backupSettings returns the node's backup sections, and gives d the content of their files.
@@ -180,6 +188,20 @@ func (a *app) openBackup(ctx context.Context, s backupSource, n *node) (_ *opene
 	defer cancel()
 	if err := a.updateBackup(ctx, b.node, proto.RunBackupRequest_FLUSH); err != nil {
 		fmt.Fprintf(a.stderr, "shimctl: warning: the backup lacks the latest changes: %v\n", err)
+	}
+	return b, nil
+}
+
+// openMoment is openBackup for a command that reads one moment. It asks which history is meant, if
+// that is unclear.
+func (a *app) openMoment(ctx context.Context, s backupSource, n *node) (*openedBackup, error) {
+	b, err := a.openBackup(ctx, s, n)
+	if err != nil {
+		return nil, err
+	}
+	if b.moment, err = backupflags.Choose(ctx, b.Archive, b.moment, a.stdin, a.stderr); err != nil {
+		b.close()
+		return nil, err
 	}
 	return b, nil
 }

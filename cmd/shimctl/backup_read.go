@@ -70,7 +70,7 @@ clusterrole/viewer, by their key, or all of a namespace with --namespace.`,
 }
 
 func (a *app) showBackup(ctx context.Context, s backupSource, selection *manifest.Selection) error {
-	b, err := a.openBackup(ctx, s, nil)
+	b, err := a.openMoment(ctx, s, nil)
 	if err != nil {
 		return err
 	}
@@ -87,6 +87,6 @@ func (a *app) showBackup(ctx context.Context, s backupSource, selection *manifes
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stderr, "From the backup of %s, revision %d.\n", catalog.Format(r.Header.Taken), r.Header.Revision)
+	fmt.Fprintf(a.stderr, "From the backup of %s, revision %d.\n", catalog.Format(r.DataTime()), r.Header.Revision)
 	return selection.Write(a.stdout, a.stderr)
 }

@@ -4,18 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/status"
 
+	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/overview"
 	"kineshim/proto"
 )
 
-type backupRestoreOptions struct{ yes, noUndo bool }
+type backupRestoreOptions struct{ yes, noUndo, allowPartial bool }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
 	var s backupSource
@@ -28,7 +30,8 @@ primary, with k3s stopped on both servers. It shows what will be lost, and asks 
 state stays in the backup, so another restore can undo this one.
 
 It doesn't change application databases, volumes or settings. With --database, it replaces only
-that database, with its last dump before the moment.`,
+that database, with its last dump before the moment. Indexes, constraints and the like that can't be
+created are named and skipped, and the exit code is then 1.`,
 		Example: `  sudo shimctl backup restore --at "2026-12-26 14:05"
   sudo shimctl backup restore --at 10m
   sudo shimctl backup restore --database shop --at 2d`,
@@ -40,7 +43,7 @@ that database, with its last dump before the moment.`,
 			if err != nil {
 				return err
 			}
-			b, err := a.openBackup(ctx, s, n)
+			b, err := a.openMoment(ctx, s, n)
 			if err != nil {
 				return err
 			}
@@ -56,6 +59,8 @@ that database, with its last dump before the moment.`,
 	cmd.Flags().StringVar(&database, "database", "", "restore the application database with this `name` instead")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation")
 	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "don't back up the present state first")
+	cmd.Flags().BoolVar(&o.allowPartial, "allow-partial", false,
+		"replace a database that has tables even if indexes or constraints must be skipped")
 	return cmd
 }
 
@@ -84,7 +89,7 @@ func (a *app) restoreBackup(ctx context.Context, b *openedBackup, o backupRestor
 	}
 	defer r.Close()
 	fmt.Fprintf(a.stdout, "Restore the backup of %s: revision %d of history %s, with %d keys.\n",
-		catalog.Format(r.Header.Taken), r.Header.Revision, r.Base.History, r.Header.Keys)
+		catalog.Format(r.DataTime()), r.Header.Revision, r.Base.History, r.Header.Keys)
 	loss, err := overview.Compare(ctx, &r.Content, etcdserverpb.NewKVClient(b.node.conn))
 	switch st := b.node.status; {
 	case err == nil:
@@ -118,49 +123,51 @@ func (a *app) restoreDatabase(ctx context.Context, b *openedBackup, name string,
 	if err != nil {
 		return fmt.Errorf("%w\nnothing has changed", err)
 	}
+	request := &proto.RestoreDatabaseRequest{Name: name, Operator: operator(), AllowPartial: o.allowPartial}
 	dump.Close() // the confirmation may take longer than the destination waits
+	if request.Settings, err = b.DumpSettings(ctx, all, e); archive.IsLost(err) {
+		fmt.Fprintf(a.stderr, "shimctl: warning: %v; the database's settings stay as they are\n", err)
+	} else if err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
 	fmt.Fprintf(a.stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
 		"and its connections closed.\n", name, catalog.Format(e.Time))
 	if err := a.prepareRestore(ctx, b.node, o, "replace "+name, proto.RunBackupRequest_SNAPSHOT); err != nil {
 		return err
 	}
-	if err := a.uploadDump(ctx, b, e); err != nil {
+	result, err := a.uploadDump(ctx, b, e, request)
+	if err != nil {
 		return err
 	}
 	fmt.Fprintf(a.stdout, "Restored the database %s.\n", name)
+	var partial error
+	if skipped := result.GetSkipped(); len(skipped) > 0 {
+		partial = fmt.Errorf("it has all its rows, but these could not be created:\n%s", indent(strings.Join(skipped, "\n")))
+	}
 	// Otherwise, a recovery on new machines would bring the replaced content back.
 	if err := a.updateBackup(ctx, b.node, proto.RunBackupRequest_SNAPSHOT); err != nil {
-		return fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err)
+		return errors.Join(partial,
+			fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err))
 	}
-	return nil
+	return partial
 }
 
-func (a *app) uploadDump(ctx context.Context, b *openedBackup, e catalog.Entry) error {
-	dump, err := b.Open(ctx, e)
+func (a *app) uploadDump(ctx context.Context, b *openedBackup, e catalog.Entry,
+	request *proto.RestoreDatabaseRequest) (*proto.RestoreDatabaseResponse, error) {
+	dump, err := a.openDump(ctx, b, e, "restoring")
 	if err != nil {
-		return fmt.Errorf("%w\nnothing has changed", err)
+		return nil, fmt.Errorf("%w\nnothing has changed", err)
 	}
-	defer dump.Close()
+	defer dump.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // a canceled stream is rolled back
 	out, err := proto.NewBackupControlClient(b.node.conn).RestoreDatabase(ctx)
 	if err != nil {
-		return explainBackupError(b.node, err)
+		return nil, explainBackupError(b.node, err)
 	}
-	show := a.newProgress("restoring")
-	defer show.end()
-	first := &proto.RestoreDatabaseRequest{Name: e.Database, Operator: operator()}
-	for m := first; ; m = new(proto.RestoreDatabaseRequest) {
-		m.Data = make([]byte, restoreChunk)
-		n, err := dump.Read(m.Data)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return fmt.Errorf("%w\nnothing has changed", err)
-		}
-		show.at(dump.Downloaded, e.Size)
-		if m.Data = m.Data[:n]; out.Send(m) != nil || err != nil { // the stream's result has the reason
-			break
-		}
+	result, err := proto.SendDump(out, request, dump)
+	if _, fromNode := status.FromError(err); !fromNode {
+		return nil, fmt.Errorf("%w\nnothing has changed", err)
 	}
-	_, err = out.CloseAndRecv()
-	return explainBackupError(b.node, err)
+	return result, explainBackupError(b.node, err)
 }

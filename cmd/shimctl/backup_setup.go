@@ -49,7 +49,8 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 			if err := a.configureBackup(ctx, n, o); err != nil {
 				return err
 			}
-			if err := a.runBackup(ctx, n, proto.RunBackupRequest_VERIFY); err != nil {
+			first := &proto.RunBackupRequest{Job: proto.RunBackupRequest_VERIFY, DumpsOnlyWarn: true}
+			if err := a.runBackup(ctx, n, first); err != nil {
 				return fmt.Errorf("the first backup failed, and the cluster keeps trying: %w", err)
 			}
 			fmt.Fprintln(a.stdout, "Backups now run by themselves. They don't contain the files in volumes.")
@@ -57,7 +58,8 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 		}),
 	}
 	o.Add(cmd.Flags())
-	cmd.Flags().DurationVar(&o.Interval, "interval", 0, "the most that losing both servers loses, from 1s (default 1m)")
+	cmd.Flags().DurationVar(&o.Interval, "interval", 0,
+		"the most of Kubernetes' changes that losing both servers loses, from 1s (default 1m)")
 	cmd.Flags().BoolVar(&o.newKey, "new-key", false, "generate a new recovery key; needs a destination without backups")
 	cmd.Flags().BoolVar(&o.sameDisk, "same-disk", false, "allow a directory on the server's own disk, for a trial")
 	cmd.MarkFlagsMutuallyExclusive("new-key", "recovery-key-file")

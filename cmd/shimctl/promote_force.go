@@ -48,7 +48,8 @@ func (a *app) forcePromote(ctx context.Context, target string, wait time.Duratio
 	if !preview.GetPossible() {
 		return refused(target, preview.GetReason())
 	}
-	fmt.Fprint(a.stdout, renderPreview(n.status, target, preview))
+	fmt.Fprint(a.stdout, renderPreview(n.status, target, preview),
+		a.renderBackedUpWrites(ctx, n, preview.GetNewestUnixMilli()))
 	if err := a.confirm(ctx, "promote "+target); err != nil {
 		return err
 	}

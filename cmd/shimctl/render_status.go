@@ -91,6 +91,9 @@ func recordLine(st *proto.StatusResponse) string {
 // backupLine summarizes the backup. Its problems are among the warnings.
 func backupLine(b *proto.BackupStatus) string {
 	stored := "all changes are stored"
+	if len(b.GetDumps()) > 0 || b.GetDatabases() != "" {
+		stored = "all changes to Kubernetes are stored"
+	}
 	switch {
 	case b.GetUnlisted():
 		stored = "it is not known here what is stored"
@@ -106,6 +109,9 @@ func backupLine(b *proto.BackupStatus) string {
 		verified = ""
 	}
 	line := fmt.Sprintf("backup to %s: %s%s", b.GetDestination(), stored, verified)
+	for _, d := range b.GetDumps() {
+		line += "; database " + d.GetName() + ": " + d.Summary(time.Now(), time.Second)
+	}
 	if b.GetError() != "" {
 		line += "; retrying after an error: " + b.GetError()
 	}

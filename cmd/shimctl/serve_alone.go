@@ -88,6 +88,9 @@ func (a *app) serveAlone(ctx context.Context, force, dryRun bool, wait time.Dura
 		return refused(preview.GetReason())
 	}
 	fmt.Fprint(a.stdout, renderAlone(self, preview))
+	if !preview.GetSafe() {
+		fmt.Fprint(a.stdout, a.renderBackedUpWrites(ctx, n, preview.GetNewestUnixMilli()))
+	}
 	switch {
 	case dryRun:
 		fmt.Fprintln(a.stdout, "Nothing has changed.")

@@ -27,13 +27,27 @@ func forcedSince(r *record.Record, epoch uint64) bool {
 		switch {
 		case e.Epoch <= epoch:
 			return false
-		case e.Kind == record.Force && !e.Has(record.NoteFallback), e.Kind == record.Alone, e.Has(record.NoteUnverified):
+		case mayLoseWrites(e):
 			return true
 		case e.Kind == record.Init:
 			return false
 		}
 	}
 	return true
+}
+
+func mayLoseWrites(e record.Event) bool {
+	return e.Kind == record.Force && !e.Has(record.NoteFallback) || e.Kind == record.Alone || e.Has(record.NoteUnverified)
+}
+
+// LastForced returns the epoch of the last such promotion that the record still has, or 0.
+func LastForced(r *record.Record) uint64 {
+	for _, e := range slices.Backward(r.History) {
+		if mayLoseWrites(e) {
+			return e.Epoch
+		}
+	}
+	return 0
 }
 
 // lastServed returns the latest epoch in which an engine is known to have served data from which

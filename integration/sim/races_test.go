@@ -23,7 +23,7 @@ var raceScenarios = []scenario{
 		epoch := w.record().Epoch
 		w.b.change(func() { w.b.pg.recordTakes = 100 * ms })
 		w.a.change(func() {
-			for start := w.a.pg.dir.lsn(w.a.pg.depth()); w.a.pg.dir.lsn(w.a.pg.depth()) < start+512<<10; {
+			for range 300 {
 				w.a.pg.write(false)
 			}
 		})

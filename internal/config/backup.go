@@ -39,7 +39,7 @@ type Backup struct {
 	Interval time.Duration `yaml:"interval,omitempty"`
 	// VerifyAt is the local time of the nightly verification and snapshot, as HH:MM.
 	VerifyAt string `yaml:"verify_at,omitempty"`
-	// DatabasesEvery is the time between two dumps of each application database.
+	// DatabasesEvery is the time between two dumps of an application database that changes.
 	DatabasesEvery time.Duration `yaml:"databases_every,omitempty"`
 	Keep           Keep          `yaml:"keep,omitempty"`
 	// K3sTokenFile has k3s's server token, for a k3s that kineshim doesn't configure.
@@ -59,7 +59,7 @@ type Keep struct {
 const (
 	DefaultBackupInterval = time.Minute
 	DefaultVerifyAt       = "03:00"
-	DefaultDatabasesEvery = 24 * time.Hour
+	DefaultDatabasesEvery = time.Hour
 
 	DefaultKeepHours, DefaultKeepDays, DefaultKeepWeeks = 24, 14, 8
 )

@@ -10,7 +10,7 @@ import (
 func TestBackup_Defaults(t *testing.T) {
 	n, err := load1(t, good+"backup: {to: '/mnt/my nas#1', keep: {days: 3}}\n")
 	want := Backup{
-		To: "/mnt/my nas#1", Interval: time.Minute, VerifyAt: "03:00", DatabasesEvery: 24 * time.Hour, Keep: Keep{24, 3, 8},
+		To: "/mnt/my nas#1", Interval: time.Minute, VerifyAt: "03:00", DatabasesEvery: time.Hour, Keep: Keep{24, 3, 8},
 	}
 	if err != nil || n.Backup != want {
 		t.Errorf("%+v, %v", n.Backup, err)

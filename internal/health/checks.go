@@ -49,6 +49,7 @@ const (
 	BackupUnverified    Code = "backup_unverified"
 	BackupConfigFailing Code = "backup_config_failing"
 	BackupDumpFailing   Code = "backup_dump_failing"
+	BackupDumpUnusable  Code = "backup_dump_unusable"
 	BackupIncomplete    Code = "backup_incomplete"
 	BackupOneServer     Code = "backup_one_server"
 
@@ -207,6 +208,10 @@ var Checks = []Check{
 	{Code: BackupDumpFailing, Scope: Cluster, Impact: Attention, Alarm: "backup",
 		Meaning: "An application database can't be dumped.",
 		Remedy:  "Fix the error that is named, and run `sudo shimctl backup now`."},
+	{Code: BackupDumpUnusable, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "The dump of an application database can't be restored, or only without some indexes or constraints. " +
+			"Its last good dump is kept.",
+		Remedy: "`sudo shimctl backup verify` names the objects. Correct them in the database, and run it again."},
 	{Code: BackupConfigFailing, Scope: Cluster, Impact: Attention, Alarm: "backup",
 		Meaning: "The cluster's configuration can't be read or stored.",
 		Remedy:  "Fix the error that is named, and run `sudo shimctl backup now`."},

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"syscall"
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
@@ -27,7 +26,9 @@ const (
 type Databases struct {
 	Postgres *pgserver.Server
 	// IsPrimary reports whether this node serves as the primary.
-	IsPrimary    func() bool
+	IsPrimary func() bool
+	// Upgrading reports whether the other node is copying all databases for a major upgrade. It may be nil.
+	Upgrading    func() bool
 	Applications func() []config.Application
 }
 
@@ -56,8 +57,10 @@ func (d Databases) Dump(ctx context.Context, name string, w io.Writer) error {
 }
 
 func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
-	if !d.IsPrimary() {
-		return postgres.ErrNotPrimary
+	if description, err := d.Describe(ctx, name); err != nil {
+		return err
+	} else if description.GetSkip() { // an uploader of an older version doesn't ask first
+		return errors.New("the recovery has not restored it yet")
 	}
 	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
 	if err != nil {
@@ -81,68 +84,6 @@ func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
 		return err
 	}
 	return <-exited
-}
-
-// Restore replaces the content of a database with a dump, atomically; see admin.ReplaceDatabase. It
-// works on the primary only, and needs disk space for both contents. The configured user owns all
-// objects, and the dump's privileges are ignored. The locale is the dump's. r must not block once
-// ctx is done.
-func (d Databases) Restore(ctx context.Context, name string, r io.Reader) error {
-	a, err := d.find(name)
-	if err != nil {
-		return err
-	}
-	if !d.IsPrimary() {
-		return fmt.Errorf("restore database %s: %w: run this on the primary", name, postgres.ErrNotPrimary)
-	}
-	if a.Locale, r, err = localeOf(r); err != nil {
-		return fmt.Errorf("restore database %s: read the dump: %w", name, err)
-	}
-	err = d.Postgres.ReplaceDatabase(ctx, a, func(conninfo string) error {
-		if err := d.load(ctx, conninfo, a.User, r); err != nil {
-			return err
-		}
-		if !d.IsPrimary() {
-			return fmt.Errorf("%w: run this again on the new primary", postgres.ErrNotPrimary)
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("restore database %s: %w", name, err)
-	}
-	return nil
-}
-
-// load runs pg_restore, and reads r to its end. pg_restore sends the SQL to the server itself,
-// unlike psql, which would also run backslash commands.
-func (d Databases) load(ctx context.Context, conninfo, user string, r io.Reader) error {
-	in, input, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	exited := d.start(ctx, in, pgexec.Program{Name: "pg_restore", In: in, LowPriority: true, Args: []string{
-		"--format=custom", "--exit-on-error", "--no-password", "--role=" + user,
-		"--no-owner", "--no-privileges", "--no-tablespaces", "--no-subscriptions", "--dbname=" + conninfo,
-	}})
-	_, err = io.Copy(input, r)
-	var pipeErr *os.PathError
-	stoppedReading := errors.As(err, &pipeErr) && pipeErr.Path == input.Name() && errors.Is(err, syscall.EPIPE)
-	input.Close()
-	if err != nil && !stoppedReading {
-		cancel()
-		<-exited // killed
-		return fmt.Errorf("read the dump: %w", err)
-	}
-	if err := <-exited; err != nil || !stoppedReading {
-		return err
-	}
-	// A reader may report a failed authentication only at its end.
-	if _, err := io.Copy(io.Discard, r); err != nil {
-		return fmt.Errorf("read the dump: %w", err)
-	}
-	return nil
 }
 
 // start runs a program, and then closes its end of a pipe and delivers the result.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/config"
 	"kineshim/internal/testenv"
+	pb "kineshim/proto"
 )
 
 func TestMain(m *testing.M) { Main(m) }
@@ -70,6 +72,11 @@ func dump(t *testing.T, ctx context.Context, d Databases) []byte {
 	return b.Bytes()
 }
 
+func restore(ctx context.Context, d Databases, name string, dump io.Reader) error {
+	_, err := d.Restore(ctx, &pb.RestoreDatabaseRequest{Name: name}, dump)
+	return err
+}
+
 func expectNoStaging(t *testing.T, ctx context.Context, n *Node) {
 	t.Helper()
 	if got := n.Value(ctx, `SELECT concat((SELECT max(datname) FROM pg_database WHERE datname LIKE '%-%'),
@@ -98,7 +105,7 @@ func TestRestore_ReplacesEverything(t *testing.T) {
 	}
 	login(t, ctx, n, order, `CREATE TABLE later (); SELECT lo_create(4712); ALTER DATABASE "order" SET work_mem = '7MB'`)
 	busy := login(t, ctx, n, order, `BEGIN; LOCK later`)
-	Check(t, "restore for another user", d.Restore(ctx, order.Database, bytes.NewReader(saved)))
+	Check(t, "restore for another user", restore(ctx, d, order.Database, bytes.NewReader(saved)))
 
 	if id, used, err := d.Inspect(ctx, order.Database); id == empty || !used || err != nil {
 		t.Errorf("after the restore: ID %s, tables %t, %v", id, used, err)
@@ -160,14 +167,14 @@ func TestRestore_FailureKeepsOldContent(t *testing.T) {
 		{"error after pg_restore has exited", then(bytes.NewReader(make([]byte, 1<<20)), damaged), "damaged"},
 		{"superuser", running(`RESET ROLE; RESET SESSION AUTHORIZATION; ALTER ROLE clerk SUPERUSER`), "superuser"},
 		{"psql command", running(`\! true`), "syntax error"},
-		{"concurrent", io.MultiReader(readerFunc(func() {
-			if err := d.Restore(ctx, "shop", then()); err == nil || !strings.Contains(err.Error(), "another database") {
+		{"concurrent", then(bytes.NewReader(make([]byte, 1<<20)), readerFunc(func() {
+			if err := restore(ctx, d, "shop", then()); err == nil || !strings.Contains(err.Error(), "another database") {
 				t.Errorf("a second restore: %v", err)
 			}
 		}), damaged), "damaged"},
 		{"canceled", then(readerFunc(cancel)), "canceled"},
 	} {
-		if err := d.Restore(canceled, "shop", c.dump); err == nil || !strings.Contains(err.Error(), c.want) {
+		if err := restore(canceled, d, "shop", c.dump); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 		if got := Value(t, ctx, session, `SELECT n FROM t`); got != "2" {
@@ -175,7 +182,7 @@ func TestRestore_FailureKeepsOldContent(t *testing.T) {
 		}
 		expectNoStaging(t, ctx, n)
 	}
-	if err := d.Restore(ctx, postgres.Database, then()); err == nil || !strings.Contains(err.Error(), "not configured") {
+	if err := restore(ctx, d, postgres.Database, then()); err == nil || !strings.Contains(err.Error(), "not configured") {
 		t.Errorf("Kubernetes' database: %v", err)
 	}
 }
@@ -215,7 +222,7 @@ func TestDatabases_OnAPair(t *testing.T) {
 	if err := databases(b, true).Dump(ctx, "shop", io.Discard); err == nil {
 		t.Error("dumped the standby's own database")
 	}
-	if err := standby.Restore(ctx, "shop", bytes.NewReader(saved)); !errors.Is(err, postgres.ErrNotPrimary) {
+	if err := restore(ctx, standby, "shop", bytes.NewReader(saved)); !errors.Is(err, postgres.ErrNotPrimary) {
 		t.Errorf("restore on the standby: %v", err)
 	}
 
@@ -229,7 +236,7 @@ func TestDatabases_OnAPair(t *testing.T) {
 		}
 		return true
 	}
-	go func() { loaded <- paused.Restore(ctx, "shop", bytes.NewReader(saved)) }()
+	go func() { loaded <- restore(ctx, paused, "shop", bytes.NewReader(saved)) }()
 	Check(t, "load", MustReturn(t, ctx, loaded))
 	thaw := FreezeProcess(t, sender)
 	close(resume)
@@ -281,10 +288,81 @@ func TestRestore_KeepsTheDumpsLocale(t *testing.T) {
 		want string
 	}{{nil, "écoleB"}, {dump(t, ctx, d), "ÉcoleB"}, {modern.Bytes(), "écoleB"}} {
 		if step.dump != nil {
-			Check(t, "restore", d.Restore(ctx, order.Database, bytes.NewReader(step.dump)))
+			Check(t, "restore", restore(ctx, d, order.Database, bytes.NewReader(step.dump)))
 		}
 		if got := Value(t, ctx, login(t, ctx, n, order, ``), letters); got != step.want {
 			t.Errorf("got %s, want %s", got, step.want)
 		}
+	}
+}
+
+// The index's function needs a search path, which a restore doesn't have.
+const unrestorableIndex = `CREATE FUNCTION twice(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 2 * $1';
+	CREATE FUNCTION plain(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT twice($1)';
+	ALTER FUNCTION plain SET search_path = public; CREATE INDEX broken ON t (plain(n)); ALTER TABLE t ADD PRIMARY KEY (n);
+	ALTER FUNCTION plain RESET search_path`
+
+func TestRestore_SkipsOnlyWhatHoldsNoRows(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	d := databases(n, true)
+	login(t, ctx, n, shop, unrestorableIndex)
+	saved := dump(t, ctx, d)
+	session := login(t, ctx, n, shop, `CREATE TABLE later ()`)
+	request := &pb.RestoreDatabaseRequest{Name: "shop", SchemaOnly: true}
+	r, err := d.Try(ctx, request, bytes.NewReader(saved))
+	if err != nil || len(r.Skipped) != 1 || !strings.Contains(r.Skipped[0], "CREATE INDEX broken") || r.Failure != "" {
+		t.Fatalf("the schema: %v, %v", r, err)
+	}
+	truncated := saved[:len(saved)-10]
+	if r, err := d.Try(ctx, &pb.RestoreDatabaseRequest{Name: "shop"}, bytes.NewReader(truncated)); r.GetFailure() == "" {
+		t.Errorf("missing rows: %v, %v", r, err)
+	}
+	if err := restore(ctx, d, "shop", bytes.NewReader(saved)); !strings.Contains(fmt.Sprint(err), "--allow-partial") {
+		t.Errorf("over a database with tables: %v", err)
+	}
+	Check(t, "nothing has changed", pgsession.Execute(ctx, session, `TABLE later`))
+	expectNoStaging(t, ctx, n)
+	request.AllowPartial = true
+	if r, err = d.Restore(ctx, request, bytes.NewReader(saved)); err != nil || len(r.Skipped) != 1 {
+		t.Fatalf("with the flag: %v, %v", r, err)
+	}
+	if got := Value(t, ctx, login(t, ctx, n, shop, ``), `SELECT concat(n, 't_pkey'::regclass) FROM t`); got != "1t_pkey" {
+		t.Errorf("the row and the other index: %s", got)
+	}
+}
+
+func TestDescribe_NoticesChangesAndCarriesSettings(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	d := databases(n, true)
+	describe := func() *pb.DatabaseDescription {
+		description, err := d.Describe(ctx, "shop")
+		Check(t, "describe", err)
+		return description
+	}
+	for _, sql := range []string{
+		`UPDATE t SET n = 2`, `TRUNCATE t`, `ALTER DATABASE shop SET search_path = "my schema", public`,
+		`ALTER ROLE clerk SET timezone = 'Asia/Tokyo'`, `ALTER ROLE clerk IN DATABASE shop SET work_mem = '7MB'`,
+	} {
+		before := describe().Version
+		pgsession.CloseSession(login(t, ctx, n, shop, sql)) // which flushes its statistics
+		testenv.Until(t, "another version after "+sql, func() bool { return describe().Version != before })
+	}
+	request, saved := &pb.RestoreDatabaseRequest{Name: "shop", Settings: describe().Settings}, dump(t, ctx, d)
+	login(t, ctx, n, shop, `ALTER DATABASE shop RESET search_path; ALTER ROLE clerk SET timezone = 'UTC';
+		ALTER ROLE clerk IN DATABASE shop RESET work_mem; ALTER DATABASE shop SET extra_float_digits = 2`)
+
+	Check(t, "hold", d.HoldBackups(ctx, "shop", true))
+	if err := d.Dump(ctx, "shop", io.Discard); err == nil || !strings.Contains(err.Error(), "has not restored") {
+		t.Errorf("a dump before the restore: %v", err)
+	}
+	_, err := d.Restore(ctx, request, bytes.NewReader(saved))
+	Check(t, "restore", err)
+	dump(t, ctx, d)
+	if got := Value(t, ctx, login(t, ctx, n, shop, ``), `SELECT concat_ws('|', current_setting('search_path'),
+		current_setting('timezone'), current_setting('work_mem'), current_setting('extra_float_digits'))`); got !=
+		`"my schema", public|Asia/Tokyo|7MB|2` {
+		t.Errorf("the settings are %s", got)
 	}
 }

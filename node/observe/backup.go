@@ -47,6 +47,9 @@ func addBackupView(c *statuspage.Cluster, b *pb.BackupStatus) {
 	if b.Databases != "" {
 		add("last database dump", pageTime(b.Databases))
 	}
+	for _, d := range b.Dumps { // by the minute, so that the page doesn't change all the time
+		add("database "+d.GetName(), d.Summary(time.Now(), time.Minute))
+	}
 	add("retrying after an error", b.Error)
 }
 

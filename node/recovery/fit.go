@@ -27,10 +27,10 @@ func (src *Source) Fit(t Target) error {
 		return fmt.Errorf("the databases were dumped by PostgreSQL %d, and this machine has %d: "+
 			"install %[1]d or later on both servers", c.Postgres, t.PostgresMajor)
 	}
-	if len(src.Old.VIPs) > 0 && !t.HasVIP {
+	if len(src.Old.VIPs) > 0 && !t.HasVIP && !src.rehearsal {
 		src.warn("the old cluster had a virtual address, and this one has none: see address.md")
 	}
-	if destination.OnOwnDisk(src.from, t.DataDir) {
+	if destination.OnOwnDisk(src.from, t.DataDir) && !src.rehearsal {
 		src.warn("backups will continue to %s, which is on this server's own disk. "+
 			"When the cluster runs, choose another place with shimctl backup setup", src.from)
 	}

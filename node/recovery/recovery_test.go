@@ -20,6 +20,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/settings"
 	"kineshim/kineshim/snapshot"
+	pb "kineshim/proto"
 )
 
 const oldConfig = `{"sections": {
@@ -75,13 +76,18 @@ type fakeCluster struct {
 	cfg                config.Node
 	files              []string
 	databaseID, tables string
-	effects            []string
+	effects, skipped   []string
+	held               bool
+	source             *Source
 	refuse, crashAfter string
 }
 
-func newCluster(t *testing.T) *fakeCluster {
-	c := &fakeCluster{dir: t.TempDir(), databaseID: "1"}
-	must(t, readBackup(t).Stage(t.Context(), c.dir, "new"))
+func newCluster(t *testing.T, change ...func(*Source)) *fakeCluster {
+	c := &fakeCluster{dir: t.TempDir(), databaseID: "1", source: readBackup(t)}
+	for _, f := range change {
+		f(c.source)
+	}
+	must(t, c.source.Stage(t.Context(), c.dir, "new"))
 	return c
 }
 
@@ -105,16 +111,24 @@ func (c *fakeCluster) Inspect(context.Context, string) (string, bool, error) {
 	return c.databaseID, c.tables != "", nil
 }
 
-func (c *fakeCluster) Restore(_ context.Context, name string, r io.Reader) error {
-	dump, err := io.ReadAll(r)
-	return errors.Join(err, c.effect(name, func() { c.databaseID, c.tables = c.databaseID+"1", string(dump) }))
+func (c *fakeCluster) HoldBackups(_ context.Context, _ string, hold bool) error {
+	c.held = hold
+	return nil
+}
+
+func (c *fakeCluster) Restore(_ context.Context, r *pb.RestoreDatabaseRequest,
+	from io.Reader) (*pb.RestoreDatabaseResponse, error) {
+	dump, err := io.ReadAll(from)
+	return &pb.RestoreDatabaseResponse{Skipped: c.skipped},
+		errors.Join(err, c.effect(r.Name, func() { c.databaseID, c.tables = c.databaseID+"1", string(dump) }))
 }
 
 func (c *fakeCluster) worker() *Worker {
 	return &Worker{
 		Node: "node1", Cluster: "new", DataDir: c.dir, Log: slog.New(slog.DiscardHandler), Databases: c,
 		Primary: func() bool { return !c.standby }, Settings: func() config.Node { return c.cfg },
-		Count: func(context.Context) (int64, int64, error) { return c.keys, c.revision, nil },
+		History: func() (catalog.History, bool) { return catalog.HistoryOf("cd", 2), true },
+		Count:   func(context.Context) (int64, int64, error) { return c.keys, c.revision, nil },
 		RestoreKeys: func(_ context.Context, r io.Reader) error {
 			h, err := snapshot.Verify(r)
 			return errors.Join(err, c.effect("keys", func() { c.keys, c.revision = h.Keys, snapshot.FirstClockRevision }))
@@ -175,6 +189,9 @@ func TestWorker_Obstacles(t *testing.T) {
 		{"unfit section", "keys applications shop backup", "alarms.yaml", func(c *fakeCluster) { c.refuse = "alarms" }},
 		{"database fails", "keys alarms applications backup", "--database shop", func(c *fakeCluster) { c.refuse = "shop" }},
 		{"used database", "keys alarms applications backup", "in use", func(c *fakeCluster) { c.tables = "new" }},
+		{"partial restore", "keys alarms applications shop backup", "lacks: INDEX i", func(c *fakeCluster) {
+			c.skipped = []string{"INDEX i"}
+		}},
 		{"operator's backup", "keys alarms applications shop", "", func(c *fakeCluster) { c.cfg.BackupKeyFile = "/own" }},
 	} {
 		c := newCluster(t)
@@ -186,6 +203,38 @@ func TestWorker_Obstacles(t *testing.T) {
 		if got, want := Restoring(c.dir), tc.effects == ""; got != want {
 			t.Errorf("%s: Restoring is %t", tc.name, got)
 		}
+	}
+}
+
+// origins returns those in the destination.
+func (c *fakeCluster) origins(t *testing.T) catalog.Catalog {
+	all, err := (&archive.Archive{Store: dirstore.New(c.source.from)}).List(t.Context())
+	must(t, err)
+	return all.Of(catalog.Origin)
+}
+
+func TestWorker_RecordsOriginAndHoldsBackAFailedDatabase(t *testing.T) {
+	c := newCluster(t)
+	c.refuse = "shop"
+	c.run(t)
+	// The newest dump is damaged, so the recovery has left data behind.
+	if o := c.origins(t); len(o) != 1 || o[0].Parent() != catalog.HistoryOf("ab", 1) || o[0].After != 7 ||
+		o[0].Cause() != catalog.Rollback || !c.held {
+		t.Fatalf("the origins are %v, and held is %v", o, c.held)
+	}
+	must(t, os.Remove(stageIn(c.dir).path("shop"+dumpSuffix)))
+	if w := c.run(t); w != "" || c.held {
+		t.Errorf("after the operator has given it up: %q, and held is %v", w, c.held)
+	}
+}
+
+func TestWorker_RehearsalReachesNothingOutside(t *testing.T) {
+	c := newCluster(t, (*Source).Rehearse)
+	if !Restoring(c.dir) {
+		t.Error("k3s wouldn't wait for the restore")
+	}
+	if w := c.run(t); w != "" || strings.Join(c.effects, " ") != "keys applications shop" || len(c.origins(t)) > 0 {
+		t.Errorf("effects %v, origins %v, warnings %q", c.effects, c.origins(t), w)
 	}
 }
 

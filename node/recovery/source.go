@@ -39,8 +39,9 @@ type Source struct {
 	K3s      k3sdata.Cluster
 	Warnings []string
 
-	from string
-	data *replay.Result
+	from      string
+	rehearsal bool
+	data      *replay.Result
 	// keys is data, adapted to new servers.
 	keys     snapshot.Content
 	dumps    []*dump
@@ -55,8 +56,9 @@ type staged struct {
 
 type dump struct {
 	catalog.Entry
-	content scratch.Buffer
-	size    int64
+	content  scratch.Buffer
+	size     int64
+	settings []byte
 }
 
 func (d *dump) write(w io.Writer) error {
@@ -82,9 +84,7 @@ func Read(ctx context.Context, a *archive.Archive, destination config.Backup, m 
 			"and the times of new backups are derived from it")
 	}
 	src.readConfig()
-	if m.History = string(data.Base.History); m.Revision != 0 {
-		m.Time, m.Revision = data.Header.Taken, 0
-	}
+	m.History = string(data.Base.History)
 	err = errors.Join(src.adaptKeys(ctx), src.continueBackups(a, destination))
 	for _, d := range src.Old.Applications.Databases {
 		if err == nil {
@@ -139,11 +139,39 @@ func (src *Source) continueBackups(a *archive.Archive, b config.Backup) error {
 	b.Interval, b.VerifyAt, b.DatabasesEvery, b.Keep = old.Interval, old.VerifyAt, old.DatabasesEvery, old.Keep
 	sections := config.SectionsOf(config.Node{Backup: b, BackupKeyFile: keyPath})
 	x := staged{sections, map[string][]byte{keyPath: a.Key.Encode()}}
-	src.settings[config.BackupSection] = x
+	src.settings[config.BackupSection], src.settings[originStep] = x, x
 	return x.ReplacePaths(config.BackupSection, func(_, path string) (_ string, err error) {
 		x.files[path], err = os.ReadFile(path)
 		return path, err
 	})
+}
+
+// Rehearse leaves out all that would reach beyond the new machines: the backup's destination, the
+// alarms and the virtual addresses. Power switches are never restored.
+func (src *Source) Rehearse() {
+	src.rehearsal = true
+	delete(src.settings, config.AlarmsSection)
+	delete(src.settings, originStep)
+	src.settings[config.BackupSection] = staged{} // the step remains, because it marks the end of the restore
+}
+
+// origin returns the entry with which the new cluster records where its data came from.
+func (src *Source) origin() catalog.Entry {
+	c, h, cause := src.data.Catalog, src.data.Base.History, catalog.Recovery
+	if src.data.Header.Revision < c.End(h) {
+		cause = catalog.Rollback
+	}
+	for _, name := range c.OfCluster(h.Cluster()).Databases() {
+		newest, err := c.DumpAt(name, catalog.Moment{History: string(h)})
+		configured := func(d config.Application) bool { return d.Name == name }
+		if err == nil && slices.ContainsFunc(src.Old.Applications.Databases, configured) &&
+			!slices.ContainsFunc(src.dumps, func(d *dump) bool { return d.Entry == newest }) {
+			cause = catalog.Rollback
+		}
+	}
+	e := c.NewOrigin(cause, h, src.data.Header.Revision)
+	e.Time = src.data.DataTime()
+	return e
 }
 
 // adaptKeys does what shimctl k3s repair would do on each new server.
@@ -180,7 +208,15 @@ func (src *Source) readDump(ctx context.Context, a *archive.Archive, name string
 			return nil
 		}
 		d := &dump{Entry: e, content: scratch.Buffer{Dir: a.TempDir}}
+		if d.settings, err = a.DumpSettings(ctx, left, e); archive.IsLost(err) {
+			src.warn("%v; the settings of the database %s are not restored", err, name)
+		} else if err != nil {
+			return err
+		}
 		if err = a.Copy(ctx, d, e); err == nil {
+			if outcome, _ := left.OutcomeOf(e); outcome.IsProblem() {
+				src.warn("the last verification could not fully load the dump of %s: see shimctl backup list", name)
+			}
 			src.dumps = append(src.dumps, d)
 			return nil
 		}
@@ -202,7 +238,10 @@ func (src *Source) String() string {
 	var b strings.Builder
 	h := src.keys.Header
 	fmt.Fprintf(&b, "Verified the backup of %s in %s:\n  history   %s, revision %d\n  keys      %d\n",
-		catalog.Format(h.Taken), src.from, src.data.Base.History, h.Revision, h.Keys)
+		catalog.Format(src.data.DataTime()), src.from, src.data.Base.History, h.Revision, h.Keys)
+	if provenance := src.data.Catalog.Provenance(src.data.Base.History); provenance != "" {
+		fmt.Fprintf(&b, "  origin    %s\n", provenance)
+	}
 	if version := src.K3s.ServerVersion(); version != "" {
 		fmt.Fprintf(&b, "  k3s       %s\n", version)
 	}

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kineshim/backup/catalog"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 )
@@ -31,6 +32,11 @@ const (
 	sectionSuffix, dumpSuffix = ".yaml", ".dump"
 	// emptySuffix is for the ID that a database had before its restore, which gives it a new one.
 	emptySuffix = ".empty"
+	// settingsSuffix is for the settings that belong to a dump, and skippedSuffix for what its restore
+	// has left out. The operator deletes that.
+	settingsSuffix, skippedSuffix = ".settings", ".skipped"
+	// originStep is a copy of the backup's sections, for storing plan.Origin.
+	originStep = "origin"
 )
 
 // plan describes a stage.
@@ -43,6 +49,8 @@ type plan struct {
 	// Revision and Keys are the snapshot's.
 	Revision int64 `json:"revision"`
 	Keys     int64 `json:"keys"`
+	// Origin is what the new history records about the backup.
+	Origin catalog.Entry `json:"origin,omitzero"`
 }
 
 // stage is the path of the directory.
@@ -58,10 +66,11 @@ func (s stage) has(name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-func (s stage) databases() (names []string, _ error) {
+// databases returns those that have a file with the suffix.
+func (s stage) databases(suffix string) (names []string, _ error) {
 	files, err := os.ReadDir(string(s))
 	for _, f := range files {
-		if name, ok := strings.CutSuffix(f.Name(), dumpSuffix); ok {
+		if name, ok := strings.CutSuffix(f.Name(), suffix); ok {
 			names = append(names, name)
 		}
 	}
@@ -114,7 +123,7 @@ func Discard(dataDir string) error {
 // databases that the Worker has stopped waiting for.
 func Restoring(dataDir string) bool {
 	s := stageIn(dataDir)
-	databases, _ := s.databases() // the Worker reports that
+	databases, _ := s.databases(dumpSuffix) // the Worker reports that
 	return s.has(planFile) && (s.has(snapshotFile) || len(databases) > 0 && s.has(config.BackupSection+sectionSuffix))
 }
 
@@ -159,6 +168,9 @@ func (src *Source) stage(ctx context.Context, s stage, cluster string) error {
 		if err := s.create(d.Database+dumpSuffix, d.write); err != nil {
 			return err
 		}
+		if err := fsutil.WriteDurably(s.path(d.Database+settingsSuffix), d.settings, 0o600); err != nil {
+			return err
+		}
 	}
 	for name, x := range src.settings {
 		if err := s.storeSettings(name, x); err != nil {
@@ -168,6 +180,7 @@ func (src *Source) stage(ctx context.Context, s stage, cluster string) error {
 	h := src.keys.Header
 	text, err := json.Marshal(plan{
 		Cluster: cluster, From: src.from, History: string(src.data.Base.History), Revision: h.Revision, Keys: h.Keys,
+		Origin: src.origin(),
 	})
 	if err != nil {
 		return err

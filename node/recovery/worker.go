@@ -13,13 +13,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/backup/archive"
+	"kineshim/backup/catalog"
 	"kineshim/internal/config"
-	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/internal/settings"
 	"kineshim/internal/termsafe"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
+	pb "kineshim/proto"
 )
 
 const (
@@ -35,7 +37,8 @@ const (
 // Databases are the applications' databases; see package appdump.
 type Databases interface {
 	Inspect(ctx context.Context, name string) (id string, hasTables bool, err error)
-	Restore(ctx context.Context, name string, dump io.Reader) error
+	HoldBackups(ctx context.Context, name string, hold bool) error
+	Restore(ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader) (*pb.RestoreDatabaseResponse, error)
 }
 
 // Worker restores a stage. It may be killed at any point, and never overwrites what a client or an
@@ -52,6 +55,8 @@ type Worker struct {
 	Settings  func() config.Node
 	Change    func(context.Context, settings.Change) error
 	Databases Databases
+	// History returns the cluster's own; false while the data isn't loaded.
+	History func() (catalog.History, bool)
 
 	warnings atomic.Pointer[[]string]
 	plan     plan
@@ -59,6 +64,8 @@ type Worker struct {
 	incomplete int
 	// failures has the errors of each database's restores.
 	failures map[string][]error
+	// held lists the databases that have been kept out of the backup since the start.
+	held []string
 }
 
 // Condition says what the worker is doing or waiting for.
@@ -127,6 +134,9 @@ func (w *Worker) pass(ctx context.Context) (done bool, problems []string) {
 	failed(w.applySettings(ctx, s, config.AlarmsSection))
 	failed(w.applySettings(ctx, s, applicationsSection))
 	left := w.restoreDatabases(ctx, s)
+	if err := w.storeOrigin(ctx, s); err != nil {
+		left = append(left, err)
+	}
 	for _, err := range left {
 		failed(err)
 	}
@@ -139,7 +149,8 @@ func (w *Worker) pass(ctx context.Context) (done bool, problems []string) {
 			return false, problems
 		}
 	}
-	if failed(w.applySettings(ctx, s, config.BackupSection)); len(problems) > 0 || failed(Discard(w.DataDir)) {
+	failed(w.applySettings(ctx, s, config.BackupSection))
+	if problems = append(problems, s.skipped()...); len(problems) > 0 || failed(Discard(w.DataDir)) {
 		return false, problems
 	}
 	w.Log.Info("the recovery from the backup is complete", "from", w.plan.From)
@@ -202,7 +213,7 @@ func (w *Worker) applySettings(ctx context.Context, s stage, name string) error 
 func (w *Worker) missingSettings(path string) (settings.Change, error) {
 	change := settings.Change{Files: map[string][]byte{}}
 	text, err := os.ReadFile(path)
-	if err != nil {
+	if err != nil || len(text) == 0 {
 		return change, err
 	}
 	sections, err := config.ParseSections(path, text)
@@ -230,69 +241,38 @@ func (w *Worker) missingSettings(path string) (settings.Change, error) {
 	return change, nil
 }
 
-// restoreDatabases returns an error for each database that is left. It examines all of them first,
-// because applications may start and create their tables while another database is being restored.
-func (w *Worker) restoreDatabases(ctx context.Context, s stage) (left []error) {
-	names, err := s.databases()
-	if err != nil {
-		return []error{err}
+// storeOrigin records in the destination which backup this cluster continues.
+func (w *Worker) storeOrigin(ctx context.Context, s stage) error {
+	file := originStep + sectionSuffix
+	if !s.has(file) {
+		return nil
 	}
-	fail := func(name string, err error) {
-		left = append(left, fmt.Errorf("the database %s is not restored: %w. To do it yourself: shimctl backup restore "+
-			"--database %[1]s --history %[3]s. To do without it, delete %[4]s",
-			name, err, w.plan.History, s.path(name+dumpSuffix)))
+	if err := w.putOrigin(ctx, s.path(file)); err != nil {
+		return fmt.Errorf("can't record in %s which backup this cluster continues: %w. If that place is gone, delete %s",
+			w.plan.From, err, s.path(file))
 	}
-	names = slices.DeleteFunc(names, func(name string) bool {
-		due, err := w.examine(ctx, s, name)
-		if err != nil {
-			fail(name, err)
-		}
-		return !due || err != nil
-	})
-	for _, name := range names {
-		if err := w.restoreDatabase(ctx, s, name); err != nil {
-			fail(name, err)
-		}
-	}
-	return left
+	return s.finish(file)
 }
 
-// examine reports whether a database is still to be restored.
-func (w *Worker) examine(ctx context.Context, s stage, name string) (due bool, _ error) {
-	id, hasTables, err := w.Databases.Inspect(ctx, name)
+func (w *Worker) putOrigin(ctx context.Context, path string) error {
+	e, loaded := w.plan.Origin, false
+	if e.History, loaded = w.History(); !loaded {
+		return errors.New("the data isn't loaded yet")
+	}
+	text, err := os.ReadFile(path)
 	if err != nil {
-		return false, err
+		return err
 	}
-	empty, err := os.ReadFile(s.path(name + emptySuffix))
-	if errors.Is(err, fs.ErrNotExist) {
-		empty = []byte(id)
-		err = fsutil.WriteDurably(s.path(name+emptySuffix), empty, 0o600)
+	sections, err := config.ParseSections(path, text)
+	if err != nil {
+		return err
 	}
-	switch {
-	case err != nil:
-		return false, err
-	case string(empty) != id: // before a crash, or by an operator
-		return false, s.finish(name + dumpSuffix)
-	case hasTables:
-		return false, errors.New("it is already in use")
+	cfg := sections.Override(config.Node{})
+	a, err := archive.FromConfig(ctx, cfg.Backup, cfg.BackupKeyFile, w.DataDir)
+	if err != nil {
+		return err
 	}
-	return true, nil
-}
-
-func (w *Worker) restoreDatabase(ctx context.Context, s stage, name string) error {
-	if all := w.failures[name]; len(all) >= attempts {
-		return all[len(all)-1]
-	}
-	w.report("restoring the database " + name)
-	err := readFrom(s.path(name+dumpSuffix), func(r io.Reader) error { return w.Databases.Restore(ctx, name, r) })
-	if err == nil {
-		return s.finish(name + dumpSuffix)
-	}
-	if w.failures == nil {
-		w.failures = map[string][]error{}
-	}
-	if w.Primary() {
-		w.failures[name] = append(w.failures[name], err)
-	}
+	defer a.Store.Close()
+	_, err = a.Put(ctx, e, "", func(io.Writer) error { return nil })
 	return err
 }

@@ -127,3 +127,15 @@ func TestStore_FullOrReadOnly(t *testing.T) {
 	storetest.WantError(t, s.Put(t.Context(), "a/c", strings.NewReader("1"), 1), "ReadWritePaths=-"+dir)
 	storetest.WantList(t, s, map[string]int64{"a/b": 1})
 }
+
+// The two servers' users may have different IDs.
+func TestStore_FolderIsAsWritableAsTheDestination(t *testing.T) {
+	dir := t.TempDir()
+	s := setUp(t, dir)
+	storetest.Put(t, s, "history/first", "")
+	check(t, os.Chmod(dir, 0o777))
+	storetest.Put(t, s, "history/second", "")
+	if info, err := os.Stat(filepath.Join(dir, "history")); err != nil || info.Mode().Perm() != 0o777 {
+		t.Errorf("%v, %v", info, err)
+	}
+}

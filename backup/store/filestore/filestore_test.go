@@ -98,12 +98,12 @@ func TestStore_HungOrTruncatedRead(t *testing.T) {
 	})
 }
 
-func TestStore_ListSkipsOnlyForbiddenFolders(t *testing.T) {
+func TestStore_ListNamesForbiddenFolders(t *testing.T) {
 	f, fault := newFaulty(), fs.ErrPermission
 	f.before = func(path string) error { return map[string]error{"lost+found": fault}[path] }
 	f.files["lost+found"] = &fstest.MapFile{Mode: fs.ModeDir}
 	delete(f.files, "lost+found/c")
-	storetest.WantList(t, New(f, "."), map[string]int64{"a/b": 2})
+	storetest.WantList(t, New(f, "."), map[string]int64{"a/b": 2, "lost+found/": 0})
 	fault = errors.New("input/output error")
 	_, err := New(f, ".").List(t.Context())
 	storetest.WantError(t, err, "input/output error")

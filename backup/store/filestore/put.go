@@ -89,6 +89,7 @@ func (t tree) publish(ctx context.Context, temp, name string) (err error) {
 		if err := t.mkdirAll(path.Dir(t.path(name))); err != nil {
 			return err
 		}
+		t.share(path.Dir(name))
 		if _, err := t.Stat(t.path(name)); err == nil {
 			return fs.ErrExist
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -142,6 +143,19 @@ func (t tree) mkdirAll(dir string) error {
 	}
 	t.chmod(dir, folderMode)
 	return t.SyncDirectory(parent)
+}
+
+// share lets all who may write to the destination write to a folder too: the servers' users may have
+// different IDs. Only the folder's owner can do that; the other server's probe shows if it has.
+func (t tree) share(folder string) {
+	const shared = 0o022 | fs.ModeSetgid
+	top, err := t.Stat(t.root)
+	if err != nil || folder == "." || top.Mode()&shared == 0 {
+		return
+	}
+	if own, err := t.Stat(t.path(folder)); err == nil && top.Mode()&shared&^own.Mode() != 0 {
+		t.chmod(t.path(folder), folderMode|top.Mode()&shared)
+	}
 }
 
 // chmod overrides the umask. It may fail: on CIFS and FAT, modes come from the mount options.

@@ -82,8 +82,9 @@ func (t tree) list(ctx context.Context) ([]store.Object, error) {
 		switch {
 		case entry.IsDir():
 			files, err := t.ReadDir(t.path(entry.Name()))
-			// Our folders are readable by everyone, unlike lost+found or a NAS's recycle bin.
-			if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) {
+			if errors.Is(err, fs.ErrPermission) { // usually lost+found, or a NAS's recycle bin
+				objects = append(objects, store.Object{Name: entry.Name() + "/"})
+			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return nil, err
 			}
 			for _, f := range files {

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/backup"
+	"kineshim/failover/state"
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
 	"kineshim/node/appdump"
@@ -24,6 +25,10 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
 		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
 		Databases: n.databases(), Damage: func() damage.Finding { return n.agent.State().Postgres.Data.Damage },
+		LastForced: func() uint64 {
+			rec, _ := n.raft.Record()
+			return state.LastForced(rec)
+		},
 	})
 	n.observed.Backup = n.backup
 	return nil, nil
@@ -31,7 +36,7 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 
 func (n *node) databases() appdump.Databases {
 	return appdump.Databases{
-		Postgres: n.pg, IsPrimary: n.agent.Gate.Admits,
+		Postgres: n.pg, IsPrimary: n.agent.Gate.Admits, Upgrading: n.agent.Copied,
 		Applications: func() []config.Application { return n.config.Current().Applications.Databases },
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/backup/catalog"
 	"kineshim/internal/k3sdata"
 	"kineshim/internal/settings"
 	"kineshim/kineshim/engine"
@@ -18,6 +19,12 @@ func (n *node) createRecovery(context.Context) (stop func() error, err error) {
 	n.recovery = &recovery.Worker{
 		Node: n.cfg.Name, Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
 		Primary: n.agent.Gate.Admits, Settings: n.config.Current, Databases: n.databases(),
+		History: func() (catalog.History, bool) {
+			if data, ok := n.backupData(); ok {
+				return catalog.HistoryOf(n.id.ClusterID, data.Lineage()), true
+			}
+			return "", false
+		},
 		Count: func(ctx context.Context) (keys, revision int64, err error) { return k3sdata.Count(ctx, kv) },
 		RestoreKeys: func(ctx context.Context, snapshot io.Reader) error {
 			_, err := n.endpoint.Restore(ctx, snapshot, engine.RestoreOptions{Bump: true, TempDir: n.cfg.DataDir})

@@ -37,6 +37,8 @@ type Options struct {
 	From     backupflags.Destination
 	Moment   backupflags.Moment
 	VIPGiven bool
+	// Rehearsal keeps the restored cluster away from everything that the original one uses.
+	Rehearsal bool
 	// SystemRoot is the directory below which k3s's files are; "" is /.
 	SystemRoot string
 	// Check makes init and join stop after the validation.

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
+	"kineshim/backup/backupflags"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
 	"kineshim/internal/k3sconfig"
@@ -42,10 +45,15 @@ func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, st
 	if err := o.adoptTokens(); err != nil {
 		return err
 	}
-	if !o.VIPGiven && s.Text != nil {
-		if err := o.adoptVIPs(ctx, stdout); err != nil {
-			return err
-		}
+	switch {
+	case o.Rehearsal:
+		o.backup.Rehearse()
+		err = o.checkRehearsal(s.cfg)
+	case !o.VIPGiven && s.Text != nil:
+		err = o.adoptVIPs(ctx, stdout)
+	}
+	if err != nil {
+		return err
 	}
 	target := recovery.Target{DataDir: s.cfg.DataDir, HasVIP: len(s.cfg.VIPs) > 0 || s.Text != nil && o.VIP != ""}
 	if target.PostgresMajor, err = s.postgresMajor(ctx); err != nil {
@@ -79,9 +87,32 @@ func (o Options) readBackup(ctx context.Context, stdin io.Reader, stderr io.Writ
 		return nil, err
 	}
 	defer a.Store.Close()
+	if moment, err = backupflags.Choose(ctx, a, moment, stdin, stderr); err != nil {
+		return nil, err
+	}
 	show := progressOn(stderr)
 	defer show("")
 	return recovery.Read(ctx, a, destination, moment, show)
+}
+
+// checkRehearsal refuses flags and an existing configuration with which a rehearsal would reach
+// production.
+func (o Options) checkRehearsal(cfg config.Node) error {
+	if cfg.Backup.To != "" || cfg.Alarms.Enabled() || len(cfg.Workloads.Fence) > 0 {
+		return fmt.Errorf("a rehearsal must have no backup, alarms or power switches: remove them from %s", o.Config)
+	}
+	var own []netip.Addr
+	for _, address := range strings.Split(o.VIP+","+vipsOf(cfg), ",") {
+		if p, err := (config.VIP{Address: strings.TrimSpace(address)}).Prefix(); err == nil { // init reports the others
+			own = append(own, p.Addr())
+		}
+	}
+	for _, v := range o.backup.Old.VIPs {
+		if p, err := v.Prefix(); err == nil && slices.Contains(own, p.Addr()) {
+			return fmt.Errorf("%s is the original cluster's virtual address: choose another for a rehearsal", v.Address)
+		}
+	}
+	return nil
 }
 
 // progressOn returns a function that replaces the last line of a terminal, and does nothing elsewhere.
@@ -188,8 +219,12 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 	if o.backup == nil {
 		return
 	}
-	fmt.Fprint(stdout, "\nWhen both have joined, the cluster restores the backup, and then continues to back up to\n"+
-		"the same place. Until it is done, shimctl status on this machine shows a warning.\n")
+	then := "and then continues to back up to\nthe same place"
+	if o.Rehearsal {
+		then = "as a rehearsal: it makes no\nbackups, and sends no alarms"
+	}
+	fmt.Fprintf(stdout, "\nWhen both have joined, the cluster restores the backup, %s. "+
+		"Until it is done, shimctl status on this machine shows a warning.\n", then)
 	if o.backup.File != "" {
 		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
 	}

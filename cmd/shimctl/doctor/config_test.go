@@ -124,8 +124,8 @@ func TestConfig_ReferencedFilesAreAccessible(t *testing.T) {
 	n.checkNamedFiles(&f, fakeFiles{"/usr/local/bin/move": {0, 0, 0o755}, "/ca.crt": {0, 0, 0o644}})
 	expect(t, f.all)
 	n.checkNamedFiles(&f, fakeFiles{"/usr/local/bin/move": {0, 0, 0o644}})
-	expect(t, f.all, "FAIL apiserver.ca_file: // fix its path",
-		"FAIL vips.0.hook: kineshim cannot run /usr/local/bin/move // chmod 750")
+	expect(t, f.all, "FAIL vips.0.hook: kineshim cannot run /usr/local/bin/move // chmod 750",
+		"FAIL apiserver.ca_file: // fix its path")
 }
 
 // The file is world-readable, but the service's unit hides it.

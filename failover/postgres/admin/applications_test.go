@@ -166,7 +166,8 @@ func TestEnsureApplication_GivesTablesToANewUser(t *testing.T) {
 	}
 	before := []postgres.Application{app("shop", "one"), app("wiki", "two")}
 	after := []postgres.Application{app("shop", "two"), app("wiki", "one")}
-	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.Applications = append(before, after...) }).WithData(ctx)
+	admitAll := func(c *postgres.Config) { c.Applications = append(before, after...) }
+	a := NewNode(t, testenv.Port(t), 1, admitAll).WithData(ctx)
 	a.StartPrimary(ctx, 1)
 	use := func(all []postgres.Application, statements ...string) {
 		for _, app := range all {

@@ -33,12 +33,27 @@ const (
 // has the application's privileges and no others, so they may run untrusted SQL. They must run SET
 // ROLE to the application's user before they create anything. If fill succeeds, one transaction
 // exchanges the two databases, and the application's sessions are terminated. Until then, the
-// application uses the old content. Settings from ALTER DATABASE stay as they are.
+// application uses the old content. settings, from DatabaseSettings, are restored with it, and may
+// be nil. Those that they don't name stay as they are.
 //
 // It returns nil once the exchange has been acknowledged like any other commit. After an error, the
 // old content is still there, unless the error says that the outcome is unknown. The next call
 // removes what a crash leaves behind.
-func (ad *Admin) ReplaceDatabase(ctx context.Context, a postgres.Application, fill func(conninfo string) error) error {
+func (ad *Admin) ReplaceDatabase(
+	ctx context.Context, a postgres.Application, settings []byte, fill func(conninfo string) error,
+) error {
+	return ad.withStaging(ctx, a, fill, func(conn, control *pgconn.PgConn) error {
+		return ad.exchange(ctx, conn, control, a, settings)
+	})
+}
+
+// TryDatabase is ReplaceDatabase without the exchange: what fill creates is discarded.
+func (ad *Admin) TryDatabase(ctx context.Context, a postgres.Application, fill func(conninfo string) error) error {
+	return ad.withStaging(ctx, a, fill, func(_, _ *pgconn.PgConn) error { return nil })
+}
+
+func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, fill func(conninfo string) error,
+	use func(conn, control *pgconn.PgConn) error) error {
 	if err := postgres.ValidateApplications([]postgres.Application{a}); err != nil {
 		return err
 	}
@@ -52,9 +67,9 @@ func (ad *Admin) ReplaceDatabase(ctx context.Context, a postgres.Application, fi
 	case err != nil:
 		return err
 	case !locked:
-		return errors.New("another database is being restored: wait until that has finished")
+		return errors.New("another database is being restored or verified: wait until that has finished")
 	}
-	err = ad.replaceDatabase(ctx, control, a, fill)
+	err = ad.fillStaging(ctx, a, fill, func(conn *pgconn.PgConn) error { return use(conn, control) })
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -67,8 +82,8 @@ func (ad *Admin) ReplaceDatabase(ctx context.Context, a postgres.Application, fi
 	return err
 }
 
-func (ad *Admin) replaceDatabase(
-	ctx context.Context, control *pgconn.PgConn, a postgres.Application, fill func(conninfo string) error,
+func (ad *Admin) fillStaging(
+	ctx context.Context, a postgres.Application, fill func(conninfo string) error, use func(*pgconn.PgConn) error,
 ) error {
 	conn, err := ad.connectUnlogged(ctx)
 	if err != nil {
@@ -82,6 +97,12 @@ func (ad *Admin) replaceDatabase(
 	if err := fill(conninfo); err != nil {
 		return err
 	}
+	return use(conn)
+}
+
+func (ad *Admin) exchange(
+	ctx context.Context, conn, control *pgconn.PgConn, a postgres.Application, settings []byte,
+) error {
 	// The copy of a major upgrade would continue to follow the old database.
 	switch copied, err := queryExists(ctx, conn,
 		`SELECT to_json(EXISTS (SELECT FROM pg_replication_slots WHERE database = '%s'))`, a.Database); {
@@ -93,8 +114,14 @@ func (ad *Admin) replaceDatabase(
 	if err := prepareExchange(ctx, conn, control, a.Database); err != nil {
 		return fmt.Errorf("exchange the databases: %w", err)
 	}
+	if len(settings) > 0 {
+		args := [][]byte{[]byte(a.Database), []byte(a.User), settings}
+		if err := conn.ExecParams(ctx, mergeSettings, args, nil, nil, nil).Read().Err; err != nil {
+			return fmt.Errorf("restore the settings: %w", err)
+		}
+	}
 	pgsession.ClearWarning(conn)
-	err = pgsession.Execute(ctx, conn, `COMMIT`)
+	err := pgsession.Execute(ctx, conn, `COMMIT`)
 	if w := pgsession.Warning(conn); err == nil && w != "" { // the wait for the standby was canceled
 		err = errors.New(w)
 	}

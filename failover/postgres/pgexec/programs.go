@@ -121,6 +121,8 @@ type Program struct {
 	// In and Out may be nil.
 	In  io.Reader
 	Out io.Writer
+	// OnError, if not nil, gets each line of its standard error.
+	OnError func(string)
 	// LowPriority gives the program the lowest CPU priority, instead of kineshim's raised one.
 	LowPriority bool
 }
@@ -137,7 +139,7 @@ func (r *Runner) Run(ctx context.Context, p Program) error {
 		cmd.Args[0] = cmd.Path // it finds the others by this path
 	}
 	cmd.Stdin, cmd.Stdout = p.In, p.Out
-	return r.runCommand(ctx, cmd, nil, func() {
+	return r.runCommand(ctx, cmd, p.OnError, func() {
 		if !p.LowPriority {
 			return
 		}

@@ -110,11 +110,11 @@ func TestFinishRecovery_AfterInterruptedTransaction(t *testing.T) {
 
 func TestStart_LeavesOutASettingThatUsedToWork(t *testing.T) {
 	ctx := Context(t)
-	settings := map[string]string{"timezone": "Europe/Berlin", "work_mem": "7MB"}
+	settings := map[string]string{"timezone": "Europe/Berlin", "maintenance_work_mem": "7MB"}
 	n := NewNode(t, testenv.Port(t), 1, WithSettings(settings)).WithData(ctx)
 	Check(t, "start", n.Start(ctx, nil))
 	Check(t, "stop", n.StopFast(ctx))
-	settings["timezone"] = "Removed/Zone"
+	n.Config.Settings["timezone"] = "Removed/Zone"
 	if err := n.Start(ctx, nil); !errors.Is(err, postgres.ErrSettings) {
 		t.Fatalf("with a value that has never worked: %v", err)
 	}
@@ -127,7 +127,7 @@ func TestStart_LeavesOutASettingThatUsedToWork(t *testing.T) {
 	for range 2 {
 		Check(t, "start without it", n.Start(ctx, nil))
 		if got := n.BrokenSettings(); len(got) != 1 || !strings.Contains(got[0], "postgres.settings.timezone") ||
-			n.Value(ctx, "SHOW work_mem") != "7MB" {
+			n.Value(ctx, "SHOW maintenance_work_mem") != "7MB" {
 			t.Errorf("the warnings are %q", got)
 		}
 		Check(t, "stop", n.StopFast(ctx))
