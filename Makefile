@@ -33,7 +33,7 @@ PACKAGING = $(foreach name,VERSION ARCHS FORMATS MAINTAINER PREFIX DESTDIR BIN U
 	DIST="$$(realpath -m $(call quote,$(DIST)))" NFPM=$(TOOLS)/nfpm MANUAL=$(MANUAL)
 
 # The product, and the modules of tests that need more than it may link.
-MODULES := . integration/oracle integration/kubernetes integration/controlplane integration/linearizability integration/kinereleases integration/browser integration/csi deploy/oci
+MODULES := . integration/engine/oracle integration/engine/kubernetes integration/e2e/controlplane integration/engine/kinereleases integration/e2e/browser integration/site/csi deploy/oci
 
 .PHONY: help
 help: ## list the targets
@@ -75,7 +75,7 @@ postgres-upgrade-test: setup ## move databases, and as root whole clusters under
 .PHONY: backup-test
 backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (or in BACKUP_SERVERS=prefix), and OpenSSH; ROUNDS=n of random faults, from SEED=n; COST=1 measures instead
 ifneq ($(filter-out 0,$(COST)),)
-	@KINESHIM_COST=1 go test -p 1 ./backup ./integration -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+	@KINESHIM_COST=1 go test -p 1 ./backup ./integration/e2e -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
 	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/backup-test.sh $(TESTFLAGS)
 endif
@@ -173,11 +173,11 @@ $(TOOLS)/nfpm: scripts/tools/nfpm/go.mod scripts/tools/nfpm/go.sum
 	@touch $@
 
 .PHONY: surface
-surface: ## for RELEASE=1.2.0, list what the code here offers in integration/surface/: from then on tests fail when any of it is taken away
+surface: ## for RELEASE=1.2.0, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away
 	@[[ -n "$(RELEASE)" ]] || { echo "which release? make surface RELEASE=1.2.0" >&2; exit 1; }
 	@read=$$(mktemp); trap 'rm -f "$$read"' EXIT; \
-		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./failover/... ./internal/alarm ./proto ./raftwitness/...; \
-		LC_ALL=C sort -u "$$read" >"integration/surface/$(RELEASE).txt"
+		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./failover/... ./internal/health/alarm ./proto ./raftwitness/...; \
+		LC_ALL=C sort -u "$$read" >"testkit/surface/$(RELEASE).txt"
 
 .PHONY: failover-bench
 failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-group,kill-node,kill-postgres,silent,switchover, KEYS=n keys in the store, BUSY=10m all cores busy first, results in OUT=failover.jsonl
@@ -187,7 +187,7 @@ failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-gr
 .PHONY: bench
 bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be reached, in 6 minutes; FLUSH=5ms with that delay for each fsync; STEADY=30m with a Kubernetes-shaped load; BEFORE=commit beside that version instead; results in OUT=bench.jsonl
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/peerbench ./integration/cmd/kineserver
-	@$(if $(BEFORE),scripts/build-commit.sh "$(BEFORE)" "$(BIN)/before",go -C integration/peers build -buildvcs=false -ldflags "-s -w" -o "$(abspath $(BIN))/etcd" go.etcd.io/etcd/server/v3)
+	@$(if $(BEFORE),scripts/build-commit.sh "$(BEFORE)" "$(BIN)/before",go -C integration/benchmark/peers build -buildvcs=false -ldflags "-s -w" -o "$(abspath $(BIN))/etcd" go.etcd.io/etcd/server/v3)
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) $(if $(FLUSH),--flush $(FLUSH)) $(if $(STEADY),--steady $(STEADY)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(BEFORE),--before "$(abspath $(BIN))/before") $(BENCHFLAGS)
 
 .PHONY: sim
@@ -204,24 +204,24 @@ endif
 .PHONY: e2e
 e2e: setup ## Kubernetes' own storage tests (also part of `make test-all`; OLDER=1 takes an older release), then a real control plane that moves from kine into kineshim, through a failover, and out again: ONLY=storage or ONLY=move for one of them, OBJECTS=2000, SOURCE=mysql://... instead of SQLite
 	@[[ "$(ONLY)" =~ ^(storage|move)?$$ ]] || { echo "ONLY is storage or move" >&2; exit 1; }
-	@[[ "$(ONLY)" == move ]] || OLDER="$(OLDER)" integration/kubernetes/run.sh $(TESTFLAGS)
-	@[[ "$(ONLY)" == storage ]] || OBJECTS="$(OBJECTS)" SOURCE="$(SOURCE)" integration/controlplane/run.sh $(TESTFLAGS)
+	@[[ "$(ONLY)" == move ]] || OLDER="$(OLDER)" integration/engine/kubernetes/run.sh $(TESTFLAGS)
+	@[[ "$(ONLY)" == storage ]] || OBJECTS="$(OBJECTS)" SOURCE="$(SOURCE)" integration/e2e/controlplane/run.sh $(TESTFLAGS)
 
 .PHONY: kine-releases kines
 kines: kine-releases
 kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back (three of them are part of `make test-all`)
-	@KINESHIM_LONG=1 go test ./integration/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
+	@KINESHIM_LONG=1 go test ./integration/engine/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
 
 .PHONY: upgrade-test
 upgrade-test: setup build ## clusters of released versions change to this one and back: every order, failovers between, under load (a part of it is in `make test-all`)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/e2e/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
 
 .PHONY: damage-test
 damage-test: setup build ## damage a file of one member in CASES=150 generated ways, starting from SEED=1, and in fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`); COST=1 measures the scrub instead
 ifneq ($(filter-out 0,$(COST)),)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test ./integration -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test ./integration/e2e -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/damage -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/e2e/diskfaults -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
 endif
 
 .PHONY: soak
@@ -229,11 +229,11 @@ soak: setup-lab build ## NEMESIS=2h of it, simulated failures (MINUTES=30), then
 	@$(MAKE) --no-print-directory nemesis NEMESIS=$(or $(NEMESIS),2h)
 	@$(MAKE) --no-print-directory sim MINUTES=$(or $(MINUTES),30)
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/engineserver
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_ROUNDS=$(or $(ROUNDS),10) go test ./integration -count=1 -timeout 24h -v $(TESTFLAGS)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" ORACLE_CHECKS=$(or $(CHECKS),100000) go -C integration/oracle test -count=1 -timeout 24h -v $(TESTFLAGS) ./...
-	@KINESHIM_LONG=1 go test ./integration/enginehost ./kineshim/kinetable -count=1 -timeout 24h -v $(TESTFLAGS)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" DBFAULTS_TRIES=10000 DBFAULTS_SEQUENCES=1000 DBFAULTS_KILLS=1000 go test ./integration/dbfaults -count=1 -timeout 24h -v $(TESTFLAGS)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go -C integration/linearizability test -count=1 -timeout 24h -v $(TESTFLAGS) ./nemesis
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_ROUNDS=$(or $(ROUNDS),10) go test ./integration/e2e -count=1 -timeout 24h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" ORACLE_CHECKS=$(or $(CHECKS),100000) go -C integration/engine/oracle test -count=1 -timeout 24h -v $(TESTFLAGS) ./...
+	@KINESHIM_LONG=1 go test ./testkit/enginehost ./kineshim/kinetable -count=1 -timeout 24h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" DBFAULTS_TRIES=10000 DBFAULTS_SEQUENCES=1000 DBFAULTS_KILLS=1000 go test ./integration/engine/dbfaults -count=1 -timeout 24h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/nemesis -count=1 -timeout 24h -v $(TESTFLAGS)
 	@$(MAKE) --no-print-directory fuzz FUZZTIME=$(or $(FUZZTIME),5m)
 
 .PHONY: fuzz
@@ -243,7 +243,7 @@ fuzz: ## random inputs for whatever reads from the network or from disk: FUZZTIM
 .PHONY: nemesis
 nemesis: setup-lab build ## random failures of a cluster on three hosts, as root: SEED=n, NEMESIS=5m, BURST=n that one of the seed only, PLAN=file instead of a seed, RACE=1 nodes with the race detector; evidence in OUT=/tmp/kineshim-nemesis
 	@$(if $(filter-out 0,$(RACE)),mkdir -p "$(BIN)/race" && CGO_ENABLED=1 go build -race -buildvcs=false -o "$(BIN)/race/" ./cmd/kineshim ./cmd/raftwitness)
-	@go -C integration/linearizability build -buildvcs=false -o "$(abspath $(BIN))/" ./cmd/nemesis
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/nemesis
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))$(if $(filter-out 0,$(RACE)),/race)" $(BIN)/nemesis --for $(or $(NEMESIS),5m) $(if $(OUT),--out $(OUT)) $(if $(SEED),--seed $(SEED)) $(if $(BURST),--burst $(BURST)) $(if $(PLAN),--plan $(PLAN)) $(NEMESISFLAGS)
 
 .PHONY: lab

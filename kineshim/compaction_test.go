@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestStandby_AcknowledgesCompactionAfterApplyingIt(t *testing.T) {

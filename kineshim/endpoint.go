@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/memory"
+	"kineshim/internal/process/memory"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/forward"
 	"kineshim/kineshim/membudget"

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // fakeGate is a gate that tests open and close.

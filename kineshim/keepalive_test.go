@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func openKeepAlive(t *testing.T, n *node) etcdserverpb.Lease_LeaseKeepAliveClient {

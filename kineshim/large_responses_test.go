@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const responseBytes = 1 << 20

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestServer_LimitsOnlyClientStreams(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // ledgerEngineOf returns the engine that serves on a node.

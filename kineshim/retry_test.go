@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func putOp(key string) *pb.RequestOp {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kineshim/integration/surface"
+	"kineshim/testkit/surface"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 )

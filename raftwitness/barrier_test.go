@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // The followers answer heartbeats but store no entries. So the leader doesn't know what was

@@ -16,12 +16,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/integration/memnet"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/storage"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/memnet"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // If a hashicorp/raft voter campaigns on an offer of leadership and another wins that term, it

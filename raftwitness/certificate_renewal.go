@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/internal/loglimit"
 	"kineshim/internal/pki"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/transport"
 )

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 func TestStatus_NamesExpiredWitnessCertificate(t *testing.T) {

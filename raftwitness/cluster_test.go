@@ -17,7 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // testNode is a voter that can be stopped and started again.

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/election"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // deathwatchOf finds the deathwatch of a process, 0 if it has none.

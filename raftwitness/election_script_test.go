@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // electionTest is a real voter whose two peers are scripted. Its transcript has who asks whom for

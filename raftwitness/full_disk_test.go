@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // flakyStore is a store whose disk is full now and then.

@@ -12,11 +12,11 @@ import (
 
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // goAlone makes the voter, which has no majority, continue alone. The next start completes it. It

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestHandOver_ForfeitsLeaseBeforeTheOffer(t *testing.T) {

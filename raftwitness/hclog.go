@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 
 	"github.com/hashicorp/go-hclog"
 )

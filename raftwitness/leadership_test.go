@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // The data nodes answer, and never take the leadership, perhaps for days. The witness's log is on an

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 func TestPing_TellsSilenceFromLocalFaults(t *testing.T) {

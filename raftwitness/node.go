@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/loglimit"
 	"kineshim/internal/pki"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	"kineshim/internal/version"

@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestFSM_RecordNeverRegresses(t *testing.T) {

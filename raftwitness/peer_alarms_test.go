@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // A voter knows which members are up, even without a leader. b is like an older version, which

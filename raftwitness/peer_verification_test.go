@@ -13,12 +13,12 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"kineshim/internal/record"
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/incarnation/registry"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/raftwitness/votertest/scripted"
+	"kineshim/testkit/testenv"
 )
 
 // copyOf copies the voter's Raft log, and the key beside it, like an image of its disk. The voter

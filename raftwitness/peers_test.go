@@ -3,8 +3,8 @@ package raftwitness
 import (
 	"testing"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // Two machines have swapped their addresses, or an operator has mistaken one for the other. The

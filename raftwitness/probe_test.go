@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // testDisk is a voter's disk in a bubble.

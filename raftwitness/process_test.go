@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // startWithChild is a cluster of which one voter is a child process.

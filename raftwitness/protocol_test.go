@@ -19,16 +19,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/integration/memnet"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/memnet"
 
 	"github.com/google/go-cmp/cmp"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata; read the difference before you commit it")

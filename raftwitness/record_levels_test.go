@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"kineshim/internal/record"
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // firstVersion is how the first released version differs, as far as levels are concerned.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"kineshim/internal/pki"
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/raftwitness/votertest/scripted"
+	"kineshim/testkit/testenv"
 )
 
 // secure gives the voters TLS. They must not have started.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // greetingOfOne is how many connections without a hello the port accepts from one address.

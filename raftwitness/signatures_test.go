@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // raiseTo raises the level of the record step by step.

@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/integration/memnet"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/memnet"
 )
 
 // slowness is a set of slow disks and a link to the witness.

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestStatusOfLeaderAndFollowers(t *testing.T) {

@@ -7,12 +7,12 @@ import (
 
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/raftwitness/votertest/scripted"
+	"kineshim/testkit/testenv"
 )
 
 // startSecured is startCluster with TLS. a leads, and the witness has the newest statements of both

@@ -3,8 +3,8 @@ package raftwitness
 import (
 	"testing"
 
-	"kineshim/integration/surface"
 	"kineshim/internal/record"
+	"kineshim/testkit/surface"
 )
 
 // Voters of different versions talk to each other, and a later version opens what an earlier one

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // a was off when it was replaced. The others have a new certificate authority since then, so they

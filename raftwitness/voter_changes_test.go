@@ -18,7 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // replaceInRecord gives the member a new server ID in the record, and returns its new identity. The

@@ -34,7 +34,7 @@ cluster() {
 	PATH=$from:$PATH KINESHIM_LONG=1 KINESHIM_UPGRADE_TO=$(basename "${to%/bin}") unshare --mount bash -euo pipefail -c '
 		mount -t overlay -o "lowerdir=$1:/usr/lib/postgresql" overlay /usr/lib/postgresql
 		shift
-		go test -p 1 -count=1 -timeout 20m -run "^TestPostgresUpgrade" "$@" ./integration ./integration/upgrade' bash "$shown" "$@" || status=1
+		go test -p 1 -count=1 -timeout 20m -run "^TestPostgresUpgrade" "$@" ./integration/e2e ./integration/e2e/upgrade' bash "$shown" "$@" || status=1
 	rm -rf "$shown"
 	return "$status"
 }

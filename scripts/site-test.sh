@@ -21,13 +21,13 @@ rm -rf "$SITE_BUILD"/dist/{*.deb,repository} # of other versions
 make --no-print-directory repository URL=https://packages.example.com/kineshim KEY="$SITE_BUILD/key.asc" \
 	ARCHS="$(go env GOARCH)" FORMATS=deb DIST="$SITE_BUILD/dist"
 
-go -C integration/csi build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/csi" .
+go -C integration/site/csi build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/csi" .
 if [[ -n ${K3S:-} ]]; then
 	"$K3S" --version
 	install -m 755 "$K3S" "$SITE_BUILD/bin/k3s"
 else
 	rm -f "$SITE_BUILD/bin/k3s" # it may be a real one
 	go build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/" ./integration/cmd/k3s
-	go -C integration/peers build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/etcd" go.etcd.io/etcd/server/v3
+	go -C integration/benchmark/peers build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/etcd" go.etcd.io/etcd/server/v3
 fi
 go test ./integration/site -count=1 -timeout 3h -v "$@"

@@ -13,15 +13,16 @@ fi
 build_programs ./integration/cmd/{engineserver,lab,devcluster,kv}
 
 # Clusters fail over when a machine is too busy to respond, so these packages run after all others.
-failures=kineshim/integration
-alone='^kineshim/integration(/lab(/.*)?|/upgrade|/damage)?$'
+failures=kineshim/integration/e2e
+nemesis=kineshim/integration/nemesis
+alone='^kineshim/integration/(e2e(/upgrade|/diskfaults)?|lab(/.*)?|nemesis)$'
 # These take longest, so they start first.
-longest=(kineshim/integration/handover kineshim/failover/postgres/{datadir,pgserver,pgconf,admin,postmaster,pgmonitor}
-	kineshim/failover/pgupgrade kineshim/raftwitness kineshim/integration/dbfaults kineshim/kineshim/kinetable
+longest=(kineshim/integration/engine/handover kineshim/failover/postgres/{datadir,pgserver,pgconf,admin,postmaster,pgmonitor}
+	kineshim/failover/pgupgrade kineshim/raftwitness kineshim/integration/engine/dbfaults kineshim/kineshim/kinetable
 	kineshim/kineshim/native/replica kineshim/kineshim kineshim/kineshim/kine kineshim/failover/vip)
 mapfile -t others < <(go list ./... | grep -vE "$alone" | except "$simulation" "${longest[@]}" "${in_full[@]}")
-mapfile -t clusters < <(go list ./... | grep -E "$alone" | except "$failures")
-mapfile -t units < <(go list ./... | grep -v '^kineshim/integration')
+mapfile -t clusters < <(go list ./... | grep -E "$alone" | except "$failures" "$nemesis")
+mapfile -t units < <(go list ./... | grep -vE "$not_product")
 
 # lower_priority is for CPU-bound work that nothing waits for. At the lowest, it would never finish
 # next to a busy process.
@@ -33,7 +34,7 @@ prepare() {
 	if [[ -n ${LINT:-} ]]; then
 		compile make --no-print-directory lint || status=1
 	else
-		for module in . integration/{oracle,linearizability,browser}; do
+		for module in . integration/{engine/oracle,e2e/browser}; do
 			echo "go vet $module/..."
 			compile go -C "$module" vet ./... || status=1
 		done
@@ -41,7 +42,7 @@ prepare() {
 	echo "go build for a 32-bit Raspberry Pi"
 	GOARCH=arm GOARM=7 compile go build ./cmd/... || status=1
 	echo "go build of the releases from which later tests upgrade"
-	go test -vet=off -run '^TestReleaseIsBuilt$' ./integration/upgrade >"$bin/release" 2>&1 || { cat "$bin/release"; status=1; }
+	go test -vet=off -run '^TestReleaseIsBuilt$' ./integration/e2e/upgrade >"$bin/release" 2>&1 || { cat "$bin/release"; status=1; }
 	return "$status"
 }
 
@@ -61,9 +62,9 @@ compute() {
 compared() {
 	local status=0
 	echo "go test: Kubernetes' storage tests"
-	integration/kubernetes/run.sh "$@" || status=1
+	integration/engine/kubernetes/run.sh "$@" || status=1
 	echo "go test: random operations, compared with etcd's and kine's responses"
-	(cd integration/oracle && run_tests -count=1 "$@" ./...) || status=1
+	(cd integration/engine/oracle && run_tests -count=1 "$@" ./...) || status=1
 	return "$status"
 }
 
@@ -98,8 +99,8 @@ step "the unit tests of ${#units[@]} packages with the race detector"
 CGO_ENABLED=1 compile run_tests -race -short -p $((2 * $(nproc))) "$@" "${units[@]}" || status=1
 
 step "clusters of real processes, and linearizability and watches across failovers"
-background page in_turn integration/browser "$@" ./...
-background linearizability in_turn integration/linearizability "$@" ./...
+background page in_turn integration/e2e/browser "$@" ./...
+background linearizability in_turn . "$@" "$nemesis"
 background clusters in_turn . "$@" "${clusters[@]}"
 # The failure tests take longer than both, so they are sharded by the first letter of their names. Q
 # is the lab's rows on loopback.

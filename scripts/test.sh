@@ -8,8 +8,8 @@ source scripts/test-lib.sh
 build_programs
 voters=kineshim/raftwitness # first, because its tests mostly wait
 # Of integration/, only the checks of the product: its layers, its compatibility and its manual.
-mapfile -t units < <(go list ./... | grep -v '^kineshim/integration/' | except "${in_full[@]}" "$voters")
-units=("$voters" "${units[@]}" kineshim/integration/{surface,doclinks})
+mapfile -t units < <(go list ./... | grep -vE "$not_product" | except "${in_full[@]}" "$voters")
+units=("$voters" "${units[@]}" kineshim/testkit/surface kineshim/integration/checks/...)
 
 status=0
 step "the unit tests of ${#units[@]} packages; beside them, the engine and replication on PostgreSQL"
@@ -24,7 +24,7 @@ run_tests -run '^TestSimulation$/^scenario$' "$@" "$simulation" || status=1
 
 # Alone, because a cluster fails over when its machine is too busy to respond.
 step "a cluster under load: failover, rejoin, switchover, backup and restore"
-run_tests -count=1 -run "^$main_job\$" "$@" ./integration || status=1
+run_tests -count=1 -run "^$main_job\$" "$@" ./integration/e2e || status=1
 
 report "$status"
 echo "Left out: the other tests with servers and clusters, upgrades, the race detector. make test-all runs them."

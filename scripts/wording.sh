@@ -23,7 +23,7 @@ rules=(
 	'\bhalf as much again\b' '1.5 times'
 	'\b(initialis|recognis|behaviour|neighbour)' 'American spelling'
 )
-paths=("${@:-.}" ':!*.pb.go' ':!*/testdata/*' ':!integration/surface/*.txt' ':!scripts/wording.sh')
+paths=("${@:-.}" ':!*.pb.go' ':!*/testdata/*' ':!testkit/surface/*.txt' ':!scripts/wording.sh')
 
 status=0
 for ((i = 0; i < ${#rules[@]}; i += 2)); do

@@ -6,7 +6,7 @@ import (
 
 	core "k8s.io/api/core/v1"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/workloads/rules"
 )
 

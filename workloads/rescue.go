@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3ssetup"
 	pb "kineshim/proto"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/rules"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"kineshim/backup/catalog"
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
-	"kineshim/internal/service"
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/process/service"
 )
 
 // Choose returns the moment with a history, if the backup leaves a choice. It asks on a terminal.

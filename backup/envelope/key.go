@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 )
 
 // The labels with which keys are derived. They are part of the stored format.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 )
 
 // maxNamed limits the keys that one note names.

@@ -5,7 +5,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 )
 
 // toYAML returns a document without raw control characters.

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
-	"kineshim/internal/testenv"
+	"kineshim/internal/pki/clientcerts"
+	"kineshim/testkit/testenv"
 )
 
 // A joining node authenticates clients like the other node, so a cluster of the first release can

@@ -12,8 +12,8 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
+	"kineshim/internal/process/service"
 	"kineshim/internal/record"
-	"kineshim/internal/service"
 	"kineshim/raftwitness/join"
 )
 

@@ -19,12 +19,12 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
-	"kineshim/internal/service"
-	"kineshim/internal/testenv"
+	"kineshim/internal/process/service"
 	"kineshim/node/passwords"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
+	"kineshim/testkit/testenv"
 )
 
 // typed runs the command with the given standard input, until ctx is canceled.

@@ -9,9 +9,9 @@ import (
 
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/cli"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3ssetup"
-	"kineshim/internal/testenv"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/testkit/testenv"
 )
 
 // k3sSystem is the root of a machine's k3s files.

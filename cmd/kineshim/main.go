@@ -15,10 +15,10 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
-	"kineshim/internal/journal"
-	"kineshim/internal/reload"
-	"kineshim/internal/service"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/reload"
+	"kineshim/internal/process/journald"
+	"kineshim/internal/process/service"
 )
 
 func main() {
@@ -59,7 +59,7 @@ func (o *options) load() (config.Node, configcheck.Problems, error) {
 func (o *options) serve(cmd *cobra.Command) error {
 	return o.configured(func(cfg config.Node, misread configcheck.Problems) error {
 		file := &daemon.File{Path: o.Config, Config: cfg, Load: o.load}
-		output := journal.NewQueue(cmd.ErrOrStderr())
+		output := journald.NewQueue(cmd.ErrOrStderr())
 		defer output.Flush()
 		log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
 		append(misread, enrol.ValidateQuickly(cfg)...).Log(o.Config, log)

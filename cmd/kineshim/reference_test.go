@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"kineshim/integration/helpdoc"
+	"kineshim/testkit/helpdoc"
 )
 
 var update = flag.Bool("update", false, "write docs/kineshim.md")

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // serviceUser is an unprivileged account that every Debian has.

@@ -11,16 +11,16 @@ import (
 
 	"kineshim/cmd/kineshim/daemon"
 	"kineshim/failover/postgres"
-	"kineshim/integration/surface"
 	"kineshim/internal/config"
-	"kineshim/internal/hostcache"
-	"kineshim/internal/monitor"
-	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/health/monitor"
+	"kineshim/internal/health/monitor/nodemetrics"
+	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native"
 	"kineshim/node/etcdcluster"
 	"kineshim/raftwitness/join"
+	"kineshim/testkit/surface"
 
 	"google.golang.org/grpc"
 )

@@ -10,7 +10,7 @@ import (
 
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/raftwitness/join"
 )
 

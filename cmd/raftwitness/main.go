@@ -17,11 +17,11 @@ import (
 	"kineshim/cmd/raftwitness/enrol"
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/reload"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/journal"
-	"kineshim/internal/reload"
-	"kineshim/internal/service"
+	"kineshim/internal/process/journald"
+	"kineshim/internal/process/service"
 )
 
 func main() {
@@ -57,7 +57,7 @@ func (o *options) serveUntil(ctx context.Context, cmd *cobra.Command) error {
 		return err
 	}
 	file := &daemon.File{Path: o.Config, Config: cfg, Load: o.loadAndValidate}
-	output := journal.NewQueue(cmd.ErrOrStderr())
+	output := journald.NewQueue(cmd.ErrOrStderr())
 	defer output.Flush()
 	log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
 	append(misread, configcheck.Witness(cfg)...).Log(o.Config, log)

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/statuspage"
-	"kineshim/internal/unitstatus"
+	"kineshim/internal/health/statuspage"
+	"kineshim/internal/process/unitstatus"
 )
 
 const (

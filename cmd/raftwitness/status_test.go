@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"kineshim/internal/config"
-	"kineshim/internal/statuspage"
+	"kineshim/internal/health/statuspage"
 )
 
 func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {

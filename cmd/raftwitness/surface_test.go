@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/integration/surface"
 	"kineshim/internal/config"
-	"kineshim/internal/monitor"
-	"kineshim/internal/statuspage"
+	"kineshim/internal/health/monitor"
+	"kineshim/internal/health/statuspage"
+	"kineshim/testkit/surface"
 )
 
 func TestReleasesAreKept(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 
 	"kineshim/cmd/raftwitness/daemon"
 	"kineshim/cmd/raftwitness/enrol"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
-	"kineshim/internal/service"
-	"kineshim/internal/termsafe"
+	"kineshim/internal/process/service"
 )
 
 // errNotSent: at least one message was not accepted. The output says which.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kineshim/internal/config"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 func TestHiddenFiles_ReportsProtectedHome(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"kineshim/backup/destination"
 	"kineshim/backup/envelope"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/proto"
 )
 

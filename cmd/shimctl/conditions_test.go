@@ -14,14 +14,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/healthtest"
-	"kineshim/internal/monitor"
-	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/health/monitor"
+	"kineshim/internal/health/monitor/nodemetrics"
+	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
-	"kineshim/internal/statuspage"
 	"kineshim/node/checks"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
-	"kineshim/internal/settings"
-	"kineshim/internal/termsafe"
+	"kineshim/internal/config/settings"
 	"kineshim/proto"
 )
 

@@ -8,8 +8,8 @@ import (
 	"os/exec"
 	"slices"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
-	"kineshim/internal/termsafe"
 )
 
 func (a *app) editSettings(ctx context.Context, n *node, _ []string) error {

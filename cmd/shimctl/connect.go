@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/termsafe/grpctext"
+	"kineshim/internal/cli/termsafe/grpctext"
 	"kineshim/proto"
 )
 

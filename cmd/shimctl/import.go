@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/opener"
 	"kineshim/proto"

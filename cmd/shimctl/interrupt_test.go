@@ -14,8 +14,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"kineshim/internal/testenv"
 	"kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 // asShimctl is the environment variable that makes the test binary run as shimctl.

@@ -6,11 +6,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3ssetup"
-	"kineshim/internal/service"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/settings"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/process/service"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 func (a *app) k3sConfigureCommand() *cobra.Command {

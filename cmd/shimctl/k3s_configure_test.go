@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/integration/k3stest"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/testkit/k3stest"
 )
 
 // k3sMachine is a data node with a virtual address, and k3s's files below a root of its own.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/timers"
 	"kineshim/node/recovery"
 )

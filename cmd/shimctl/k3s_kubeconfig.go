@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 func (a *app) k3sKubeconfigCommand() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 
 	"kineshim/cmd/shimctl/k3smove"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/service"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/process/service"
 )
 
 // defaultK3sWait is enough for a large cluster on a slow machine.

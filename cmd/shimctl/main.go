@@ -15,10 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/pki"
-	"kineshim/internal/service"
-	"kineshim/internal/termsafe"
-	"kineshim/internal/textinput"
+	"kineshim/internal/process/service"
 )
 
 // Exit codes, for scripts. They are documented in docs/reference.md and must not change.

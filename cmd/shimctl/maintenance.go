@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/proto"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/proto"
 )
 

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
 	"kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 func TestPromote_ReportsDuration(t *testing.T) {

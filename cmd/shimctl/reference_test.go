@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"kineshim/integration/helpdoc"
+	"kineshim/testkit/helpdoc"
 )
 
 func TestCommandReference_MatchesHelp(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/node/checks"
 	"kineshim/proto"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/unitstatus"
+	"kineshim/internal/process/unitstatus"
 )
 
 // explainEvery limits how often status --watch and wait run systemctl and journalctl.

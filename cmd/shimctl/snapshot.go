@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/termsafe"
 	"kineshim/kineshim/snapshot"
 
 	"github.com/spf13/cobra"

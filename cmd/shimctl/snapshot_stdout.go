@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 )
 
 // saveToStdout writes a snapshot to standard output. It verifies a temporary copy first, so that a

@@ -22,9 +22,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/testenv"
 	"kineshim/kineshim/snapshot"
 	"kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 // snapshotOf returns a snapshot with the given number of keys; a few megabytes in size if large is

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/kineshim/snapshot/opener"
 )
 

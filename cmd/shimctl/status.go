@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	protolib "google.golang.org/protobuf/proto"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/proto"
 )
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
 	"kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 func TestStatus_ExitCodes(t *testing.T) {

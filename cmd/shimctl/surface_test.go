@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"kineshim/integration/surface"
 	"kineshim/proto"
+	"kineshim/testkit/surface"
 )
 
 func TestReleasesAreKept(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 )
 
 // terminalSize returns the columns and rows of a terminal; 0 if they aren't known.

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
 	"kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 // evil clears the screen, moves the cursor up, and switches to right-to-left text; plain is how it

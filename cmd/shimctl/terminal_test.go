@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/termsafe"
-	"kineshim/internal/testenv"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/testkit/testenv"
 )
 
 // terminal is a pseudo-terminal: tty is what shimctl gets, and the test holds the other end.

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/accept"
-	"kineshim/internal/connlimit"
-	"kineshim/internal/loglimit"
+	"kineshim/internal/netio/accept"
+	"kineshim/internal/netio/connlimit"
+	"kineshim/internal/process/loglimit"
 )
 
 // Config is what a Balancer needs.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // apiServer answers /readyz with a status code and /name with its name, over TLS as a real one

@@ -12,7 +12,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/gate"
 	"kineshim/failover/state"
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 	pb "kineshim/proto"
 )
 

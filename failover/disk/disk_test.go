@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const gb = 1 << 30

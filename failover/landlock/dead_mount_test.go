@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // silentMount mounts a file system that never responds, like a file server that is down. It is

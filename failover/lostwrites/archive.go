@@ -25,8 +25,8 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 	pb "kineshim/proto"
 
 	"google.golang.org/protobuf/encoding/protojson"

@@ -6,7 +6,7 @@ import (
 	"net"
 	"slices"
 
-	"kineshim/internal/accept"
+	"kineshim/internal/netio/accept"
 )
 
 // A client of PostgreSQL 17 or later may start with TLS immediately (sslnegotiation=direct) instead

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/internal/pgwire"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/pgwire"
+	"kineshim/internal/netio/rawio"
 
 	"golang.org/x/sys/unix"
 )

@@ -21,10 +21,10 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/accept"
-	"kineshim/internal/connlimit"
-	"kineshim/internal/loglimit"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/accept"
+	"kineshim/internal/netio/connlimit"
+	"kineshim/internal/netio/rawio"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
 )
 

@@ -18,16 +18,16 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/pki"
+	"kineshim/testkit/pgtest"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 var (

@@ -23,7 +23,7 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/pki"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // The directories with PostgreSQL's programs of the old and the new version; "": the installed one.

@@ -19,8 +19,8 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/integration/program"
 	"kineshim/kineshim/kinetable"
+	"kineshim/testkit/program"
 )
 
 // engine writes to kine's table as kineshim does, until stop, which returns how many rows were

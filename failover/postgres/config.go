@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"kineshim/internal/hostcache"
+	"kineshim/internal/netio/hostcache"
 )
 
 // The fixed names inside the database, which are the same on both nodes and never change.

@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/netip"
 
-	"kineshim/internal/tickle"
+	"kineshim/internal/netio/tickle"
 )
 
 // The frames are few and fixed, so they are built by hand. One packet socket sends and receives

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // startHook runs a shell script as a hook, with real processes. $D in the script is a temporary

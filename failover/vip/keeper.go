@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 )
 
 const (

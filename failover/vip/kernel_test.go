@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // A list that changed while it was read is read again immediately, because an address must not wait

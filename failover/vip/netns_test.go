@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/stalls"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/stalls"
+	"kineshim/testkit/testenv"
 )
 
 // segmentNet is an Ethernet segment of network namespaces on a bridge.

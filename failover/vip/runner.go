@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
 )
 

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 	apinet "k8s.io/apimachinery/pkg/util/net"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // chosen is what Kubernetes' programs consider the host's own addresses.

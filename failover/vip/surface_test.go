@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/integration/surface"
+	"kineshim/testkit/surface"
 )
 
 func TestReleasesAreKept(t *testing.T) {

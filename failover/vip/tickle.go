@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"kineshim/internal/tickle"
+	"kineshim/internal/netio/tickle"
 )
 
 // A machine that dies resets no connections. Its clients notice only when their TCP retransmits,

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 const (

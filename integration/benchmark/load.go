@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 // Load is a number of workers that each repeat the same operation for a while.

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"kineshim/integration/audit"
+	"kineshim/integration/harness/audit"
 )
 
 // connections is how many the workers of a load share. kube-apiserver has one for each kind of

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/enginehost"
-	"kineshim/internal/testenv"
 	"kineshim/kineshim/native"
+	"kineshim/testkit/enginehost"
+	"kineshim/testkit/testenv"
 )
 
 func TestServer_KeysAndEvents(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 // The shape of a Steady load.

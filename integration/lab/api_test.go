@@ -21,10 +21,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/integration/stalls"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/stalls"
+	"kineshim/testkit/testenv"
 )
 
 // In these tests, a small HTTPS server stands in for each Kubernetes API server. It also speaks

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
-	"kineshim/integration/wait"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 	"kineshim/proto"
+	"kineshim/testkit/wait"
 )
 
 // Timeouts, far above what the cluster needs.

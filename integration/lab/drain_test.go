@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // busyAPIServer needs a read and a write for each request, as an update in Kubernetes does. It has

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // newcomers are three hosts without any configuration.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // fault is one that hasn't been healed yet: a kind, and a host or a link.

@@ -8,9 +8,9 @@ import (
 	"os"
 	"strings"
 
-	"kineshim/integration/cluster"
-	"kineshim/integration/healthcheck"
-	"kineshim/internal/alarm"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/healthcheck"
+	"kineshim/internal/health/alarm"
 )
 
 // addAlarms makes all members append their alarms to one file, with short delays.

@@ -9,10 +9,10 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/integration/wait"
 	"kineshim/proto"
+	"kineshim/testkit/wait"
 )
 
 // faultKind is a way to break something at a target: a host, or a link between two.

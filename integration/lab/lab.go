@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 type Options struct {

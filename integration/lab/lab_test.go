@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // rowsEnv names the rows to run, such as 19,53a, or "all". If it is empty, the quick ones run.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 	"golang.org/x/sys/unix"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // ownResolver makes the nodes use the name server on the foreign host.

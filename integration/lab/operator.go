@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
 )
 

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
-	"kineshim/integration/wait"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
+	"kineshim/testkit/wait"
 )
 
 // report records what was done to a cluster, and what the cluster did. It is safe for concurrent

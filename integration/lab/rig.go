@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
-	"kineshim/integration/clusterload"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/clusterload"
 	"kineshim/integration/lab/testnet"
 )
 

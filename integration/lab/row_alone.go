@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 )
 

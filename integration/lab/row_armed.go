@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
 )
 

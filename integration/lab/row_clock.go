@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 var clockRows = []Row{

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
 )
 
 var diskRows = []Row{

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/cluster"
-	"kineshim/internal/hostcache"
+	"kineshim/integration/harness/cluster"
+	"kineshim/internal/netio/hostcache"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kineshim/failover/postgres/pgexec"
-	"kineshim/integration/cluster"
-	"kineshim/integration/pgfiles"
+	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/pgfiles"
 )
 
 // packageRows upgrade PostgreSQL's packages under running nodes.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/node/checks"
 	"kineshim/proto"
 	"kineshim/raftwitness/member"

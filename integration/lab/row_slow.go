@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // Failovers must work with these disks and this link to the witness.

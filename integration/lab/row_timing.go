@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
 	"kineshim/proto"
 )

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
-	"kineshim/integration/clusterload"
-	"kineshim/integration/healthcheck"
-	"kineshim/integration/stalls"
-	"kineshim/integration/wait"
-	"kineshim/integration/watchcheck"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/clusterload"
+	"kineshim/integration/harness/healthcheck"
+	"kineshim/integration/harness/watchcheck"
+	"kineshim/testkit/stalls"
+	"kineshim/testkit/wait"
 )
 
 // Trial is a running trial. Only the trial's own goroutine may call its methods. A failed check

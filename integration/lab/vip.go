@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"kineshim/integration/cluster"
-	"kineshim/integration/wait"
+	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/wait"
 )
 
 var VIPs = []netip.Addr{netip.MustParseAddr("10.77.0.100"), netip.MustParseAddr("fd77::100")}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 func TestVIPWatch_FindsLingeringAddresses(t *testing.T) {

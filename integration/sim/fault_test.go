@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/integration/memnet"
+	"kineshim/testkit/memnet"
 )
 
 // faultLine marks the lines of the trace that a failure always shows.

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/integration/memnet"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/memnet"
 )
 
 const (

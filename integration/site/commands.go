@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/integration/wait"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
+	"kineshim/testkit/wait"
 )
 
 const (

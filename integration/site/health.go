@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"kineshim/integration/healthcheck"
+	"kineshim/integration/harness/healthcheck"
 )
 
 // WatchHealth runs the standing check of the members' reports until the test ends. src has the test's

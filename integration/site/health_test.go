@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/healthcheck"
+	"kineshim/integration/harness/healthcheck"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/alarm"
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
 )
 
 // inbox receives alarms.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/integration/program"
+	"kineshim/testkit/program"
 )
 
 // Host is a machine that boots systemd.

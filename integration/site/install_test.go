@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 const mainPID = "systemctl show --property MainPID --value kineshim"

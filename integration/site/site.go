@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/healthcheck"
+	"kineshim/integration/harness/healthcheck"
 	"kineshim/integration/lab/testnet"
 )
 

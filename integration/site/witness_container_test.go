@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Debian 12 has Docker 20.10, like many a NAS. integration/image tests the witness's behavior in a
+// Debian 12 has Docker 20.10, like many a NAS. integration/e2e/image tests the witness's behavior in a
 // container; this tests the page's commands.
 func TestWitnessContainer(t *testing.T) {
 	s := New(t, WithPostgres)

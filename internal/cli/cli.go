@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kineshim/internal/termsafe"
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/version"
 )
 

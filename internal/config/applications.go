@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/textinput"
 )
 
 // Applications configures access to the primary's PostgreSQL for other applications.

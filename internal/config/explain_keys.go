@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 
 	"go.yaml.in/yaml/v3"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 
 	"go.yaml.in/yaml/v3"
 )

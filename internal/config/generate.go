@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 
 	"go.yaml.in/yaml/v3"
 )

@@ -4,7 +4,7 @@ import (
 	"io"
 	"log/slog"
 
-	"kineshim/internal/journal"
+	"kineshim/internal/process/journald"
 )
 
 // Logger returns a logger to w with the configured level and format.
@@ -26,7 +26,7 @@ func (l Log) SlogLevel() slog.Level {
 // AdjustableLogger is like Logger. It stores the level in a variable, through which it can change.
 func (l Log) AdjustableLogger(w io.Writer, level *slog.LevelVar) *slog.Logger {
 	level.Set(l.SlogLevel())
-	return slog.New(journal.NewHandler(w, func(w io.Writer) slog.Handler {
+	return slog.New(journald.NewHandler(w, func(w io.Writer) slog.Handler {
 		if l.Format == "json" {
 			return slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level})
 		}

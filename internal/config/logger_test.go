@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kineshim/internal/termsafe"
+	"kineshim/internal/cli/termsafe"
 )
 
 func TestLogger_AddsPrioritiesOnlyInJournal(t *testing.T) {

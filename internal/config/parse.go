@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 
 	"go.yaml.in/yaml/v3"
 )

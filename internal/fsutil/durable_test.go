@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // A secret that replaces a world-readable file must not inherit its mode.

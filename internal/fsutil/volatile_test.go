@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestVolatileWarning_ByFileSystem(t *testing.T) {

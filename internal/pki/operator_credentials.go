@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 )
 
 // Roles of certificate holders that are not members.

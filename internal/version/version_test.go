@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestName_NumbersOnlyTheReleases(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/kineshim/waitqueue"
+	"kineshim/testkit/testenv"
 )
 
 // Requests wait for a node that comes back, so it must be redialed quickly however long it was

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 

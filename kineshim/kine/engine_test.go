@@ -20,7 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Kubernetes' three writes.

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const manyKeys = 20_000

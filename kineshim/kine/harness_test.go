@@ -8,17 +8,17 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/internal/serving"
 	"kineshim/kineshim"
 	"kineshim/kineshim/endpointtest"
 	"kineshim/kineshim/engine"
+	"kineshim/testkit/pgtest"
 
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // postgres is a throw-away server whose databases engines use.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/internal/accept"
+	"kineshim/internal/netio/accept"
 )
 
 const (

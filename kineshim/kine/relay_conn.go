@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 	"kineshim/kineshim/kinetable"
 )
 

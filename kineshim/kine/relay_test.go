@@ -13,7 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 )
 
 // fakeServer is a scripted PostgreSQL. Each connection that it accepts is sent on conns.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 )
 
 // tableWriter makes random changes to a table, like an engine, and records what it has written.

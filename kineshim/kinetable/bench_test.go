@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 )
 
 // BenchmarkWrite uses a server with fsync, and writes batches one at a time, and four at once.

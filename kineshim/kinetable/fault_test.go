@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/integration/pgtest"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 )
 
 // ownServer returns a server that a test may kill, and a database.

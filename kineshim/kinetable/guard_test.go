@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // refused reports whether the guard has refused a statement, and with which message.

@@ -17,7 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 )
 
 // kine is a real kine, built from its public packages.

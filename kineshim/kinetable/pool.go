@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/rawio"
 )
 
 // pool is a limited set of connections to one PostgreSQL server. It opens them on demand and checks

@@ -18,8 +18,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/integration/pgtest"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 )
 
 // startPair returns a primary with a database, and its standby.

@@ -3,11 +3,11 @@ package kinetable
 import (
 	"testing"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // replicateRows writes some rows, waits until the standby has replayed them, and returns all rows.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/integration/pgtest"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 )
 
 func tryStore(t *testing.T, pg *pgtest.Server, database string, continues bool) error {

@@ -23,8 +23,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/internal/pgwire"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/pgwire"
+	"kineshim/internal/netio/rawio"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 )
 
 // openStore opens the table of a new database, and closes it at the end of the test.

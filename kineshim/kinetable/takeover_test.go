@@ -14,8 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/integration/pgtest"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 )
 
 // sharedServer is one PostgreSQL for all tests of the package that don't stop it.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 )
 
 // BenchmarkWALLevel measures the cost of WAL that can be decoded, which an upgrade to another major

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // benchKey is 60 bytes long and as repetitive as Kubernetes' keys are.

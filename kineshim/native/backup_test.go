@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/snapshot"
+	"kineshim/testkit/pgtest"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"

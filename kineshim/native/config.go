@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/memory"
+	"kineshim/internal/process/memory"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/lease"
 	"kineshim/kineshim/native/keyspace"

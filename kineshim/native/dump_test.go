@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/kinedb"
+	"kineshim/testkit/pgtest"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"

@@ -18,7 +18,6 @@ import (
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/lease"
 	"kineshim/kineshim/native/access"
-	"kineshim/kineshim/native/backup"
 	"kineshim/kineshim/native/compaction"
 	"kineshim/kineshim/native/diskspace"
 	"kineshim/kineshim/native/failure"
@@ -28,6 +27,7 @@ import (
 	"kineshim/kineshim/native/maintenance"
 	"kineshim/kineshim/native/membership"
 	"kineshim/kineshim/native/sequencer"
+	"kineshim/kineshim/native/snapshots"
 )
 
 const (
@@ -47,7 +47,7 @@ type Engine struct {
 	*compaction.Compactor
 	*maintenance.Service
 	*membership.Directory
-	*backup.Manager
+	*snapshots.Manager
 
 	// ID is random, and FirstRevision is the committed revision at the start.
 	ID, FirstRevision int64
@@ -200,7 +200,7 @@ func (e *Engine) assemble(serves func() bool) {
 		Keys: k, Store: e.store, Space: e.space, Failure: e.Failure, Log: e.log, Cluster: c.Cluster, Sizes: sizes,
 	})
 	e.Directory = &membership.Directory{Cluster: c.Cluster, Keys: k, Failure: e.Failure}
-	e.Manager = backup.New(backup.Config{
+	e.Manager = snapshots.New(snapshots.Config{
 		Keys: k, Store: e.store, Seq: e.Seq, Space: e.space, Clock: e.clock, Failure: e.Failure, Log: e.log,
 		Cluster: c.Cluster, Compactor: e.Compactor,
 	})
@@ -237,7 +237,7 @@ func (e *Engine) Failed() <-chan struct{} { return e.Failure.Failed() }
 func (e *Engine) onFailure(why error) {
 	switch {
 	case e.closing.Load():
-	case errors.Is(why, backup.ErrRestored):
+	case errors.Is(why, snapshots.ErrRestored):
 		e.log.Info("the native engine is restarting", "error", why)
 	default:
 		e.log.Warn("the native engine failed and will be restarted", "error", why)

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/native/kv"
 	"kineshim/kineshim/valuecache"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

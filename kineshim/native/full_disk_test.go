@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/internal/fsutil"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/diskspace"
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/watch"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

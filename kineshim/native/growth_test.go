@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/native/sequencer"
 	"kineshim/kineshim/valuecache"
 	"kineshim/kineshim/watch"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"

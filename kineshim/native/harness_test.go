@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/membership"
 	"kineshim/kineshim/snapshot/etcddb"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"

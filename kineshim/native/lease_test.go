@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/lease"
 	"kineshim/kineshim/native/enginetest"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

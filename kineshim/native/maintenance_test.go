@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/native/maintenance"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

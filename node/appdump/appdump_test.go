@@ -20,8 +20,8 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/config"
-	"kineshim/internal/testenv"
 	pb "kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 func TestMain(m *testing.M) { Main(m) }

@@ -17,10 +17,10 @@ import (
 	"kineshim/failover/postgres/replication"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/hostcache"
-	"kineshim/internal/lifecycle"
+	"kineshim/internal/netio/hostcache"
+	"kineshim/internal/pki/tlsfiles"
+	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
-	"kineshim/internal/tlsfiles"
 	"kineshim/node/ports"
 	"kineshim/node/vips"
 )

@@ -17,9 +17,9 @@ import (
 
 	"kineshim/backup/archive"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/version"
 )
 

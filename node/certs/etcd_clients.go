@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/raftwitness/member"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/internal/config"
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
 	"kineshim/node/members"
 	"kineshim/node/passwords"

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"kineshim/failover/postgres"
-	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 )

@@ -3,7 +3,7 @@ package controlapi
 import (
 	"context"
 
-	"kineshim/internal/alarm"
+	"kineshim/internal/health/alarm"
 	pb "kineshim/proto"
 
 	"google.golang.org/grpc/codes"

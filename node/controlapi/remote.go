@@ -8,8 +8,8 @@ import (
 	"log/slog"
 	"time"
 
-	"kineshim/internal/loglimit"
 	"kineshim/internal/pki"
+	"kineshim/internal/process/loglimit"
 	pb "kineshim/proto"
 
 	"google.golang.org/grpc"

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/loglimit"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/grpctls"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/record"
 	"kineshim/node/members"
 	pb "kineshim/proto"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"kineshim/internal/config"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/settings"
 	pb "kineshim/proto"
 )
 

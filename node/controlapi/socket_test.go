@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kineshim/failover/postgres/pgexec"
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 
 	"golang.org/x/sys/unix"
 )

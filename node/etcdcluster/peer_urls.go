@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 	"kineshim/internal/timers"
 )
 

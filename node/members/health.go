@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"kineshim/internal/alarm"
+	"kineshim/internal/health/alarm"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"kineshim/failover/postgres"
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 )
 
 // File, in the data directory, has the passwords of PostgreSQL's roles. Both data nodes have

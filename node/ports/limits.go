@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/connlimit"
-	"kineshim/internal/loglimit"
-	"kineshim/internal/monitor/nodemetrics"
-	"kineshim/internal/rawio"
+	"kineshim/internal/health/monitor/nodemetrics"
+	"kineshim/internal/netio/connlimit"
+	"kineshim/internal/netio/rawio"
+	"kineshim/internal/process/loglimit"
 
 	"golang.org/x/sys/unix"
 )

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/internal/hostcache"
+	"kineshim/internal/netio/hostcache"
 
 	"golang.org/x/sys/unix"
 )

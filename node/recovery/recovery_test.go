@@ -18,7 +18,7 @@ import (
 	"kineshim/backup/envelope"
 	"kineshim/backup/store/dirstore"
 	"kineshim/internal/config"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/settings"
 	"kineshim/kineshim/snapshot"
 	pb "kineshim/proto"
 )

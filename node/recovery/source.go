@@ -16,8 +16,8 @@ import (
 	"kineshim/backup/replay"
 	"kineshim/backup/scratch"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/kineshim/snapshot"
 )
 

@@ -15,10 +15,10 @@ import (
 
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
+	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
-	"kineshim/internal/settings"
-	"kineshim/internal/termsafe"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
 	pb "kineshim/proto"

@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // roleEnv makes the test binary a watched process, or its deathwatch.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 // ConfigFile is the configuration of a machine that joins.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // insideNetns runs the rest of the test in a network namespace of its own.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/connlimit"
-	"kineshim/internal/loglimit"
+	"kineshim/internal/netio/connlimit"
+	"kineshim/internal/process/loglimit"
 )
 
 // maxLoggedBytes limits the length of logged text from a joiner.

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 	"kineshim/internal/pki"
 )
 

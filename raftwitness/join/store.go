@@ -7,9 +7,9 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/service"
+	"kineshim/internal/fsutil/checkedjson"
+	"kineshim/internal/process/service"
 
 	"golang.org/x/sys/unix"
 )

@@ -13,9 +13,9 @@ import (
 	"time"
 	"unicode"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/record"
-	"kineshim/internal/textinput"
 )
 
 const (

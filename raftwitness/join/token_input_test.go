@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Someone who mistypes a token gets an error, though the terminal stays open.

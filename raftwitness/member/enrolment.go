@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/internal/textinput"
 )
 
 // Enrolment is the file with which another machine becomes a member: its identity, its certificate

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 	"kineshim/internal/record"
 )
 

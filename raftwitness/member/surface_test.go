@@ -3,7 +3,7 @@ package member
 import (
 	"testing"
 
-	"kineshim/integration/surface"
+	"kineshim/testkit/surface"
 )
 
 // A later version reads the files of an earlier one.

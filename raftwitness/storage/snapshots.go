@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // listening returns a group of w. The test takes its departures.

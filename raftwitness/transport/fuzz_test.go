@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/accept"
+	"kineshim/internal/netio/accept"
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"

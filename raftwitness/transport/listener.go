@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/accept"
-	"kineshim/internal/connlimit"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/accept"
+	"kineshim/internal/netio/connlimit"
+	"kineshim/internal/netio/rawio"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // speak sends bytes to the listener and returns what it answers until it closes the connection.

@@ -11,8 +11,8 @@ import (
 	"net"
 	"time"
 
+	"kineshim/internal/netio/rawio"
 	"kineshim/internal/pki"
-	"kineshim/internal/rawio"
 	"kineshim/raftwitness/incarnation"
 )
 

@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"kineshim/internal/connlimit"
-	"kineshim/internal/loglimit"
+	"kineshim/internal/netio/connlimit"
+	"kineshim/internal/process/loglimit"
 )
 
 // maxReason limits the logged reason of a refusal, which may quote the caller.

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/internal/testenv"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // A stranger that causes a new refusal each time is logged a handful of times a minute.

@@ -3,7 +3,7 @@ package transport
 import (
 	"testing"
 
-	"kineshim/integration/surface"
+	"kineshim/testkit/surface"
 )
 
 // Voters of different versions talk to each other.

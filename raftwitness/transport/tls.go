@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/accept"
+	"kineshim/internal/netio/accept"
 	"kineshim/internal/pki"
 )
 

@@ -21,7 +21,7 @@ var (
 	escapes  = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`)
 )
 
-// manPage converts a command reference from integration/helpdoc to roff.
+// manPage converts a command reference from testkit/helpdoc to roff.
 func manPage(program, reference string) (string, error) {
 	blocks := helpBlock.FindAllStringSubmatch(reference, -1)
 	if len(blocks) < 2 || summaries[program] == "" {

@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"kineshim/internal/procgroup"
-	"kineshim/internal/testenv"
+	"kineshim/internal/process/procgroup"
+	"kineshim/testkit/testenv"
 )
 
 // password has characters that need quoting in URLs, shells and curl's configuration.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"kineshim/internal/config"
-	"kineshim/internal/procgroup"
+	"kineshim/internal/process/procgroup"
 )
 
 const (

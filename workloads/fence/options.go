@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
-	"kineshim/internal/termsafe"
-	"kineshim/internal/textinput"
 )
 
 // The limits for an agent's output in an error.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const installedPlugAgent = "/usr/share/kineshim/fence_plug"

@@ -7,7 +7,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/tickle"
+	"kineshim/internal/netio/tickle"
 )
 
 // notify tickles a flow's client. It sends a SYN-ACK, which conntrack doesn't track: a plain ACK would

@@ -14,7 +14,7 @@ import (
 
 	"kineshim/backup/store"
 	"kineshim/backup/store/storetest"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 var check = storetest.Check

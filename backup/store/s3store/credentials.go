@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 )
 
 // keys are static credentials. The session token is optional.

@@ -20,7 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"kineshim/backup/store"
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 )
 
 // parseCredentials reads a private key or a password. Errors quote nothing from the file.

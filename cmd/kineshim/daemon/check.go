@@ -6,8 +6,8 @@ import (
 
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/settings"
 	"kineshim/raftwitness/member"
 )
 

@@ -13,7 +13,7 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/settings"
 	"kineshim/node/vips"
 )
 

@@ -8,10 +8,10 @@ import (
 	"os"
 	"slices"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
-	"kineshim/internal/hostcache"
+	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/record"
-	"kineshim/internal/termsafe"
 	"kineshim/raftwitness/deathwatch"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"

@@ -17,7 +17,7 @@ import (
 	"kineshim/failover/state"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/monitor/nodemetrics"
+	"kineshim/internal/health/monitor/nodemetrics"
 	"kineshim/internal/version"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native"
@@ -25,7 +25,7 @@ import (
 	"kineshim/node/certs"
 	"kineshim/node/controlapi"
 	"kineshim/node/etcdcluster"
-	"kineshim/node/observe"
+	"kineshim/node/monitoring"
 	"kineshim/node/passwords"
 	pb "kineshim/proto"
 
@@ -61,8 +61,8 @@ func (n *node) startEndpoint(context.Context) (stop func() error, err error) {
 }
 
 // newObserved creates the metrics, which the endpoint needs. startEndpoint sets the missing fields.
-func (n *node) newObserved() *observe.Node {
-	o := &observe.Node{
+func (n *node) newObserved() *monitoring.Node {
+	o := &monitoring.Node{
 		Config: n.cfg, ClusterID: n.id.ClusterID, Voter: n.raft, RaftPort: n.listener, VIPs: n.vips, Limits: n.limits,
 		Certs: n.certs, ClientTLS: n.clientTLS, ApplicationTLS: n.applicationTLS, Alarms: n.alarms,
 		BulkWrite: func() health.Condition { return n.applications.Load().Condition() },

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 
 	"kineshim/internal/config"
-	"kineshim/internal/serverswap"
-	"kineshim/internal/sharedport"
-	"kineshim/internal/tlsfiles"
+	"kineshim/internal/netio/serverswap"
+	"kineshim/internal/netio/sharedport"
+	"kineshim/internal/pki/tlsfiles"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native"
 	"kineshim/node/ports"

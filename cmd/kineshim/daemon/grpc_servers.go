@@ -9,7 +9,7 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover/control"
 	"kineshim/internal/config"
-	"kineshim/internal/serverswap"
+	"kineshim/internal/netio/serverswap"
 	"kineshim/node/certs"
 	"kineshim/node/controlapi"
 	"kineshim/node/ports"

@@ -5,14 +5,14 @@ import (
 	"log/slog"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
+	"kineshim/testkit/pgtest"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestKineEngine_RefusesAccessControl(t *testing.T) {

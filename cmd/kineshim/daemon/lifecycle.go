@@ -11,16 +11,16 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover/actions"
 	"kineshim/failover/control"
-	"kineshim/internal/hostcache"
-	"kineshim/internal/lifecycle"
-	"kineshim/internal/memory"
-	"kineshim/internal/service"
-	"kineshim/internal/tlsfiles"
+	"kineshim/internal/netio/hostcache"
+	"kineshim/internal/pki/tlsfiles"
+	"kineshim/internal/process/lifecycle"
+	"kineshim/internal/process/memory"
+	"kineshim/internal/process/service"
 	"kineshim/internal/version"
 	"kineshim/node/applications"
 	"kineshim/node/controlapi"
-	"kineshim/node/observe"
-	"kineshim/node/replication"
+	"kineshim/node/monitoring"
+	"kineshim/node/replicationport"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/transport"
 )
@@ -140,7 +140,7 @@ func (n *node) startDeathwatch(context.Context) (stop func() error, err error) {
 }
 
 func (n *node) startVoter(context.Context) (stop func() error, err error) {
-	n.alarms = observe.NewAlarms(n.cfg, n.id, n.members, n.log)
+	n.alarms = monitoring.NewAlarms(n.cfg, n.id, n.members, n.log)
 	n.raft, err = raftwitness.Open(raftwitness.Config{
 		Dir:      n.id.LogDir(n.cfg.DataDir, filepath.Join(n.cfg.DataDir, "raft")),
 		Identity: n.id, Credentials: n.certs.Credentials,
@@ -169,7 +169,7 @@ func (n *node) startReplica(context.Context) (stop func() error, err error) {
 }
 
 func (n *node) startReplication(context.Context) (stop func() error, err error) {
-	port := &replication.Port{
+	port := &replicationport.Port{
 		Config: n.cfg, PeerHost: n.pc.Peer.Host, Members: n.members, Certs: n.certs, Agent: n.agent, Postgres: n.pg,
 		PeerConns: &n.servers.peerConns, Hosts: n.hosts, Limits: n.limits, Log: n.log,
 	}

@@ -16,21 +16,21 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/internal/config"
+	"kineshim/internal/config/reload"
+	"kineshim/internal/config/settings"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/hostcache"
-	"kineshim/internal/lifecycle"
+	"kineshim/internal/netio/hostcache"
+	"kineshim/internal/pki/tlsfiles"
+	"kineshim/internal/process/lifecycle"
+	"kineshim/internal/process/service"
 	"kineshim/internal/record"
-	"kineshim/internal/reload"
-	"kineshim/internal/service"
-	"kineshim/internal/settings"
-	"kineshim/internal/tlsfiles"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native/replica"
 	"kineshim/node/applications"
 	"kineshim/node/certs"
 	"kineshim/node/etcdcluster"
 	"kineshim/node/members"
-	"kineshim/node/observe"
+	"kineshim/node/monitoring"
 	"kineshim/node/passwords"
 	"kineshim/node/ports"
 	"kineshim/node/recovery"
@@ -134,7 +134,7 @@ func newNode(ctx context.Context, file *File, id member.Identity,
 	}
 	n := &node{
 		file: file, fileMembers: file.Config.Members, cfgPath: file.Path, id: id,
-		log: log, systemd: systemd, liveness: observe.NewLiveness(systemd),
+		log: log, systemd: systemd, liveness: monitoring.NewLiveness(systemd),
 		members: members.New(id), hosts: hostcache.Open(cfg.DataDir, log),
 	}
 	n.openConfig(cfg)
@@ -189,7 +189,7 @@ type node struct {
 	id          member.Identity
 	log         *slog.Logger
 	systemd     *service.Notifier
-	liveness    *observe.Liveness
+	liveness    *monitoring.Liveness
 	members     *members.List
 	hosts       *hostcache.Cache
 	limits      *ports.Limits
@@ -204,10 +204,10 @@ type node struct {
 	group      *lifecycle.Group
 	listener   *transport.Listener
 	deathwatch *deathwatch.Watch
-	alarms     *observe.Alarms
+	alarms     *monitoring.Alarms
 	raft       *raftwitness.Node
 	peer       *grpc.ClientConn // to the other data node
-	observed   *observe.Node
+	observed   *monitoring.Node
 	agent      *failover.Agent
 	peerURLs   *etcdcluster.PeerURLs
 	replica    *replica.Replica // nil with kine's engine

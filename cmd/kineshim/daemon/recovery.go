@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/backup/catalog"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/settings"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/kineshim/engine"
 	"kineshim/node/recovery"
 )

@@ -14,9 +14,9 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover/postgres"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
-	"kineshim/internal/reload"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/reload"
+	"kineshim/internal/config/settings"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

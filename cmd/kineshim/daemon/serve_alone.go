@@ -6,7 +6,7 @@ import (
 
 	"kineshim/cmd/kineshim/voterstore"
 	"kineshim/internal/config"
-	"kineshim/internal/lifecycle"
+	"kineshim/internal/process/lifecycle"
 	"kineshim/raftwitness"
 )
 

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/lifecycle"
+	"kineshim/internal/netio/serverswap"
 	"kineshim/internal/pki/grpctls"
-	"kineshim/internal/serverswap"
+	"kineshim/internal/process/lifecycle"
 )
 
 // server is a *grpc.Server, a *sharedport.Server or a *serverswap.Server.

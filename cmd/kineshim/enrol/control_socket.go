@@ -7,8 +7,8 @@ import (
 	"os"
 	"syscall"
 
+	"kineshim/internal/cli/termsafe/grpctext"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/termsafe/grpctext"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"

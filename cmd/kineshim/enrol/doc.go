@@ -8,7 +8,7 @@ import (
 
 	"kineshim/backup/backupflags"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/node/recovery"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"kineshim/backup/backupflags"
 	"kineshim/failover/vip"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
-	"kineshim/internal/termsafe"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/node/recovery"
 	"kineshim/raftwitness/join"
 )

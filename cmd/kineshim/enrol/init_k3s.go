@@ -13,11 +13,11 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3ssetup"
-	"kineshim/internal/termsafe"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 // newK3sSettings returns the settings of a cluster that is created with --k3s; nil without it.

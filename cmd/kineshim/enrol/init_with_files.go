@@ -11,14 +11,14 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/cmd/internal/setup"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/pki"
+	"kineshim/internal/process/service"
 	"kineshim/internal/record"
-	"kineshim/internal/service"
 	"kineshim/node/passwords"
-	"kineshim/node/setup"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

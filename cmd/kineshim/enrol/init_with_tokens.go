@@ -10,13 +10,13 @@ import (
 	"time"
 	"unicode"
 
-	"kineshim/internal/clientcerts"
+	"kineshim/cmd/internal/setup"
 	"kineshim/internal/config"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/pki"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/record"
 	"kineshim/node/passwords"
-	"kineshim/node/setup"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/clientcerts"
+	"kineshim/cmd/internal/setup"
 	"kineshim/internal/config"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/record"
-	"kineshim/node/setup"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"

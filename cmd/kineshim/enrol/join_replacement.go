@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

@@ -11,12 +11,12 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/clientcerts"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/settings"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/node/certs"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"

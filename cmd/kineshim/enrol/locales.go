@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
+	"kineshim/internal/config/configcheck"
 	"kineshim/node/applications"
 )
 

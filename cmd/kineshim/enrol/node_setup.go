@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/cmd/internal/setup"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/process/service"
 	"kineshim/internal/record"
-	"kineshim/internal/service"
-	"kineshim/node/setup"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

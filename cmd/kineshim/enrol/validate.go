@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
+	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"

@@ -12,10 +12,10 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/hostcache"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/node/passwords"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/record"
-	"kineshim/internal/termsafe"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"sync"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/config"
+	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
 	"kineshim/internal/record"
-	"kineshim/internal/settings"
 	"kineshim/node/members"
 )
 

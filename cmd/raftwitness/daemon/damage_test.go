@@ -13,12 +13,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kineshim/integration/memnet"
-	"kineshim/internal/hostcache"
+	"kineshim/internal/netio/hostcache"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/memnet"
 )
 
 // startAndStop opens the only membership in dataDir, and returns its identity.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/monitor"
+	"kineshim/internal/health/monitor"
 )
 
 const (

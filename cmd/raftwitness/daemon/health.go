@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/health"
-	"kineshim/internal/monitor"
+	"kineshim/internal/health/alarm"
+	"kineshim/internal/health/monitor"
+	"kineshim/internal/health/statuspage"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/internal/statuspage"
 	"kineshim/raftwitness"
 )
 

@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"kineshim/internal/hostcache"
+	"kineshim/internal/netio/hostcache"
 	"kineshim/node/members"
 )
 

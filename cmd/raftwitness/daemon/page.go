@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/monitor"
+	"kineshim/internal/health/monitor"
+	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
-	"kineshim/internal/statuspage"
 	"kineshim/internal/version"
 	"kineshim/raftwitness"
 )

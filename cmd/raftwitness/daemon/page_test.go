@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
+	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
-	"kineshim/internal/statuspage"
 	"kineshim/raftwitness"
 )
 

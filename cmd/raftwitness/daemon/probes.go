@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	"kineshim/internal/monitor"
+	"kineshim/internal/health/monitor"
 	"kineshim/internal/version"
 )
 

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"reflect"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
-	"kineshim/internal/reload"
-	"kineshim/internal/settings"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/reload"
+	"kineshim/internal/config/settings"
+	"kineshim/internal/health/alarm"
 )
 
 // File is a witness's configuration file.

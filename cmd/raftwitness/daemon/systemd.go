@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/internal/timers"
 )
 

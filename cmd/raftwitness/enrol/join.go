@@ -13,12 +13,12 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"kineshim/cmd/internal/setup"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
+	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/process/service"
 	"kineshim/internal/record"
-	"kineshim/internal/service"
-	"kineshim/node/setup"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

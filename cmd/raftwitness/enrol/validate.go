@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"kineshim/cmd/internal/setup"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
+	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
-	"kineshim/node/setup"
 )
 
 // Validate finds everything that keeps a witness from working on this machine. It serves --check

@@ -3,9 +3,9 @@ package doctor
 import (
 	"time"
 
-	"kineshim/internal/alarm"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
 	"kineshim/node/checks"
 	"kineshim/proto"
 )

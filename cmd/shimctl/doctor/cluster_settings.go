@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/settings"
+	"kineshim/internal/config/settings"
 )
 
 // applyClusterSettings gives the other checks the configuration that the service uses, and reports

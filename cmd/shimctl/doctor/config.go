@@ -14,9 +14,9 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/config"
-	"kineshim/internal/configcheck"
-	"kineshim/internal/service"
-	"kineshim/internal/tlsfiles"
+	"kineshim/internal/config/configcheck"
+	"kineshim/internal/pki/tlsfiles"
+	"kineshim/internal/process/service"
 )
 
 const configCheck = "configuration"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kineshim/failover/disk"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 const diskCheck = "disk"

@@ -11,7 +11,7 @@ import (
 
 	"kineshim/failover/disk"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const mib = 1 << 20

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/pki"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	raftmember "kineshim/raftwitness/member"
 )
 

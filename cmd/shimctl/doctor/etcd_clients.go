@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kineshim/internal/clientcerts"
+	"kineshim/internal/pki/clientcerts"
 )
 
 // checkClients checks who can use the etcd endpoint, as far as the cluster issues the certificates.

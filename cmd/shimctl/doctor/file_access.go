@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 // Files returns files' owners and modes.

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"kineshim/internal/clientcerts"
-	"kineshim/internal/service"
+	"kineshim/internal/pki/clientcerts"
+	"kineshim/internal/process/service"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/k3smove"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
 )
 
 // KeysOf connects to the etcd API on a node's control socket.

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
+	"kineshim/internal/k3s/k3sconfig"
 )
 
 const (

@@ -3,8 +3,8 @@ package doctor
 import (
 	"strings"
 
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 // checkK3sEndpoints warns about a k3s that loses its datastore whenever this kineshim stops.

@@ -3,9 +3,9 @@ package doctor
 import (
 	"testing"
 
-	"kineshim/integration/k3stest"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/testkit/k3stest"
 )
 
 func TestK3sEndpoints_WarnsAboutASingleOne(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 // checkK3sSettings finds settings with which the k3s below root can't start, or can't be reached.

@@ -3,8 +3,8 @@ package doctor
 import (
 	"testing"
 
-	"kineshim/integration/k3stest"
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/testkit/k3stest"
 )
 
 func TestK3sSettings_FindsWhatKeepsK3sFromWorking(t *testing.T) {

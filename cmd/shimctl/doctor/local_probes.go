@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kineshim/failover/vip"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/raftwitness/transport"
 )
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
 	raftmember "kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
+	"kineshim/testkit/testenv"
 )
 
 // only returns the node with just one other member.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // insideNetns reruns the test in its own network namespace.

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/pki"
-	"kineshim/internal/termsafe"
 	"kineshim/raftwitness/transport"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 	"kineshim/proto"
 	"kineshim/raftwitness/join"
 )

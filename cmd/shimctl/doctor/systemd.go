@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 const systemdCheck = "systemd"

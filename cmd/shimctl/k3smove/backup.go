@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
 )
 
 const (

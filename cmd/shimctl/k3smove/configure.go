@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 var (

@@ -23,9 +23,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 // Datastore is this server's kineshim, with shimctl's import and export.

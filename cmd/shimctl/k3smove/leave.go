@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 )
 
 // etcdPorts are those of k3s's embedded etcd: clients, peers, metrics and HTTP.

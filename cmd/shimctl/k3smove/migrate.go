@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"kineshim/internal/config"
-	"kineshim/internal/k3sdata"
-	"kineshim/internal/k3ssetup"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 const (

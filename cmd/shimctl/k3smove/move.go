@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 )
 
 const migrateCommand, leaveCommand = "migrate", "leave"

@@ -14,10 +14,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/integration/k3stest"
 	"kineshim/internal/config"
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/testkit/k3stest"
 )
 
 // machine has real files and a real kineshim. It stands in for systemd, k3s and the import, so that

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 )
 
 // removedDir, in a backup, has what a repair has removed.

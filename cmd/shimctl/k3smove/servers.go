@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
 )
 

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3sdata"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
 )
 

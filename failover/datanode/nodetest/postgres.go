@@ -12,7 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // PostgresConfig returns the configuration of a PostgreSQL in dir whose peer is unreachable.

@@ -9,7 +9,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // A standby whose connection breaks in the middle of a change, before the new passwords have

@@ -8,7 +8,7 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgconf"
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 )
 
 // What failover/pgupgrade needs to copy databases from the peer's server to another one: superuser

@@ -13,7 +13,7 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/pki"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestTLS_ReplicationRequiresCertificate(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestWALLimit_FollowsTheFreeSpace(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"kineshim/failover/postgres/timelines"
 	"kineshim/internal/damage"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 // Clone replaces the data directory with a copy of the peer's, which must be running. PostgreSQL

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 // RepairAccess restores ownership and modes for PostgreSQL's user, who may be unable to read the

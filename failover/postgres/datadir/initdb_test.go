@@ -9,7 +9,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestInitDB_UsesSmallWALSegments(t *testing.T) {

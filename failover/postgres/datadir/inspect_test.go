@@ -9,7 +9,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Data that is reported as incomplete gets replaced by a clone.

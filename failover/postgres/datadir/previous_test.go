@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres/statedir"
 	"kineshim/internal/damage"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestClone_KeepsPreviousData(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/service"
-	"kineshim/internal/testenv"
+	"kineshim/internal/process/service"
+	"kineshim/testkit/testenv"
 )
 
 func TestRewind_LetsDivergedPrimaryFollow(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestRepairAccess_FixesOwnerAndMode(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/statedir"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // A clone can't replace a mount point. That must be detected before the old data is marked

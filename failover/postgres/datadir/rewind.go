@@ -18,7 +18,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/failover/postgres/timelines"
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/record"
 )
 

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"kineshim/internal/service"
+	"kineshim/internal/process/service"
 )
 
 // User owns the files and runs PostgreSQL's programs.

@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestForbiddenSettings_CoverManagedSettings(t *testing.T) {

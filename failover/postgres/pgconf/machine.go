@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"os"
 
-	"kineshim/internal/memory"
+	"kineshim/internal/process/memory"
 )
 
 // maxDirtyBytes take a slow disk about as long to write as PostgreSQL's 1,500 files take to sync.

@@ -10,7 +10,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgconf"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func logTo(log *LogBuffer) func(*postgres.Config) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/textinput"
+	"kineshim/internal/cli/textinput"
 )
 
 // allowedSettings are the settings of PostgreSQL 14 to 18 that operators may change, grouped as in

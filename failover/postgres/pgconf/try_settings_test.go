@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // installedPrograms returns the directory of the PostgreSQL used by the tests.

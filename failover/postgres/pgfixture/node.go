@@ -21,7 +21,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/internal/record"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Timeout limits the total time of a test. No test needs 10% of it, except on a busy machine.

@@ -10,7 +10,7 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 )
 
 // staleCollationsQuery checks only collations that an index uses, since the catalog has hundreds.

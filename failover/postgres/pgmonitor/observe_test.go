@@ -12,7 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // If a primary is given more connections, its standby receives everything but replays nothing until

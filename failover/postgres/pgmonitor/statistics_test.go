@@ -7,7 +7,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestStatistics_PrimaryAndStandby(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // PostgreSQL's own statistics don't count a page with a zeroed header.

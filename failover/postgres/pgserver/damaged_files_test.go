@@ -8,7 +8,7 @@ import (
 
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // flip changes one bit of each file that matches one of the patterns.

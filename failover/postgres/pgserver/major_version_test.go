@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // disguised returns a directory with the programs of dir, whose server reports another version. A

@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // theirBinDir returns a directory with programs that report the user who runs them: as their major

@@ -10,7 +10,7 @@ import (
 
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // With a long data_dir, an operator sets postgres.socket_dir, and /tmp is short. If only PostgreSQL

@@ -13,7 +13,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // PostgreSQL accepts each of these settings when it reads it, but then exits or refuses all

@@ -5,7 +5,7 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/statedir"
-	"kineshim/integration/surface"
+	"kineshim/testkit/surface"
 )
 
 func TestReleasesAreKept(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/integration/pgfiles"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/pgfiles"
+	"kineshim/testkit/testenv"
 )
 
 // linked returns a directory of links to the programs in dir, which a test may remove.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/rawio"
 )
 
 // Sentinel is an idle session that closes when all the server's sessions do: after a shutdown, the

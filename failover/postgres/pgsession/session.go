@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 
 	"kineshim/failover/postgres"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/rawio"
 )
 
 // ConnectTimeout limits one connection attempt, regardless of the caller's context: a frozen

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kineshim/failover/postgres"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Two nodes may have the same path and see each other's processes if one of them is in a container.

@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Two killed kineshims have left processes. Only those in this kineshim's directory are killed.

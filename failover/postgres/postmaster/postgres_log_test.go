@@ -9,7 +9,7 @@ import (
 
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // PostgreSQL can still answer reads on a full disk.

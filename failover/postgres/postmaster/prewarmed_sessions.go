@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/rawio"
 )
 
 // purpose is what a prewarmed session is for.

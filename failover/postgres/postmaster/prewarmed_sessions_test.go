@@ -12,7 +12,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/replication"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // promoteWithPrewarmed promotes a lone node and waits until the sessions for the next steps are

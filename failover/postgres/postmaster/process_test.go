@@ -16,7 +16,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/postmaster"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const orphanEnv = "KINESHIM_TEST_ORPHAN"

@@ -8,8 +8,8 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/pgwire"
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/pgwire"
+	"kineshim/internal/netio/rawio"
 )
 
 // Connect opens a superuser session over the unix socket.

@@ -10,7 +10,7 @@ import (
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/replication"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // promotionsWithoutWAL is more than the timelines that a segment may have.

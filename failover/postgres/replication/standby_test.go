@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/replication"
 	"kineshim/internal/record"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // write keeps writing to the node until the returned function is called, which waits for the end.

@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // This is why a waiting commit is never canceled: it becomes visible, and the client gets success

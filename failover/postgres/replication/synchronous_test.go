@@ -8,7 +8,7 @@ import (
 
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // This is why a reload must not change synchronous_standby_names: the view shows the new state at

@@ -13,7 +13,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/damage"
-	"kineshim/internal/pgwire"
+	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/timers"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func TestPrepareDir_UsesReachableDirectory(t *testing.T) {

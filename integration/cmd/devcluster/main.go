@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"kineshim/failover/postgres/pgexec"
-	"kineshim/integration/cluster"
-	"kineshim/integration/program"
+	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/program"
 )
 
 func main() { program.Main("devcluster", run) }

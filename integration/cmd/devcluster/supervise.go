@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/integration/cluster"
-	"kineshim/integration/wait"
-	"kineshim/internal/clientcerts"
+	"kineshim/integration/harness/cluster"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/proto"
+	"kineshim/testkit/wait"
 )
 
 // lookEvery is how often the nodes' status is requested.

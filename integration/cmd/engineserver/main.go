@@ -19,11 +19,11 @@ import (
 	"os"
 	"time"
 
-	"kineshim/integration/enginehost"
-	"kineshim/integration/program"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kine"
 	"kineshim/kineshim/native"
+	"kineshim/testkit/enginehost"
+	"kineshim/testkit/program"
 )
 
 // For the native engine, progress is the interval of progress notifications to idle watches; 0

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 const stepTimeout = 30 * time.Second

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/integration/enginehost"
 	"kineshim/kineshim/engine"
+	"kineshim/testkit/enginehost"
 )
 
 // stores are the running endpoints. It is safe for concurrent use.

@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
-	"kineshim/integration/clusterload"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/clusterload"
 )
 
 // All these kinds of client work in every round. Their names are those of the endpoints in the

@@ -2,7 +2,7 @@ package main
 
 import (
 	"kineshim/integration/benchmark"
-	"kineshim/integration/watchcheck"
+	"kineshim/integration/harness/watchcheck"
 )
 
 // times are the limits for the time until the next write through the surviving node, in

@@ -6,7 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/watchcheck"
+	"kineshim/integration/harness/watchcheck"
 )
 
 // missed returns the goals that aren't reached.

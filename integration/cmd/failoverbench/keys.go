@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // kind is a way in which the primary fails.

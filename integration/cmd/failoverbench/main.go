@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/cluster"
-	"kineshim/integration/program"
+	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/program"
 )
 
 func main() { program.Main("failoverbench", run) }

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/integration/audit"
 	"kineshim/integration/benchmark"
+	"kineshim/integration/harness/audit"
 )
 
 // What is measured of each kind of client in a round, from the fault until the load ended. Times

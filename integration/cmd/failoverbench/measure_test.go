@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"kineshim/integration/audit"
 	"kineshim/integration/benchmark"
-	"kineshim/integration/watchcheck"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/watchcheck"
 )
 
 const ms = int64(time.Millisecond)

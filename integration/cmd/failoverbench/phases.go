@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 const detected = "detected" // a node has noticed the other's loss

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/cluster"
-	"kineshim/integration/clusterload"
-	"kineshim/integration/wait"
-	"kineshim/integration/watchcheck"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/clusterload"
+	"kineshim/integration/harness/watchcheck"
+	"kineshim/testkit/wait"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/watchcheck"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/watchcheck"
 )
 
 // watchesPerNode is how many streams watch the round's keys at each node.

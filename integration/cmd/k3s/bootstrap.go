@@ -23,7 +23,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 // sharedFiles are the files that all servers must have in common, by their names in the datastore.

@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"kineshim/integration/plainkine"
-	"kineshim/integration/wait"
+	"kineshim/integration/harness/plainkine"
+	"kineshim/testkit/wait"
 )
 
 // requestTimeout limits a request to the datastore. k3s exits after an error.

@@ -29,7 +29,7 @@ import (
 	"strings"
 	"syscall"
 
-	"kineshim/integration/program"
+	"kineshim/testkit/program"
 )
 
 // Where the lab puts what k3s has built in.

@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/crypto/scrypt"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 const (

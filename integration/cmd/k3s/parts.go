@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kineshim/integration/program"
-	"kineshim/integration/wait"
+	"kineshim/testkit/program"
+	"kineshim/testkit/wait"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"kineshim/integration/plainkine"
-	"kineshim/integration/program"
+	"kineshim/integration/harness/plainkine"
+	"kineshim/testkit/program"
 )
 
 func main() { program.Main("kineserver", run) }

@@ -18,9 +18,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/kubernetes"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/program"
-	"kineshim/internal/clientcerts"
+	"kineshim/integration/harness/audit"
+	"kineshim/internal/pki/clientcerts"
+	"kineshim/testkit/program"
 )
 
 const usage = `usage: kv [--endpoint URL] [--certificates DIR] [--timeout 10s] COMMAND

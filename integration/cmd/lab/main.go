@@ -13,10 +13,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab"
 	"kineshim/integration/lab/testnet"
-	"kineshim/integration/program"
+	"kineshim/testkit/program"
 )
 
 func main() { program.Main("lab", run) }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 // opIdle is a line without operations: CPU is then for each second.

@@ -9,9 +9,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim/integration/audit"
 	"kineshim/integration/benchmark"
-	"kineshim/integration/program"
+	"kineshim/integration/harness/audit"
+	"kineshim/testkit/program"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 // These measure how long writers wait, one system at a time.

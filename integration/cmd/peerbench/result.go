@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/program"
+	"kineshim/testkit/program"
 )
 
 // result is one line of the results.

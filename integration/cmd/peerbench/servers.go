@@ -11,11 +11,11 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim/integration/audit"
-	"kineshim/integration/cluster"
-	"kineshim/integration/program"
-	"kineshim/integration/wait"
-	"kineshim/internal/testenv"
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/program"
+	"kineshim/testkit/testenv"
+	"kineshim/testkit/wait"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kineshim/integration/benchmark"
-	"kineshim/integration/wait"
+	"kineshim/testkit/wait"
 )
 
 const opSteady = "steady"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // system is a running system. Its methods are for one goroutine at a time.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kineshim/integration/program"
+	"kineshim/testkit/program"
 )
 
 // quotaBytes limits etcd's database. Its own default, 2 GB, is too small for a million keys; 8 GiB

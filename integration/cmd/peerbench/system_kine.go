@@ -5,7 +5,7 @@ import (
 	"errors"
 	"maps"
 
-	"kineshim/integration/pgtest"
+	"kineshim/testkit/pgtest"
 )
 
 // kineDatabase is the name that k3s gives it.

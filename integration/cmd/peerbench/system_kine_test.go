@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/integration/pgtest"
-	"kineshim/internal/testenv"
+	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 )
 
 // The measurements of kine would be worthless if its commits weren't on the standby.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/integration/cluster"
+	"kineshim/integration/harness/cluster"
 )
 
 // shim is a whole cluster of kineshim: two data nodes and a witness.

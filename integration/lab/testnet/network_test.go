@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 func newSite(t *testing.T, hosts ...string) *Network {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"kineshim/integration/program"
+	"kineshim/testkit/program"
 )
 
 // prefix starts the names of everything that a lab creates on the machine: namespaces, and

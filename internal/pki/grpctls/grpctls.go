@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"kineshim/internal/rawio"
+	"kineshim/internal/netio/rawio"
 )
 
 // transport is gRPC's TLS, with connections that close at once.

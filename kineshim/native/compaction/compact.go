@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"

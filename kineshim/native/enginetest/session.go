@@ -3,8 +3,8 @@ package enginetest
 import (
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
+	"kineshim/testkit/pgtest"
 )
 
 // Session starts a PostgreSQL server with an empty database, and returns a session for an engine.

@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // Watcher collects the events of one watch of everything.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kineshim/internal/memory"
+	"kineshim/internal/process/memory"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/kinetable"

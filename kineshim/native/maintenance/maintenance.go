@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/diskspace"

@@ -4,8 +4,8 @@ import (
 	"syscall"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )

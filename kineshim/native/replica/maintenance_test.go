@@ -4,16 +4,16 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/maintenance"
+	"kineshim/testkit/pgtest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // The other node has a database of its own, whose rows the test changes.

@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/mvcc"
@@ -23,6 +22,7 @@ import (
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/native/keyspace"
 	rpc "kineshim/proto"
+	"kineshim/testkit/pgtest"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
@@ -30,7 +30,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"kineshim/internal/testenv"
+	"kineshim/testkit/testenv"
 )
 
 // replicaNode is a Replica with a PostgreSQL and the peer server for the other node.

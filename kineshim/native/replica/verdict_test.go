@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/integration/pgtest"
 	"kineshim/internal/damage"
-	"kineshim/internal/testenv"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/enginetest"
 	"kineshim/kineshim/snapshot"
+	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/loglimit"
+	"kineshim/internal/process/loglimit"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/integration/pgtest"
 	"kineshim/kineshim/snapshot"
+	"kineshim/testkit/pgtest"
 )
 
 // TestOpenPostgres_ReadsTables reads tables of an old kine, with and without its index, and one that

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
-	"kineshim/internal/k3sconfig"
+	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot/etcddb"
 )
 

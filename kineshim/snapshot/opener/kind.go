@@ -6,11 +6,11 @@ import (
 	"io"
 	"regexp"
 
-	"kineshim/internal/textinput"
-	"kineshim/internal/unpack"
+	"kineshim/internal/cli/textinput"
 	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/etcddb"
 	"kineshim/kineshim/snapshot/sqlitewal"
+	"kineshim/kineshim/snapshot/unpack"
 )
 
 // Kind is a source's format.

@@ -16,8 +16,8 @@ import (
 	"strings"
 	"syscall"
 
-	"kineshim/internal/k3sconfig"
-	"kineshim/internal/unpack"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/kineshim/snapshot/unpack"
 )
 
 // Options configure Open.

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/checkedjson"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/fsutil/checkedjson"
 	"kineshim/raftwitness/incarnation"
 )
 

@@ -3,7 +3,7 @@ package registry
 import (
 	"testing"
 
-	"kineshim/integration/surface"
+	"kineshim/testkit/surface"
 )
 
 // A later version opens what an earlier one has stored.

@@ -1,0 +1,119 @@
+package checks
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// dependencies returns all packages that a package of this module depends on.
+func dependencies(t *testing.T, pkg string) []string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false", "-deps", "kineshim/"+pkg).Output()
+	if err != nil {
+		t.Fatalf("go list -deps kineshim/%s: %v", pkg, err)
+	}
+	deps := strings.Fields(string(out))
+	return deps[:len(deps)-1] // the package itself comes last
+}
+
+// forAll are small and depend only on each other, so any package may use them.
+var forAll = []string{
+	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit", "kineshim/internal/netio/connlimit",
+	"kineshim/internal/timers", "kineshim/internal/netio/rawio", "kineshim/internal/netio/accept", "kineshim/internal/health",
+	"kineshim/internal/netio/tickle",
+}
+
+// These packages may not depend on each other: the witness stays small, and the package that
+// decides has no effects.
+func TestDependencies_PointOneWay(t *testing.T) {
+	for pkg, forbidden := range map[string][]string{
+		"cmd/raftwitness": {"github.com/jackc/", "go.etcd.io/etcd/", "google.golang.org/grpc",
+			"github.com/k3s-io/", "github.com/vishvananda/", "github.com/prometheus/", "kineshim/proto",
+			"kineshim/internal/health/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
+		"workloads/rules":                     {"kineshim/", "k8s.io/client-go/"},
+		"cmd/kineshim":                        {"modernc.org/", "github.com/go-sql-driver/"}, // only shimctl reads other databases
+		"raftwitness":                         {"kineshim/proto", "kineshim/internal/config"},
+		"failover":                            {"go.etcd.io/etcd/", "github.com/k3s-io/", "github.com/hashicorp/raft"},
+		"kineshim":                            {"github.com/hashicorp/raft"},
+		"failover/vip":                        {"kineshim/"},
+		"failover/apibalancer":                {"kineshim/"},
+		"failover/pgproxy":                    {"kineshim/failover", "kineshim/internal/config"},
+		"failover/decide":                     {"context", "log", "log/slog", "net", "kineshim/failover/postgres", "kineshim/proto"},
+		"kineshim/auth":                       {"kineshim/"},
+		"internal/record":                     {"context", "log", "log/slog", "net", "github.com/"},
+		"internal/health/monitor":             {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/health/monitor/nodemetrics": {"kineshim/proto"},
+		"internal/health":                     {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
+		"internal/netio/pgwire":               {"kineshim/"},
+		"internal/netio/sharedport":           {"kineshim/"},
+		"internal/pki/tlsfiles":               {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/pki":                        {"kineshim/", "google.golang.org/"},
+		"internal/process/loglimit":           {"context", "log", "log/slog", "net", "os", "kineshim/", "github.com/"},
+		"internal/timers":                     {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/netio/rawio":                {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/netio/accept":               {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/netio/connlimit":            {"kineshim/", "github.com/", "google.golang.org/"},
+	} {
+		deps := dependencies(t, pkg)
+		if len(deps) < 3 {
+			t.Errorf("%s: go list names only %v", pkg, deps)
+		}
+		for _, dep := range deps {
+			if slices.Contains(forAll, dep) {
+				continue
+			}
+			for _, f := range forbidden {
+				exact := !strings.ContainsAny(f, "/.") // of the standard library
+				if dep == f || !exact && strings.HasPrefix(dep, f) || strings.HasPrefix(dep, f+"/") && !exact {
+					t.Errorf("%s links %s", pkg, dep)
+				}
+			}
+		}
+	}
+}
+
+// Failover must not depend on what operators are shown.
+func TestFailoverRules_DoNotReadHealthReport(t *testing.T) {
+	if slices.Contains(dependencies(t, "failover/decide"), "kineshim/internal/health") {
+		t.Error("failover/decide links internal/health")
+	}
+	if slices.Contains(dependencies(t, "failover/..."), "kineshim/node/checks") {
+		t.Error("failover links node/checks")
+	}
+}
+
+// Engines implement package engine. They know nothing of the endpoint that calls them.
+func TestEngines_DoNotImportEndpoint(t *testing.T) {
+	for _, pkg := range []string{"kineshim/engine", "kineshim/native/...", "kineshim/kine"} {
+		if slices.Contains(dependencies(t, pkg), "kineshim/kineshim") {
+			t.Errorf("%s imports the endpoint", pkg)
+		}
+	}
+}
+
+// The four parts don't import one another: package main of each command connects them. What they
+// share is below internal/, which imports none of them. Tests may import anything.
+func TestParts_DoNotImportEachOther(t *testing.T) {
+	parts := []string{"kineshim/kineshim", "kineshim/failover", "kineshim/raftwitness", "kineshim/node",
+		"kineshim/workloads"}
+	within := func(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg, part+"/") }
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false",
+		"-f", `{{.ImportPath}} {{join .Imports " "}}`,
+		"kineshim/kineshim/...", "kineshim/failover/...", "kineshim/raftwitness/...", "kineshim/internal/...",
+		"kineshim/workloads/...").Output()
+	if err != nil || len(out) == 0 {
+		t.Fatalf("go list: %v", err)
+	}
+	for line := range strings.Lines(string(out)) {
+		pkg, imports, _ := strings.Cut(strings.TrimSpace(line), " ")
+		for _, i := range strings.Fields(imports) {
+			for _, part := range parts {
+				if within(i, part) && !within(pkg, part) {
+					t.Errorf("%s imports %s", pkg, i)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,262 @@
+package diskfaults
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/clusterload"
+)
+
+// outcome is what became of a case.
+type outcome struct {
+	// live: the damage hit data that is in use.
+	live bool
+	// found is how the cluster described the damage; "": it reported none.
+	found string
+	// repaired: the member's data was replaced automatically. replaced: an operator had to replace the member.
+	repaired, replaced bool
+	// spread and shopWrong are the exceptions: a wrong page has reached both copies, or an application.
+	spread, shopWrong bool
+}
+
+// trial is a case in progress.
+type trial struct {
+	*rig
+	plan
+	outcome
+	// victim is the damaged member, and file the path in its data directory.
+	victim, file string
+	damagedAt    time.Time
+	// logOffset is the size of the victim's log at that time, and oldPID its process, if it was running.
+	logOffset, oldPID int
+	startedAt         time.Time
+	load              *clusterload.Load
+	// repairs counts the clones that have replaced damaged data, and repairedAt has each node's last.
+	repairs    int
+	repairedAt map[string]int64
+}
+
+// newTrial is for damage that is about to happen.
+func (r *rig) newTrial(victim string) *trial {
+	return &trial{rig: r, victim: victim, damagedAt: time.Now(), repairedAt: map[string]int64{}}
+}
+
+// run damages a file, and checks the promise.
+func (r *rig) run(p plan) outcome {
+	c := r.newTrial("")
+	c.plan = p
+	stopAsking := c.damage()
+	defer stopAsking()
+	if c.settle(); c.spread {
+		return c.finishSpread()
+	}
+	c.startLoad()
+	c.compareAll()
+	// A voter that dies of its own damage during a failover would be a second fault.
+	if c.isVoterState() && c.restartVictim() {
+		c.compareAll()
+	}
+	c.failOver()
+	if !c.spread && c.restartVictim() && !c.spread {
+		c.compareAll()
+	}
+	if c.spread {
+		return c.finishSpread()
+	}
+	c.checkLoad()
+	stopAsking()
+	c.removeLatentDamage()
+	return c.outcome
+}
+
+// damage writes data, and damages a file at the plan's moment. From then on, clients keep asking.
+func (c *trial) damage() (stopAsking func()) {
+	writes, choices := newRand(c.seed, 2), newRand(c.seed, 3)
+	primary := c.primary()
+	standby := cluster.Other(primary)
+	c.victim = map[role]string{onPrimary: primary, onStandby: standby, onWitness: cluster.Witness}[c.role]
+
+	var older map[string][]byte
+	if c.kind == rolledBack {
+		c.write(writes, primary)
+		c.checkpoint(primary, standby)
+		older = c.copyFiles(c.victim, primary)
+		if c.isVoterTarget() { // an election changes the voters' files
+			c.must(c.Switchover(c.ctx, standby))
+			c.armed()
+			c.must(c.Switchover(c.ctx, primary))
+			c.armed()
+		}
+	}
+	c.write(writes, primary)
+	c.compact(primary)
+	c.write(writes, primary)
+	if c.target == lastRows {
+		c.fillLastPage(writes, primary)
+	}
+	if c.frozen {
+		c.sql(primary, kubernetes, "VACUUM (FREEZE) kine, kineshim_state, kineshim_lease")
+	}
+	located := c.locate(primary, c.target)
+	if !c.idle {
+		c.startLoad()
+	}
+	if !c.dirty {
+		c.checkpoint(primary, standby)
+	}
+	if c.target == recentWAL {
+		located = c.walOf(primary, func() { c.writeKeys(writes, primary, 50) })
+	}
+
+	switch c.moment {
+	case afterStop:
+		c.must(c.Stop(c.ctx, c.victim))
+	case afterKill:
+		c.must(c.KillNode(c.victim))
+	case afterCut:
+		c.cutPower(cluster.Nodes...)
+	}
+	if c.file = c.choose(choices, c.victim, c.plan, located, older); c.file == "" {
+		c.t.Fatalf("%s has no file that can be %s", c.victim, c.kind)
+	}
+	log, _ := os.ReadFile(c.LogPath(c.victim))
+	c.damagedAt, c.logOffset, c.oldPID = time.Now(), len(log), c.PID(c.victim)
+	what, hit, lift, err := inject(choices, filepath.Join(c.DataDir(c.victim), c.file), c.plan, located[c.file],
+		older[c.file])
+	c.must(err)
+	c.t.Cleanup(lift)
+	_, targeted := located[c.file]
+	c.live = hit && (targeted || c.isVoterState())
+	c.logf("the %s %s: %s %s", c.role, c.victim, c.file, what)
+	if c.moment == beforeCrash {
+		c.until("a backend is killed", func() string {
+			if err := c.Signal(c.victim, "backend", syscall.SIGKILL); err != nil && len(c.PostgresPIDs(c.victim)) > 0 {
+				return err.Error()
+			}
+			return ""
+		})
+	}
+	c.startedAt = time.Now()
+	c.must(c.StartAll(c.ctx))
+	return c.keepAsking()
+}
+
+func (c *trial) isVoterTarget() bool { return c.role == onWitness || c.target == ownFile }
+
+func (c *trial) isVoterState() bool { return voterFile.MatchString(c.file) }
+
+// maySpread reports whether the case can fall under the exception.
+func (c *trial) maySpread() bool {
+	return c.mayPassChecksums() && pagedFile.MatchString(c.file)
+}
+
+// startLoad starts the checked load, unless it runs.
+func (c *trial) startLoad() {
+	if c.load != nil {
+		return
+	}
+	c.loads++
+	var err error
+	c.load, err = clusterload.Start(c.ctx, clusterload.Options{Cluster: c.Cluster, Clients: c.clients, Dir: c.Dir(),
+		Number: c.loads, Via: c.primary(), Work: audit.Load{Workers: 2, Think: 80 * time.Millisecond}})
+	c.must(err)
+	c.t.Cleanup(c.load.Abandon)
+}
+
+func (c *trial) checkLoad() {
+	c.must(c.load.Halt())
+	twoPrimaries, _ := c.load.Gates()
+	for _, violation := range append(twoPrimaries, c.load.Check(c.ctx)...) {
+		c.t.Error(violation)
+	}
+}
+
+// compareAll compares everything through both nodes.
+func (c *trial) compareAll() {
+	c.compare(cluster.DataNodes...)
+	c.compareShop()
+}
+
+// compareShop tolerates wrong rows only if they may come from a page that passes its checksum.
+func (c *trial) compareShop() {
+	c.retry("the application reads its table", func(ctx context.Context) error {
+		err := c.askShop(ctx, c.primary())
+		if !errors.Is(err, errWrong) {
+			return err
+		}
+		// Replay recreates a deleted file, with zeros for the pages that aren't in the WAL.
+		if c.target.database() != shop || !c.mayPassChecksums() && c.kind != deleted {
+			c.t.Fatal(err)
+		}
+		c.logf("exception: %v", err)
+		c.shopWrong, c.spent = true, true
+		return nil
+	})
+}
+
+// failOver kills the primary. The other node must then serve everything, with the witness's vote.
+func (c *trial) failOver() {
+	old := c.primary()
+	c.logf("kill the primary %s", old)
+	c.must(c.KillNode(old))
+	next := cluster.Other(old)
+	c.serves(next)
+	c.compare(next)
+	c.compareShop()
+	c.must(c.Start(c.ctx, old))
+	if c.rearm(); !c.spread {
+		c.compare(old)
+	}
+}
+
+// restartVictim reveals damage in files that are only read at a start. It does nothing, and returns
+// false, if the victim has started since the damage.
+func (c *trial) restartVictim() bool {
+	if c.PID(c.victim) != c.oldPID {
+		return false
+	}
+	c.logf("restart %s", c.victim)
+	c.must(c.KillNode(c.victim))
+	c.start(c.victim)
+	c.rearm()
+	return true
+}
+
+// finishSpread checks what remains of the promise when both copies are damaged. Not all history can be
+// read then, but no client has had a wrong answer.
+func (c *trial) finishSpread() outcome {
+	c.spent = true
+	if !c.maySpread() {
+		c.t.Errorf("both copies are damaged, although only a page that passes its checksum may spread")
+	}
+	if c.load != nil {
+		c.must(c.load.Halt())
+		twoPrimaries, _ := c.load.Gates()
+		in := audit.Input{Entries: c.load.Entries(), Sights: c.load.Sights()}
+		for _, violation := range append(twoPrimaries, audit.CheckRealTime(in)...) {
+			c.t.Error(violation)
+		}
+	}
+	c.names(c.victim, "backup")
+	return c.outcome
+}
+
+// removeLatentDamage clones the victim if it may still have harmless damage, which could combine with
+// that of a later case.
+func (c *trial) removeLatentDamage() {
+	if c.repaired || c.spent || !strings.HasPrefix(c.file, "pgdata/") || walSegment.MatchString(c.file) {
+		return
+	}
+	c.must(c.KillNode(c.victim))
+	c.serves(cluster.Other(c.victim))
+	c.must(os.RemoveAll(c.pgdata(c.victim)))
+	c.start(c.victim)
+	c.armed()
+}

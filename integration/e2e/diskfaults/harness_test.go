@@ -1,0 +1,285 @@
+// Package diskfaults tests the promise about lying disks on clusters of real processes. Any file of one
+// member may be damaged in any way. Clients then get no wrong answer, no acknowledged write is lost,
+// and the cluster repairs itself and is armed again.
+//
+// TestGenerated draws cases from seeds: KINESHIM_CASES is how many, and KINESHIM_SEED the first one.
+// KINESHIM_LONG=1 adds the slower fixed scenarios. go test's -parallel is the number of clusters.
+// KINESHIM_BIN_DIR has the binaries; otherwise they are built.
+package diskfaults
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/clusterload"
+	"kineshim/proto"
+	"kineshim/testkit/testenv"
+	"kineshim/testkit/wait"
+)
+
+// These are timeouts that allow for a busy machine, not performance targets.
+const (
+	testWithin    = 10 * time.Minute
+	stepWithin    = 2 * time.Minute
+	requestWithin = 5 * time.Second
+)
+
+// nodeSettings have small caches, so that reads reach the files.
+const nodeSettings = `native: {cache_bytes: 8388608}
+postgres: {settings: {shared_buffers: 2MB}}
+applications: {listen: ["127.0.0.1:%d"], accept_plain_text: true, databases: [{name: shop, password_file: %s}]}
+`
+
+const shopPassword = "correct-horse"
+
+var (
+	removeBinaries = func() {}
+	binaries       = sync.OnceValues(func() (cluster.Binaries, error) {
+		b, remove, err := cluster.BuildTemp(context.Background())
+		if err == nil {
+			removeBinaries = remove
+		}
+		return b, err
+	})
+)
+
+// idle has the healthy clusters that no test is using.
+var idle struct {
+	sync.Mutex
+	rigs []*rig
+}
+
+func TestMain(m *testing.M) {
+	code := m.Run()
+	for _, r := range idle.rigs {
+		r.destroy()
+	}
+	removeBinaries()
+	os.Exit(code)
+}
+
+// rig is a cluster with its clients and its expected contents. One test uses it at a time.
+type rig struct {
+	*cluster.Cluster
+	clients   clusterload.Clients
+	shopPorts map[string]int
+	// superuser is PostgreSQL's password. It is read once, because its file may be damaged later.
+	superuser string
+	model     *model
+	// tests are those that have used the cluster, and loads counts their loads.
+	tests []string
+	loads int
+
+	t   *testing.T
+	ctx context.Context
+	// spent: the cluster must not be used again.
+	spent bool
+}
+
+// begin makes a test parallel. A long one only runs with KINESHIM_LONG=1.
+func begin(t *testing.T, long bool) {
+	testenv.Slow(t, "starts clusters of real processes")
+	if long && os.Getenv("KINESHIM_LONG") != "1" {
+		t.Skip("set KINESHIM_LONG=1, or run make damage-test")
+	}
+	t.Parallel()
+}
+
+// armedRig returns an armed cluster with data. It is passed on unless the test fails or spends it.
+func armedRig(t *testing.T) *rig {
+	var r *rig
+	idle.Lock()
+	if n := len(idle.rigs); n > 0 {
+		r, idle.rigs = idle.rigs[n-1], idle.rigs[:n-1]
+	}
+	idle.Unlock()
+	if r == nil {
+		return newRig(t, clusterDir(t))
+	}
+	r.use(t)
+	r.armed()
+	return r
+}
+
+// clusterDir returns a directory with a short path that PostgreSQL's user may enter.
+func clusterDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("/tmp", "kineshim-")
+	must(t, err)
+	must(t, os.Chmod(dir, 0o755))
+	return dir
+}
+
+// newRig creates a cluster in the directory, which is removed with it.
+func newRig(t *testing.T, dir string) *rig {
+	r := &rig{clients: clusterload.Clients{}, shopPorts: map[string]int{}, model: newModel()}
+	password, extra := filepath.Join(dir, "shop-password"), map[string]string{}
+	for _, node := range cluster.DataNodes {
+		r.shopPorts[node] = testenv.Port(t)
+		extra[node] = fmt.Sprintf(nodeSettings, r.shopPorts[node], password)
+	}
+	b, err := binaries()
+	if err = errors.Join(err, os.WriteFile(password, []byte(shopPassword+"\n"), 0o600)); err == nil {
+		r.Cluster, err = cluster.New(t.Context(), dir, cluster.Options{Binaries: b, JSONLogs: true, Extra: extra})
+	}
+	if err != nil {
+		t.Fatal(errors.Join(err, os.RemoveAll(dir)))
+	}
+	r.use(t)
+	for _, node := range cluster.DataNodes {
+		r.clients[node], err = audit.Dial(r.ClientURL(node))
+		r.must(err)
+	}
+	var secrets struct{ Superuser string }
+	text, err := os.ReadFile(filepath.Join(r.DataDir(cluster.A), "secrets.json"))
+	r.must(errors.Join(err, json.Unmarshal(text, &secrets)))
+	r.superuser = secrets.Superuser
+	r.must(r.StartAll(r.ctx))
+	r.armed()
+	r.populate()
+	return r
+}
+
+// use gives the cluster to a test until that ends.
+func (r *rig) use(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), testWithin)
+	r.t, r.ctx, r.tests = t, ctx, append(r.tests, t.Name())
+	t.Cleanup(func() {
+		cancel()
+		if t.Failed() {
+			r.keepEvidence()
+		}
+		if t.Failed() || r.spent {
+			r.destroy()
+			return
+		}
+		idle.Lock()
+		defer idle.Unlock()
+		idle.rigs = append(idle.rigs, r)
+	})
+}
+
+func (r *rig) keepEvidence() {
+	for _, node := range cluster.DataNodes {
+		if s, err := r.Status(context.Background(), node); err == nil {
+			r.t.Logf("the status at %s: primary %s, %s; %q", node, s.GetPrimary(), s.GetMode(), statusText(s))
+		}
+	}
+	dir := filepath.Join(os.TempDir(), "kineshim-failed", filepath.Base(r.t.Name())+time.Now().Format("-150405"))
+	r.t.Logf("the cluster was used by %v; its logs and requests are kept in %s", r.tests, dir)
+	if err := r.Keep(dir); err != nil {
+		r.t.Logf("keep logs: %v", err)
+	}
+}
+
+func (r *rig) destroy() {
+	if err := errors.Join(r.clients.Close(), r.Destroy()); err != nil {
+		fmt.Fprintln(os.Stderr, "destroy cluster:", err)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	must(r.t, err)
+}
+
+// logf logs with the time, for comparison with the members' logs.
+func (r *rig) logf(format string, args ...any) {
+	r.t.Helper()
+	r.t.Logf("%s %s", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+}
+
+// until waits until check returns "".
+func (r *rig) until(what string, check func() string) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.ctx, stepWithin)
+	defer cancel()
+	r.must(wait.Until(ctx, what, check))
+}
+
+// retry repeats a request until it succeeds.
+func (r *rig) retry(what string, request func(context.Context) error) {
+	r.t.Helper()
+	r.until(what, func() string {
+		ctx, cancel := context.WithTimeout(r.ctx, requestWithin)
+		defer cancel()
+		if err := request(ctx); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+}
+
+// untilStatus waits until a node's status satisfies a condition, and returns it.
+func (r *rig) untilStatus(node, what string, holds func(*proto.StatusResponse) bool) (s *proto.StatusResponse) {
+	r.t.Helper()
+	r.until(what, func() string {
+		var err error
+		if s, err = r.Status(r.ctx, node); err != nil {
+			return err.Error()
+		} else if !holds(s) {
+			return fmt.Sprintf("primary %s, %s; %q", s.GetPrimary(), s.GetMode(), statusText(s))
+		}
+		return ""
+	})
+	return s
+}
+
+func (r *rig) status(node string) *proto.StatusResponse {
+	r.t.Helper()
+	s, err := r.StatusOf(r.ctx, node)
+	r.must(err)
+	return s
+}
+
+func (r *rig) armed() {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.ctx, stepWithin)
+	defer cancel()
+	r.must(r.WaitArmed(ctx))
+}
+
+// primary waits until a node serves, and returns it.
+func (r *rig) primary() (node string) {
+	r.t.Helper()
+	r.until("a node serves", func() string {
+		if node = r.Primary(r.ctx); node == "" {
+			return "no gate is open"
+		}
+		return ""
+	})
+	return node
+}
+
+func (r *rig) serves(node string) {
+	r.t.Helper()
+	r.untilStatus(node, node+" serves", func(s *proto.StatusResponse) bool { return cluster.Self(s).GetGateOpen() })
+}
+
+// cutPower kills the members at the same moment, so that none reacts to another's death.
+func (r *rig) cutPower(nodes ...string) {
+	r.t.Helper()
+	for _, node := range nodes {
+		r.must(r.FreezeKineshim(node))
+	}
+	for _, node := range nodes {
+		r.must(r.KillNode(node))
+	}
+}
+
+func (r *rig) pgdata(node string) string { return filepath.Join(r.DataDir(node), "pgdata") }

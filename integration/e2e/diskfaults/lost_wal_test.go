@@ -1,0 +1,121 @@
+package diskfaults
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"kineshim/integration/harness/cluster"
+	"kineshim/proto"
+)
+
+// A solo primary may lose writes with its WAL. These tests are about what must hold even then.
+
+const lostPrefix, lostKeys = "/registry/lost/", 20
+
+// writeDoomed writes keys outside the model. It returns the last revision, and a function that damages
+// the primary's WAL before the first of them.
+func (r *rig) writeDoomed(primary string) (last int64, damageWAL func()) {
+	r.checkpoint(primary, cluster.Other(primary))
+	file, offset := r.walPosition(primary)
+	rng := newRand(0, 0)
+	for i := range lostKeys {
+		resp, err := r.clients[primary].Put(r.ctx, fmt.Sprint(lostPrefix, i), randomValue(rng, 900))
+		r.must(err)
+		last = resp.Header.Revision
+	}
+	return last, func() {
+		r.must(overwrite(filepath.Join(r.DataDir(primary), file), offset, []byte(randomValue(rng, 64))))
+	}
+}
+
+// doomedKeys returns how many of those keys a node lists.
+func (r *rig) doomedKeys(node string) (n int) {
+	r.retry("list through "+node, func(ctx context.Context) error {
+		resp, err := r.clients[node].Get(ctx, lostPrefix, clientv3.WithPrefix())
+		if err == nil {
+			n = len(resp.Kvs)
+		}
+		return err
+	})
+	return n
+}
+
+func (r *rig) solo(primary string) {
+	r.t.Helper()
+	r.untilStatus(primary, primary+" serves solo", func(s *proto.StatusResponse) bool {
+		return s.GetMode() == "solo" && cluster.Self(s).GetGateOpen()
+	})
+}
+
+func hasLostWrites(s *proto.StatusResponse) bool { return cluster.Self(s).GetLostWrites() != "" }
+
+func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
+	begin(t, true)
+	r := armedRig(t)
+	r.spent = true
+	a := r.primary()
+	b := cluster.Other(a)
+	_, damageWAL := r.writeDoomed(a)
+	if n := r.doomedKeys(b); n != lostKeys {
+		t.Fatalf("the replica has %d of %d keys", n, lostKeys)
+	}
+	r.must(r.FreezeNode(b))
+	r.solo(a)
+	r.cutPower(a)
+	damageWAL()
+	r.must(r.Start(r.ctx, a))
+	r.serves(a)
+	r.model.history = nil // a jump of the revisions compacts it
+	for i := range lostKeys + 10 {
+		r.put(a, fmt.Sprint("new/", i), "new")
+	}
+
+	r.must(r.ThawNode(b))
+	r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)
+	for _, primary := range []string{a, b} {
+		if primary == b {
+			r.must(r.Switchover(r.ctx, b))
+		}
+		r.armed()
+		r.compare(a, b)
+		if atA, atB := r.doomedKeys(a), r.doomedKeys(b); atA+atB != 0 {
+			t.Fatalf("with the primary %s, %s lists %d lost keys, and %s lists %d", primary, a, atA, b, atB)
+		}
+	}
+}
+
+func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
+	begin(t, true)
+	r := armedRig(t)
+	r.spent = true
+	a := r.primary()
+	b := cluster.Other(a)
+	r.must(r.KillNode(cluster.Witness))
+	r.solo(a)
+	last, damageWAL := r.writeDoomed(a)
+	r.awaitReplay(a, b)
+	damageWAL()
+	r.must(r.KillPostgres(a))
+	var next int64
+	r.retry("write after the crash", func(ctx context.Context) error {
+		resp, err := r.clients[a].Put(ctx, "/registry/after", "crash")
+		if err == nil {
+			next = resp.Header.Revision
+		}
+		return err
+	})
+	if next <= last {
+		t.Errorf("the next write has revision %d, but clients have seen %d", next, last)
+	}
+	r.must(r.Start(r.ctx, cluster.Witness))
+	r.armed()
+	if r.doomedKeys(a) != lostKeys {
+		r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)
+		r.model.history = nil // a jump of the revisions compacts it
+	}
+	r.compare(a, b)
+}

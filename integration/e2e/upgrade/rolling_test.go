@@ -1,0 +1,96 @@
+package upgrade
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"testing"
+
+	"kineshim/integration/harness/cluster"
+	"kineshim/internal/record"
+	"kineshim/proto"
+	"kineshim/testkit/testenv"
+)
+
+// Members change in the recommended order. Clients get errors only from the node that is down, and
+// everything that the release has stored is still there. The way back is the same.
+func TestRollingUpgrade_AndDowngrade(t *testing.T) {
+	t.Parallel()
+	for _, release := range testedReleases() {
+		t.Run(release.Name, func(t *testing.T) {
+			t.Parallel()
+			rollForwardAndBack(t, release)
+		})
+	}
+}
+
+func rollForwardAndBack(t *testing.T, release Release) {
+	r := createdBy(t, release)
+	r.runsOn(t, release, true)
+	s := r.store(t)
+	l := r.startLoad(t)
+	l.roll(t, r.now)
+	r.runsOn(t, release, false)
+	s.check(t)
+	must(t, r.Verify(t.Context()))
+	l.roll(t, r.old)
+	r.runsOn(t, release, true)
+	s.check(t)
+	l.roll(t, r.now) // the release has written rows without digests
+	must(t, r.Verify(t.Context()))
+	l.finish(t)
+	l.noErrors(t)
+	s.check(t)
+}
+
+// roll makes all members run the binaries: the witness, the standby, and, after a switchover, the
+// former primary. Automatic failover is paused first, which must survive the witness's change.
+func (l *load) roll(t *testing.T, to cluster.Binaries) {
+	t.Helper()
+	r := l.r
+	primary := r.primary(t)
+	standby := cluster.Other(primary)
+	r.setPaused(t, primary, true)
+	r.change(t, cluster.Witness, to)
+	r.waitStatus(t, standby, "automatic failover is paused", (*proto.StatusResponse).GetPaused)
+	r.setPaused(t, standby, false)
+	r.waitArmed(t)
+	l.change(t, standby, to)
+	if to == r.now {
+		r.advised(t, standby, "promote", standby)
+	}
+	r.switchover(t, standby)
+	r.waitArmed(t)
+	if to == r.now {
+		r.advised(t, standby, "upgrade", primary)
+	}
+	l.change(t, primary, to)
+	if to == r.now {
+		last := "finish"
+		if r.release.InitialLevel == record.NewestLevel {
+			last = "none"
+		}
+		r.advised(t, primary, last, "")
+	}
+}
+
+// advised waits until `shimctl upgrade-check` names the next step, and calls it safe. A standby
+// learns a little later than the primary that failover is armed.
+func (r *rig) advised(t *testing.T, via, next, member string) {
+	t.Helper()
+	what := fmt.Sprintf("upgrade-check on %s advises %s %s, and calls it safe", via, next, member)
+	testenv.Within(t, askWithin, what, func() error {
+		out, err := output(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(via), "upgrade-check", "-o", "json")
+		var said struct {
+			Next, Member string
+			Safe         bool
+		}
+		if err := errors.Join(err, json.Unmarshal([]byte(out), &said)); err != nil {
+			return err
+		}
+		if said.Next != next || said.Member != member || !said.Safe {
+			return fmt.Errorf("it printed %s", out)
+		}
+		return nil
+	})
+}

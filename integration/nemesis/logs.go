@@ -1,0 +1,59 @@
+package nemesis
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"kineshim/integration/harness/cluster"
+	"kineshim/integration/lab"
+)
+
+// logAtMost is how large a node's log may grow before it is emptied. It holds many bursts.
+const logAtMost = 16 << 20
+
+// alarms are strings that must not appear in any log: Go's when a program crashes, and our own, in
+// JSON, for a violated guarantee.
+var alarms = []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", `"level":"ERROR"`}
+
+// excused are errors that a fault explains: a voter with a broken disk.
+var excused = []string{
+	"the disk is not writable", "the disk is still not writable", "its disk is not writable", "input/output error",
+}
+
+// logs is how far each log has been read, in bytes.
+type logs map[string]int
+
+// alarms returns new lines in the nodes' logs that must not be there.
+func (l logs) alarms(t *lab.Trial) (found []string) {
+	for _, node := range cluster.Nodes {
+		lines, err := l.look(t.LogPath(node))
+		t.Must(err)
+		found = append(found, lines...)
+	}
+	return found
+}
+
+// look reads new lines, and returns those with alarms. It empties large logs: the processes append,
+// so they continue at the beginning.
+func (l logs) look(path string) (found []string, err error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	for line := range bytes.Lines(b[l[path]:]) {
+		has := func(text string) bool { return strings.Contains(string(line), text) }
+		if slices.ContainsFunc(alarms, has) && !slices.ContainsFunc(excused, has) {
+			found = append(found, fmt.Sprintf("%s says: %s", filepath.Base(path), bytes.TrimSpace(line)))
+		}
+	}
+	l[path] = len(b)
+	if len(b) > logAtMost {
+		l[path] = 0
+		err = os.Truncate(path, 0)
+	}
+	return found, err
+}

@@ -1,0 +1,136 @@
+// Package configcheck is the validation behind --check, init, join and shimctl doctor. It takes a
+// configuration that package config has accepted, and finds what won't work: malformed or foreign
+// addresses, and missing or unusable files.
+//
+// Earlier releases ran with many of these problems, so a starting service only logs them. Put new
+// checks here, and not into config's Validate, unless no release could start without them.
+package configcheck
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+
+	"kineshim/internal/config"
+	"kineshim/internal/process/service"
+)
+
+// Problem is something that is wrong with a configuration.
+type Problem struct {
+	// Key is the YAML key; "" if Err names it.
+	Key string
+	Err error
+	// Warning means that the configuration is accepted nevertheless.
+	Warning bool
+	// Network means that it depends on this machine's addresses and interfaces.
+	Network bool
+}
+
+func (p Problem) Error() string {
+	if p.Key == "" {
+		return p.Err.Error()
+	}
+	return p.Key + ": " + p.Err.Error()
+}
+
+func (p Problem) Unwrap() error { return p.Err }
+
+// Problems are the result of a validation.
+type Problems []Problem
+
+// Add adds err as an error, unless it is nil.
+func (all *Problems) Add(key string, err error) {
+	if err != nil {
+		*all = append(*all, Problem{Key: key, Err: err})
+	}
+}
+
+// Warn adds a warning.
+func (all *Problems) Warn(key, format string, args ...any) {
+	*all = append(*all, Problem{Key: key, Err: fmt.Errorf(format, args...), Warning: true})
+}
+
+// Parsed takes the error from loading a configuration. It returns misread values as problems, and
+// any other error as it is.
+func Parsed(err error) (all Problems, fatal error) {
+	m, ok := errors.AsType[config.Misread](err)
+	if !ok {
+		return nil, err
+	}
+	for _, f := range m.Findings {
+		all.Add("", errors.New(f))
+	}
+	return all, nil
+}
+
+// Failed reports whether there are errors.
+func (all Problems) Failed() bool {
+	return slices.ContainsFunc(all, func(p Problem) bool { return !p.Warning })
+}
+
+// Tolerate turns the matching errors into warnings.
+func (all Problems) Tolerate(match func(Problem) bool) {
+	for i, p := range all {
+		all[i].Warning = p.Warning || match(p)
+	}
+}
+
+// Any matches every problem.
+func Any(Problem) bool { return true }
+
+// TolerateOtherMachine turns network errors into warnings if this machine lacks the address in key.
+// Enrollment by file needs no network, and is also used to prepare images and other machines'
+// disks.
+func (all Problems) TolerateOtherMachine(key string) {
+	if slices.ContainsFunc(all, func(p Problem) bool { return p.Key == key && p.Network }) {
+		all.Tolerate(func(p Problem) bool { return p.Network })
+	}
+}
+
+// Report passes each warning to warn, and returns the errors as one that names the file.
+func (all Problems) Report(path string, warn func(string)) error {
+	var errs []error
+	for _, p := range all {
+		if p.Warning {
+			warn(p.Error())
+		} else {
+			errs = append(errs, fmt.Errorf("  %w", p))
+		}
+	}
+	if len(errs) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s:\n%w", path, errors.Join(errs...))
+}
+
+// Conclude reports the result of --check. As a unit's ExecStartPre=, it doesn't fail, because that
+// would keep a service from starting although it can run with these problems.
+func (all Problems) Conclude(path string, stdout io.Writer, warn func(string)) error {
+	if all.Failed() && service.RunBySystemd() {
+		all.Print(warn)
+		warn("--check is run by systemd, so these problems don't prevent the start")
+		return nil
+	}
+	if err := all.Report(path, warn); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(stdout, Valid)
+	return err
+}
+
+// Valid is what --check prints on success.
+const Valid = "the configuration is valid"
+
+// Print passes all problems to warn.
+func (all Problems) Print(warn func(string)) {
+	for _, p := range all {
+		warn(p.Error())
+	}
+}
+
+// Log logs all problems as warnings.
+func (all Problems) Log(path string, log *slog.Logger) {
+	all.Print(func(problem string) { log.Warn("configuration problem; continuing", "file", path, "problem", problem) })
+}

@@ -1,0 +1,213 @@
+package settings
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health"
+	"kineshim/internal/record"
+	"kineshim/internal/timers"
+)
+
+const (
+	// checkEvery is how soon a member that was down or replaced gets the settings.
+	checkEvery = 2 * time.Second
+	// pollEvery is how often a member that has answered is asked again, for its warnings.
+	pollEvery = 15 * time.Second
+	// maxWarnings and maxWarningBytes limit what another member can add to this node's status.
+	maxWarnings, maxWarningBytes = 10, 1000
+)
+
+// Network is how a data node reaches the other members.
+type Network interface {
+	// OtherVoters returns the members besides this one.
+	OtherVoters() []record.Member
+	// ExchangeSettings sends a request to exactly that member. The error is errors.ErrUnsupported if
+	// its version has no cluster settings.
+	ExchangeSettings(ctx context.Context, to record.Member, request []byte) ([]byte, error)
+}
+
+// Server is a data node's side of the cluster settings. It is safe for concurrent use.
+type Server struct {
+	Member
+	// Name is this node's name.
+	Name    string
+	Network Network
+	// Primary reports whether this node serves as the primary, with the generation and the epoch.
+	Primary func() (Version, bool)
+	// Check returns why the settings, in which these sections have changed, don't suit this machine.
+	Check func(ctx context.Context, proposed Snapshot, changed []string) error
+
+	changing sync.Mutex // held during a Change
+	checking sync.Mutex // held while a proposal's files are on the disk
+
+	mu sync.Mutex // guards peers
+	// peers are by server ID, so a replacement starts without an entry.
+	peers map[string]peer
+}
+
+// peer is the outcome of the last exchange with a member.
+type peer struct {
+	at time.Time
+	// sent is what this node said about itself, and reply what the member said.
+	sent, reply message
+	err         error
+}
+
+func (p peer) tooOld() bool { return errors.Is(p.err, errors.ErrUnsupported) }
+
+// Run keeps the members' settings equal until ctx is canceled.
+func (s *Server) Run(ctx context.Context) {
+	s.Store.prune()
+	tick := timers.NewTicker(checkEvery)
+	defer tick.Stop()
+	for {
+		s.sync(ctx, false)
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// sync exchanges settings with the members that are due, or with all.
+func (s *Server) sync(ctx context.Context, all bool) {
+	var wg sync.WaitGroup
+	for _, m := range s.Network.OtherVoters() {
+		p := s.peer(m)
+		unreachable := p.err != nil && !p.tooOld()
+		if all || unreachable || time.Since(p.at) >= pollEvery || !reflect.DeepEqual(p.sent, s.describe(m)) {
+			wg.Go(func() { s.syncWith(ctx, m) })
+		}
+	}
+	wg.Wait()
+}
+
+func (s *Server) syncWith(ctx context.Context, m record.Member) {
+	// The first exchange may only reveal what the member lacks.
+	p := s.exchange(ctx, m, message{})
+	if p.err == nil && p.reply.Error == "" && len(s.sharedWith(m).newerThan(p.reply.Versions)) > 0 {
+		s.exchange(ctx, m, message{})
+	}
+}
+
+// sharedWith returns the settings that the member may have.
+func (s *Server) sharedWith(m record.Member) Snapshot {
+	if m.Role != record.Data {
+		return s.Store.Snapshot().forWitness()
+	}
+	return s.Store.Snapshot()
+}
+
+// describe returns what this node tells the member about itself.
+func (s *Server) describe(m record.Member) message {
+	if m.Role != record.Data {
+		return message{Versions: s.sharedWith(m).versions()}
+	}
+	return message{Versions: s.sharedWith(m).versions(), Warnings: s.Warnings()}
+}
+
+// exchange sends the request with the sections that the member is known to lack, and accepts newer
+// ones from a data node.
+func (s *Server) exchange(ctx context.Context, m record.Member, request message) peer {
+	p := peer{at: time.Now(), sent: s.describe(m)}
+	request.Versions, request.Warnings = p.sent.Versions, p.sent.Warnings
+	if last := s.peer(m); !last.at.IsZero() && last.err == nil {
+		request.Sections = s.sharedWith(m).newerThan(last.reply.Versions)
+	}
+	b, err := s.Network.ExchangeSettings(ctx, m, request.encode())
+	if err == nil {
+		err = json.Unmarshal(b, &p.reply)
+	}
+	if p.err = err; err == nil && m.Role == record.Data {
+		if err := s.accept(ctx, p.reply.Sections); err != nil {
+			s.Store.log.Debug("can't accept the other server's cluster settings", "error", err) // in the status
+		}
+	}
+	p.reply.Sections = nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.peers == nil {
+		s.peers = map[string]peer{}
+	}
+	s.peers[m.ServerID] = p
+	return p
+}
+
+func (s *Server) peer(m record.Member) peer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.peers[m.ServerID]
+}
+
+// Answer handles a request from the other data node, which has that server ID.
+func (s *Server) Answer(from string, request []byte) []byte {
+	return s.answer(request, func(ctx context.Context, in message) (map[string]section, error) {
+		s.mu.Lock()
+		if p, ok := s.peers[from]; ok && p.err == nil {
+			p.reply = message{Versions: in.Versions, Warnings: in.Warnings}
+			s.peers[from] = p
+		}
+		s.mu.Unlock()
+		err := s.accept(ctx, in.Sections)
+		if err == nil && len(in.Proposal) > 0 {
+			err = s.check(ctx, in.Proposal)
+		}
+		if err == nil && in.Commit {
+			err = s.commit(ctx, in.Proposal)
+		}
+		return s.Store.Snapshot().newerThan(in.Versions), err
+	})
+}
+
+// Conditions describes the configuration of this node, and of the members that it reaches. It doesn't block.
+func (s *Server) Conditions() []health.Condition {
+	all := []health.Condition{health.Settings(s.Name, prefixed(s.Name, s.Warnings()))}
+	for _, m := range s.Network.OtherVoters() {
+		if p := s.peer(m); !p.at.IsZero() && (p.err == nil || p.tooOld()) {
+			all = append(all, health.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
+		}
+	}
+	return all
+}
+
+// problems returns how a member that has answered differs from this node, and its warnings.
+func (s *Server) problems(m record.Member, p peer) (all []string) {
+	ours := s.sharedWith(m)
+	if p.tooOld() {
+		if names := ours.Names(); len(names) > 0 {
+			return []string{"its version ignores the cluster settings for " + strings.Join(names, ", ") + ": upgrade it"}
+		}
+		return nil
+	}
+	if lacks := ours.newerThan(p.reply.Versions); len(lacks) > 0 {
+		why := "doesn't have the current cluster settings for " + strings.Join(slices.Sorted(maps.Keys(lacks)), ", ")
+		all = append(all, strings.TrimSuffix(why+": "+p.reply.Error, ": "))
+	}
+	versions := ours.versions()
+	for _, name := range slices.Sorted(maps.Keys(p.reply.Versions)) {
+		if p.reply.Versions[name].after(versions[name]) {
+			all = append(all, fmt.Sprintf("has newer cluster settings for %s than %s: if this lasts, set them again "+
+				"with shimctl config set", name, s.Name))
+		}
+	}
+	return append(all, p.reply.Warnings...)
+}
+
+// prefixed returns a member's warnings with its name, as single lines of limited length.
+func prefixed(name string, warnings []string) (all []string) {
+	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
+		all = append(all, name+": "+termsafe.Line(strings.ToValidUTF8(w[:min(len(w), maxWarningBytes)], "")))
+	}
+	return all
+}

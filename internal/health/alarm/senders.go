@@ -1,0 +1,113 @@
+package alarm
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"kineshim/internal/cli/textinput"
+	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
+)
+
+// sender is one alarm channel.
+type sender struct {
+	// name identifies it in the state file, the log and metrics. title is for people. Neither
+	// contains secrets.
+	name, title string
+	send        func(context.Context, Message) error
+}
+
+// senders returns the configured channels.
+func senders(a config.Alarms) (all []sender) {
+	if a.Mail.Enabled() {
+		all = newMailer(a.Mail, a.CAFile).senders()
+	}
+	for i, w := range a.Webhooks {
+		title := w.Service
+		if title == "" {
+			title = "webhook"
+		}
+		all = append(all, sender{fmt.Sprintf("webhooks.%d", i), title, webhook{w, a.CAFile}.send})
+	}
+	if len(a.Command) > 0 {
+		all = append(all, sender{"command", "command " + a.Command[0], command(a.Command).send})
+	}
+	return all
+}
+
+// maxSecret limits the size of a file with a password, a token or a URL.
+const maxSecret = 4 << 10
+
+// readSecret returns the first line of the file, which is read for each message, so that it may be
+// replaced at any time.
+func readSecret(path string) (string, error) {
+	return fsutil.Within(fsutil.ExternalTimeout, "read", path, readLine)
+}
+
+func readLine(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	b := make([]byte, maxSecret+1)
+	n, _ := f.Read(b)
+	secret := strings.TrimSpace(string(textinput.Lenient(b[:n])))
+	switch {
+	case secret == "":
+		return "", fmt.Errorf("%s is empty", path)
+	case n > maxSecret || strings.ContainsAny(secret, "\r\n"):
+		return "", fmt.Errorf("%s has more than one line", path)
+	}
+	return secret, nil
+}
+
+// trust returns the TLS settings, which trust the CAs in the file and the system's.
+func trust(caFile string) (*tls.Config, error) {
+	c := &tls.Config{MinVersion: tls.VersionTLS12}
+	if caFile == "" {
+		return c, nil
+	}
+	pem, err := fsutil.ReadExternal(caFile)
+	if err != nil {
+		return nil, fmt.Errorf("alarms.ca_file: %w", err)
+	}
+	if c.RootCAs, err = x509.SystemCertPool(); err != nil {
+		c.RootCAs = x509.NewCertPool()
+	}
+	if !c.RootCAs.AppendCertsFromPEM(textinput.Lenient(pem)) {
+		return nil, errors.New("alarms.ca_file: there is no certificate in " + caFile)
+	}
+	return c, nil
+}
+
+// Problems returns why messages could not be sent, judging by the configured files. The member runs
+// anyway, and rereads them for each message.
+func Problems(a config.Alarms) (all []string) {
+	files := a.Files()
+	for _, key := range slices.Sorted(maps.Keys(files)) {
+		var err error
+		if key == "alarms.ca_file" {
+			_, err = trust(files[key])
+		} else if _, err = readSecret(files[key]); err != nil {
+			err = fmt.Errorf("%s: %w", key, err)
+		}
+		if err != nil {
+			all = append(all, err.Error())
+		}
+	}
+	if len(a.Command) > 0 {
+		if _, err := fsutil.Within(fsutil.ExternalTimeout, "find", a.Command[0], exec.LookPath); err != nil {
+			all = append(all, fmt.Sprintf("alarms.command: %v", err))
+		}
+	}
+	return all
+}

@@ -1,0 +1,83 @@
+package alarm
+
+import (
+	"context"
+	"reflect"
+	"sync"
+	"sync/atomic"
+
+	"kineshim/internal/config"
+	"kineshim/internal/health/monitor"
+)
+
+// Service runs a Notifier and its heartbeat, and replaces them when the settings change. The next
+// Notifier continues from Config.File, as after a restart. It is safe for concurrent use.
+type Service struct {
+	current atomic.Pointer[Notifier]
+
+	mu sync.Mutex // guards the fields below
+	// ctx is Run's; nil unless it runs. stop ends the current Notifier, and waits for it.
+	ctx  context.Context
+	stop func()
+}
+
+// NewService creates a Service and starts nothing.
+func NewService(cfg Config) *Service {
+	s := &Service{}
+	s.current.Store(New(cfg))
+	return s
+}
+
+// Run sends alarms and heartbeats until ctx is canceled.
+func (s *Service) Run(ctx context.Context) {
+	s.mu.Lock()
+	s.ctx = ctx
+	s.start()
+	s.mu.Unlock()
+	<-ctx.Done()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stop()
+	s.ctx = nil
+}
+
+// Configure switches to other settings, unless they are the current ones. heartbeat belongs to
+// them.
+func (s *Service) Configure(settings config.Alarms, heartbeat *Heartbeat) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cfg := s.current.Load().cfg
+	if reflect.DeepEqual(cfg.Settings, settings) {
+		return
+	}
+	cfg.Settings, cfg.Heartbeat = settings, heartbeat
+	if s.ctx != nil {
+		s.stop()
+		defer s.start()
+	}
+	s.current.Store(New(cfg))
+}
+
+func (s *Service) start() {
+	n := s.current.Load()
+	ctx, cancel := context.WithCancel(s.ctx)
+	var running sync.WaitGroup
+	running.Go(func() { n.Run(ctx) })
+	running.Go(func() { n.cfg.Heartbeat.Run(ctx) })
+	s.stop = func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// Answer calls Notifier.Answer.
+func (s *Service) Answer() []byte { return s.current.Load().Answer() }
+
+// Channels calls Notifier.Channels.
+func (s *Service) Channels() []monitor.AlarmChannel { return s.current.Load().Channels() }
+
+// Failures calls Notifier.Failures.
+func (s *Service) Failures() []Failure { return s.current.Load().Failures() }
+
+// Try calls Notifier.Try.
+func (s *Service) Try(ctx context.Context) ([]Result, error) { return s.current.Load().Try(ctx) }

@@ -1,0 +1,101 @@
+package hostcache
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"kineshim/internal/netio/rawio"
+)
+
+// attemptDelay is the head start that each address of a name has over the next (RFC 8305).
+const attemptDelay = 250 * time.Millisecond
+
+// Dial opens a TCP connection to host:port with the given dialer.
+func (c *Cache) Dial(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+	if d.Timeout > 0 { // includes the lookup
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, d.Timeout)
+		defer cancel()
+	}
+	var first atomic.Pointer[net.Conn]
+	err := c.Try(ctx, address, func(ctx context.Context, address string) error {
+		conn, err := d.DialContext(ctx, "tcp", address)
+		if err == nil && !first.CompareAndSwap(nil, &conn) {
+			conn.Close()
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return *first.Load(), nil
+}
+
+// DialContext is Dial for grpc.WithContextDialer.
+func (c *Cache) DialContext(ctx context.Context, address string) (net.Conn, error) {
+	return c.Dial(ctx, &net.Dialer{}, address)
+}
+
+// DialTimeout is Dial for Raft's connections.
+func (c *Cache) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	conn, err := c.Dial(context.Background(), &net.Dialer{Timeout: timeout}, address)
+	return rawio.Wrap(conn), err
+}
+
+// Try calls f with ip:port for each address of host:port until one call succeeds. Calls may overlap.
+// Once all have returned, Try returns nil if any succeeded, or else the first error.
+func (c *Cache) Try(ctx context.Context, address string, f func(ctx context.Context, address string) error) error {
+	address = c.Redirected(address)
+	host, port, ok := splitName(address)
+	if !ok || c == nil {
+		return f(ctx, address)
+	}
+	addrs, err := c.Lookup(ctx, host)
+	if err != nil {
+		return &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	type attempt struct {
+		addr netip.Addr
+		err  error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, pending, succeeded := make(chan attempt), 0, false
+	for len(addrs) > 0 || pending > 0 {
+		var next <-chan time.Time
+		if len(addrs) > 0 {
+			addr := addrs[0]
+			addrs, pending, next = addrs[1:], pending+1, time.After(attemptDelay)
+			go func() { results <- attempt{addr, f(ctx, net.JoinHostPort(addr.String(), port))} }()
+		}
+		select {
+		case <-next:
+		case a := <-results:
+			pending, err = pending-1, cmp.Or(err, a.err)
+			if a.err == nil && !succeeded {
+				addrs, succeeded = nil, true
+				c.prefer(host, a.addr)
+				cancel()
+			}
+		}
+	}
+	if succeeded {
+		return nil
+	}
+	return err
+}
+
+// prefer moves an address that works to the front, also for callers of Lookup that can use only one.
+func (c *Cache) prefer(host string, addr netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[host]
+	if i := slices.Index(e.addrs, addr); i > 0 {
+		e.addrs = slices.Concat([]netip.Addr{addr}, e.addrs[:i], e.addrs[i+1:])
+	}
+}

@@ -1,0 +1,88 @@
+package monitoring
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"kineshim/backup"
+	"kineshim/internal/health"
+	"kineshim/internal/health/monitor"
+	"kineshim/internal/pki"
+	"kineshim/node/checks"
+	pb "kineshim/proto"
+)
+
+// Report returns this node's health report. It is as old as the agent's last decision, and doesn't block.
+func (n *Node) Report() health.Report {
+	var st *pb.StatusResponse
+	if m := n.Agent.Metrics(); m != nil {
+		st = m.Status
+	}
+	return n.report(st, n.Backup.Status())
+}
+
+// Complete adds the health report to a current status of the agent, and what it is based on.
+func (n *Node) Complete(st *pb.StatusResponse) {
+	failures := n.Alarms.Failures()
+	others, _, _ := n.Alarms.Health.Others()
+	for _, o := range others {
+		failures = append(failures, o.Failures()...)
+	}
+	for _, f := range failures {
+		st.AlarmFailures = append(st.AlarmFailures, &pb.AlarmFailure{
+			Node: f.Member.Name, Channel: f.Channel, Target: f.Target, Error: f.Error,
+			Since: f.Since.Format(time.RFC3339), Last: f.Last.Format(time.RFC3339),
+		})
+	}
+	st.Backup = n.Backup.Status()
+	checks.Publish(st, n.report(st, st.Backup))
+}
+
+// report collects the conditions of all parts. st is nil before the agent's first decision.
+func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
+	self, now := n.Config.Name, time.Now()
+	own := slices.Concat(n.Workloads.Conditions(), backup.Conditions(b), n.Settings.Conditions(),
+		[]health.Condition{n.Recovery.Condition(), n.BulkWrite(), certificates(self, n.ownCertificates(), now)})
+	switch since := n.sinceDecided(n.Agent.Metrics()); {
+	case since > monitor.MaxDecisionAge:
+		own = append(own, health.Fail(health.AgentStalled, self, "kineshim on %s is hung.", self).
+			Because("kineshim on "+self+" has stopped making decisions").
+			Do(fmt.Sprintf("check the load and the disk of %s. If it stays hung: systemctl restart kineshim", self)),
+			health.Unsure(health.DatastoreUnavailable, "", "kineshim on "+self+" is hung, so the datastore's state is unknown."))
+	case st == nil:
+		own = append(own, health.Unsure(health.DatastoreUnavailable, "", "kineshim is starting."))
+	default:
+		own = append(append(own, health.Pass(health.AgentStalled, self)), checks.Datastore(st, now)...)
+	}
+	return n.Alarms.Health.Report(own, n.Alarms.Failures())
+}
+
+// certificates returns the condition of a node's own certificates, by name.
+func certificates(node string, all map[string]monitor.Certificate, now time.Time) health.Condition {
+	c := health.Fail(health.CertificateExpiring, node, "A certificate of %s expires soon.", node).
+		Do(fmt.Sprintf("on %s, replace the files of certificates that you supplied yourself. The others are "+
+			"renewed by kineshim, whose log says why that fails: journalctl -u kineshim", node))
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if v := (pki.Validity{NotBefore: all[name].Begins, NotAfter: all[name].Ends}); v.Overdue(now) {
+			c = c.Because(fmt.Sprintf("%s: the certificate %q expires on %s and was not renewed", node, name,
+				v.NotAfter.UTC().Format(time.DateTime)))
+		}
+	}
+	if len(c.Details) == 0 {
+		return health.Pass(health.CertificateExpiring, node)
+	}
+	return c
+}
+
+// ownCertificates leaves out those of the other members, which report their own.
+func (n *Node) ownCertificates() map[string]monitor.Certificate {
+	all := n.certificateValidity()
+	for _, m := range n.Voter.OtherVoters() {
+		delete(all, memberCertificate(m.Name))
+	}
+	return all
+}
+
+func memberCertificate(name string) string { return "member " + name }
