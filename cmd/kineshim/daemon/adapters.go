@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/process/memory"
 	"kineshim/kineshim"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
@@ -77,6 +78,7 @@ func (e agentEngine) ScrubTable(ctx context.Context, pace damage.Pace, progress 
 	if e.replica == nil {
 		return false, nil
 	}
+	defer memory.Paced()()
 	return e.replica.Scrub(ctx, pace, progress)
 }
 

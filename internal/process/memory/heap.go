@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 
 	"kineshim/internal/timers"
@@ -14,6 +15,8 @@ const (
 	tuneEvery = 2 * time.Second
 	// busyBytes of allocations in that time are a burst.
 	busyBytes = 16 << 20
+	// pacedBusyBytes applies instead while paced work runs.
+	pacedBusyBytes = 8 * busyBytes
 	// quietRounds without a burst end one.
 	quietRounds = 5
 	// The heap may grow by these percentages between two collections. A collection costs the same
@@ -22,6 +25,16 @@ const (
 	// runtimeBytes is about what the runtime needs besides the heap.
 	runtimeBytes = 32 << 20
 )
+
+// paced counts the unfinished calls of Paced. It is global because the collector is.
+var paced atomic.Int32
+
+// Paced declares work that nobody waits for, until done is called. Its garbage isn't a burst, so
+// it costs collections instead of memory in proportion to the keys.
+func Paced() (done func()) {
+	paced.Add(1)
+	return func() { paced.Add(-1) }
+}
 
 // TuneHeap trades memory for speed only during bursts, and gives it back afterwards. It returns
 // when ctx is done. GOGC and GOMEMLIMIT in the environment keep their meaning.
@@ -60,7 +73,11 @@ type tuner struct {
 }
 
 func (t *tuner) next(allocated, live int64) setting {
-	if t.quiet++; allocated-t.allocated > busyBytes {
+	burst := int64(busyBytes)
+	if paced.Load() > 0 {
+		burst = pacedBusyBytes
+	}
+	if t.quiet++; allocated-t.allocated > burst {
 		t.quiet = 0
 	}
 	t.allocated = allocated

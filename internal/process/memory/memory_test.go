@@ -53,6 +53,14 @@ func TestTuner_FollowsBurstsAndLiveData(t *testing.T) {
 			}
 		}
 	}
+	done := Paced()
+	if s := round(2*busyBytes, live); s.percent != quietPercent {
+		t.Errorf("during paced work: %+v", s)
+	}
+	if s := round(2*pacedBusyBytes, live); s.percent != busyPercent {
+		t.Errorf("in a burst during paced work: %+v", s)
+	}
+	done()
 	if s := round(0, 2*limit); s.limit < 2*limit*5/4 {
 		t.Errorf("the limit is %d for twice as much live data", s.limit)
 	}
