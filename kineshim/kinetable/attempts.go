@@ -15,7 +15,7 @@ const (
 	selectAttempt  = "ks_find_attempt"
 
 	attemptsSQL = `SELECT id::bigint, ks_attempt FROM kine WHERE id > $1::bigint AND id <= $2::bigint`
-	attemptSQL  = `SELECT ` + rowColumns + ` FROM kine
+	attemptSQL  = `SELECT ` + rowColumns + `, CASE WHEN name = '` + compactAPIName + `' THEN value END FROM kine
 		WHERE id >= $1::bigint AND id <= $2::bigint AND ks_attempt = $3::bigint ORDER BY id`
 
 	// attemptsLifetime is how long the index is kept. Retries come in a burst after a failover.
@@ -57,8 +57,8 @@ func (s *Store) findAttempt(ctx context.Context, afterID, attempt int64) ([]Load
 	identityUpto := s.identityUpto.Load()
 	args := [][]byte{encoded(max(span.first, afterID+1)), encoded(span.last), encoded(attempt)}
 	err = s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return query(ctx, conn, selectAttempt, args, rowColumnCount, func(fields [][]byte) error {
-			r, err := scan(fields, identityUpto)
+		return query(ctx, conn, selectAttempt, args, rowColumnCount+1, func(fields [][]byte) error {
+			r, err := scanVersioned(fields, identityUpto)
 			rows = append(rows, r)
 			return err
 		})

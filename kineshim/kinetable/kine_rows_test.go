@@ -188,14 +188,16 @@ func TestLoad_ReadsKineRows(t *testing.T) {
 	rows, meta := load(t, s)
 	expectEqual(t, "meta", meta, Meta{LastID: c + 3, Revision: c + 3})
 	expectEqual(t, "rows", rows, []LoadedRow{
-		{ID: 2, Revision: 2, Key: server.HealthKey, Created: true, Version: 1},
-		{ID: a, Revision: a, Key: "/a", Created: true, Version: 1},
-		{ID: b, Revision: b, Key: "/a", CreateRevision: a, CreateID: a, PrevID: a},
-		{ID: b + 1, Revision: b + 1, Key: compactKey, Created: true, Version: 1},
-		{ID: b + 2, Revision: b + 2, Key: compactKey, CreateRevision: b + 1, CreateID: b + 1, PrevID: b + 1, Version: 2},
-		{ID: b + 3, Revision: b + 3, Key: compactKey, CreateRevision: b + 1, CreateID: b + 1, PrevID: b + 2, Version: 3},
+		{ID: 2, Revision: 2, Key: server.HealthKey, Created: true, Version: 1, Size: int64(len(server.HealthVal))},
+		{ID: a, Revision: a, Key: "/a", Created: true, Version: 1, Size: 1},
+		{ID: b, Revision: b, Key: "/a", CreateRevision: a, CreateID: a, PrevID: a, Size: 1},
+		{ID: b + 1, Revision: b + 1, Key: compactKey, Created: true, Version: 1, Size: 3},
+		{ID: b + 2, Revision: b + 2, Key: compactKey, CreateRevision: b + 1, CreateID: b + 1, PrevID: b + 1, Version: 2,
+			Size: 3},
+		{ID: b + 3, Revision: b + 3, Key: compactKey, CreateRevision: b + 1, CreateID: b + 1, PrevID: b + 2, Version: 3,
+			Size: 3},
 		{ID: c, Revision: c, Key: "/a", Deleted: true, PrevID: b},
-		{ID: c + 3, Revision: c + 3, Key: "/b", Created: true, Version: 1, TTL: 7},
+		{ID: c + 3, Revision: c + 3, Key: "/b", Created: true, Version: 1, TTL: 7, Size: 1},
 	})
 	history, err := s.History(t.Context(), b+1, c+3, 100)
 	if err != nil {

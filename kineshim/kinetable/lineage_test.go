@@ -45,7 +45,7 @@ func TestFork_SurvivesReload(t *testing.T) {
 					write(t, s, Batch{Rows: []Row{next}, LeaseClock: time.Hour})
 					want.LastID, want.Revision = next.ID, next.Revision
 					rows = append(rows, LoadedRow{ID: next.ID, Revision: next.Revision, Key: next.Key, Created: true,
-						Version: next.Version, Lease: next.Lease, TTL: next.TTL})
+						Version: next.Version, Lease: next.Lease, TTL: next.TTL, Size: int64(len(next.Value))})
 				}
 				gotRows, got := load(t, s)
 				if diff := cmp.Diff(want, got) + cmp.Diff(rows, gotRows); diff != "" {

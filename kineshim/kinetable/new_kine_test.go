@@ -15,12 +15,12 @@ func TestLoad_ReadsRowsOfNewKine(t *testing.T) {
 			(5, '/a', 0, 1, 3, 4, 0, NULL, 'two'),
 		(6, '/a', 1, 0, NULL, 5, 60, 'three', NULL), (7, '/b', 0, 0, NULL, 0, 0, 'b', NULL)`)
 	want := []LoadedRow{
-		{ID: 2, Revision: 2, Key: "/registry/health", Created: true, Version: 1},
-		{ID: 3, Revision: 3, Key: "/a", Created: true, Version: 1},
-		{ID: 4, Revision: 4, Key: "/a", CreateRevision: 3, CreateID: 3, PrevID: 3},
+		{ID: 2, Revision: 2, Key: "/registry/health", Created: true, Version: 1, Size: 17},
+		{ID: 3, Revision: 3, Key: "/a", Created: true, Version: 1, Size: 3},
+		{ID: 4, Revision: 4, Key: "/a", CreateRevision: 3, CreateID: 3, PrevID: 3, Size: 3},
 		{ID: 5, Revision: 5, Key: "/a", Deleted: true, PrevID: 4},
-		{ID: 6, Revision: 6, Key: "/a", Created: true, PrevID: 5, Version: 1, TTL: 60},
-		{ID: 7, Revision: 7, Key: "/b"},
+		{ID: 6, Revision: 6, Key: "/a", Created: true, PrevID: 5, Version: 1, TTL: 60, Size: 5},
+		{ID: 7, Revision: 7, Key: "/b", Size: 1},
 	}
 	s := openStore(t, server, database)
 	rows, meta := load(t, s)

@@ -407,7 +407,7 @@ func TestReader_RestartsLoad(t *testing.T) {
 	load(t, s)
 	write(t, s, Batch{Rows: []Row{created(2), created(3), created(4), created(5)}})
 	row := func(id int64) LoadedRow {
-		return LoadedRow{ID: id, Revision: id, Key: created(id).Key, Created: true, Version: 1}
+		return LoadedRow{ID: id, Revision: id, Key: created(id).Key, Created: true, Version: 1, Size: int64(len("value"))}
 	}
 	for _, test := range []struct {
 		name    string

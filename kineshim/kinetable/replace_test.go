@@ -19,9 +19,9 @@ func TestReplace_SurvivesReload(t *testing.T) {
 		{ID: 7, Revision: 5, Key: compactKey, Deleted: true, PrevID: 5, OldValue: []byte("v2")},
 	}
 	want := []LoadedRow{
-		{ID: 2, Revision: 2, Key: compactKey, Created: true, Version: 1},
-		{ID: 4, Revision: 3, Key: "\xff", Created: true, Version: 1, Lease: math.MinInt64, TTL: math.MaxInt32},
-		{ID: 5, Revision: 3, Key: compactKey, CreateRevision: 2, CreateID: 2, PrevID: 2, Version: 2},
+		{ID: 2, Revision: 2, Key: compactKey, Created: true, Version: 1, Size: 2},
+		{ID: 4, Revision: 3, Key: "\xff", Created: true, Version: 1, Lease: math.MinInt64, TTL: math.MaxInt32, Size: 3 << 19},
+		{ID: 5, Revision: 3, Key: compactKey, CreateRevision: 2, CreateID: 2, PrevID: 2, Version: 2, Size: 2},
 		{ID: 6, Revision: 4, Key: "\xff", CreateRevision: 3, CreateID: 4, PrevID: 4, Version: 2},
 		{ID: 7, Revision: 5, Key: compactKey, Deleted: true, PrevID: 5},
 	}

@@ -150,11 +150,11 @@ func TestStore_LoadsWrittenRows(t *testing.T) {
 		{ID: 7, Revision: 6, Key: "a", Deleted: true, PrevID: 3, FetchOld: true},
 	}})
 	want := []LoadedRow{
-		{ID: 2, Revision: 2, Key: "a", Created: true, Version: 1, TTL: 7, Lease: 1 << 60},
-		{ID: 3, Revision: 3, Key: "a", CreateRevision: 2, CreateID: 2, PrevID: 2, Version: 2},
+		{ID: 2, Revision: 2, Key: "a", Created: true, Version: 1, TTL: 7, Lease: 1 << 60, Size: 2},
+		{ID: 3, Revision: 3, Key: "a", CreateRevision: 2, CreateID: 2, PrevID: 2, Version: 2, Size: 2},
 		{ID: 4, Revision: 3, Key: "b", Created: true, Version: 1},
-		{ID: 5, Revision: 4, Key: "c", Created: true, Version: 1},
-		{ID: 6, Revision: 5, Key: "c", CreateRevision: 4, CreateID: 5, PrevID: 5, Version: 2},
+		{ID: 5, Revision: 4, Key: "c", Created: true, Version: 1, Size: 2},
+		{ID: 6, Revision: 5, Key: "c", CreateRevision: 4, CreateID: 5, PrevID: 5, Version: 2, Size: 2},
 		{ID: 7, Revision: 6, Key: "a", Deleted: true, PrevID: 3},
 	}
 	s = reopen(t, s, server, database)
