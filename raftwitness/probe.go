@@ -136,7 +136,7 @@ func (n *Node) probeVoter(ctx context.Context, server string) {
 		}
 		n.probes.set(server, s)
 		every := probeEvery
-		if s != (probeState{}) && !s.healthy() {
+		if !isVoter || s != (probeState{}) && !s.healthy() {
 			every = reprobeEvery
 		}
 		timers.Sleep(ctx, timers.Align(every-time.Since(began)))

@@ -49,6 +49,7 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 	}
 	self := in.Self
 	witness, probed := rs.Probes[in.Witness]
+	check(!probed, NeedWitnessLink, "the standby %s has not reached %s yet, whose vote it needs", self, in.TheWitness())
 	check(probed && !witness.Reachable, NeedWitnessLink,
 		"the standby %s can't reach %s, whose vote it needs: %s", self, in.TheWitness(), witness.Problem)
 	check(in.Raft.WitnessProblem != "", NeedWitnessVote, "%s", decide.WitnessCannotVote(in))

@@ -43,6 +43,9 @@ func TestRehearsal_EachFailedPreconditionDisarms(t *testing.T) {
 		"witness unreachable": {NeedWitnessLink, "no route", func(f nodetest.Node, _ *pb.VipState) {
 			f.Store.Raft.Probes["w"] = state.Probe{Problem: "no route"}
 		}},
+		"witness not reached since the start": {NeedWitnessLink, "has not reached", func(f nodetest.Node, _ *pb.VipState) {
+			delete(f.Store.Raft.Probes, "w")
+		}},
 		"witness read-only": {NeedWitnessVote, "read-only", func(f nodetest.Node, _ *pb.VipState) {
 			f.Store.Raft.Probes["w"] = state.Probe{Reachable: true, Problem: "read-only"}
 		}},
