@@ -165,14 +165,29 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		"connect from another machine, with a `file` from kineshim operator")
 	flags.StringArrayVar(&a.nodes, "node", nil, "a node's `host:port`, overriding those in --credentials; can be repeated")
 	flags.DurationVar(&a.timeout, "timeout", defaultTimeout, "timeout for each request to a node")
-	root.AddCommand(a.statusCommand(), a.promoteCommand(), a.historyCommand(), a.pauseCommand(), a.resumeCommand(),
-		a.shutdownCommand(),
-		a.versionCommand(), a.snapshotCommand(), a.witnessCommand(), a.nodeCommand(), a.serveCommand(),
-		a.operatorCommand(), a.doctorCommand(), a.upgradeCheckCommand(), a.upgradeFinishCommand(),
-		a.postgresCommand(), a.certificatesCommand(), a.importCommand(), a.exportCommand(), a.notifyCommand(),
-		a.lostWritesCommand(), a.configCommand(), a.k3sCommand(), a.waitCommand(), a.workloadsCommand(),
-		a.maintenanceCommand(), a.backupCommand(), a.verifyCommand())
+	addGroup(root, "everyday", "Everyday Commands:",
+		a.statusCommand(), a.waitCommand(), a.historyCommand(), a.doctorCommand(), a.workloadsCommand(),
+		a.versionCommand())
+	addGroup(root, "maintenance", "Maintenance Commands:",
+		a.promoteCommand(), a.pauseCommand(), a.resumeCommand(), a.maintenanceCommand(), a.shutdownCommand(),
+		a.upgradeCheckCommand(), a.upgradeFinishCommand(), a.postgresCommand(), a.certificatesCommand())
+	addGroup(root, "data", "Data Commands:",
+		a.backupCommand(), a.snapshotCommand(), a.importCommand(), a.exportCommand(), a.verifyCommand())
+	addGroup(root, "setup", "Setup Commands:",
+		a.configCommand(), a.k3sCommand(), a.notifyCommand(), a.operatorCommand())
+	addGroup(root, "emergency", "Emergency Commands (also promote --force):",
+		a.nodeCommand(), a.witnessCommand(), a.serveCommand(), a.lostWritesCommand())
+	root.SetHelpCommandGroupID("everyday")
 	return root
+}
+
+// addGroup adds commands to root, under a heading of its help.
+func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, c := range commands {
+		c.GroupID = id
+	}
+	root.AddCommand(commands...)
 }
 
 // command turns f into cobra's RunE, and marks its errors as the command's own rather than the

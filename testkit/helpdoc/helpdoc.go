@@ -50,16 +50,17 @@ func page(root *cobra.Command) string {
 	return b.String()
 }
 
-// subcommands returns the visible commands below c, without those that only group others.
+// subcommands returns the visible commands below c. It omits those that only group others, and so
+// have neither a description nor flags of their own.
 func subcommands(c *cobra.Command) (all []*cobra.Command) {
 	for _, sub := range c.Commands() {
-		switch {
-		case !sub.IsAvailableCommand():
-		case sub.HasAvailableSubCommands():
-			all = append(all, subcommands(sub)...)
-		default:
+		if !sub.IsAvailableCommand() {
+			continue
+		}
+		if !sub.HasAvailableSubCommands() || sub.Long != "" || sub.HasAvailableLocalFlags() {
 			all = append(all, sub)
 		}
+		all = append(all, subcommands(sub)...)
 	}
 	return all
 }
