@@ -1,0 +1,34 @@
+##@ Installation and releases
+
+.PHONY: uninstall
+uninstall: ## stop the services and remove what make install installed, except data, configuration and users
+	@$(PACKAGING) deploy/packages/install-tree.sh uninstall $(or $(ONLY),kineshim raftwitness)
+
+.PHONY: cross
+cross: ## build the programs for ARCHS="amd64 arm64 armv7 armv6" into dist/
+	@$(if $(filter-out amd64 arm64 armv7 armv6,$(ARCHS)),$(error ARCHS can have amd64, arm64, armv7 and armv6))
+	@for arch in $(ARCHS); do \
+		goarch=$$arch; goarm=; \
+		if [[ $$arch == armv* ]]; then goarch=arm; goarm=$${arch#armv}; fi; \
+		echo "build $(VERSION) for linux-$$arch"; \
+		mkdir -p "$(DIST)/linux-$$arch"; \
+		GOOS=linux GOARCH=$$goarch GOARM=$$goarm $(GOBUILD) -o "$(DIST)/linux-$$arch/" $(PRODUCTS); \
+	done
+
+.PHONY: repository
+repository: ## build signed apt and rpm repositories and install.sh in dist/repository: URL=where you publish it, KEY=OpenPGP secret key file; ARCHS and FORMATS as for packages
+	@$(PACKAGING) deploy/repository/build.sh --check
+	@$(MAKE) --no-print-directory packages
+	@$(PACKAGING) deploy/repository/build.sh
+
+.PHONY: image
+image: $(TOOLS)/oci ## build the container image of raftwitness in dist/, without a container engine: ARCHS as for cross
+	@$(MAKE) --no-print-directory cross PRODUCTS=./cmd/raftwitness
+	@$(TOOLS)/oci -dist "$(DIST)" -version "$(VERSION)" -created "$$(scripts/version.sh --time)" $(ARCHS)
+
+.PHONY: surface
+surface: ## for RELEASE=1.2.0, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away
+	@[[ -n "$(RELEASE)" ]] || { echo "which release? make surface RELEASE=1.2.0" >&2; exit 1; }
+	@read=$$(mktemp); trap 'rm -f "$$read"' EXIT; \
+		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./failover/... ./internal/health/alarm ./proto ./raftwitness/...; \
+		LC_ALL=C sort -u "$$read" >"testkit/surface/$(RELEASE).txt"

@@ -1,0 +1,103 @@
+##@ Test suites
+
+.PHONY: sim
+sim: ## run the real agent and voter through random faults for MINUTES=1, from FROM=seed; SEED=n repeats one schedule; MUTANTS=1 breaks each rule in turn; COVER=1 measures coverage
+ifneq ($(filter-out 0,$(MUTANTS)),)
+	@SIM_MUTANTS=1 go test ./integration/sim -run 'TestMutantsAreKilled$(if $(MUTANT),/^$(MUTANT)$$)' -count=1 -timeout 2h -v $(TESTFLAGS)
+else ifneq ($(filter-out 0,$(COVER)),)
+	@for packages in ./failover,$$(echo ./failover/{actions,control,datanode,decide,gate,observe,peer,report,state,pgupgrade/cutover} | tr ' ' ,) ./raftwitness/election; do \
+		go test ./integration/sim -run TestSimulation -count=1 -coverpkg "$$packages"; done
+else
+	@SIM_MINUTES=$(or $(MINUTES),1) SIM_FROM=$(FROM) SIM_SEED=$(SEED) go test ./integration/sim -run TestExplore -count=1 -timeout 0 -v $(TESTFLAGS) | grep -vE '^ *(=== |--- PASS)'
+endif
+
+.PHONY: lab
+lab: setup-lab build ## the lab's rows of failures (integration/lab), on three hosts, as root: ROW=19 (or 19,53a) for some rows, QUICK=1 for the quick ones; stories and logs in OUT=/tmp/kineshim-lab
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/lab
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/lab $(if $(OUT),--out $(OUT)) $(if $(ROW),--rows $(ROW)) $(if $(filter-out 0,$(QUICK)),--quick) $(LABFLAGS)
+
+.PHONY: lab-clean
+lab-clean: ## remove what killed labs have left: namespaces, mounts, processes, directories
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/lab
+	@$(BIN)/lab --clean
+
+.PHONY: nemesis
+nemesis: setup-lab build ## random failures of a cluster on three hosts, as root: SEED=n, NEMESIS=5m, BURST=n that one of the seed only, PLAN=file instead of a seed, RACE=1 nodes with the race detector; evidence in OUT=/tmp/kineshim-nemesis
+	@$(if $(filter-out 0,$(RACE)),mkdir -p "$(BIN)/race" && CGO_ENABLED=1 go build -race -buildvcs=false -o "$(BIN)/race/" ./cmd/kineshim ./cmd/raftwitness)
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/nemesis
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))$(if $(filter-out 0,$(RACE)),/race)" $(BIN)/nemesis --for $(or $(NEMESIS),5m) $(if $(OUT),--out $(OUT)) $(if $(SEED),--seed $(SEED)) $(if $(BURST),--burst $(BURST)) $(if $(PLAN),--plan $(PLAN)) $(NEMESISFLAGS)
+
+.PHONY: soak
+soak: setup-lab build ## NEMESIS=2h of it, simulated failures (MINUTES=30), then failover tests many times over (ROUNDS=10), the oracle's random sequences (CHECKS=100000), an hour of steady writes, requests while connections are lost, linearizability across hundreds of seeded failures, the cluster's mutants, and fuzzing (FUZZTIME=5m for each target)
+	@$(MAKE) --no-print-directory nemesis NEMESIS=$(or $(NEMESIS),2h)
+	@$(MAKE) --no-print-directory sim MINUTES=$(or $(MINUTES),30)
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/engineserver
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_ROUNDS=$(or $(ROUNDS),10) go test ./integration/e2e -count=1 -timeout 24h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" ORACLE_CHECKS=$(or $(CHECKS),100000) go -C integration/engine/oracle test -count=1 -timeout 24h -v $(TESTFLAGS) ./...
+	@KINESHIM_LONG=1 go test ./testkit/enginehost ./kineshim/kinetable -count=1 -timeout 24h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" DBFAULTS_TRIES=10000 DBFAULTS_SEQUENCES=1000 DBFAULTS_KILLS=1000 go test ./integration/engine/dbfaults -count=1 -timeout 24h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/nemesis -count=1 -timeout 24h -v $(TESTFLAGS)
+	@$(MAKE) --no-print-directory fuzz FUZZTIME=$(or $(FUZZTIME),5m)
+
+.PHONY: fuzz
+fuzz: ## random inputs for whatever reads from the network or from disk: FUZZTIME=30s for each target, one after the other
+	@scripts/fuzz.sh $(or $(FUZZTIME),30s)
+
+.PHONY: e2e
+e2e: setup ## Kubernetes' own storage tests (also part of `make test-all`; OLDER=1 takes an older release), then a real control plane that moves from kine into kineshim, through a failover, and out again: ONLY=storage or ONLY=move for one of them, OBJECTS=2000, SOURCE=mysql://... instead of SQLite
+	@[[ "$(ONLY)" =~ ^(storage|move)?$$ ]] || { echo "ONLY is storage or move" >&2; exit 1; }
+	@[[ "$(ONLY)" == move ]] || OLDER="$(OLDER)" integration/engine/kubernetes/run.sh $(TESTFLAGS)
+	@[[ "$(ONLY)" == storage ]] || OBJECTS="$(OBJECTS)" SOURCE="$(SOURCE)" integration/e2e/controlplane/run.sh $(TESTFLAGS)
+
+.PHONY: kine-releases kines
+kines: kine-releases
+kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back (three of them are part of `make test-all`)
+	@KINESHIM_LONG=1 go test ./integration/engine/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
+
+.PHONY: upgrade-test
+upgrade-test: setup build ## clusters of released versions change to this one and back: every order, failovers between, under load (a part of it is in `make test-all`)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/e2e/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
+
+.PHONY: damage-test
+damage-test: setup build ## damage a file of one member in CASES=150 generated ways, starting from SEED=1, and in fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`); COST=1 measures the scrub instead
+ifneq ($(filter-out 0,$(COST)),)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test ./integration/e2e -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+else
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/e2e/diskfaults -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
+endif
+
+.PHONY: postgres-test
+postgres-test: ## the tests that use PostgreSQL, on VERSIONS="14 15 16 17 18", unpacked from Debian's and conda-forge's packages if they aren't installed (PACKAGES="./failover/postgres/..." for some)
+	@scripts/in-memory.sh scripts/postgres-test.sh "$(or $(VERSIONS),14 15 16 17 18)" $(TESTFLAGS)
+
+.PHONY: postgres-upgrade-test
+postgres-upgrade-test: setup ## move databases, and as root whole clusters under load, from one major version of PostgreSQL to another: PAIRS="15:17 17:18 18:17 17:15"
+	@scripts/in-memory.sh scripts/postgres-upgrade-test.sh "$(or $(PAIRS),15:17 17:18 18:17 17:15)" $(TESTFLAGS)
+
+.PHONY: backup-test
+backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (or in BACKUP_SERVERS=prefix), and OpenSSH; ROUNDS=n of random faults, from SEED=n; COST=1 measures instead
+ifneq ($(filter-out 0,$(COST)),)
+	@KINESHIM_COST=1 go test -p 1 ./backup ./integration/e2e -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+else
+	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/backup-test.sh $(TESTFLAGS)
+endif
+
+.PHONY: packages-test
+packages-test: $(TOOLS)/nfpm $(MANUAL) ## run lintian, and install, upgrade and remove the packages with apt, dnf and zypper in a separate Debian, as root (needs debootstrap); kept in ROOT=/tmp/kineshim-packages
+	@$(MAKE) --no-print-directory cross ARCHS=amd64
+	@$(PACKAGING) deploy/packages/test.sh "$(or $(ROOT),/tmp/kineshim-packages)"
+
+.PHONY: image-test
+image-test: setup-lab build image ## check the image, and run it as a cluster's witness, as root (needs skopeo, umoci and runc)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" deploy/oci/test.sh $(TOOLS)/oci "$(DIST)" $(ARCHS)
+
+SITE_FILES := /var/tmp/kineshim-site
+SITE := K3S="$(K3S)" scripts/site-test.sh $(SITE_FILES) $(BIN)/site
+
+.PHONY: site-test
+site-test: setup-lab ## run the manual's commands on hosts that boot systemd, with the packages and Kubernetes, as root: ONLY=Quickstart for some tests, K3S=/path/to/k3s instead of the stand-in, HOLD=10m keeps each site running
+	@SITE_HOLD=$(HOLD) $(SITE) $(if $(ONLY),-run '$(ONLY)') $(TESTFLAGS)
+
+.PHONY: site
+site: setup-lab ## such a site to try things by hand, for HOLD=1h, set up to STAGE=packages, cluster, k3s or shop (applications, Traefik and power switches)
+	@SITE_HOLD=$(or $(HOLD),1h) SITE_STAGE=$(or $(STAGE),k3s) $(SITE) -run TestSandbox

@@ -1,0 +1,40 @@
+##@ Tools and generated code
+
+.PHONY: setup
+setup: ## install PostgreSQL 14-18 if it is missing, check Go
+	@scripts/setup.sh
+
+.PHONY: setup-lab
+setup-lab:
+	@scripts/setup.sh lab
+
+.PHONY: setup-all
+setup-all:
+	@scripts/setup.sh all
+
+.PHONY: proto
+proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc: apt-get install protobuf-compiler)
+	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler" >&2; exit 1; }
+	PATH="$(CURDIR)/$(TOOLS):$$PATH" protoc -I proto --go_out=proto --go_opt=paths=source_relative \
+		--go-grpc_out=proto --go-grpc_opt=paths=source_relative kineshim.proto alarms.proto lost_writes.proto api_servers.proto \
+		settings.proto workloads.proto shutdown.proto backup.proto
+
+$(MANUAL): $(wildcard scripts/manual/*.go) go.mod
+	@go build -buildvcs=false -o $@ ./scripts/manual
+	@touch $@
+
+# One command builds all tools at the versions of scripts/tools/go.mod; staticcheck stands for them.
+$(TOOLS)/staticcheck: scripts/tools/go.mod scripts/tools/go.sum
+	@echo "build the tools into $(TOOLS)/"
+	@GOBIN="$(CURDIR)/$(TOOLS)" go -C scripts/tools install tool
+	@touch $@
+
+# A module of its own: it needs more than all the others.
+$(TOOLS)/nfpm: scripts/tools/nfpm/go.mod scripts/tools/nfpm/go.sum
+	@echo "build nfpm into $(TOOLS)/"
+	@GOBIN="$(CURDIR)/$(TOOLS)" go -C scripts/tools/nfpm install tool
+	@touch $@
+
+$(TOOLS)/oci: $(wildcard deploy/oci/*.go deploy/oci/go.*)
+	@go -C deploy/oci build -buildvcs=false -o "$(abspath $@)" .
+	@touch $@
