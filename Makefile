@@ -21,6 +21,8 @@ PRODUCTS := ./cmd/kineshim ./cmd/raftwitness ./cmd/shimctl
 DEMO := ./integration/cmd/devcluster ./integration/cmd/kv
 TOOLS := bin/tools
 MANUAL := $(BIN)/tools/manual
+# It writes PROGRAM.licenses beside each program, because sudo make install usually has no Go.
+LICENSES := $(BIN)/tools/licenses
 
 PREFIX ?= /usr/local
 ARCHS := amd64 arm64 armv7 armv6
@@ -44,10 +46,11 @@ help help-all:
 	@[[ $@ == help-all ]] || printf '\nmake help-all also lists the long test suites, the benchmarks and the release targets.\n'
 
 .PHONY: build
-build: $(MANUAL) ## build kineshim, raftwitness, shimctl, and devcluster and kv to try them with, into bin/
+build: $(MANUAL) $(LICENSES) ## build kineshim, raftwitness, shimctl, and devcluster and kv to try them with, into bin/
 	@mkdir -p $(BIN)
 	@echo "build $(VERSION) into $(BIN)/"
 	@$(GOBUILD) -o $(BIN)/ $(PRODUCTS) $(DEMO)
+	@$(if $(LICENSES),$(LICENSES) $(BIN) $(PRODUCTS))
 
 .PHONY: run
 run: setup build ## start two data nodes and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
@@ -72,7 +75,7 @@ lint: $(TOOLS)/staticcheck ## gofmt, wording, line length, go vet and staticchec
 # Under sudo, which usually has no Go on its PATH, it takes the programs from an earlier make build.
 .PHONY: install
 install: ## install what the packages contain, with users and services: PREFIX=/usr/local, DESTDIR=, ONLY=kineshim or ONLY=raftwitness
-	@built() { [[ -x $(MANUAL) && $$($(BIN)/kineshim --version 2>&1) == "$(VERSION)" ]]; }; \
+	@built() { [[ -x $(MANUAL) && -x $(LICENSES) && $$($(BIN)/kineshim --version 2>&1) == "$(VERSION)" ]]; }; \
 	if ! command -v go >/dev/null; then \
 		built || { echo "Go is not on the PATH, and $(VERSION) is not built. Run: make build && sudo make install" >&2; exit 1; }; \
 	elif [[ -z $${SUDO_USER:-} ]] || ! built; then \

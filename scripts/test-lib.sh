@@ -39,7 +39,7 @@ compile() { GOGC=off GOMEMLIMIT=1GiB "$@"; }
 # build_programs [PACKAGE...] builds the product, and those commands, once for all tests.
 build_programs() {
 	step "build"
-	compile make --no-print-directory build BIN="$bin" DEMO="$*" MANUAL=
+	compile make --no-print-directory build BIN="$bin" DEMO="$*" MANUAL= LICENSES=
 	export KINESHIM_BIN_DIR=$bin
 }
 

@@ -78,6 +78,10 @@ func rootFS(binary string, created time.Time) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	linked, err := os.ReadFile(binary + ".licenses") // make cross writes it
+	if err != nil {
+		return nil, err
+	}
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for _, f := range []struct {
@@ -87,6 +91,7 @@ func rootFS(binary string, created time.Time) ([]byte, error) {
 		content []byte
 	}{
 		{"LICENSE", 0o644, 0, license},
+		{"THIRD-PARTY-LICENSES", 0o644, 0, linked},
 		{"etc/", 0o755, 0, nil},
 		{"etc/ssl/", 0o755, 0, nil},
 		{"etc/ssl/certs/", 0o755, 0, nil},

@@ -39,7 +39,7 @@ const repository = "localhost/raftwitness"
 var notInTag = regexp.MustCompile(`[^A-Za-z0-9_.-]`)
 
 func main() {
-	dist := flag.String("dist", "dist", "the directory with linux-ARCH/raftwitness, and for the results")
+	dist := flag.String("dist", "dist", "the directory with the results of make cross, and for the images")
 	version := flag.String("version", "", "the version of the binaries")
 	created := flag.Int64("created", 0, "the time of the image and its files, in seconds since 1970")
 	flag.Parse()

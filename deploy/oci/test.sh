@@ -17,7 +17,7 @@ build() {
 	local dir=$work/$1 arch
 	for arch in "${@:2}"; do
 		mkdir -p "$dir/linux-$arch"
-		cp "$dist/linux-$arch/raftwitness" "$dir/linux-$arch/"
+		cp "$dist/linux-$arch/raftwitness"{,.licenses} "$dir/linux-$arch/"
 	done
 	"$builder" -dist "$dir" -version 0.0.0~test+1 -created 1700000000 "${@:2}" >/dev/null
 }

@@ -98,6 +98,9 @@ for name in "${packages[@]}"; do
 	expect "$name.service is hardened" score "$name"
 	tail -1 "$root/$name.security"
 done
+for program in kineshim/licenses/kineshim kineshim/licenses/shimctl raftwitness/licenses/raftwitness; do
+	expect "${program##*/} has the licenses of its modules" grep -q '^github.com/hashicorp/raft v' "$system/usr/share/doc/$program.txt"
+done
 expect "needrestart leaves kineshim.service alone" in_system perl -e 'our %nrconf; do "/etc/needrestart/conf.d/kineshim.conf"; die $@ if $@;
 	exit !grep { "kineshim.service" =~ $_ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}}'
 

@@ -5,7 +5,7 @@ uninstall: ## stop the services and remove what make install installed, except d
 	@$(PACKAGING) deploy/packages/install-tree.sh uninstall $(or $(ONLY),kineshim raftwitness)
 
 .PHONY: cross
-cross: ## build the programs for ARCHS="amd64 arm64 armv7 armv6" into dist/
+cross: $(LICENSES) ## build the programs for ARCHS="amd64 arm64 armv7 armv6" into dist/
 	@$(if $(filter-out amd64 arm64 armv7 armv6,$(ARCHS)),$(error ARCHS can have amd64, arm64, armv7 and armv6))
 	@for arch in $(ARCHS); do \
 		goarch=$$arch; goarm=; \
@@ -13,6 +13,7 @@ cross: ## build the programs for ARCHS="amd64 arm64 armv7 armv6" into dist/
 		echo "build $(VERSION) for linux-$$arch"; \
 		mkdir -p "$(DIST)/linux-$$arch"; \
 		GOOS=linux GOARCH=$$goarch GOARM=$$goarm $(GOBUILD) -o "$(DIST)/linux-$$arch/" $(PRODUCTS); \
+		GOOS=linux GOARCH=$$goarch GOARM=$$goarm $(LICENSES) "$(DIST)/linux-$$arch" $(PRODUCTS); \
 	done
 
 .PHONY: repository

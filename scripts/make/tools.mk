@@ -23,6 +23,10 @@ $(MANUAL): $(wildcard scripts/manual/*.go) go.mod
 	@go build -buildvcs=false -o $@ ./scripts/manual
 	@touch $@
 
+$(LICENSES): $(wildcard scripts/licenses/*.go) go.mod
+	@go build -buildvcs=false -o $@ ./scripts/licenses
+	@touch $@
+
 # One command builds all tools at the versions of scripts/tools/go.mod; staticcheck stands for them.
 $(TOOLS)/staticcheck: scripts/tools/go.mod scripts/tools/go.sum
 	@echo "build the tools into $(TOOLS)/"

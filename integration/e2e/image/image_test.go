@@ -72,6 +72,10 @@ func TestImage_MatchesItsPlatform(t *testing.T) {
 		if err != nil || !x509.NewCertPool().AppendCertsFromPEM(roots) {
 			t.Errorf("%s has no root CAs: %v", archive, err)
 		}
+		licenses, err := os.ReadFile(filepath.Join(root, "THIRD-PARTY-LICENSES"))
+		if err != nil || !strings.Contains(string(licenses), "\ngithub.com/hashicorp/raft v") {
+			t.Errorf("%s lacks the licenses of the linked modules: %v", archive, err)
+		}
 	}
 }
 
