@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
-	"syscall"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -20,8 +17,6 @@ import (
 	"kineshim/internal/cli/termsafe/grpctext"
 	"kineshim/proto"
 )
-
-var errSocketPermission = errors.New("permission denied: run it as the user that kineshim runs as (sudo shimctl ...)")
 
 // node is a connection to a data node that has responded.
 type node struct {
@@ -135,42 +130,23 @@ func (a *app) client(creds credentials.TransportCredentials,
 	return grpc.NewClient("passthrough:///kineshim", options...)
 }
 
-// explainDialError explains why a socket can't be used, and what to do.
-func explainDialError(path string, err error) error {
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s: no such socket: is kineshim running on this machine (systemctl status kineshim)? "+
-			"If it uses a different data_dir or control_socket, use --socket PATH or %s", path, socketEnv)
-	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%s: %w", path, errSocketPermission)
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("%s: connection refused: kineshim has stopped or crashed; see its log (journalctl -u kineshim)",
-			path)
-	default:
-		return fmt.Errorf("%s: %w", path, err)
+// poll requests the status from the node that last responded, or finds another one. *n is nil if no
+// node is reachable.
+func (a *app) poll(ctx context.Context, n **node) (*proto.StatusResponse, error) {
+	if *n != nil {
+		ask, cancel := context.WithTimeout(ctx, a.timeout)
+		st, err := (*n).control.Status(ask, &proto.StatusRequest{})
+		cancel()
+		if err == nil {
+			return st, nil
+		}
+		(*n).close()
+		*n = nil
 	}
-}
-
-// explainCallError translates a node's error for operators.
-func explainCallError(path string, err error) error {
-	s := status.Convert(err)
-	switch s.Code() {
-	case codes.Unimplemented:
-		return fmt.Errorf("%s: this node's kineshim doesn't support the command: "+
-			"install the same version on all nodes (shimctl version)", path)
-	case codes.DeadlineExceeded:
-		return fmt.Errorf("%s: timeout waiting for a response; see shimctl status", path)
-	case codes.Canceled:
-		return errors.New("interrupted")
-	case codes.PermissionDenied, codes.Unauthenticated:
-		return exitWith(exitUnsafe, "%s: refused: %s", path, s.Message())
-	case codes.Unavailable:
-		return fmt.Errorf("%s: the connection to kineshim was lost (%s); see its log (journalctl -u kineshim)",
-			path, s.Message())
-	default:
-		return fmt.Errorf("%s: %s", path, s.Message())
+	fresh, err := a.connect(ctx, nil)
+	if err != nil {
+		return nil, err
 	}
+	*n = fresh
+	return fresh.status, nil
 }
-
-// indent indents each line by two spaces.
-func indent(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") }

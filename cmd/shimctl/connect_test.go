@@ -2,11 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
-	"net"
 	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
 
 	"kineshim/proto"
@@ -23,13 +19,6 @@ func TestConnect_StoppedNode(t *testing.T) {
 	path := deadSocket(t)
 	invoke(t, []string{path}, "", "status").expect(t, exitFailed,
 		"stderr: "+path+": connection refused: kineshim has stopped or crashed")
-}
-
-func TestConnect_PermissionDeniedSuggestsSudo(t *testing.T) {
-	err := explainDialError("/x", &net.OpError{Op: "dial", Err: syscall.EACCES})
-	if !strings.Contains(err.Error(), "sudo shimctl") {
-		t.Errorf("got %v", err)
-	}
 }
 
 func TestConnect_SkipsHungNode(t *testing.T) {
@@ -63,38 +52,8 @@ func TestConnect_ReportsOlderVersion(t *testing.T) {
 		"stderr: doesn't support the command: install the same version on all nodes")
 }
 
-func TestUsage_ErrorsSendNoRequest(t *testing.T) {
-	c := &control{status: func(context.Context) (*proto.StatusResponse, error) { return nil, errors.New("asked") }}
-	s := serve(t, c)
-	for _, args := range [][]string{
-		{"frobnicate"}, {"status", "extra"}, {"status", "--watch", "5s"}, {"status", "--watch=1ms"},
-		{"status", "-o", "xml"}, {"status", "--nonsense"},
-		{"promote"}, {"promote", "a", "b"}, {"history", "x"}, {"pause", "x"}, {"version", "x"}, {"status", "--timeout=0"},
-	} {
-		r := invoke(t, []string{s}, "", args...)
-		r.expect(t, exitUsage, "stderr: See shimctl --help.")
-		if strings.Contains(r.stderr, "asked") {
-			t.Errorf("%v asked the node", args)
-		}
-	}
-}
-
-func TestHelp_HasExamples(t *testing.T) {
-	for _, args := range [][]string{{"--help"}, {}, {"status", "--help"}, {"promote", "--help"},
-		{"history", "--help"}, {"pause", "--help"}, {"resume", "--help"}} {
-		invoke(t, nil, "", args...).expect(t, exitFine, "Examples:\n  ")
-	}
-}
-
-// deadSocket is the socket that a killed process leaves behind.
-func deadSocket(t *testing.T) string {
-	t.Helper()
-	path := filepath.Join(socketDir(t), "dead.sock")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.SetUnlinkOnClose(false)
-	_ = l.Close()
-	return path
+func TestDamageCommands_OlderDaemon(t *testing.T) {
+	s := []string{serve(t, &control{status: always(paired())})}
+	invoke(t, s, "", "verify").expect(t, exitFailed, "stderr: doesn't support the command")
+	invoke(t, s, "", "serve", "--accept-loss").expect(t, exitFailed, "stderr: doesn't support the command")
 }

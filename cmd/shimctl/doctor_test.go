@@ -6,12 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"kineshim/cmd/shimctl/doctor"
-	"kineshim/internal/record"
 	"kineshim/proto"
 )
 
@@ -85,19 +83,6 @@ func TestDoctor_RequiresConfiguration(t *testing.T) {
 	invoke(t, nil, "", "doctor", "--config", path).expect(t, exitFailed, "FAIL  configuration  there is no "+path,
 		"do: kineshim init and kineshim join create it")
 	invoke(t, nil, "", "doctor", "now").expect(t, exitUsage, "stderr: now")
-}
-
-// With remote credentials, doctor still checks this machine.
-func TestDoctor_IgnoresRemoteCredentials(t *testing.T) {
-	dir := socketDir(t)
-	path := filepath.Join(dir, "kineshim.yaml")
-	s := serve(t, &control{status: always(paired())})
-	if err := os.WriteFile(path, []byte("node: a\ndata_dir: "+dir+"\ncontrol_socket: "+s+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	far := startAfar(t, record.Data, &control{status: always(orphaned())})
-	t.Setenv(credentialsEnv, far.pass(t, time.Hour, time.Now(), far.address))
-	invoke(t, nil, "", "doctor", "--config", path).expect(t, exitFailed, "a is the primary. Automatic failover is armed")
 }
 
 // Runs the whole command on this machine, which has no cluster but a kineshim that responds.

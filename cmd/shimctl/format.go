@@ -1,10 +1,15 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
-	"kineshim/internal/record"
+	"google.golang.org/protobuf/encoding/protojson"
+	protolib "google.golang.org/protobuf/proto"
 )
 
 // showBytes formats a size, for example "0 B" or "1.2 MiB".
@@ -40,10 +45,26 @@ func showMillis(ms int64) string {
 	}
 }
 
-// showLSN formats a WAL position as PostgreSQL does; "-" if it isn't known.
-func showLSN(lsn uint64) string {
-	if lsn == 0 {
+// indent indents each line by two spaces.
+func indent(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") }
+
+func orDash(s string) string {
+	if s == "" {
 		return "-"
 	}
-	return record.LSN(lsn).String()
+	return s
+}
+
+// renderJSON returns the message as protojson with every field, in a stable layout. protojson's own
+// layout varies on purpose.
+func renderJSON(m protolib.Message) (string, error) {
+	b, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
+	if err != nil {
+		return "", fmt.Errorf("encode: %w", err)
+	}
+	var out bytes.Buffer
+	if err := errors.Join(json.Indent(&out, b, "", "  "), out.WriteByte('\n')); err != nil {
+		return "", fmt.Errorf("encode: %w", err)
+	}
+	return out.String(), nil
 }

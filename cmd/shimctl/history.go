@@ -73,11 +73,3 @@ func renderHistory(events []*proto.HistoryEvent) string {
 	_ = w.Flush() // to a strings.Builder
 	return b.String()
 }
-
-// noArgs is for commands without arguments.
-func noArgs(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return fmt.Errorf("%s takes no argument %q", cmd.Name(), args[0])
-	}
-	return nil
-}

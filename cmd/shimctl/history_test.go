@@ -5,10 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"kineshim/internal/version"
 	"kineshim/proto"
 )
 
@@ -31,31 +27,6 @@ func TestHistory(t *testing.T) {
 	invoke(t, []string{serve(t, &control{status: always(paired())})}, "", "history").expect(t, exitFine, "No events yet.")
 }
 
-func TestPauseAndResume(t *testing.T) {
-	var asked []bool
-	c := &control{status: always(paired()), paused: func(r *proto.SetPausedRequest) error {
-		asked = append(asked, r.Paused)
-		if r.Operator == "" {
-			return status.Error(codes.InvalidArgument, "nobody asks")
-		}
-		return nil
-	}}
-	s := []string{serve(t, c)}
-	invoke(t, s, "", "pause").expect(t, exitFine, "paused", "shimctl resume")
-	invoke(t, s, "", "resume").expect(t, exitFine, "no longer paused")
-	if len(asked) != 2 || !asked[0] || asked[1] {
-		t.Errorf("asked for %v", asked)
-	}
-	c.paused = func(*proto.SetPausedRequest) error { return status.Error(codes.Unavailable, "no majority") }
-	invoke(t, s, "", "pause").expect(t, exitFailed, "stderr: no majority")
-}
-
-func TestVersion_WorksWithoutNode(t *testing.T) {
-	invoke(t, []string{deadSocket(t)}, "", "version").expect(t, exitFine, "shimctl  "+version.Version,
-		"stderr: connection refused")
-	r := invoke(t, []string{serve(t, &control{status: always(paired())})}, "", "version")
-	r.expect(t, exitFine, "\na        v0.1", "\nb        v0.1")
-	if strings.Contains(r.stdout, "\nw ") {
-		t.Error("the witness tells no version")
-	}
+func event(sec int64, epoch uint64, kind, node, why string) *proto.HistoryEvent {
+	return &proto.HistoryEvent{AtUnixMilli: sec * 1000, Epoch: epoch, Kind: kind, Node: node, Why: why}
 }

@@ -2,14 +2,11 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -308,64 +305,3 @@ func (a *app) copySource(ctx context.Context, src source) (_ *sourceCopy, err er
 // errNoKeys means that the source's tables exist but are empty.
 var errNoKeys = errors.New("it contains no keys. If it is a copy of k3s's state.db, stop k3s and copy state.db-wal " +
 	"too, or import the original file")
-
-// copyDir holds temporary copies of all data. Unlike /tmp, it is reliably on disk.
-func copyDir() string { return cmp.Or(os.Getenv("TMPDIR"), "/var/tmp") }
-
-// explainNoCopy adds the remedy if no file can be created in copyDir.
-func explainNoCopy(err error) error {
-	return fmt.Errorf("%w: choose another directory for the temporary copy, for example: sudo TMPDIR=/other/disk shimctl",
-		err)
-}
-
-// explainFullDisk adds the remedy if copyDir is full.
-func explainFullDisk(err error) error {
-	if errors.Is(err, syscall.ENOSPC) {
-		return fmt.Errorf("%w in %s: choose a directory with more free space, for example: sudo TMPDIR=/other/disk shimctl",
-			err, copyDir())
-	}
-	return err
-}
-
-// unnamedFile creates the file for a copy, which contains every Secret. It is unlinked, so it
-// disappears however shimctl exits.
-func unnamedFile() (*os.File, error) {
-	f, err := os.CreateTemp(copyDir(), "shimctl-import-*")
-	if err != nil {
-		return nil, explainNoCopy(err)
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-// count shows the number of keys read so far, out of the total.
-func (p *progress) count(done, of int64) {
-	if p.to == nil || time.Since(p.last) < progressEvery {
-		return
-	}
-	p.last = time.Now()
-	fmt.Fprintf(p.to, "\r%s: %d keys, %d %%\x1b[K", p.what, done, 100*done/max(of, 1))
-}
-
-// elapsed shows the time that a step of unknown length has taken, until stop is called.
-func (p *progress) elapsed() (stop func()) {
-	began, done := time.Now(), make(chan struct{})
-	var shown sync.WaitGroup
-	shown.Go(func() {
-		for {
-			p.say(fmt.Sprintf("%s: %d s", p.what, int(time.Since(began).Seconds())))
-			select {
-			case <-done:
-				return
-			case <-time.After(time.Second):
-			}
-		}
-	})
-	return func() {
-		close(done)
-		shown.Wait()
-		p.end()
-	}
-}

@@ -10,35 +10,12 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/cli/textinput"
-	"kineshim/internal/pki"
 	"kineshim/internal/process/service"
-)
-
-// Exit codes, for scripts. They are documented in docs/reference.md and must not change.
-const (
-	exitFine       = 0 // success; status: available and armed
-	exitFailed     = 1 // no node reachable, interrupted, or anything else
-	exitUsage      = 2 // invalid command line; no request was sent
-	exitNotArmed   = 3 // status: available, but no automatic failover would succeed
-	exitNotServing = 4 // status: the datastore is unavailable
-	exitUnsafe     = 5 // refused, because it is not safe
-	exitDamaged    = 6 // verify: a copy of the data is damaged
-)
-
-const (
-	defaultSocket  = "/var/lib/kineshim/control.sock"
-	socketEnv      = "KINESHIM_SOCKET"
-	credentialsEnv = "KINESHIM_CREDENTIALS"
-	// defaultTimeout limits each request except a promotion. A node responds from memory within
-	// milliseconds, so one that takes seconds is hung, and the next socket is tried.
-	defaultTimeout = 3 * time.Second
 )
 
 func main() {
@@ -76,47 +53,6 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		fmt.Fprintf(stderr, "shimctl: %v\n", exit.err)
 	}
 	return exit.code
-}
-
-// exitError makes the command exit with a specific code. A nil err prints nothing, because stdout
-// already has the explanation.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e *exitError) Error() string {
-	if e.err == nil {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return e.err.Error()
-}
-
-func (e *exitError) Unwrap() error { return e.err }
-
-func exitWith(code int, format string, args ...any) error {
-	return &exitError{code: code, err: fmt.Errorf(format, args...)}
-}
-
-// onlyHere annotates commands that are about this machine or a file. They don't need the
-// credentials that the environment names, which may have expired.
-const onlyHere = "only here"
-
-// app is one invocation of shimctl.
-type app struct {
-	stdin          io.Reader
-	stdout, stderr io.Writer
-	// sockets are the values of --socket; socketPaths adds the defaults.
-	sockets []string
-	timeout time.Duration
-	// credentials is the file for access to other machines. nodes override the addresses in it.
-	credentials string
-	nodes       []string
-	// remote has the file's credentials; nil: control sockets are used.
-	remote  *pki.Credentials
-	service serviceState
-	// printsJSON means that text from the nodes is passed through unchanged.
-	printsJSON bool
 }
 
 func (a *app) rootCommand() *cobra.Command {
@@ -189,59 +125,3 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 	}
 	root.AddCommand(commands...)
 }
-
-// command turns f into cobra's RunE, and marks its errors as the command's own rather than the
-// command line's.
-func command(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		err := f(cmd.Context(), args)
-		var exit *exitError
-		if err == nil || errors.As(err, &exit) {
-			return err
-		}
-		return &exitError{code: exitFailed, err: err}
-	}
-}
-
-// group returns a command that only has subcommands. It is runnable and shows its help, because
-// otherwise cobra would show the help for a misspelled subcommand too, and report success.
-func group(use, short string, below ...*cobra.Command) *cobra.Command {
-	var names []string
-	for _, c := range below {
-		names = append(names, c.Name())
-	}
-	cmd := &cobra.Command{
-		Use: use, Short: short,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return fmt.Errorf("%s has no command %q: %s", use, args[0], strings.Join(names, ", "))
-			}
-			return nil
-		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(below...)
-	return cmd
-}
-
-// outputFormat is the value of the flag -o.
-type outputFormat string
-
-const (
-	asTable outputFormat = "table"
-	asJSON  outputFormat = "json"
-)
-
-// String, Set and Type implement pflag.Value.
-func (f *outputFormat) String() string { return string(*f) }
-
-func (f *outputFormat) Set(s string) error {
-	switch v := outputFormat(s); v {
-	case asTable, asJSON:
-		*f = v
-		return nil
-	}
-	return fmt.Errorf("unknown format %q: table or json", s)
-}
-
-func (f *outputFormat) Type() string { return "table|json" }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -32,17 +31,5 @@ func TestRevoke(t *testing.T) {
 		"stderr: warning: the credentials in the file alice.json are still valid if their operator is alice")
 	if len(asked) != 3 || asked[0] != "alice" {
 		t.Errorf("asked for %v", asked)
-	}
-}
-
-// A misspelled command must not look like a success to a script.
-func TestUsage_MisspelledSubcommandFails(t *testing.T) {
-	s := []string{serve(t, &control{status: always(paired())})}
-	for _, args := range []string{"operator revok alice", "node replce b", "witness replac",
-		"notify tets", "certificates renw", "postgres upgrad", "snapshot sav x"} {
-		group, rest, _ := strings.Cut(args, " ")
-		word, _, _ := strings.Cut(rest, " ")
-		invoke(t, s, "", strings.Fields(args)...).expect(t, exitUsage, "stderr: "+group+" has no command \""+word+"\"")
-		invoke(t, s, "", group).expect(t, exitFine, "Available Commands")
 	}
 }

@@ -3,16 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"kineshim/proto"
 )
-
-// recordGrace is the extra time for a change of the cluster record. A majority must store it, if
-// necessary after an election.
-const recordGrace = 5 * time.Second
 
 func (a *app) pauseCommand() *cobra.Command {
 	return &cobra.Command{
@@ -59,19 +54,4 @@ func (a *app) setPaused(ctx context.Context, paused bool) error {
 		_, err := c.SetPaused(ctx, &proto.SetPausedRequest{Paused: paused, Operator: operator()})
 		return err
 	})
-}
-
-// recordChange sends a request that changes the cluster record.
-func (a *app) recordChange(ctx context.Context, request func(context.Context, proto.ControlClient) error) error {
-	n, err := a.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer n.close()
-	ask, cancel := context.WithTimeout(ctx, a.timeout+recordGrace)
-	defer cancel()
-	if err := request(ask, n.control); err != nil {
-		return explainCallError(n.socket, err)
-	}
-	return nil
 }

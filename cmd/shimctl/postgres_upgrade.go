@@ -92,10 +92,3 @@ func (a *app) upgradePostgres(ctx context.Context, q *proto.UpgradePostgresReque
 		show.say(renderStep(m.GetProgress()))
 	}
 }
-
-func renderStep(p *proto.Progress) string {
-	if p.GetTotalBytes() == 0 {
-		return p.GetStep()
-	}
-	return fmt.Sprintf("%s: %s, %d %%", p.GetStep(), showBytes(p.GetDoneBytes()), 100*p.GetDoneBytes()/p.GetTotalBytes())
-}

@@ -222,3 +222,15 @@ func TestRenderPreview_UnknownLoss(t *testing.T) {
 		})
 	}
 }
+
+func TestRenderPreview_ShowsNewestWrite(t *testing.T) {
+	p := &proto.PreviewForceResponse{Possible: true, PrimarySilentMs: -1}
+	if text := renderPreview(&proto.StatusResponse{Primary: "a"}, "b", p); strings.Contains(text, "newest write") {
+		t.Errorf("not known, yet named:\n%s", text)
+	}
+	p.NewestUnixMilli = time.Now().Add(-90 * time.Second).UnixMilli()
+	if text := renderPreview(&proto.StatusResponse{Primary: "a"}, "b", p); !strings.Contains(text, "newest write on b") ||
+		!strings.Contains(text, showMillis(90_000)) {
+		t.Errorf("age of the newest write is missing:\n%s", text)
+	}
+}

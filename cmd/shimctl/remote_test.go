@@ -110,3 +110,16 @@ func TestRemote_LocalCommandsIgnoreExpiredCredentials(t *testing.T) {
 	invoke(t, nil, "", "doctor", "--config", "/none.yaml").expect(t, exitFailed, "there is no /none.yaml")
 	invoke(t, nil, "", "status").expect(t, exitFailed, "stderr: certificate of alice expired on")
 }
+
+// With remote credentials, doctor still checks this machine.
+func TestDoctor_IgnoresRemoteCredentials(t *testing.T) {
+	dir := socketDir(t)
+	path := filepath.Join(dir, "kineshim.yaml")
+	s := serve(t, &control{status: always(paired())})
+	if err := os.WriteFile(path, []byte("node: a\ndata_dir: "+dir+"\ncontrol_socket: "+s+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	far := startAfar(t, record.Data, &control{status: always(orphaned())})
+	t.Setenv(credentialsEnv, far.pass(t, time.Hour, time.Now(), far.address))
+	invoke(t, nil, "", "doctor", "--config", path).expect(t, exitFailed, "a is the primary. Automatic failover is armed")
+}

@@ -1,20 +1,13 @@
 package main
 
 import (
-	"flag"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"kineshim/internal/health"
 	"kineshim/proto"
 )
-
-var update = flag.Bool("update", false, "rewrite testdata; review the diff before you commit it")
 
 // TestRenderStatus_Golden compares what an operator reads in each situation with testdata/*.txt.
 func TestRenderStatus_Golden(t *testing.T) {
@@ -86,59 +79,6 @@ func TestRenderStatus_Golden(t *testing.T) {
 	}
 }
 
-func compareFile(t *testing.T, path, got string) {
-	t.Helper()
-	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s differs (-want +got), go test -update rewrites it:\n%s", path, diff)
-	}
-}
-
-func TestProgressLine(t *testing.T) {
-	for want, p := range map[string]*proto.Progress{
-		"clone 25 %, 64.0 MiB of 256.0 MiB, for 4.0 s, about 12.0 s left": {What: "clone", DoneBytes: 64 << 20,
-			TotalBytes: 256 << 20, ElapsedMs: 4000},
-		"clone 1 %, 1.0 MiB of 100.0 MiB, for 1.0 s": {What: "clone", DoneBytes: 1 << 20,
-			TotalBytes: 100 << 20, ElapsedMs: 1000},
-		"clone, 300.0 MiB, for 2 min 5 s": {What: "clone",
-			DoneBytes: 300 << 20, TotalBytes: 256 << 20, ElapsedMs: 125_000},
-		"rewind, for 300 ms, waiting on a checkpoint": {What: "rewind", ElapsedMs: 300,
-			Step: "waiting on a checkpoint"},
-		"clone 100 %, 1.0 KiB of 1.0 KiB, for 9 ms": {What: "clone", DoneBytes: 1024,
-			TotalBytes: 1024, ElapsedMs: 9},
-	} {
-		if got := progressLine(p); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestUnits(t *testing.T) {
-	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1_258_291: "1.2 MiB",
-		5 << 40: "5.0 TiB", 1<<64 - 1: "16.0 EiB"} {
-		if got := showBytes(n); got != want {
-			t.Errorf("%d bytes: got %q, want %q", n, got, want)
-		}
-	}
-	for ms, want := range map[int64]string{0: "0 ms", 999: "999 ms", 12_345: "12.3 s", 185_000: "3 min 5 s",
-		7_800_000: "2 h 10 min", 356_400_000: "4 d 3 h"} {
-		if got := showMillis(ms); got != want {
-			t.Errorf("%d ms: got %q, want %q", ms, got, want)
-		}
-	}
-	if got := showLSN(0x16_B374D848); got != "16/B374D848" {
-		t.Errorf("LSN: got %q", got)
-	}
-}
-
 func TestRenderStatus_SynchronousInSoloMode(t *testing.T) {
 	st := &proto.StatusResponse{Mode: modeSolo, Primary: "a", InSync: []string{"a"},
 		Nodes: []*proto.NodeStatus{{Name: "a", Role: "data"}, {Name: "b", Role: "data"}}}
@@ -153,18 +93,6 @@ func TestRenderStatus_SynchronousInSoloMode(t *testing.T) {
 	st.Mode = modePaired
 	if line := recordLine(st); strings.Contains(line, says) {
 		t.Errorf("paired: %s", line)
-	}
-}
-
-func TestRenderPreview_ShowsNewestWrite(t *testing.T) {
-	p := &proto.PreviewForceResponse{Possible: true, PrimarySilentMs: -1}
-	if text := renderPreview(&proto.StatusResponse{Primary: "a"}, "b", p); strings.Contains(text, "newest write") {
-		t.Errorf("not known, yet named:\n%s", text)
-	}
-	p.NewestUnixMilli = time.Now().Add(-90 * time.Second).UnixMilli()
-	if text := renderPreview(&proto.StatusResponse{Primary: "a"}, "b", p); !strings.Contains(text, "newest write on b") ||
-		!strings.Contains(text, showMillis(90_000)) {
-		t.Errorf("age of the newest write is missing:\n%s", text)
 	}
 }
 

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"kineshim/internal/fsutil"
 	"kineshim/proto"
 	"kineshim/raftwitness/join"
-
-	"github.com/spf13/cobra"
 )
 
 // replacement has the flags of witness replace and node replace.

@@ -6,23 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
-	"kineshim/internal/cli/termsafe"
-	"kineshim/internal/fsutil"
-	"kineshim/kineshim/snapshot"
-
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"kineshim/internal/fsutil"
+	"kineshim/kineshim/snapshot"
 )
 
 // saveStall is how long a save waits without receiving data. A primary that fails may leave its
@@ -51,15 +47,6 @@ file, and etcdutl can restore it into etcd.`,
 	}
 	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotStatusCommand(), a.snapshotRestoreCommand())
 	return cmd
-}
-
-// oneFile is for commands whose only argument is a file.
-func oneFile(cmd *cobra.Command, args []string) error {
-	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-	if len(args) != 1 || args[0] == "" {
-		return fmt.Errorf("%s takes one file, got %d arguments", name, len(args))
-	}
-	return nil
 }
 
 // formatEtcd and formatFirst are the values of save's flag --format.
@@ -139,89 +126,6 @@ func (a *app) saveSnapshot(ctx context.Context, path string, forFirst bool) erro
 	if notLink == nil {
 		fmt.Fprintf(a.stderr, "shimctl: warning: %s was a symbolic link to %s and is now a regular file. "+
 			"To replace the target, pass its path\n", path, link)
-	}
-	return nil
-}
-
-// writeWhole atomically replaces the file at path with what write has written and synced. write
-// receives a new, locked file named part, and returns that file or its replacement.
-func writeWhole(ctx context.Context, path string, write func(f *os.File, part string) (*os.File, error)) error {
-	part := path + ".part"
-	f, err := openPart(part)
-	if err != nil {
-		return fmt.Errorf("nothing was saved: %w", err)
-	}
-	f, err = write(f, part)
-	defer func() { _ = f.Close() }() // it is synced already; closing it releases the lock
-	if err == nil {
-		err = fsutil.Rename(part, filepath.Base(path))
-	}
-	if err == nil {
-		if err := fsutil.SyncDir(filepath.Dir(path)); err != nil {
-			return fmt.Errorf("%s is complete, but a power failure may still lose it: %w", path, err)
-		}
-		return nil
-	}
-	if gone := fsutil.Remove(part); gone != nil && !errors.Is(gone, os.ErrNotExist) {
-		err = errors.Join(err, gone)
-	}
-	if ctx.Err() != nil {
-		return errors.New("interrupted; nothing was saved")
-	}
-	return fmt.Errorf("nothing was saved: %w", err)
-}
-
-// openPart creates a new file for the snapshot, and locks it, so that a concurrent save can't
-// replace it.
-func openPart(part string) (*os.File, error) {
-	create := func() (*os.File, error) { return fsutil.OpenFile(part, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) }
-	f, err := create()
-	if errors.Is(err, fs.ErrExist) {
-		if err := removeLeftover(part); err != nil {
-			return nil, err
-		}
-		f, err = create()
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := lockPart(f, part); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-// removeLeftover removes the file of an interrupted save, or a symbolic link, which another user
-// may have created.
-func removeLeftover(part string) error {
-	if fi, err := os.Lstat(part); err != nil || fi.Mode()&fs.ModeSymlink == 0 {
-		old, err := fsutil.OpenFile(part, os.O_RDWR, 0)
-		if err != nil {
-			return err
-		}
-		defer old.Close() // releases the lock
-		if err := lockPart(old, part); err != nil {
-			return err
-		}
-	}
-	return fsutil.Remove(part)
-}
-
-// lockPart locks the file, and checks that it still has its name.
-func lockPart(f *os.File, part string) error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		return fmt.Errorf("%s: another snapshot save is writing it", part)
-	}
-	if err != nil {
-		return err
-	}
-	opened, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	if now, err := os.Lstat(part); err != nil || !os.SameFile(now, opened) {
-		return fmt.Errorf("%s: another snapshot save has just finished: run this again", part)
 	}
 	return nil
 }
@@ -329,45 +233,4 @@ func explainSnapshotError(socket string, err error) error {
 // snapshotText summarizes a snapshot in one line.
 func snapshotText(h snapshot.Header, size int64) string {
 	return fmt.Sprintf("%d keys and %d leases at revision %d, %s", h.Keys, h.Leases, h.Revision, showBytes(uint64(size)))
-}
-
-// progress shows a progress line on a terminal.
-type progress struct {
-	to   io.Writer // nil: not a terminal
-	what string
-	last time.Time
-}
-
-// progressEvery is the interval between updates.
-const progressEvery = 100 * time.Millisecond
-
-func (a *app) newProgress(what string) *progress {
-	p := &progress{what: what}
-	if termsafe.IsTerminal(a.stderr) {
-		p.to = termsafe.Raw(a.stderr)
-	}
-	return p
-}
-
-// at shows the number of transferred bytes, out of the expected total.
-func (p *progress) at(done, of int64) {
-	if p.to == nil || time.Since(p.last) < progressEvery {
-		return
-	}
-	p.last = time.Now()
-	fmt.Fprintf(p.to, "\r%s: %s, %d %%\x1b[K", p.what, showBytes(uint64(done)), 100*done/max(of, 1))
-}
-
-// say shows a message instead.
-func (p *progress) say(text string) {
-	if p.to != nil {
-		fmt.Fprintf(p.to, "\r%s\x1b[K", termsafe.Text(text))
-	}
-}
-
-// end clears the line.
-func (p *progress) end() {
-	if p.to != nil {
-		fmt.Fprint(p.to, "\r\x1b[K")
-	}
 }

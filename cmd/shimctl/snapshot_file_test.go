@@ -2,59 +2,15 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"kineshim/kineshim/snapshot"
-	"kineshim/kineshim/snapshot/etcddb"
 )
-
-// etcdSnapshotOf is a snapshot in etcd's format, with two keys, a lease and a user, as nodes send
-// it.
-func etcdSnapshotOf(t *testing.T) []byte {
-	t.Helper()
-	rows := []snapshot.Row{{Key: "b", Value: []byte("1"), Create: 2, Mod: 2, Version: 1},
-		{Key: "a", Value: []byte("2"), Create: 3, Mod: 4, Version: 2, Lease: 7}}
-	s := etcddb.Source{
-		Header: snapshot.Header{
-			ClusterID: "c-7f3a", Software: "kineshim v2", Taken: time.Now().Add(-90 * time.Second),
-			Revision: 5, Compacted: 3, Keys: 2, Leases: 1,
-			Access: &snapshot.Access{Revision: 3, Users: [][]byte{[]byte("\x0a\x04root")}},
-		},
-		Leases: []snapshot.Lease{{ID: 7, TTL: 60, Remaining: time.Second}},
-		Sizes: func(_ context.Context, yield func(snapshot.Row, int) error) error {
-			for _, r := range rows {
-				if err := yield(r, 1); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-		Rows: func(_ context.Context, yield func(snapshot.Row) error) error {
-			for _, r := range rows {
-				if err := yield(r); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	p, err := s.Plan(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	var b bytes.Buffer
-	if err := p.Write(t.Context(), &b); err != nil {
-		t.Fatal(err)
-	}
-	return b.Bytes()
-}
 
 func TestSnapshotStatus_EtcdFormat(t *testing.T) {
 	whole := etcdSnapshotOf(t)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -14,84 +13,15 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"kineshim/internal/fsutil"
-	"kineshim/kineshim/snapshot"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
-
-// snapshotOf returns a snapshot with the given number of keys; a few megabytes in size if large is
-// set.
-func snapshotOf(t *testing.T, keys int, large bool) []byte {
-	t.Helper()
-	var b bytes.Buffer
-	w, err := snapshot.NewWriter(&b, snapshot.Header{
-		ClusterID: "c-7f3a", Software: "kineshim v0.1", Taken: time.Now().Add(-90 * time.Second),
-		Revision: 1234, Compacted: 1000, Keys: int64(keys), Leases: 1})
-	if err == nil {
-		err = w.Lease(snapshot.Lease{ID: 7, TTL: 60, Remaining: time.Second})
-	}
-	value := []byte("value")
-	if large {
-		value = bytes.Repeat(value, 100_000)
-	}
-	for i := range keys {
-		if err == nil {
-			err = w.Row(snapshot.Row{Key: fmt.Sprintf("/registry/pods/%03d", i), Value: value, Create: 2,
-				Mod: 1234, Version: 3, Lease: 7})
-		}
-	}
-	if err = errors.Join(err, w.Close()); err != nil {
-		t.Fatal(err)
-	}
-	return b.Bytes()
-}
-
-func snapshotFile(t *testing.T, content []byte) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "a.snap")
-	if err := os.WriteFile(path, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// saver is an etcd endpoint that sends parts, then returns err. With sent, it closes that instead,
-// and waits until the client has gone.
-type saver struct {
-	etcdserverpb.UnimplementedMaintenanceServer
-	parts [][]byte
-	err   error
-	sent  chan struct{}
-}
-
-func (s *saver) Snapshot(_ *etcdserverpb.SnapshotRequest, out etcdserverpb.Maintenance_SnapshotServer) error {
-	for i, p := range s.parts {
-		if err := out.Send(&etcdserverpb.SnapshotResponse{Blob: p,
-			RemainingBytes: uint64(len(s.parts) - 1 - i)}); err != nil {
-			return err
-		}
-	}
-	if s.sent != nil {
-		close(s.sent)
-		<-out.Context().Done()
-	}
-	return s.err
-}
-
-// serveSaver starts a node whose etcd API is s, and returns its socket.
-func serveSaver(t *testing.T, s *saver) string {
-	t.Helper()
-	return serve(t, &control{status: always(paired())},
-		func(g *grpc.Server) { etcdserverpb.RegisterMaintenanceServer(g, s) })
-}
 
 func TestSave_WritesReceivedSnapshot(t *testing.T) {
 	whole := snapshotOf(t, 20, true)

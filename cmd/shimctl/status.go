@@ -1,17 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
-	protolib "google.golang.org/protobuf/proto"
 
 	"kineshim/internal/cli/termsafe"
 	"kineshim/proto"
@@ -131,98 +126,4 @@ func (a *app) watchStatus(ctx context.Context, every time.Duration, format outpu
 		case <-tick.C:
 		}
 	}
-}
-
-// poll requests the status from the node that last responded, or finds another one. *n is nil if no
-// node is reachable.
-func (a *app) poll(ctx context.Context, n **node) (*proto.StatusResponse, error) {
-	if *n != nil {
-		ask, cancel := context.WithTimeout(ctx, a.timeout)
-		st, err := (*n).control.Status(ask, &proto.StatusRequest{})
-		cancel()
-		if err == nil {
-			return st, nil
-		}
-		(*n).close()
-		*n = nil
-	}
-	fresh, err := a.connect(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	*n = fresh
-	return fresh.status, nil
-}
-
-// renderJSON returns the message as protojson with every field, in a stable layout. protojson's own
-// layout varies on purpose.
-func renderJSON(m protolib.Message) (string, error) {
-	b, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
-	if err != nil {
-		return "", fmt.Errorf("encode: %w", err)
-	}
-	var out bytes.Buffer
-	if err := errors.Join(json.Indent(&out, b, "", "  "), out.WriteByte('\n')); err != nil {
-		return "", fmt.Errorf("encode: %w", err)
-	}
-	return out.String(), nil
-}
-
-// screen prints successive statuses.
-type screen struct {
-	out io.Writer
-	// redraw means that out is a terminal, on which each status replaces the one before.
-	redraw bool
-	every  time.Duration
-	drawn  bool
-}
-
-func (s *screen) show(text string) error {
-	now := time.Now().Format(time.TimeOnly)
-	var b bytes.Buffer
-	out := s.out
-	if s.redraw {
-		columns, rows := terminalSize(out)
-		out = termsafe.Raw(out)
-		if !s.drawn {
-			b.WriteString("\x1b[2J") // clear once
-		}
-		b.WriteString("\x1b[H") // then overwrite, which doesn't flicker
-		frame := fit(fmt.Sprintf("%s, every %v; Ctrl-C to exit\n\n%s", now, s.every, termsafe.Text(text)), columns, rows)
-		b.Write(bytes.ReplaceAll([]byte(frame), []byte("\n"), []byte("\x1b[K\n")))
-		b.WriteString("\x1b[J")
-	} else {
-		if s.drawn {
-			b.WriteByte('\n')
-		}
-		fmt.Fprintf(&b, "%s\n%s", now, text)
-	}
-	s.drawn = true
-	_, err := out.Write(b.Bytes())
-	return err
-}
-
-// showJSON prints one line, so that a reader can separate the documents.
-func (s *screen) showJSON(st *proto.StatusResponse) error {
-	text, err := renderJSON(st)
-	if err != nil {
-		return err
-	}
-	var b bytes.Buffer
-	if err := json.Compact(&b, []byte(text)); err != nil {
-		return fmt.Errorf("encode: %w", err)
-	}
-	b.WriteByte('\n')
-	_, err = s.out.Write(b.Bytes())
-	return err
-}
-
-// showError prints that no node is reachable. With JSON, it uses stderr.
-func (s *screen) showError(err error, format outputFormat, stderr io.Writer) error {
-	text := fmt.Sprintf("no node is reachable\n%s\n", indent(err.Error()))
-	if format == asJSON {
-		_, err := io.WriteString(stderr, "shimctl: "+text)
-		return err
-	}
-	return s.show(text)
 }

@@ -200,3 +200,12 @@ func TestWatch_RedrawsOnTerminal(t *testing.T) {
 		t.Errorf("not drawn over: %q", text)
 	}
 }
+
+func TestStatus_ShowsVerificationAndRepair(t *testing.T) {
+	st := paired()
+	st.Member("a").State.Integrity = &proto.Integrity{VerifiedUnixMilli: 1_800_000_000_000, KeysVerified: true}
+	st.Member("b").State.Integrity = &proto.Integrity{RepairedUnixMilli: time.Now().UnixMilli(), Disk: "/dev/sdb1"}
+	invoke(t, []string{serve(t, &control{status: always(st)})}, "", "status").expect(t, exitFine,
+		"a: data last verified 2027-01-15 08:00 UTC", "b: data not verified yet",
+		"Damaged data on b was replaced", "/dev/sdb1")
+}

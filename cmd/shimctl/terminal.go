@@ -3,8 +3,6 @@ package main
 import (
 	"io"
 	"os"
-	"strings"
-	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -22,24 +20,4 @@ func terminalSize(out io.Writer) (columns, rows int) {
 		return 0, 0
 	}
 	return int(size.Col), int(size.Row)
-}
-
-// fit drops the last lines if the text, with long lines wrapped, is taller than the terminal.
-// Otherwise the first line, which matters most, would scroll away.
-func fit(text string, columns, rows int) string {
-	if columns == 0 || rows == 0 {
-		return text
-	}
-	const more = "...\n"
-	used, short := 0, ""
-	for line := range strings.Lines(text) {
-		used += max(1, (utf8.RuneCountInString(strings.TrimSuffix(line, "\n"))+columns-1)/columns)
-		if used > rows-1 { // the cursor is below the text
-			return short + more
-		}
-		if used < rows-1 {
-			short += line
-		}
-	}
-	return text
 }

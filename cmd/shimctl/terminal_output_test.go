@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
@@ -111,5 +113,22 @@ func TestWatch_EscapesControlSequences(t *testing.T) {
 		if shown := term.shown(); !strings.Contains(shown, "\x1b[K") || strings.ContainsAny(shown, "\u009b\x7f\u202e") {
 			t.Errorf("%s: %q", command, shown)
 		}
+	}
+}
+
+func TestIsTerminal(t *testing.T) {
+	if termsafe.IsTerminal(&syncBuffer{}) {
+		t.Error("a buffer is not a terminal")
+	}
+	null, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = null.Close() }()
+	if termsafe.IsTerminal(null) {
+		t.Error("/dev/null is not a terminal")
+	}
+	if !termsafe.IsTerminal(openTerminal(t).tty) {
+		t.Error("a pseudo-terminal is one")
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/cli/termsafe"
 	"kineshim/testkit/testenv"
 )
 
@@ -62,37 +61,5 @@ func (t *terminal) enter(test *testing.T, line string) {
 	test.Helper()
 	if _, err := t.ptmx.WriteString(line + "\n"); err != nil {
 		test.Fatal(err)
-	}
-}
-
-func TestIsTerminal(t *testing.T) {
-	if termsafe.IsTerminal(&syncBuffer{}) {
-		t.Error("a buffer is not a terminal")
-	}
-	null, err := os.Open(os.DevNull)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = null.Close() }()
-	if termsafe.IsTerminal(null) {
-		t.Error("/dev/null is not a terminal")
-	}
-	if !termsafe.IsTerminal(openTerminal(t).tty) {
-		t.Error("a pseudo-terminal is one")
-	}
-}
-
-func TestFit_TruncatesOnShortTerminal(t *testing.T) {
-	const text = "first\nsecond line\nthird\n"
-	for _, c := range []struct {
-		columns, rows int
-		want          string
-	}{
-		{0, 0, text}, {80, 4, text}, {80, 3, "first\n...\n"}, {6, 5, text}, {6, 4, "first\n...\n"},
-		{5, 6, text}, {5, 2, "...\n"},
-	} {
-		if got := fit(text, c.columns, c.rows); got != c.want {
-			t.Errorf("%d x %d: %q, want %q", c.columns, c.rows, got, c.want)
-		}
 	}
 }

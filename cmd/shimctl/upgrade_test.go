@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"kineshim/internal/version"
@@ -160,4 +161,14 @@ func TestStatus_AdvisesOnOutdatedMember(t *testing.T) {
 	})
 	invoke(t, []string{serve(t, &control{status: always(st)})}, "", "status").expect(t, exitNotArmed,
 		"do:   install the other members' version on w", "timeline 4, level 2,")
+}
+
+func TestVersion_WorksWithoutNode(t *testing.T) {
+	invoke(t, []string{deadSocket(t)}, "", "version").expect(t, exitFine, "shimctl  "+version.Version,
+		"stderr: connection refused")
+	r := invoke(t, []string{serve(t, &control{status: always(paired())})}, "", "version")
+	r.expect(t, exitFine, "\na        v0.1", "\nb        v0.1")
+	if strings.Contains(r.stdout, "\nw ") {
+		t.Error("the witness tells no version")
+	}
 }

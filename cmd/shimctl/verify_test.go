@@ -2,9 +2,7 @@ package main
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
-	"time"
 
 	"kineshim/proto"
 )
@@ -61,55 +59,4 @@ func TestVerify_Results(t *testing.T) {
 	}
 	cut := serve(t, &control{status: always(paired()), verify: []*proto.VerifyResponse{intact}})
 	invoke(t, []string{cut}, "", "verify").expect(t, exitFailed, "stderr: didn't report both results")
-}
-
-func TestDamageCommands_OlderDaemon(t *testing.T) {
-	s := []string{serve(t, &control{status: always(paired())})}
-	invoke(t, s, "", "verify").expect(t, exitFailed, "stderr: doesn't support the command")
-	invoke(t, s, "", "serve", "--accept-loss").expect(t, exitFailed, "stderr: doesn't support the command")
-}
-
-func TestAcceptLoss_ShowsLossAndConfirms(t *testing.T) {
-	for name, c := range map[string]struct {
-		stdin, args, refusal, failure string
-		code                          int
-		says                          []string
-		accepted                      bool
-	}{
-		"confirmed": {stdin: "accept loss\n", accepted: true,
-			says: []string{"Found: invalid page", "on b is then OVERWRITTEN", "promote b --force", "a is serving"}},
-		"wrong phrase": {stdin: "serve alone\n", code: exitFailed, says: []string{"stderr: nothing has changed"}},
-		"dry run":      {stdin: "accept loss\n", args: "--dry-run", says: []string{"Nothing has changed."}},
-		"refused": {stdin: "accept loss\n", refusal: "b has an intact copy", code: exitUnsafe,
-			says: []string{"stderr: b has an intact copy"}},
-		"failed": {stdin: "accept loss\n", failure: "can't be salvaged", code: exitFailed, accepted: true,
-			says: []string{"stderr: can't be salvaged"}},
-		"with --alone": {stdin: "accept loss\n", args: "--alone", code: exitUsage},
-		"with --force": {stdin: "accept loss\n", args: "--force", code: exitUsage},
-	} {
-		t.Run(name, func(t *testing.T) {
-			accepted := false
-			s := serve(t, &control{status: always(paired()),
-				acceptLoss: func(q *proto.AcceptLossRequest) *proto.AcceptLossResponse {
-					reason := c.refusal
-					if !q.Check {
-						accepted, reason = true, c.failure
-					}
-					return &proto.AcceptLossResponse{Done: reason == "", Reason: reason, Damage: "invalid page"}
-				}})
-			invoke(t, []string{s}, c.stdin, strings.Fields("serve --accept-loss "+c.args)...).expect(t, c.code, c.says...)
-			if accepted != c.accepted {
-				t.Errorf("accepted: %v", accepted)
-			}
-		})
-	}
-}
-
-func TestStatus_ShowsVerificationAndRepair(t *testing.T) {
-	st := paired()
-	st.Member("a").State.Integrity = &proto.Integrity{VerifiedUnixMilli: 1_800_000_000_000, KeysVerified: true}
-	st.Member("b").State.Integrity = &proto.Integrity{RepairedUnixMilli: time.Now().UnixMilli(), Disk: "/dev/sdb1"}
-	invoke(t, []string{serve(t, &control{status: always(st)})}, "", "status").expect(t, exitFine,
-		"a: data last verified 2027-01-15 08:00 UTC", "b: data not verified yet",
-		"Damaged data on b was replaced", "/dev/sdb1")
 }

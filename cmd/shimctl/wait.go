@@ -118,35 +118,3 @@ func (a *app) waitUntil(ctx context.Context, until condition, timeout time.Durat
 		timers.Sleep(ctx, waitPollEvery)
 	}
 }
-
-// isRefusal reports whether every node that was tried has denied access, which waiting won't fix.
-func isRefusal(err error) bool {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, err := range joined.Unwrap() {
-			if !isRefusal(err) {
-				return false
-			}
-		}
-		return true
-	}
-	var exit *exitError
-	return errors.Is(err, errSocketPermission) || errors.As(err, &exit) && exit.code == exitUnsafe
-}
-
-// waitReport prints the reasons for waiting, at a limited rate. A short wait prints nothing.
-type waitReport struct {
-	out   io.Writer
-	began time.Time
-	// last was printed after waiting for lastAfter.
-	last      string
-	lastAfter time.Duration
-}
-
-func (r *waitReport) show(why string, now time.Time) {
-	waited := now.Sub(r.began)
-	if since := waited - r.lastAfter; since < waitReportEvery || why == r.last && since < waitRepeatEvery {
-		return
-	}
-	r.last, r.lastAfter = why, waited
-	fmt.Fprintf(r.out, "waiting (%v): %s\n", waited.Round(time.Second), why)
-}

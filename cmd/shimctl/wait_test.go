@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -96,23 +95,5 @@ func TestWait_ExitCodes(t *testing.T) {
 		{node(current()), "armed", exitUsage, "stderr: use --for"},
 	} {
 		invoke(t, []string{c.socket}, "", strings.Fields("wait --timeout 1ns "+c.args)...).expect(t, c.code, c.says)
-	}
-}
-
-func TestIsRefusal_NeedsEveryNodeToRefuse(t *testing.T) {
-	denied, down := explainDialError("/x", syscall.EACCES), explainDialError("/y", syscall.ECONNREFUSED)
-	if !isRefusal(errors.Join(denied)) || isRefusal(errors.Join(denied, down)) {
-		t.Errorf("denied: %v; denied and down: %v", isRefusal(errors.Join(denied)), isRefusal(errors.Join(denied, down)))
-	}
-}
-
-func TestWaitReport_LimitsRate(t *testing.T) {
-	var out strings.Builder
-	r := waitReport{out: &out, began: time.Unix(0, 0)}
-	for s := range int64(40) {
-		r.show(map[bool]string{true: "starting", false: "catching up"}[s < 3], time.Unix(s, 0))
-	}
-	if want := "waiting (2s): starting\nwaiting (4s): catching up\nwaiting (34s): catching up\n"; out.String() != want {
-		t.Errorf("got\n%s", &out)
 	}
 }

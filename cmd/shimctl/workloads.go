@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"kineshim/proto"
@@ -67,17 +65,6 @@ func (a *app) withWorkloads(ctx context.Context,
 	ctx, cancel := context.WithTimeout(ctx, a.timeout+kubernetesGrace)
 	defer cancel()
 	return f(ctx, n, c)
-}
-
-// explainRefusal is explainCallError for calls that refuse with a status code.
-func explainRefusal(n *node, err error) error {
-	switch s := status.Convert(err); s.Code() {
-	case codes.OK:
-		return nil
-	case codes.FailedPrecondition:
-		return exitWith(exitUnsafe, "%s", s.Message())
-	}
-	return explainCallError(n.socket, err)
 }
 
 func renderWorkloads(out io.Writer, r *proto.WorkloadsReport) error {
