@@ -7,6 +7,15 @@ import (
 // WitnessRole is NodeStatus.Role of the witness.
 const WitnessRole = "witness"
 
+// PrimaryRole is NodeState.Role of the primary.
+const PrimaryRole = "primary"
+
+// Values of StatusResponse.Mode.
+const (
+	ModePaired = "paired"
+	ModeSolo   = "solo"
+)
+
 // Member returns the named member's status; nil if there is none.
 func (st *StatusResponse) Member(name string) *NodeStatus {
 	i := slices.IndexFunc(st.GetNodes(), func(n *NodeStatus) bool { return n.GetName() == name })
@@ -24,6 +33,16 @@ func (st *StatusResponse) OtherData(name string) string {
 		}
 	}
 	return "the other node"
+}
+
+// WitnessName returns the name of the witness; "" if there is none.
+func (st *StatusResponse) WitnessName() string {
+	for _, n := range st.GetNodes() {
+		if n.GetRole() == WitnessRole {
+			return n.GetName()
+		}
+	}
+	return ""
 }
 
 // IsOutdated reports whether the member's version is too old to take part in the cluster.

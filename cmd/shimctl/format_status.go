@@ -7,6 +7,10 @@ import (
 	"kineshim/proto"
 )
 
+// staleMillis is the age beyond which a node's state is shown with its age. Nodes exchange their
+// state every 100 ms.
+const staleMillis = 2000
+
 // heardAgo returns the age of the node's state; "" if it is recent.
 func heardAgo(n *proto.NodeStatus) string {
 	switch {

@@ -103,7 +103,7 @@ func neededBecause(st *proto.StatusResponse) string {
 		return "it is the primary"
 	case !st.GetServing():
 		return "the datastore is unavailable"
-	case st.GetMode() != modeSolo && !st.Member(witnessName(st)).GetReachable():
+	case st.GetMode() != proto.ModeSolo && !st.Member(st.WitnessName()).GetReachable():
 		return "the primary needs its vote, because the witness is unreachable"
 	}
 	return ""

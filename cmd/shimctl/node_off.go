@@ -35,7 +35,7 @@ func (a *app) nodeOff(ctx context.Context, name string) error {
 	var waiting, warnings []string
 	ask := func(check bool) error {
 		return a.withWorkloads(ctx, func(ctx context.Context, n *node, c proto.WorkloadsControlClient) error {
-			if name == witnessName(n.status) {
+			if name == n.status.WitnessName() {
 				return exitWith(exitUsage, "%s is the witness: kineshim moves only the pods of servers", name)
 			}
 			if err := checkDataNode(n.status, name); err != nil {

@@ -10,16 +10,8 @@ import (
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/record"
 	"kineshim/node/checks"
+	"kineshim/node/statustext"
 	"kineshim/proto"
-)
-
-const (
-	primaryRole = "primary" // NodeState.role
-	modePaired  = "paired"
-	modeSolo    = "solo"
-	// staleMillis is the age beyond which a node's state is shown with its age. Nodes exchange their
-	// state every 100 ms.
-	staleMillis = 2000
 )
 
 // renderStatus returns the status as text: which node is the primary and whether failover is armed,
@@ -71,7 +63,7 @@ func recordLine(st *proto.StatusResponse) string {
 	if in := st.GetInSync(); len(in) > 0 {
 		mode += " (in sync: " + strings.Join(in, ", ") + ")"
 	}
-	if st.GetMode() == modeSolo && st.GetSynchronous() {
+	if st.GetMode() == proto.ModeSolo && st.GetSynchronous() {
 		mode += ", commits still wait for " + st.OtherData(st.GetPrimary())
 	}
 	parts = append(parts, fmt.Sprintf("epoch %d", st.GetEpoch()), mode)
@@ -111,7 +103,7 @@ func backupLine(b *proto.BackupStatus) string {
 	}
 	line := fmt.Sprintf("backup to %s: %s%s", b.GetDestination(), stored, verified)
 	for _, d := range b.GetDumps() {
-		line += "; database " + d.GetName() + ": " + d.Summary(time.Now(), time.Second)
+		line += "; database " + d.GetName() + ": " + statustext.DatabaseBackup(d, time.Now(), time.Second)
 	}
 	if b.GetError() != "" {
 		line += "; retrying after an error: " + b.GetError()
@@ -144,7 +136,7 @@ func nodeRow(st *proto.StatusResponse, n *proto.NodeStatus) []string {
 		return []string{n.GetName(), "unknown", orDash(health), "-", "-", "-", "-", "never seen"}
 	}
 	role := orDash(s.GetRole())
-	if n.GetInSync() && s.GetRole() != primaryRole {
+	if n.GetInSync() && s.GetRole() != proto.PrimaryRole {
 		role += " (in sync)"
 	}
 	if !n.GetReachable() {
@@ -174,7 +166,7 @@ func shortHealth(health string) string {
 
 func lag(n *proto.NodeStatus) string {
 	switch {
-	case n.GetState().GetRole() == primaryRole:
+	case n.GetState().GetRole() == proto.PrimaryRole:
 		return "-"
 	case !n.GetLagKnown():
 		return "unknown"
@@ -192,9 +184,9 @@ func lease(st *proto.StatusResponse, n *proto.NodeStatus) string {
 		return "-"
 	case s.GetLeaseLeftMs() > 0:
 		return showMillis(s.GetLeaseLeftMs())
-	case s.GetRole() == primaryRole && st.GetMode() == modeSolo:
+	case s.GetRole() == proto.PrimaryRole && st.GetMode() == proto.ModeSolo:
 		return "not needed"
-	case s.GetRole() == primaryRole:
+	case s.GetRole() == proto.PrimaryRole:
 		return "none"
 	default:
 		return "-"

@@ -80,7 +80,7 @@ func TestRenderStatus_Golden(t *testing.T) {
 }
 
 func TestRenderStatus_SynchronousInSoloMode(t *testing.T) {
-	st := &proto.StatusResponse{Mode: modeSolo, Primary: "a", InSync: []string{"a"},
+	st := &proto.StatusResponse{Mode: proto.ModeSolo, Primary: "a", InSync: []string{"a"},
 		Nodes: []*proto.NodeStatus{{Name: "a", Role: "data"}, {Name: "b", Role: "data"}}}
 	const says = "commits still wait for b"
 	if line := recordLine(st); strings.Contains(line, says) {
@@ -90,7 +90,7 @@ func TestRenderStatus_SynchronousInSoloMode(t *testing.T) {
 	if line := recordLine(st); !strings.Contains(line, says) {
 		t.Errorf("synchronous: %s", line)
 	}
-	st.Mode = modePaired
+	st.Mode = proto.ModePaired
 	if line := recordLine(st); strings.Contains(line, says) {
 		t.Errorf("paired: %s", line)
 	}

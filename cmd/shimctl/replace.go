@@ -106,7 +106,7 @@ func (a *app) replace(ctx context.Context, r replacement) error {
 		return err
 	}
 	defer n.close()
-	witness := witnessName(n.status)
+	witness := n.status.WitnessName()
 	switch r.node {
 	case "":
 		r.node = witness
@@ -184,15 +184,6 @@ func canWrite(path string) error {
 	return errors.Join(f.Close(), fsutil.Remove(path))
 }
 
-func witnessName(st *proto.StatusResponse) string {
-	for _, n := range st.GetNodes() {
-		if n.GetRole() == proto.WitnessRole {
-			return n.GetName()
-		}
-	}
-	return ""
-}
-
 // renderReplacement explains what will happen.
 func renderReplacement(st *proto.StatusResponse, r replacement, p *proto.ReplaceResponse) string {
 	if r.node == st.GetNode() {
@@ -204,7 +195,7 @@ func renderReplacement(st *proto.StatusResponse, r replacement, p *proto.Replace
 	if p.GetAlive() {
 		fmt.Fprintf(&b, "It is still running: it will be excluded and stop participating immediately.\n")
 	}
-	if st.GetMode() != modeSolo {
+	if st.GetMode() != proto.ModeSolo {
 		fmt.Fprintf(&b, "The cluster depends on it and will switch to solo mode first.\n")
 	}
 	fmt.Fprintf(&b, "Automatic failover is not armed until the new one has joined. %s continues to serve.\n",

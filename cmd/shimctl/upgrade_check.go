@@ -121,7 +121,7 @@ func checkUpgrade(st *proto.StatusResponse, to string) upgrade {
 		case n.GetRole() == proto.WitnessRole:
 			m.Role = proto.WitnessRole
 		case n.GetName() == st.GetPrimary():
-			m.Role = primaryRole
+			m.Role = proto.PrimaryRole
 		}
 		m.Done = version.Name(m.Version) == version.Name(to)
 		u.Members = append(u.Members, m)
@@ -136,13 +136,13 @@ func checkUpgrade(st *proto.StatusResponse, to string) upgrade {
 // continue if one fails.
 func (u *upgrade) next(st *proto.StatusResponse) {
 	u.Next, u.Do = nothingLeft, "nothing: all members run "+version.Name(u.Version)+", and the upgrade is finished"
-	for _, role := range []string{proto.WitnessRole, "standby", primaryRole} {
+	for _, role := range []string{proto.WitnessRole, "standby", proto.PrimaryRole} {
 		for i, m := range u.Members {
 			if m.Role != role || m.Done {
 				continue
 			}
 			switch {
-			case role == primaryRole:
+			case role == proto.PrimaryRole:
 				u.Next, u.Member = switchOver, st.OtherData(m.Name)
 				u.Do = fmt.Sprintf("shimctl promote %s: %s then becomes the standby, and is upgraded last", u.Member, m.Name)
 			case m.Level == 0 && m.Version == "": // the node that responded is too old to report it

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"kineshim/node/statustext"
 	"kineshim/proto"
 )
 
@@ -87,8 +88,8 @@ func renderWorkloads(out io.Writer, r *proto.WorkloadsReport) error {
 			fmt.Fprintln(table, "  WORKLOAD\tPODS\tREADY ELSEWHERE\tOUTCOME")
 		}
 		for _, w := range s.GetWorkloads() {
-			fmt.Fprintf(table, "  %s\t%d\t%d\t%s\n", w.Title(), w.GetPods(), w.GetReadyElsewhere(),
-				strings.ReplaceAll(w.Fate(), "\t", " "))
+			fmt.Fprintf(table, "  %s\t%d\t%d\t%s\n", statustext.WorkloadTitle(w), w.GetPods(), w.GetReadyElsewhere(),
+				strings.ReplaceAll(statustext.WorkloadOutcome(w), "\t", " "))
 		}
 	}
 	return table.Flush()

@@ -6,6 +6,7 @@ import (
 
 	"kineshim/internal/health/monitor/nodemetrics"
 	"kineshim/internal/health/statuspage"
+	"kineshim/node/statustext"
 	pb "kineshim/proto"
 )
 
@@ -48,7 +49,7 @@ func addBackupView(c *statuspage.Cluster, b *pb.BackupStatus) {
 		add("last database dump", pageTime(b.Databases))
 	}
 	for _, d := range b.Dumps { // by the minute, so that the page doesn't change all the time
-		add("database "+d.GetName(), d.Summary(time.Now(), time.Minute))
+		add("database "+d.GetName(), statustext.DatabaseBackup(d, time.Now(), time.Minute))
 	}
 	add("retrying after an error", b.Error)
 }

@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/node/checks"
+	"kineshim/node/statustext"
 	pb "kineshim/proto"
 )
 
@@ -45,7 +46,8 @@ func applicationsView(servers []*pb.ServerForecast) (all []statuspage.Forecast) 
 	for _, s := range servers {
 		f := statuspage.Forecast{Machine: s.Name, Summary: s.Summary}
 		for _, w := range s.Workloads {
-			f.Workloads = append(f.Workloads, statuspage.Fact{Name: w.Title(), Value: w.Fate()})
+			f.Workloads = append(f.Workloads,
+				statuspage.Fact{Name: statustext.WorkloadTitle(w), Value: statustext.WorkloadOutcome(w)})
 		}
 		all = append(all, f)
 	}

@@ -1,9 +1,13 @@
-package proto
+package statustext
 
-import "time"
+import (
+	"time"
 
-// Summary returns the age of a database's backup, and how far it was verified.
-func (d *DatabaseBackup) Summary(now time.Time, precision time.Duration) string {
+	"kineshim/proto"
+)
+
+// DatabaseBackup returns the age of a database's backup, and how far it was verified.
+func DatabaseBackup(d *proto.DatabaseBackup, now time.Time, precision time.Duration) string {
 	at, err := time.Parse(time.RFC3339, d.GetCurrentAt())
 	if err != nil {
 		return "no dump yet"

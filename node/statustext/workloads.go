@@ -1,18 +1,22 @@
-package proto
+// Package statustext words the parts of a node's responses that both shimctl and the status page
+// show.
+package statustext
 
 import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"kineshim/proto"
 )
 
-// Title names the workload, such as "Deployment shop/till".
-func (w *WorkloadForecast) Title() string {
+// WorkloadTitle names the workload, such as "Deployment shop/till".
+func WorkloadTitle(w *proto.WorkloadForecast) string {
 	return fmt.Sprintf("%s %s/%s", w.GetKind(), w.GetNamespace(), w.GetName())
 }
 
-// Fate is the outcome, with its reason, obstacles, data and warnings.
-func (w *WorkloadForecast) Fate() string {
+// WorkloadOutcome is the outcome, with its reason, obstacles, data and warnings.
+func WorkloadOutcome(w *proto.WorkloadForecast) string {
 	text := w.GetOutcome()
 	if w.GetReason() != "" {
 		text += " (" + w.GetReason() + ")"
