@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/alarm"
@@ -30,9 +31,9 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 	for _, check := range health.Checks {
 		t.Run(string(check.Code), func(t *testing.T) {
 			report, code, problem := healthtest.Report(check), string(check.Code), check.Impact != health.Notice
-			st := current()
+			st := Current()
 			checks.Publish(st, report)
-			node := []string{serve(t, &control{status: always(st)})}
+			node := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
 			var page statuspage.Cluster
 			page.Show(report)
 			gauge := fmt.Sprintf(`code="%s"`, code)
@@ -42,14 +43,15 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 			}
 			all := []string{code, healthtest.Detail, healthtest.Remedy}
 			surfaces := map[string]surface{
-				"shimctl status":                {invoke(t, node, "", "status").stdout, all},
-				"its JSON":                      {invoke(t, node, "", "status", "-o", "json").stdout, all},
+				"shimctl status":                {shimctl.Invoke(t, node, "", "status").Stdout, all},
+				"its JSON":                      {shimctl.Invoke(t, node, "", "status", "-o", "json").Stdout, all},
 				"the pages, raftwitness status": {page.Text(), all},
 				"a server's metrics":            {failingGauges(serverMetrics(report)), []string{gauge}},
 				"a witness's metrics":           {failingGauges(witnessMetrics(report)), []string{gauge}},
 			}
 			if problem {
-				surfaces["shimctl wait"] = surface{invoke(t, node, "", "wait", "--for", "healthy", "--timeout", "1ns").stderr,
+				surfaces["shimctl wait"] = surface{shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--timeout",
+					"1ns").Stderr,
 					[]string{"timeout", healthtest.Detail}}
 				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}
 			}

@@ -5,55 +5,58 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kineshim/cmd/shimctl/internal/client"
+	. "kineshim/cmd/shimctl/internal/clitest"
+	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/proto"
 )
 
 func TestConnect_MissingSocket(t *testing.T) {
-	path := filepath.Join(socketDir(t), "none.sock")
-	invoke(t, []string{path}, "", "status").expect(t, exitFailed,
+	path := filepath.Join(SocketDir(t), "none.sock")
+	shimctl.Invoke(t, []string{path}, "", "status").Expect(t, exitcode.Failed,
 		"stderr: shimctl: no node is reachable\n  "+path+": no such socket: is kineshim running on this machine",
 		"stderr: --socket PATH or KINESHIM_SOCKET")
 }
 
 func TestConnect_StoppedNode(t *testing.T) {
-	path := deadSocket(t)
-	invoke(t, []string{path}, "", "status").expect(t, exitFailed,
+	path := DeadSocket(t)
+	shimctl.Invoke(t, []string{path}, "", "status").Expect(t, exitcode.Failed,
 		"stderr: "+path+": connection refused: kineshim has stopped or crashed")
 }
 
 func TestConnect_SkipsHungNode(t *testing.T) {
-	frozen := serve(t, &control{status: func(ctx context.Context) (*proto.StatusResponse, error) {
+	frozen := Serve(t, &FakeNode{OnStatus: func(ctx context.Context) (*proto.StatusResponse, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}})
-	well := serve(t, &control{status: always(paired())})
-	invoke(t, []string{frozen, well}, "", "status", "--timeout=1s").expect(t, exitFine, "a is the primary.",
+	well := Serve(t, &FakeNode{OnStatus: Always(Paired())})
+	shimctl.Invoke(t, []string{frozen, well}, "", "status", "--timeout=1s").Expect(t, exitcode.OK, "a is the primary.",
 		"stderr: "+frozen+": timeout after 1s: kineshim is hung or overloaded", "stderr: using a through "+well+" instead")
 }
 
 func TestConnect_TriesSocketsInOrder(t *testing.T) {
-	first := serve(t, &control{status: always(paired())})
-	second := serve(t, &control{status: always(orphaned())})
-	r := invoke(t, []string{deadSocket(t), first, second}, "", "status")
-	r.expect(t, exitFine, "seen by a")
+	first := Serve(t, &FakeNode{OnStatus: Always(Paired())})
+	second := Serve(t, &FakeNode{OnStatus: Always(Orphaned())})
+	r := shimctl.Invoke(t, []string{DeadSocket(t), first, second}, "", "status")
+	r.Expect(t, exitcode.OK, "seen by a")
 }
 
 func TestConnect_FlagOverridesEnvironment(t *testing.T) {
-	env := serve(t, &control{status: always(orphaned())})
-	given := serve(t, &control{status: always(paired())})
-	t.Setenv(socketEnv, filepath.Join(socketDir(t), "none.sock")+":"+env)
-	invoke(t, nil, "", "status").expect(t, exitNotServing, "seen by b")
-	invoke(t, []string{given}, "", "status").expect(t, exitFine, "seen by a")
+	env := Serve(t, &FakeNode{OnStatus: Always(Orphaned())})
+	given := Serve(t, &FakeNode{OnStatus: Always(Paired())})
+	t.Setenv(client.SocketEnv, filepath.Join(SocketDir(t), "none.sock")+":"+env)
+	shimctl.Invoke(t, nil, "", "status").Expect(t, exitcode.NotServing, "seen by b")
+	shimctl.Invoke(t, []string{given}, "", "status").Expect(t, exitcode.OK, "seen by a")
 }
 
 func TestConnect_ReportsOlderVersion(t *testing.T) {
-	s := serve(t, &control{status: always(paired())})
-	invoke(t, []string{s}, "", "pause").expect(t, exitFailed,
+	s := Serve(t, &FakeNode{OnStatus: Always(Paired())})
+	shimctl.Invoke(t, []string{s}, "", "pause").Expect(t, exitcode.Failed,
 		"stderr: doesn't support the command: install the same version on all nodes")
 }
 
 func TestDamageCommands_OlderDaemon(t *testing.T) {
-	s := []string{serve(t, &control{status: always(paired())})}
-	invoke(t, s, "", "verify").expect(t, exitFailed, "stderr: doesn't support the command")
-	invoke(t, s, "", "serve", "--accept-loss").expect(t, exitFailed, "stderr: doesn't support the command")
+	s := []string{Serve(t, &FakeNode{OnStatus: Always(Paired())})}
+	shimctl.Invoke(t, s, "", "verify").Expect(t, exitcode.Failed, "stderr: doesn't support the command")
+	shimctl.Invoke(t, s, "", "serve", "--accept-loss").Expect(t, exitcode.Failed, "stderr: doesn't support the command")
 }

@@ -14,6 +14,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	. "kineshim/cmd/shimctl/internal/clitest"
+	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
@@ -32,7 +34,7 @@ func TestMain(m *testing.M) {
 // A broken ssh connection must not leave a copy of every Secret on the disk.
 func TestInterrupt_HangupLeavesNoFile(t *testing.T) {
 	sent := make(chan struct{})
-	socket := serveSaver(t, &saver{parts: [][]byte{[]byte("secret")}, sent: sent})
+	socket := ServeSaver(t, &Saver{Parts: [][]byte{[]byte("secret")}, Sent: sent})
 	path := filepath.Join(t.TempDir(), "today.snap")
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), asShimctl+"=--socket\n"+socket+"\nsnapshot\nsave\n"+path)
@@ -48,7 +50,7 @@ func TestInterrupt_HangupLeavesNoFile(t *testing.T) {
 	if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exitFailed {
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exitcode.Failed {
 		t.Errorf("%v, %s", err, out.String())
 	}
 	if left, _ := filepath.Glob(path + "*"); len(left) > 0 {
@@ -58,7 +60,7 @@ func TestInterrupt_HangupLeavesNoFile(t *testing.T) {
 
 // The first Ctrl-C asks the command to clean up. It may be reading from a disk that hangs.
 func TestInterrupt_SecondSignalExitsImmediately(t *testing.T) {
-	path := snapshotFile(t, etcdSnapshotOf(t))
+	path := SnapshotFile(t, EtcdSnapshotOf(t))
 	const endless = 1 << 40 // of zeros, in a sparse file
 	if err := os.Truncate(path, endless+32); err != nil {
 		t.Skipf("needs a file system with sparse files of 1 TiB: %v", err)
@@ -98,16 +100,18 @@ func (slowAuthority) Renew(context.Context, *proto.RenewAuthorityRequest) (*prot
 }
 
 func TestInterrupt_RenewalContinuesInBackground(t *testing.T) {
-	socket := serve(t, &control{status: always(paired())},
+	socket := Serve(t, &FakeNode{OnStatus: Always(Paired())},
 		func(g *grpc.Server) { proto.RegisterAuthorityControlServer(g, slowAuthority{}) })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var out, errs syncBuffer
+	var out, errs SyncBuffer
 	done := make(chan int)
-	go func() { done <- run(ctx, []string{"--socket", socket, "certificates", "renew"}, nil, &out, &errs) }()
+	go func() {
+		done <- shimctl.Run(ctx, []string{"--socket", socket, "certificates", "renew"}, nil, &out, &errs)
+	}()
 	testenv.Until(t, "it waits for b", func() bool { return strings.Contains(out.String(), "b is unreachable") })
 	cancel()
-	if code := <-done; code != exitFailed || !strings.Contains(errs.String(), "interrupted; the renewal continues") {
+	if code := <-done; code != exitcode.Failed || !strings.Contains(errs.String(), "interrupted; the renewal continues") {
 		t.Errorf("exit %d, %s", code, errs.String())
 	}
 }

@@ -1,71 +1,53 @@
 // Command shimctl is the operators' tool: it shows a cluster's state and controls which node is the
 // primary. It uses the API kineshim.v1.Control through a data node's socket. The nodes decide what
 // is safe; shimctl only explains their responses.
+//
+// This package only arranges the commands. They are in the packages whose names end in cmd, and
+// what they share is in internal/.
 package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"os"
 	"os/signal"
 
 	"github.com/spf13/cobra"
 
-	"kineshim/internal/cli/termsafe"
-	"kineshim/internal/cli/textinput"
+	"kineshim/cmd/shimctl/backupcmd"
+	"kineshim/cmd/shimctl/configcmd"
+	"kineshim/cmd/shimctl/doctorcmd"
+	"kineshim/cmd/shimctl/failovercmd"
+	"kineshim/cmd/shimctl/integritycmd"
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/k3scmd"
+	"kineshim/cmd/shimctl/membercmd"
+	"kineshim/cmd/shimctl/statuscmd"
+	"kineshim/cmd/shimctl/transfercmd"
+	"kineshim/cmd/shimctl/upgradecmd"
+	"kineshim/cmd/shimctl/workloadscmd"
 	"kineshim/internal/process/service"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)
 	context.AfterFunc(ctx, stop) // a second signal kills the process, which may be blocked on a disk
-	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
+	code := command.Execute(ctx, newRoot, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-// run executes the command line args, without the program's name, and returns the exit code.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	stdout, stderr = termsafe.New(stdout), termsafe.New(stderr)
-	if err := textinput.CheckFlags(args); err != nil {
-		fmt.Fprintf(stderr, "shimctl: %v\n", err)
-		return exitUsage
-	}
-	a := &app{stdin: stdin, stdout: stdout, stderr: stderr}
-	root := a.rootCommand()
-	root.SetArgs(args)
-	root.SetIn(stdin)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	err := root.ExecuteContext(ctx)
-	if err == nil {
-		return exitFine
-	}
-	var exit *exitError
-	if !errors.As(err, &exit) {
-		// Commands return an exitError. All other errors are cobra's, about the command line.
-		fmt.Fprintf(stderr, "shimctl: %v\nSee shimctl --help.\n", err)
-		return exitUsage
-	}
-	if exit.err != nil {
-		fmt.Fprintf(stderr, "shimctl: %v\n", exit.err)
-	}
-	return exit.code
-}
-
-func (a *app) rootCommand() *cobra.Command {
+func newRoot(a *command.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "shimctl",
 		Short: "show and control a kineshim cluster",
 		Long: `shimctl shows the state of a kineshim cluster and controls which node is the primary.
 
-It connects to the local kineshim through its control socket, ` + defaultSocket + `.
-To use another socket, set --socket or ` + socketEnv + ` (a colon-separated list).
+It connects to the local kineshim through its control socket, ` + client.DefaultSocket + `.
+To use another socket, set --socket or ` + client.SocketEnv + ` (a colon-separated list).
 Multiple sockets are tried in order until one responds. The socket requires root: use sudo.
 
-From another machine, pass --credentials FILE (or set ` + credentialsEnv + `).
+From another machine, pass --credentials FILE (or set ` + client.CredentialsEnv + `).
 "kineshim operator" creates that file and determines which commands it allows.
 
 Exit codes: 0 success, 1 error, 2 usage error, 3 available but not armed (status), 4 datastore
@@ -80,39 +62,41 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
   shimctl doctor                   check this machine and suggest fixes
   shimctl --socket /srv/node1/control.sock --socket /srv/node2/control.sock status
   shimctl --credentials alice.json status    from another machine`,
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			output := cmd.Flags().Lookup("output")
-			a.printsJSON = output != nil && output.Value.String() == string(asJSON)
-			if a.timeout <= 0 {
-				return fmt.Errorf("--timeout=%v must be positive", a.timeout)
-			}
-			if _, here := cmd.Annotations[onlyHere]; here && a.credentials == "" && len(a.nodes) == 0 {
-				return nil
-			}
-			return a.loadCredentials()
-		},
-		SilenceErrors: true,
-		SilenceUsage:  true,
 	}
-	root.CompletionOptions.HiddenDefaultCmd = true
-	flags := root.PersistentFlags()
-	flags.StringArrayVar(&a.sockets, "socket", nil, "`path` of a node's control socket; can be repeated")
-	flags.StringVar(&a.credentials, "credentials", "",
-		"connect from another machine, with a `file` from kineshim operator")
-	flags.StringArrayVar(&a.nodes, "node", nil, "a node's `host:port`, overriding those in --credentials; can be repeated")
-	flags.DurationVar(&a.timeout, "timeout", defaultTimeout, "timeout for each request to a node")
+	a.SetUp(root)
 	addGroup(root, "everyday", "Everyday Commands:",
-		a.statusCommand(), a.waitCommand(), a.historyCommand(), a.doctorCommand(), a.workloadsCommand(),
-		a.versionCommand())
+		statuscmd.NewStatus(a),
+		statuscmd.NewWait(a),
+		statuscmd.NewHistory(a),
+		doctorcmd.NewDoctor(a),
+		workloadscmd.NewWorkloads(a),
+		upgradecmd.NewVersion(a))
 	addGroup(root, "maintenance", "Maintenance Commands:",
-		a.promoteCommand(), a.pauseCommand(), a.resumeCommand(), a.maintenanceCommand(), a.shutdownCommand(),
-		a.upgradeCheckCommand(), a.upgradeFinishCommand(), a.postgresCommand(), a.certificatesCommand())
+		failovercmd.NewPromote(a),
+		failovercmd.NewPause(a),
+		failovercmd.NewResume(a),
+		workloadscmd.NewMaintenance(a),
+		failovercmd.NewShutdown(a),
+		upgradecmd.NewUpgradeCheck(a),
+		upgradecmd.NewUpgradeFinish(a),
+		upgradecmd.NewPostgres(a),
+		membercmd.NewCertificates(a))
 	addGroup(root, "data", "Data Commands:",
-		a.backupCommand(), a.snapshotCommand(), a.importCommand(), a.exportCommand(), a.verifyCommand())
+		backupcmd.NewBackup(a),
+		transfercmd.NewSnapshot(a),
+		transfercmd.NewImport(a),
+		transfercmd.NewExport(a),
+		integritycmd.NewVerify(a))
 	addGroup(root, "setup", "Setup Commands:",
-		a.configCommand(), a.k3sCommand(), a.notifyCommand(), a.operatorCommand())
+		configcmd.NewConfig(a),
+		k3scmd.NewK3s(a),
+		configcmd.NewNotify(a),
+		membercmd.NewOperator(a))
 	addGroup(root, "emergency", "Emergency Commands (also promote --force):",
-		a.nodeCommand(), a.witnessCommand(), a.serveCommand(), a.lostWritesCommand())
+		membercmd.NewNode(a),
+		membercmd.NewWitness(a),
+		failovercmd.NewServe(a),
+		integritycmd.NewLostWrites(a))
 	root.SetHelpCommandGroupID("everyday")
 	return root
 }

@@ -10,6 +10,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"kineshim/cmd/shimctl/internal/client"
+	. "kineshim/cmd/shimctl/internal/clitest"
+	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/grpctls"
 	"kineshim/internal/record"
@@ -24,7 +27,7 @@ type afar struct {
 	address   string
 }
 
-func startAfar(t *testing.T, role record.Role, c *control) *afar {
+func startAfar(t *testing.T, role record.Role, c *FakeNode) *afar {
 	t.Helper()
 	a := &afar{cluster: member.NewClusterID()}
 	var err error
@@ -75,51 +78,56 @@ func (a *afar) pass(t *testing.T, lifetime time.Duration, began time.Time, nodes
 }
 
 func TestRemote_ConnectsWithCredentials(t *testing.T) {
-	a := startAfar(t, record.Data, &control{status: always(paired())})
+	a := startAfar(t, record.Data, &FakeNode{OnStatus: Always(Paired())})
 	file := a.pass(t, time.Hour, time.Now(), "127.0.0.1:1", a.address)
-	invoke(t, nil, "", "--credentials", file, "status").expect(t, exitFine, "is the primary")
-	t.Setenv(credentialsEnv, file)
-	invoke(t, nil, "", "status").expect(t, exitFine, "is the primary")
-	invoke(t, nil, "", "--node", "127.0.0.1:1", "status").expect(t, exitFailed, "stderr: connection refused",
+	shimctl.Invoke(t, nil, "", "--credentials", file, "status").Expect(t, exitcode.OK, "is the primary")
+	t.Setenv(client.CredentialsEnv, file)
+	shimctl.Invoke(t, nil, "", "status").Expect(t, exitcode.OK, "is the primary")
+	shimctl.Invoke(t, nil, "", "--node", "127.0.0.1:1", "status").Expect(t, exitcode.Failed, "stderr: connection refused",
 		"stderr: control_listen")
-	invoke(t, nil, "", "snapshot", "save", filepath.Join(t.TempDir(), "s")).expect(t, exitUnsafe,
+	shimctl.Invoke(t, nil, "", "snapshot", "save", filepath.Join(t.TempDir(), "s")).Expect(t, exitcode.Unsafe,
 		"stderr: on the node itself")
 }
 
 func TestRemote_UnusableCredentials(t *testing.T) {
-	a := startAfar(t, record.Data, &control{status: always(paired())})
+	a := startAfar(t, record.Data, &FakeNode{OnStatus: Always(Paired())})
 	ended := a.pass(t, time.Hour, time.Now().Add(-2*time.Hour), a.address)
-	invoke(t, nil, "", "--credentials", ended, "status").expect(t, exitFailed, "stderr: certificate of alice expired on")
-	other := startAfar(t, record.Data, &control{}).pass(t, time.Hour, time.Now(), a.address)
-	invoke(t, nil, "", "--credentials", other, "status").expect(t, exitFailed, "stderr: not from this cluster's CA")
-	witness := startAfar(t, record.Witness, &control{})
-	invoke(t, nil, "", "--credentials", witness.pass(t, time.Hour, time.Now(), witness.address),
-		"status").expect(t, exitFailed, "stderr: not a data node")
-	invoke(t, nil, "", "--credentials", filepath.Join(t.TempDir(), "none"), "status").expect(t,
-		exitFailed, "stderr: read the credentials")
-	invoke(t, nil, "", "--node", a.address, "status").expect(t, exitUsage, "stderr: --node needs --credentials")
-	invoke(t, nil, "", "--socket", "x", "--credentials", ended, "status").expect(t, exitUsage,
+	shimctl.Invoke(t, nil, "", "--credentials", ended, "status").Expect(t, exitcode.Failed,
+		"stderr: certificate of alice expired on")
+	other := startAfar(t, record.Data, &FakeNode{}).pass(t, time.Hour, time.Now(), a.address)
+	shimctl.Invoke(t, nil, "", "--credentials", other, "status").Expect(t, exitcode.Failed,
+		"stderr: not from this cluster's CA")
+	witness := startAfar(t, record.Witness, &FakeNode{})
+	shimctl.Invoke(t, nil, "", "--credentials", witness.pass(t, time.Hour, time.Now(), witness.address),
+		"status").Expect(t, exitcode.Failed, "stderr: not a data node")
+	shimctl.Invoke(t, nil, "", "--credentials", filepath.Join(t.TempDir(), "none"), "status").Expect(t,
+		exitcode.Failed, "stderr: read the credentials")
+	shimctl.Invoke(t, nil, "", "--node", a.address, "status").Expect(t, exitcode.Usage,
+		"stderr: --node needs --credentials")
+	shimctl.Invoke(t, nil, "", "--socket", "x", "--credentials", ended, "status").Expect(t, exitcode.Usage,
 		"stderr: use either --socket")
 }
 
 // An expired certificate must not make a script report a backup as invalid.
 func TestRemote_LocalCommandsIgnoreExpiredCredentials(t *testing.T) {
-	a := startAfar(t, record.Data, &control{status: always(paired())})
-	t.Setenv(credentialsEnv, a.pass(t, time.Hour, time.Now().Add(-2*time.Hour), a.address))
-	invoke(t, nil, "", "snapshot", "status", snapshotFile(t, snapshotOf(t, 1, false))).expect(t, exitFine, "is valid")
-	invoke(t, nil, "", "doctor", "--config", "/none.yaml").expect(t, exitFailed, "there is no /none.yaml")
-	invoke(t, nil, "", "status").expect(t, exitFailed, "stderr: certificate of alice expired on")
+	a := startAfar(t, record.Data, &FakeNode{OnStatus: Always(Paired())})
+	t.Setenv(client.CredentialsEnv, a.pass(t, time.Hour, time.Now().Add(-2*time.Hour), a.address))
+	shimctl.Invoke(t, nil, "", "snapshot", "status", SnapshotFile(t, SnapshotOf(t, 1, false))).Expect(t, exitcode.OK,
+		"is valid")
+	shimctl.Invoke(t, nil, "", "doctor", "--config", "/none.yaml").Expect(t, exitcode.Failed, "there is no /none.yaml")
+	shimctl.Invoke(t, nil, "", "status").Expect(t, exitcode.Failed, "stderr: certificate of alice expired on")
 }
 
 // With remote credentials, doctor still checks this machine.
 func TestDoctor_IgnoresRemoteCredentials(t *testing.T) {
-	dir := socketDir(t)
+	dir := SocketDir(t)
 	path := filepath.Join(dir, "kineshim.yaml")
-	s := serve(t, &control{status: always(paired())})
+	s := Serve(t, &FakeNode{OnStatus: Always(Paired())})
 	if err := os.WriteFile(path, []byte("node: a\ndata_dir: "+dir+"\ncontrol_socket: "+s+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	far := startAfar(t, record.Data, &control{status: always(orphaned())})
-	t.Setenv(credentialsEnv, far.pass(t, time.Hour, time.Now(), far.address))
-	invoke(t, nil, "", "doctor", "--config", path).expect(t, exitFailed, "a is the primary. Automatic failover is armed")
+	far := startAfar(t, record.Data, &FakeNode{OnStatus: Always(Orphaned())})
+	t.Setenv(client.CredentialsEnv, far.pass(t, time.Hour, time.Now(), far.address))
+	shimctl.Invoke(t, nil, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+		"a is the primary. Automatic failover is armed")
 }

@@ -10,14 +10,19 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"kineshim/cmd/shimctl/doctor"
+	"kineshim/cmd/shimctl/doctorcmd"
+	"kineshim/cmd/shimctl/internal/client"
+	. "kineshim/cmd/shimctl/internal/clitest"
+	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/proto"
 	"kineshim/testkit/surface"
 )
 
 func TestReleasesAreKept(t *testing.T) {
-	root := (&app{}).rootCommand()
+	root := newRoot(command.NewApp(nil, nil, nil))
 	root.InitDefaultCompletionCmd()
-	environment := []string{"environment " + socketEnv, "environment " + credentialsEnv}
+	environment := []string{"environment " + client.SocketEnv, "environment " + client.CredentialsEnv}
 	surface.Check(t, "shimctl", commandsOf(root), environment, exitCodes(t), jsonOutput(t))
 }
 
@@ -50,21 +55,22 @@ func exitCodes(t *testing.T) (items []string) {
 	refuse := func(context.Context, *proto.PromoteRequest) (*proto.PromoteResponse, error) {
 		return &proto.PromoteResponse{Reason: "b is not in sync"}, nil
 	}
-	armed := serve(t, &control{status: always(paired())})
-	notArmed := serve(t, &control{status: always(cloning()), promote: refuse})
-	down := serve(t, &control{status: always(orphaned())})
-	damaged := serve(t, &control{status: always(paired()),
-		verify: []*proto.VerifyResponse{{Result: proto.VerifyIntact}, {Result: proto.VerifyDamaged}}})
+	armed := Serve(t, &FakeNode{OnStatus: Always(Paired())})
+	notArmed := Serve(t, &FakeNode{OnStatus: Always(Cloning()), OnPromote: refuse})
+	down := Serve(t, &FakeNode{OnStatus: Always(Orphaned())})
+	damaged := Serve(t, &FakeNode{OnStatus: Always(Paired()),
+		VerifyResults: []*proto.VerifyResponse{{Result: proto.VerifyIntact}, {Result: proto.VerifyDamaged}}})
 	for _, c := range []struct{ when, socket, args string }{
 		{"status, failover is armed", armed, "status"},
 		{"status, failover is not armed", notArmed, "status"},
 		{"status, nobody serves", down, "status"}, // released
-		{"no node answers", deadSocket(t), "status"},
+		{"no node answers", DeadSocket(t), "status"},
 		{"refused because it is not safe", notArmed, "promote b"},
 		{"verify, a copy is damaged", damaged, "verify"},
 		{"called wrongly", armed, "nonsense"},
 	} {
-		items = append(items, surface.Exit(c.when, invoke(t, []string{c.socket}, "", strings.Fields(c.args)...).code)...)
+		items = append(items, surface.Exit(c.when,
+			shimctl.Invoke(t, []string{c.socket}, "", strings.Fields(c.args)...).Code)...)
 	}
 	return items
 }
@@ -75,15 +81,18 @@ func jsonOutput(t *testing.T) (items []string) {
 	fill(st.ProtoReflect())
 	verified := &proto.VerifyResponse{Result: proto.VerifyIntact}
 	fill(verified.ProtoReflect())
-	s := []string{serve(t, &control{status: always(&st), events: []*proto.HistoryEvent{{}},
-		verify: []*proto.VerifyResponse{verified, verified}})}
+	s := []string{Serve(t, &FakeNode{OnStatus: Always(&st), Events: []*proto.HistoryEvent{{}},
+		VerifyResults: []*proto.VerifyResponse{verified, verified}})}
 	for _, args := range [][]string{{"status"}, {"history"}, {"verify"},
-		{"snapshot", "status", snapshotFile(t, snapshotOf(t, 1, false))}} {
+		{"snapshot", "status", SnapshotFile(t, SnapshotOf(t, 1, false))}} {
 		name := strings.Join(args[:min(len(args), 2)], " ")
-		items = append(items, surface.Document(t, name+" -o json", invoke(t, s, "", append(args, "-o", "json")...).stdout)...)
+		items = append(items, surface.Document(t, name+" -o json",
+			shimctl.Invoke(t, s, "", append(args, "-o", "json")...).Stdout)...)
 	}
+	report := doctor.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true, Findings: []doctor.Finding{
+		{Check: "ports", Level: doctor.Fail, Found: "timeout", Do: []string{"open the port"}}}}
 	var out bytes.Buffer
-	_ = (&app{stdout: &out}).showReport(sickly(), asJSON) // the error is the exit code
+	_ = doctorcmd.ShowReport(&out, report, command.JSON) // the error is the exit code
 	return append(items, surface.Document(t, "doctor -o json", out.String())...)
 }
 

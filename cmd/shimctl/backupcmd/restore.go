@@ -1,0 +1,179 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/status"
+
+	"kineshim/backup/archive"
+	"kineshim/backup/catalog"
+	"kineshim/backup/overview"
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/cmd/shimctl/transfercmd"
+	"kineshim/proto"
+)
+
+type backupRestoreOptions struct{ yes, noUndo, allowPartial bool }
+
+func newRestore(a *command.App) *cobra.Command {
+	var s backupSource
+	var database string
+	var o backupRestoreOptions
+	cmd := &cobra.Command{
+		Use: "restore", Short: "put the cluster's keys, or one database, back to a moment", Args: command.NoArgs,
+		Long: `restore replaces all keys with those of a moment in the backup, on both data nodes. Run it on the
+primary, with k3s stopped on both servers. It shows what will be lost, and asks first. The present
+state stays in the backup, so another restore can undo this one.
+
+It doesn't change application databases, volumes or settings. With --database, it replaces only
+that database, with its last dump before the moment. Indexes, constraints and the like that can't be
+created are named and skipped, and the exit code is then 1.`,
+		Example: `  sudo shimctl backup restore --at "2026-12-26 14:05"
+  sudo shimctl backup restore --at 10m
+  sudo shimctl backup restore --database shop --at 2d`,
+		RunE: command.Run(func(ctx context.Context, _ []string) error {
+			if s.KeyFile == "-" && !o.yes {
+				return exitcode.Errorf(exitcode.Usage, "standard input can't have both the key and the confirmation: add --yes")
+			}
+			n, err := transfercmd.ConnectToPrimary(ctx, a)
+			if err != nil {
+				return err
+			}
+			b, err := openMoment(ctx, a, s, n)
+			if err != nil {
+				return err
+			}
+			defer b.close()
+			if database != "" {
+				return restoreDatabase(ctx, a, b, database, o)
+			}
+			return restoreBackup(ctx, a, b, o)
+		}),
+	}
+	s.addTo(cmd)
+	s.moment.Add(cmd.Flags())
+	cmd.Flags().StringVar(&database, "database", "", "restore the application database with this `name` instead")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation")
+	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "don't back up the present state first")
+	cmd.Flags().BoolVar(&o.allowPartial, "allow-partial", false,
+		"replace a database that has tables even if indexes or constraints must be skipped")
+	return cmd
+}
+
+// prepareRestore asks for the phrase, and then runs the job that makes the restore reversible.
+func prepareRestore(ctx context.Context, a *command.App, n *client.Node, o backupRestoreOptions, phrase string,
+	job proto.RunBackupRequest_Job) error {
+	if !o.yes {
+		if err := a.Confirm(ctx, phrase); err != nil {
+			return err
+		}
+	}
+	if o.noUndo {
+		return nil
+	}
+	if err := updateBackup(ctx, a, n, job); err != nil {
+		return exitcode.Errorf(exitcode.Unsafe, "can't back up the present state: %v\nnothing has changed. "+
+			"To restore anyway, add --no-undo", err)
+	}
+	return nil
+}
+
+func restoreBackup(ctx context.Context, a *command.App, b *openedBackup, o backupRestoreOptions) error {
+	r, err := replayBackup(ctx, a, b, nil)
+	if err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	defer r.Close()
+	fmt.Fprintf(a.Stdout, "Restore the backup of %s: revision %d of history %s, with %d keys.\n",
+		catalog.Format(r.DataTime()), r.Header.Revision, r.Base.History, r.Header.Keys)
+	loss, err := overview.Compare(ctx, &r.Content, etcdserverpb.NewKVClient(b.node.Conn))
+	switch st := b.node.Status; {
+	case err == nil:
+		fmt.Fprint(a.Stdout, loss)
+	case ctx.Err() == nil && st.Member(st.GetNode()).GetState().GetDataDamaged(): // the restore is the remedy
+		fmt.Fprintf(a.Stdout, "  ALL LATER CHANGES will be lost. The damaged data can't be compared: %v\n", err)
+	default:
+		return fmt.Errorf("compare it with the live data: %w\nnothing has changed", err)
+	}
+	if access := r.Header.Access; access != nil {
+		fmt.Fprint(a.Stdout, "  ", transfercmd.RenderAccess(access))
+	}
+	fmt.Fprint(a.Stdout, "  Volumes and application databases stay as they are.\n",
+		transfercmd.ClockWarning(r.Header, time.Now()))
+	if err := prepareRestore(ctx, a, b.node, o, transfercmd.ReplacePhrase, proto.RunBackupRequest_FLUSH); err != nil {
+		return err
+	}
+	return transfercmd.RestoreContent(ctx, a, b.node, &r.Content, r.Size)
+}
+
+func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name string, o backupRestoreOptions) error {
+	all, err := b.List(ctx)
+	if err != nil {
+		return err
+	}
+	e, err := all.DumpAt(name, b.moment)
+	if err != nil {
+		return err
+	}
+	dump, err := b.Open(ctx, e)
+	if err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	request := &proto.RestoreDatabaseRequest{Name: name, Operator: client.Operator(), AllowPartial: o.allowPartial}
+	dump.Close() // the confirmation may take longer than the destination waits
+	if request.Settings, err = b.DumpSettings(ctx, all, e); archive.IsLost(err) {
+		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; the database's settings stay as they are\n", err)
+	} else if err != nil {
+		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	fmt.Fprintf(a.Stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
+		"and its connections closed.\n", name, catalog.Format(e.Time))
+	if err := prepareRestore(ctx, a, b.node, o, "replace "+name, proto.RunBackupRequest_SNAPSHOT); err != nil {
+		return err
+	}
+	result, err := uploadDump(ctx, a, b, e, request)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(a.Stdout, "Restored the database %s.\n", name)
+	var partial error
+	if skipped := result.GetSkipped(); len(skipped) > 0 {
+		partial = fmt.Errorf("it has all its rows, but these could not be created:\n%s",
+			render.Indent(strings.Join(skipped, "\n")))
+	}
+	// Otherwise, a recovery on new machines would bring the replaced content back.
+	if err := updateBackup(ctx, a, b.node, proto.RunBackupRequest_SNAPSHOT); err != nil {
+		return errors.Join(partial,
+			fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err))
+	}
+	return partial
+}
+
+func uploadDump(ctx context.Context, a *command.App, b *openedBackup, e catalog.Entry,
+	request *proto.RestoreDatabaseRequest) (*proto.RestoreDatabaseResponse, error) {
+	dump, err := openDump(ctx, a, b, e, "restoring")
+	if err != nil {
+		return nil, fmt.Errorf("%w\nnothing has changed", err)
+	}
+	defer dump.close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // a canceled stream is rolled back
+	out, err := proto.NewBackupControlClient(b.node.Conn).RestoreDatabase(ctx)
+	if err != nil {
+		return nil, explainBackupError(b.node, err)
+	}
+	result, err := proto.SendDump(out, request, dump)
+	if _, fromNode := status.FromError(err); !fromNode {
+		return nil, fmt.Errorf("%w\nnothing has changed", err)
+	}
+	return result, explainBackupError(b.node, err)
+}

@@ -1,0 +1,159 @@
+// Package doctorcmd has the command doctor, which runs the checks of package doctor and prints
+// their report.
+package doctorcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/cmd/shimctl/doctor"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/config"
+	"kineshim/internal/version"
+	"kineshim/proto"
+)
+
+// NewDoctor returns the command doctor.
+func NewDoctor(a *command.App) *cobra.Command {
+	path, format := config.DefaultNodeFile, command.Table
+	cmd := &cobra.Command{
+		Use:         "doctor",
+		Short:       "check this data node's machine and suggest fixes",
+		Annotations: map[string]string{command.OnlyHere: ""},
+		Long: `doctor checks a data node for problems, including those that would only appear during a failover. It
+covers the configuration, enrollment and certificates, connectivity and latency to the other two
+machines, clocks, the disk, PostgreSQL, virtual addresses, systemd, and the running kineshim. It
+changes nothing and takes at most 15 seconds. Run it as root on both data nodes.
+
+Each result is ok, warn (works, but should be improved), or FAIL (doesn't work, or won't when it is
+needed). The exit code is 1 if any check failed, otherwise 0.`,
+		Example: `  sudo shimctl doctor
+  sudo shimctl doctor --config /srv/kineshim.yaml
+  sudo shimctl doctor -o json | jq -r '.findings[] | select(.level == "fail") | .found'`,
+		Args: command.NoArgs,
+		RunE: command.Run(func(ctx context.Context, _ []string) error { return runDoctor(ctx, a, path, format) }),
+	}
+	cmd.Flags().StringVar(&path, "config", path, "`path` of the node's configuration file")
+	cmd.Flags().VarP(&format, "output", "o", "output format")
+	return cmd
+}
+
+func runDoctor(ctx context.Context, a *command.App, path string, format command.Format) error {
+	path, err := filepath.Abs(path) // for commands in the report, which run elsewhere
+	if err != nil {
+		return err
+	}
+	a.DropCredentials() // doctor checks this machine
+	probes, done := doctor.Local()
+	defer done()
+	probes.Version = version.Version
+	probes.StatusOf = func(ctx context.Context, socket string) (*proto.StatusResponse, error) {
+		return statusOf(ctx, a, socket)
+	}
+	probes.KeysOf = func(ctx context.Context, socket string) (etcdserverpb.KVClient, func(), error) {
+		return keysOf(ctx, a, socket)
+	}
+	r := doctor.Run(ctx, path, probes)
+	if ctx.Err() != nil {
+		return errors.New("interrupted")
+	}
+	return ShowReport(a.Stdout, r, format)
+}
+
+// ShowReport prints the report. The returned error has the exit code.
+func ShowReport(out io.Writer, r doctor.Report, format command.Format) error {
+	text := renderReport(r)
+	if format == command.JSON {
+		b, err := json.MarshalIndent(r, "", "  ")
+		if err != nil {
+			return err
+		}
+		text = string(b) + "\n"
+	}
+	if _, err := io.WriteString(out, text); err != nil {
+		return fmt.Errorf("write: %w", err)
+	}
+	if r.Failed {
+		return &exitcode.Error{Code: exitcode.Failed}
+	}
+	return nil
+}
+
+// statusOf requests the status of the configured kineshim, or of the one behind the first --socket.
+func statusOf(ctx context.Context, a *command.App, socket string) (*proto.StatusResponse, error) {
+	if len(a.Sockets) > 0 {
+		socket = a.Sockets[0]
+	}
+	c, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
+		return nil, fmt.Errorf("%s: %w", socket, doctor.ErrNotRunning)
+	case err == nil:
+		_ = c.Close()
+	}
+	n, err := a.Ask(ctx, socket)
+	if err != nil {
+		return nil, err
+	}
+	defer n.Close()
+	return n.Status, nil
+}
+
+// keysOf connects to the etcd API of the configured kineshim. With --socket, that may be another
+// cluster than k3s's, so it isn't used.
+func keysOf(ctx context.Context, a *command.App, socket string) (etcdserverpb.KVClient, func(), error) {
+	n, err := a.Ask(ctx, socket)
+	if err != nil {
+		return nil, nil, err
+	}
+	return etcdserverpb.NewKVClient(n.Conn), n.Close, nil
+}
+
+// renderReport returns the report as text: a line for each finding, followed by what to do.
+func renderReport(r doctor.Report) string {
+	var b strings.Builder
+	widest := 0
+	for _, f := range r.Findings {
+		widest = max(widest, len(f.Check))
+	}
+	in := strings.Repeat(" ", len("FAIL  ")+widest+2)
+	for _, f := range r.Findings {
+		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", f.Level, widest, f.Check, strings.ReplaceAll(f.Found, "\n", "\n"+in))
+		label := "do: "
+		for _, do := range f.Do {
+			fmt.Fprintf(&b, "%s%s%s\n", in, label, do)
+			label = "    "
+		}
+	}
+	b.WriteString("\n" + verdict(r) + "\n")
+	return b.String()
+}
+
+// verdict returns the last line.
+func verdict(r doctor.Report) string {
+	who := "this machine"
+	if r.Node != "" {
+		who = r.Node
+	}
+	if r.Cluster != "" {
+		who += " of cluster " + r.Cluster
+	}
+	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d.", who, r.Count(doctor.Fail),
+		r.Count(doctor.Warn), r.Count(doctor.OK))
+	if r.Other == "" {
+		return counts
+	}
+	return fmt.Sprintf("%s Run it on %s, too: its ports, disk and connections can only be checked there.", counts, r.Other)
+}

@@ -1,0 +1,116 @@
+package doctorcmd
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"kineshim/cmd/shimctl/doctor"
+	. "kineshim/cmd/shimctl/internal/clitest"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/proto"
+)
+
+var shimctl = ShimctlWith(NewDoctor)
+
+// sickly returns a report with findings of every level.
+func sickly() doctor.Report {
+	return doctor.Report{
+		Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true,
+		Findings: []doctor.Finding{
+			{Check: "configuration", Found: "/etc/kineshim/kineshim.yaml is valid, and readable by the service user kineshim " +
+				"but not by others (mode 0640)"},
+			{Check: "ports", Found: "b is reachable at 192.168.1.11:2384 (Raft), as b-1a2b3c4d of cluster c-7f3a"},
+			{Check: "ports", Level: doctor.Fail, Found: "w at 192.168.1.12:2384 (Raft): timeout after 2s", Do: []string{
+				"a firewall on either machine or between them drops the packets: on w, open TCP 2384 for a",
+				"  ufw allow proto tcp from 192.168.1.10 to any port 2384",
+				"or w is powered off, or has a different address: ping 192.168.1.12"}},
+			{Check: "virtual addresses", Found: "192.168.1.50 would be on eth0, and no other host uses it"},
+			{Check: "kineshim", Level: doctor.Warn,
+				Found: "a is the primary. Automatic failover is NOT ARMED: if a fails, the datastore becomes unavailable.\n" +
+					"the witness is unreachable", Do: []string{"shimctl status shows what to do"}},
+		},
+	}
+}
+
+func TestDoctor_RendersReport(t *testing.T) {
+	want, err := os.ReadFile("testdata/doctor.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d := cmp.Diff(string(want), renderReport(sickly())); d != "" {
+		t.Errorf("testdata/doctor.txt: %s", d)
+	}
+}
+
+func TestDoctor_ExitCode(t *testing.T) {
+	well := sickly()
+	well.Failed, well.Findings = false, well.Findings[4:]
+	for _, format := range []command.Format{command.Table, command.JSON} {
+		var out bytes.Buffer
+		if err := ShowReport(&out, well, format); err != nil {
+			t.Errorf("%s: with a warning only: %v", format, err)
+		}
+		if err, ok := ShowReport(&out, sickly(), format).(*exitcode.Error); !ok || err.Code != exitcode.Failed ||
+			err.Err != nil {
+			t.Errorf("%s: with a failure: %v", format, err)
+		}
+	}
+}
+
+func TestDoctor_JSON(t *testing.T) {
+	var out bytes.Buffer
+	_ = ShowReport(&out, sickly(), command.JSON) // its exit code is tested above
+	var got struct {
+		Node, Cluster, Other string
+		Failed               bool
+		Findings             []struct {
+			Check, Level, Found string
+			Do                  []string
+		}
+	}
+	if err := json.Unmarshal(out.Bytes(), &got); err != nil {
+		t.Fatal(err)
+	}
+	if got.Node != "a" || !got.Failed || len(got.Findings) != 5 || got.Findings[2].Level != "fail" ||
+		got.Findings[0].Level != "ok" || len(got.Findings[2].Do) != 3 {
+		t.Errorf("%s", out.Bytes())
+	}
+}
+
+func TestDoctor_RequiresConfiguration(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "none.yaml")
+	shimctl.Invoke(t, nil, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+		"FAIL  configuration  there is no "+path,
+		"do: kineshim init and kineshim join create it")
+	shimctl.Invoke(t, nil, "", "doctor", "now").Expect(t, exitcode.Usage, "stderr: now")
+}
+
+// Runs the whole command on this machine, which has no cluster but a kineshim that responds.
+func TestDoctor_QueriesRunningNode(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "kineshim.yaml")
+	if err := os.WriteFile(path, []byte(`node: a
+data_dir: `+dir+`
+members:
+  a: {raft: 127.0.0.1:1, peer: 127.0.0.1:2, postgres: 127.0.0.1:3}
+  b: {raft: 127.0.0.1:4, peer: 127.0.0.1:5, postgres: 127.0.0.1:6}
+  w: {raft: 127.0.0.1:7}
+`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := Serve(t, &FakeNode{OnStatus: Always(Variant(Paired, func(st *proto.StatusResponse) { st.Version = "v0.0" }))})
+	shimctl.Invoke(t, []string{s}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+		"this node isn't in a cluster yet", "on the first data node, once, as root: kineshim init",
+		"b at 127.0.0.1:4 (Raft)", "fdatasync of 8 KiB", "kineshim v0.0 is running here, but ", "Run it on b, too")
+	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
+		t.Errorf("it has changed something: %v, %v", left, err)
+	}
+	shimctl.Invoke(t, []string{DeadSocket(t)}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+		"kineshim is not running")
+}

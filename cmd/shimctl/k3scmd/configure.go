@@ -1,0 +1,144 @@
+package k3scmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/internal/k3shost"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
+)
+
+func newConfigure(a *command.App) *cobra.Command {
+	var configPath, tokenFile string
+	cmd := &cobra.Command{
+		Use:   "configure",
+		Short: "write k3s's configuration for this cluster",
+		Long: `configure writes ` + k3sconfig.DefaultDropIn + `, as kineshim init --k3s does.
+Run it on both servers of a cluster that was created without --k3s, and after you have changed the
+virtual addresses, node-ip or k3s's token. It doesn't restart k3s.
+
+It uses the server token that fits the datastore, and takes the agent token from there. If this
+machine doesn't have that token, pass it in --token-file or K3S_TOKEN.`,
+		Example: `  sudo shimctl k3s configure && sudo systemctl restart k3s
+  sudo shimctl k3s configure --token-file token    after k3s token rotate on the other server`,
+		Args: command.NoArgs,
+		RunE: command.Run(func(ctx context.Context, _ []string) error {
+			given, err := givenK3sToken(tokenFile)
+			if err != nil {
+				return err
+			}
+			h, c, err := readK3sCluster(ctx, a, configPath)
+			if err != nil {
+				return err
+			}
+			return configureK3s(a, h, c, given)
+		}),
+	}
+	addConfigFlag(cmd, &configPath)
+	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with k3s's server token (default $K3S_TOKEN)")
+	return cmd
+}
+
+// givenK3sToken returns the server token from a file, or else from the environment; "" if there is
+// none.
+func givenK3sToken(file string) (string, error) {
+	if file != "" {
+		return k3sconfig.ReadToken(file)
+	}
+	return k3sconfig.Tokens{Server: os.Getenv("K3S_TOKEN")}.Short().Server, nil
+}
+
+// readK3sCluster reads this machine's files, and what k3s has stored in the datastore.
+func readK3sCluster(ctx context.Context, a *command.App, configPath string) (k3shost.Host, *k3sdata.Cluster, error) {
+	h, err := k3shost.Load(a, configPath)
+	if err != nil {
+		return h, nil, err
+	}
+	useSocketOf(a, h)
+	n, err := a.Open(ctx)
+	if err != nil {
+		return h, nil, err
+	}
+	defer n.Close()
+	c, err := k3sdata.Read(ctx, etcdserverpb.NewKVClient(n.Conn))
+	return h, c, err
+}
+
+// configureK3s stores the tokens and writes the drop-in. given may be "".
+func configureK3s(a *command.App, h k3shost.Host, c *k3sdata.Cluster, given string) error {
+	if h.K3s.Agent {
+		return exitcode.Errorf(exitcode.Unsafe, "%w", k3ssetup.ErrAgent)
+	}
+	if h.K3s.HasData && !h.K3s.UsesKineshim() {
+		return exitcode.Errorf(exitcode.Unsafe, "the k3s in %s has data in another datastore, so nothing was changed. "+
+			"To move it into kineshim: shimctl k3s migrate", h.K3s.ServerDir)
+	}
+	s, err := k3sSettingsFor(h, c, given)
+	if err != nil {
+		return err
+	}
+	d, err := k3ssetup.NewDropIn(h.Config, h.K3s, s.Tokens)
+	if err != nil {
+		return err
+	}
+	if err := s.Save(h.Config.DataDir); err != nil {
+		return err
+	}
+	switch changed, err := d.Write(h.K3s); {
+	case err != nil:
+		return err
+	case !changed:
+		fmt.Fprintf(a.Stdout, "%s is up to date.\n", h.K3s.DropIn)
+	case h.K3s.HasData:
+		fmt.Fprintf(a.Stdout, "Wrote %s. To apply it: systemctl restart k3s\n", h.K3s.DropIn)
+	default:
+		fmt.Fprintf(a.Stdout, "Wrote %s. To install k3s: shimctl k3s install-command | sh\n", h.K3s.DropIn)
+	}
+	return d.CheckEffective(h.K3s.Root)
+}
+
+// k3sSettingsFor chooses the tokens. Once k3s has stored its keys, the datastore decides.
+func k3sSettingsFor(h k3shost.Host, c *k3sdata.Cluster, given string) (k3ssetup.Settings, error) {
+	s := *cmp.Or(h.Settings, &k3ssetup.Settings{})
+	candidates := []string{h.K3s.Stored.Server, h.K3s.Configured.Server, s.Server}
+	if given != "" {
+		candidates = []string{given}
+	}
+	b, err := c.Bootstrap(candidates...)
+	switch {
+	case errors.Is(err, k3sdata.ErrWrongToken):
+		return s, exitcode.Errorf(exitcode.Unsafe,
+			"%w, so nothing was changed. Copy %s/server/token from a server on which k3s "+
+				"works, and name the copy with --token-file", err, k3sconfig.DefaultDataDir)
+	case err != nil:
+		return s, err
+	case b != nil:
+		return k3ssetup.Settings{Tokens: b.Tokens}, nil
+	}
+	own := h.K3s.Tokens()
+	if own.Server != "" {
+		s.Tokens = own
+	}
+	switch {
+	case given == "" && s.Server == "":
+		s.Tokens = k3ssetup.NewTokens()
+	case given == "" || given == s.Server:
+	case h.K3s.HasData:
+		return s, exitcode.Errorf(exitcode.Unsafe,
+			"the datastore is empty, and the k3s in %s has another token, so nothing was "+
+				"changed. Restore a backup first", h.K3s.ServerDir)
+	default:
+		s.Tokens = k3sconfig.Tokens{Server: given}
+	}
+	return s, nil
+}

@@ -1,0 +1,132 @@
+package k3scmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/internal/k3shost"
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/timers"
+	"kineshim/node/recovery"
+)
+
+func newInstallCommand(a *command.App) *cobra.Command {
+	var configPath string
+	var agent bool
+	cmd := &cobra.Command{
+		Use:   "install-command",
+		Short: "print the command that installs the cluster's version of k3s",
+		Long: `install-command prints the command that runs k3s's installer on this server, pinned to the newest
+version among the cluster's servers, with the options that all servers must share. For the first
+server, it installs k3s's stable release. It prints no command if k3s would fail to start, would
+start without the cluster's data, or has options that conflict with the other server's.
+
+With --agent, it prints the command for an additional worker machine, which contains the agent token.`,
+		Example: `  sudo shimctl k3s install-command | sudo sh
+  sudo shimctl k3s install-command --agent    run the result on the agent, as root`,
+		Args: command.NoArgs,
+		RunE: command.Run(func(ctx context.Context, _ []string) error {
+			h, c, err := readRegisteredK3s(ctx, a, configPath)
+			if err != nil {
+				return err
+			}
+			if agent {
+				return printAgentInstall(a, h, c)
+			}
+			return printServerInstall(a, h, c)
+		}),
+	}
+	addConfigFlag(cmd, &configPath)
+	cmd.Flags().BoolVar(&agent, "agent", false, "print the command for an agent")
+	return cmd
+}
+
+// registerTimeout is how long after its installer has returned a server may take to create its
+// Node.
+const registerTimeout = time.Minute
+
+// readRegisteredK3s waits for a k3s that has just started to report its version, and for a
+// recovery.
+func readRegisteredK3s(ctx context.Context, a *command.App, configPath string) (k3shost.Host, *k3sdata.Cluster, error) {
+	for waited := time.Duration(0); ; waited += time.Second {
+		h, c, err := readK3sCluster(ctx, a, configPath)
+		if err != nil || waited >= registerTimeout {
+			return h, c, err
+		}
+		switch restoring := awaitsBackup(h, c); {
+		case !restoring && (c.UID == "" || c.ServerVersion() != ""):
+			return h, c, nil
+		case waited > 0:
+		case restoring:
+			fmt.Fprintln(a.Stderr, "shimctl: waiting for the cluster to restore its backup")
+		default:
+			fmt.Fprintln(a.Stderr, "shimctl: waiting for the first k3s server to report its version")
+		}
+		if !timers.Sleep(ctx, time.Second) {
+			return h, c, ctx.Err()
+		}
+	}
+}
+
+// awaitsBackup reports whether k3s, or its applications, would start without their restored data.
+func awaitsBackup(h k3shost.Host, c *k3sdata.Cluster) bool {
+	return h.Settings != nil && h.Settings.RestoreOn != "" && (c.UID == "" || recovery.Restoring(h.Config.DataDir))
+}
+
+func printServerInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
+	tokens := h.K3s.EffectiveTokens()
+	b, err := c.Bootstrap(tokens.Server)
+	switch {
+	case h.K3s.Agent:
+		return exitcode.Errorf(exitcode.Unsafe, "%w", k3ssetup.ErrAgent)
+	case awaitsBackup(h, c):
+		return exitcode.Errorf(exitcode.Unsafe,
+			"the backup has not been restored yet. Run this again when shimctl status on %s "+
+				"no longer warns of that", h.Settings.RestoreOn)
+	case h.K3s.HasData && h.K3s.Endpoint == "":
+		return exitcode.Errorf(exitcode.Unsafe, "the k3s in %s has data in another datastore. To move it into kineshim: "+
+			"shimctl k3s migrate", h.K3s.ServerDir)
+	case h.K3s.Endpoint == "":
+		return exitcode.Errorf(exitcode.Unsafe, "k3s isn't configured to use kineshim. First run: shimctl k3s configure")
+	case errors.Is(err, k3sdata.ErrWrongToken) || b != nil && b.Tokens != tokens:
+		return exitcode.Errorf(exitcode.Unsafe, "k3s is configured with other tokens than the cluster's. "+
+			"First run: shimctl k3s configure")
+	case err != nil:
+		return err
+	case b == nil && c.UID == "" && h.Settings != nil && h.Settings.MigrateFrom != "":
+		return exitcode.Errorf(exitcode.Unsafe, "the datastore is empty, so k3s would create a new cluster. "+
+			"First run this on %s: shimctl k3s migrate", h.Settings.MigrateFrom)
+	}
+	flags, err := c.InstallFlags(h.K3s)
+	if err != nil {
+		return exitcode.Errorf(exitcode.Unsafe, "%w", err)
+	}
+	if c.ServerVersion() == "" {
+		fmt.Fprintln(a.Stderr, "shimctl: no k3s server has registered yet, so this installs the stable release")
+	}
+	_, err = fmt.Fprintln(a.Stdout, k3ssetup.ServerInstallCommand(c.ServerVersion(), flags...))
+	return err
+}
+
+func printAgentInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
+	token, err := h.K3s.SecureAgentToken()
+	if err != nil {
+		return err
+	}
+	if token == "" || c.ServerVersion() == "" {
+		return errors.New("k3s hasn't started on this server yet. To install it: shimctl k3s install-command | sh")
+	}
+	if h.K3s.Stored.Agent == "" {
+		fmt.Fprintln(a.Stderr, "shimctl: k3s has no agent token, so this is the server token, which gives full "+
+			"control of the cluster. To get a weaker one: k3s token create")
+	}
+	_, err = fmt.Fprintln(a.Stdout, k3ssetup.AgentInstallCommand(c.ServerVersion(), kubernetesURL(a, h), token))
+	return err
+}

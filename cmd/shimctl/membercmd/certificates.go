@@ -1,0 +1,79 @@
+package membercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/proto"
+)
+
+const (
+	// renewalTimeout is how long certificates renew waits for all members, and renewalPoll the
+	// interval of its checks.
+	renewalTimeout, renewalPoll = time.Minute, time.Second
+	// renewGrace is the extra time for a node that has to notify the other two members.
+	renewGrace = 15 * time.Second
+)
+
+// NewCertificates returns the command certificates.
+func NewCertificates(a *command.App) *cobra.Command {
+	renew := &cobra.Command{
+		Use:   "renew",
+		Short: "renew the certificate authority, for example if its key may have leaked",
+		Long: `renew creates a new certificate authority (CA) and issues new certificates to all members. The old
+CA key, which is stored on both data nodes, is then no longer trusted. The datastore stays
+available, and k3s needs no restart. shimctl node replace also renews the CA.
+
+A member that is down gets its certificate when it returns. Until then, the old CA remains trusted,
+and shimctl status reports that. Operators who use --credentials need new files: kineshim operator
+NAME.
+
+You don't need this command to keep certificates from expiring: members renew them automatically.`,
+		Example: `  sudo shimctl certificates renew`,
+		Args:    command.NoArgs,
+		RunE:    command.Run(func(ctx context.Context, _ []string) error { return renewAuthority(ctx, a) }),
+	}
+	return command.Group("certificates", "renew the certificate authority", renew)
+}
+
+// renewAuthority starts a renewal, or follows one that is in progress, and prints its progress.
+func renewAuthority(ctx context.Context, a *command.App) error {
+	n, err := a.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+	authority := proto.NewAuthorityControlClient(n.Conn)
+	last := ""
+	for end := time.Now().Add(renewalTimeout); ; {
+		ask, cancel := context.WithTimeout(ctx, a.Timeout+renewGrace)
+		r, err := authority.Renew(ask, &proto.RenewAuthorityRequest{Operator: client.Operator(), Follow: last != ""})
+		cancel()
+		switch {
+		case err != nil:
+			return client.ExplainCallError(n.Address, err)
+		case r.GetWaiting() == "":
+			fmt.Fprintln(a.Stdout, "The cluster has a new certificate authority. "+
+				"Operators who use --credentials need new files: kineshim operator NAME")
+			return nil
+		case r.GetWaiting() != last:
+			last = r.GetWaiting()
+			fmt.Fprintf(a.Stdout, "waiting: %s\n", last)
+		}
+		if time.Now().After(end) {
+			fmt.Fprintln(a.Stdout, "The renewal continues in the background: shimctl status")
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return errors.New("interrupted; the renewal continues in the background: shimctl status")
+		case <-time.After(renewalPoll):
+		}
+	}
+}

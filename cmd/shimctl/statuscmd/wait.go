@@ -1,0 +1,122 @@
+package statuscmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/console"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/timers"
+)
+
+const (
+	// defaultWaitTimeout allows for a reboot, or for cloning a few gigabytes.
+	defaultWaitTimeout = 5 * time.Minute
+	// waitPollEvery is how often the nodes themselves exchange their state.
+	waitPollEvery = 100 * time.Millisecond
+)
+
+// NewWait returns the command wait.
+func NewWait(a *command.App) *cobra.Command {
+	var (
+		until   = condition{kind: untilArmed}
+		timeout time.Duration
+		quiet   bool
+	)
+	cmd := &cobra.Command{
+		Use:   "wait",
+		Short: "wait until failover is armed, or for another condition",
+		Long: `wait returns as soon as automatic failover is armed, which means that any one member can be stopped.
+With --for, it waits until the datastore is available, until a given node serves as the primary, or
+until the cluster is healthy: armed, with every check observed to be OK and no warning.
+It also waits while kineshim is starting, and prints what it is waiting for to standard error.
+
+Only responses from after the start of the command count, so it is safe to run immediately after
+systemctl restart on any member. After a reboot command, first wait until that machine is down.
+
+Exit codes: 0 the condition holds. After the timeout: 3 the datastore is available, 4 it is
+unavailable, 1 no node is reachable. Other errors, such as an unknown node, exit with 1 at once.`,
+		Example: `  systemctl restart kineshim && shimctl wait
+  shimctl wait --for available --timeout 30s
+  shimctl wait --for healthy
+  shimctl wait --for primary=node2`,
+		Args: func(_ *cobra.Command, args []string) error {
+			switch {
+			case len(args) > 0:
+				return fmt.Errorf("wait takes no argument %q: use --for with %s", args[0], conditionNames)
+			case timeout < 0:
+				return fmt.Errorf("--timeout=%v must not be negative", timeout)
+			}
+			return nil
+		},
+		RunE: command.Run(func(ctx context.Context, _ []string) error {
+			progress := a.Stderr
+			if quiet {
+				progress = io.Discard
+			}
+			if err := waitUntil(ctx, a, until, timeout, progress); err != nil || quiet {
+				return err
+			}
+			_, err := fmt.Fprintln(a.Stdout, until.reached())
+			return err
+		}),
+	}
+	cmd.Flags().Var(&until, "for", "the `condition` to wait for: "+conditionNames)
+	// It replaces the global flag, because this is what users of kubectl wait expect.
+	cmd.Flags().DurationVar(&timeout, "timeout", defaultWaitTimeout, "how long to wait; 0 means no limit")
+	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only errors")
+	return cmd
+}
+
+// waitUntil polls the nodes until the condition holds, and writes the reasons for waiting to
+// progress. A timeout of 0 means no limit.
+func waitUntil(ctx context.Context, a *command.App, until condition, timeout time.Duration, progress io.Writer) error {
+	var n *client.Node
+	defer func() {
+		if n != nil {
+			n.Close()
+		}
+	}()
+	began := time.Now()
+	watch := conditionWatch{until: until}
+	report := console.WaitReport{Out: progress, Began: began}
+	for {
+		asked := time.Now()
+		st, err := a.Poll(ctx, &n)
+		if ctx.Err() != nil {
+			return errors.New("interrupted")
+		}
+		why, code := "", exitcode.Failed
+		switch {
+		case err == nil:
+			if err := until.check(st); err != nil {
+				return err
+			}
+			if why = watch.observe(st, asked, time.Now()); why == "" {
+				return nil
+			}
+			if code = exitcode.NotArmed; !st.GetServing() {
+				code = exitcode.NotServing
+			}
+		case client.IsRefusal(err):
+			return err
+		default:
+			watch.reset()
+			why = err.Error()
+		}
+		// A condition that is being confirmed may take a little longer, so that short timeouts work.
+		if timeout > 0 && time.Since(began) >= timeout+watch.grace() {
+			return exitcode.Errorf(code, "timeout after %v waiting until %s\n%s", timeout, until.describe(), render.Indent(why))
+		}
+		report.Show(why, time.Now())
+		timers.Sleep(ctx, waitPollEvery)
+	}
+}

@@ -1,0 +1,245 @@
+// Package transfercmd has the commands that copy all keys into or out of the cluster: snapshot,
+// import and export. backup restore and k3s migrate build on it.
+package transfercmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/fsutil"
+	"kineshim/kineshim/snapshot"
+)
+
+// saveStall is how long a save waits without receiving data. A primary that fails may leave its
+// connections open.
+const saveStall = time.Minute
+
+// NewSnapshot returns the command snapshot.
+func NewSnapshot(a *command.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "snapshot",
+		Short: "save, inspect and restore snapshots of all keys",
+		Long: `snapshot saves a point-in-time copy of all keys and leases to a file, inspects such a file, or
+restores the cluster from one.
+
+The file is an etcd snapshot and includes users and roles. etcdctl snapshot save writes the same
+file, and etcdutl can restore it into etcd.`,
+		Example: `  shimctl snapshot save /backup/today.snap
+  shimctl snapshot status /backup/today.snap
+  sudo shimctl snapshot restore /backup/today.snap            into an empty cluster`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return fmt.Errorf("snapshot has no command %q: save, status or restore", args[0])
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newSnapshotSave(a), newSnapshotStatus(a), newSnapshotRestore(a))
+	return cmd
+}
+
+// formatEtcd and formatFirst are the values of save's flag --format.
+const (
+	formatEtcd  = "etcd"
+	formatFirst = "kineshim"
+)
+
+func newSnapshotSave(a *command.App) *cobra.Command {
+	format := formatEtcd
+	cmd := &cobra.Command{
+		Use:   "save FILE",
+		Short: "save all keys and leases to FILE",
+		Long: `save writes a snapshot of all keys and leases to FILE while the datastore stays available. It works
+on either data node: a standby gets the snapshot from the primary.
+
+It writes FILE.part, reads it back to verify it, and only then renames it to FILE. If anything
+fails, an existing FILE is unchanged. If FILE is -, the snapshot is verified in a temporary file and
+then written to standard output; messages go to standard error.
+
+Version 0.1.0 can't restore FILE. Before downgrading to it, save with
+--format ` + formatFirst + `.
+
+Store the file on another machine, and protect it like the cluster itself: it contains every Secret.`,
+		Example: `  shimctl snapshot save /backup/today.snap
+  shimctl snapshot save - | zstd | ssh backup 'cat > today.snap.zst'`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if format != formatEtcd && format != formatFirst {
+				return fmt.Errorf("--format must be %s or %s, not %q", formatEtcd, formatFirst, format)
+			}
+			return command.OneFile(cmd, args)
+		},
+		RunE: command.Run(func(ctx context.Context, args []string) error {
+			return saveSnapshot(ctx, a, args[0], format == formatFirst)
+		}),
+	}
+	cmd.Flags().StringVar(&format, "format", format, formatFirst+": the format of 0.1.0, without users and roles")
+	return cmd
+}
+
+func saveSnapshot(ctx context.Context, a *command.App, path string, forFirst bool) error {
+	if err := a.RequireLocal("a snapshot contains all of the cluster's data"); err != nil {
+		return err
+	}
+	if path == "-" || path == "/dev/stdout" {
+		return saveToStdout(ctx, a, forFirst)
+	}
+	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() { // it would be replaced
+		return exitcode.Errorf(exitcode.Usage, "%s is not a regular file: choose another file", path)
+	}
+	n, err := a.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+	link, notLink := os.Readlink(path)
+	began := time.Now()
+	var header snapshot.Header
+	var size int64
+	err = WriteWhole(ctx, path, func(f *os.File, part string) (_ *os.File, err error) {
+		header, size, err = fetchSnapshot(ctx, a, n, f)
+		if err == nil && forFirst {
+			f, header, size, err = convertPart(ctx, f, func() (*os.File, error) {
+				if err := fsutil.Remove(part); err != nil {
+					return nil, err
+				}
+				return openPart(part)
+			})
+		}
+		return f, err
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(a.Stdout, "Saved to %s in %s: %s.\n", path, render.Millis(time.Since(began).Milliseconds()),
+		snapshotText(header, size))
+	if notLink == nil {
+		fmt.Fprintf(a.Stderr, "shimctl: warning: %s was a symbolic link to %s and is now a regular file. "+
+			"To replace the target, pass its path\n", path, link)
+	}
+	return nil
+}
+
+// fetchSnapshot writes a snapshot to the file, syncs it, and verifies the file.
+func fetchSnapshot(ctx context.Context, a *command.App, n *client.Node,
+	f *os.File) (h snapshot.Header, size int64, err error) {
+	if err := receiveSnapshot(ctx, a, n, f); err != nil {
+		return h, 0, err
+	}
+	if err := f.Sync(); err != nil {
+		return h, 0, err
+	}
+	return verifyPart(f)
+}
+
+// verifyPart verifies the snapshot that a node sent, which always ends with a checksum.
+func verifyPart(f *os.File) (h snapshot.Header, size int64, err error) {
+	found, err := readSnapshot(f)
+	if err != nil {
+		return h, 0, err
+	}
+	if found.copied {
+		err = fmt.Errorf("%w: its checksum is missing", snapshot.ErrTruncated)
+	}
+	return found.header, found.size, errors.Join(err, found.close())
+}
+
+// convertPart replaces a file in etcd's format with one in the first release's format, and returns
+// the new file.
+func convertPart(ctx context.Context, from *os.File, create func() (*os.File, error)) (
+	to *os.File, h snapshot.Header, size int64, err error) {
+	found, err := readSnapshot(from)
+	if err != nil {
+		return from, h, 0, err
+	}
+	if found.etcd == nil { // an older primary already sent that format
+		return from, found.header, found.size, nil
+	}
+	defer func() { _ = found.close() }() // read-only
+	found.etcd.Header.Access = nil
+	to, err = create()
+	if err != nil {
+		return from, h, 0, err
+	}
+	defer from.Close() // read-only
+	w := bufio.NewWriterSize(to, restoreChunk)
+	if err := errors.Join(found.write(ctx, w), w.Flush(), to.Sync()); err != nil {
+		return to, h, 0, err
+	}
+	h, size, err = verifyPart(to)
+	return to, h, size, err
+}
+
+// receiveSnapshot requests a snapshot through the etcd API, which the control socket also serves,
+// and writes it to to.
+func receiveSnapshot(ctx context.Context, a *command.App, n *client.Node, to io.Writer) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stalled := time.AfterFunc(saveStall, cancel)
+	defer stalled.Stop()
+	stream, err := etcdserverpb.NewMaintenanceClient(n.Conn).Snapshot(ctx, &etcdserverpb.SnapshotRequest{},
+		grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	if err != nil {
+		return explainSnapshotError(n.Address, err)
+	}
+	show := a.NewProgress("saving")
+	defer show.Clear()
+	var size int64
+	for {
+		m, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			if !stalled.Stop() {
+				return fmt.Errorf("%s: timeout: no data received for %v; see shimctl status", n.Address, saveStall)
+			}
+			return explainSnapshotError(n.Address, err)
+		}
+		stalled.Reset(saveStall)
+		if _, err := to.Write(m.GetBlob()); err != nil {
+			return err
+		}
+		size += int64(len(m.GetBlob()))
+		show.Bytes(size, size+int64(m.GetRemainingBytes()))
+	}
+}
+
+// explainSnapshotError translates an error of the etcd API for operators.
+func explainSnapshotError(socket string, err error) error {
+	s := status.Convert(err)
+	switch {
+	case s.Code() == codes.Unimplemented && strings.HasPrefix(s.Message(), "unknown service"): // gRPC's own message
+		return client.ExplainCallError(socket, err)
+	case s.Code() == codes.Unimplemented:
+		return fmt.Errorf("%s: the running engine doesn't support snapshots: with engine: "+
+			"kine, use pg_dump (see docs/snapshots.md)", socket)
+	case s.Code() == codes.Unavailable:
+		return fmt.Errorf("%s: %s; see shimctl status", socket, s.Message())
+	default:
+		return fmt.Errorf("%s: %s", socket, s.Message())
+	}
+}
+
+// snapshotText summarizes a snapshot in one line.
+func snapshotText(h snapshot.Header, size int64) string {
+	return fmt.Sprintf("%d keys and %d leases at revision %d, %s", h.Keys, h.Leases, h.Revision,
+		render.Bytes(uint64(size)))
+}

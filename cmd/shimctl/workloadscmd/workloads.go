@@ -1,0 +1,102 @@
+// Package workloadscmd has the commands that move pods: workloads, maintenance and node off.
+package workloadscmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/node/statustext"
+	"kineshim/proto"
+)
+
+// kubernetesGrace is the extra time for a request for which the node calls Kubernetes.
+const kubernetesGrace = 30 * time.Second
+
+// NewWorkloads returns the command workloads.
+func NewWorkloads(a *command.App) *cobra.Command {
+	format := command.Table
+	cmd := command.Group("workloads", "show what happens to applications if a server fails",
+		newEnable(a), newDisable(a))
+	cmd.Long = `workloads lists, for each server, what would happen to its pods if it failed now: which move to the
+other server, which need proof that it is off, and which are pinned to it. It also names what would
+keep a pod from starting elsewhere, such as too little memory or a missing image.`
+	cmd.RunE = command.Run(func(ctx context.Context, _ []string) error {
+		return withWorkloads(ctx, a, func(ctx context.Context, n *client.Node, c proto.WorkloadsControlClient) error {
+			r, err := c.Report(ctx, &proto.WorkloadsRequest{})
+			if err != nil {
+				return client.ExplainRefusal(n, err)
+			}
+			if format == command.JSON {
+				_, err = fmt.Fprintln(a.Stdout,
+					protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitUnpopulated: true}.Format(r))
+				return err
+			}
+			return renderWorkloads(a.Stdout, r)
+		})
+	})
+	cmd.Flags().VarP(&format, "output", "o", "output format")
+	return cmd
+}
+
+// openLocal is open for commands that are only served on the control socket.
+func openLocal(ctx context.Context, a *command.App) (*client.Node, proto.WorkloadsControlClient, error) {
+	if a.IsRemote() {
+		return nil, nil, exitcode.Errorf(exitcode.Usage, "this command isn't available remotely: run it on a server, as root")
+	}
+	n, err := a.Open(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	return n, proto.NewWorkloadsControlClient(n.Conn), nil
+}
+
+// withWorkloads calls f with a connection, and a context that has a timeout.
+func withWorkloads(ctx context.Context, a *command.App,
+	f func(context.Context, *client.Node, proto.WorkloadsControlClient) error) error {
+	n, c, err := openLocal(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout+kubernetesGrace)
+	defer cancel()
+	return f(ctx, n, c)
+}
+
+func renderWorkloads(out io.Writer, r *proto.WorkloadsReport) error {
+	switch {
+	case r.GetEnabled():
+		fmt.Fprintf(out, "Pods move when a server's machine has been silent for %s.\n", render.Millis(r.GetMoveAfterMs()))
+	case r.GetRequested():
+		fmt.Fprintln(out, "Moving pods will be enabled as soon as k3s runs on this server.")
+	default:
+		fmt.Fprintln(out, "Moving pods isn't enabled, so Kubernetes replaces a failed server's pods after six minutes.\n"+
+			"To enable it: shimctl workloads enable")
+	}
+	for _, note := range r.GetNotes() {
+		fmt.Fprintln(out, "note:", note)
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, s := range r.GetServers() {
+		fmt.Fprintf(table, "\nIf %s fails now: %s\n", s.GetName(), s.GetSummary())
+		if len(s.GetWorkloads()) > 0 {
+			fmt.Fprintln(table, "  WORKLOAD\tPODS\tREADY ELSEWHERE\tOUTCOME")
+		}
+		for _, w := range s.GetWorkloads() {
+			fmt.Fprintf(table, "  %s\t%d\t%d\t%s\n", statustext.WorkloadTitle(w), w.GetPods(), w.GetReadyElsewhere(),
+				strings.ReplaceAll(statustext.WorkloadOutcome(w), "\t", " "))
+		}
+	}
+	return table.Flush()
+}
