@@ -9,7 +9,7 @@ import (
 
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/integration/harness/cluster"
-	"kineshim/testkit/pgfiles"
+	"kineshim/testkit/pgtest"
 )
 
 // packageRows upgrade PostgreSQL's packages under running nodes.
@@ -19,12 +19,12 @@ var packageRows = []Row{
 }
 
 // ownFiles is a node's own copy of PostgreSQL, under the network's directory.
-func ownFiles(ctx context.Context, dir, node string) (*pgfiles.Copy, error) {
+func ownFiles(ctx context.Context, dir, node string) (*pgtest.Copy, error) {
 	installed, err := pgexec.FindPrograms(ctx, "", "/nonexistent")
 	if err != nil {
 		return nil, err
 	}
-	return pgfiles.At(installed.Dir, filepath.Join(dir, "postgresql-"+node))
+	return pgtest.CopyAt(installed.Dir, filepath.Join(dir, "postgresql-"+node))
 }
 
 // ownPostgres gives each data node its own copy of PostgreSQL.
@@ -47,7 +47,7 @@ func ownPostgres(ctx context.Context, dir string, o *cluster.Options) error {
 // with the old programs that it has in memory. When the new files are in place, needrestart
 // restarts both services, at once or a little apart.
 func packagesUpgraded(t *Trial) {
-	files := map[string]*pgfiles.Copy{}
+	files := map[string]*pgtest.Copy{}
 	for _, node := range cluster.DataNodes {
 		var err error
 		files[node], err = ownFiles(t.ctx, t.Dir(), node)

@@ -9,7 +9,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/testkit/pgfiles"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -34,7 +34,7 @@ func usualPrograms(t *testing.T) string {
 func TestServer_SurvivesPackageUpgrade(t *testing.T) {
 	testenv.Slow(t, "copies and starts PostgreSQL")
 	ctx := Context(t)
-	files, err := pgfiles.At(usualPrograms(t), TempDir(t))
+	files, err := pgtest.CopyAt(usualPrograms(t), TempDir(t))
 	Check(t, "copy PostgreSQL", err)
 	Check(t, "copy PostgreSQL", files.Make())
 	a, b := Pair(t, ctx, func(c *postgres.Config) { c.BinDir = files.Programs })

@@ -1,6 +1,4 @@
-// Package pgfiles copies an installed PostgreSQL. Tests may upgrade, damage or remove the copy
-// while servers run.
-package pgfiles
+package pgtest
 
 import (
 	"errors"
@@ -11,14 +9,14 @@ import (
 	"strings"
 )
 
-// needed are the programs that kineshim runs.
-var needed = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata"}
+// neededPrograms are the programs that kineshim runs.
+var neededPrograms = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata"}
 
-// modules are the PostgreSQL modules that kineshim's sessions and walreceivers use.
-var modules = []string{"plpgsql.so", "libpqwalreceiver.so"}
+// neededModules are the modules that kineshim's sessions and walreceivers use.
+var neededModules = []string{"plpgsql.so", "libpqwalreceiver.so"}
 
-// Copy is a copy of an installation. Programs and Modules are its directories; the programs are
-// copied and the modules are symlinked.
+// Copy is a copy of an installation, which tests may upgrade, damage or remove while servers run.
+// Programs and Modules are its directories; the programs are copied and the modules are symlinked.
 type Copy struct {
 	Programs, Modules string
 	// of holds the original's directories for programs, modules and other files; root precedes
@@ -27,10 +25,10 @@ type Copy struct {
 	root string
 }
 
-// At returns the copy below root of the PostgreSQL whose programs are in dir, whether or not it
+// CopyAt returns the copy below root of the PostgreSQL whose programs are in dir, whether or not it
 // exists yet. PostgreSQL finds its other files by their path relative to its program, which is
 // therefore the same in the copy.
-func At(dir, root string) (*Copy, error) {
+func CopyAt(dir, root string) (*Copy, error) {
 	out, err := exec.Command(filepath.Join(dir, "pg_config"), "--bindir", "--pkglibdir", "--sharedir").Output()
 	if err != nil {
 		return nil, fmt.Errorf("pg_config: %w", err)
@@ -53,8 +51,8 @@ func (c *Copy) Make() error {
 		}
 	}
 	errs := []error{os.Symlink(c.of.share, share)}
-	for _, name := range needed {
-		errs = append(errs, replace(filepath.Join(c.Programs, name), filepath.Join(c.of.programs, name)))
+	for _, name := range neededPrograms {
+		errs = append(errs, replaceFile(filepath.Join(c.Programs, name), filepath.Join(c.of.programs, name)))
 	}
 	entries, err := os.ReadDir(c.of.modules)
 	for _, e := range entries {
@@ -66,26 +64,26 @@ func (c *Copy) Make() error {
 // Upgrade replaces all programs, and installs modules that a running server can't load, like those
 // of a newer minor version. Servers can't start until Finish.
 func (c *Copy) Upgrade() (err error) {
-	for _, name := range needed {
-		err = errors.Join(err, replace(filepath.Join(c.Programs, name), filepath.Join(c.Programs, name)))
+	for _, name := range neededPrograms {
+		err = errors.Join(err, replaceFile(filepath.Join(c.Programs, name), filepath.Join(c.Programs, name)))
 	}
-	for _, name := range modules {
-		err = errors.Join(err, replace(filepath.Join(c.Modules, name), os.DevNull))
+	for _, name := range neededModules {
+		err = errors.Join(err, replaceFile(filepath.Join(c.Modules, name), os.DevNull))
 	}
 	return err
 }
 
 // Finish makes the modules match the programs.
 func (c *Copy) Finish() (err error) {
-	for _, name := range modules {
-		err = errors.Join(err, replace(filepath.Join(c.Modules, name), filepath.Join(c.of.modules, name)))
+	for _, name := range neededModules {
+		err = errors.Join(err, replaceFile(filepath.Join(c.Modules, name), filepath.Join(c.of.modules, name)))
 	}
 	return err
 }
 
-// replace replaces a file with a copy of another as dpkg does: atomically, while the old one may be
-// running.
-func replace(path, by string) error {
+// replaceFile replaces a file with a copy of another as dpkg does: atomically, while the old one
+// may be running.
+func replaceFile(path, by string) error {
 	b, err := os.ReadFile(by)
 	if err != nil {
 		return err
