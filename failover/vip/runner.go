@@ -3,7 +3,6 @@ package vip
 import (
 	"context"
 	"log/slog"
-	"net/netip"
 	"reflect"
 	"slices"
 	"sync"
@@ -181,16 +180,6 @@ func (r *Runner) Status() []Status {
 
 // Empty reports whether there are no addresses. It doesn't wait for a keeper.
 func (r *Runner) Empty() bool { return len(r.list()) == 0 }
-
-// Held reports whether this process has the address on this node.
-func (r *Runner) Held(addr netip.Addr) bool {
-	for _, s := range r.Status() {
-		if s.Address.Addr() == addr {
-			return s.Held
-		}
-	}
-	return false
-}
 
 func (r *Runner) watchLinks(ctx context.Context) {
 	for ctx.Err() == nil {
