@@ -1,4 +1,5 @@
-package checks
+// Package layering tests which packages may depend on which.
+package layering
 
 import (
 	"os/exec"
