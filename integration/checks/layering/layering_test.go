@@ -21,9 +21,9 @@ func dependencies(t *testing.T, pkg string) []string {
 
 // forAll are small and depend only on each other, so any package may use them.
 var forAll = []string{
-	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit", "kineshim/internal/netio/connlimit",
-	"kineshim/internal/timers", "kineshim/internal/netio/rawio", "kineshim/internal/netio/accept", "kineshim/internal/health",
-	"kineshim/internal/netio/tickle",
+	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit",
+	"kineshim/internal/netio/connlimit", "kineshim/internal/timers", "kineshim/internal/netio/rawio",
+	"kineshim/internal/netio/accept", "kineshim/internal/health", "kineshim/internal/netio/tickle",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that
@@ -33,15 +33,17 @@ func TestDependencies_PointOneWay(t *testing.T) {
 		"cmd/raftwitness": {"github.com/jackc/", "go.etcd.io/etcd/", "google.golang.org/grpc",
 			"github.com/k3s-io/", "github.com/vishvananda/", "github.com/prometheus/", "kineshim/proto",
 			"kineshim/internal/health/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
-		"workloads/rules":                     {"kineshim/", "k8s.io/client-go/"},
-		"cmd/kineshim":                        {"modernc.org/", "github.com/go-sql-driver/"}, // only shimctl reads other databases
-		"raftwitness":                         {"kineshim/proto", "kineshim/internal/config"},
-		"failover":                            {"go.etcd.io/etcd/", "github.com/k3s-io/", "github.com/hashicorp/raft"},
-		"kineshim":                            {"github.com/hashicorp/raft"},
-		"failover/vip":                        {"kineshim/"},
-		"failover/apibalancer":                {"kineshim/"},
-		"failover/pgproxy":                    {"kineshim/failover", "kineshim/internal/config"},
-		"failover/decide":                     {"context", "log", "log/slog", "net", "kineshim/failover/postgres", "kineshim/proto"},
+		"workloads/rules": {"kineshim/", "k8s.io/client-go/"},
+		// Only shimctl reads other databases.
+		"cmd/kineshim":         {"modernc.org/", "github.com/go-sql-driver/"},
+		"raftwitness":          {"kineshim/proto", "kineshim/internal/config"},
+		"failover":             {"go.etcd.io/etcd/", "github.com/k3s-io/", "github.com/hashicorp/raft"},
+		"kineshim":             {"github.com/hashicorp/raft"},
+		"failover/vip":         {"kineshim/"},
+		"failover/apibalancer": {"kineshim/"},
+		"failover/pgproxy":     {"kineshim/failover", "kineshim/internal/config"},
+		"failover/decide": {"context", "log", "log/slog", "net", "kineshim/failover/postgres",
+			"kineshim/proto"},
 		"kineshim/auth":                       {"kineshim/"},
 		"internal/record":                     {"context", "log", "log/slog", "net", "github.com/"},
 		"internal/health/monitor":             {"kineshim/", "github.com/", "google.golang.org/"},
