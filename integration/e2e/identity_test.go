@@ -88,7 +88,7 @@ func (r *rig) replaceWithToken(t *testing.T, via, node string, args ...string) {
 	r.start(t, node)
 }
 
-// Failure matrix, rows 38 and 40: the witness comes back without its log, under its old identity.
+// Lab rows 38 and 40: the witness comes back without its log, under its old identity.
 // It doesn't vote, and the others continue. Once re-enrolled, it is a member again.
 func TestWitness_WipedIsReplaced(t *testing.T) {
 	scenario(t, func(t *testing.T, r *rig, l *load) {
@@ -165,7 +165,7 @@ func (r *rig) logSince(t *testing.T, node string, offset int64) string {
 
 // A copy of the witness's directory runs on another port. It is refused, and the witness isn't.
 // Then the witness itself is restored from that copy, which has forgotten what was agreed since,
-// and is refused too (failure matrix, row 41).
+// and is refused too (lab row 41).
 func TestCopiedWitness_IsRefused(t *testing.T) {
 	scenario(t, func(t *testing.T, r *rig, l *load) {
 		p := r.primary(t)

@@ -69,7 +69,7 @@ func (r *rig) refusedAlone(t *testing.T, node string) string {
 	return p.Reason
 }
 
-// Failure matrix, row 49: the primary and the witness are lost at once. The standby has everything,
+// Lab row 49: the primary and the witness are lost at once. The standby has everything,
 // but serves only after an operator's confirmation.
 func TestServeAlone_StandbyAfterOthersAreLost(t *testing.T) {
 	r := armed(t)

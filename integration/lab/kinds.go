@@ -112,7 +112,7 @@ func link(target string) []testnet.Cut {
 	return testnet.Both(x, y)
 }
 
-// lossyLink is 30% of them, as in row 26 of the failure matrix.
+// lossyLink is 30% of them, as in row 26.
 func lossyLink(target string) []testnet.Cut {
 	cuts := link(target)
 	for i := range cuts {

@@ -1,4 +1,4 @@
-// Package lab injects the failures of the failure matrix into real processes: on three hosts, each
+// Package lab injects a table of failures (row_*.go) into real processes: on three hosts, each
 // a network namespace with its own disk, or on loopback. It checks the outcome row by row, under
 // load, and writes a report. The nemesis runs its random plans here too.
 package lab

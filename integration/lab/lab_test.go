@@ -32,7 +32,7 @@ func build(t *testing.T) cluster.Binaries {
 	return binaries
 }
 
-// TestLab runs rows of the failure matrix, by default the quick ones: TestLab/row19 and so on.
+// TestLab runs the lab's rows, by default the quick ones: TestLab/row19 and so on.
 func TestLab(t *testing.T) {
 	testenv.Slow(t, "starts a cluster of real processes")
 	if err := testnet.Supported(); err != nil {
@@ -64,7 +64,7 @@ func TestLab(t *testing.T) {
 }
 
 // A row without Run is left to the simulation.
-func TestRows_CoverMatrix(t *testing.T) {
+func TestRows_HaveAllIDs(t *testing.T) {
 	var want []string
 	variants := map[int]string{20: ",b", 53: ",a,b,c", 79: "a,b,c,d,e,f", 80: "a,b,c,d,e", 81: "a,b,c"}
 	for n := 1; n <= 91; n++ {
@@ -83,7 +83,7 @@ func TestRows_CoverMatrix(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("rows %v, the matrix has %v", got, want)
+		t.Errorf("rows %v, want %v", got, want)
 	}
 	if want := []string{"26", "33", "34", "48"}; !slices.Equal(simulated, want) {
 		t.Errorf("rows %v aren't run here, only %v are left to the simulation", simulated, want)

@@ -10,7 +10,7 @@ import (
 	"unicode"
 )
 
-// Row is a row of the failure matrix. A is the primary, B the standby, W the witness.
+// Row is one failure scenario. A is the primary, B the standby, W the witness.
 type Row struct {
 	// Number identifies the row, such as 19 or 53a.
 	Number string
@@ -29,7 +29,7 @@ const (
 	aOrB  = "A or B"
 )
 
-// Rows are the rows of the failure matrix, in its order.
+// Rows are all scenarios, in the order of their IDs.
 var Rows = slices.SortedFunc(slices.Values(slices.Concat(processRows, networkRows, vipRows, diskRows, clockRows,
 	identityRows, dataRows, lossRows, timingRows, aloneRows, packageRows, slowRows, renewalRows, spaceRows,
 	restartRows, armedRows)), byNumber)
@@ -79,7 +79,7 @@ func Choose(numbers string, onlyQuick bool) ([]Row, error) {
 	for _, n := range strings.FieldsFunc(numbers, func(r rune) bool { return r == ',' || r == ' ' }) {
 		i := slices.IndexFunc(Rows, func(r Row) bool { return r.Number == n })
 		if i < 0 || Rows[i].Run == nil {
-			return nil, fmt.Errorf("row %q isn't in the failure matrix, or only the simulation covers it", n)
+			return nil, fmt.Errorf("there is no lab row %q, or only the simulation covers it", n)
 		}
 		rows = append(rows, Rows[i])
 	}

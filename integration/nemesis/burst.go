@@ -58,8 +58,8 @@ func (r *runner) strike(t *lab.Trial, n int, burst Burst) {
 	}
 }
 
-// onlyOne reports whether a burst is a single failure, for which the failure matrix limits the
-// downtime. There is no limit for two at once, for failures of all hosts, or for flapping links.
+// onlyOne reports whether a burst is a single failure, for which the downtime is limited. There is
+// no limit for two at once, for failures of all hosts, or for flapping links.
 func onlyOne(b Burst) bool {
 	return len(b) == 1 && b[0].Target != everything && b[0].Target != bothData && !b[0].flaps()
 }

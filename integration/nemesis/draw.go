@@ -9,8 +9,8 @@ import (
 const (
 	// faultsAtMost limits the faults in a burst.
 	faultsAtMost = 4
-	// atOnce is how many failures may overlap: as many as the failure matrix promises to survive
-	// without losing anything.
+	// atOnce is how many failures may overlap. Two may make the datastore unavailable, but must not
+	// lose an acknowledged write.
 	atOnce = 2
 	// gapAtMost is the longest time between the beginnings of two faults, unless the second has to
 	// wait for an earlier one to end.

@@ -46,9 +46,9 @@ func TestDraw_IsDeterministic(t *testing.T) {
 	}
 }
 
-// The matrix promises nothing for three failures at once. And a kind that is never drawn is never
+// Nothing is promised for three failures at once. And a kind that is never drawn is never
 // tested.
-func TestDraw_StaysWithinMatrixAndCoversAllKinds(t *testing.T) {
+func TestDraw_StaysWithinLimitsAndCoversAllKinds(t *testing.T) {
 	drawn := map[string]bool{}
 	overlaps := 0
 	for n := range uint64(3000) {

@@ -14,7 +14,7 @@ type scenario struct {
 }
 
 func scenarios() []scenario {
-	return slices.Concat(matrixScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
+	return slices.Concat(labScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
 		damageScenarios)
 }
 

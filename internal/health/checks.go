@@ -109,7 +109,8 @@ const (
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
 var Checks = []Check{
 	{Code: DatastoreUnavailable, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover,
-		Meaning: "No server answers etcd clients, so `kubectl` fails. Running pods keep running.",
+		Meaning: "No server answers etcd clients, so `kubectl` fails. Without a primary, websites at the " +
+			"virtual address and application databases are down too. Running pods keep running.",
 		Remedy:  "Follow the `do:` lines, or [emergency recovery](emergency.md)."},
 	{Code: WritesStalled, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover, Explains: true,
 		Meaning: "The primary serves, but its writes don't complete.",

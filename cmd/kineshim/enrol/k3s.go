@@ -177,8 +177,9 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 		fmt.Fprintf(stdout, "\nk3s is configured in %s, with the backup's tokens.\n%s", k.DropIn,
 			installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
 	default:
-		fmt.Fprintf(stdout, "\nk3s is configured in %s.\nKeep a copy of that file: a backup can't be restored "+
-			"without the token in it.\n%s", k.DropIn, installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
+		fmt.Fprintf(stdout, "\nk3s is configured in %s.\nKeep a copy of that file: a snapshot can't be restored "+
+			"without the token in it.\nA backup (shimctl backup setup) needs its recovery key instead.\n%s",
+			k.DropIn, installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
 	}
 }
 

@@ -1,4 +1,4 @@
-// Command lab runs rows of the failure matrix for real: two data nodes and a witness on three hosts
+// Command lab runs the failure scenarios of package lab: two data nodes and a witness on three hosts
 // made of network namespaces, with disks of their own. It prints the report of each row, and a
 // table of all.
 package main

@@ -6,8 +6,8 @@ import (
 	"kineshim/internal/record"
 )
 
-// matrixScenarios are rows of the failure matrix, by their IDs in the lab (integration/lab/row_*.go).
-var matrixScenarios = []scenario{
+// labScenarios are lab rows, by their IDs (integration/lab/row_*.go).
+var labScenarios = []scenario{
 	{"26 a flapping link", func(w *world) {
 		epoch := w.record().Epoch
 		for range 15 {
