@@ -1,5 +1,5 @@
 // Package changes is the stream format of the changes between snapshots. Streams can be
-// concatenated. See docs/backup-format.md.
+// concatenated. See docs/reference/backup-format.md.
 package changes
 
 import (

@@ -1,5 +1,5 @@
 // Package envelope compresses, encrypts and authenticates one object of a backup. See
-// docs/backup-format.md.
+// docs/reference/backup-format.md.
 //
 // age proves that a file is unchanged, but anyone with a public key can create one. So the
 // plaintext begins with a header and a tag that only the holder of a secret key can compute. Nobody

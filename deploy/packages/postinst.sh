@@ -43,12 +43,12 @@ if [ "$1" = 1 ] || { [ "$1" = configure ] && [ -z "$2" ]; }; then
 		: # install.sh runs init or join next
 	elif [ ! -e "$config/$name.yaml" ]; then
 		case "$name" in
-		kineshim) echo "kineshim: installed. Next, as root: kineshim init --k3s on the first server, then the printed command on the second; see $doc/quickstart.md" ;;
-		*) echo "$name: installed. Next, as root: the command that kineshim init prints; see $doc/quickstart.md" ;;
+		kineshim) echo "kineshim: installed. Next, as root: kineshim init --k3s on the first server, then the printed command on the second; see $doc/docs/start/quickstart.md" ;;
+		*) echo "$name: installed. Next, as root: the command that kineshim init prints; see $doc/docs/start/quickstart.md" ;;
 		esac
 	elif [ -d /run/systemd/system ] && ! systemctl is-active --quiet "$name.service"; then
 		echo "$name: installed again, with its old configuration and data. To start it: systemctl start $name"
 	fi
 elif [ -d /run/systemd/system ] && systemctl is-active --quiet "$name.service"; then
-	echo "$name: the old version runs until systemctl restart $name. Restart one machine at a time: shimctl upgrade-check, on a server, shows which one is next and whether it is safe now. See $doc/upgrade.md"
+	echo "$name: the old version runs until systemctl restart $name. Restart one machine at a time: shimctl upgrade-check, on a server, shows which one is next and whether it is safe now. See $doc/docs/operate/upgrade.md"
 fi

@@ -23,7 +23,7 @@ programs=("$name")
 [[ $name == raftwitness ]] || programs+=(shimctl)
 for program in "${programs[@]}"; do
 	put "$prefix/bin/$program" 0755 <"$binaries/$program"
-	"$MANUAL" man "$program" <"docs/$program.md" | gzip -9n | put "$prefix/share/man/man1/$program.1.gz"
+	"$MANUAL" man "$program" <"docs/reference/$program.md" | gzip -9n | put "$prefix/share/man/man1/$program.1.gz"
 	"$MANUAL" bash "$program" | put "$prefix/share/bash-completion/completions/$program"
 	"$MANUAL" zsh "$program" | put "$prefix/share/zsh/site-functions/_$program"
 	"$MANUAL" fish "$program" | put "$prefix/share/fish/vendor_completions.d/$program.fish"
@@ -35,14 +35,15 @@ done
 # For system images, where postinst.sh doesn't run: systemd creates the user at the first boot.
 echo "u $name - - /var/lib/$name" | put "$prefix/lib/sysusers.d/$name.conf"
 
-for page in docs/*.md; do
-	put "$doc/${page##*/}" <"$page"
+# The manual keeps its paths, which messages and the README cite.
+for page in docs/README.md docs/*/*; do
+	put "$doc/$page" <"$page"
 done
 put "$doc/copyright" <deploy/packages/copyright
 put "$doc/examples/$name.yaml" <"deploy/packages/examples/$name.yaml"
 
 if [[ $name == kineshim ]]; then
-	sed 's|](docs/|](|g' README.md | put "$doc/README.md"
+	put "$doc/README.md" <README.md
 	for file in deploy/prometheus/*; do
 		put "$doc/examples/${file##*/}" <"$file"
 	done

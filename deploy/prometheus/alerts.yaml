@@ -1,4 +1,4 @@
-# Alerts for kineshim and raftwitness; see docs/metrics.md. They expect jobs named kineshim and
+# Alerts for kineshim and raftwitness; see docs/reference/metrics.md. They expect jobs named kineshim and
 # raftwitness. If one Prometheus monitors several clusters, give each its own label "cluster".
 groups:
   - name: kineshim-service
@@ -94,7 +94,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The check {{ $labels.code }} has been failing for an hour."
-          action: Run shimctl status on either server, and look up the code in troubleshooting.md.
+          action: Run shimctl status on either server, and look up the code in docs/recover/troubleshooting.md.
       - alert: KineshimAlarmDeliveryFailing
         expr: kineshim_alarm_delivery_failing == 1
         for: 10m
@@ -208,7 +208,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Something is wrong with the virtual address {{ $labels.address }} at {{ $labels.instance }}.
-          action: Run shimctl status; docs/address.md lists what it may say and what to do.
+          action: Run shimctl status; docs/set-up/address.md lists what it may say and what to do.
       # Members' certificates are renewed when a third of their lifetime is left.
       - alert: KineshimCertificateEnds
         expr: |

@@ -275,7 +275,7 @@ func (h *hook) attempt(ctx context.Context, e hookEvent, n int) bool {
 	return false
 }
 
-// environment returns the variables that docs/configuration.md documents.
+// environment returns the variables that docs/reference/configuration.md documents.
 func (h *hook) environment(e hookEvent, n int) []string {
 	family := "ipv6"
 	if h.vip.Addr().Is4() {

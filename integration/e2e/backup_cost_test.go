@@ -17,7 +17,7 @@ import (
 	"kineshim/testkit/wait"
 )
 
-// These measurements are for docs/performance.md. make backup-test COST=1 runs them.
+// These measurements are for docs/understand/performance.md. make backup-test COST=1 runs them.
 
 const costValueBytes = 500
 

@@ -13,7 +13,7 @@ import (
 	"kineshim/testkit/wait"
 )
 
-// This measurement is for docs/performance.md. make damage-test COST=1 runs it.
+// This measurement is for docs/understand/performance.md. make damage-test COST=1 runs it.
 func TestScrubCost_BySize(t *testing.T) {
 	b, server := startForCost(t)
 	stored := 0

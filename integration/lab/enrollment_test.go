@@ -190,7 +190,7 @@ func TestEnrollment_WithPrintedCommands(t *testing.T) {
 	n.changeAddresses()
 }
 
-// changeAddresses gives all three hosts new addresses, as docs/maintenance.md describes.
+// changeAddresses gives all three hosts new addresses, as docs/operate/maintenance.md describes.
 func (n *newcomers) changeAddresses() {
 	n.t.Helper()
 	var members strings.Builder

@@ -105,7 +105,7 @@ func (t *Trial) stillRuns(node string) {
 
 // noErrorsSince checks that clients have seen no errors since an instant, as expected of an orderly
 // switchover. A switchover closes the connections to the virtual address, which fails any request
-// on them (docs/limits.md), so one such error per client isn't counted.
+// on them (docs/understand/limits.md), so one such error per client isn't counted.
 func (t *Trial) noErrorsSince(since time.Time) {
 	cut := map[int]bool{}
 	for _, e := range t.Load.Entries() {

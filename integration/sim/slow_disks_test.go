@@ -13,7 +13,7 @@ func (w *world) slowAllDisks() {
 	w.require(w.paired(), "not paired")
 }
 
-// These are the limits in docs/requirements.md.
+// These are the limits in docs/start/requirements.md.
 func TestSlowDisks_FailoverKeepsItsLimits(t *testing.T) {
 	for _, s := range []scenario{
 		{"the standby is elected", func(w *world) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// shopNamespace is what backup.md's examples delete and bring back.
+// shopNamespace is what docs/set-up/backup.md's examples delete and bring back.
 const shopNamespace = `apiVersion: v1
 kind: Namespace
 metadata: {name: shop}
@@ -40,7 +40,7 @@ spec:
         volumeMounts: [{name: page, mountPath: /www}]
 `
 
-// exampleMoment matches the times in backup.md's commands.
+// exampleMoment matches the times in docs/set-up/backup.md's commands.
 var exampleMoment = regexp.MustCompile(`--at ("[^"]+"|\w+)`)
 
 // now returns a function that puts the present into a command, in place of its example.
@@ -51,7 +51,7 @@ func (h *Host) now() func(command string) string {
 	return func(command string) string { return exampleMoment.ReplaceAllLiteralString(command, `--at "`+at+`"`) }
 }
 
-// mountNAS mounts the share where backup.md has it.
+// mountNAS mounts the share where docs/set-up/backup.md has it.
 func (s *Site) mountNAS() {
 	s.t.Helper()
 	for _, h := range s.Servers() {
@@ -60,7 +60,7 @@ func (s *Site) mountNAS() {
 }
 
 func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
-	page, applications := ReadPage(t, "backup.md"), ReadPage(t, "applications.md")
+	page, applications := ReadPage(t, "docs/set-up/backup.md"), ReadPage(t, "docs/set-up/applications.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)

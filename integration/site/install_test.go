@@ -13,7 +13,7 @@ const mainPID = "systemctl show --property MainPID --value kineshim"
 
 // Three commands take bare machines to an armed cluster.
 func TestInstall_FromRepository(t *testing.T) {
-	s, page := New(t, Bare), ReadPage(t, "install.md")
+	s, page := New(t, Bare), ReadPage(t, "docs/start/install.md")
 	s.Node1.Run(page.Command("sh -s - init")+" --dry-run; test ! -e /etc/kineshim", "would install kineshim")
 	out := s.Node1.Type("", page.Command("sh -s - init"))
 	joins := JoinCommands(out)
@@ -78,7 +78,7 @@ func checkService(s *Site, h *Host) {
 
 // make install gives what the packages give, and the packages can take over from it.
 func TestInstall_FromSource(t *testing.T) {
-	s, page := New(t, WithPostgres), ReadPage(t, "install.md")
+	s, page := New(t, WithPostgres), ReadPage(t, "docs/start/install.md")
 	// The hosts have no Go, as sudo usually hasn't.
 	copySources := `git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -x -C "$1"; cd "$1"; `
 	onBuildMachine(t, `mkdir "$1"; `+copySources+page.Command("make build"), filepath.Join(s.Share(), "source"))
@@ -93,7 +93,7 @@ func TestInstall_FromSource(t *testing.T) {
 dpkg-deb --extract /lab/dist/kineshim_*.deb /tmp/deb
 mv /tmp/deb/usr/share/zsh/{vendor-completions,site-functions}
 diff -r -x lintian -x changelog.gz -x installed-files -x '*.md' -x bin /tmp/tree /tmp/deb
-diff <(cd /tmp/tree; ls usr/bin usr/share/doc/*/*.md) <(cd /tmp/deb; ls usr/bin usr/share/doc/*/*.md)`))
+diff <(cd /tmp/tree; ls usr/bin usr/share/doc/*/docs/*) <(cd /tmp/deb; ls usr/bin usr/share/doc/*/docs/*)`))
 	s.Node1.Run("stat -c '%U:%G %a' /var/lib/kineshim /etc/kineshim", "kineshim:kineshim 700\nroot:kineshim 750")
 	pid := s.Node1.Run(mainPID)
 	s.Node1.Run(inSources(page.Command("sudo make install")), "the old version runs until")

@@ -69,7 +69,7 @@ func (k kubernetes) promote(h *Host) {
 
 // Node1 is installed first, so it holds the leader leases throughout.
 func TestK3s_KeepsItsDatastore(t *testing.T) {
-	s, page := New(t, WithPostgres), ReadPage(t, "k3s.md")
+	s, page := New(t, WithPostgres), ReadPage(t, "docs/set-up/k3s.md")
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
 	for _, h := range s.Servers() {
@@ -149,7 +149,7 @@ func checkSingleEndpoint(k kubernetes, page *Page) {
 // RKE2 mounts the three files one by one, and k0s reads them as another user. curl stands in for the
 // API server: like that, it reads them for each connection.
 func TestK3s_OtherDistributionsKeepTheirCertificate(t *testing.T) {
-	s, page := New(t, WithPostgres), ReadPage(t, "k3s.md")
+	s, page := New(t, WithPostgres), ReadPage(t, "docs/set-up/k3s.md")
 	s.InstallPackages()
 	s.CreateCluster("--vip " + VIP)
 	for _, h := range s.Servers() {

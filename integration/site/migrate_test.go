@@ -44,7 +44,7 @@ func (h *Host) requireK3sPassesDoctor() {
 }
 
 func TestMigrate(t *testing.T) {
-	page := ReadPage(t, "migrate.md")
+	page := ReadPage(t, "docs/start/migrate.md")
 	cases := []struct {
 		name string
 		run  func(*testing.T, *Site, *Page)

@@ -22,14 +22,42 @@ type Page struct {
 	used          map[string]bool
 }
 
-// ReadPage reads a file in docs/.
-func ReadPage(t testing.TB, name string) *Page {
+// ReadPage reads a page by its path in the repository. It leaves out the sections with the given
+// headings, for which other tests use ReadSection.
+func ReadPage(t testing.TB, name string, without ...string) *Page {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../docs", name))
+	text := readFile(t, name)
+	for _, heading := range without {
+		_, text = cutSection(t, text, heading)
+	}
+	return parsePage(t, name, text)
+}
+
+// ReadSection reads one second-level section of a page, with its subsections.
+func ReadSection(t testing.TB, name, heading string) *Page {
+	t.Helper()
+	section, _ := cutSection(t, readFile(t, name), heading)
+	return parsePage(t, name, section)
+}
+
+func readFile(t testing.TB, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../..", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return parsePage(t, name, string(text))
+	return string(text)
+}
+
+// cutSection returns the second-level section with the heading, and the text without it.
+func cutSection(t testing.TB, text, heading string) (section, rest string) {
+	t.Helper()
+	before, after, found := strings.Cut(text, "\n## "+heading+"\n")
+	if !found {
+		t.Fatalf("the page has no section %q", heading)
+	}
+	section, _, _ = strings.Cut(after, "\n## ")
+	return section, before + after[len(section):]
 }
 
 var (
@@ -99,7 +127,7 @@ func (p *Page) Command(fragment string) string {
 func (p *Page) Exactly(command string) string {
 	p.t.Helper()
 	if !slices.Contains(slices.Concat(p.blocks...), command) {
-		p.t.Fatalf("docs/%s has no such command: %s", p.name, command)
+		p.t.Fatalf("%s has no such command: %s", p.name, command)
 	}
 	p.used[command] = true
 	return command
@@ -129,7 +157,7 @@ func (p *Page) first(fragment string, candidates []string) string {
 	p.t.Helper()
 	i := slices.IndexFunc(candidates, func(c string) bool { return strings.Contains(c, fragment) })
 	if i < 0 {
-		p.t.Fatalf("docs/%s has no such code: %s", p.name, fragment)
+		p.t.Fatalf("%s has no such code: %s", p.name, fragment)
 	}
 	return candidates[i]
 }
@@ -140,7 +168,7 @@ func (p *Page) RequireAllUsed(exceptions ...string) {
 	p.t.Helper()
 	for _, command := range slices.Concat(p.blocks...) {
 		if !p.used[command] && !slices.ContainsFunc(exceptions, func(e string) bool { return strings.Contains(command, e) }) {
-			p.t.Errorf("docs/%s has a command that no test runs: %s", p.name, command)
+			p.t.Errorf("%s has a command that no test runs: %s", p.name, command)
 		}
 	}
 }

@@ -27,7 +27,14 @@ func TestPage_FindsCommandsAndReportsUnusedOnes(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	p.RequireAllUsed("j")
-	if want := []string{"docs/x.md has a command that no test runs: i"}; !slices.Equal(c.errors, want) {
+	if want := []string{"x.md has a command that no test runs: i"}; !slices.Equal(c.errors, want) {
 		t.Errorf("got %q, want %q", c.errors, want)
+	}
+}
+
+func TestCutSection_EndsAtTheNextSection(t *testing.T) {
+	section, rest := cutSection(t, "# T\n\n## A\n\na\n\n### B\n\nb\n\n## C\n\nc\n", "A")
+	if section != "\na\n\n### B\n\nb\n" || rest != "# T\n\n## C\n\nc\n" {
+		t.Errorf("got the section %q and the rest %q", section, rest)
 	}
 }

@@ -26,7 +26,7 @@ func refuses(t *testing.T, h *Host, command, text string) {
 // All three machines are replaced under a running Kubernetes: the witness, the standby at a new
 // address, and the primary after it has failed.
 func TestReplace_EachMachine(t *testing.T) {
-	page := ReadPage(t, "replace.md")
+	page := ReadPage(t, "docs/operate/replace.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
@@ -71,7 +71,7 @@ func TestReplace_EachMachine(t *testing.T) {
 // Members are replaced without new disks: after a restart and a renewal of the CA, at a new address,
 // with files, and after serve --alone.
 func TestReplace_KeepsMachinesAndData(t *testing.T) {
-	page, emergency := ReadPage(t, "replace.md"), ReadPage(t, "emergency.md")
+	page, emergency := ReadPage(t, "docs/operate/replace.md"), ReadPage(t, "docs/recover/emergency.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("")

@@ -18,7 +18,7 @@ func TestSettings(t *testing.T) {
 		pids[h] = h.Run(mainPID)
 	}
 
-	configuration := ReadPage(t, "configuration.md")
+	configuration := ReadPage(t, "docs/reference/configuration.md")
 	checkReload(t, configuration, primary, "kineshim", standby)
 	checkReload(t, configuration, s.Witness, "raftwitness", standby)
 	primary.Run(configuration.Command("--check"), "the configuration is valid")
@@ -31,7 +31,7 @@ func TestSettings(t *testing.T) {
 
 	checkAlarms(t, s, standby)
 
-	standby.Run(ReadPage(t, "address.md").Command("config set <<"), "Changed apiserver, vip_etcd, vips.")
+	standby.Run(ReadPage(t, "docs/set-up/address.md").Command("config set <<"), "Changed apiserver, vip_etcd, vips.")
 	primary.Until("ip -brief address", VIP)
 	const etcdOnVIP = "cd /var/lib/kineshim/clients && curl -sf -m 5 --cacert ca.crt --cert k3s.crt --key k3s.key " +
 		"https://" + VIP + ":2379/health"
@@ -44,7 +44,7 @@ func TestSettings(t *testing.T) {
 	standby.Until(strings.Replace(etcdOnVIP, VIP, "192.168.1.51", 1), "true")
 	primary.Run("! journalctl -u kineshim | grep 'address has left'")
 
-	applications := ReadPage(t, "applications.md")
+	applications := ReadPage(t, "docs/set-up/applications.md")
 	standby.Run(applications.Block("shop.password"), "Changed applications.")
 	psql := "PGPASSWORD=$(cat /etc/kineshim/shop.password) " + applications.Command("psql")
 	standby.Run(psql+" -c 'CREATE TABLE sold AS SELECT 4711'", "SELECT 1")
@@ -96,7 +96,7 @@ func checkAlarms(t *testing.T, s *Site, server *Host) {
 		"[Service]\nStandardInput=socket\nExecStart=/bin/sh /etc/receiver.sh\n")
 	s.Witness.Write("/etc/receiver.sh", `grep -q -m 1 'Bearer sesame' && printf 'HTTP/1.0 200 OK\r\n\r\n'; sleep 1`)
 	s.Witness.Run("systemctl daemon-reload && systemctl start receiver.socket")
-	page := ReadPage(t, "alarms.md")
+	page := ReadPage(t, "docs/set-up/alarms.md")
 	server.Run(page.Command("install -m") + " && echo sesame > /etc/kineshim/alarm.secret")
 	server.Run(strings.NewReplacer("https://ntfy.sh", "http://"+s.Witness.Address+":8099",
 		"service: ntfy,", "service: ntfy, token_file: /etc/kineshim/alarm.secret, allow_plain_text: true,",

@@ -2,9 +2,9 @@ package site
 
 import "testing"
 
-// It follows snapshots.md through a restore and a disaster, and then remove.md.
+// It follows docs/recover/snapshots.md through a restore and a disaster, and then docs/operate/remove.md.
 func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
-	page := ReadPage(t, "snapshots.md")
+	page := ReadPage(t, "docs/recover/snapshots.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
@@ -58,7 +58,7 @@ func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
 }
 
 func uninstall(t *testing.T, s *Site) {
-	page := ReadPage(t, "remove.md")
+	page := ReadPage(t, "docs/operate/remove.md")
 	s.makePrimary(s.Node2)
 	s.Node1.Run(page.Block("promote node1"))
 	s.Node2.Run(page.Command("disable --now k3s"))

@@ -33,7 +33,7 @@ func keys(t reflect.Type, prefix string) []string {
 
 // Every key must be in the configuration reference.
 func TestEachKeyIsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/configuration.md")
+	text, err := os.ReadFile("../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestEachKeyIsDocumented(t *testing.T) {
 	}
 	for _, key := range all {
 		if !documented(string(text), key) {
-			t.Errorf("docs/configuration.md has no `%s`", key)
+			t.Errorf("docs/reference/configuration.md has no `%s`", key)
 		}
 	}
 }

@@ -100,7 +100,7 @@ func (w NodeFile) Text() ([]byte, error) {
 		}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Written by %s. See /usr/share/doc/kineshim/configuration.md for all keys.\n", w.By)
+	fmt.Fprintf(&b, "# Written by %s. See /usr/share/doc/kineshim/docs/reference/configuration.md for all keys.\n", w.By)
 	fmt.Fprintf(&b, "# The members' addresses come from %s/identity.json; `members` overrides them.\n", w.DataDir)
 	fmt.Fprintf(&b, "node: %s\ndata_dir: %s\nclient_listen: %s\nhttp_listen: %s\n%s",
 		yamlQuote(w.Name), yamlQuote(w.DataDir), yamlQuote(client), yamlQuote(http), more)
@@ -110,7 +110,8 @@ func (w NodeFile) Text() ([]byte, error) {
 // WitnessFile returns the content of a generated configuration file for a witness. by is the
 // command that writes it, and httpListen may be empty.
 func WitnessFile(by, name, dataDir, listen, httpListen string) []byte {
-	return fmt.Appendf(nil, "# Written by %s. See /usr/share/doc/raftwitness/configuration.md for all keys.\nnode: "+
+	return fmt.Appendf(nil, "# Written by %s. See /usr/share/doc/raftwitness/docs/reference/configuration.md "+
+		"for all keys.\nnode: "+
 		"%s\ndata_dir: %s\nlisten: %s\nhttp_listen: %s\n",
 		by, yamlQuote(name), yamlQuote(dataDir), yamlQuote(listen), yamlQuote(cmp.Or(httpListen, defaultHTTPListen)))
 }

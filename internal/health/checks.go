@@ -81,7 +81,7 @@ type Check struct {
 	Explains bool
 	// ImpliedBy are the checks whose failure, for the same subject or the cluster, makes this one a symptom.
 	ImpliedBy []Code
-	// Meaning and Remedy are its entry in docs/troubleshooting.md.
+	// Meaning and Remedy are its entry in docs/recover/troubleshooting.md.
 	Meaning, Remedy string
 }
 
@@ -111,14 +111,15 @@ var Checks = []Check{
 	{Code: DatastoreUnavailable, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover,
 		Meaning: "No server answers etcd clients, so `kubectl` fails. Without a primary, websites at the " +
 			"virtual address and application databases are down too. Running pods keep running.",
-		Remedy:  "Follow the `do:` lines, or [emergency recovery](emergency.md)."},
+		Remedy: "Follow the `do:` lines, or [emergency recovery](emergency.md)."},
 	{Code: WritesStalled, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover, Explains: true,
 		Meaning: "The primary serves, but its writes don't complete.",
 		Remedy:  "Check both servers' disks with `dmesg` and `shimctl doctor`."},
 
 	{Code: PodsWaiting, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
 		Meaning: "An application's pods are all on a server that is down or has no working k3s, and kineshim may not " +
-			"move them yet: they need [proof that it is off](workloads.md#exclusive-pods), or the hold-off isn't over.",
+			"move them yet: they need [proof that it is off](../set-up/workloads.md#exclusive-pods), or the hold-off " +
+			"isn't over.",
 		Remedy: "Bring the server back. Or switch it off, and run `sudo shimctl node off NAME`."},
 	{Code: PodsPending, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
 		Meaning: "A server is down, and an application's replacement pods don't become ready.",
@@ -133,7 +134,8 @@ var Checks = []Check{
 		Meaning:   "The datastore works, but becomes unavailable if the primary fails.",
 		Remedy:    "Follow the `do:` lines, and don't restart the primary."},
 	{Code: DataDamaged, Scope: EachServer, Impact: Attention, Alarm: "damage", Explains: true,
-		Meaning: "A server's copy of the data is damaged. It is [replaced automatically](failures.md#damaged-data).",
+		Meaning: "A server's copy of the data is damaged. It is [replaced " +
+			"automatically](../understand/failures.md#damaged-data).",
 		Remedy: "Check the disk that is named. " +
 			"See also [if no good copy is in reach](emergency.md#no-good-copy-is-in-reach)."},
 	{Code: FailoverPaused, Scope: Cluster, Impact: NotArmed, Grace: reboot, Explains: true,
@@ -141,19 +143,19 @@ var Checks = []Check{
 		Remedy:  "Run `sudo shimctl resume`."},
 	{Code: MemberExcluded, Scope: EachMember, Impact: NotArmed, Explains: true, ImpliedBy: []Code{MemberOutdated},
 		Meaning: "A member was wiped, restored, copied or replaced, has not joined yet, or its certificate is refused.",
-		Remedy: "If a certificate has expired, check the [clocks](security.md#wrong-clocks) first. Otherwise " +
-			"[re-enroll the member](replace.md); see also [this server is out of the " +
+		Remedy: "If a certificate has expired, check the [clocks](../operate/security.md#wrong-clocks) first. Otherwise " +
+			"[re-enroll the member](../operate/replace.md); see also [this server is out of the " +
 			"cluster](emergency.md#this-server-is-out-of-the-cluster)."},
 	{Code: MemberOutdated, Scope: EachMember, Impact: NotArmed, Explains: true,
 		Meaning: "A member was downgraded after `upgrade-finish`, and can't take part.",
-		Remedy:  "[Upgrade it again](upgrade.md#roll-back)."},
+		Remedy:  "[Upgrade it again](../operate/upgrade.md#roll-back)."},
 	{Code: MemberUnreachable, Scope: EachMember, Impact: NotArmed, Grace: reboot, Explains: true,
 		ImpliedBy: []Code{MemberOutdated, MemberExcluded},
 		Meaning:   "A member is down, or a firewall blocks it.",
-		Remedy:    "Check its machine, its service and the [ports](requirements.md#ports)."},
+		Remedy:    "Check its machine, its service and the [ports](../start/requirements.md#ports)."},
 	{Code: DiskTrouble, Scope: EachMember, Impact: Attention, Alarm: "disk", Grace: time.Minute, Explains: true,
 		Meaning: "A member's disk is nearly full, or not writable.",
-		Remedy:  "[Free some space](operations.md#the-disk-is-nearly-full), or look for errors in `dmesg`."},
+		Remedy:  "[Free some space](../operate/operations.md#the-disk-is-nearly-full), or look for errors in `dmesg`."},
 	{Code: PostgresNotReady, Scope: EachServer, Impact: NotArmed, Grace: reboot, Explains: true,
 		ImpliedBy: []Code{DiskTrouble, MemberExcluded},
 		Meaning:   "A server's PostgreSQL is stopped, starting, or being cloned or rewound.",
@@ -165,7 +167,7 @@ var Checks = []Check{
 	{Code: BulkWrite, Scope: Cluster, Impact: Attention, Grace: reboot, Explains: true,
 		Meaning: "A single statement of an application writes faster than the standby can store. If that holds up " +
 			"Kubernetes, the primary continues without the standby.",
-		Remedy: "Wait until it has finished. Split [large statements](applications.md) into batches."},
+		Remedy: "Wait until it has finished. Split [large statements](../set-up/applications.md) into batches."},
 	{Code: AgentStalled, Scope: EachServer, Impact: NotArmed, Alarm: "health", Grace: time.Minute, Explains: true,
 		Meaning: "kineshim has made no decision for ten seconds, so this server's view of the cluster is out of date.",
 		Remedy:  "Check the machine's load and its disk. systemd's watchdog restarts a hung service."},
@@ -185,14 +187,14 @@ var Checks = []Check{
 		Remedy:  "Leave it running until the other server is back. Then start the maintenance again."},
 	{Code: VolumeDegraded, Scope: Cluster, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
 		Meaning: "An attached Longhorn volume has a good copy on only one node. That is normal after a reboot.",
-		Remedy:  "Don't restart that server until [Longhorn](volumes.md#longhorn) has rebuilt the other copy."},
+		Remedy:  "Don't restart that server until [Longhorn](../set-up/volumes.md#longhorn) has rebuilt the other copy."},
 	{Code: KubernetesUnreachable, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
 		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
 		Meaning:   "A server can't use its Kubernetes API, so it could not move pods.",
 		Remedy:    "Check `systemctl status k3s` there. If k3s's CA has changed, run `sudo shimctl workloads enable`."},
 	{Code: AddressTrouble, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
 		Meaning: "A server can't hold a virtual address, another host claims it, or its hook fails.",
-		Remedy:  "See [the address's status messages](address.md#troubleshooting)."},
+		Remedy:  "See [the address's status messages](../set-up/address.md#troubleshooting)."},
 	{Code: CertificateExpiring, Scope: EachMember, Impact: Attention, Alarm: "certificate", Grace: time.Minute,
 		Meaning: "A certificate expires soon, and was not renewed.",
 		Remedy:  "Replace those that you supplied yourself. For the others, the member's log says why the renewal fails."},
@@ -227,21 +229,22 @@ var Checks = []Check{
 		Meaning: "`kineshim init --from` has not restored everything yet.",
 		Remedy:  "The warning says what is left, and how to finish or skip it."},
 	{Code: SettingsUnapplied, Scope: EachMember, Impact: Attention, Alarm: "health", Grace: time.Hour,
-		Meaning: "A member's configuration file or [cluster settings](configuration.md#cluster-settings) aren't in effect.",
-		Remedy:  "Correct the key that is named, or restart the member if the warning asks for that."},
+		Meaning: "A member's configuration file or [cluster settings](../reference/configuration.md#cluster-settings) " +
+			"aren't in effect.",
+		Remedy: "Correct the key that is named, or restart the member if the warning asks for that."},
 	{Code: DataUnverified, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		ImpliedBy: []Code{DataDamaged, PostgresNotReady},
 		Meaning:   "A server's copy has not passed a scrub for over two days.",
-		Remedy:    "Run [`sudo shimctl verify`](operations.md#verify-the-data), which shows why."},
+		Remedy:    "Run [`sudo shimctl verify`](../operate/operations.md#verify-the-data), which shows why."},
 	{Code: CollationChanged, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
 		Meaning: "Applications' indexes don't match a server's sort order, usually after an OS upgrade.",
-		Remedy:  "[Rebuild those indexes](upgrade-postgres.md#collation-changes)."},
+		Remedy:  "[Rebuild those indexes](../operate/upgrade-postgres.md#collation-changes)."},
 	{Code: VoterVolatile, Scope: EachMember, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		Meaning: "A member's data directory doesn't survive a reboot. The member would then have to be replaced.",
 		Remedy:  "Move `data_dir` to a persistent file system."},
 	{Code: AlarmsFailing, Scope: EachMember, Impact: Attention, Grace: time.Hour,
 		Meaning: "A member's last delivery on an alarm channel failed.",
-		Remedy:  "See [when a channel fails](alarms.md#when-a-channel-fails)."},
+		Remedy:  "See [when a channel fails](../set-up/alarms.md#when-a-channel-fails)."},
 	{Code: CheckUnknown, Scope: Cluster, Impact: Attention, Alarm: "health",
 		Meaning: "A check has had no result for a long time, so a problem may go unnoticed.",
 		Remedy:  "Look up the code that is named, and read the log of that member."},
@@ -255,5 +258,5 @@ var Checks = []Check{
 	{Code: VolumeSingleCopy, Scope: Occasional, Impact: Notice,
 		Meaning: "A Longhorn volume has a good copy on only one node, and is detached, has a single replica, or waits " +
 			"for a server that is down or cordoned.",
-		Remedy: "See [Longhorn](volumes.md#longhorn)."},
+		Remedy: "See [Longhorn](../set-up/volumes.md#longhorn)."},
 }

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the codes in docs/troubleshooting.md")
+var update = flag.Bool("update", false, "rewrite the codes in docs/recover/troubleshooting.md")
 
 func TestChecks_AreDocumented(t *testing.T) {
-	const path, begin, end = "../../docs/troubleshooting.md",
+	const path, begin, end = "../../docs/recover/troubleshooting.md",
 		"<!-- Generated: go test ./internal/health -run Documented -update -->\n", "<!-- End of the generated part -->"
 	var want strings.Builder
 	want.WriteString("| code | impact | alarm | meaning and fix |\n|---|---|---|---|\n")
@@ -36,6 +36,6 @@ func TestChecks_AreDocumented(t *testing.T) {
 			t.Fatal(err)
 		}
 	case got != want.String():
-		t.Error("docs/troubleshooting.md is out of date: go test ./internal/health -run Documented -update")
+		t.Error("docs/recover/troubleshooting.md is out of date: go test ./internal/health -run Documented -update")
 	}
 }

@@ -19,16 +19,16 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-// documentedOptions returns the options in docs/snapshots.md that the pattern's group matches.
+// documentedOptions returns the options in docs/recover/snapshots.md that the pattern's group matches.
 func documentedOptions(t *testing.T, pattern string) []string {
 	t.Helper()
-	doc, err := os.ReadFile("../../docs/snapshots.md")
+	doc, err := os.ReadFile("../../docs/recover/snapshots.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := regexp.MustCompile(pattern).FindSubmatch(doc)
 	if m == nil {
-		t.Fatalf("docs/snapshots.md has no command like %s", pattern)
+		t.Fatalf("docs/recover/snapshots.md has no command like %s", pattern)
 	}
 	return strings.Fields(string(m[1]))
 }

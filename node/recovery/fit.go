@@ -28,7 +28,7 @@ func (src *Source) Fit(t Target) error {
 			"install %[1]d or later on both servers", c.Postgres, t.PostgresMajor)
 	}
 	if len(src.Old.VIPs) > 0 && !t.HasVIP && !src.rehearsal {
-		src.warn("the old cluster had a virtual address, and this one has none: see address.md")
+		src.warn("the old cluster had a virtual address, and this one has none: see docs/set-up/address.md")
 	}
 	if destination.OnOwnDisk(src.from, t.DataDir) && !src.rehearsal {
 		src.warn("backups will continue to %s, which is on this server's own disk. "+

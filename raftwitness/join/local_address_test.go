@@ -55,7 +55,7 @@ func TestCanListen_MentionsEtcdOnItsPort(t *testing.T) {
 	if ln, err := net.Listen("tcp", address); err == nil { // otherwise a real one is there
 		defer ln.Close()
 	}
-	if err := CanListen(address); err == nil || !strings.Contains(err.Error(), "migrate.md") {
+	if err := CanListen(address); err == nil || !strings.Contains(err.Error(), "docs/start/migrate.md") {
 		t.Error(err)
 	}
 }

@@ -164,7 +164,7 @@ func CanListen(addresses ...string) error {
 				"set a local address with --advertise or in the configuration", host)
 		case errors.Is(err, syscall.EADDRINUSE) && strings.HasSuffix(a, etcdPort):
 			return fmt.Errorf("%s is in use on this machine: is it the etcd of a k3s with cluster-init? "+
-				"(ss -ltnp) Then see migrate.md, in /usr/share/doc/kineshim", a)
+				"(ss -ltnp) Then see docs/start/migrate.md, in /usr/share/doc/kineshim", a)
 		case errors.Is(err, syscall.EADDRINUSE):
 			return fmt.Errorf("%s is in use on this machine: "+
 				"is kineshim, raftwitness or another program already running? "+

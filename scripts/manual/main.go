@@ -3,7 +3,7 @@
 //	manual man|bash|zsh|fish PROGRAM
 //
 // It doesn't run the program, which may be built for another architecture. The man page is
-// converted from docs/PROGRAM.md on standard input, which is generated from the program's commands.
+// converted from docs/reference/PROGRAM.md on standard input, which is generated from the program's commands.
 // Cobra's completion scripts only contain the program's name, and ask it for the candidates.
 package main
 

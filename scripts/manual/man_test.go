@@ -8,7 +8,7 @@ import (
 
 func TestManPage_HasEveryCommandOfTheReference(t *testing.T) {
 	for program := range summaries {
-		reference, err := os.ReadFile("../../docs/" + program + ".md")
+		reference, err := os.ReadFile("../../docs/reference/" + program + ".md")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Check fails if docs/PROGRAM.md differs from the help of root and its subcommands. With update, it
-// writes that page instead. The calling test must be two directories below the repository's root.
+// Check fails if docs/reference/PROGRAM.md differs from the help of root and its subcommands. With
+// update, it writes that page instead. The calling test must be two directories below the root.
 func Check(t *testing.T, root *cobra.Command, update bool) {
 	t.Helper()
-	path, want := "../../docs/"+root.Name()+".md", page(root)
+	path, want := "../../docs/reference/"+root.Name()+".md", page(root)
 	if update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -28,7 +28,8 @@ func Check(t *testing.T, root *cobra.Command, update bool) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("docs/%s.md is out of date: go test ./cmd/%[1]s -run TestCommandReference -update", root.Name())
+		t.Errorf("docs/reference/%s.md is out of date: go test ./cmd/%[1]s -run TestCommandReference -update",
+			root.Name())
 	}
 }
 

@@ -53,14 +53,14 @@ func Metrics(all []monitor.Metric) (items []string) {
 	return items
 }
 
-// pageForm finds a page in docs/metrics.md.
+// pageForm finds a page in docs/reference/metrics.md.
 var pageForm = regexp.MustCompile("`(/[a-z-]*)`")
 
-// Pages returns those that docs/metrics.md names and the handler serves. The calling test must be
-// two directories below the root.
+// Pages returns those that docs/reference/metrics.md names and the handler serves. The calling
+// test must be two directories below the root.
 func Pages(t *testing.T, port string, h http.Handler) (items []string) {
 	t.Helper()
-	docs, err := os.ReadFile("../../docs/metrics.md")
+	docs, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,5 @@
 // Package fence cuts a server's power through a program that follows the protocol of ClusterLabs'
-// fence agents. It never switches anything on. See docs/fencing.md.
+// fence agents. It never switches anything on. See docs/set-up/fencing.md.
 package fence
 
 import (

@@ -15,7 +15,7 @@ const installedPlugAgent = "/usr/share/kineshim/fence_plug"
 
 // recipe returns the agent and the options below a heading in the manual, without the address.
 func recipe(t *testing.T, heading string) (agent, options string) {
-	manual, err := os.ReadFile("../../docs/fencing.md")
+	manual, err := os.ReadFile("../../docs/set-up/fencing.md")
 	if err != nil {
 		t.Fatal(err)
 	}

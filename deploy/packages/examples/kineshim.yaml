@@ -1,5 +1,5 @@
 # An example of /etc/kineshim/kineshim.yaml for the data node node1. On node2 it is the same, with
-# `node: node2`. See configuration.md for all keys. `kineshim --config FILE --check` lists all
+# `node: node2`. See docs/reference/configuration.md for all keys. `kineshim --config FILE --check` lists all
 # errors.
 node: node1
 data_dir: /var/lib/kineshim

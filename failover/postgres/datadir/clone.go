@@ -106,7 +106,8 @@ func (b *Builder) copyUsable(
 	}
 	if err != nil && damagedPeer.MatchString(err.Error()) && !old.Complete {
 		b.log.Error(
-			"the primary has damaged pages; cloning them too so that the rest of the data is replicated. See failures.md",
+			"the primary has damaged pages; cloning them too so that the rest of the data is replicated. See "+
+				"docs/understand/failures.md",
 			"error", err)
 		err = again("--no-verify-checksums")
 	}

@@ -1,4 +1,4 @@
-// Package controlplane moves a real Kubernetes control plane between datastores, as docs/migrate.md
+// Package controlplane moves a real Kubernetes control plane between datastores, as docs/start/migrate.md
 // describes: from kine with SQLite into kineshim, through a failover, out to etcd, and back to
 // kine. Clients keep writing and watching meanwhile, and nothing that was acknowledged may be lost.
 //

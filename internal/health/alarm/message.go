@@ -20,7 +20,7 @@ type Message struct {
 	Act bool     `json:"act"`
 	Why []string `json:"why,omitempty"`
 	Do  []string `json:"do,omitempty"`
-	// Codes are the health checks that it is about; docs/troubleshooting.md explains them.
+	// Codes are the health checks that it is about; docs/recover/troubleshooting.md explains them.
 	Codes []health.Code `json:"codes,omitempty"`
 	// Since and Until are the incident's start and end.
 	Since time.Time `json:"since,omitzero"`

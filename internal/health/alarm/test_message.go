@@ -18,7 +18,7 @@ type Result struct {
 
 // ErrNotConfigured means that this member has no alarm channels.
 var ErrNotConfigured = errors.New("no alarms are configured here: set them with shimctl config set, " +
-	"on either server; see alarms.md")
+	"on either server; see docs/set-up/alarms.md")
 
 // Try sends a test message over each configured channel, and a heartbeat. The results count as
 // deliveries: a success clears the channel's failure.

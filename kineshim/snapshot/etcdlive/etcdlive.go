@@ -135,7 +135,7 @@ func (s *source) leases(ctx context.Context, c *snapshot.Content) error {
 	all, err := s.lease.LeaseLeases(ctx, &etcdserverpb.LeaseLeasesRequest{})
 	if status.Code(err) == codes.Unimplemented {
 		return errors.New("this server can't list its leases. Back up a kineshim with engine: kine using pg_dump; " +
-			"see snapshots.md")
+			"see docs/recover/snapshots.md")
 	}
 	if err != nil {
 		return fmt.Errorf("list the leases: %w", rpctypes.Error(err))

@@ -21,7 +21,7 @@ import (
 	"kineshim/internal/health/monitor"
 )
 
-var update = flag.Bool("update", false, "write docs/metrics.md")
+var update = flag.Bool("update", false, "write docs/reference/metrics.md")
 
 // full is a Sample that leaves nothing out.
 func full() Sample {
@@ -243,9 +243,9 @@ func TestMetrics_FollowPrometheusConventions(t *testing.T) {
 	}
 }
 
-const docsPath = "../../../../docs/metrics.md"
+const docsPath = "../../../../docs/reference/metrics.md"
 
-// docs/metrics.md holds, between two comments each, the generated tables.
+// docs/reference/metrics.md holds, between two comments each, the generated tables.
 func TestMetricsAreDocumented(t *testing.T) {
 	old, err := os.ReadFile(docsPath)
 	if err != nil {

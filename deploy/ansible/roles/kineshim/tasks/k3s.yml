@@ -12,7 +12,7 @@
   ansible.builtin.fail:
     msg: >-
       The kineshim cluster is running, but k3s on {{ inventory_hostname }} is not configured for it. If a
-      server has a k3s with data, run "shimctl k3s migrate" there (migrate.md). Otherwise, run
+      server has a k3s with data, run "shimctl k3s migrate" there (docs/start/migrate.md). Otherwise, run
       "shimctl k3s configure" on both servers. Then run this again.
   when:
     - kineshim_k3s | bool and 'configured' not in kineshim_k3s_found.stdout_lines

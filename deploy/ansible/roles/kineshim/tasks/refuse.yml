@@ -13,7 +13,7 @@
   ansible.builtin.fail:
     msg: >-
       {{ inventory_hostname }} has a database in {{ kineshim_data_dir }}, but no server has a
-      cluster identity. That database may be the only copy: keep it, and see emergency.md. No cluster
+      cluster identity. That database may be the only copy: keep it, and see docs/recover/emergency.md. No cluster
       was created.
   when: kineshim_state.has_database and not kineshim_complete
 
@@ -27,7 +27,7 @@
     msg: >-
       The witness is a member of cluster {{ item.clusterID }} with these servers, but both have lost
       their data, or their disks aren't mounted. No cluster was created. To start over with an empty
-      cluster, into which you can restore a snapshot (backup.md), stop raftwitness on
+      cluster, into which you can restore a snapshot (docs/recover/snapshots.md), stop raftwitness on
       {{ inventory_hostname }}, remove {{ kineshim_data_dir }}/{{ item.clusterID }} there, and
       run this again.
   loop: "{{ kineshim_state.identities }}"
@@ -46,7 +46,7 @@
       {{ inventory_hostname }} should be a member of cluster {{ kineshim_cluster }}, but has no identity
       in {{ kineshim_data_dir }}. If its disk isn't mounted, mount it. If it was wiped or is a new
       machine, run "shimctl {{ 'node replace ' ~ lost if kineshim_is_server else 'witness replace' }} --no-file" on
-      {{ kineshim_first_server }}, and the command that it prints on {{ inventory_hostname }} (replace.md).
+      {{ kineshim_first_server }}, and the command that it prints on {{ inventory_hostname }} (docs/operate/replace.md).
       Then run this again. The cluster was not changed.
   when: kineshim_complete and not kineshim_is_member and not kineshim_state.has_token
 
@@ -54,5 +54,5 @@
   ansible.builtin.fail:
     msg: >-
       {{ inventory_hostname }} is a member of cluster {{ kineshim_cluster }}, but {{ kineshim_config_file }}
-      is missing. Restore that file (configuration.md), and run this again.
+      is missing. Restore that file (docs/reference/configuration.md), and run this again.
   when: kineshim_is_member and not kineshim_config_stat.stat.exists
