@@ -1,5 +1,5 @@
 ---
-# See docs/start/ansible.md, and roles/kineshim/defaults/main.yml for all variables.
+# See docs/start/other-installs.md, and roles/kineshim/defaults/main.yml for all variables.
 kineshim_servers:
   hosts:
     node1: {ansible_host: 192.168.1.10}

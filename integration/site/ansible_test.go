@@ -85,7 +85,7 @@ func TestAnsible(t *testing.T) {
 	const failed = 2 // ansible-playbook's exit code
 	s := New(t, WithPostgres)
 	members := []*Host{s.Node1, s.Node2, s.Witness}
-	page, a := ReadPage(t, "docs/start/ansible.md"), newAnsible(s)
+	page, a := ReadSection(t, "docs/start/other-installs.md", "Ansible"), newAnsible(s)
 	a.host.Run(a.shell(page.Command("cp ")))
 	playbook, check := page.Command("ansible-playbook"), page.Command("--check")
 

@@ -51,7 +51,7 @@ func (l laptop) writes(written *[]string) {
 func TestQuickstart_AndFailoverTest(t *testing.T) {
 	s := New(t, WithPostgres)
 	s.InstallPackages()
-	page := ReadPage(t, "docs/start/quickstart.md")
+	page := ReadPage(t, "docs/start/quickstart.md", "Test a failover")
 	out := s.Node1.Run(page.Command("kineshim init"))
 	s.Join(out)
 	for _, join := range []string{"| kineshim join", "| raftwitness join"} {
@@ -83,7 +83,7 @@ func TestQuickstart_AndFailoverTest(t *testing.T) {
 }
 
 func testFailover(t *testing.T, s *Site, l laptop) {
-	page := ReadPage(t, "docs/start/test-failover.md")
+	page := ReadSection(t, "docs/start/quickstart.md", "Test a failover")
 	var written []string
 	requirePrimary := func(h *Host) {
 		t.Helper()

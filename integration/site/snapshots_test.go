@@ -4,7 +4,7 @@ import "testing"
 
 // It follows docs/recover/snapshots.md through a restore and a disaster, and then docs/operate/remove.md.
 func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
-	page := ReadPage(t, "docs/recover/snapshots.md")
+	page := ReadPage(t, "docs/recover/snapshots.md", "Import") // make e2e has the servers for imports
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)

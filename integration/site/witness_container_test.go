@@ -12,7 +12,7 @@ import (
 // container; this tests the page's commands.
 func TestWitnessContainer(t *testing.T) {
 	s := New(t, WithPostgres)
-	page, nas := ReadPage(t, "docs/start/witness-container.md"), s.Witness
+	page, nas := ReadSection(t, "docs/start/other-installs.md", "The witness in a container"), s.Witness
 	build := exec.CommandContext(t.Context(), "sh", "-c", page.Command("make image")+` ARCHS="$0" DIST="$1"`,
 		runtime.GOARCH, s.Share())
 	build.Dir = "../.."

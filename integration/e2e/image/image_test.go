@@ -16,7 +16,7 @@ import (
 	"kineshim/integration/lab/testnet"
 )
 
-// imageUser is the UID that docs/start/witness-container.md names.
+// imageUser is the UID that docs/start/other-installs.md names.
 const imageUser = 65532
 
 // built returns the results of make image that match the pattern.

@@ -15,7 +15,8 @@ kineshim_machine_flags: >-
 kineshim_vips: "{{ [kineshim_vip] | flatten | select | join(',') }}"
 
 # A machine keeps its token until its join has finished. The first server can't print it again, and
-# issues no new ones after both other machines have contacted it.
+# issues no new ones after both other machines have contacted it. Only root can read the file, and
+# tokens must never appear in Ansible's output, in logs or in process arguments.
 kineshim_token_file: /etc/{{ kineshim_program }}/ansible-join-token
 kineshim_token_pattern: 'kj1\.[A-Za-z0-9_-]+'
 
