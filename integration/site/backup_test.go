@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// shopNamespace is what docs/set-up/backup.md's examples delete and bring back.
+// shopNamespace is what the manual's examples delete and bring back.
 const shopNamespace = `apiVersion: v1
 kind: Namespace
 metadata: {name: shop}
@@ -40,7 +40,7 @@ spec:
         volumeMounts: [{name: page, mountPath: /www}]
 `
 
-// exampleMoment matches the times in docs/set-up/backup.md's commands.
+// exampleMoment matches the times in docs/recover/restore.md's commands.
 var exampleMoment = regexp.MustCompile(`--at ("[^"]+"|\w+)`)
 
 // now returns a function that puts the present into a command, in place of its example.
@@ -61,6 +61,7 @@ func (s *Site) mountNAS() {
 
 func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	page, applications := ReadPage(t, "docs/set-up/backup.md"), ReadPage(t, "docs/set-up/applications.md")
+	restore := ReadPage(t, "docs/recover/restore.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
@@ -87,9 +88,9 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.Logf("undo deletions")
 	then := s.Node1.now()
 	s.Node1.Run("k3s kubectl delete configmap -n shop prices")
-	s.Node1.Run(then(page.Block("configmap/shop/prices")), "configmap/prices created")
+	s.Node1.Run(then(restore.Block("configmap/shop/prices")), "configmap/prices created")
 	s.Node1.Run("k3s kubectl delete namespace shop")
-	s.Node1.Run(then("shimctl backup show --at 10m "+page.Command("--namespace"))+" | k3s kubectl apply -f -",
+	s.Node1.Run(then("shimctl backup show --at 10m "+restore.Command("--namespace"))+" | k3s kubectl apply -f -",
 		"namespace/shop created", "deployment.apps/prices created", "service/prices created")
 	awaitShop()
 
@@ -97,19 +98,19 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	then = s.Node1.now()
 	s.Node1.Run("k3s kubectl create configmap later; k3s kubectl delete deployment -n shop prices")
 	s.makePrimary(s.Node1)
-	Wait(s.Node1.Start(page.Command("stop k3s")), s.Node2.Start(page.Command("stop k3s")))
-	s.Node1.Run(answer("replace all keys", then(page.Command(`restore --at "`))), "Restored")
-	s.Node2.Run(page.Command("k3s repair"))
-	Wait(s.Node1.Start(page.Command("start k3s")), s.Node2.Start(page.Command("start k3s")))
+	Wait(s.Node1.Start(restore.Command("stop k3s")), s.Node2.Start(restore.Command("stop k3s")))
+	s.Node1.Run(answer("replace all keys", then(restore.Command(`restore --at "`))), "Restored")
+	s.Node2.Run(restore.Command("k3s repair"))
+	Wait(s.Node1.Start(restore.Command("start k3s")), s.Node2.Start(restore.Command("start k3s")))
 	s.Node1.Until("k3s kubectl get deployment -n shop prices && ! k3s kubectl get configmap later")
 	awaitShop()
 
 	s.Logf("restore a database")
 	s.Node1.Run(psql + " -c 'DROP TABLE sold'")
 	s.makePrimary(s.Node1)
-	s.Node1.Run(answer("replace shop", then(page.Command("--database shop"))), "Restored")
+	s.Node1.Run(answer("replace shop", then(restore.Command("--database shop"))), "Restored")
 	s.Node1.Run(psql+" -c 'TABLE sold' -c 'INSERT INTO sold VALUES (815)'", "4711")
-	s.Node1.Run(page.Command("backup now"), "dump of the database shop")
+	s.Node1.Run(restore.Command("backup now"), "dump of the database shop")
 
 	s.Logf("a trial beside the cluster needs another address")
 	s.Node1.Run("shimctl wait")
@@ -117,8 +118,8 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.Spare.Install("kineshim")()
 	s.Spare.Write("/root/recovery-key", key+"\n")
 	s.Spare.Run("mkdir /mnt/nas; mount --bind /lab/nas /mnt/nas")
-	s.Spare.fails(1, page.Command("init --from"), "is in use", "--vip")
-	s.Spare.Run(page.Command("init --from")+" --vip 192.168.1.51 --dry-run; test ! -e /var/lib/kineshim/recovery",
+	s.Spare.fails(1, restore.Command("init --from"), "is in use", "--vip")
+	s.Spare.Run(restore.Command("init --from")+" --vip 192.168.1.51 --dry-run; test ! -e /var/lib/kineshim/recovery",
 		"would")
 
 	s.Logf("all machines are lost")
@@ -129,9 +130,9 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.mountNAS()
 	s.Node1.Run("find /mnt/nas -type f -exec sha256sum {} + >/root/before")
 	s.Node1.Write("/root/recovery-key", key+"\n")
-	s.Join(s.Node1.Run(page.Block("init --from"), "database  shop", VIP, "install-command"))
+	s.Join(s.Node1.Run(restore.Block("init --from"), "database  shop", VIP, "install-command"))
 	for _, h := range s.Servers() {
-		h.Run(page.Command("install-command"))
+		h.Run(restore.Command("install-command"))
 	}
 	s.AwaitNodes(s.Servers()...)
 	for _, h := range s.Servers() {
@@ -148,5 +149,6 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 		t.Error("want the first history, the restored one, and the new cluster's")
 	}
 	s.Node1.Run("sha256sum --quiet -c /root/before; shimctl status")
+	restore.RequireAllUsed()
 	page.RequireAllUsed("s3://", "sftp://") // make backup-test has those servers
 }

@@ -18,7 +18,7 @@ const steady, settled = 11 * time.Second, 9 * time.Second
 
 func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
 	s := newShop(t)
-	page := ReadPage(t, "docs/set-up/workloads.md")
+	page := ReadPage(t, "docs/set-up/workloads.md", "Volumes") // the site has no Longhorn
 	s.Node2.Run(page.Command("workloads enable"), "enabled on both")
 	s.Node1.Run("k3s kubectl run bare --image " + ContainerImage + ` --overrides '{"spec": {"nodeName": "node1"}}'`)
 	s.gather(s.Node1)

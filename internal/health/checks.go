@@ -187,14 +187,14 @@ var Checks = []Check{
 		Remedy:  "Leave it running until the other server is back. Then start the maintenance again."},
 	{Code: VolumeDegraded, Scope: Cluster, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
 		Meaning: "An attached Longhorn volume has a good copy on only one node. That is normal after a reboot.",
-		Remedy:  "Don't restart that server until [Longhorn](../set-up/volumes.md#longhorn) has rebuilt the other copy."},
+		Remedy:  "Don't restart that server until [Longhorn](../set-up/workloads.md#longhorn) has rebuilt the other copy."},
 	{Code: KubernetesUnreachable, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
 		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
 		Meaning:   "A server can't use its Kubernetes API, so it could not move pods.",
 		Remedy:    "Check `systemctl status k3s` there. If k3s's CA has changed, run `sudo shimctl workloads enable`."},
 	{Code: AddressTrouble, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
 		Meaning: "A server can't hold a virtual address, another host claims it, or its hook fails.",
-		Remedy:  "See [the address's status messages](../set-up/address.md#troubleshooting)."},
+		Remedy:  "See [the address's status messages](../set-up/address.md#status-messages)."},
 	{Code: CertificateExpiring, Scope: EachMember, Impact: Attention, Alarm: "certificate", Grace: time.Minute,
 		Meaning: "A certificate expires soon, and was not renewed.",
 		Remedy:  "Replace those that you supplied yourself. For the others, the member's log says why the renewal fails."},
@@ -258,5 +258,5 @@ var Checks = []Check{
 	{Code: VolumeSingleCopy, Scope: Occasional, Impact: Notice,
 		Meaning: "A Longhorn volume has a good copy on only one node, and is detached, has a single replica, or waits " +
 			"for a server that is down or cordoned.",
-		Remedy: "See [Longhorn](../set-up/volumes.md#longhorn)."},
+		Remedy: "See [Longhorn](../set-up/workloads.md#longhorn)."},
 }

@@ -172,7 +172,7 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 			k.ServerDir, s.MigrateFrom)
 	case k.HasData:
 		fmt.Fprintf(stdout, "\nThe k3s on this machine already uses kineshim, and its configuration is unchanged. "+
-			"If the datastore is empty, restore a backup before you start k3s: see docs/set-up/backup.md.\n")
+			"If the datastore is empty, restore a backup before you start k3s: see docs/recover/restore.md.\n")
 	case s.RestoreOn != "":
 		fmt.Fprintf(stdout, "\nk3s is configured in %s, with the backup's tokens.\n%s", k.DropIn,
 			installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
