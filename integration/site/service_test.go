@@ -50,7 +50,7 @@ func (s *Site) restartWithoutWaiting() {
 }
 
 func (s *Site) followMaintenancePage() {
-	page := ReadPage(s.t, "docs/operate/maintenance.md")
+	page := ReadPage(s.t, "docs/operate/maintenance.md", "Shut down for a UPS")
 	wait := page.Command("shimctl wait")
 	if primary, _ := s.Primary(); primary != s.Node1 {
 		s.Node1.Run("shimctl promote node1")

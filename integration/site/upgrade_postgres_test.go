@@ -5,7 +5,7 @@ import "testing"
 // Both servers move from Debian 12 to 13 in place, and then the data from PostgreSQL 15 to 17 and back.
 func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	s := New(t, WithPostgres)
-	page := ReadPage(t, "docs/operate/upgrade-postgres.md")
+	page := ReadSection(t, "docs/operate/upgrade.md", "PostgreSQL and the OS")
 	s.InstallPackages()
 	s.CreateCluster("--vip " + VIP)
 	for _, h := range s.Servers() { // the user's answers

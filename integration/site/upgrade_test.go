@@ -18,7 +18,7 @@ mv dist "$1"`
 
 // A cluster from 0.2.0's packages is upgraded, rolled back and upgraded again, under Kubernetes.
 func TestUpgrade_FromPackagesOfPreviousRelease(t *testing.T) {
-	s, page := New(t, WithPostgres), ReadPage(t, "docs/operate/upgrade.md")
+	s, page := New(t, WithPostgres), ReadPage(t, "docs/operate/upgrade.md", "PostgreSQL and the OS")
 	onBuildMachine(t, buildRelease, filepath.Join(s.files, "release-0.2.0"))
 	packages := map[*Host]string{s.Node1: "kineshim", s.Node2: "kineshim", s.Witness: "raftwitness"}
 	onAll := func(command func(name string) string, prints ...string) {

@@ -238,7 +238,7 @@ var Checks = []Check{
 		Remedy:    "Run [`sudo shimctl verify`](../operate/operations.md#verify-the-data), which shows why."},
 	{Code: CollationChanged, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
 		Meaning: "Applications' indexes don't match a server's sort order, usually after an OS upgrade.",
-		Remedy:  "[Rebuild those indexes](../operate/upgrade-postgres.md#collation-changes)."},
+		Remedy:  "[Rebuild those indexes](../operate/upgrade.md#collation-changes)."},
 	{Code: VoterVolatile, Scope: EachMember, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		Meaning: "A member's data directory doesn't survive a reboot. The member would then have to be replaced.",
 		Remedy:  "Move `data_dir` to a persistent file system."},
