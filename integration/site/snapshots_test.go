@@ -52,7 +52,7 @@ func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
 		h.CheckApplication()
 	}
 	// The others are for a cluster on one machine, or need zstd or a second PostgreSQL.
-	page.RequireAllUsed("bin/", ".zst", "umask", "kubernetes.dump", "restored")
+	page.RequireAllUsed("umask", "kubernetes.dump", "restored")
 
 	uninstall(t, s)
 }
