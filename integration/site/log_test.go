@@ -7,7 +7,7 @@ import (
 
 // Only failures are warnings in the journal, and the history tells planned changes apart.
 func TestLog_WarnsOnlyOfFailures(t *testing.T) {
-	warnings := ReadPage(t, "docs/reference/reference.md").Command("journalctl -p warning") + " --quiet --output cat"
+	warnings := ReadPage(t, "docs/reference/programs.md").Command("journalctl -p warning") + " --quiet --output cat"
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--vip " + VIP)

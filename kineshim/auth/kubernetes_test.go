@@ -14,7 +14,7 @@ import (
 // kubernetes.
 func documented(t *testing.T) *State {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/reference/access-control.md")
+	text, err := os.ReadFile("../../docs/reference/etcd-endpoint.md")
 	if err != nil {
 		t.Fatal(err)
 	}

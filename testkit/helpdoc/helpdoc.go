@@ -36,7 +36,7 @@ func Check(t *testing.T, root *cobra.Command, update bool) {
 func page(root *cobra.Command) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n\n<!-- Generated: go test ./cmd/%[1]s -run TestCommandReference -update -->\n", root.Name())
-	b.WriteString("\nThis page is generated from `--help`. See also [exit codes, logs and services](reference.md).\n")
+	b.WriteString("\nThis page is generated from `--help`. See also [exit codes, logs and services](programs.md).\n")
 	describe(&b, root)
 	b.WriteString("\n| command | description |\n|---|---|\n")
 	all := subcommands(root)

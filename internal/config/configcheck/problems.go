@@ -4,6 +4,24 @@
 //
 // Earlier releases ran with many of these problems, so a starting service only logs them. Put new
 // checks here, and not into config's Validate, unless no release could start without them.
+//
+// These mistakes fail --check, while a service reads the values as earlier releases did:
+//
+//   - integers that aren't plain decimal digits: 5.000 is read as 5, and 05432 as octal;
+//   - a possible thousands separator in a duration or a PostgreSQL parameter, and octal in the latter;
+//   - empty values that turn something off, such as a boolean, a file or a list entry;
+//   - invisible or look-alike characters outside quotes, and a second YAML document;
+//   - malformed addresses, and listen addresses that overlap or that this machine lacks;
+//   - missing files, and hooks, alarm commands and fence agents that can't run;
+//   - virtual addresses that can't be assigned.
+//
+// These are only warnings, even for --check:
+//
+//   - missing apiserver files, because k3s creates them later;
+//   - for join, settings that come from the other server, and anything on an existing member;
+//   - for enrollment by file, the PostgreSQL installation and, on a machine without the member's
+//     own address, the network;
+//   - all of the above when systemd runs --check, as in ExecStartPre=.
 package configcheck
 
 import (
