@@ -9,7 +9,7 @@ import (
 )
 
 // What is measured of each kind of client in a round, from the fault until the load ended. Times
-// are milliseconds. CONTRIBUTING.md explains them.
+// are milliseconds. integration/benchmark/README.md explains them.
 const (
 	nextWrite      = "next write"
 	longestRequest = "longest request"

@@ -1,0 +1,28 @@
+// Package k3s has no code. It says where everything about k3s is.
+//
+// Below this directory is what several programs need to know about k3s:
+//
+//   - k3sconfig reads a server's configuration files, its service and its tokens.
+//   - k3ssetup stores what both servers' k3s share, and writes kineshim's drop-in.
+//   - k3sdata reads what k3s keeps in its datastore, and compares it with a server's files.
+//
+// These use it:
+//
+//   - cmd/kineshim/enrol configures k3s in init and join.
+//   - cmd/shimctl has the k3s commands (configure, install-command, kubeconfig, migrate, leave and
+//     repair), and doctor's checks of k3s.
+//   - kineshim/snapshot/opener finds a k3s's datastore for an import.
+//   - node/backupconfig puts k3s's tokens and version into the backup, and node/recovery restores
+//     them. node/replacement passes the tokens to a new server.
+//
+// Other code that deals with k3s:
+//
+//   - internal/pki/clientcerts issues its client certificate.
+//   - failover/apibalancer balances connections to its API servers.
+//   - workloads moves the pods of a server whose k3s has failed, and workloads/addons gives its
+//     CoreDNS and Traefik two replicas.
+//   - deploy/systemd orders it after kineshim, and deploy/ansible installs it.
+//
+// For tests, testkit/k3stest builds its files and keys, and integration/cmd/k3s stands in for its
+// binary. The user's guides are docs/set-up/k3s.md and docs/start/migrate.md.
+package k3s
