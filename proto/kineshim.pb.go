@@ -3358,7 +3358,7 @@ func (x *NodeStatus) GetExclusion() string {
 	return ""
 }
 
-// Condition is the result of one health check; docs/troubleshooting.md lists the codes.
+// Condition is the result of one health check; docs/recover/troubleshooting.md lists the codes.
 type Condition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`

@@ -67,7 +67,7 @@ func evaluateConfig(path string, err error) []Finding {
 	case errors.Is(err, fs.ErrPermission):
 		n.fail("run it as root: sudo shimctl doctor", "%s cannot be read: permission denied", path)
 	default:
-		n.fail("fix it; the keys are described in configuration.md\nthen: kineshim --config "+
+		n.fail("fix it; the keys are described in docs/reference/configuration.md\nthen: kineshim --config "+
 			service.ShellQuote(path)+" --check", "%s", countErrors(err.Error()))
 	}
 	return n.all

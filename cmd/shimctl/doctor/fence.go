@@ -46,7 +46,7 @@ func (n *node) checkSwitch(ctx context.Context, files Files, name string, cfg co
 		f.warn("check that the switch is reachable from this server", "%s's switch did not answer within %v",
 			name, checkTimeout)
 	case err != nil:
-		f.fail("check the switch and workloads.fence."+name+"; see fencing.md", "%s's switch: %v", name, err)
+		f.fail("check the switch and workloads.fence."+name+"; see docs/set-up/fencing.md", "%s's switch: %v", name, err)
 	case off && n.isRunning(name):
 		f.fail("fix workloads.fence."+name+" now: with this switch, a pod could run twice",
 			"%s's switch reports off, but %s is running: it is not that server's only power source", name, name)

@@ -21,7 +21,7 @@ func TestCheckSwitches(t *testing.T) {
 		{"b", off, false, "warn b's switch is off // switch it on"},
 		{"b", off, true, "FAIL reports off, but b is running // run twice"},
 		{"a", off, false, "FAIL reports off, but a is running // run twice"},
-		{"b", "exit 2", true, "FAIL no valid state // fencing.md"},
+		{"b", "exit 2", true, "FAIL no valid state // docs/set-up/fencing.md"},
 	} {
 		agent := fmt.Sprintf(`[ "$(cat) $(id -u)" = "action=status %d" ] || exit 9; %s`, user.UID, c.agent)
 		n := newNode(t, fmt.Sprintf("workloads: {fence: {%s: {command: [/bin/sh, -c, %q]}}}", c.server, agent))

@@ -39,7 +39,7 @@ func (n *node) checkK0s(ctx context.Context, root string, users Users) []Finding
 			"setfacl -m u:%[2]s:r clients/ca.crt clients/k3s.crt clients/k3s.key", service.ShellQuote(n.cfg.DataDir), k0sUser),
 			"k0s's API server runs as %s, who can't read the certificate in %s", k0sUser, dir)
 	case err != nil:
-		f.warn("see docs/k3s.md", "can't check whether %s can read the certificate in %s: %v", k0sUser, dir, err)
+		f.warn("see docs/set-up/k3s.md", "can't check whether %s can read the certificate in %s: %v", k0sUser, dir, err)
 	default:
 		f.ok("k0s's API server can read its certificate")
 	}

@@ -59,7 +59,7 @@ func checkSnapshots(f *findings, k k3sconfig.Server) {
 		leftovers = append(leftovers, dir)
 	}
 	if len(leftovers) > 0 {
-		f.warn("use shimctl backup setup instead (docs/backup.md)\nthen remove "+strings.Join(leftovers, ", "),
+		f.warn("use shimctl backup setup instead (docs/set-up/backup.md)\nthen remove "+strings.Join(leftovers, ", "),
 			"%s", k3smove.SnapshotsStop)
 	}
 }

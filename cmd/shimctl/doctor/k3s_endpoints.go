@@ -25,9 +25,10 @@ func (n *node) checkK3sEndpoints(root string) []Finding {
 	case len(k3ssetup.Endpoints(n.cfg)) > 1:
 		f.warn(update, single)
 	case len(n.cfg.VIPs) > 0:
-		f.warn("set vip_etcd.port: 2379 on both servers (docs/k3s.md), then: "+update+"\n"+stopBoth, single)
+		f.warn("set vip_etcd.port: 2379 on both servers (docs/set-up/k3s.md), then: "+update+"\n"+stopBoth,
+			single)
 	default:
-		f.warn("add a virtual address (docs/address.md)\n"+stopBoth, single)
+		f.warn("add a virtual address (docs/set-up/address.md)\n"+stopBoth, single)
 	}
 	return f.all
 }

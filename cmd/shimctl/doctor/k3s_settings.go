@@ -24,7 +24,8 @@ func (n *node) checkK3sSettings(root string) []Finding {
 	case k.Agent && k.Endpoint != "":
 		failWith(k3ssetup.ErrAgent)
 	case k.Agent:
-		f.warn("see docs/migrate.md", "this machine runs a k3s agent, so the Kubernetes API depends on the other server")
+		f.warn("see docs/start/migrate.md",
+			"this machine runs a k3s agent, so the Kubernetes API depends on the other server")
 	}
 	if err := k3ssetup.RequireNodeIP(n.cfg, k); err != nil {
 		failWith(err)

@@ -130,7 +130,8 @@ func listLost(ctx context.Context, a *command.App, n *client.Node, sets []*lostS
 	for _, set := range sets {
 		fmt.Fprintf(w, "Saved on %s at %s: %d keys.\n", n.Status.GetNode(), set.Saved.Format(time.DateTime), len(set.Keys))
 		if set.Incomplete != "" {
-			fmt.Fprintf(w, "This list may be incomplete: %s.\nThe PostgreSQL data directory is kept as %s; see emergency.md.\n",
+			fmt.Fprintf(w, "This list may be incomplete: %s.\n"+
+				"The PostgreSQL data directory is kept as %s; see docs/recover/emergency.md.\n",
 				set.Incomplete, set.DataDirectory)
 		}
 		fmt.Fprintln(w, "\nSTATE\tCHANGE\tREVISION\tKEY")

@@ -54,7 +54,7 @@ If the cluster has other servers, stop k3s on them first; migrate is refused (ex
 runs. Afterwards, run it on the other kineshim server too, where it only switches the configuration.
 
 --undo returns to the old datastore as it was, without the changes since the migration. To keep
-those, use shimctl k3s leave. See docs/migrate.md.`,
+those, use shimctl k3s leave. See docs/start/migrate.md.`,
 		Example: `  sudo shimctl k3s migrate --dry-run
   sudo shimctl k3s migrate
   sudo shimctl k3s migrate --replace    k3s was started on an empty kineshim by mistake`,
@@ -92,7 +92,7 @@ k3s, and verifies it. Pods keep running, and kineshim keeps its data.
 If a step fails, leave goes back to kineshim. If leave is killed, run it again.
 
 Stop k3s on the other server first; leave is refused (exit code 5) while it runs. With --to etcd,
-kineshim is stopped on this server if it has one of etcd's ports. See docs/migrate.md.`,
+kineshim is stopped on this server if it has one of etcd's ports. See docs/start/migrate.md.`,
 		Example: `  sudo shimctl k3s leave
   sudo shimctl k3s leave --to etcd`,
 		Args: command.NoArgs,
@@ -121,7 +121,7 @@ conflicts with them: newer files in server/tls and server/cred, the cached servi
 its Secret, and another machine's node password. k3s recreates all of these, and copies are kept.
 It also removes embedded etcd's finalizer and role from Nodes.
 
-A running k3s is restarted if necessary. See docs/snapshots.md.`,
+A running k3s is restarted if necessary. See docs/recover/snapshots.md.`,
 		Example: `  sudo shimctl k3s repair
   sudo shimctl k3s repair --token-file /root/token    the data is from a cluster with another token`,
 		Args: command.NoArgs,

@@ -149,6 +149,6 @@ func (h *Host) reportLeft(j *journal) {
 		h.say("  k3s has renumbered the revisions: %s.", restartClients)
 	}
 	h.say("  Point agents and kubectl at this server's own address, port %s.\n"+
-		"  Uninstall kineshim and raftwitness: see docs/remove.md.\n"+
+		"  Uninstall kineshim and raftwitness: see docs/operate/remove.md.\n"+
 		"  Delete %s when you are sure. It contains k3s's keys.", h.apiPort(), j.dir)
 }

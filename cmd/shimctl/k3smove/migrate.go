@@ -158,7 +158,7 @@ func (h *Host) checkSupported() error {
 		return refuse("an import needs engine: native in kineshim's configuration, on both servers")
 	}
 	if err := k3ssetup.Supported(h.Config); err != nil {
-		return refuse("%v. To migrate by hand, see docs/migrate.md", err)
+		return refuse("%v. To migrate by hand, see docs/start/migrate.md", err)
 	}
 	for _, flag := range []string{"disable-apiserver", "disable-etcd"} {
 		if h.K3s.Enabled(flag) {
@@ -243,7 +243,7 @@ func (h *Host) switchToKineshim(ctx context.Context, m *migration) (err error) {
 	h.say("Configuring k3s.")
 	if len(d.OwnKeysOn) > 0 {
 		h.say("Warning: the key for Secrets was never in the datastore, and this server's is stored now. If %s has "+
-			"another server/cred/encryption-config.json, keep a copy before you start k3s there: see docs/k3s.md.",
+			"another server/cred/encryption-config.json, keep a copy before you start k3s there: see docs/set-up/k3s.md.",
 			strings.Join(d.OwnKeysOn, " and "))
 	}
 	if err := d.Repair(ctx, h.Datastore, filepath.Join(m.dir, removedDir)); err != nil {
@@ -264,7 +264,7 @@ const SnapshotsStop = "k3s no longer takes scheduled or S3 snapshots, which only
 func (h *Host) reportMigrated(j *journal) {
 	h.say("\nk3s on this server now uses kineshim, with the same cluster.")
 	if j.Etcd {
-		h.say("\nWarning: %s.\nUse shimctl backup setup instead: see docs/backup.md.", SnapshotsStop)
+		h.say("\nWarning: %s.\nUse shimctl backup setup instead: see docs/set-up/backup.md.", SnapshotsStop)
 	}
 	h.say("\nNext:")
 	if len(j.Others) > 0 {

@@ -22,7 +22,7 @@ have it, in /etc/systemd/system/k3s-agent.service.env.`
 
 const ownKeysWarning = `%s has secrets-encryption too, and may have generated a key of its own, which
 it will lose. First save its server/cred/encryption-config.json, and the Secrets that only it can read:
-see docs/k3s.md.`
+see docs/set-up/k3s.md.`
 
 // MissingEncryption explains Diagnosis.NeedsEncryption.
 const MissingEncryption = "the data is from a k3s with secrets-encryption, and its Secrets are unreadable without it"

@@ -67,7 +67,7 @@ func (h *Host) property(ctx context.Context, name string) (string, error) {
 func (h *Host) requireUnit(ctx context.Context) error {
 	if state, err := h.property(ctx, "LoadState"); err != nil || state != "loaded" {
 		return refuse("this machine has no usable %s (%v). For other setups, see shimctl import and export, and "+
-			"docs/migrate.md", k3sUnit, cmp.Or[any](err, state))
+			"docs/start/migrate.md", k3sUnit, cmp.Or[any](err, state))
 	}
 	return nil
 }

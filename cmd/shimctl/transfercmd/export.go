@@ -55,7 +55,7 @@ func NewExport(a *command.App) *cobra.Command {
   --format etcd     an etcd snapshot, for k3s's embedded etcd or kubeadm; same as snapshot save
 
 Stop k3s on all servers first: later writes are not included. FILE contains every Secret.
-For the k3s on this server, shimctl k3s leave performs all steps. See docs/migrate.md.`,
+For the k3s on this server, shimctl k3s leave performs all steps. See docs/start/migrate.md.`,
 		Example: `  sudo shimctl export /root/state.db
   sudo shimctl export --format etcd /root/etcd.snap`,
 		Args: func(cmd *cobra.Command, args []string) error {

@@ -35,7 +35,7 @@ func NewImport(a *command.App) *cobra.Command {
 		Use:   "import SOURCE",
 		Short: "copy an existing cluster's data from k3s, kine or etcd",
 		Long: `import copies all Kubernetes data from another datastore into this cluster. Run it on the primary.
-For the k3s on this server, shimctl k3s migrate performs all steps. See docs/migrate.md.
+For the k3s on this server, shimctl k3s migrate performs all steps. See docs/start/migrate.md.
 
 SOURCE is one of:
   a directory         a k3s data directory, such as /var/lib/rancher/k3s/server, or an etcd one

@@ -230,7 +230,7 @@ func explainSnapshotError(socket string, err error) error {
 		return client.ExplainCallError(socket, err)
 	case s.Code() == codes.Unimplemented:
 		return fmt.Errorf("%s: the running engine doesn't support snapshots: with engine: "+
-			"kine, use pg_dump (see docs/snapshots.md)", socket)
+			"kine, use pg_dump (see docs/recover/snapshots.md)", socket)
 	case s.Code() == codes.Unavailable:
 		return fmt.Errorf("%s: %s; see shimctl status", socket, s.Message())
 	default:

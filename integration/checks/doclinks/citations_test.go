@@ -16,7 +16,7 @@ var citation = regexp.MustCompile(`\bdocs/[a-z0-9/-]+\.md\b`)
 var citing = []string{
 	"backup", "cmd", "deploy", "failover", "integration", "internal", "kineshim", "node", "raftwitness", "scripts",
 	"testkit", "workloads",
-	// pending: "proto",
+	"proto",
 }
 
 func TestCitations_NamePagesThatExist(t *testing.T) {
@@ -25,8 +25,6 @@ func TestCitations_NamePagesThatExist(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case name == "cmd/shimctl": // pending
-			return fs.SkipDir // pending
 		case e.IsDir() && slices.Contains([]string{"testdata", "doclinks"}, e.Name()):
 			return fs.SkipDir
 		case !e.Type().IsRegular() || path.Ext(name) == ".md":

@@ -3,7 +3,7 @@ package exitcode
 
 import "fmt"
 
-// Exit codes, for scripts. They are documented in docs/reference.md and must not change.
+// Exit codes, for scripts. They are documented in docs/reference/programs.md and must not change.
 const (
 	OK         = 0 // success; status: available and armed
 	Failed     = 1 // no node reachable, interrupted, or anything else
