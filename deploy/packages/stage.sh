@@ -23,6 +23,7 @@ programs=("$name")
 [[ $name == raftwitness ]] || programs+=(shimctl)
 for program in "${programs[@]}"; do
 	put "$prefix/bin/$program" 0755 <"$binaries/$program"
+	put "$doc/licenses/$program.txt" <"$binaries/$program.licenses"
 	"$MANUAL" man "$program" <"docs/reference/$program.md" | gzip -9n | put "$prefix/share/man/man1/$program.1.gz"
 	"$MANUAL" bash "$program" | put "$prefix/share/bash-completion/completions/$program"
 	"$MANUAL" zsh "$program" | put "$prefix/share/zsh/site-functions/_$program"
