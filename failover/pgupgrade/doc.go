@@ -14,7 +14,7 @@
 //	Abandon   removes everything, here and on the primary
 //
 // Meanwhile, the relay in front of the primary's PostgreSQL must admit postgres.Superuser from this
-// node, forevery database (pgproxy.Config.Everywhere).
+// node, for every database (pgproxy.Config.Everywhere).
 //
 // # Taking over
 //

@@ -124,7 +124,7 @@ var defaultSettings = [][2]string{
 }
 
 // preloaded are PostgreSQL's own modules that new sessions and walreceivers need: plpgsql is needed
-// for the trigger on kine's table, and so forevery write. Unless the postmaster has loaded them,
+// for the trigger on kine's table, and so for every write. Unless the postmaster has loaded them,
 // each session reads them from the disk. After an upgrade of the packages, those files are newer
 // than the running server and may call functions that it lacks.
 const preloaded = "plpgsql, libpqwalreceiver"
