@@ -137,7 +137,7 @@ var Checks = []Check{
 		Meaning: "A server's copy of the data is damaged. It is [replaced " +
 			"automatically](../understand/failures.md#damaged-data).",
 		Remedy: "Check the disk that is named. " +
-			"See also [if no good copy is in reach](emergency.md#no-good-copy-is-in-reach)."},
+			"See also [if no intact copy is available](emergency.md#no-intact-copy-is-available)."},
 	{Code: FailoverPaused, Scope: Cluster, Impact: NotArmed, Grace: reboot, Explains: true,
 		Meaning: "An operator has paused automatic failover.",
 		Remedy:  "Run `sudo shimctl resume`."},

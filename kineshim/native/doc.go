@@ -11,7 +11,7 @@
 //	sequencer    the order of writes, batches and commits
 //	diskspace    free disk space and alarms
 //	failure      whether and why the engine has failed
-//	kv, lessor, access, compaction, maintenance, membership, backup
+//	kv, lessor, access, compaction, maintenance, membership, snapshots, export
 //	             the methods of etcd's API
 //
 // Package replica keeps a keyspace across engines and updates it while the node is the standby.

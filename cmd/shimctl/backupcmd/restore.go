@@ -36,7 +36,8 @@ state stays in the backup, so another restore can undo this one.
 
 It doesn't change application databases, volumes or settings. With --database, it replaces only
 that database, with its last dump before the moment. Indexes, constraints and the like that can't be
-created are named and skipped, and the exit code is then 1.`,
+created are named, and the exit code is then 1. A database that has tables is only replaced without
+them if you add --allow-partial.`,
 		Example: `  sudo shimctl backup restore --at "2026-12-26 14:05"
   sudo shimctl backup restore --at 10m
   sudo shimctl backup restore --database shop --at 2d`,

@@ -40,8 +40,8 @@ cluster. In the latter case, the command shows which member did so, when, and wh
 
 If the witness still works, use shimctl promote NODE --force instead.
 
-serve --accept-loss is the last resort for a primary whose keys are damaged, if no good copy is in
-reach. It discards what can't be read and serves the rest, so keys may be missing or have old values.
+serve --accept-loss is the last resort for a primary whose keys are damaged, if no intact copy is
+available. It discards what can't be read and serves the rest, so keys may be missing or stale.
 The other data node's copy is then overwritten. It first shows what was found and the better choices,
 and changes nothing until you type "accept loss".`,
 		Example: `  sudo shimctl serve --alone --dry-run                     show what would be lost

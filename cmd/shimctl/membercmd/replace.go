@@ -42,7 +42,8 @@ func NewWitness(a *command.App) *cobra.Command {
 machine or on the old one. The old witness is permanently excluded, even if it comes back. The
 datastore stays available, and failover is armed again once the new witness has joined.
 
-Run it on either server. Both must be running, because the change needs a quorum.
+Run it on either server. Both must be running, because the change needs a quorum, unless one serves
+alone (shimctl serve --alone).
 
 Without --no-file, it also writes an enrollment file, which can be used instead of the command's
 token. Whichever is used first invalidates the other.`,
