@@ -45,9 +45,6 @@ func TestManual_StaysWithinBudget(t *testing.T) {
 	pages, total := manual(t), 0
 	for name, text := range pages {
 		words := handWrittenWords(text)
-		if name == "understand/performance.md" { // pending
-			words = 1000 // pending
-		} // pending
 		if words > maxWordsPerPage {
 			t.Errorf("docs/%s has %d hand-written words; the limit is %d", name, words, maxWordsPerPage)
 		}
