@@ -94,7 +94,7 @@ dpkg-deb --extract /lab/dist/kineshim_*.deb /tmp/deb
 mv /tmp/deb/usr/share/zsh/{vendor-completions,site-functions}
 diff -r -x lintian -x changelog.gz -x installed-files -x '*.md' -x bin /tmp/tree /tmp/deb
 diff <(cd /tmp/tree; ls usr/bin usr/share/doc/*/docs/*) <(cd /tmp/deb; ls usr/bin usr/share/doc/*/docs/*)`))
-	s.Node1.Run("stat -c '%U:%G %a' /var/lib/kineshim /etc/kineshim", "kineshim:kineshim 700\nroot:kineshim 750")
+	s.Node1.Run("stat -c '%U:%G %a' /var/lib/kineshim /etc/kineshim", "kineshim:kineshim 710\nroot:kineshim 750")
 	pid := s.Node1.Run(mainPID)
 	s.Node1.Run(inSources(page.Command("sudo make install")), "the old version runs until")
 	s.Node1.Run("kill -0 " + pid)
