@@ -41,12 +41,8 @@ func (m *Manager) seekProof(ctx context.Context, a *api, c *rules.Cluster, node 
 		if spared == "" {
 			first, err = m.announceCut(ctx, a, node.Name, in)
 		}
-		switch {
-		case err != nil:
-		case first:
-			err = fence.Cut(ctx, power, func() bool { return m.mayStillCut(ctx, a, node.Name, in) }, report)
-		default:
-			err = fence.Confirm(ctx, power)
+		if err == nil {
+			err = m.cutOrConfirm(ctx, a, node, in, power, first, report)
 		}
 		_, now := m.current()
 		if err != nil && now.switchProblem == nil && (spared == "" || !errors.Is(err, fence.ErrOn)) {
@@ -58,6 +54,23 @@ func (m *Manager) seekProof(ctx context.Context, a *api, c *rules.Cluster, node 
 			}
 		})
 	})
+}
+
+// cutOrConfirm returns nil once the switch reads off. It switches only for the first call of an incident, or to
+// continue a cut that a restart has interrupted.
+func (m *Manager) cutOrConfirm(ctx context.Context, a *api, node *core.Node, in incident, power fence.Power,
+	first bool, report func(error)) (err error) {
+	due := func() bool { return first || m.continuesCut(node) }
+	if !first {
+		err = fence.Confirm(ctx, power)
+	}
+	if first || (err != nil && due()) {
+		err = fence.Cut(ctx, power, func() bool { return due() && m.mayStillCut(ctx, a, node.Name, in) }, report)
+	}
+	if err == nil || ctx.Err() == nil {
+		m.recordUnfinishedCut(false)
+	}
+	return err
 }
 
 func (m *Manager) overdue(in incident) bool { return time.Since(in.heard) >= m.cfg.Settings().HoldOff }
@@ -74,12 +87,13 @@ func (m *Manager) mayStillCut(ctx context.Context, a *api, node string, in incid
 	return err == nil && m.mayCut(n, in)
 }
 
-// announceCut reports whether this call may cut the power. That is true at most once per incident, even across
-// restarts: someone may have switched the machine on again to repair it.
+// announceCut reports whether this call may begin to cut the power. That is true at most once per incident,
+// even across restarts: someone may have switched the machine on again to repair it.
 func (m *Manager) announceCut(ctx context.Context, a *api, node string, in incident) (first bool, err error) {
 	c := changef("Fencing", "switching off server %s, so that its exclusive pods can move", m.cfg.Other)
 	err = a.updateNode(ctx, node, c, func(n *core.Node) {
 		if first = n.Annotations[rules.FencedAnnotation] == "" && m.mayCut(n, in); first {
+			m.recordUnfinishedCut(true)
 			n.Annotations[rules.FencedAnnotation] = timestamp()
 		}
 	})

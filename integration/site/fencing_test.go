@@ -56,6 +56,19 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 	requireCommands(3)
 	s.readmit(s.Node1)
 
+	// It is killed after the plug has refused, before it retries.
+	prepare(s.Node1)
+	s.mu.Lock()
+	s.refusals = 1
+	s.mu.Unlock()
+	killed = s.Node2.killWhenLogged("gives no proof")
+	s.Node1.SetCable(false)
+	began = time.Now()
+	killed()
+	s.awaitRecovery("a crash between two attempts to switch off", began, time.Minute, tillPort, dbPort)
+	requireCommands(5)
+	s.readmit(s.Node1)
+
 	// It is killed during a drain.
 	s.gather(s.Node1)
 	web := s.send(webPort)
@@ -79,6 +92,6 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 	s.Node2.Run("k3s kubectl get events --field-selector source=kineshim,reason=ShuttingDown", "node1")
 	s.Node1.Until("! k3s kubectl get node node1 -o yaml | grep kineshim/shutdown && k3s kubectl get node node1",
 		"SchedulingDisabled")
-	requireCommands(3)
+	requireCommands(5)
 	s.requireOneWriter()
 }

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// A failed attempt to switch off is repeated after retryEvery, up to retries times within retryFor.
-	retries              = 3
-	retryEvery, retryFor = 5 * time.Second, time.Minute
+	// RetryFor is how long after the first attempt to switch off a failed one may be repeated.
+	RetryFor = time.Minute
+	// It is repeated after retryEvery, up to retries times.
+	retries, retryEvery = 3, 5 * time.Second
 )
 
 // ErrOn means that the switch works, and reports that the power is on.
@@ -36,7 +37,7 @@ func Confirm(ctx context.Context, p Power) error {
 // attempt, and passes the error of each that fails to report.
 func Cut(ctx context.Context, p Power, allowed func() bool, report func(error)) error {
 	began := time.Now()
-	for attempt := 0; attempt <= retries && time.Since(began) < retryFor; attempt++ {
+	for attempt := 0; attempt <= retries && time.Since(began) < RetryFor; attempt++ {
 		if allowed() {
 			failed := p.Off(ctx)
 			state := Confirm(ctx, p)
