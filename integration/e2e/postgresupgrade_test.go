@@ -122,6 +122,7 @@ func TestInterruptedPostgresUpgrade_LosesNothing(t *testing.T) {
 				l.run(time.Second)
 				r.start(t, victim)
 				l.waitWrite(t, "", failoverWithin)
+				r.verify(t) // a clone keeps the data that it has replaced until a scrub passes
 				r.nothingLeft(t)
 			})
 		})
