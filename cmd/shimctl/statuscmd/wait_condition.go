@@ -88,10 +88,15 @@ func (c *condition) check(st *proto.StatusResponse) error {
 	return fmt.Errorf("%q is not a data node of this cluster: use %s", c.node, strings.Join(names, " or "))
 }
 
+// joinReasons puts reasons on one line. Some are whole sentences.
+func joinReasons(reasons []string) string {
+	return strings.ReplaceAll(strings.Join(reasons, "; "), ".; ", "; ")
+}
+
 // unmet returns why the status doesn't satisfy the condition; "" if it does.
 func (c *condition) unmet(st *proto.StatusResponse) string {
 	report := checks.Report(st)
-	reasons := strings.Join(report.Why(), "; ")
+	reasons := joinReasons(report.Why())
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetReachable() && p.GetTotalBytes() > 0 {
 			reasons += fmt.Sprintf(" (%s on %s: %d%%)", p.GetWhat(), n.GetName(), 100*p.GetDoneBytes()/p.GetTotalBytes())
@@ -103,8 +108,7 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	case c.needsAll() && !report.Armed():
 		return cmp.Or(reasons, "failover is not armed")
 	case c.kind == untilHealthy && !report.Healthy():
-		reasons := slices.Concat(report.Why(), report.Warnings(), report.Doubts())
-		return "the cluster isn't healthy: " + strings.Join(reasons, "; ")
+		return "the cluster isn't healthy: " + joinReasons(slices.Concat(report.Why(), report.Warnings(), report.Doubts()))
 	case c.kind == untilPrimary && st.GetPrimary() != c.node:
 		return st.GetPrimary() + " is the primary"
 	}
