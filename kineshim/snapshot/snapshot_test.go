@@ -42,8 +42,8 @@ func (c content) encode(t testing.TB) []byte {
 	if err = errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if w.Written() != int64(b.Len()) {
-		t.Fatalf("%d bytes are said to be written, %d are", w.Written(), b.Len())
+	if w.written != int64(b.Len()) {
+		t.Fatalf("%d bytes are said to be written, %d are", w.written, b.Len())
 	}
 	return b.Bytes()
 }

@@ -95,9 +95,6 @@ func (w *Writer) Close() error {
 	return w.write(w.sum.Sum(nil))
 }
 
-// Written returns how many bytes have been written.
-func (w *Writer) Written() int64 { return w.written }
-
 func (w *Writer) record(kind byte, payload []byte) error {
 	head := binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(payload)))
 	if err := w.write(head); err != nil {

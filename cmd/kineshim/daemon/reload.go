@@ -151,7 +151,7 @@ const postgresSettings = "postgres.settings"
 
 // needNoRestart removes the PostgreSQL parameters that only a restart can change.
 func (n *node) needNoRestart(ctx context.Context, keys []string) []string {
-	reloadable, err := n.pg.ReloadableSettings(ctx)
+	reloadable, err := n.pg.Conf.Reloadable(ctx)
 	if err != nil {
 		n.log.Warn("can't find out which PostgreSQL parameters need a restart; assuming all", "error", err)
 	}

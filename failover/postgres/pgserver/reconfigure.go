@@ -36,8 +36,3 @@ func (s *Server) rewriteIfRunning(ctx context.Context) error {
 	}
 	return s.Conf.Rewrite()
 }
-
-// ReloadableSettings calls pgconf.Writer.Reloadable.
-func (s *Server) ReloadableSettings(ctx context.Context) (map[string]bool, error) {
-	return s.Conf.Reloadable(ctx)
-}

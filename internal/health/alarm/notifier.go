@@ -108,7 +108,7 @@ func (n *Notifier) Answer() []byte {
 	a := Answer{Failures: n.Failures()}
 	if n.cfg.Self.Role == record.Data {
 		v, _ := n.cfg.See()
-		a.Cluster, a.Out = v.Report.Brief(), n.isOut(v)
+		a.Cluster, a.Out = v.Report.Brief(), v.Report.Get(health.MemberExcluded, n.cfg.Self.Name).Fails()
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -116,11 +116,6 @@ func (n *Notifier) Answer() []byte {
 	a.Able = slices.ContainsFunc(n.targets, func(x *target) bool { return !x.deliveries.failing() })
 	a.Reported = n.state.spans()
 	return a.encode()
-}
-
-// isOut reports whether this member is out of the cluster.
-func (n *Notifier) isOut(v View) bool {
-	return v.Report.Get(health.MemberExcluded, n.cfg.Self.Name).Fails()
 }
 
 // step runs one check, and sends what is due.

@@ -29,7 +29,6 @@ var emptyBuckets = []string{"alarm", "cluster", "members", "members_removed"}
 const (
 	metaIndex     = "consistent_index" // the Raft entry up to which the keys are complete
 	metaTerm      = "term"
-	metaConfState = "confState"
 	metaScheduled = "scheduledCompactRev"
 	metaFinished  = "finishedCompactRev"
 	metaVersion   = "storageVersion"

@@ -23,7 +23,6 @@ type Sample struct {
 	Epoch          uint64
 	Primary        string
 	Paired, Paused bool
-	RecordTimeline uint32
 	// Armed means that an automatic failover would succeed. Synchronous means that every commit
 	// waits for the standby.
 	Armed, Synchronous bool
