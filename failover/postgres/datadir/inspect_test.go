@@ -22,7 +22,7 @@ func TestInspect_TransientFailureIsNotIncomplete(t *testing.T) {
 		t.Fatalf("%+v", before)
 	}
 	programs := a.Runner.BinDir()
-	busy := FakeBinDir(t, 15, pgexec.Required...)
+	busy := FakeBinDir(t, a.Runner.Major(), pgexec.Required...)
 	Check(t, "a program that is killed for lack of memory",
 		os.WriteFile(filepath.Join(busy, "pg_controldata"), []byte("#!/bin/sh\nkill -KILL $$\n"), 0o755))
 	a.Runner.UseBinDir(busy)
