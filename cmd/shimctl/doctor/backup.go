@@ -20,6 +20,9 @@ func (n *node) checkBackup() []Finding {
 	case len(b.GetProblems()) > 0:
 	case b.GetUnlisted():
 		f.warn("shimctl status shows any error", "it is not known here what is stored in %s", b.GetDestination())
+	case b.GetStoredRevision() > 0 && b.GetError() != "":
+		f.warn("fix the cause, and then: sudo shimctl backup verify",
+			"%s\nretrying after an error: %s", describeBackup(b, n.now), b.GetError())
 	case b.GetStoredRevision() > 0:
 		f.ok("%s", describeBackup(b, n.now))
 	case b != nil:
@@ -47,9 +50,6 @@ func describeBackup(b *proto.BackupStatus, now time.Time) string {
 		text += ", verified " + max(0, now.Sub(at)).Round(time.Second).String() + " ago"
 	} else {
 		text += ", not verified yet"
-	}
-	if b.GetError() != "" {
-		text += "\nretrying after an error: " + b.GetError()
 	}
 	return text
 }

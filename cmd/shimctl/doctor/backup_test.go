@@ -18,6 +18,9 @@ func TestBackup_Findings(t *testing.T) {
 		"not applied": {func(n *node) { n.cfg.Backup.To = "/nas" }, []string{"warn doesn't use it // reload"}},
 		"empty": {func(n *node) { n.status.Backup = &proto.BackupStatus{Destination: "/nas"} },
 			[]string{"warn nothing is stored in /nas yet // shimctl status"}},
+		"retrying": {func(n *node) {
+			n.status.Backup = &proto.BackupStatus{Destination: "/nas", StoredRevision: 9, Error: "node2: not mounted"}
+		}, []string{"warn node2: not mounted // shimctl backup verify"}},
 		"healthy": {func(n *node) {
 			n.status.Backup = &proto.BackupStatus{Destination: "/nas", StoredRevision: 9, UnstoredMs: 12_300,
 				Verified: "2026-11-30T03:00:00Z"}
