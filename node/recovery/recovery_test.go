@@ -206,6 +206,17 @@ func TestWorker_Obstacles(t *testing.T) {
 	}
 }
 
+func TestWorker_ReportsNothingWhileKeysAreLoaded(t *testing.T) {
+	c := newCluster(t)
+	synctest.Test(t, func(t *testing.T) {
+		w, loaded := c.worker(), time.Now().Add(5*time.Second)
+		w.History = func() (catalog.History, bool) { return catalog.HistoryOf("cd", 2), time.Now().After(loaded) }
+		if done, problems := w.pass(t.Context()); !done {
+			t.Errorf("problems: %q", problems)
+		}
+	})
+}
+
 // origins returns those in the destination.
 func (c *fakeCluster) origins(t *testing.T) catalog.Catalog {
 	all, err := (&archive.Archive{Store: dirstore.New(c.source.from)}).List(t.Context())

@@ -27,6 +27,8 @@ import (
 const (
 	// pollEvery is how soon the worker notices that its node is the primary.
 	pollEvery = 200 * time.Millisecond
+	// loadTimeout is how long the engine may load the restored keys before that is reported.
+	loadTimeout = 30 * time.Second
 	// The pause after a failure doubles from firstRetry to lastRetry.
 	firstRetry, lastRetry = time.Second, time.Minute
 	// attempts is how often a database may fail before backups start without it. It also limits the
@@ -247,18 +249,34 @@ func (w *Worker) storeOrigin(ctx context.Context, s stage) error {
 	if !s.has(file) {
 		return nil
 	}
-	if err := w.putOrigin(ctx, s.path(file)); err != nil {
+	history, err := w.awaitHistory(ctx)
+	if err != nil {
+		return err
+	}
+	if err := w.putOrigin(ctx, history, s.path(file)); err != nil {
 		return fmt.Errorf("can't record in %s which backup this cluster continues: %w. If that place is gone, delete %s",
 			w.plan.From, err, s.path(file))
 	}
 	return s.finish(file)
 }
 
-func (w *Worker) putOrigin(ctx context.Context, path string) error {
-	e, loaded := w.plan.Origin, false
-	if e.History, loaded = w.History(); !loaded {
-		return errors.New("the data isn't loaded yet")
+// awaitHistory returns the cluster's history, which is unknown while the engine loads restored keys.
+func (w *Worker) awaitHistory(ctx context.Context) (catalog.History, error) {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	for {
+		if history, loaded := w.History(); loaded {
+			return history, nil
+		}
+		if !timers.Sleep(ctx, pollEvery) {
+			return "", errors.New("the restored keys aren't loaded yet")
+		}
 	}
+}
+
+func (w *Worker) putOrigin(ctx context.Context, history catalog.History, path string) error {
+	e := w.plan.Origin
+	e.History = history
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
