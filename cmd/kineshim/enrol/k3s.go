@@ -208,8 +208,7 @@ func installSteps(s k3ssetup.Settings, k k3sconfig.Server, c *k3sdata.Cluster) s
 		return "Install the cluster's version of k3s, as root:\n\n  " +
 			k3ssetup.ServerInstallCommand(version, flags...) + "\n"
 	}
-	return "No server runs k3s yet. Install it on one of them, as root:\n\n  " + k3ssetup.ServerInstallCommand("") +
-		"\n\nThen install the same version on the other:" + pinned
+	return "No server runs k3s yet. Install it on one server after the other, as root. Both get the same version:" + pinned
 }
 
 // readK3sCluster returns nil if the node doesn't serve yet.
