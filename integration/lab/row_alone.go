@@ -41,17 +41,20 @@ func diskFullAfterAlone(t *Trial) {
 	t.fenced(t.B)
 	t.Fault("disk-full", t.B)
 	t.Serves(t.A)
-	t.Do("B's disk has no free space at all", func() error { return t.Net.Disk(t.B).Fill(0) })
+	// kineshim and PostgreSQL remove files to free space, so this is repeated.
+	fill := func() error { return t.Net.Disk(t.B).Fill(0) }
+	t.Do("B's disk has no free space at all", fill)
 	known := t.known(t.B, 0)
 	for i := 0; known+atLeast > t.known(t.A, 0); i++ {
 		if i == maxPauses {
 			t.Fatalf("B has stored all that was recorded: its disk is not full")
 		}
-		t.Must(errors.Join(t.setPaused(t.A, true), t.setPaused(t.A, false)))
+		t.Must(errors.Join(fill(), t.setPaused(t.A, true), t.setPaused(t.A, false)))
 		known = t.known(t.B, known)
 	}
 	t.Logf("B has the record up to entry %d, A up to %d", known, t.known(t.A, 0))
 	for end := time.Now().Add(fullFor); time.Now().Before(end); t.Run(time.Second) {
+		t.Must(fill())
 		known = t.known(t.B, known)
 	}
 	t.Heal("disk-full", t.B)
