@@ -11,6 +11,7 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
+	"kineshim/failover/gate"
 	"kineshim/failover/state"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
@@ -85,7 +86,7 @@ func TestSwitchOver_SuccessBetweenReadsIsNotFailure(t *testing.T) {
 		f := nodetest.New("a", recordtest.Paired()).Serving(1)
 		answer := make(chan *pb.PromoteResponse, 1)
 		go func() {
-			r, err := switchOver(t.Context(), f.Node, "b", "a test")
+			r, err := switchOverOnRequest(t.Context(), f.Node, &pb.PromoteRequest{Node: "b"})
 			if err != nil {
 				t.Error(err)
 			}
@@ -104,6 +105,42 @@ func TestSwitchOver_SuccessBetweenReadsIsNotFailure(t *testing.T) {
 			t.Errorf("response: %v", r)
 		}
 	})
+}
+
+// On slow disks, the standby's election can take longer than the request lasts.
+func TestSwitchOver_ExpiredRequestIsNotFailure(t *testing.T) {
+	for _, c := range []struct {
+		name, reason string
+		done         bool
+		code         codes.Code
+		then         func(nodetest.Node)
+	}{
+		{name: "b takes over late", done: true, then: func(f nodetest.Node) {
+			f.Store.Set(recordtest.FailedOver())
+			f.Update(func(s *state.State, _ time.Time) { s.Peer.Last = &pb.NodeState{GateOpen: true, Epoch: 2} })
+		}},
+		{name: "a serves again", reason: "a stays the primary", then: func(f nodetest.Node) {
+			f.Store.Lead("a")
+			f.Store.SetLease(time.Minute)
+			f.Gate.Begin(gate.Token{Epoch: 1, Generation: 1}, &nodetest.Sentinel{})
+			f.Gate.Open()
+		}},
+		{name: "neither serves", code: codes.Aborted, then: func(nodetest.Node) {}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := nodetest.New("a", recordtest.Paired()).Serving(1)
+				time.AfterFunc(state.SwitchoverTimeout, func() {
+					f.Update(func(s *state.State, _ time.Time) { s.Requests.SwitchTo = "" })
+				})
+				time.AfterFunc(state.SwitchoverTimeout+time.Second, func() { c.then(f) })
+				r, err := switchOverOnRequest(t.Context(), f.Node, &pb.PromoteRequest{Node: "b"})
+				if r.GetDone() != c.done || !strings.Contains(r.GetReason(), c.reason) || status.Code(err) != c.code {
+					t.Errorf("%v, %v", r, err)
+				}
+			})
+		})
+	}
 }
 
 func TestSwitchOver_OnlyAnOperatorInterruptsWork(t *testing.T) {

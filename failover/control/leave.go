@@ -45,7 +45,8 @@ func handOver(ctx context.Context, n *datanode.Node, cause string) string {
 		case !in.CanHandOver():
 			return whyNoHandOver(in)
 		}
-		r, err := switchOver(ctx, n, n.Other, cause)
+		// When all machines shut down together, this node never serves again, so it doesn't wait for that.
+		r, err := switchOver(ctx, n, n.Other, cause, func() bool { return true })
 		switch in := &n.View().In; {
 		case r.GetDone():
 			return ""

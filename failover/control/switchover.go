@@ -26,13 +26,15 @@ import (
 //     actions/takeover.go.
 //  5. The old primary starts as a standby and follows.
 //
-// If the standby doesn't take over in time, the request expires and this node stays the primary.
+// If the standby doesn't take over in time, the request expires and this node tries to serve again.
+// Until it does, a slow standby may still take over.
 // The rules' conditions are in decide/switchover.go, and their actions in actions/switchover.go.
 
 // switchOver hands the primary role to the named node. It returns when that node answers clients,
-// or why it doesn't.
-func switchOver(ctx context.Context, n *datanode.Node, to, why string, refusals ...func(*datanode.View) string) (
-	*pb.PromoteResponse, error) {
+// or why it doesn't. After the request has expired, it waits until failed returns true.
+func switchOver(
+	ctx context.Context, n *datanode.Node, to, why string, failed func() bool, refusals ...func(*datanode.View) string,
+) (*pb.PromoteResponse, error) {
 	var (
 		refusal string
 		began   time.Time
@@ -60,7 +62,7 @@ func switchOver(ctx context.Context, n *datanode.Node, to, why string, refusals 
 		s := n.State()
 		rec, _ = n.Store.Record() // an earlier read wouldn't show why the switchover is over
 		return rec.Primary == to && s.Peer.Last.GetGateOpen() && s.Peer.Last.Epoch > epoch ||
-			rec.Primary == n.Self && s.Requests.SwitchTo == ""
+			rec.Primary == n.Self && s.Requests.SwitchTo == "" && failed()
 	})
 	switch {
 	case over && rec.Primary == to:
@@ -70,16 +72,20 @@ func switchOver(ctx context.Context, n *datanode.Node, to, why string, refusals 
 			"%s has not taken over, and %s stays the primary. See shimctl status and the logs of both", to, n.Self)}, nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
+	case rec.Primary != to:
+		return nil, datanode.InDoubt(
+			"%s has not taken over yet, and %s isn't serving: see shimctl status and the logs of both", to, n.Self)
 	}
 	return nil, datanode.InDoubt("%s is the primary now, but isn't serving yet: see shimctl status and its log", to)
 }
 
-// switchOverOnRequest is switchOver for an operator, or for the standby's kineshim.
+// switchOverOnRequest is switchOver for an operator, or for the standby's kineshim. It reports a
+// failure only once this node serves again.
 func switchOverOnRequest(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest) (*pb.PromoteResponse, error) {
 	if in.Why != "" {
-		return switchOver(ctx, n, in.Node, in.Why, notAtRest)
+		return switchOver(ctx, n, in.Node, in.Why, n.Gate.Admits, notAtRest)
 	}
-	return switchOver(ctx, n, in.Node, requestedBy(in))
+	return switchOver(ctx, n, in.Node, requestedBy(in), n.Gate.Admits)
 }
 
 // requestedBy is the reason for an operator's switchover.
