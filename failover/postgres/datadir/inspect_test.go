@@ -22,7 +22,9 @@ func TestInspect_TransientFailureIsNotIncomplete(t *testing.T) {
 		t.Fatalf("%+v", before)
 	}
 	programs := a.Runner.BinDir()
-	busy := FakeBinDir(t, a.Runner.Major(), pgexec.Required...)
+	major, err := a.MajorVersion(ctx)
+	Check(t, "version", err)
+	busy := FakeBinDir(t, major, pgexec.Required...)
 	Check(t, "a program that is killed for lack of memory",
 		os.WriteFile(filepath.Join(busy, "pg_controldata"), []byte("#!/bin/sh\nkill -KILL $$\n"), 0o755))
 	a.Runner.UseBinDir(busy)
