@@ -81,7 +81,12 @@ func TestJoin_WithTokensOfRelease(t *testing.T) {
 				}
 				r.waitStatus(t, cluster.A, fmt.Sprint("level ", want),
 					func(s *proto.StatusResponse) bool { return max(1, s.GetLevel()) == want })
-				r.store(t)
+				if after[cluster.A] == now && release.before("0.3.0") {
+					// 0.1.0 can't save this primary's snapshots, and neither release hides the history's notes on levels.
+					r.storeKeys(t)
+				} else {
+					r.store(t)
+				}
 			})
 		}
 	})

@@ -58,6 +58,25 @@ func (r *rig) store(t *testing.T) *stored {
 	return s
 }
 
+// storeKeys is store for keys and leases only.
+func (r *rig) storeKeys(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin)
+	defer cancel()
+	s := &stored{r: r}
+	s.writeKeys(ctx, t)
+	a, b := &sight{t, cluster.A, map[string]string{}}, &sight{t, cluster.B, map[string]string{}}
+	for _, at := range []*sight{a, b} {
+		s.lookAtKeys(ctx, at)
+		s.lookAtLeases(ctx, at)
+	}
+	for what := range a.seen {
+		if a.seen[what] != b.seen[what] {
+			t.Errorf("%s through %s: %s\nwant %s", what, b.node, short(b.seen[what]), short(a.seen[what]))
+		}
+	}
+}
+
 func (s *stored) writeKeys(ctx context.Context, t *testing.T) {
 	t.Helper()
 	do := func(_ any, err error) {
