@@ -81,9 +81,11 @@ func TestJoin_WithTokensOfRelease(t *testing.T) {
 				}
 				r.waitStatus(t, cluster.A, fmt.Sprint("level ", want),
 					func(s *proto.StatusResponse) bool { return max(1, s.GetLevel()) == want })
-				if after[cluster.A] == now && release.before("0.3.0") {
-					// 0.1.0 can't save this primary's snapshots, and neither release hides the history's notes on levels.
-					r.storeKeys(t)
+				// 0.1.0's shimctl can't save a newer primary's snapshot, and a node before 0.3.0 shows the notes
+				// on levels that this version hides in the history.
+				oldShimctl, oldStandby := release.before("0.2.0"), release.before("0.3.0") && after[cluster.B] != now
+				if after[cluster.A] == now && (oldShimctl || oldStandby) {
+					r.storeData(t)
 				} else {
 					r.store(t)
 				}

@@ -58,23 +58,16 @@ func (r *rig) store(t *testing.T) *stored {
 	return s
 }
 
-// storeKeys is store for keys and leases only.
-func (r *rig) storeKeys(t *testing.T) {
+// storeData is store without the traces of an operator.
+func (r *rig) storeData(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin)
 	defer cancel()
 	s := &stored{r: r}
 	s.writeKeys(ctx, t)
-	a, b := &sight{t, cluster.A, map[string]string{}}, &sight{t, cluster.B, map[string]string{}}
-	for _, at := range []*sight{a, b} {
-		s.lookAtKeys(ctx, at)
-		s.lookAtLeases(ctx, at)
-	}
-	for what := range a.seen {
-		if a.seen[what] != b.seen[what] {
-			t.Errorf("%s through %s: %s\nwant %s", what, b.node, short(b.seen[what]), short(a.seen[what]))
-		}
-	}
+	s.writeUsers(ctx, t)
+	s.seen = s.lookAtData(ctx, t, cluster.A).seen
+	s.compare(t, cluster.B, s.lookAtData(ctx, t, cluster.B).seen)
 }
 
 func (s *stored) writeKeys(ctx context.Context, t *testing.T) {
@@ -173,15 +166,20 @@ func (s *stored) check(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin)
 	defer cancel()
 	for _, node := range cluster.DataNodes {
-		now := s.look(ctx, t, node)
-		for _, what := range slices.Sorted(maps.Keys(s.seen)) {
-			if now[what] != s.seen[what] {
-				t.Errorf("%s through %s: %s\nwant %s", what, node, short(now[what]), short(s.seen[what]))
-			}
+		s.compare(t, node, s.look(ctx, t, node))
+	}
+}
+
+// compare checks that a node shows what was seen first.
+func (s *stored) compare(t *testing.T, node string, now map[string]string) {
+	t.Helper()
+	for _, what := range slices.Sorted(maps.Keys(s.seen)) {
+		if now[what] != s.seen[what] {
+			t.Errorf("%s through %s: %s\nwant %s", what, node, short(now[what]), short(s.seen[what]))
 		}
-		if len(now) != len(s.seen) {
-			t.Errorf("%d things seen through %s, %d before", len(now), node, len(s.seen))
-		}
+	}
+	if len(now) != len(s.seen) {
+		t.Errorf("%d things seen through %s, %d before", len(now), node, len(s.seen))
 	}
 }
 
@@ -219,13 +217,19 @@ func answer[T any](s *sight, what string, show func(T) any) func(T, error) {
 // with time.
 func (s *stored) look(ctx context.Context, t *testing.T, node string) map[string]string {
 	t.Helper()
+	at := s.lookAtData(ctx, t, node)
+	s.lookAsOperator(ctx, at)
+	s.lookAtFiles(at)
+	return at.seen
+}
+
+func (s *stored) lookAtData(ctx context.Context, t *testing.T, node string) *sight {
+	t.Helper()
 	at := &sight{t, node, map[string]string{}}
 	s.lookAtKeys(ctx, at)
 	s.lookAtLeases(ctx, at)
 	s.lookAtUsers(ctx, at)
-	s.lookAsOperator(ctx, at)
-	s.lookAtFiles(at)
-	return at.seen
+	return at
 }
 
 func (s *stored) lookAtKeys(ctx context.Context, at *sight) {
