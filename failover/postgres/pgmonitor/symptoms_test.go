@@ -27,19 +27,18 @@ func TestSymptoms_ChangeWithEachFailedRead(t *testing.T) {
 	Check(t, "start", n.Start(ctx, nil))
 
 	conn := n.Session(ctx, postgres.Database)
-	var before int64
-	for range 3 {
-		if got, err := n.Symptoms(ctx); got != before || err != nil {
-			t.Fatalf("without a failed read: %d after %d, %v", got, before, err)
+	major, err := n.MajorVersion(ctx)
+	Check(t, "version", err)
+	perRead := int64(1)
+	if major >= 18 { // the I/O worker logs it too
+		perRead = 2
+	}
+	for reads := range int64(3) {
+		if got, err := n.Symptoms(ctx); got != reads*perRead || err != nil {
+			t.Fatalf("after %d failed reads: %d, %v", reads, got, err)
 		}
 		if err := pgsession.Execute(ctx, conn, `SELECT sum(n) FROM t`); err == nil {
 			t.Fatal("the damaged page was read")
 		}
-		// PostgreSQL 18 logs it twice: in the I/O worker, and in the session.
-		got, err := n.Symptoms(ctx)
-		if got <= before || err != nil {
-			t.Fatalf("after a failed read: %d after %d, %v", got, before, err)
-		}
-		before = got
 	}
 }
