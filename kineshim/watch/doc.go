@@ -32,6 +32,8 @@
 // exceptions. To a client, each either looks like different timing or is an improvement.
 //   - Everything pending for a watcher is sent in one response. The events of one revision are
 //     never split, unless fragments are requested.
+//   - While a watcher lags, the header of its events has the revision that it has reached. etcd
+//     sends the current revision.
 //   - A progress request while a watcher lags is answered, once, when that watcher has caught up.
 //     etcd doesn't answer it.
 //   - A watch that was canceled by compaction, but not yet by its client, doesn't delay the

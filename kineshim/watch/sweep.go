@@ -205,10 +205,10 @@ func (h *Hub) read(ctx context.Context, from, upto int64) ([]Commit, int64, erro
 	return commits, last, nil
 }
 
-// distribute delivers a page to all watchers that wait for it. Those that get nothing, or whose
-// pending list is full, are handed back.
+// distribute delivers a page to all watchers that wait for it. Those that get nothing, whose
+// pending list is full, or that have reached the ring, are handed back.
 func (s *sweep) distribute(from, through int64, commits []*commit) {
-	s.takeOver() // those that arrived during the read
+	ring, _ := s.takeOver() // including those that arrived during the read
 	var m matcher
 	for i := range s.waiting {
 		if x := &s.waiting[i]; x.next >= from && x.next <= through {
@@ -223,7 +223,7 @@ func (s *sweep) distribute(from, through int64, commits []*commit) {
 		}
 	}
 	s.waiting = slices.DeleteFunc(s.waiting, func(x waiter) bool {
-		return x.next >= from && x.next <= through && !x.w.supply(batches[x.w], x.next, through)
+		return x.next >= from && x.next <= through && !x.w.supply(batches[x.w], x.next, through, ring)
 	})
 	for i := range s.waiting {
 		if x := &s.waiting[i]; x.next >= from && x.next <= through {
@@ -233,9 +233,10 @@ func (s *sweep) distribute(from, through int64, commits []*commit) {
 }
 
 // supply appends history to a lagging watcher's pending list, which brings it up to through. It
-// returns false if the watcher stops waiting: it was canceled, its pending list is full, or it got
-// nothing and its stream will look up where to continue.
-func (w *watcher) supply(parts []part, next, through int64) bool {
+// returns false if the watcher stops waiting: it was canceled, its pending list is full, it got
+// nothing and its stream will look up where to continue, or the rest is in the ring. In the last
+// case it is handed back under the same lock, so that the page and the rest make one response.
+func (w *watcher) supply(parts []part, next, through, ring int64) bool {
 	s := w.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -259,7 +260,8 @@ func (w *watcher) supply(parts []part, next, through int64) bool {
 	w.next = through + 1
 	if len(parts) > 0 {
 		w.put(parts, bytes)
-		if w.pendingBytes < s.hub.pendingBytes && len(w.pending) < maxPendingCommits && !s.overLimit(0) {
+		room := w.pendingBytes < s.hub.pendingBytes && len(w.pending) < maxPendingCommits && !s.overLimit(0)
+		if room && w.next < ring {
 			return true
 		}
 	}
