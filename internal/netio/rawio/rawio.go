@@ -89,13 +89,11 @@ type result struct {
 
 // call reads into b or writes it. b must not be empty.
 func call(trap, fd uintptr, b []byte) (int, syscall.Errno) {
-	synchronize()
 	for {
-		n, _, errno := unix.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(min(len(b), maxCall)))
+		n, errno := callOnce(trap, fd, b[:min(len(b), maxCall)])
 		switch errno {
 		case 0:
-			synchronize()
-			return int(n), 0
+			return n, 0
 		case unix.EINTR:
 		default:
 			return 0, errno
