@@ -203,7 +203,8 @@ func (a *Agent) announce(v *datanode.View, c state.Changes) {
 			"itsEpoch", v.Peer.Last.Epoch, "epoch", rec.Epoch)
 	}
 	if c.SwitchoverFailed != "" {
-		a.Log.Warn("switchover failed; staying primary", "to", c.SwitchoverFailed)
+		a.Log.Warn("switchover abandoned; staying primary, unless the promotion is already being committed",
+			"to", c.SwitchoverFailed)
 	}
 	if c.SwitchoverBegan {
 		a.Log.Warn("automatic switchover begins", "to", a.Other, "why", v.Plan.Switch)
