@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,34 +30,31 @@ func silentMount(t *testing.T, at string) (stop func(), err error) {
 		fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd)); err != nil {
 		return nil, errors.Join(err, unix.Close(fd))
 	}
-	var stopped atomic.Bool
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		defer unix.Close(fd) // fails the requests that wait
-		request := make([]byte, 1<<20)
-		for !stopped.Load() {
-			n, err := unix.Read(fd, request)
-			if err != nil {
-				time.Sleep(time.Millisecond)
-				continue
-			}
-			const header, opInit = 40, 26
-			if n < header || binary.NativeEndian.Uint32(request[4:]) != opInit {
-				continue // forever
-			}
-			answer := make([]byte, 16+64) // fuse_out_header and fuse_init_out
-			binary.NativeEndian.PutUint32(answer, uint32(len(answer)))
-			copy(answer[8:], request[8:16]) // which request
-			binary.NativeEndian.PutUint32(answer[16:], 7)
-			binary.NativeEndian.PutUint32(answer[20:], 31)
-			binary.NativeEndian.PutUint32(answer[36:], 4096)
-			if _, err := unix.Write(fd, answer); err != nil {
-				t.Error(err)
-			}
-		}
-	}()
-	return func() { stopped.Store(true); <-ended }, nil
+	if err := answerInit(fd); err != nil {
+		t.Errorf("FUSE_INIT: %v", err)
+	}
+	return func() { unix.Close(fd) }, nil // fails the requests that wait
+}
+
+// answerInit answers the request that mounting has queued.
+func answerInit(fd int) error {
+	request := make([]byte, 1<<20)
+	n, err := unix.Read(fd, request)
+	if err != nil {
+		return err
+	}
+	const header, opInit = 40, 26
+	if n < header || binary.NativeEndian.Uint32(request[4:]) != opInit {
+		return fmt.Errorf("the first request is %x", request[:n])
+	}
+	answer := make([]byte, 16+64) // fuse_out_header and fuse_init_out
+	binary.NativeEndian.PutUint32(answer, uint32(len(answer)))
+	copy(answer[8:], request[8:16]) // which request
+	binary.NativeEndian.PutUint32(answer[16:], 7)
+	binary.NativeEndian.PutUint32(answer[20:], 31)
+	binary.NativeEndian.PutUint32(answer[36:], 4096)
+	_, err = unix.Write(fd, answer)
+	return err
 }
 
 // A backup server is down, and its file system is mounted beside a directory above the data.
