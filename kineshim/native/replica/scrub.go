@@ -28,35 +28,39 @@ const (
 	// loadPatience is how long a scrub waits for the replica, which a standby gets a moment after it
 	// starts streaming.
 	loadPatience = 5 * time.Second
+	// scrubAttempts limits how often a scrub starts, if the keyspace is replaced while it runs.
+	scrubAttempts = 3
 )
 
 // Scrub compares this node's table with the keyspace in memory, in either role. It reads every key
 // and value that clients can ask for, a part at a time. verifiable: the table has digests. The error
-// is a damage.Finding, or leaves the question open.
+// is a damage.Finding, or leaves the question open. After a restore or a reload, it starts again.
 func (r *Replica) Scrub(ctx context.Context, pace damage.Pace, progress damage.Progress) (verifiable bool, err error) {
-	for began := time.Now(); !r.Loaded() && time.Since(began) < loadPatience; {
-		if !timers.Sleep(ctx, replayPoll) {
-			return false, ctx.Err()
+	for range scrubAttempts {
+		k := r.awaitKeyspace(ctx)
+		if k == nil {
+			return false, cmp.Or(ctx.Err(), keyspace.ErrDropped)
 		}
-	}
-	s := &scrub{Replica: r, k: r.keys.Load(), engine: r.serving.Load(), pace: pace, progress: progress}
-	if s.k == nil {
-		return false, keyspace.ErrDropped
-	}
-	s.life, _ = r.cfg.StandbyLife()
-	err = s.part(ctx, func() (err error) {
-		verifiable, err = r.table.CheckState(ctx)
-		return err
-	})
-	for _, pass := range []func(context.Context) error{s.currentKeys, s.replacedKeys, s.history, s.strayRows} {
-		if err == nil {
-			err = pass(ctx)
+		s := &scrub{Replica: r, k: k, engine: r.serving.Load(), pace: pace, progress: progress}
+		s.life, _ = r.cfg.StandbyLife()
+		if verifiable, err = s.run(ctx); !errors.Is(err, keyspace.ErrDropped) {
+			break
 		}
 	}
 	return verifiable, err
 }
 
-// scrub is one run of Scrub. It holds no rows, so each part starts from the latest revision.
+// awaitKeyspace returns the keyspace, or nil if none is loaded in time.
+func (r *Replica) awaitKeyspace(ctx context.Context) *keyspace.Keyspace {
+	for began := time.Now(); !r.Loaded() && time.Since(began) < loadPatience; {
+		if !timers.Sleep(ctx, replayPoll) {
+			return nil
+		}
+	}
+	return r.keys.Load()
+}
+
+// scrub is one attempt of Scrub. It holds no rows, so each part starts from the latest revision.
 type scrub struct {
 	*Replica
 	k *keyspace.Keyspace
@@ -65,6 +69,19 @@ type scrub struct {
 	life     uint64
 	pace     damage.Pace
 	progress damage.Progress
+}
+
+func (s *scrub) run(ctx context.Context) (verifiable bool, err error) {
+	err = s.part(ctx, func() (err error) {
+		verifiable, err = s.table.CheckState(ctx)
+		return err
+	})
+	for _, pass := range []func(context.Context) error{s.currentKeys, s.replacedKeys, s.history, s.strayRows} {
+		if err == nil {
+			err = pass(ctx)
+		}
+	}
+	return verifiable, err
 }
 
 // part runs one read, confirms its symptoms, and pauses.
@@ -85,10 +102,14 @@ func (s *scrub) part(ctx context.Context, read func() error) error {
 	return cmp.Or(err, s.pace.Rest(ctx, began))
 }
 
-// patiently repeats a read that replay or a compaction has upset.
+// patiently repeats a read that replay or a compaction has upset. Once the keyspace is replaced, no
+// result counts.
 func (s *scrub) patiently(ctx context.Context, read func() error) error {
 	for began := time.Now(); ; {
 		err := read()
+		if s.keys.Load() != s.k {
+			return keyspace.ErrDropped
+		}
 		again := errors.Is(err, kinetable.ErrBehind) || errors.Is(err, keyspace.ErrCompactedMeanwhile)
 		if !again || time.Since(began) > scrubPatience || !timers.Sleep(ctx, replayPoll) {
 			return err

@@ -69,16 +69,19 @@ var operations = []struct {
 		n.serve()
 		return nil
 	}},
-	{"restore", func(ctx context.Context, n *replicaNode, _ *rand.Rand) error {
-		leases := []snapshot.Lease{{ID: testLease, TTL: 3600, Remaining: time.Hour},
-			{ID: testLease + 1, TTL: 3600, Remaining: time.Hour}}
-		file := enginetest.EncodeSnapshot(n.t, 9, leases,
-			snapshot.Row{Key: "key-01", Value: []byte("restored"), Create: 3, Mod: 7, Version: 2, Lease: testLease})
-		_, err := n.engine.(engine.Restorer).Restore(ctx, bytes.NewReader(file), engine.RestoreOptions{Replace: true})
-		n.stop()
-		n.serve()
-		return err
-	}},
+	{"restore", func(ctx context.Context, n *replicaNode, _ *rand.Rand) error { return n.restore(ctx) }},
+}
+
+// restore replaces all data by a small snapshot, and serves that.
+func (n *replicaNode) restore(ctx context.Context) error {
+	leases := []snapshot.Lease{{ID: testLease, TTL: 3600, Remaining: time.Hour},
+		{ID: testLease + 1, TTL: 3600, Remaining: time.Hour}}
+	file := enginetest.EncodeSnapshot(n.t, 9, leases,
+		snapshot.Row{Key: "key-01", Value: []byte("restored"), Create: 3, Mod: 7, Version: 2, Lease: testLease})
+	_, err := n.engine.(engine.Restorer).Restore(ctx, bytes.NewReader(file), engine.RestoreOptions{Replace: true})
+	n.stop()
+	n.serve()
+	return err
 }
 
 // Both copies are verified all the time, while everything but damage happens to them.
@@ -100,25 +103,24 @@ func TestVerdict_NeverFalse(t *testing.T) {
 	var verifiers sync.WaitGroup
 	defer verifiers.Wait()
 	defer cancel()
+	passed := map[string]*atomic.Bool{} // in this round
 	for name, verify := range map[string]func() error{
 		"the primary's scrub":  func() error { _, err := a.scrub(ctx); return err },
 		"the standby's scrub":  func() error { _, err := b.scrub(ctx); return err },
 		"the standby's check":  func() error { return b.replica.Check(ctx, false) },
 		"the primary's extent": func() error { _, err := a.replica.Extent(ctx); return err },
 	} {
-		var passed atomic.Int64
+		ok := new(atomic.Bool)
+		passed[name] = ok
 		verifiers.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 				switch err := verify(); {
 				case err == nil:
-					passed.Add(1)
+					ok.Store(true)
 				case damage.In(err).Scope != damage.None:
 					t.Errorf("%s: %v", name, err)
 					return
 				}
-			}
-			if passed.Load() == 0 {
-				t.Errorf("%s never finished", name)
 			}
 		})
 	}
@@ -143,12 +145,32 @@ func TestVerdict_NeverFalse(t *testing.T) {
 				t.Fatalf("the check after %q: %v", operations[i].name, err)
 			}
 		}
+		for name, ok := range passed {
+			testenv.Until(t, name+" has finished in this round", func() bool { return ok.Swap(false) })
+		}
 	}
 	for name, n := range map[string]*replicaNode{"primary": a, "standby": b} {
 		testenv.Until(t, "the "+name+"'s table is verified", func() bool {
 			verifiable, err := n.scrub(ctx)
 			return verifiable && err == nil
 		})
+	}
+}
+
+// What a scrub has read before a restore says nothing about the restored table.
+func TestScrub_StartsAgainAfterARestore(t *testing.T) {
+	n, edit := written(t, pgtest.New(t), "restored")
+	var once sync.Once
+	_, err := n.replica.Scrub(t.Context(), damage.Urgent, func(string, uint64, uint64) {
+		once.Do(func() {
+			if err := n.restore(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			edit("DELETE FROM kine WHERE name = 'key-01'")
+		})
+	})
+	if damage.In(err).Scope == damage.None {
+		t.Errorf("the restored table has lost its key, but the scrub returned %v", err)
 	}
 }
 
