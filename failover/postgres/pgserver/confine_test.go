@@ -33,6 +33,7 @@ func TestConfinement_HidesPrivateFiles(t *testing.T) {
 		t.Skip(landlock.ErrUnsupported)
 	}
 	testenv.Slow(t, "starts PostgreSQL")
+	testenv.PureGo(t)
 	ctx := Context(t)
 	dir := TempDir(t)
 	self, err := os.Open("/proc/self/exe") // the test binary's directory is closed to other users

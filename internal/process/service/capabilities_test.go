@@ -40,16 +40,8 @@ func effective(status string) string {
 	return strings.TrimLeft(mask, "0")
 }
 
-// needsPureGo skips the test in a binary that links C, as the race detector does. The product doesn't.
-func needsPureGo(t *testing.T) {
-	t.Helper()
-	if _, _, errno := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errno == syscall.ENOTSUP {
-		t.Skip("needs CGO_ENABLED=0")
-	}
-}
-
 func TestChildrenGetNoCapabilities(t *testing.T) {
-	needsPureGo(t)
+	testenv.PureGo(t)
 	testenv.RootWith(t, testenv.NetAdmin)
 	for role, want := range map[string]string{"keep": "1000 1000 <nil>\n", "clear": "1000  <nil>\n"} { // 1<<CAP_NET_ADMIN
 		cmd := exec.Command("/proc/self/exe")
@@ -66,7 +58,7 @@ func TestChildrenGetNoCapabilities(t *testing.T) {
 }
 
 func TestSandbox_LimitChildren(t *testing.T) {
-	needsPureGo(t)
+	testenv.PureGo(t)
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), roleEnv+"=limit")
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "NoNewPrivs:\t1\n<nil>" {
