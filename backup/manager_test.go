@@ -179,6 +179,28 @@ func TestManager_DestinationOutage(t *testing.T) {
 	}
 }
 
+func TestManager_RequestWaitsForUnreadableChanges(t *testing.T) {
+	simulate(t, farAway, func(c *cluster) {
+		for _, period := range []time.Duration{time.Millisecond, time.Second, 2 * lagTimeout, flushPatience - time.Second} {
+			c.data.Load().FailChanges(period)
+			revision := c.write()
+			if err := c.verify(); err != nil {
+				c.Fatalf("unreadable for %v: %v", period, err)
+			}
+			c.restores(catalog.Moment{}, revision)
+			c.wait(time.Minute)
+			c.healthy()
+		}
+		c.data.Load().FailChanges(time.Hour)
+		c.write()
+		began := time.Now()
+		err := c.verify()
+		if took := time.Since(began); !strings.Contains(fmt.Sprint(err), "behind") || took > flushPatience+time.Second {
+			c.Fatalf("after %v: %v", took, err)
+		}
+	})
+}
+
 func TestManager_DestinationFailsForOneNode(t *testing.T) {
 	simulate(t, farAway, func(c *cluster) {
 		c.b.destination.Store(down)

@@ -22,6 +22,12 @@ import (
 // errDetached is returned for work that needs the cluster's newest data.
 var errDetached = errors.New("this node is not in contact with a primary")
 
+// errUnread is wrapped by errors of reading the changes. They usually pass: a standby's PostgreSQL is
+// behind, or is reconnecting. So flush retries for flushPatience.
+var errUnread = errors.New("read the changes")
+
+const flushPatience = 30 * time.Second
+
 // session uploads a job until something fails or the other node takes over. It begins with a
 // listing, so the destination is the only record of what has been stored.
 type session struct {
@@ -221,7 +227,7 @@ func (s *session) ship(ctx context.Context, wait time.Duration) error {
 	connected := s.journal.Connect(s.data, end)
 	if connected && wait <= 0 {
 		if err := s.fill(ctx, 0); err != nil && wait < 0 {
-			return fmt.Errorf("read the changes: %w", err) // otherwise, the manager reports it
+			return fmt.Errorf("%w: %w", errUnread, err) // otherwise, the manager reports it
 		}
 	}
 	state := s.journal.State(end)
@@ -285,8 +291,11 @@ func (s *session) flush(ctx context.Context, revision int64) error {
 		_, chain := s.known()
 		return chain.Last().Through >= revision
 	}
+	var failed failure
 	for !stored() {
-		if err := s.ship(ctx, -1); err != nil {
+		err := s.ship(ctx, -1)
+		failed.set(err, time.Now())
+		if err != nil && !errors.Is(err, errUnread) || failed.lasts(flushPatience, time.Now()) {
 			return err
 		}
 		if !stored() && !timers.Sleep(ctx, timers.Every) {

@@ -23,6 +23,8 @@ type Data struct {
 	// commits has the revisions after first. A row with version 0 is a deletion.
 	commits [][]snapshot.Row
 	keys    map[string]snapshot.Row
+	// Changes fails before this time.
+	unreadableUntil time.Time
 }
 
 // NewData returns an empty datastore at a revision.
@@ -56,6 +58,13 @@ func (d *Data) Compact(revision int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.compacted = max(d.compacted, revision)
+}
+
+// FailChanges makes the changes unreadable for a while, as on a standby whose PostgreSQL is behind.
+func (d *Data) FailChanges(period time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unreadableUntil = time.Now().Add(period)
 }
 
 // At returns the keys at a revision, in order.
@@ -103,7 +112,11 @@ func (d *Data) Position() (revision, compacted int64) {
 func (d *Data) Changes(_ context.Context, after, through int64, yield func(snapshot.Row, bool)) (int64, error) {
 	d.mu.Lock()
 	commits, compacted := d.commits[after-d.first:through-d.first], d.compacted
+	unreadable := time.Now().Before(d.unreadableUntil)
 	d.mu.Unlock()
+	if unreadable {
+		return 0, errors.New("behind")
+	}
 	if after < compacted {
 		return 0, errors.New("compacted")
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -132,6 +133,7 @@ var backupFaults = []struct {
 	{"kill the primary", func(b *backedUp, t *testing.T) { b.killAndRestart(t, b.primary(t)) }},
 	{"kill the standby", func(b *backedUp, t *testing.T) { b.killAndRestart(t, cluster.Other(b.primary(t))) }},
 	{"destination down", (*backedUp).loseDestination},
+	{"replay stalls", (*backedUp).verifyWhileReplayStalls},
 	{"forced promotion", (*backedUp).forcePromotion},
 	{"restore", (*backedUp).restoreEarlierMoment},
 }
@@ -157,6 +159,16 @@ func (b *backedUp) loseDestination(t *testing.T) {
 		}
 		return ""
 	}))
+}
+
+// verifyWhileReplayStalls asks the standby for changes that its PostgreSQL doesn't have yet.
+func (b *backedUp) verifyWhileReplayStalls(t *testing.T) {
+	standby := cluster.Other(b.primary(t))
+	must(t, b.FreezeProcess(standby, "startup"))
+	thawed := make(chan error, 1)
+	time.AfterFunc(2*time.Second, func() { thawed <- b.ThawNode(standby) })
+	time.Sleep(200 * time.Millisecond) // for writes that aren't replayed
+	must(t, errors.Join(prints(b.shimctlCommand(t.Context(), standby, "backup", "verify"), 0, "Verified: "), <-thawed))
 }
 
 // forcePromotion loses writes that are in the backup.

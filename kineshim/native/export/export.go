@@ -15,13 +15,15 @@ import (
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/snapshot"
+	"kineshim/kineshim/watch"
 )
 
 // pageRows and pageBytes limit the rows in memory, except for a single larger row or revision.
 const pageRows, pageBytes = 500, 2 << 20
 
-// replayPatience limits the wait for a standby's PostgreSQL, which is asked every replayPoll.
-const replayPatience, replayPoll = 30 * time.Second, 50 * time.Millisecond
+// A standby's replica gets its rows from the primary, and may be ahead of its PostgreSQL. That is
+// asked every replayPoll. The wait for changes is short, so that the other node soon takes over.
+const replayPoll, changesPatience, snapshotPatience = 50 * time.Millisecond, time.Second, 30 * time.Second
 
 // Reader reads the durable revisions of one history. Once a restore or a forced promotion has ended
 // that, reads fail.
@@ -40,7 +42,12 @@ func (r Reader) Position() (revision, compacted int64) {
 // up to which they are complete. A deletion has only Key and Mod.
 func (r Reader) Changes(ctx context.Context, after, through int64,
 	yield func(row snapshot.Row, deleted bool)) (int64, error) {
-	commits, more, err := r.Keys.WatchSource().History(ctx, after, through, pageRows)
+	var commits []watch.Commit
+	var more bool
+	err := afterReplay(ctx, changesPatience, func() (err error) {
+		commits, more, err = r.Keys.WatchSource().History(ctx, after, through, pageRows)
+		return err
+	})
 	switch {
 	case err != nil:
 		return 0, err
@@ -110,13 +117,20 @@ func (r Reader) rows(ctx context.Context, revision int64, yield func(snapshot.Ro
 	return err
 }
 
-// awaitReplay waits until the table has all rows of the keyspace. A standby's replica gets them from
-// the primary, and may be ahead of its PostgreSQL.
+// awaitReplay waits until the table has all rows of the keyspace.
 func (r Reader) awaitReplay(ctx context.Context) error {
 	id := r.Keys.CommittedID()
-	for began := time.Now(); ; {
+	return afterReplay(ctx, snapshotPatience, func() error {
 		_, _, _, err := r.Keys.Table().HistoryPage(ctx, id, id, kinetable.Page{Rows: 1, Bytes: 1})
-		if !errors.Is(err, kinetable.ErrBehind) || time.Since(began) > replayPatience || !timers.Sleep(ctx, replayPoll) {
+		return err
+	})
+}
+
+// afterReplay repeats a read while the table hasn't reached its rows.
+func afterReplay(ctx context.Context, patience time.Duration, read func() error) error {
+	for began := time.Now(); ; {
+		err := read()
+		if !errors.Is(err, kinetable.ErrBehind) || time.Since(began) > patience || !timers.Sleep(ctx, replayPoll) {
 			return err
 		}
 	}

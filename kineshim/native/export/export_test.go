@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -140,6 +141,31 @@ func (l lagging) Values(ctx context.Context, ids []int64, each func(int64, []byt
 		return kinetable.ErrMissing
 	}
 	return l.TableReader.Values(ctx, ids, each)
+}
+
+func (lagging) Fail(_ context.Context, err error) error {
+	return fmt.Errorf("%w: %w", keyspace.ErrStandbyUnreadable, err)
+}
+
+func TestChanges_WaitBrieflyForReplay(t *testing.T) {
+	e := must(native.Open(t.Context(), native.Config{}, enginetest.Session(t)))
+	defer e.Close()
+	must(e.Put(t.Context(), new(engine.Call), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}))
+	revision := e.Keys.Committed()
+	table := lagging{e.Keys.Table(), new(math.MaxInt)}
+	e.Keys.SetTable(table)
+	var got string
+	read := func() (int64, error) {
+		return export.Reader{Keys: e.Keys}.Changes(t.Context(), revision-1, revision,
+			func(r snapshot.Row, _ bool) { got += string(r.Value) })
+	}
+	if _, err := read(); !errors.Is(err, kinetable.ErrBehind) {
+		t.Errorf("while replay is stuck: %v", err)
+	}
+	*table.behind = 2
+	if through, err := read(); err != nil || through != revision || got != "v" {
+		t.Errorf("got %q up to revision %d, %v", got, through, err)
+	}
 }
 
 func TestSnapshot_WaitsForReplay(t *testing.T) {
