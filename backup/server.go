@@ -123,6 +123,7 @@ func (s *session) serve(caller context.Context, r *pb.RunBackupRequest, p progre
 	case s.ctx.Err() != nil:
 		return errHandedOver
 	}
+	s.m.Log.Warn("a requested backup job failed", "job", r.GetJob().String(), "error", err)
 	return refuse(err)
 }
 
