@@ -15,7 +15,7 @@ cleanup() {
 }
 trap cleanup EXIT
 chmod 0755 "$bin"
-touch "$bin/results"
+touch "$bin/results" "$bin/reasons"
 
 # Each package has its own test binary. Without debug information, linking takes half as long.
 export GOFLAGS="${GOFLAGS:-} '-ldflags=-s -w'"
@@ -44,7 +44,10 @@ build_programs() {
 }
 
 # run_tests is go test, with the usual output. It also records each test's result.
-run_tests() { go test -json -vet=off -timeout 20m "$@" | awk -v results="$bin/results" -f "$root/scripts/testreport.awk"; }
+run_tests() {
+	go test -json -vet=off -timeout 20m "$@" |
+		awk -v results="$bin/results" -v reasons="$bin/reasons" -f "$root/scripts/testreport.awk"
+}
 
 # background NAME COMMAND... runs a command in the background, and keeps its output until it is
 # joined.
@@ -66,11 +69,13 @@ join() {
 	return "$code"
 }
 
-# report STATUS prints the slowest tests (SLOWEST=n of them), the failed ones, and the counts.
+# report STATUS prints the slowest tests (SLOWEST=n of them), the failed ones with their last
+# messages, and the counts.
 report() {
 	echo "the slowest tests:"
 	sort -t $'\t' -k 2,2rn "$bin/results" |
 		awk -F '\t' -v most="${SLOWEST:-5}" 'NR <= most { printf "%8.1f s  %s %s\n", $2, $3, $4 }'
+	awk 'NR == 1 { print "the last messages of failed tests:" } NR <= 40' "$bin/reasons"
 	awk -F '\t' -v status="$1" -v took=$((SECONDS - began)) '
 		$1 == "fail" { print "FAILED: " $3 " " $4 }
 		{ count[$1]++; if (!seen[$3]++) packages++ }

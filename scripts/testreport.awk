@@ -1,5 +1,6 @@
 # Turns the output of `go test -json` back into that of `go test`. For each test, it appends a line to
 # the file `results`: pass, fail or skip, the seconds, the package and the name, separated by tabs.
+# The last messages of a failed test are also appended to the file `reasons`.
 
 # text is the value of a string field.
 function text(name,    start, s) {
@@ -12,6 +13,18 @@ function text(name,    start, s) {
 		gsub(/\\\\/, "\001", s); gsub(/\\n/, "\n", s); gsub(/\\t/, "\t", s); gsub(/\\"/, "\"", s); gsub(/\\r/, "", s)
 		gsub(/\\u003c/, "<", s); gsub(/\\u003e/, ">", s); gsub(/\\u0026/, "\\&", s); gsub(/\001/, "\\", s)
 	}
+	return s
+}
+
+# last_messages returns the first two lines of each of the last four messages in a test's output. The
+# reason for a failure is usually among them, followed by long logs.
+function last_messages(output,    lines, total, i, n, kept, starts, s) {
+	total = split(output, lines, "\n")
+	for (i = 1; i <= total; i++) {
+		if (lines[i] ~ /^ +[A-Za-z0-9_]+\.go:[0-9]+: /) { n++; kept = 0 }
+		if (n && kept++ < 2 && lines[i] ~ /^    /) starts[n] = starts[n] substr(lines[i], 1, 240) "\n"
+	}
+	for (i = n - 3; i <= n; i++) s = s starts[i]
 	return s
 }
 
@@ -35,7 +48,11 @@ action == "output" {
 
 # A test has finished.
 test != "" && action ~ /^(pass|fail|skip)$/ {
-	if (action == "fail") printf "%s", said[id]
+	if (action == "fail") {
+		printf "%s", said[id]
+		reason = last_messages(said[id])
+		if (reason != "") { printf "%s:\n%s", test, reason >> reasons; close(reasons) }
+	}
 	delete said[id]
 	seconds = match($0, /"Elapsed":[0-9.]+/) ? substr($0, RSTART + 10, RLENGTH - 10) + 0 : 0
 	parent = test; sub(/\/.*/, "", parent); parent = package " " parent # whose time excludes its parallel subtests
