@@ -16,6 +16,8 @@ build_programs ./integration/cmd/{engineserver,lab,devcluster,kv}
 failures=kineshim/integration/e2e
 nemesis=kineshim/integration/nemesis
 alone='^kineshim/integration/(e2e(/upgrade|/diskfaults)?|lab(/.*)?|nemesis)$'
+# These tests fail if their load causes a failover, so no other cluster's load may run beside them.
+overload='DisturbCluster$|DoNotBlockMembers$'
 # These take longest, so they start first.
 longest=(kineshim/integration/engine/handover kineshim/failover/postgres/{datadir,pgserver,pgconf,admin,postmaster,pgmonitor}
 	kineshim/failover/pgupgrade kineshim/raftwitness kineshim/integration/engine/dbfaults kineshim/kineshim/kinetable
@@ -105,12 +107,15 @@ background clusters in_turn . "$@" "${clusters[@]}"
 # The failure tests take longer than both, so they are sharded by the first letter of their names. Q
 # is the lab's rows on loopback.
 for letters in Q E-O PR-Z A-D; do
-	background "failures $letters" in_turn . "$@" -skip "^Test[^$letters]|^$main_job\$" "$failures"
+	background "failures $letters" in_turn . "$@" -skip "^Test[^$letters]|^$main_job\$|$overload" "$failures"
 done
 background compute compute "$@"
 for job in "${!jobs[@]}"; do
 	join "$job" || status=1
 done
+
+step "a cluster under overload, alone"
+run_tests -count=1 -run "$overload" "$@" "$failures" || status=1
 
 report "$status"
 if ! why=$("$bin/lab" --check 2>&1); then
