@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"kineshim/internal/damage"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/native/enginetest"
+	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/snapshot"
 	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
@@ -171,6 +173,25 @@ func TestScrub_StartsAgainAfterARestore(t *testing.T) {
 	})
 	if damage.In(err).Scope == damage.None {
 		t.Errorf("the restored table has lost its key, but the scrub returned %v", err)
+	}
+}
+
+func TestScrub_HasNoVerdictIfRestoresKeepInterrupting(t *testing.T) {
+	n, _ := written(t, pgtest.New(t), "interrupted")
+	restores := 0
+	_, err := n.replica.Scrub(t.Context(), damage.Urgent, func(step string, _, _ uint64) {
+		if step != "reading the history" { // which each attempt reports once
+			return
+		}
+		if restores++; restores > 3 {
+			t.Fatal("the scrub doesn't give up")
+		}
+		if err := n.restore(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if !errors.Is(err, keyspace.ErrDropped) || damage.In(err).Scope != damage.None || restores != 3 {
+		t.Errorf("after %d restores, the scrub returned %v", restores, err)
 	}
 }
 
