@@ -13,26 +13,19 @@ fi
 build_programs ./integration/cmd/{engineserver,lab,devcluster,kv}
 
 # Clusters fail over when a machine is too busy to respond, so these packages run after all others.
-failures=kineshim/integration/e2e
-nemesis=kineshim/integration/nemesis
 alone='^kineshim/integration/(e2e(/upgrade|/diskfaults)?|lab(/.*)?|nemesis)$'
-# These tests fail if their load causes a failover, so no other cluster's load may run beside them.
-overload='DisturbCluster$|DoNotBlockMembers$'
 # These take longest, so they start first.
 longest=(kineshim/integration/engine/handover kineshim/failover/postgres/{datadir,pgserver,pgconf,admin,postmaster,pgmonitor}
 	kineshim/failover/pgupgrade kineshim/raftwitness kineshim/integration/engine/dbfaults kineshim/kineshim/kinetable
 	kineshim/kineshim/native/replica kineshim/kineshim kineshim/kineshim/kine kineshim/failover/vip)
 mapfile -t others < <(go list ./... | grep -vE "$alone" | except "$simulation" "${longest[@]}" "${in_full[@]}")
-mapfile -t clusters < <(go list ./... | grep -E "$alone" | except "$failures" "$nemesis")
+mapfile -t clusters < <(go list ./... | grep -E "$alone")
 mapfile -t units < <(go list ./... | grep -vE "$not_product")
-
-# lower_priority is for CPU-bound work that nothing waits for. At the lowest, it would never finish
-# next to a busy process.
-lower_priority() { renice -n 5 "$BASHPID" >/dev/null 2>&1 || true; } # fails if it is already lower
 
 prepare() {
 	local status=0
-	lower_priority
+	# Nothing waits for this. At the lowest priority, it would never finish next to a busy process.
+	renice -n 5 "$BASHPID" >/dev/null 2>&1 || true # fails if it is already lower
 	if [[ -n ${LINT:-} ]]; then
 		compile make --no-print-directory lint || status=1
 	else
@@ -48,16 +41,11 @@ prepare() {
 	return "$status"
 }
 
-# compute runs the tests that never wait. It fills the time in which clusters do.
-compute() {
-	local status=0
-	lower_priority
-	run_tests "$@" "$simulation" || status=1
-	# Fuzz the code that reads from the network or from disk with a few thousand inputs. `make fuzz`
-	# runs longer.
-	FUZZ_PLAIN=1 scripts/fuzz.sh 5000x >"$bin/fuzz" 2>&1 || { cat "$bin/fuzz"; status=1; }
+# fuzz feeds a few thousand inputs to the code that reads from the network or from disk. `make fuzz`
+# runs longer.
+fuzz() {
+	FUZZ_PLAIN=1 scripts/fuzz.sh 5000x >"$bin/fuzz" 2>&1 || { cat "$bin/fuzz"; return 1; }
 	echo "fuzz: $(grep -c '^fuzz \./' "$bin/fuzz") targets, briefly"
-	return "$status"
 }
 
 # compared runs the tests that compare kineshim's responses with those of other implementations.
@@ -67,23 +55,6 @@ compared() {
 	integration/engine/kubernetes/run.sh "$@" || status=1
 	echo "go test: random operations, compared with etcd's and kine's responses"
 	(cd integration/engine/oracle && run_tests -count=1 "$@" ./...) || status=1
-	return "$status"
-}
-
-# Three jobs for two CPUs, because clusters wait for a third of the time. With more, a burst of load
-# in one makes another one's cluster fail over. Each takes a byte from this pipe, and puts it back.
-at_once=$((($(nproc) * 3 + 1) / 2))
-mkfifo "$bin/turns"
-exec {turns}<>"$bin/turns"
-printf '%*s' "$at_once" "" >&"$turns"
-
-# in_turn DIRECTORY ARGUMENTS... runs tests with clusters, one package after the other.
-in_turn() {
-	local directory=$1 status=0
-	shift
-	read -rN 1 -u "$turns"
-	(cd "$directory" && run_tests -count=1 -p 1 "$@") || status=1
-	printf ' ' >&"$turns"
 	return "$status"
 }
 
@@ -100,22 +71,16 @@ done
 step "the unit tests of ${#units[@]} packages with the race detector"
 CGO_ENABLED=1 compile run_tests -race -short -p $((2 * $(nproc))) "$@" "${units[@]}" || status=1
 
-step "clusters of real processes, and linearizability and watches across failovers"
-background page in_turn integration/e2e/browser "$@" ./...
-background linearizability in_turn . "$@" "$nemesis"
-background clusters in_turn . "$@" "${clusters[@]}"
-# The failure tests take longer than both, so they are sharded by the first letter of their names. Q
-# is the lab's rows on loopback.
-for letters in Q E-O PR-Z A-D; do
-	background "failures $letters" in_turn . "$@" -skip "^Test[^$letters]|^$main_job\$|$overload" "$failures"
-done
-background compute compute "$@"
-for job in "${!jobs[@]}"; do
-	join "$job" || status=1
-done
+step "the simulation, and fuzzing"
+background fuzz fuzz
+run_tests "$@" "$simulation" || status=1
+join fuzz || status=1
 
-step "a cluster under overload, alone"
-run_tests -count=1 -run "$overload" "$@" "$failures" || status=1
+# These tests limit how long clients wait, and fail on an unnecessary failover. Both depend on free
+# CPU time, so nothing else runs beside them, and a second package only with more than four CPUs.
+step "clusters of real processes, and linearizability and watches across failovers"
+run_tests -count=1 -p $((($(nproc) + 3) / 4)) -timeout 40m -skip "^$main_job\$" "$@" "${clusters[@]}" || status=1
+(cd integration/e2e/browser && run_tests -count=1 "$@" ./...) || status=1
 
 report "$status"
 if ! why=$("$bin/lab" --check 2>&1); then

@@ -91,7 +91,7 @@ func (l *load) expectStall(t *testing.T, what string, since time.Time, atMost ti
 }
 
 // The lab's rows that only send signals run here, on loopback, unless the lab's own test runs them
-// on hosts. scripts/test-rest.sh gives this test a job of its own, by its first letter.
+// on hosts.
 func TestQuickRows_OnLoopback(t *testing.T) {
 	testenv.Slow(t, "starts a cluster of real processes")
 	buildOnce(t.Context(), t)
