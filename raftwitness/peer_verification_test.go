@@ -1,9 +1,6 @@
 package raftwitness
 
 import (
-	"bytes"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +15,7 @@ import (
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/raftwitness/votertest/scripted"
+	"kineshim/testkit/livedir"
 	"kineshim/testkit/testenv"
 )
 
@@ -25,33 +23,11 @@ import (
 // may be running.
 func (c *testCluster) copyOf(name string) string {
 	c.t.Helper()
-	var all string
-	testenv.Until(c.t, "a copy of "+name, func() bool {
-		all = c.t.TempDir()
-		original := os.DirFS(filepath.Dir(c.nodes[name].cfg.Dir))
-		err := os.CopyFS(all, original)
-		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file may have been renamed
-			c.t.Fatal(err)
-		}
-		return err == nil && unchanged(original, os.DirFS(all))
-	})
-	return filepath.Join(all, filepath.Base(c.nodes[name].cfg.Dir))
-}
-
-// unchanged reports whether all files still equal their copies. Otherwise the copy may mix files
-// from different moments, which no crash does.
-func unchanged(original, copied fs.FS) bool {
-	return fs.WalkDir(copied, ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		now, errNow := fs.ReadFile(original, path)
-		then, errThen := fs.ReadFile(copied, path)
-		if !bytes.Equal(now, then) {
-			return errors.New("changed")
-		}
-		return errors.Join(errNow, errThen)
-	}) == nil
+	all, dir := c.t.TempDir(), c.nodes[name].cfg.Dir
+	if err := livedir.Copy(all, filepath.Dir(dir)); err != nil {
+		c.t.Fatal(err)
+	}
+	return filepath.Join(all, filepath.Base(dir))
 }
 
 // putBack replaces the directory of the stopped voter; from "", the directory is empty.

@@ -2,9 +2,7 @@ package raftwitness
 
 import (
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"kineshim/testkit/livedir"
 	"kineshim/testkit/testenv"
 )
 
@@ -85,24 +84,13 @@ func TestKilledLeaderIsReplaced(t *testing.T) {
 		votertest.Promise, c.takeover("b", killed))
 }
 
-// listing shows the size and the time of each file below dir.
-func listing(t *testing.T, dir string) string {
+func listing(t *testing.T, dir string) map[string]livedir.Entry {
 	t.Helper()
-	var b strings.Builder
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		st, err := d.Info()
-		if err == nil {
-			fmt.Fprintln(&b, path, st.Size(), st.ModTime().UnixNano())
-		}
-		return err
-	})
+	files, err := livedir.List(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return b.String()
+	return files
 }
 
 // written is how much the process has written to disks, by the kernel's count.
@@ -123,12 +111,12 @@ func written(t *testing.T, pid int) string {
 
 // settled waits until the voter has written everything: the last commit index has arrived, and the
 // registry has stored its updates.
-func settled(t *testing.T, dir string) (files string) {
+func settled(t *testing.T, dir string) (files map[string]livedir.Entry) {
 	t.Helper()
 	testenv.Until(t, "files that stay as they are", func() bool {
 		files = listing(t, dir)
 		time.Sleep(3 * registry.WriteDelay)
-		return files == listing(t, dir)
+		return cmp.Equal(files, listing(t, dir))
 	})
 	return files
 }

@@ -14,6 +14,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
+	"kineshim/testkit/livedir"
 	"kineshim/testkit/testenv"
 )
 
@@ -170,7 +171,7 @@ func TestCopiedWitness_IsRefused(t *testing.T) {
 	scenario(t, func(t *testing.T, r *rig, l *load) {
 		p := r.primary(t)
 		copied := filepath.Join(t.TempDir(), "copy")
-		must(t, exec.CommandContext(t.Context(), "cp", "-a", r.DataDir(cluster.Witness), copied).Run())
+		must(t, livedir.Archive(copied, r.DataDir(cluster.Witness)))
 		log := r.startCopy(t, copied)
 		r.eventually(t, "the copy is refused", func(context.Context) error {
 			if b, err := os.ReadFile(log); err != nil || !strings.Contains(string(b), `"breach":"duplicated"`) {
@@ -179,15 +180,13 @@ func TestCopiedWitness_IsRefused(t *testing.T) {
 			return nil
 		})
 		r.waitHealth(t, p, cluster.Witness, "ok")
-		must(t, os.RemoveAll(copied))
-		must(t, exec.CommandContext(t.Context(), "cp", "-a", r.DataDir(cluster.Witness), copied).Run())
+		must(t, livedir.Archive(copied, r.DataDir(cluster.Witness)))
 
 		r.setPaused(t, p, true) // something that all three agree on
 		r.setPaused(t, p, false)
 		time.Sleep(2 * time.Second) // until the others have recorded the witness's progress
 		must(t, r.KillNode(cluster.Witness))
-		must(t, os.RemoveAll(r.DataDir(cluster.Witness)))
-		must(t, exec.CommandContext(t.Context(), "cp", "-a", copied, r.DataDir(cluster.Witness)).Run())
+		must(t, livedir.Archive(r.DataDir(cluster.Witness), copied))
 		r.start(t, cluster.Witness)
 		r.waitHealth(t, p, cluster.Witness, "was restored")
 		l.waitWrite(t, p, failoverWithin)

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"io/fs"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -10,6 +8,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
+	"kineshim/testkit/livedir"
 	"kineshim/testkit/program"
 )
 
@@ -52,7 +51,7 @@ func TestIdleWitness_WritesNothing(t *testing.T) {
 		return news{s.GetTerm(), h.Events[len(h.Events)-1].GetAtUnixMilli()}
 	}
 	var began time.Time
-	var files map[string]file
+	var files map[string]livedir.Entry
 	var written int64
 	var cpu time.Duration
 	for try := 1; ; try++ {
@@ -89,26 +88,9 @@ func TestIdleWitness_WritesNothing(t *testing.T) {
 	}
 }
 
-// file holds the properties that change with every write.
-type file struct {
-	Size     int64
-	Modified string
-}
-
-func listFiles(t *testing.T, dir string) map[string]file {
+func listFiles(t *testing.T, dir string) map[string]livedir.Entry {
 	t.Helper()
-	out := map[string]file{}
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if err != nil {
-			return err
-		}
-		out[path] = file{info.Size(), info.ModTime().Format(time.RFC3339Nano)}
-		return nil
-	})
+	out, err := livedir.List(dir)
 	must(t, err)
 	if len(out) < 3 {
 		t.Fatalf("the witness has no files: %v", out)

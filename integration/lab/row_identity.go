@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/livedir"
 )
 
 var identityRows = []Row{
@@ -186,8 +187,7 @@ func (t *Trial) image(node string) string { return filepath.Join(t.Net.Dir(), "i
 
 // saveImage copies the disk of a node, which may be running.
 func (t *Trial) saveImage(node string) error {
-	return errors.Join(os.RemoveAll(t.image(node)),
-		exec.CommandContext(t.ctx, "cp", "-a", t.DataDir(node), t.image(node)).Run())
+	return livedir.Archive(t.image(node), t.DataDir(node))
 }
 
 // restoreImage replaces a directory of the node's disk, or all of it, with the image's.

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/livedir"
 )
 
 const (
@@ -150,7 +150,7 @@ func (m *machine) kill(announced bool) {
 			m.pg.exit()
 		}
 	})
-	err := os.CopyFS(m.dir, os.DirFS(p.dir))
+	err := livedir.Copy(m.dir, p.dir)
 	m.w.check.must(err == nil, "copy the files of %s: %v", m.name, err)
 	m.w.net.Crash(m.name, !m.on)
 	p.shutDown(announced)
