@@ -24,12 +24,12 @@ type Release struct {
 }
 
 // Releases are the released versions whose clusters must keep working under this one, oldest first.
-// `make upgrade-test` tests all of them, and a plain `go test` the oldest and the newest. Add each
-// new release here.
+// `make upgrade-test` tests all of them, and CI the newest. Add each new release here.
 var Releases = []Release{
 	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "0.1.0", 1, 1},
 	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3, 1},
 	{"ddf406c07556ddeabb6a14e2b05f6169c67d3478", "0.3.0", 3, 3},
+	{"43b6fcfe4a9d8f87cb88d44e4e102a7a07290579", "0.4.0", 3, 3},
 }
 
 // before reports whether r is older than the named release.
