@@ -13,6 +13,8 @@ RUN := run
 # The same for all that is built, checked and tested, so that each package is compiled once.
 export CGO_ENABLED := 0
 export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
+# A plain go test skips the slow tests. Each target selects its own.
+export KINESHIM_SLOW := 1
 
 VERSION := $(or $(shell scripts/version.sh),$(error scripts/version.sh failed))
 # -buildvcs=false: the version is stamped here, and a checkout that belongs to another user must build too.
@@ -61,7 +63,7 @@ test: setup ## the quick tests, in about 5 minutes: units, the engine on Postgre
 	@scripts/in-memory.sh scripts/test.sh $(TESTFLAGS)
 
 .PHONY: test-all
-test-all: setup-all test ## make test, then all tests with servers and clusters, upgrades and the race detector; as root, it installs what they need
+test-all: setup-all test ## what CI runs: make test, the other tests with servers, the race detector, and a sample of the cluster tests; as root, it installs what they need
 	@scripts/in-memory.sh scripts/test-rest.sh $(TESTFLAGS)
 
 # Without a cache, staticcheck collects garbage for three quarters of its time if it may.

@@ -20,6 +20,7 @@ import (
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 // childEnv makes the test binary a voter in its own process, which tests can kill, freeze and
@@ -44,6 +45,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	testenv.MostlyWaiting()
 	os.Exit(m.Run())
 }
 

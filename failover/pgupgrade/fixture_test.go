@@ -23,6 +23,7 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/pki"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -121,6 +122,7 @@ type primary struct {
 func newPrimary(t *testing.T, ctx context.Context, change ...func(*postgres.Config)) *primary {
 	t.Helper()
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	template.Do(func() { template.dir, template.err = makeTemplate(ctx) })
 	check(t, "template", template.err)
 	dir, err := tempDir()

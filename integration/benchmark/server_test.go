@@ -6,11 +6,13 @@ import (
 
 	"kineshim/kineshim/native"
 	"kineshim/testkit/enginehost"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
 func TestServer_KeysAndEvents(t *testing.T) {
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	host, err := enginehost.Start(enginehost.Options{Engine: native.Factory(native.Config{})})
 	if err != nil {
 		t.Fatal(err)

@@ -65,7 +65,7 @@ func (p *alertReceiver) expect(t *testing.T, want string, alone time.Duration) {
 
 // All members have the same alarms, and each is sent once.
 func TestAlarms_AreSentOnce(t *testing.T) {
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	t.Parallel()
 	var p alertReceiver
 	web := httptest.NewServer(&p)

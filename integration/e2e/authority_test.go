@@ -51,7 +51,7 @@ func (r *rig) secrets(t *testing.T, node string) postgres.Secrets {
 // After the replacement, the key grants no access; k3s keeps working without a restart.
 func TestAuthority_OfReplacedNodeIsRejected(t *testing.T) {
 	t.Parallel()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Certificates = true })
 	p := r.primary(t)
 	standby := cluster.Other(p)
@@ -171,7 +171,7 @@ const endOldWithin = time.Minute
 // Meanwhile, k3s gets no errors on either node.
 func TestRenewal_LocksOutCopiedKeys(t *testing.T) {
 	t.Parallel()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Certificates = true })
 	p := r.primary(t)
 	keys := r.privateKeys(t)

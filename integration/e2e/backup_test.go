@@ -40,7 +40,7 @@ type backedUp struct {
 
 func startBackedUp(t *testing.T, d config.Backup, interval time.Duration) *backedUp {
 	t.Helper()
-	if testing.Short() || engine() == config.EngineKine {
+	if engine() == config.EngineKine {
 		t.Skip("needs a cluster with the native engine")
 	}
 	r, ctx := ownCluster(t, func(*cluster.Options) {})

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/testenv"
 )
 
 const (
@@ -79,9 +80,7 @@ func (a *asker) watch(ctx context.Context, ready chan<- struct{}) {
 // One-minute certificates are renewed for an hour, with a switchover in the middle, and no client
 // gets an error.
 func TestMinuteCertificates_RenewedForAnHour(t *testing.T) {
-	if !long() {
-		t.Skip("takes an hour; set KINESHIM_LONG=1. Lab row 47 uses one-minute certificates for a few minutes")
-	}
+	testenv.Long(t, "endurance-test")
 	r := newRig(t, func(o *cluster.Options) {
 		o.Extra = map[string]string{cluster.A: minuteCertificates, cluster.B: minuteCertificates}
 	})

@@ -40,7 +40,7 @@ func asK3s(t *testing.T, r *rig, node string) *tls.Config {
 // of its own.
 func TestK3sAndApplication_SurviveFailover(t *testing.T) {
 	t.Parallel()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	shop := newShop(t)
 	r, ctx := ownCluster(t, func(o *cluster.Options) {
 		o.Certificates, o.Extra = true, shop.settings

@@ -93,7 +93,7 @@ func etcdClient(t *testing.T, conf *tls.Config, urls ...string) *clientv3.Client
 // aren't permitted to, on either node, before a failover and after it.
 func TestEtcdEndpoint_ServesTLS(t *testing.T) {
 	t.Parallel()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	ca, dir := newAuthority(t), t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	writePair(t, file("ca.pem"), file("ca.key"), tls.Certificate{Certificate: [][]byte{ca.cert.Raw}, PrivateKey: ca.key})
@@ -196,7 +196,7 @@ func renew(t *testing.T, r *rig, node string, conf *tls.Config, replace func()) 
 // An operator's certificate for the endpoint doesn't open it to clients without one.
 func TestOwnCertificate_StillRequiresClientCertificate(t *testing.T) {
 	t.Parallel()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	ca, dir := newAuthority(t), t.TempDir()
 	cert, key := filepath.Join(dir, "a.pem"), filepath.Join(dir, "a.key")
 	writePair(t, cert, key, ca.issue(t, "a"))

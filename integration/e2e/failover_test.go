@@ -93,14 +93,13 @@ func (l *load) expectStall(t *testing.T, what string, since time.Time, atMost ti
 // The lab's rows that only send signals run here, on loopback, unless the lab's own test runs them
 // on hosts.
 func TestQuickRows_OnLoopback(t *testing.T) {
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	buildOnce(t.Context(), t)
 	l := lab.Lab{Options: lab.Options{Binaries: shared.binaries, Loopback: true, Engine: engine(), Hold: hold,
 		Out: io.Discard, KeepDir: filepath.Join(os.TempDir(), "kineshim-failed")}}
 	t.Cleanup(func() { must(t, l.Close()) })
 	for _, row := range lab.LoopbackRows(testnet.Supported() == nil) {
 		t.Run("row"+row.Number, func(t *testing.T) {
-			testenv.Slow(t, "runs a cluster of real processes")
 			for i := 0; i < rounds() && !t.Failed(); i++ {
 				result := l.Run(t.Context(), row)
 				t.Log(result.Report)

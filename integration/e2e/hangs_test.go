@@ -70,7 +70,7 @@ var optionalParts = map[string]func(*hangingSite){
 
 // Everything hangs at once. With KINESHIM_LONG=1, each part also hangs alone.
 func TestHangingOptionalParts_DoNotBlockTheCore(t *testing.T) {
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	t.Parallel()
 	all := slices.Sorted(maps.Keys(optionalParts))
 	runs := [][]string{all}

@@ -108,7 +108,7 @@ func (l *testLog) set(t testing.TB) {
 // armed returns the shared cluster, armed. After a failed test, it creates a new one.
 func armed(t *testing.T) *rig {
 	t.Helper()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	shared.mu.Lock()
 	defer shared.mu.Unlock()
 	if shared.rig == nil {
@@ -170,6 +170,7 @@ func ownCluster(t *testing.T, change func(*cluster.Options)) (*rig, context.Cont
 
 func buildOnce(ctx context.Context, t *testing.T) {
 	t.Helper()
+	testenv.Cluster(t, "cluster-test")
 	shared.building.Lock()
 	defer shared.building.Unlock()
 	if shared.binaries.Kineshim != "" {

@@ -200,7 +200,7 @@ type seen struct{ *rig }
 
 func newSeen(t *testing.T, env map[string][]string) seen {
 	t.Helper()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	s := seen{newRig(t, func(o *cluster.Options) { o.JSONLogs, o.Env = false, env })}
 	t.Cleanup(func() {
 		s.log.set(nil)

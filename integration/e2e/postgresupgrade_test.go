@@ -16,6 +16,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/node/passwords"
 	"kineshim/proto"
+	"kineshim/testkit/testenv"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -104,8 +105,8 @@ func TestInterruptedPostgresUpgrade_LosesNothing(t *testing.T) {
 		{name: "primary late", at: "taking over", after: time.Second, whom: primary, long: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.long && !long() {
-				t.Skip("set KINESHIM_LONG=1 to run it")
+			if c.long {
+				testenv.Long(t, "cluster-test")
 			}
 			scenario(t, func(t *testing.T, r *rig, l *load) {
 				p, to := r.primary(t), targetMajor(t, r)

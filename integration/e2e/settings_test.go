@@ -144,9 +144,7 @@ func TestSettings_ChangeWithoutRestart(t *testing.T) {
 }
 
 func TestSettings_SurviveOutagesAndReplacements(t *testing.T) {
-	if !long() {
-		t.Skip("set KINESHIM_LONG=1")
-	}
+	testenv.Long(t, "cluster-test")
 	t.Parallel()
 	ports := map[string]int{cluster.A: testenv.Port(t), cluster.B: testenv.Port(t)}
 	r, ctx := ownCluster(t, func(o *cluster.Options) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/testenv"
 )
 
 // shutDown runs shimctl shutdown on the nodes at once, and checks that no PostgreSQL is left.
@@ -63,9 +64,7 @@ func TestShutdown_ResumesIfPowerStaysOn(t *testing.T) {
 }
 
 func TestShutdown_WithMembersDown(t *testing.T) {
-	if !long() {
-		t.Skip("set KINESHIM_LONG=1 to run it")
-	}
+	testenv.Long(t, "cluster-test")
 	r := armed(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*armWithin)
 	defer cancel()

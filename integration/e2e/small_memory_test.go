@@ -48,9 +48,7 @@ func memoryCgroup(t *testing.T, name string) (dir string, kills func() string) {
 
 // Each node, with its PostgreSQL and their page cache, has less memory than its files take.
 func TestSmallMemory_NodesKeepServing(t *testing.T) {
-	if !long() {
-		t.Skip("writes 300 MB; KINESHIM_LONG=1 runs it")
-	}
+	testenv.Long(t, "cluster-test")
 	cgroups, kills := map[string]string{}, map[string]func() string{}
 	for _, node := range cluster.DataNodes {
 		cgroups[node], kills[node] = memoryCgroup(t, node)

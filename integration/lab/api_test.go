@@ -205,7 +205,7 @@ const (
 // newAPIRig starts a cluster with a balancer for the API servers.
 func newAPIRig(t *testing.T) *Rig {
 	t.Helper()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	if err := testnet.Supported(); err != nil {
 		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}
@@ -265,8 +265,8 @@ func TestVIP_APIClients(t *testing.T) {
 		}, heal: func(string) error { return r.Net.HealAll() }, long: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.long && os.Getenv("KINESHIM_LONG") != "1" {
-				t.Skip("set KINESHIM_LONG=1 to run it")
+			if c.long {
+				testenv.Long(t, "cluster-test")
 			}
 			if err := r.WaitArmed(t.Context()); err != nil {
 				t.Fatal(err)

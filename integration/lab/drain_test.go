@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
-	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/testkit/testenv"
 )
 
 // busyAPIServer needs a read and a write for each request, as an update in Kubernetes does. It has
@@ -36,9 +36,7 @@ func busyAPIServer(r *Rig, node string, cost time.Duration) http.HandlerFunc {
 // Requests start at a fixed rate, each on its own connection. Those that began before the new
 // primary's gate opened must be answered.
 func TestVIP_DrainsUnderLoad(t *testing.T) {
-	if os.Getenv("KINESHIM_LONG") != "1" {
-		t.Skip("set KINESHIM_LONG=1 to run it")
-	}
+	testenv.Long(t, "cluster-test")
 	const rounds, every, cost = 10, 20 * time.Millisecond, 15 * time.Millisecond
 	r := newAPIRig(t)
 	for _, node := range cluster.DataNodes {

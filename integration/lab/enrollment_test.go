@@ -30,7 +30,7 @@ type newcomers struct {
 
 func newNewcomers(t *testing.T) *newcomers {
 	t.Helper()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	if err := testnet.Supported(); err != nil {
 		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}

@@ -34,7 +34,7 @@ func build(t *testing.T) cluster.Binaries {
 
 // TestLab runs the lab's rows, by default the quick ones: TestLab/row19 and so on.
 func TestLab(t *testing.T) {
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	if err := testnet.Supported(); err != nil {
 		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}

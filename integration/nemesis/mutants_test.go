@@ -10,6 +10,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/harness/watchcheck"
 	"kineshim/integration/nemesis/mutant"
+	"kineshim/testkit/testenv"
 )
 
 // hunt describes how to find a mutant.
@@ -99,8 +100,8 @@ func writers() []audit.Habits {
 func TestMutants_AreFound(t *testing.T) {
 	for _, h := range hunts {
 		t.Run(h.mutant.Name, func(t *testing.T) {
-			if !long() && !h.quick {
-				t.Skip("set KINESHIM_LONG=1 to run it")
+			if !h.quick {
+				testenv.Long(t, "cluster-test")
 			}
 			cfg := config(t, h.mutant)
 			cfg.Settings, cfg.Crowd, cfg.KeepDir = h.settings, h.crowd, t.TempDir()

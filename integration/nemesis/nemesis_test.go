@@ -25,7 +25,7 @@ func long() bool { return os.Getenv("KINESHIM_LONG") == "1" }
 // be created.
 func config(t *testing.T, bug ...mutant.Mutant) Config {
 	t.Helper()
-	testenv.Slow(t, "starts a cluster of real processes")
+	testenv.Cluster(t, "cluster-test")
 	if err := testnet.Supported(); err != nil {
 		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}

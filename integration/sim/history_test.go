@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
+	"kineshim/testkit/testenv"
 )
 
 const (
@@ -100,6 +101,7 @@ func TestSimulation(t *testing.T) {
 		}
 	})
 	t.Run("history", func(t *testing.T) {
+		testenv.Slow(t, "simulates random histories")
 		for seed := range uint64(usualHistories) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()

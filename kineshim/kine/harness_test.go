@@ -17,8 +17,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-
-	"kineshim/testkit/testenv"
 )
 
 // postgres is a throw-away server whose databases engines use.
@@ -49,7 +47,7 @@ func TestMain(m *testing.M) {
 // sharedDatabase returns the shared server and the name of a new database.
 func sharedDatabase(t *testing.T) (*postgres, string) {
 	t.Helper()
-	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	shared.once.Do(func() { shared.pg, shared.err = pgtest.Start() })
 	if shared.err != nil {
 		t.Fatal(shared.err)

@@ -25,7 +25,7 @@ import (
 // startPair returns a primary with a database, and its standby.
 func startPair(t testing.TB, settings ...string) (*pgtest.Pair, string) {
 	t.Helper()
-	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	dir, err := os.MkdirTemp("/tmp", "ks-pair-")
 	if err != nil {
 		t.Fatal(err)

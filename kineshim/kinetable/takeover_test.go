@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 // testDatabase returns the shared server and the name of a new database owned by pgtest.Role.
 func testDatabase(t testing.TB) (*pgtest.Server, string) {
 	t.Helper()
-	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	sharedServer.once.Do(func() { sharedServer.server, sharedServer.err = pgtest.Start() })
 	if sharedServer.err != nil {
 		t.Fatal(sharedServer.err)

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -84,7 +85,7 @@ func (s *Server) found() error {
 }
 
 // binaries finds PostgreSQL's programs, the same ones that kineshim would run.
-func binaries() (string, error) {
+var binaries = sync.OnceValues(func() (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), startBound)
 	defer cancel()
 	found, err := pgexec.FindPrograms(ctx, "", "/nonexistent")
@@ -92,12 +93,23 @@ func binaries() (string, error) {
 		return "", fmt.Errorf("find PostgreSQL (make setup installs it): %w", err)
 	}
 	return found.Dir, nil
+})
+
+// Require skips the test with -short, or if PostgreSQL isn't installed.
+func Require(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts PostgreSQL: run make test-all, or omit -short")
+	}
+	if _, err := binaries(); err != nil {
+		testenv.Lacks(t, "PostgreSQL: %v", err)
+	}
 }
 
-// New is Start for one test, which it skips with -short. It removes the server at the test's end.
+// New is Require and Start for one test. It removes the server at the test's end.
 func New(t testing.TB, settings ...string) *Server {
 	t.Helper()
-	testenv.Slow(t, "starts PostgreSQL")
+	Require(t)
 	s, err := Start(settings...)
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"testing"
-	"time"
 )
 
 // strictVariable, set to 1, says that the machine is meant to have everything that tests need.
@@ -44,26 +43,4 @@ func Program(t testing.TB, name string) string {
 		Lacks(t, "the program %s", name)
 	}
 	return path
-}
-
-// slowTestTakes is the time that a slow test must have left, unless the timeout was short from the start.
-const slowTestTakes = 2 * time.Minute
-
-var began = time.Now()
-
-// Slow skips the test under -short. The reason is a phrase such as "starts PostgreSQL".
-//
-// It calls Lacks if go test's timeout is near. The default of ten minutes is too short for the
-// largest packages on a small machine, and go test would kill the tests with their servers running.
-func Slow(t testing.TB, why string) {
-	t.Helper()
-	if testing.Short() {
-		t.Skipf("not with -short: %s", why)
-	}
-	if test, ok := t.(*testing.T); ok {
-		deadline, limited := test.Deadline()
-		if limited && time.Until(deadline) < slowTestTakes && time.Since(began) > slowTestTakes {
-			Lacks(t, "a longer -timeout")
-		}
-	}
 }

@@ -28,9 +28,8 @@ func recipe(t *testing.T, heading string) (agent, options string) {
 		if agent, err = filepath.Abs("../../deploy/fence/fence_plug"); err != nil {
 			t.Fatal(err)
 		}
-	} else if os.Getenv("KINESHIM_LONG") == "" {
-		t.Skip("the standard agents are slow: set KINESHIM_LONG")
 	} else {
+		testenv.Long(t, "long-test")
 		testenv.Program(t, agent)
 	}
 	return agent, regexp.MustCompile(`(?m)^ip=.*\n`).ReplaceAllString(string(m[2]), "")

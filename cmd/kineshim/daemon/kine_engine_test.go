@@ -11,12 +11,10 @@ import (
 	"kineshim/testkit/pgtest"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"kineshim/testkit/testenv"
 )
 
 func TestKineEngine_RefusesAccessControl(t *testing.T) {
-	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	pg := pgtest.New(t)
 	must := func(err error) {
 		t.Helper()

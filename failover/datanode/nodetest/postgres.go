@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -45,6 +46,7 @@ func (f Node) WithPostgres(t *testing.T, cfg postgres.Config) {
 func (f Node) WithDatabase(t *testing.T) (programs string) {
 	t.Helper()
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	dir, err := os.MkdirTemp("/tmp", "ks-agent-") // PostgreSQL's user must be able to enter it
 	if err != nil {
 		t.Fatal(err)

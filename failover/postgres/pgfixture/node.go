@@ -21,6 +21,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/internal/record"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -66,10 +67,11 @@ func NewConfig(dir string, port, peerPort int) postgres.Config {
 }
 
 // NewNode returns a node without a data directory. When the test ends, it stops whatever runs
-// there. It skips the test with -short.
+// there. It makes the test opt-in.
 func NewNode(t *testing.T, port, peerPort int, change ...func(*postgres.Config)) *Node {
 	t.Helper()
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	dir := TempDir(t)
 	cfg := NewConfig(dir, port, peerPort)
 	if testing.Verbose() {

@@ -19,6 +19,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -33,6 +34,7 @@ func TestConfinement_HidesPrivateFiles(t *testing.T) {
 		t.Skip(landlock.ErrUnsupported)
 	}
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	testenv.PureGo(t)
 	ctx := Context(t)
 	dir := TempDir(t)

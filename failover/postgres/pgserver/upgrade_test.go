@@ -33,6 +33,7 @@ func usualPrograms(t *testing.T) string {
 // The new modules may call functions that the running server lacks.
 func TestServer_SurvivesPackageUpgrade(t *testing.T) {
 	testenv.Slow(t, "copies and starts PostgreSQL")
+	pgtest.Require(t)
 	ctx := Context(t)
 	files, err := pgtest.CopyAt(usualPrograms(t), TempDir(t))
 	Check(t, "copy PostgreSQL", err)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -21,6 +22,7 @@ const stepTimeout = 30 * time.Second
 // The server provides endpoints, and leaves nothing behind when its input closes.
 func TestRun_ExitsAtEOFAndCleansUp(t *testing.T) {
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	in, stop := io.Pipe()
 	out, said := io.Pipe()
 	ended := make(chan error, 1)

@@ -16,6 +16,7 @@ import (
 // The measurements of kine would be worthless if its commits weren't on the standby.
 func TestKine_CommitsWaitForStandby(t *testing.T) {
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	dir, err := os.MkdirTemp("/tmp", "ks-pair-")
 	if err != nil {
 		t.Fatal(err)

@@ -87,9 +87,9 @@ type rig struct {
 
 // begin makes a test parallel. A long one only runs with KINESHIM_LONG=1.
 func begin(t *testing.T, long bool) {
-	testenv.Slow(t, "starts clusters of real processes")
-	if long && os.Getenv("KINESHIM_LONG") != "1" {
-		t.Skip("set KINESHIM_LONG=1, or run make damage-test")
+	testenv.Cluster(t, "damage-test")
+	if long {
+		testenv.Long(t, "damage-test")
 	}
 	t.Parallel()
 }

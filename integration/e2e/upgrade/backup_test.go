@@ -24,7 +24,7 @@ import (
 // new ones: the snapshot, the changes after it, and an application's database.
 func TestBackup_OfReleaseIsRestored(t *testing.T) {
 	t.Parallel()
-	for _, release := range Releases {
+	for _, release := range testedReleases() {
 		if !release.before("0.3.0") { // the first with backups
 			t.Run(release.Name, func(t *testing.T) { restoreBackupOf(t, release) })
 		}

@@ -28,23 +28,12 @@ const (
 	askWithin   = 30 * time.Second
 )
 
-// isLong reports whether all releases, orders and variants are to be tested.
-func isLong() bool { return os.Getenv("KINESHIM_LONG") == "1" }
-
-// long skips the test unless isLong.
-func long(t *testing.T) {
-	t.Helper()
-	if !isLong() {
-		t.Skip("run it with make upgrade-test")
-	}
-}
-
-// testedReleases returns the oldest and the newest release, or all of them if isLong.
+// testedReleases returns the newest release, or all of them in a long run.
 func testedReleases() []Release {
-	if isLong() {
+	if testenv.IsLong() {
 		return Releases
 	}
-	return []Release{Releases[0], Releases[len(Releases)-1]}
+	return Releases[len(Releases)-1:]
 }
 
 // programs are the binaries of all versions, each built once.
@@ -67,7 +56,7 @@ func TestMain(m *testing.M) {
 func build(t *testing.T, name string,
 	makes func(ctx context.Context, dir string) (cluster.Binaries, error)) cluster.Binaries {
 	t.Helper()
-	testenv.Slow(t, "builds the programs and starts a cluster")
+	testenv.Cluster(t, "upgrade-test")
 	programs.mu.Lock()
 	defer programs.mu.Unlock()
 	if b, ok := programs.of[name]; ok {

@@ -25,7 +25,7 @@ var orders = [][]string{
 
 func eachRelease(t *testing.T, try func(t *testing.T, release Release)) {
 	t.Helper()
-	long(t)
+	testenv.Long(t, "upgrade-test")
 	t.Parallel()
 	for _, release := range Releases {
 		t.Run(release.Name, func(t *testing.T) { try(t, release) })

@@ -104,6 +104,7 @@ func pick(rng *rand.Rand) fault {
 // An acknowledged write exists, and any other may exist. A write that was applied is never reported
 // as not applied, nor as lost to a competitor that can't exist.
 func TestCommit_LostConnectionCausesNoFalseResponse(t *testing.T) {
+	needPostgres(t)
 	kills := number("DBFAULTS_KILLS", 30)
 	rng := random(t)
 	pg := pgtest.New(t)
@@ -145,6 +146,7 @@ func TestCommit_LostConnectionCausesNoFalseResponse(t *testing.T) {
 // If a write is applied, but its response needs a value that can no longer be read, the error must
 // not claim that the write wasn't applied.
 func TestCommit_UnreadableResponseIsNotReportedAsUnapplied(t *testing.T) {
+	needPostgres(t)
 	needNative(t)
 	r := start(t, options{cacheBytes: smallCache})
 	c := r.client()

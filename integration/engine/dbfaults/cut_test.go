@@ -111,6 +111,7 @@ func (r *rig) setStandbys(names string) {
 // If a commit's wait for the standby is interrupted, the write has an unknown outcome. The client's
 // error says so, the engine stops, and until then no client may see the write.
 func TestCommit_InterruptedIsNeitherAcknowledgedNorVisible(t *testing.T) {
+	needPostgres(t)
 	tries := number("DBFAULTS_CUTS", 14)
 	rng := random(t)
 	r := start(t, options{pg: pgtest.New(t)})

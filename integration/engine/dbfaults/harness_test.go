@@ -17,6 +17,7 @@ import (
 	"kineshim/kineshim/native"
 	"kineshim/testkit/enginehost"
 	"kineshim/testkit/pgtest"
+	"kineshim/testkit/testenv"
 
 	"github.com/jackc/pgx/v5"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -65,6 +66,13 @@ func nativeEngine(cacheBytes int64) engine.Factory {
 	return native.Factory(native.Config{CacheBytes: cacheBytes})
 }
 
+// needPostgres makes a test opt-in.
+func needPostgres(t *testing.T) {
+	t.Helper()
+	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
+}
+
 // needNative skips tests of APIs that kine lacks.
 func needNative(t *testing.T) {
 	t.Helper()
@@ -107,7 +115,6 @@ type tester interface {
 	Fatal(args ...any)
 	Fatalf(format string, args ...any)
 	Failed() bool
-	Skip(args ...any)
 	Cleanup(func())
 	Context() context.Context
 }
@@ -131,9 +138,6 @@ type options struct {
 
 func start(t tester, o options) *rig {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts PostgreSQL")
-	}
 	if o.pg == nil {
 		var err error
 		sharedUsed.Store(true)

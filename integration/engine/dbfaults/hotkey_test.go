@@ -160,6 +160,7 @@ func quantiles(d []time.Duration) string {
 
 // A contended key must not delay clients that watch other keys.
 func TestHotKey_DoesNotDelayOtherWatchers(t *testing.T) {
+	needPostgres(t)
 	r := start(t, options{})
 	lasts := seconds(4)
 	alone := timeEvents(t, r, "/alone/", lasts/2)

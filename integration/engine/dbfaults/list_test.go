@@ -139,6 +139,7 @@ const terminateOne = `SELECT count(pg_terminate_backend(pid)) FROM (SELECT pid F
 // A list whose values come from the table is answered completely or not at all, whatever happens to
 // the database's sessions.
 func TestList_CompleteWhileBackendsAreKilled(t *testing.T) {
+	needPostgres(t)
 	tries := int64(number("DBFAULTS_TRIES", 100))
 	r := start(t, options{cacheBytes: smallCache})
 	rng := random(t)

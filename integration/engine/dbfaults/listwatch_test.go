@@ -90,6 +90,7 @@ func (o *observer) again() error {
 // A list and a watch from the following revision on contain every key exactly once, however many
 // clients write.
 func TestListAndWatch_HaveEveryKeyOnce(t *testing.T) {
+	needPostgres(t)
 	const creators, pairs = 32, 20
 	each := 60 * number("DBFAULTS_SECONDS", 3)
 	rng := random(t)

@@ -49,6 +49,7 @@ func overwriteAll(t *testing.T, r *rig, key string, each int) map[string]overwri
 // Many clients put one key at the same time. Each acknowledged put is in the key's history, once,
 // at the revision of its response; versions count them; the last one is the value.
 func TestPut_NoAcknowledgedOverwriteIsLost(t *testing.T) {
+	needPostgres(t)
 	const key = "/one"
 	each := 100 * number("DBFAULTS_SECONDS", 3)
 	r := start(t, options{})

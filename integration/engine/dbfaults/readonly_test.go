@@ -96,6 +96,7 @@ func tryDemotion(t *testing.T, r *rig, d demotion) {
 
 // A primary comes back as a standby.
 func TestStandby_NoFalseResponse(t *testing.T) {
+	needPostgres(t)
 	pg := pgtest.New(t)
 	r := start(t, options{pg: pg})
 	tryDemotion(t, r, demotion{
@@ -117,6 +118,7 @@ func TestStandby_NoFalseResponse(t *testing.T) {
 // The database's sessions are read-only by default. An engine that overrides this may write, but
 // then its responses must be correct.
 func TestReadOnlyDatabase_NoFalseResponse(t *testing.T) {
+	needPostgres(t)
 	r := start(t, options{})
 	tryDemotion(t, r, demotion{
 		refusesStart: usesKine(),
@@ -133,6 +135,7 @@ func TestReadOnlyDatabase_NoFalseResponse(t *testing.T) {
 
 // The database is alive and refuses every write.
 func TestRefusedWrites_NoFalseResponse(t *testing.T) {
+	needPostgres(t)
 	r := start(t, options{})
 	admin := r.pg.Admin(t, r.host.Database)
 	sql := func(statement string) {

@@ -70,6 +70,7 @@ func (r *rig) survive(c client, how restart) error {
 
 // Whatever was done before, clients see the same state after a restart.
 func TestRestart_PreservesEverything(t *testing.T) {
+	needPostgres(t)
 	needNative(t)
 	checks := number("DBFAULTS_SEQUENCES", 12)
 	for name, value := range map[string]string{"rapid.checks": strconv.Itoa(checks), "rapid.nofailfile": "true"} {
@@ -194,6 +195,7 @@ var edgeCases = map[string][]operation{
 
 // These sequences are the most likely to lose something, so a restart follows each operation.
 func TestRestart_PreservesEdgeCases(t *testing.T) {
+	needPostgres(t)
 	needNative(t)
 	survived := 0
 	for name, operations := range edgeCases {
@@ -217,6 +219,7 @@ func TestRestart_PreservesEdgeCases(t *testing.T) {
 // Leases expire when their TTL is over, and not before, however often the engine restarts
 // meanwhile.
 func TestRestart_PreservesLeaseTTL(t *testing.T) {
+	needPostgres(t)
 	needNative(t)
 	const ttl, pauses = 12, 4
 	r := start(t, options{})

@@ -60,6 +60,7 @@ func (c client) empty(r *pb.RangeRequest) (*pb.ResponseHeader, error) {
 
 // Every read, on any connection, has a revision at least as large as all earlier responses.
 func TestEmptyRead_NeverOlderThanAcknowledgedWrite(t *testing.T) {
+	needPostgres(t)
 	const pairs = 8
 	rng := random(t)
 	r := start(t, options{})

@@ -64,6 +64,7 @@ var places atomic.Int64
 func newPlace(t *testing.T) *place {
 	t.Helper()
 	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	pg, err := postgres()
 	if err != nil {
 		t.Fatal(err)

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	code := m.Run()
-	if !testing.Short() {
+	if places.Load() > 0 {
 		if pg, err := postgres(); err == nil {
 			if err := pg.Remove(); err != nil {
 				fmt.Fprintln(os.Stderr, "clean up:", err)

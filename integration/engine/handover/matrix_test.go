@@ -3,7 +3,6 @@ package handover
 import (
 	"context"
 	"fmt"
-	"os"
 	"sync"
 	"testing"
 
@@ -24,12 +23,10 @@ const (
 // compaction. That release gets it back, then kine's engine and the native one, then the newest
 // kine, which finds the schema of the first.
 func TestEveryReleaseOfKineHandsOverAndTakesBack(t *testing.T) {
+	testenv.Long(t, "kine-releases")
 	t.Parallel()
 	for _, r := range releases {
 		t.Run(r.version, func(t *testing.T) {
-			if !r.quick && os.Getenv("KINESHIM_LONG") == "" {
-				t.Skip("make kine-releases tests all releases")
-			}
 			t.Parallel()
 			handOver(t, r)
 		})

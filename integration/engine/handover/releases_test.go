@@ -24,22 +24,20 @@ type release struct {
 	module, tags string
 	// compacts: it compacts on request. Older ones do so only by themselves, every five minutes.
 	compacts bool
-	// quick: every test run includes it. The others need KINESHIM_LONG.
-	quick bool
 }
 
 var releases = []release{
-	{version: "0.9.9", module: "old.mod", tags: "kine9", quick: true}, // SERIAL, INTEGER, varchar(630)
-	{version: "0.12.0", module: "old.mod", tags: "kine12"},            // BIGSERIAL, BIGINT, varchar(630)
-	{version: "0.13.14", module: "old.mod", tags: "kine13"},           // text COLLATE "C" since 0.13
+	{version: "0.9.9", module: "old.mod", tags: "kine9"},    // SERIAL, INTEGER, varchar(630)
+	{version: "0.12.0", module: "old.mod", tags: "kine12"},  // BIGSERIAL, BIGINT, varchar(630)
+	{version: "0.13.14", module: "old.mod", tags: "kine13"}, // text COLLATE "C" since 0.13
 	{version: "0.14.9", module: "old.mod", compacts: true},
 	{version: "0.16.4", module: "old.mod", compacts: true},
 	{version: "0.16.5", module: "old.mod", compacts: true}, // compacts only what is new
 	{version: "0.17.0", module: "go.mod", compacts: true},
 	// no create_revision; reports a refused create as successful
-	{version: "0.17.3", module: "go.mod", compacts: true, quick: true},
+	{version: "0.17.3", module: "go.mod", compacts: true},
 	{version: "0.17.6", module: "go.mod", compacts: true},
-	{version: "0.17.8", module: "go.mod", compacts: true, quick: true}, // 0.16.9 has the same SQL
+	{version: "0.17.8", module: "go.mod", compacts: true}, // 0.16.9 has the same SQL
 }
 
 var (

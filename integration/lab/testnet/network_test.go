@@ -20,6 +20,7 @@ import (
 
 func newSite(t *testing.T, hosts ...string) *Network {
 	t.Helper()
+	testenv.Slow(t, "creates network namespaces")
 	if err := Supported(); err != nil {
 		testenv.Lacks(t, "hosts in network namespaces: %v", err)
 	}

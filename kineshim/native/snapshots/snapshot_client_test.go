@@ -9,16 +9,15 @@ import (
 	"kineshim/kineshim/native"
 	"kineshim/kineshim/snapshot/etcddb"
 	"kineshim/testkit/enginehost"
+	"kineshim/testkit/pgtest"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-
-	"kineshim/testkit/testenv"
 )
 
 // This mimics etcdctl snapshot save, which rejects a stream without a checksum at its end.
 func TestSnapshot_WithEtcdClient(t *testing.T) {
-	testenv.Slow(t, "starts PostgreSQL")
+	pgtest.Require(t)
 	h, err := enginehost.Start(enginehost.Options{Engine: native.Factory(native.Config{})})
 	if err != nil {
 		t.Fatal(err)
