@@ -4,9 +4,7 @@
 # fuzzed. Failing inputs are saved in the package's testdata/fuzz, and every go test runs them from
 # then on.
 #
-# FUZZ_PLAIN=1 mutates the seeds without coverage guidance, which needs a package and all its
-# dependencies to be recompiled, and takes minutes the first time. FUZZ_PARALLEL=n is the number of
-# worker processes; the default is one per CPU.
+# FUZZ_PARALLEL=n is the number of worker processes; the default is one per CPU.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -23,13 +21,11 @@ fi
 
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/kineshim-fuzz.XXXXXX")
 trap 'rm -rf "$scratch"' EXIT
-instrumented=(-fuzz .)
-[[ -n ${FUZZ_PLAIN:-} ]] && instrumented=()
 
 status=0
 for package in "$@"; do
 	binary=$scratch/test # compiled once for all targets of the package
-	go test -c -vet=off -ldflags "-s -w" -o "$binary" "${instrumented[@]}" "$package"
+	go test -c -vet=off -ldflags "-s -w" -o "$binary" -fuzz . "$package"
 	cache=$(go env GOCACHE)/fuzz/$(go list "$package")
 	mapfile -t targets < <(cd "$package" && "$binary" -test.list '^Fuzz')
 	for target in "${targets[@]}"; do

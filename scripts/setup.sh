@@ -4,7 +4,8 @@
 # missing; nothing else is changed, and the network is not used if everything is present.
 #
 # setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
-# runs as root; only root can create them. setup.sh all adds the rest for `make test-all`.
+# runs as root; only root can create them. setup.sh all adds the rest for `make test-all`, and
+# setup.sh long for `make long-test` and `make cluster-test`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -102,8 +103,17 @@ install_rest() {
 	command -v gcc >/dev/null || missing+=(gcc libc6-dev) # for the race detector
 	command -v git >/dev/null || missing+=(git)
 	command -v curl >/dev/null || missing+=(curl)
-	command -v chromium >/dev/null || missing+=(chromium)
 	install_for "make test-all" "${missing[@]}"
+}
+
+# install_long installs what `make long-test` and `make cluster-test` need in addition.
+install_long() {
+	local missing=()
+	command -v chromium >/dev/null || missing+=(chromium)
+	[[ -x /usr/sbin/fence_ipmilan ]] || missing+=(fence-agents)
+	command -v ipmitool >/dev/null || missing+=(ipmitool)
+	command -v ipmi_sim >/dev/null || missing+=(openipmi)
+	install_for "the status page and the fencing recipes" "${missing[@]}"
 }
 
 check_go() {
@@ -129,4 +139,5 @@ echo "setup: Go $go_version, PostgreSQL $(major "$dir") in $dir"
 case ${1:-} in
 lab) install_lab ;;
 all) install_lab && install_rest ;;
+long) install_lab && install_rest && install_long ;;
 esac

@@ -25,7 +25,6 @@ in_full=(kineshim/kineshim/native kineshim/failover/postgres/replication)
 # It also runs this test of a whole cluster, and the simulation's fixed scenarios.
 main_job=TestMainJob_FailoverSwitchoverBackupRestore
 simulation=kineshim/integration/sim
-not_product='^kineshim/(integration|testkit)/'
 
 # except PACKAGE... prints the lines of its input that aren't among the arguments.
 except() { grep -vxF -f <(printf '%s\n' "$@"); }

@@ -10,17 +10,26 @@ if ((EUID == 0)); then
 	export KINESHIM_TEST_STRICT=1
 fi
 
-build_programs ./integration/cmd/{engineserver,lab,devcluster,kv}
+build_programs ./integration/cmd/{engineserver,lab}
 
-# Clusters fail over when a machine is too busy to respond, so these packages run after all others.
-alone='^kineshim/integration/(e2e(/upgrade|/diskfaults)?|lab(/.*)?|nemesis)$'
-# These take longest, so they start first.
-longest=(kineshim/integration/engine/handover kineshim/failover/postgres/{datadir,pgserver,pgconf,admin,postmaster,pgmonitor}
-	kineshim/failover/pgupgrade kineshim/raftwitness kineshim/integration/engine/dbfaults kineshim/kineshim/kinetable
-	kineshim/kineshim/native/replica kineshim/kineshim kineshim/kineshim/kine kineshim/failover/vip)
-mapfile -t others < <(go list ./... | grep -vE "$alone" | except "$simulation" "${longest[@]}" "${in_full[@]}")
-mapfile -t clusters < <(go list ./... | grep -E "$alone")
-mapfile -t units < <(go list ./... | grep -vE "$not_product")
+# A real cluster for each promise. `make release-check` runs the other cluster tests.
+sample=(
+	# failover
+	TestLab TestNemesis_ClientsNoticeNoFailure TestAllKilled_StartInAnyOrder
+	# damage
+	TestFixed TestGenerated
+	# backup
+	TestBackup_SurvivesFaultsAndTheLossOfAllMachines
+	# upgrade from the newest release
+	TestRollingUpgrade_AndDowngrade TestBackup_OfReleaseIsRestored
+)
+mapfile -t clusters < <(scripts/test-packages.sh clusters)
+mapfile -t concurrent < <(scripts/test-packages.sh concurrent)
+# The quick tier ran the first kind only in part, and the second not at all.
+mapfile -t remaining < <(
+	scripts/test-packages.sh shortened | except "${in_full[@]}"
+	scripts/test-packages.sh tools | except "$simulation"
+)
 
 prepare() {
 	local status=0
@@ -29,23 +38,11 @@ prepare() {
 	if [[ -n ${LINT:-} ]]; then
 		compile make --no-print-directory lint || status=1
 	else
-		for module in . integration/{engine/oracle,e2e/browser}; do
-			echo "go vet $module/..."
-			compile go -C "$module" vet ./... || status=1
-		done
+		compile go vet ./... || status=1
 	fi
-	echo "go build for a 32-bit Raspberry Pi"
-	GOARCH=arm GOARM=7 compile go build ./cmd/... || status=1
-	echo "go build of the releases from which later tests upgrade"
+	echo "go build of the release from which later tests upgrade"
 	go test -vet=off -run '^TestReleaseIsBuilt$' ./integration/e2e/upgrade >"$bin/release" 2>&1 || { cat "$bin/release"; status=1; }
 	return "$status"
-}
-
-# fuzz feeds a few thousand inputs to the code that reads from the network or from disk. `make fuzz`
-# runs longer.
-fuzz() {
-	FUZZ_PLAIN=1 scripts/fuzz.sh 5000x >"$bin/fuzz" 2>&1 || { cat "$bin/fuzz"; return 1; }
-	echo "fuzz: $(grep -c '^fuzz \./' "$bin/fuzz") targets, briefly"
 }
 
 # compared runs the tests that compare kineshim's responses with those of other implementations.
@@ -58,29 +55,40 @@ compared() {
 	return "$status"
 }
 
+# run_sample fails if a name in the list no longer selects a test.
+run_sample() {
+	local status=0 name pattern
+	pattern=$(IFS='|' && echo "^(${sample[*]})\$")
+	run_tests -count=1 -p $((($(nproc) + 3) / 4)) -run "$pattern" "$@" "${clusters[@]}" || status=1
+	if (($# == 0)); then # flags may select other tests
+		for name in "${sample[@]}"; do
+			grep -q $'\t'"$name\$" "$bin/results" || { echo "FAILED: $name did not run"; status=1; }
+		done
+	fi
+	return "$status"
+}
+
 status=0
-step "$((${#longest[@]} + ${#others[@]})) packages with their servers; more at a time than there are CPUs, because most of them wait"
+step "${#remaining[@]} packages with their servers; more at a time than there are CPUs, because most of them wait"
 background prepare prepare
 background compared compared "$@"
-background others run_tests -p 1 "$@" "${others[@]}"
-run_tests -count=1 -p $((2 * $(nproc))) "$@" "${longest[@]}" || status=1
-for job in others compared prepare; do
+run_tests -count=1 -p $((2 * $(nproc))) "$@" "${remaining[@]}" || status=1
+for job in compared prepare; do
 	join "$job" || status=1
 done
 
-step "the unit tests of ${#units[@]} packages with the race detector"
-CGO_ENABLED=1 compile run_tests -race -short -p $((2 * $(nproc))) "$@" "${units[@]}" || status=1
+step "the unit tests of ${#concurrent[@]} packages with the race detector"
+CGO_ENABLED=1 compile run_tests -race -short -p $((2 * $(nproc))) "$@" "${concurrent[@]}" || status=1
 
-step "the simulation, and fuzzing"
-background fuzz fuzz
+step "the simulation, and the unit tests of the cluster packages"
+background harnesses run_tests -short "$@" "${clusters[@]}"
 run_tests "$@" "$simulation" || status=1
-join fuzz || status=1
+join harnesses || status=1
 
 # These tests limit how long clients wait, and fail on an unnecessary failover. Both depend on free
 # CPU time, so nothing else runs beside them, and a second package only with more than four CPUs.
-step "clusters of real processes, and linearizability and watches across failovers"
-run_tests -count=1 -p $((($(nproc) + 3) / 4)) -timeout 40m -skip "^$main_job\$" "$@" "${clusters[@]}" || status=1
-(cd integration/e2e/browser && run_tests -count=1 "$@" ./...) || status=1
+step "real clusters: failover, damage, backup, and the upgrade from the newest release"
+run_sample "$@" || status=1
 
 report "$status"
 if ! why=$("$bin/lab" --check 2>&1); then

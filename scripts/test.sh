@@ -7,9 +7,8 @@ source scripts/test-lib.sh
 
 build_programs
 voters=kineshim/raftwitness # first, because its tests mostly wait
-# Of integration/, only the checks of the product: its layers, its compatibility and its manual.
-mapfile -t units < <(go list ./... | grep -vE "$not_product" | except "${in_full[@]}" "$voters")
-units=("$voters" "${units[@]}" kineshim/testkit/surface kineshim/integration/checks/...)
+mapfile -t units < <(scripts/test-packages.sh quick | except "${in_full[@]}" "$voters")
+units=("$voters" "${units[@]}")
 
 status=0
 step "the unit tests of ${#units[@]} packages; beside them, the engine and replication on PostgreSQL"
@@ -27,5 +26,5 @@ step "a cluster under load: failover, rejoin, switchover, backup and restore"
 run_tests -count=1 -run "^$main_job\$" "$@" ./integration/e2e || status=1
 
 report "$status"
-echo "Left out: the other tests with servers and clusters, upgrades, the race detector. make test-all runs them."
+echo "make test-all adds the other tests with servers, the race detector, and more clusters."
 exit "$status"

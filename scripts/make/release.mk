@@ -27,6 +27,10 @@ image: $(TOOLS)/oci ## build the container image of raftwitness in dist/, withou
 	@$(MAKE) --no-print-directory cross PRODUCTS=./cmd/raftwitness
 	@$(TOOLS)/oci -dist "$(DIST)" -version "$(VERSION)" -created "$$(scripts/version.sh --time)" $(ARCHS)
 
+.PHONY: release-check
+release-check: ## as root, run every suite that hasn't passed on this commit, and print one table: ONLY="lab sim" runs those again, ONLY=none only prints; results and logs in OUT=dist/release-check
+	@scripts/releasecheck/run.sh scripts/releasecheck/suites.txt $(call quote,$(or $(OUT),$(DIST)/release-check)) $(ONLY)
+
 .PHONY: surface
 surface: ## for RELEASE=1.2.0, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away
 	@[[ -n "$(RELEASE)" ]] || { echo "which release? make surface RELEASE=1.2.0" >&2; exit 1; }

@@ -1,5 +1,24 @@
 ##@ Test suites
 
+# The tests that take an hour each.
+ENDURANCE := ^TestMinuteCertificates_RenewedForAnHour$$|^TestTable_DoesNotGrowUnderSteadyWrites$$
+LONG_TEST = KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 scripts/in-memory.sh go test -count=1 -timeout 3h
+
+.PHONY: long-test
+long-test: setup-long build ## the tests without clusters, with the cases that CI leaves out, such as slow voters and the fencing recipes
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/engineserver
+	@$(LONG_TEST) -skip '$(ENDURANCE)|^TestEveryReleaseOfKine' $(TESTFLAGS) $$(scripts/test-packages.sh quick) $$(scripts/test-packages.sh tools)
+	@go -C integration/engine/oracle test -count=1 -timeout 1h $(TESTFLAGS) ./...
+
+.PHONY: cluster-test
+cluster-test: setup-long build ## all tests of integration/e2e, lab and nemesis at full length, and the status page in Chromium; some need root
+	@$(LONG_TEST) -p 1 -skip '$(ENDURANCE)' $(TESTFLAGS) ./integration/{e2e,lab,nemesis}
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" go -C integration/e2e/browser test -count=1 $(TESTFLAGS) ./...
+
+.PHONY: endurance-test
+endurance-test: setup build ## an hour of certificate renewals, beside an hour of writes and compactions
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test -count=1 -timeout 3h -p 2 -run '$(ENDURANCE)' $(TESTFLAGS) ./integration/e2e ./testkit/enginehost
+
 .PHONY: sim
 sim: ## run the real agent and voter through random faults for MINUTES=1, from FROM=seed; SEED=n repeats one schedule; MUTANTS=1 breaks each rule in turn; COVER=1 measures coverage
 ifneq ($(filter-out 0,$(MUTANTS)),)
@@ -8,7 +27,7 @@ else ifneq ($(filter-out 0,$(COVER)),)
 	@for packages in ./failover,$$(echo ./failover/{actions,control,datanode,decide,gate,observe,peer,report,state,pgupgrade/cutover} | tr ' ' ,) ./raftwitness/election; do \
 		go test ./integration/sim -run TestSimulation -count=1 -coverpkg "$$packages"; done
 else
-	@SIM_MINUTES=$(or $(MINUTES),1) SIM_FROM=$(FROM) SIM_SEED=$(SEED) go test ./integration/sim -run TestExplore -count=1 -timeout 0 -v $(TESTFLAGS) | grep -vE '^ *(=== |--- PASS)'
+	@SIM_MINUTES=$(or $(MINUTES),1) SIM_FROM=$(FROM) SIM_SEED=$(SEED) go test ./integration/sim -run TestExplore -count=1 -timeout 0 -v $(TESTFLAGS) | grep -vE '^( *=== | +--- PASS)'
 endif
 
 .PHONY: lab
@@ -51,7 +70,7 @@ e2e: setup ## Kubernetes' own storage tests (also part of `make test-all`; OLDER
 
 .PHONY: kine-releases kines
 kines: kine-releases
-kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back (three of them are part of `make test-all`)
+kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back
 	@KINESHIM_LONG=1 go test ./integration/engine/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
 
 .PHONY: upgrade-test

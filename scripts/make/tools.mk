@@ -12,6 +12,10 @@ setup-lab:
 setup-all:
 	@scripts/setup.sh all
 
+.PHONY: setup-long
+setup-long:
+	@scripts/setup.sh long
+
 .PHONY: proto
 proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc: apt-get install protobuf-compiler)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler" >&2; exit 1; }
