@@ -23,6 +23,7 @@ type Scope = scope.Scope
 
 const (
 	None         = scope.None
+	Templates    = scope.Templates
 	Applications = scope.Applications
 	Files        = scope.Files
 	Keys         = scope.Keys
@@ -31,23 +32,16 @@ const (
 // ParseScope is scope.Parse.
 func ParseScope(name string) Scope { return scope.Parse(name) }
 
-// Finding is confirmed damage. The zero Finding is none.
-type Finding struct {
-	Scope Scope
-	// What describes it for operators.
-	What string
-}
-
-func (f Finding) Error() string { return "the data is damaged: " + f.What }
-
-// In returns the finding that an error reports, or the zero Finding.
-func In(err error) Finding {
-	f, _ := errors.AsType[Finding](err)
-	return f
-}
-
 // ErrMismatch is the symptom of a read that succeeds, but doesn't return what was written.
 var ErrMismatch = errors.New("mismatch")
+
+// ErrShort is the ErrMismatch of a table that ends too early. Confirm attributes it to ShortExtent.
+var ErrShort = fmt.Errorf("%w", ErrMismatch)
+
+// Short returns an ErrShort with a description.
+func Short(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrShort, fmt.Sprintf(format, args...))
+}
 
 // Mismatch returns an ErrMismatch with a description.
 func Mismatch(format string, args ...any) error {
@@ -99,8 +93,13 @@ func Confirm(ctx context.Context, scope Scope, read func() error) error {
 	if !timers.Sleep(ctx, rereadAfter) {
 		return ctx.Err()
 	}
-	if err = read(); IsSymptom(err) {
-		return Finding{Scope: scope, What: err.Error()}
+	err = read()
+	if !IsSymptom(err) {
+		return err
 	}
-	return err
+	f := Finding{Scope: scope, What: err.Error()}
+	if errors.Is(err, ErrShort) {
+		f.Check = ShortExtent
+	}
+	return f
 }

@@ -51,7 +51,7 @@ func TestConfirm_NeedsTwoSymptoms(t *testing.T) {
 		{[]error{io.EOF}, io.EOF},
 		{[]error{symptom, nil}, nil},
 		{[]error{symptom, io.EOF}, io.EOF},
-		{[]error{symptom, symptom}, Finding{Keys, symptom.Error()}},
+		{[]error{symptom, symptom}, Finding{Scope: Keys, What: symptom.Error()}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			reads := 0

@@ -8,6 +8,8 @@ type Scope int
 
 const (
 	None Scope = iota
+	// Templates: only the databases that CREATE DATABASE copies. They hold nobody's data.
+	Templates
 	// Applications: only applications' databases are known to be affected.
 	Applications
 	// Files: some of PostgreSQL's or kineshim's own data can't be read. Requests that need it fail,
@@ -18,7 +20,7 @@ const (
 )
 
 // names are stored, and sent to the other node.
-var names = []string{"", "applications", "files", "keys"}
+var names = []string{"", "templates", "applications", "files", "keys"}
 
 func (s Scope) String() string { return names[s] }
 
@@ -29,4 +31,13 @@ func Parse(name string) Scope {
 		return Scope(i)
 	}
 	return Files
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (s Scope) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler with Parse.
+func (s *Scope) UnmarshalText(name []byte) error {
+	*s = Parse(string(name))
+	return nil
 }
