@@ -53,13 +53,13 @@ type api struct {
 	events []core.Event
 }
 
-func newAPI(encodedIdentity []byte, cfg Config) (*api, error) {
+func (m *Manager) newAPI(encodedIdentity []byte) (*api, error) {
 	id, err := identity.Decode(encodedIdentity)
 	if err != nil {
 		return nil, err
 	}
-	client, err := id.Client()
-	return &api{Client: client, self: cfg.Self, log: cfg.Log}, err
+	client, err := m.sys.client(id)
+	return &api{Client: client, self: m.cfg.Self, log: m.cfg.Log}, err
 }
 
 // scope is how much of the cluster a snapshot has.

@@ -70,6 +70,7 @@ type Config struct {
 // the primary does the rest. Its methods are safe for concurrent use.
 type Manager struct {
 	cfg Config
+	sys system
 	// api is nil while moving pods is disabled.
 	api atomic.Pointer[api]
 	// shuttingDown means that this process has drained its Node for a shutdown.
@@ -103,7 +104,7 @@ type Manager struct {
 
 // New creates a Manager and starts nothing.
 func New(cfg Config) *Manager {
-	return &Manager{cfg: cfg, tracker: liveness.New(time.Now(), wasSettled(cfg.RunDir))}
+	return &Manager{cfg: cfg, sys: realSystem, tracker: liveness.New(time.Now(), wasSettled(cfg.RunDir))}
 }
 
 // Run returns when ctx is done.
@@ -214,7 +215,7 @@ func (m *Manager) loadIdentity(ctx context.Context) error {
 	}
 	var a *api
 	if stored != nil {
-		if a, err = newAPI(stored, m.cfg); err != nil {
+		if a, err = m.newAPI(stored); err != nil {
 			return err
 		}
 	}

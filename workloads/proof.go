@@ -37,7 +37,7 @@ func (m *Manager) seekProof(ctx context.Context, a *api, c *rules.Cluster, node 
 			m.cfg.Log.Warn("the power switch gives no proof", "node", m.cfg.Other, "error", err)
 			m.update(in, func(in *incident) { in.switchProblem = err })
 		}
-		power, first, err := fence.New(settings), false, error(nil)
+		power, first, err := m.sys.powerSwitch(settings), false, error(nil)
 		if spared == "" {
 			first, err = m.announceCut(ctx, a, node.Name, in)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"os"
 	"slices"
 	"time"
 
@@ -30,7 +29,7 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 	m.rescuing.Lock()
 	defer m.rescuing.Unlock()
 	defer a.flush(ctx)
-	hostname, err := os.Hostname()
+	hostname, err := m.sys.hostname()
 	if err != nil {
 		return false, err
 	}
@@ -126,10 +125,10 @@ func (m *Manager) resetWatches(ctx context.Context, dead []netip.AddrPort) {
 	m.workers.Go(func() {
 		defer m.resetting.Store(false)
 		for _, server := range dead {
-			n, err := watches.Reset(ctx, server)
+			n, err := m.sys.resetWatches(ctx, server)
 			for began := time.Now(); errors.Is(err, watches.ErrStillInService) && time.Since(began) < idleEvery &&
 				timers.Sleep(ctx, alertEvery) && m.situation().act; {
-				n, err = watches.Reset(ctx, server)
+				n, err = m.sys.resetWatches(ctx, server)
 			}
 			if n > 0 {
 				m.cfg.Log.Info("reset the pods' connections to the lost API server", "address", server, "connections", n)

@@ -67,7 +67,7 @@ func (s Server) Report(ctx context.Context, in *pb.WorkloadsRequest) (*pb.Worklo
 func (s Server) SetIdentity(ctx context.Context, in *pb.SetIdentityRequest) (*pb.SetIdentityResponse, error) {
 	var encoded []byte
 	if len(in.Identity) > 0 {
-		if _, err := newAPI(in.Identity, s.cfg); err != nil {
+		if _, err := s.newAPI(in.Identity); err != nil {
 			return nil, err
 		}
 		encoded = in.Identity

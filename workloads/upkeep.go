@@ -3,7 +3,6 @@ package workloads
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"time"
 
@@ -44,7 +43,7 @@ func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err 
 
 // register marks this machine's Node, so that the other server can find it when this one is lost.
 func (m *Manager) register(ctx context.Context, a *api, c *rules.Cluster) error {
-	hostname, err := os.Hostname()
+	hostname, err := m.sys.hostname()
 	if err != nil {
 		return err
 	}
