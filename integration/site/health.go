@@ -14,6 +14,8 @@ func (s *Site) WatchHealth(src healthcheck.Source) {
 	for _, h := range []*Host{s.Node1, s.Node2, s.Witness} {
 		src.Members[h.Name] = func(ctx context.Context) (net.Conn, error) { return s.Net.Dial(ctx, h.Name, "127.0.0.1:8008") }
 	}
+	// A test that has failed or skipped may not have reached the installation.
+	src.ReportsOptional = func() bool { return s.NoCluster || s.t.Failed() || s.t.Skipped() }
 	stop := healthcheck.Watch(s.t.Context(), src)
 	s.t.Cleanup(func() {
 		for _, violation := range stop().Violations {

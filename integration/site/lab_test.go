@@ -9,6 +9,7 @@ import (
 // The lab's own test: the stand-in runs pods on SQLite, and hosts survive a reboot and a power cut.
 func TestLab_RunsK3sWithoutKineshim(t *testing.T) {
 	s := New(t, WithPostgres)
+	s.NoCluster = true
 	s.InstallK3s(s.Node1)
 	s.Node1.Deploy()
 	s.Node1.Reboot("reboot")
@@ -39,6 +40,7 @@ func TestSandbox(t *testing.T) {
 	s := New(t, WithPostgres)
 	s.BIOS = bios
 	if s.InstallPackages(); stage == "packages" {
+		s.NoCluster = true
 		return
 	}
 	if s.CreateCluster("--k3s --vip " + VIP); stage == "cluster" {

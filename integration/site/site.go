@@ -38,6 +38,8 @@ type Site struct {
 	Net *testnet.Network
 	// BIOS is how long a host is silent when it reboots, or after its power button was pressed.
 	BIOS time.Duration
+	// NoCluster means that the test starts no members, so there are no health reports to check.
+	NoCluster bool
 
 	t     *testing.T
 	began time.Time

@@ -1,5 +1,6 @@
 // Package healthcheck checks, throughout a scenario, that what the members report is true: connected
 // members agree, a failing client has a failing condition, and no alarm is resolved while its fault lasts.
+// A scenario without any report fails too.
 package healthcheck
 
 import (
@@ -36,6 +37,8 @@ type Checker struct {
 	// Violations has each distinct one. Resolutions counts those that were checked.
 	Violations  []string
 	Resolutions int
+	// Reports counts the members' reports that were checked.
+	Reports int
 
 	// since has what was true in the last sample, and since when.
 	since   map[string]time.Time
@@ -49,6 +52,7 @@ type resolution struct {
 
 // Add checks a sample.
 func (c *Checker) Add(s Sample) {
+	c.Reports += len(s.Reports)
 	contradictions, faults := s.contradictions(), s.faults()
 	since := map[string]time.Time{}
 	for _, what := range slices.Concat(slices.Collect(maps.Keys(contradictions)), slices.Collect(maps.Keys(faults))) {

@@ -3,6 +3,7 @@ package healthcheck
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"sync"
@@ -28,9 +29,13 @@ type Source struct {
 	Clients map[alarm.Kind]func(context.Context) error
 	// Messages returns the alarms that have arrived since the last call. It may be nil.
 	Messages func() []alarm.Message
+	// ReportsOptional says at the end whether the scenario may have had no reports, because it ran no
+	// members, or only older releases. nil means no.
+	ReportsOptional func() bool
 }
 
-// Watch checks samples in the background. stop returns the result, and may be called again.
+// Watch checks samples in the background. stop returns the result, and may be called again. Call it
+// before the members are shut down.
 func Watch(ctx context.Context, src Source) (stop func() *Checker) {
 	ctx, cancel := context.WithCancel(ctx)
 	var (
@@ -44,10 +49,25 @@ func Watch(ctx context.Context, src Source) (stop func() *Checker) {
 			}
 		}
 	})
-	return func() *Checker {
+	return sync.OnceValue(func() *Checker {
 		cancel()
 		running.Wait()
+		src.requireReports(context.WithoutCancel(ctx), &c)
 		return &c
+	})
+}
+
+// requireReports fails a check that has checked nothing. It first asks the members once more, because a
+// short scenario may end before the first sample.
+func (src Source) requireReports(ctx context.Context, c *Checker) {
+	if c.Reports > 0 || src.ReportsOptional != nil && src.ReportsOptional() {
+		return
+	}
+	last := Source{Members: src.Members}.sample(ctx)
+	c.Add(last)
+	if c.Reports == 0 {
+		c.violate(fmt.Sprintf("no member has returned a report, so nothing was checked; %d of %d don't answer",
+			len(last.Silent), len(src.Members)))
 	}
 }
 
@@ -69,7 +89,7 @@ func (src Source) sample(ctx context.Context) Sample {
 			defer mu.Unlock()
 			if err != nil {
 				s.Silent = append(s.Silent, name)
-			} else if r != nil {
+			} else if len(r) > 0 {
 				s.Reports[name] = r
 			}
 		})
