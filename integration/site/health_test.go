@@ -53,8 +53,7 @@ func (s *shop) watchApplications() {
 		ln, err = net.Listen("tcp", router+":8081")
 		return err
 	}))
-	server := &http.Server{ReadHeaderTimeout: time.Minute}
-	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s.serve(ln, func(w http.ResponseWriter, r *http.Request) {
 		var m alarm.Message
 		if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -65,8 +64,6 @@ func (s *shop) watchApplications() {
 		defer s.inbox.mu.Unlock()
 		s.inbox.all = append(s.inbox.all, m)
 	})
-	s.t.Cleanup(func() { s.must(server.Close()) })
-	go server.Serve(ln) // returns at Close
 	s.Node1.Run("echo 'alarms: {webhooks: [{url: \"http://" + router + ":8081\"}]}' | shimctl config set")
 	s.WatchHealth(healthcheck.Source{Messages: s.inbox.unchecked, Clients: map[alarm.Kind]func(context.Context) error{
 		alarm.Workloads: func(context.Context) error { return errors.Join(s.request(tillPort), s.request(dbPort)) },

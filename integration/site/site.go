@@ -8,6 +8,8 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -47,6 +49,8 @@ type Site struct {
 	files, build string
 	// ca is the certificate, in PEM, with which hosts verify the router's web sites.
 	ca []byte
+	// services are the HTTP servers that a test has added.
+	services []*http.Server
 }
 
 // Image is the initial content of a host's disk.
@@ -124,6 +128,13 @@ func (s *Site) must(err error) {
 	}
 }
 
+// serve serves HTTP until the site closes. A cleanup of its own would stop it before the hold.
+func (s *Site) serve(ln net.Listener, handler http.HandlerFunc) {
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
+	s.services = append(s.services, server)
+	go server.Serve(ln) // returns at Close
+}
+
 // close keeps the journals of a failed test, and switches the hosts off.
 func (s *Site) close() {
 	hosts := []*Host{s.Node1, s.Node2, s.Witness, s.Spare}
@@ -141,6 +152,11 @@ func (s *Site) close() {
 		}
 	}
 	s.hold()
+	for _, server := range s.services {
+		if err := server.Close(); err != nil {
+			s.t.Error(err)
+		}
+	}
 	for _, h := range hosts {
 		h.PowerOff()
 	}

@@ -91,9 +91,7 @@ func (s *shop) installPlugs() {
 		ln, err = net.Listen("tcp", router+":8080")
 		return err
 	}))
-	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(s.servePlug)}
-	s.t.Cleanup(func() { s.must(server.Close()) })
-	go server.Serve(ln) // returns at Close
+	s.serve(ln, s.servePlug)
 	config := "workloads:\n  fence:\n"
 	for i, h := range s.Servers() {
 		path := "/etc/kineshim/" + h.Name + ".fence"
