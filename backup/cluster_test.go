@@ -271,7 +271,7 @@ func (n *node) create() {
 	m := New(Config{
 		Node: n.name, Other: n.other().name, Cluster: "c1", Leases: n, Peer: n, Databases: dumps{c: c},
 		Log: slog.New(slog.DiscardHandler), Settings: func() config.Node { return c.settings },
-		Damage: func() damage.Finding { return *cmp.Or(n.damage.Load(), &damage.Finding{}) },
+		Damage: func() damage.Verdict { return damage.Verdict{}.With(*cmp.Or(n.damage.Load(), &damage.Finding{})) },
 		Data:   func() (Data, bool) { return c.data.Load(), true }, Primary: func() bool { return c.primary.Load() == n },
 		LastForced: func() uint64 { return 0 },
 		Describe: func(context.Context) (_ archive.Config, problem string, _ error) {
@@ -315,8 +315,12 @@ func (n *node) Report(ctx context.Context, r *pb.BackupReportRequest, _ ...grpc.
 	return PeerServer{Manager: m}.Report(ctx, r)
 }
 
-func (n *node) Dump(context.Context, *pb.DumpRequest, ...grpc.CallOption) (pb.BackupPeer_DumpClient, error) {
-	return dumps{c: n.c}, nil
+func (n *node) Dump(ctx context.Context, r *pb.DumpRequest, _ ...grpc.CallOption) (pb.BackupPeer_DumpClient, error) {
+	m := n.other().manager.Load()
+	if m == nil {
+		return nil, errors.New("unreachable")
+	}
+	return dumps{c: n.c}, m.dumpOwn(ctx, r.GetName(), io.Discard)
 }
 
 func (n *node) DescribeDatabase(ctx context.Context, r *pb.DumpRequest,
@@ -367,12 +371,7 @@ func (d dumps) Dump(ctx context.Context, _ string, _ io.Writer) error {
 	return nil
 }
 
-func (d dumps) Recv() (*pb.DumpResponse, error) {
-	if err := d.Dump(d.c.Context(), "", nil); err != nil {
-		return nil, err
-	}
-	return nil, io.EOF
-}
+func (dumps) Recv() (*pb.DumpResponse, error) { return nil, io.EOF }
 
 // link is one node's access to the destination.
 type link struct {

@@ -13,7 +13,6 @@ import (
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
-	"kineshim/internal/damage"
 	pb "kineshim/proto"
 )
 
@@ -161,10 +160,13 @@ func (m *Manager) dump(ctx context.Context, name string, to io.Writer) error {
 
 // dumpOwn dumps a database of this node. A dump of a damaged one could silently lack rows.
 func (m *Manager) dumpOwn(ctx context.Context, name string, to io.Writer) error {
-	if err := m.refuseDamage(damage.Applications); err != nil {
+	if err := m.refuseDamagedDatabase(name); err != nil {
 		return err
 	}
-	return m.Databases.Dump(ctx, name, to)
+	if err := m.Databases.Dump(ctx, name, to); err != nil {
+		return err
+	}
+	return m.refuseDamagedDatabase(name) // damage may have been found meanwhile
 }
 
 // Dump implements BackupPeer.

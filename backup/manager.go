@@ -4,7 +4,6 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"sync"
@@ -56,7 +55,7 @@ type Config struct {
 	// Data returns false while the node has none.
 	Data func() (Data, bool)
 	// Damage is what is known to be damaged on this node.
-	Damage  func() damage.Finding
+	Damage  func() damage.Verdict
 	Primary func() bool
 	// LastForced returns the epoch of the last promotion that may have discarded writes, or 0.
 	LastForced func() uint64
@@ -83,8 +82,10 @@ type Manager struct {
 	// session is nil unless this node uploads and has listed the destination.
 	session   *session
 	uploading bool
-	peer      peerState
-	health    outcomes
+	// damaged means that this node can't take snapshots.
+	damaged bool
+	peer    peerState
+	health  outcomes
 }
 
 // job is a history, and where it is backed up. If either changes, it is replaced.
@@ -109,15 +110,6 @@ type job struct {
 // New returns a manager. Call Run once.
 func New(c Config) *Manager {
 	return &Manager{Config: c, wake: make(chan struct{}, 1), open: archive.FromConfig}
-}
-
-// refuseDamage returns an error if this node has damage of the scope, or worse. Retention would let
-// a copy of it replace the last good one.
-func (m *Manager) refuseDamage(least damage.Scope) error {
-	if f := m.Damage(); f.Scope >= least {
-		return fmt.Errorf("nothing is copied from %s, because %w", m.Node, f)
-	}
-	return nil
 }
 
 // retryNow cuts the pause after a failure short.
@@ -173,8 +165,10 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 	cfg := m.Settings()
 	data, loaded := m.Data()
 	primary := m.Primary()
+	damaged := m.refuseDamagedKeys() != nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.damaged = damaged
 	switch old := m.job; {
 	case cfg.Backup.To == "" || cfg.BackupKeyFile == "" || !loaded:
 		m.job, m.uploading = nil, false

@@ -12,7 +12,8 @@ import (
 
 // The ranks of BackupReport.
 const (
-	// rankDetached is a node whose data may be outdated. It only uploads the changes that it has.
+	// rankDetached is a node whose data may be outdated, or a damaged standby. It only uploads the
+	// changes that it has.
 	rankDetached = iota
 	rankPrimary
 	rankStandby
@@ -132,6 +133,7 @@ func (m *Manager) report(now time.Time, primary bool) *pb.BackupReport {
 	switch {
 	case primary:
 		r.Rank = rankPrimary
+	case m.damaged: // the primary takes over
 	case j.sharedWith(peer) && peer.GetRank() == rankPrimary && m.peer.at.Sub(m.peer.caughtUp) < lagTimeout+maxPoll:
 		r.Rank = rankStandby
 	}

@@ -13,7 +13,6 @@ import (
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/changes"
-	"kineshim/internal/damage"
 	"kineshim/internal/timers"
 	"kineshim/internal/version"
 	"kineshim/kineshim/snapshot"
@@ -307,11 +306,11 @@ func (s *session) flush(ctx context.Context, revision int64) error {
 
 // snapshot uploads all keys, after what a recovery needs with them. After an error, the entry is zero.
 func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
+	if err := s.m.refuseDamagedKeys(); err != nil {
+		return catalog.Entry{}, err
+	}
 	if !s.m.isCurrent() {
 		return catalog.Entry{}, errDetached
-	}
-	if err := s.m.refuseDamage(damage.Files); err != nil {
-		return catalog.Entry{}, err
 	}
 	if err := s.storeConfig(ctx, true); errors.Is(err, archive.ErrUpload) {
 		return catalog.Entry{}, err
@@ -337,7 +336,7 @@ func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
 			if err := content.Write(ctx, w); err != nil {
 				return err
 			}
-			return s.m.refuseDamage(damage.Files) // which may have been found meanwhile
+			return s.m.refuseDamagedKeys() // which may have been found meanwhile
 		})
 	if err != nil {
 		return catalog.Entry{}, err
