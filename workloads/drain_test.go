@@ -1,0 +1,44 @@
+package workloads
+
+import (
+	"testing"
+	"time"
+)
+
+func TestManager_SpreadsAtEveryPhaseOfTheKubelet(t *testing.T) {
+	for phase := time.Duration(0); phase < statusEvery; phase += tickEvery {
+		t.Run(phase.String(), func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.node1.statusPhase = phase
+				maintenance(w)
+			})
+		})
+	}
+}
+
+func TestManager_RefusesSecondMaintenance(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.require("the first succeeds", w.node2.startMaintenance() == nil)
+		w.require("the second is refused", w.node1.startMaintenance() != nil)
+		w.require("node1 isn't cordoned", !w.node1.node.Spec.Unschedulable)
+	})
+}
+
+func TestManager_LiftsMaintenanceOfSurvivor(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.require("the drain succeeds", w.node1.startMaintenance() == nil)
+		w.node2.powerOff()
+		w.awaitRescue(w.node1, 10*time.Second)
+		w.awaitRecovery()
+	})
+}
+
+func TestManager_KeepsForeignCordon(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.node2.node.Spec.Unschedulable = true
+		w.require("the drain succeeds", w.node2.startMaintenance() == nil)
+		w.require("maintenance end is refused", w.node2.endMaintenance() != nil)
+		w.run(2 * idleEvery)
+		w.require("node2 stays cordoned", w.node2.node.Spec.Unschedulable)
+	})
+}

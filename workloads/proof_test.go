@@ -1,0 +1,90 @@
+package workloads
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// fenceWithoutDeleting ends with proof that node2 is off, while db is still assigned to it.
+func fenceWithoutDeleting(w *world) {
+	w.onStep = func(s step) error {
+		if strings.HasPrefix(s.what, "DELETE pods/db-0") {
+			return errInjected
+		}
+		return nil
+	}
+	w.node2.unplugged = true
+	w.await("node2 is off", 10*time.Second, func() bool { return w.node2.provenOff })
+}
+
+// failFirstCut ends between two attempts to switch node2 off.
+func failFirstCut(w *world) {
+	w.switchStuck = true
+	w.node2.unplugged = true
+	w.await("the first attempt", 10*time.Second, func() bool { return w.node2.offCommands == 1 })
+	w.switchStuck = false
+}
+
+func TestManager_SignOfLifeEndsProof(t *testing.T) {
+	simulate(t, func(w *world) {
+		fenceWithoutDeleting(w)
+		w.node2.k3sDown = true // so that only the network shows the return
+		w.node2.unplugged = false
+		w.node2.powerOn()
+		w.run(bootTime + 3*time.Second)
+		w.node2.unplugged = true
+		w.onStep = nil
+		w.run(30 * time.Second)
+		w.require("db waits", w.node1.runs(db) == 0)
+	})
+}
+
+func TestManager_SparesMachineUnderRepair(t *testing.T) {
+	simulate(t, func(w *world) {
+		fenceWithoutDeleting(w)
+		w.node2.powerOn()
+		w.node1.kill()
+		w.run(30 * time.Second)
+		w.require("node2 stays on", !w.node2.off)
+	})
+}
+
+func TestManager_AbandonsCut(t *testing.T) {
+	for name, inject := range map[string]func(*world){
+		"the leader lease expires": func(w *world) { w.leaseExpired = true },
+		"failover is paused":       func(w *world) { w.paused = true },
+		"the machine answers":      func(w *world) { w.node2.machineFaults = machineFaults{k3sDown: true} },
+		"the survivor reboots": func(w *world) {
+			w.node1.powerOff()
+			w.node1.powerOn()
+		},
+		"a restart takes a minute": func(w *world) {
+			w.node1.kineshimStopped = true
+			w.run(time.Minute)
+			w.node1.kineshimStopped = false
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				failFirstCut(w)
+				inject(w)
+				w.run(2 * holdOff)
+				w.require("node2 stays on", !w.node2.off)
+			})
+		})
+	}
+}
+
+func TestManager_SparesAnnouncedShutdownUntilOverdue(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.budgetExhausted = true
+		w.require("the drain times out", w.node2.prepareShutdown() != nil)
+		w.require("the budget has protected the pods", len(w.node2.containers) == len(allApps))
+		w.node2.unplugged = true
+		w.run(holdOff - tickEvery)
+		w.require("node2 stays on", !w.node2.off)
+		w.awaitRescue(w.node1, 30*time.Second)
+		w.awaitRecovery()
+	})
+}

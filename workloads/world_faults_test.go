@@ -1,0 +1,76 @@
+package workloads
+
+import (
+	"errors"
+	"time"
+)
+
+// faults are those of the whole site. The zero value is healthy.
+type faults struct {
+	witnessDown, peerLinkCut, paused bool
+	// leaseExpired means that the primary serves without the leader lease.
+	leaseExpired bool
+	// switchDown fails all calls of the power switches, and switchStuck lets them acknowledge "off" but stay on.
+	switchDown, switchStuck bool
+	// budgetExhausted refuses the eviction of ready pods.
+	budgetExhausted bool
+	// writeLatency delays each change of a Kubernetes object.
+	writeLatency time.Duration
+	// onStep is called before and after each effect, and may change the world. The manager gets its error.
+	onStep func(step) error
+}
+
+// machineFaults are those of one server. The zero value is healthy.
+type machineFaults struct{ unplugged, k3sDown, kineshimStopped bool }
+
+// step is the moment before or after an effect: a write to the API, a use of a switch, or a switchover.
+type step struct {
+	by   *machine
+	what string
+	done bool
+}
+
+var errInjected = errors.New("injected failure")
+
+// effect applies a manager's action to the world, between two steps.
+func (p *process) effect(what string, apply func() error) error {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	if err := p.reach(step{by: p.machine, what: what}); err != nil {
+		return err
+	}
+	p.w.logf("%s: %s", p.name, what)
+	if err := apply(); err != nil {
+		p.w.logf("  failed: %v", err)
+		return err
+	}
+	return p.reach(step{by: p.machine, what: what, done: true})
+}
+
+func (p *process) reach(s step) error {
+	if p.ctx.Err() == nil && p.w.onStep != nil {
+		if err := p.w.onStep(s); err != nil {
+			p.w.logf("%s: %v: %s", p.name, err, s.what)
+			return err
+		}
+	}
+	return p.ctx.Err()
+}
+
+// crash and failCall are what can happen at a step. After an effect, failCall is a lost response.
+func crash(s step) error {
+	s.by.kill()
+	return nil
+}
+
+func failCall(step) error { return errInjected }
+
+// heal ends the faults, and switches the machines on. onStep stays, so that it can interrupt the recovery.
+func (w *world) heal() {
+	w.logf("all faults end")
+	w.faults = faults{onStep: w.onStep}
+	for _, m := range w.machines() {
+		m.machineFaults = machineFaults{}
+		m.powerOn()
+	}
+}

@@ -1,0 +1,117 @@
+package workloads
+
+import (
+	"slices"
+	"time"
+
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"kineshim/workloads/rules"
+)
+
+const (
+	// nodeGracePeriod is how long Kubernetes waits for a kubelet.
+	nodeGracePeriod = 50 * time.Second
+	// statusEvery is how often a kubelet corrects the status of its pods.
+	statusEvery = 10 * time.Second
+)
+
+// runKubernetes plays the controllers and the kubelets. They never evict, so only a manager moves pods.
+func (w *world) runKubernetes() {
+	if !w.node1.hasAPI() && !w.node2.hasAPI() {
+		return
+	}
+	for _, m := range w.machines() {
+		if m.hasAPI() {
+			m.runKubelet()
+		}
+		m.runNodeController()
+	}
+	for _, a := range allApps {
+		w.replacePods(a)
+	}
+	for _, p := range w.pods {
+		if p.Spec.NodeName == "" {
+			w.schedule(p)
+		}
+	}
+}
+
+func (m *machine) runKubelet() {
+	m.heartbeat = time.Now()
+	m.setReadiness(core.ConditionTrue)
+	statusDue := time.Since(m.w.began)%statusEvery == m.statusPhase
+	containers := map[types.UID]*app{}
+	for _, p := range slices.Clone(m.w.pods) {
+		if p.Spec.NodeName != m.name {
+			continue
+		}
+		if p.DeletionTimestamp != nil {
+			m.w.removePod(p)
+			continue
+		}
+		starts := m.containers[p.UID] == nil
+		if starts {
+			m.w.logf("%s starts pod %s", m.name, p.UID)
+		}
+		if starts || statusDue {
+			p.Status.Conditions = []core.PodCondition{{Type: core.PodReady, Status: core.ConditionTrue}}
+		}
+		containers[p.UID] = p.app
+	}
+	m.containers = containers
+}
+
+func (m *machine) setReadiness(status core.ConditionStatus) {
+	s := &m.node.Status
+	if len(s.Conditions) > 0 && s.Conditions[0].Status == status {
+		return
+	}
+	m.w.logf("Node %s has Ready=%s", m.name, status)
+	s.Conditions = []core.NodeCondition{{Type: core.NodeReady, Status: status, LastTransitionTime: metav1.Now()}}
+	m.w.touch(m.node)
+}
+
+func (m *machine) runNodeController() {
+	if time.Since(m.heartbeat) >= nodeGracePeriod {
+		m.setReadiness(core.ConditionUnknown)
+	}
+	spec := &m.node.Spec
+	i := slices.IndexFunc(spec.Taints, func(t core.Taint) bool { return t.Key == core.TaintNodeUnreachable })
+	switch ready := rules.Ready(m.node); {
+	case ready && i >= 0:
+		spec.Taints = slices.Delete(spec.Taints, i, i+1)
+		m.w.touch(m.node)
+	case !ready && i < 0:
+		spec.Taints = append(spec.Taints, core.Taint{Key: core.TaintNodeUnreachable, Effect: core.TaintEffectNoSchedule})
+		m.w.touch(m.node)
+	}
+}
+
+// replacePods creates the missing pods. Only a StatefulSet waits for one that is terminating.
+func (w *world) replacePods(a *app) {
+	have := w.countPods(func(p *pod) bool {
+		return p.app == a && (p.DeletionTimestamp == nil || a.controller == "StatefulSet")
+	})
+	for range a.replicas - have {
+		w.createPod(a)
+	}
+}
+
+// schedule prefers the Node with fewer pods of the app, and then node2.
+func (w *world) schedule(p *pod) {
+	fewest := len(w.pods)
+	for _, m := range w.machines() {
+		only := p.Spec.NodeSelector[core.LabelHostname]
+		if m.node.Spec.Unschedulable || len(m.node.Spec.Taints) > 0 || only != "" && only != m.name {
+			continue
+		}
+		siblings := w.countPods(func(q *pod) bool { return q.app == p.app && q.Spec.NodeName == m.name })
+		if siblings <= fewest {
+			fewest = siblings
+			p.Spec.NodeName = m.name
+		}
+	}
+}

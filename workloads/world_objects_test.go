@@ -1,0 +1,133 @@
+package workloads
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	coordination "k8s.io/api/coordination/v1"
+	core "k8s.io/api/core/v1"
+	discovery "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"kineshim/workloads/rules"
+)
+
+// app is a workload. Only the checks see its kind: the manager has to derive that from the pods.
+type app struct {
+	name, controller string
+	kind             rules.Kind
+	replicas         int
+	spec             core.PodSpec
+}
+
+var (
+	web = &app{name: "web", controller: "ReplicaSet", kind: rules.Stateless, replicas: 2, spec: core.PodSpec{
+		TopologySpreadConstraints: []core.TopologySpreadConstraint{
+			{TopologyKey: core.LabelHostname, LabelSelector: &metav1.LabelSelector{}},
+		},
+	}}
+	db      = &app{name: "db", controller: "StatefulSet", kind: rules.Exclusive, replicas: 1}
+	printer = &app{name: "printer", controller: "ReplicaSet", kind: rules.Pinned, replicas: 1, spec: core.PodSpec{
+		NodeSelector: map[string]string{core.LabelHostname: "node2"},
+	}}
+	allApps = []*app{web, db, printer}
+)
+
+type pod struct {
+	core.Pod
+	app *app
+}
+
+// objects are what Kubernetes stores, apart from the machines' Nodes.
+type objects struct {
+	revision     int
+	pods         []*pod
+	lease        *coordination.Lease
+	apiEndpoints *discovery.EndpointSlice
+}
+
+func (w *world) createObjects() {
+	w.lease = &coordination.Lease{
+		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "kube-scheduler"},
+		Spec:       coordination.LeaseSpec{HolderIdentity: new("node2_1")},
+	}
+	w.apiEndpoints = &discovery.EndpointSlice{
+		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: "kubernetes"},
+		Ports:      []discovery.EndpointPort{{Port: new(int32(6443))}},
+	}
+	for _, m := range w.machines() {
+		m.node = &core.Node{
+			ObjectMeta: metav1.ObjectMeta{Name: m.name, Labels: map[string]string{core.LabelHostname: m.name}},
+			Status:     core.NodeStatus{Addresses: []core.NodeAddress{{Type: core.NodeInternalIP, Address: m.address}}},
+		}
+		m.heartbeat = time.Now()
+		m.setReadiness(core.ConditionTrue)
+		w.apiEndpoints.Endpoints = append(w.apiEndpoints.Endpoints, discovery.Endpoint{Addresses: []string{m.address}})
+	}
+}
+
+func (w *world) list(resource string) (all []metav1.Object) {
+	switch resource {
+	case "nodes":
+		all = append(all, w.node1.node, w.node2.node)
+	case "pods":
+		for _, p := range w.pods {
+			all = append(all, p)
+		}
+	case "leases":
+		all = append(all, w.lease)
+	case "endpointslices":
+		all = append(all, w.apiEndpoints)
+	case "deployments", "statefulsets", "persistentvolumes", "persistentvolumeclaims":
+	default:
+		w.t.Errorf("the fake API server has no %s", resource)
+	}
+	return all
+}
+
+func (w *world) find(resource, name string) metav1.Object {
+	for _, object := range w.list(resource) {
+		if object.GetName() == name {
+			return object
+		}
+	}
+	return nil
+}
+
+func (w *world) pod(name string) *pod { return w.find("pods", name).(*pod) }
+
+// touch gives a changed object a new version.
+func (w *world) touch(object metav1.Object) {
+	w.revision++
+	object.SetResourceVersion(fmt.Sprint(w.revision))
+}
+
+func (w *world) createPod(a *app) {
+	p := &pod{app: a}
+	w.touch(p)
+	p.Namespace = metav1.NamespaceDefault
+	p.Name = a.name + "-" + p.ResourceVersion
+	p.UID = types.UID(p.Name)
+	if a.controller == "StatefulSet" {
+		p.Name = a.name + "-0"
+	}
+	p.CreationTimestamp = metav1.Now()
+	p.OwnerReferences = []metav1.OwnerReference{{Kind: a.controller, Name: a.name, Controller: new(true)}}
+	p.Spec = a.spec
+	w.pods = append(w.pods, p)
+}
+
+func (w *world) removePod(p *pod) {
+	w.pods = slices.DeleteFunc(w.pods, func(other *pod) bool { return other == p })
+}
+
+func (w *world) countPods(matches func(*pod) bool) (n int) {
+	for _, p := range w.pods {
+		if matches(p) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,64 @@
+package workloads
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+// call sends one of shimctl's requests, and lets time pass until it returns or times out.
+func (m *machine) call(send func(context.Context, Server) error) error {
+	p := m.process
+	if p == nil {
+		return errors.New("kineshim isn't running")
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, time.Minute)
+	defer cancel()
+	result := make(chan error, 1)
+	m.w.running.Go(func() { result <- send(ctx, Server{Manager: p.manager}) })
+	m.w.await("the request returns", 2*time.Minute, func() bool { return len(result) > 0 })
+	return <-result
+}
+
+type drainStream struct {
+	pb.WorkloadsControl_DrainServer
+	ctx context.Context
+}
+
+func (s drainStream) Context() context.Context   { return s.ctx }
+func (drainStream) Send(*pb.DrainProgress) error { return nil }
+
+func (m *machine) drain(q *pb.DrainRequest) error {
+	return m.call(func(ctx context.Context, s Server) error { return s.Drain(q, drainStream{ctx: ctx}) })
+}
+
+func (m *machine) startMaintenance() error { return m.drain(&pb.DrainRequest{}) }
+func (m *machine) prepareShutdown() error  { return m.drain(&pb.DrainRequest{Shutdown: true}) }
+
+func (m *machine) endMaintenance() error {
+	return m.call(func(ctx context.Context, s Server) error {
+		_, err := s.Uncordon(ctx, &pb.UncordonRequest{})
+		return err
+	})
+}
+
+// confirmOtherOff is shimctl node off. Don't combine it with writeLatency: it would wait for the mutex of a
+// slow rescue, which stops virtual time.
+func (m *machine) confirmOtherOff() error {
+	m.other().provenOff = m.other().off
+	return m.call(func(ctx context.Context, s Server) error {
+		_, err := s.ConfirmOff(ctx, &pb.ConfirmOffRequest{Node: m.other().name, Operator: "root"})
+		return err
+	})
+}
+
+// reports returns whether the manager has a failing condition about the whole cluster.
+func (m *machine) reports(code health.Code) bool {
+	manager := m.process.manager
+	m.w.mu.Unlock()
+	defer m.w.mu.Lock()
+	return health.Report(manager.Conditions()).Get(code, "").Fails()
+}

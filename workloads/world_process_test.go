@@ -1,0 +1,148 @@
+package workloads
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"k8s.io/client-go/rest"
+
+	"kineshim/internal/config"
+	"kineshim/workloads/fence"
+	"kineshim/workloads/identity"
+	"kineshim/workloads/kube"
+)
+
+// process is one run of kineshim. It connects a Manager to the world.
+type process struct {
+	*machine
+	manager *Manager
+	// ctx is done once it was killed. Its goroutines then have no more effects.
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func (m *machine) start() {
+	w := m.w
+	p := &process{machine: m}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	settings := config.Workloads{MoveAfter: moveAfter, HoldOff: holdOff, DrainTimeout: time.Minute,
+		Fence: map[string]config.Fence{"node1": {Command: []string{"node1"}}, "node2": {Command: []string{"node2"}}}}
+	p.manager = New(Config{
+		Self:        m.name,
+		Other:       m.other().name,
+		RunDir:      m.runDir,
+		Settings:    func() config.Workloads { return settings },
+		Standing:    func() Standing { return locked(w, p.standing) },
+		Ping:        p.ping,
+		WitnessPing: p.witnessPing,
+		Armed:       func() bool { return locked(w, p.armed) },
+		TakeOver:    p.takeOver,
+		Addresses:   func() ([]string, error) { return []string{m.address}, nil },
+		Datastore:   fakeDatastore{p: p},
+		Log:         slog.New(slog.DiscardHandler),
+	})
+	p.manager.sys = system{
+		client: func(id identity.Identity) (*kube.Client, error) {
+			return kube.New(&rest.Config{Host: id.Server, Transport: fakeAPI{p}})
+		},
+		powerSwitch:  func(cfg config.Fence) fence.Power { return fakeSwitch{p, w.machine(cfg.Command[0])} },
+		hostname:     func() (string, error) { return m.name, nil },
+		resetWatches: p.resetWatches,
+	}
+	m.process = p
+	w.logf("%s: kineshim starts", m.name)
+	w.running.Go(func() { p.manager.Run(p.ctx) })
+}
+
+// kill is SIGKILL. The runtime directory moves, so that the goroutines can't clean it up as they return.
+func (m *machine) kill() {
+	if m.process == nil {
+		return
+	}
+	m.w.logf("%s: kineshim is killed", m.name)
+	moved := filepath.Join(m.w.t.TempDir(), "run")
+	if err := os.Rename(m.runDir, moved); err != nil {
+		m.w.t.Error(err)
+	}
+	m.runDir = moved
+	m.process.cancel()
+	m.process = nil
+}
+
+// stampCutFile gives a new file the virtual time, since the kernel uses the real one, which is decades later.
+func (m *machine) stampCutFile() {
+	path := filepath.Join(m.runDir, unfinishedCutFile)
+	if info, err := os.Stat(path); err == nil && info.ModTime().After(time.Now()) {
+		_ = os.Chtimes(path, time.Now(), time.Now()) // the manager may have just removed it
+	}
+}
+
+func (p *process) standing() Standing {
+	s := Standing{Primary: p.serves(), Majority: p.hasLeaderLease(), Paused: p.w.paused}
+	if p.hearsPeer() {
+		s.PeerHeard = time.Now()
+	}
+	return s
+}
+
+func (p *process) armed() bool { return p.hearsPeer() && p.reachesWitness() }
+
+func (p *process) ping() (heard, silent bool) {
+	heard = locked(p.w, p.reachesPeer)
+	return heard, !heard
+}
+
+func (p *process) witnessPing() (heard, silent bool) {
+	if !locked(p.w, p.reachesWitness) {
+		return false, false
+	}
+	heard = locked(p.w, p.other().online)
+	return heard, !heard
+}
+
+func (p *process) takeOver(context.Context, string) error {
+	return p.effect("asks for a switchover", func() error {
+		p.w.checkTakeOver(p.machine)
+		p.w.takeOvers = append(p.w.takeOvers, time.Now())
+		p.w.primary = p.machine
+		return nil
+	})
+}
+
+func (p *process) resetWatches(_ context.Context, server netip.AddrPort) (int, error) {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	for _, m := range p.w.machines() {
+		if m.address == server.Addr().String() && p.ctx.Err() == nil {
+			p.w.checkLost(m, "reset of its watches")
+			m.watchResets++
+		}
+	}
+	return 0, nil
+}
+
+// fakeDatastore has the identity, and no other key.
+type fakeDatastore struct {
+	etcdserverpb.KVClient
+	p *process
+}
+
+func (d fakeDatastore) Range(_ context.Context, q *etcdserverpb.RangeRequest,
+	_ ...grpc.CallOption) (*etcdserverpb.RangeResponse, error) {
+	if !locked(d.p.w, d.p.hasDatastore) {
+		return nil, errors.New("the datastore is unavailable")
+	}
+	r := &etcdserverpb.RangeResponse{}
+	if string(q.Key) == identity.Key {
+		r.Kvs = []*mvccpb.KeyValue{{Key: q.Key, Value: []byte(`{"server": "http://api.invalid", "token": "test"}`)}}
+	}
+	return r, nil
+}

@@ -1,0 +1,131 @@
+package workloads
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const (
+	// tickEvery is how often the world reacts, and tickOffset keeps that apart from the managers' timers.
+	tickEvery, tickOffset = time.Second, 37 * time.Millisecond
+	moveAfter, holdOff    = 5 * time.Second, time.Minute
+	// warmUp ends the hold-off after a boot.
+	warmUp = 12 * time.Second
+)
+
+// world is two servers with a real Manager each, and fakes of everything around them, in virtual time. It
+// checks each effect against the invariants. Initially node1 is the primary, and node2 has a pod of each app.
+type world struct {
+	t       *testing.T
+	began   time.Time
+	running sync.WaitGroup
+
+	// mu guards the world and all its parts. The test holds it except in run, so it can use any field.
+	mu sync.Mutex
+	faults
+	objects
+	node1, node2, primary *machine
+	// takeOvers are the times of the switchovers that managers have asked for.
+	takeOvers []time.Time
+	// delayedUntil is when the last slow request ends.
+	delayedUntil time.Time
+	history      []string
+}
+
+// simulate runs a scenario in a healthy world, and prints the history if it fails.
+func simulate(t *testing.T, scenario func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(tickOffset)
+		w := &world{t: t, began: time.Now()}
+		w.mu.Lock()
+		defer w.close()
+		w.node1 = newMachine(w, "node1", "192.0.2.1")
+		w.node2 = newMachine(w, "node2", "192.0.2.2")
+		w.primary = w.node1
+		w.createObjects()
+		w.run(warmUp)
+		scenario(w)
+	})
+}
+
+func (w *world) close() {
+	for _, m := range w.machines() {
+		m.kill()
+	}
+	w.mu.Unlock()
+	w.running.Wait()
+	if w.t.Failed() {
+		w.t.Log("history:\n" + strings.Join(w.history, "\n"))
+	}
+}
+
+func (w *world) machines() []*machine { return []*machine{w.node1, w.node2} }
+
+// machine returns nil for an unknown name.
+func (w *world) machine(name string) *machine {
+	for _, m := range w.machines() {
+		if m.name == name {
+			return m
+		}
+	}
+	return nil
+}
+
+// run lets time pass. It ends the test after a violation.
+func (w *world) run(d time.Duration) {
+	for range d / tickEvery {
+		w.tick()
+		w.mu.Unlock()
+		time.Sleep(tickEvery)
+		synctest.Wait()
+		w.mu.Lock()
+		if w.t.Failed() {
+			w.t.FailNow()
+		}
+	}
+}
+
+func (w *world) tick() {
+	if !w.primary.hasQuorum() && w.primary.other().hasQuorum() {
+		w.primary = w.primary.other()
+		w.logf("failover to %s", w.primary.name)
+	}
+	for _, m := range w.machines() {
+		m.supervise()
+		m.recordSilence()
+	}
+	w.runKubernetes()
+	w.checkExclusivePods()
+}
+
+// await runs until the condition holds.
+func (w *world) await(what string, limit time.Duration, holds func() bool) {
+	w.t.Helper()
+	for began := time.Now(); !holds(); w.run(tickEvery) {
+		if time.Since(began) >= limit {
+			w.t.Fatalf("timeout after %v: %s", limit, what)
+		}
+	}
+}
+
+func (w *world) require(what string, holds bool) {
+	w.t.Helper()
+	if !holds {
+		w.t.Fatalf("at %v, expected: %s", time.Since(w.began), what)
+	}
+}
+
+func (w *world) logf(format string, args ...any) {
+	w.history = append(w.history, fmt.Sprintf("%6.1fs ", time.Since(w.began).Seconds())+fmt.Sprintf(format, args...))
+}
+
+// locked is how the managers' goroutines read the world.
+func locked[T any](w *world, read func() T) T {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return read()
+}
