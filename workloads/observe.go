@@ -38,6 +38,12 @@ func (m *Manager) current() (liveness.Verdict, incident) {
 	return v, m.incident
 }
 
+// ended reports whether the machine has been heard since in was current.
+func (m *Manager) ended(in incident) bool {
+	_, now := m.current()
+	return !now.heard.Equal(in.heard)
+}
+
 // update changes the incident, unless another one has begun since in was current.
 func (m *Manager) update(in incident, change func(*incident)) {
 	m.mu.Lock()

@@ -48,7 +48,7 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 		return false, errKubeletAlive
 	}
 	plan := c.Rescue(rules.Incident{Node: node, Off: in.proof != "", Hostname: hostname})
-	err = errors.Join(m.liftMaintenance(ctx, a, c), m.carryOut(ctx, a, node, plan, in.proof), m.observe(ctx, a, c))
+	err = errors.Join(m.liftMaintenance(ctx, a, c), m.carryOut(ctx, a, node, plan, in), m.observe(ctx, a, c))
 	if len(plan.Waiting) > 0 {
 		m.seekProof(ctx, a, c, node, in)
 	}
@@ -79,7 +79,7 @@ func (m *Manager) distrustSilence() {
 
 // carryOut continues after a failure where that is safe, so that one refused request doesn't keep
 // all applications down.
-func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan rules.Plan, proof string) error {
+func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan rules.Plan, in incident) error {
 	lost := m.cfg.Other
 	errs := []error{each(plan.Leases, func(l *coordination.Lease) error {
 		return a.record(a.Patch(ctx, leases, l.Name, types.MergePatchType, fields{
@@ -101,18 +101,23 @@ func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan ru
 				changef("ServerLost", "removed the endpoints of lost server %s", lost))
 		}))
 	m.resetWatches(ctx, plan.Dead)
-	if err := m.markLost(ctx, a, node, plan, proof); err != nil { // replacements would land on it again
+	if err := m.markLost(ctx, a, node, plan, in); err != nil { // replacements would land on it again
 		return errors.Join(append(errs, err)...)
 	}
 	forced := changef("ForceDeleted", "force-deleted the pod: server %s is lost, and the pod is marked stateless", lost)
-	if proof != "" {
+	if in.proof != "" {
 		forced = changef("ForceDeleted", "force-deleted the pod: server %s is off", lost)
 	}
 	return errors.Join(append(errs,
 		each(plan.Delete, func(p *core.Pod) error {
 			return a.deletePod(ctx, p, nil, changef("Deleted", "deleted the stateless pod: server %s is lost", lost))
 		}),
-		each(plan.ForceDelete, func(p *core.Pod) error { return a.deletePod(ctx, p, new(int64), forced) }),
+		each(plan.ForceDelete, func(p *core.Pod) error {
+			if m.ended(in) { // during the requests above; its kubelet may have started the pod again
+				return nil
+			}
+			return a.deletePod(ctx, p, new(int64), forced)
+		}),
 	)...)
 }
 
@@ -140,7 +145,7 @@ func (m *Manager) resetWatches(ctx context.Context, dead []netip.AddrPort) {
 	})
 }
 
-func (m *Manager) markLost(ctx context.Context, a *api, node *core.Node, plan rules.Plan, proof string) error {
+func (m *Manager) markLost(ctx context.Context, a *api, node *core.Node, plan rules.Plan, in incident) error {
 	if plan.MarkUnknown {
 		c := changef("ServerLost", "marked the node as unreachable: the machine of server %s is silent", m.cfg.Other)
 		err := a.Patch(ctx, kube.Nodes, node.Name+"/status", types.StrategicMergePatchType, fields{
@@ -157,14 +162,17 @@ func (m *Manager) markLost(ctx context.Context, a *api, node *core.Node, plan ru
 		return nil
 	}
 	c := changef("Tainted", "tainted the node, so that no pod is scheduled on it")
-	if proof != "" {
-		c = changef("OutOfService", "tainted the node as out of service: %s", proof)
+	if in.proof != "" {
+		c = changef("OutOfService", "tainted the node as out of service: %s", in.proof)
 	}
 	return a.updateNode(ctx, node.Name, c, func(n *core.Node) {
 		if plan.MarkLost {
 			n.Annotations[rules.LostAnnotation] = timestamp()
 		}
 		for _, t := range plan.Taints {
+			if t.MatchTaint(&rules.OutOfService) && m.ended(in) { // it would detach volumes that are in use
+				continue
+			}
 			if !slices.ContainsFunc(n.Spec.Taints, func(have core.Taint) bool { return have.MatchTaint(&t) }) {
 				n.Spec.Taints = append(n.Spec.Taints, t)
 			}
