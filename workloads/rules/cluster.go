@@ -12,8 +12,8 @@ import (
 	discovery "k8s.io/api/discovery/v1"
 )
 
-// The annotations that kineshim keeps on the servers' Nodes. They hold all of its state, so that it
-// survives a restart or a failover.
+// The annotations that kineshim keeps on the servers' Nodes. They hold the state that must
+// survive a reboot or a failover.
 const (
 	// ServerAnnotation has the name of the data node on that machine, and HostnameAnnotation the
 	// machine's host name, under which its programs hold leader leases.
