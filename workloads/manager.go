@@ -143,7 +143,9 @@ func (m *Manager) situation() situation {
 	s := m.cfg.Standing()
 	v, in := m.current()
 	off := in.proof != ""
-	return situation{act: s.Primary && (off || v.Lost && !s.Paused), off: off, primary: s.Primary, silent: v.Silent}
+	unheard := s.PeerHeard.IsZero() // newer than the verdict, by up to observeEvery
+	act := s.Primary && unheard && (off || v.Lost && !s.Paused)
+	return situation{act: act, off: off, primary: s.Primary, silent: v.Silent}
 }
 
 // pass brings Kubernetes in line with the situation, and returns when the next one is due.

@@ -79,7 +79,7 @@ func (m *Manager) mayCut(n *core.Node, in incident) bool {
 	v, now := m.current()
 	s := m.cfg.Standing()
 	return v.Lost && now.heard.Equal(in.heard) && now.proof == "" && s.Primary && s.Majority && !s.Paused &&
-		rules.MayCutPower(n, m.overdue(in))
+		s.PeerHeard.IsZero() && rules.MayCutPower(n, m.overdue(in))
 }
 
 func (m *Manager) mayStillCut(ctx context.Context, a *api, node string, in incident) bool {

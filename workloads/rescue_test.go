@@ -1,10 +1,12 @@
 package workloads
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/workloads/rules"
 )
 
 func TestManager_RescuesLostPrimary(t *testing.T) {
@@ -101,5 +103,32 @@ func TestManager_BelievesKubeletOfSilentMachine(t *testing.T) {
 		}
 		w.require("node2 stays on", !w.node2.off)
 		w.require("its Node has no taint", len(w.node2.node.Spec.Taints) == 0)
+	})
+}
+
+// The verdict still says "lost" until the next observation.
+func TestManager_SparesServerThatWasJustHeard(t *testing.T) {
+	t.Run("before the rescue", func(t *testing.T) {
+		simulate(t, func(w *world) {
+			w.paused = true
+			w.node2.unplugged = true
+			w.run(2 * moveAfter)
+			w.heal()
+			w.run(moveAfter)
+			w.require("no pod has moved", len(w.node1.containers) == 1)
+		})
+	})
+	t.Run("before the cut", func(t *testing.T) {
+		simulate(t, func(w *world) {
+			w.onStep = func(s step) error {
+				if strings.Contains(s.what, rules.FencedAnnotation) {
+					w.node2.unplugged = false
+				}
+				return nil
+			}
+			w.node2.unplugged = true
+			w.run(2 * moveAfter)
+			w.require("node2 is back, and stays on", w.node2.online())
+		})
 	})
 }

@@ -132,6 +132,8 @@ func (w *world) checkCut(by, target *machine) {
 	switch {
 	case time.Since(target.lostAt) > noticeWithin:
 		w.violate(1, "power cut, but %s is not lost", target.name)
+	case by.hearsPeer():
+		w.violate(6, "power cut, but kineshim on %s is heard", target.name)
 	case !by.hasLeaderLease():
 		w.violate(3, "power cut without the leader lease")
 	case w.paused:
