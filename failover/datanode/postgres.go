@@ -83,7 +83,7 @@ type Monitor interface {
 // Integrity looks for damage, and records what is known about it.
 type Integrity interface {
 	Symptoms(ctx context.Context) (int64, error)
-	Scrub(ctx context.Context, pace damage.Pace, progress damage.Progress) error
+	Scrub(context.Context, damage.Request) damage.Report
 	MarkDamaged(damage.Finding) error
 	MarkVerified(postgres.Verified) error
 	MarkRepaired(postgres.Repair) error

@@ -114,5 +114,9 @@ func readEverything(ctx context.Context, n *datanode.Node, pace damage.Pace) (ve
 		return false, err
 	}
 	// Damaged files may be why the table couldn't be read.
-	return verifiable, errors.Join(n.Postgres.Scrub(ctx, pace, damage.Progress(report)), err)
+	files := n.Postgres.Scrub(ctx, damage.Request{Pace: pace, Progress: damage.Progress(report)})
+	if len(files.Found) > 0 {
+		return verifiable, files.Found.Worst()
+	}
+	return verifiable, errors.Join(files.OwnErr, files.OthersErr, err)
 }

@@ -1,8 +1,6 @@
 package postgres
 
 import (
-	"crypto/hmac"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"regexp"
@@ -38,21 +36,6 @@ func (l Locale) Validate() error {
 		}
 	}
 	return nil
-}
-
-// ScrubRole returns the role that reads the application's tables in a scrub. It has the
-// application's privileges and no others, and can't log in from the network. The hash keeps the name
-// within PostgreSQL's 63 bytes.
-func (a Application) ScrubRole() string {
-	sum := sha256.Sum256([]byte(a.User))
-	return fmt.Sprintf("kineshim.scrub.%x", sum[:8])
-}
-
-// ScrubPassword returns ScrubRole's password. It is derived from a secret that is never rotated.
-func (a Application) ScrubPassword(s Secrets) string {
-	h := hmac.New(sha256.New, []byte(s.Kine))
-	h.Write([]byte(a.ScrubRole()))
-	return fmt.Sprintf("%x", h.Sum(nil))
 }
 
 // applicationName allows only names without quotes or capital letters.

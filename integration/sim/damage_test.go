@@ -87,14 +87,15 @@ func (s server) Symptoms(ctx context.Context) (count int64, err error) {
 	return count, err
 }
 
-func (s server) Scrub(ctx context.Context, _ damage.Pace, _ damage.Progress) error {
-	return s.query(ctx, scrubTakes, func() error {
+func (s server) Scrub(ctx context.Context, _ damage.Request) (r damage.Report) {
+	r.OwnErr = s.query(ctx, scrubTakes, func() error {
 		scopes := map[defect]damage.Scope{badPage: damage.Files, badApplicationPage: damage.Applications}
 		if scope, ok := scopes[s.db.dir.damage]; ok {
-			return damage.Finding{Scope: scope, What: "invalid page"}
+			r.Found = damage.Verdict{{Scope: scope, What: "invalid page"}}
 		}
 		return nil
 	})
+	return r
 }
 
 func (s server) MarkDamaged(f damage.Finding) error {

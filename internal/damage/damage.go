@@ -48,20 +48,19 @@ func Mismatch(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMismatch, fmt.Sprintf(format, args...))
 }
 
-// IsSymptom reports whether an error may mean damage. Timeouts, recovery conflicts, lost connections
-// and a lack of memory or space don't.
+// IsSymptom reports whether an error may mean damage. Timeouts, recovery conflicts, lost connections,
+// missing packages and a lack of memory or space don't. An application's code can raise any error, so
+// the statement must have run none.
 func IsSymptom(err error) bool {
 	if errors.Is(err, ErrMismatch) || errors.Is(err, syscall.EIO) {
 		return true
 	}
-	switch code := sqlState(err); code {
-	case "58030": // io_error
-		return true
-	case "58P01": // undefined_file, which a package upgrade causes for PostgreSQL's libraries
-		return !strings.Contains(err.Error(), "$libdir") && !strings.Contains(err.Error(), ".so")
-	default: // internal_error, as for a missing catalog row; data_corrupted; index_corrupted
-		return strings.HasPrefix(code, "XX")
+	if LacksLocale(err) || LacksLibrary(err) {
+		return false
 	}
+	// io_error and undefined_file; internal_error, as for a missing catalog row, and corrupted data or indexes.
+	code := sqlState(err)
+	return code == "58030" || code == "58P01" || strings.HasPrefix(code, "XX")
 }
 
 // IsRefusal reports whether PostgreSQL has refused a statement for a reason that waiting won't fix. That

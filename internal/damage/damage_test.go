@@ -26,14 +26,18 @@ func TestIsSymptom(t *testing.T) {
 		refusal("58030", "could not read block 2"):              true,
 		refusal("58P01", `could not open file "base/5/1259"`):   true,
 
-		refusal("58P01", `could not access file "$libdir/plpgsql"`): false,
-		refusal("40001", "conflict with recovery"):                  false,
-		refusal("57014", "statement timeout"):                       false,
-		refusal("53100", "could not extend file"):                   false,
-		refusal("53200", "out of memory"):                           false,
-		context.DeadlineExceeded:                                    false,
-		io.ErrUnexpectedEOF:                                         false,
-		nil:                                                         false,
+		&pgconn.PgError{Code: "XX000", Routine: "CheckMyDatabase"}:                  true,
+		&pgconn.PgError{Code: "XX000", Routine: "CheckMyDatabase", Hint: "install"}: false,
+		&pgconn.PgError{Code: "58P01", File: "dfmgr.c"}:                             false,
+		&pgconn.PgError{Code: "XX000", File: "dfmgr.c"}:                             false,
+
+		refusal("40001", "conflict with recovery"): false,
+		refusal("57014", "statement timeout"):      false,
+		refusal("53100", "could not extend file"):  false,
+		refusal("53200", "out of memory"):          false,
+		context.DeadlineExceeded:                   false,
+		io.ErrUnexpectedEOF:                        false,
+		nil:                                        false,
 	} {
 		if got := IsSymptom(err); got != want {
 			t.Errorf("%v: %v, want %v", err, got, want)

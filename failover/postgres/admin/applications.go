@@ -95,9 +95,6 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 	if err := pgsession.Execute(ctx, conn, checkClient); err != nil {
 		return err
 	}
-	if err := ad.ensureScrubRole(ctx, conn, a); err != nil {
-		return err
-	}
 	database, err := queryExists(ctx, conn, `SELECT to_json(EXISTS (SELECT FROM pg_database WHERE datname = '%s'))`,
 		a.Database)
 	if err != nil {
@@ -112,26 +109,6 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 		return fmt.Errorf("give the database to %s: %w", a.User, err)
 	}
 	return ad.restrictDatabase(ctx, conn, a.Database, a.User)
-}
-
-// ensureScrubRole creates the application's ScrubRole. The application's own login isn't available
-// if the configuration only has the password's verifier.
-func (ad *Admin) ensureScrubRole(ctx context.Context, conn *pgconn.PgConn, a postgres.Application) error {
-	verifier, err := postgres.SCRAMVerifier(a.ScrubPassword(ad.dialer.Secrets()))
-	if err != nil {
-		return err
-	}
-	there, err := queryExists(ctx, conn, `SELECT to_json(EXISTS (SELECT FROM pg_roles WHERE rolname = '%s'))`,
-		a.ScrubRole())
-	if err != nil {
-		return err
-	}
-	verb := "ALTER"
-	if !there {
-		verb = "CREATE"
-	}
-	return pgsession.Execute(ctx, conn, fmt.Sprintf(`%[1]s ROLE "%[2]s" LOGIN PASSWORD '%[3]s'; GRANT "%[4]s" TO "%[2]s"`,
-		verb, a.ScrubRole(), verifier, a.User))
 }
 
 func createDatabase(name string, a postgres.Application) string {

@@ -258,7 +258,7 @@ func (w *Writer) settings() map[string]string {
 func (w *Writer) applicationHBA() []string {
 	var lines []string
 	for _, a := range w.operator().applications {
-		lines = append(lines, fmt.Sprintf(`local "%s" "%s","%s" scram-sha-256`, a.Database, a.User, a.ScrubRole()))
+		lines = append(lines, fmt.Sprintf(`local "%s" "%s" scram-sha-256`, a.Database, a.User))
 	}
 	return lines
 }

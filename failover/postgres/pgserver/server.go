@@ -19,6 +19,7 @@ import (
 	"kineshim/failover/postgres/pgmonitor"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/postmaster"
+	"kineshim/failover/postgres/reindex"
 	"kineshim/failover/postgres/replication"
 	"kineshim/failover/postgres/scrub"
 	"kineshim/failover/postgres/statedir"
@@ -37,6 +38,7 @@ type Server struct {
 	*pgmonitor.Monitor
 	*admin.Admin
 	*scrub.Scrubber
+	*reindex.Reindexer
 
 	// What they share. Only this package and tests use these directly.
 	Config  *postgres.Config
@@ -90,7 +92,8 @@ func assemble(cfg *postgres.Config, dir *statedir.Dir, runner *pgexec.Runner) *S
 	s.Standby = replication.NewStandby(
 		s.log, dir, runner, s.Dialer, s.Conf, s.Process, s.History, s.Inspector, s.Monitor, s.Primary)
 	s.Admin = admin.New(cfg, dir, s.Dialer, s.Conf, s.Process)
-	s.Scrubber = scrub.New(cfg, s.Dialer, s.Conf, s.Process, s.History)
+	s.Scrubber = scrub.New(cfg, s.Dialer, s.Process, s.History)
+	s.Reindexer = reindex.New(cfg, dir, s.Dialer, s.Scrubber)
 	return s
 }
 

@@ -1,68 +1,119 @@
 package scrub
 
-// relation is a table, index or sequence that has files.
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+
+	"kineshim/failover/postgres/tablefiles"
+	"kineshim/internal/damage"
+)
+
+// relation is a logged table, index or sequence that has files.
 type relation struct {
+	tablefiles.Relation
+	// OID is 0 for files that the catalogs don't list.
 	OID uint32
-	// Name is qualified and quoted.
-	Name string
-	// Path is its first file, and ToastPath that of its TOAST table, in the data directory.
-	Path, ToastPath string
-	// Heap: it has rows that can be read by ctid. OneRow: it must have exactly one.
-	Heap, OneRow bool
-	// System: it is a catalog or a TOAST table, to which no application can attach code.
-	System bool
-	// Settled: its files are older than the last checkpoint, which has written their pages.
-	Settled bool
-	// Described: the other catalogs have their rows about it.
-	Described bool
-	Indexes   []index
+	// Title is for operators, as in "index public.orders_pkey".
+	Title string
+	// Old: its files were complete before the checkpoint.
+	Old bool
 }
 
-// index is a btree index that a query can read in ascending order.
-type index struct {
-	Name, Path string
-	// Columns are quoted.
-	Columns []string
-	Unique  bool
-	// Predicate is "" unless the index is partial.
-	Predicate string
+// table is a relation that isn't an index, followed by its valid indexes.
+type table []relation
+
+func (t table) sameFiles(other table) bool {
+	return slices.EqualFunc(t, other, func(a, b relation) bool { return a.Relation == b.Relation })
 }
 
-// relationsPerQuery keeps the statements short, and the memory flat.
-const relationsPerQuery = 500
+// catalogQuery takes server.OldestXID. It scans each catalog once, and opens no other relation, so it
+// runs none of an application's code and waits for none of its tables. 2 and 403 are the heap and btree
+// access methods. Rewriting a catalog whose relfilenode is 0 may leave its row unchanged.
+const catalogQuery = `SELECT json_build_object('database', d.oid::text, 'classFile', pg_relation_filepath(1259),
+	'old', age(d.xmin) > age('%[1]d'::xid),
+	'schemas', (SELECT json_object_agg(oid, quote_ident(nspname)) FROM pg_namespace),
+	'indexes', (SELECT json_object_agg(indexrelid, json_build_object('table', indrelid::int8,
+			'partial', indpred IS NOT NULL, 'old', age(xmin) > age('%[1]d'::xid)))
+		FROM pg_index WHERE indisvalid AND indisready AND indislive),
+	'classes', (SELECT json_agg(c) FROM (SELECT oid::int8, quote_ident(relname) AS name, relkind AS kind,
+			relnamespace::int8 AS schema, reltoastrelid::int8 AS toast, relfilenode::text AS number,
+			CASE WHEN relfilenode = 0 OR reltablespace <> 0 THEN pg_relation_filepath(oid) END AS file,
+			CASE WHEN relam = 2 THEN 'heap' WHEN relam = 403 THEN 'btree'
+				WHEN relkind = 'S' OR relam < 16384 THEN 'headed' ELSE 'opaque' END AS layout,
+			age(xmin) > age('%[1]d'::xid) AND (relfilenode <> 0 OR pg_relation_filenode(oid) = oid) AS old
+		FROM pg_class WHERE relkind IN ('r', 't', 'm', 'i', 'S') AND relpersistence = 'p' ORDER BY 1) c))
+	FROM pg_database d WHERE datname = current_database()`
 
-// relationsQuery lists the relations after an OID. Its other arguments are checkpoint.OldestXID, and
-// whether the database is ours. It locks no application's table, so it omits their partial indexes.
-// 2 and 403 are the fixed OIDs of the heap and btree access methods.
-const relationsQuery = `SELECT coalesce(json_agg(r), '[]') FROM (SELECT c.oid::int8,
-	(SELECT format('%%I.%%I', nspname, c.relname) FROM pg_namespace WHERE oid = c.relnamespace) AS name,
-	pg_relation_filepath(c.oid) AS path, pg_relation_filepath(c.reltoastrelid) AS toastpath,
-	c.relkind IN ('r', 't', 'm') AND c.relispopulated AND c.relam = 2 AS heap,
-	c.relkind = 'S' OR %[3]t AND c.relkind = 'r' AND c.relname = 'probe'
-		AND c.relnamespace = coalesce(to_regnamespace('kineshim')::oid, 0) AS onerow,
-	c.relnamespace IN ('pg_catalog'::regnamespace, 'pg_toast'::regnamespace) AS system,
-	c.relpersistence = 'p' AND (c.relfilenode <> 0 OR pg_relation_filenode(c.oid) = c.oid)
-		AND age(c.xmin) > age('%[2]s'::xid)
-		AND (SELECT age(xmin) > age('%[2]s'::xid) FROM pg_database WHERE datname = current_database()) AS settled,
-	c.relnatts = (SELECT count(*) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0)
-		AND (c.reltype = 0 OR EXISTS (SELECT FROM pg_type WHERE oid = c.reltype OFFSET 0))
-		AND EXISTS (SELECT FROM pg_namespace WHERE oid = c.relnamespace OFFSET 0)
-		AND (c.relkind <> 'i' OR EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid OFFSET 0)) AS described,
-	(SELECT json_agg(json_build_object('name', i.indexrelid::regclass::text, 'columns', k.names,
-			'path', pg_relation_filepath(i.indexrelid), 'unique', i.indisunique,
-			'predicate', CASE WHEN %[3]t THEN pg_get_expr(i.indpred, i.indrelid) END))
-		FROM pg_index i, LATERAL (SELECT array_agg(quote_ident(a.attname) ORDER BY n) AS names
-			FROM generate_series(0, i.indnkeyatts - 1) n,
-				LATERAL (SELECT attname FROM pg_attribute WHERE attrelid = i.indrelid AND attnum = i.indkey[n]
-					AND attcollation = i.indcollation[n] OFFSET 0) a
-			WHERE i.indoption[n] = 0 AND EXISTS (SELECT FROM pg_opclass WHERE oid = i.indclass[n] AND opcdefault
-				AND opcmethod = 403 AND opcnamespace = 'pg_catalog'::regnamespace OFFSET 0)) k
-		WHERE i.indrelid = c.oid AND i.indisvalid AND i.indislive AND NOT i.indcheckxmin
-			AND (i.indpred IS NULL OR %[3]t) AND cardinality(k.names) = i.indnkeyatts) AS indexes
-	FROM pg_class c WHERE c.oid > '%[1]d' AND c.relkind IN ('r', 't', 'm', 'i', 'S')
-		AND (c.relpersistence = 'p' OR c.relpersistence = 'u' AND NOT pg_is_in_recovery())
-	ORDER BY c.oid LIMIT %[4]d) r`
+// catalog is the result of catalogQuery.
+type catalog struct {
+	Database, ClassFile string
+	Old                 bool
+	Schemas             map[uint32]string
+	Indexes             map[uint32]struct {
+		Table        uint32
+		Partial, Old bool
+	}
+	Classes []class
+}
 
-// noOrphans is false if pg_class has lost rows.
-const noOrphans = `NOT EXISTS (SELECT FROM pg_attribute a WHERE attnum = 1
-	AND NOT EXISTS (SELECT FROM pg_class WHERE oid = a.attrelid OFFSET 0))`
+type class struct {
+	relation
+	Name, Kind, Number string
+	Schema, Toast      uint32
+}
+
+// list returns the database's tables, catalogs first.
+func (c *databaseCheck) list(ctx context.Context) ([]table, error) {
+	// A session that stayed would keep the database from being dropped or restored.
+	s := c.session(c.db, catalogSettings)
+	defer s.close()
+	var all catalog
+	if err := s.query(ctx, fmt.Sprintf(catalogQuery, c.server.OldestXID), &all); err != nil {
+		return nil, err
+	}
+	if all.Database != c.db.OID {
+		return nil, fmt.Errorf("database %s was replaced", c.db.Name)
+	}
+	tables := all.tables()
+	if !slices.ContainsFunc(tables, func(t table) bool { return t[0].OID == pgClass }) {
+		return nil, damage.Mismatch("pg_class lacks its own row")
+	}
+	return slices.DeleteFunc(tables, func(t table) bool { return isShared(t[0].File) && !c.db.hasShared() }), nil
+}
+
+const pgClass = 1259
+
+func (c catalog) tables() (tables []table) {
+	indexes, owners := map[uint32][]relation{}, map[uint32]string{}
+	for _, class := range c.Classes {
+		rel := c.relation(class)
+		owners[class.Toast] = rel.Title
+		if i, valid := c.Indexes[rel.OID]; valid {
+			rel.Partial, rel.Old = i.Partial, rel.Old && i.Old
+			indexes[i.Table] = append(indexes[i.Table], rel)
+		} else if class.Kind != "i" {
+			tables = append(tables, table{rel})
+		}
+	}
+	for n, t := range tables {
+		if owner, ok := owners[t[0].OID]; ok {
+			t[0].Title = "the TOAST table of " + owner
+		}
+		tables[n] = append(t, indexes[t[0].OID]...)
+	}
+	return tables
+}
+
+var kindNames = map[string]string{"r": "table", "t": "table", "m": "materialized view", "i": "index", "S": "sequence"}
+
+func (c catalog) relation(class class) relation {
+	rel := class.relation
+	rel.Title = fmt.Sprintf("%s %s.%s", kindNames[class.Kind], c.Schemas[class.Schema], class.Name)
+	rel.Old = rel.Old && c.Old
+	if rel.File == "" {
+		rel.File = path.Join(path.Dir(c.ClassFile), class.Number)
+	}
+	return rel
+}

@@ -2,208 +2,140 @@ package scrub
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 
-	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/tablefiles"
+	"kineshim/failover/postgres/walsearch"
 	"kineshim/internal/damage"
+	"kineshim/internal/record"
 )
 
-// databaseCheck reads one database through SQL.
+// databaseCheck reads one database.
 type databaseCheck struct {
 	*run
 	db database
-	// owner reads the application's tables; it is nil if they can't be read.
-	admin, owner *session
-	last         checkpoint
+	// tables are those to check. relisted is a later list, or nil.
+	tables, relisted []table
+	// listed has the first files of the relations in the catalogs. It is empty if those can't be read.
+	listed map[string]bool
+	// clean has the results of our own tables whose files aren't damaged, by OID.
+	clean map[uint32]tablefiles.Result
+	// wal covers the WAL from walFrom on.
+	wal     *walsearch.Search
+	walFrom record.LSN
 }
 
+func (r *run) openDatabase(ctx context.Context, db database) *databaseCheck {
+	c := &databaseCheck{run: r, db: db, listed: map[string]bool{}, clean: map[uint32]tablefiles.Result{}}
+	if !db.connectable() {
+		return c
+	}
+	err := damage.Confirm(ctx, db.scope(), func() (err error) {
+		c.tables, err = c.list(ctx)
+		return err
+	})
+	c.note(db.part("the catalogs", "", byCatalog+db.OID), err)
+	for _, rel := range slices.Concat(c.tables...) {
+		c.listed[rel.File] = true
+	}
+	return c
+}
+
+// checkDatabase discards its results if the database is dropped or replaced meanwhile.
 func (r *run) checkDatabase(ctx context.Context, db database) {
-	c := &databaseCheck{run: r, db: db, admin: r.superuser(db.Name)}
-	if c.owner = c.admin; !db.Own {
-		c.owner = r.owner(db.Name)
+	before := r.results
+	r.openDatabase(ctx, db).check(ctx)
+	if db.own() {
+		return
 	}
-	defer c.admin.close()
-	defer c.owner.close()
-	if err := c.relations(ctx); db.Own || !errors.Is(err, errRefused) {
-		r.note(db.scope(), "database "+db.Name, err)
+	replaced, err := r.replaced(ctx, db)
+	if replaced || err != nil {
+		r.results = before
 	}
-}
-
-func (c *databaseCheck) relations(ctx context.Context) error {
-	if err := c.admin.read(ctx, checkpointQuery, &c.last); err != nil {
-		return err
-	}
-	if err := c.admin.expect(ctx, noOrphans, "pg_class lacks a relation that has columns"); err != nil {
-		return err
-	}
-	for after := uint32(0); ; {
-		list, err := c.list(ctx, after)
-		if err != nil {
-			return err
-		}
-		for _, rel := range list {
-			if c.over(ctx) || c.worst.Scope >= c.db.scope() {
-				return nil
-			}
-			err := c.relation(ctx, rel)
-			if errors.Is(err, errRefused) {
-				return err
-			}
-			c.note(c.db.scope(), rel.Name+" in database "+c.db.Name, err)
-			after = rel.OID
-		}
-		if len(list) < relationsPerQuery {
-			return nil
-		}
-	}
-}
-
-func (c *databaseCheck) list(ctx context.Context, after uint32) (list []relation, err error) {
-	sql := fmt.Sprintf(relationsQuery, after, c.last.OldestXID, c.db.Own, relationsPerQuery)
-	err = damage.Confirm(ctx, damage.Files, func() error {
-		list = nil
-		if err := c.admin.query(ctx, sql, &list); err != nil {
-			return err
-		}
-		for _, rel := range list {
-			if !rel.Described {
-				return damage.Mismatch("the catalogs lack rows about relation %d %s", rel.OID, rel.Name)
-			}
-		}
-		return nil
-	})
-	return list, err
-}
-
-// relation checks a relation, unless it is dropped or rewritten in the meantime.
-func (c *databaseCheck) relation(ctx context.Context, rel relation) error {
-	if rel.Path == "" {
-		return nil
-	}
-	err := c.contents(ctx, rel)
-	if err == nil || ctx.Err() != nil {
-		return err
-	}
-	var now string
-	sql := fmt.Sprintf(`SELECT to_json(coalesce(pg_relation_filepath('%d'), ''))`, rel.OID)
-	if again := c.admin.query(ctx, sql, &now); again == nil && now != rel.Path {
-		return nil
-	} else if again != nil && !damage.IsSymptom(again) {
-		return again
-	}
-	return err
-}
-
-func (c *databaseCheck) contents(ctx context.Context, rel relation) error {
-	var pages int64
-	err := damage.Confirm(ctx, damage.Files, func() (err error) {
-		pages, err = c.pagesOf(rel.Path)
-		return err
-	})
 	if err != nil {
-		return err
+		r.unverified(db.scope(), err)
 	}
-	defer c.advance(pages)
-	t := table{relation: rel, session: c.admin, pages: pages, probe: c.db.Own || rel.System}
-	if !rel.System {
-		t.session = c.owner
-	}
-	if t.session == nil || !rel.OneRow && (!rel.Heap || pages == 0 && c.indexesAreEmpty(rel)) {
-		return nil
-	}
-	if rel.ToastPath != "" {
-		t.toastPages, _ = c.pagesOf(rel.ToastPath) // it is checked as a relation of its own
-	}
-	if err = t.check(ctx); err == nil && rel.Heap && rel.Settled {
-		err = c.checkZeroed(ctx, t)
-	}
-	state := pgsession.SQLState(err)
-	switch {
-	case state == "42P01" || state == "3F000": // renamed
-		return nil
-	case t.session != c.admin && errors.Is(err, errRefused): // an older version has created no ScrubRole
-		c.owner = nil
-		return nil
-	case t.session != c.admin && (strings.HasPrefix(state, "42") || state == "55000"): // altered, or not readable
-		return nil
-	}
-	return err
 }
 
-// indexesAreEmpty reports whether each index has only its metapage. Most catalogs are like that, and
-// planning queries for them would be a large part of a small scrub.
-func (c *databaseCheck) indexesAreEmpty(rel relation) bool {
-	return !slices.ContainsFunc(rel.Indexes, func(i index) bool {
-		pages, _ := c.pagesOf(i.Path) // 0 after an error
-		return pages != 1 || len(c.blank[i.Path]) > 0
+func (c *databaseCheck) check(ctx context.Context) {
+	c.withdrawRemoved()
+	c.addUnlisted(ctx)
+	for _, t := range c.tables {
+		if ctx.Err() == nil && slices.ContainsFunc(t, c.needs) {
+			c.checkTable(ctx, t)
+		}
+	}
+	// A query can spread the damage that it meets.
+	inFiles := func(f damage.Finding) bool {
+		return (c.db.has(f) || isShared(f.File)) && !strings.HasPrefix(f.Evidence, byQuery)
+	}
+	if c.db.own() && len(c.listed) > 0 && len(c.standing().Where(inFiles)) == 0 {
+		c.queryTables(ctx)
+	}
+}
+
+// needs reports whether checking a relation can change the report.
+func (c *databaseCheck) needs(rel relation) bool {
+	if len(c.knownIn(rel.File)) > 0 {
+		return true
+	}
+	// Repeating a query needs the files of the catalogs and the TOAST tables to be checked first.
+	return (c.db.own() || c.wants(rel.File)) && fits(c.found, c.db.part("", rel.File, "").Place)
+}
+
+// withdrawRemoved withdraws the findings in relations that have been dropped or rewritten.
+func (c *databaseCheck) withdrawRemoved() {
+	if c.db.connectable() && len(c.listed) == 0 {
+		return
+	}
+	c.withdraw(func(f damage.Finding) bool {
+		return c.db.has(f) && f.File != "" && !c.listed[f.File] && c.files.Empty(f.File)
 	})
 }
 
-func (c *databaseCheck) advance(pages int64) {
-	c.tableBytes += uint64(pages) * pageBytes
-	c.progress("checking tables", c.tableBytes, max(c.tableBytes, c.totalBytes))
-}
+var (
+	// firstFile matches the name of a relation's first file. An unlogged relation keeps only its init
+	// fork in a crash or a failover, so that counts as a relation of its own.
+	firstFile = regexp.MustCompile(`^\d+(_init)?$`)
+	// pagedFile matches all files of relations, including temporary ones.
+	pagedFile = regexp.MustCompile(`^t?\d`)
+)
 
-// segmentPages is the size of each of a relation's files, except the last.
-const segmentPages = 1 << 30 / pageBytes
-
-func segmentPath(first string, segment int64) string {
-	if segment == 0 {
-		return first
+// addUnlisted adds the relations that only the directory shows, and reads the files without pages.
+func (c *databaseCheck) addUnlisted(ctx context.Context) {
+	var files []string
+	err := damage.Confirm(ctx, c.db.scope(), func() (err error) {
+		files, err = c.filesOf(c.db)
+		return err
+	})
+	c.note(c.db.part("the directory", "", byDirectory+c.db.OID), err)
+	exists := func(file string) bool {
+		_, ok := slices.BinarySearch(files, file)
+		return ok
 	}
-	return fmt.Sprintf("%s.%d", first, segment)
-}
-
-// pagesOf returns the size of a relation. It checks the files itself, because a session that has
-// them open, or their pages in shared_buffers, doesn't notice that one is missing.
-func (r *run) pagesOf(first string) (pages int64, err error) {
-	for segment, missing := int64(0), 0; missing < 2; segment++ {
-		info, err := os.Stat(filepath.Join(r.cfg.DataDir, segmentPath(first, segment)))
-		switch {
-		case errors.Is(err, fs.ErrNotExist) && segment == 0:
-			return 0, damage.Mismatch("file %s is missing", first)
-		case errors.Is(err, fs.ErrNotExist):
-			missing++
-		case err != nil:
-			return 0, err
-		case info.Size() > 0 && pages != segment*segmentPages:
-			return 0, damage.Mismatch("the file before %s is truncated or missing", segmentPath(first, segment))
-		default:
-			pages += info.Size() / pageBytes
-		}
-	}
-	return pages, nil
-}
-
-// checkZeroed finds a page that is all zeros on the disk, which is valid for a new page, although
-// shared_buffers has rows on it that the last checkpoint must have written.
-func (c *databaseCheck) checkZeroed(ctx context.Context, t table) error {
-	for segment := int64(0); segment*segmentPages < t.pages; segment++ {
-		file := segmentPath(t.Path, segment)
-		for _, page := range c.blank[file] {
-			block := segment*segmentPages + page
-			sql := fmt.Sprintf(`SELECT to_json(EXISTS (SELECT FROM ONLY %s WHERE %s AND tableoid = '%d'
-				AND age(xmin) > age('%s'::xid)))`, t.Name, blocks(block, block+1), t.OID, c.last.OldestXID)
-			err := damage.Confirm(ctx, damage.Files, func() error {
-				var written bool
-				if err := t.session.query(ctx, sql, &written); err != nil || !written {
-					return err
-				}
-				if b, err := c.readPage(file, page); b == nil || !isZero(b) {
-					return err
-				}
-				return damage.Mismatch("page %d of file %s is all zeros", page, file)
-			})
-			if err != nil {
-				return err
+	for _, file := range files {
+		switch name := path.Base(file); {
+		case !pagedFile.MatchString(name):
+			c.checkReadable(ctx, c.db.part("file "+file, file, byRead))
+		case firstFile.MatchString(name) && !c.listed[file] && !exists(file+"_init"):
+			rel := relation{Relation: tablefiles.Relation{File: file}, Title: "a relation"}
+			if len(c.listed) == 0 && exists(file+"_vm") {
+				rel.Layout, rel.Title = tablefiles.Heap, "a table"
 			}
+			c.tables = append(c.tables, table{rel})
 		}
 	}
-	return nil
+}
+
+func (r *run) checkHeaps(ctx context.Context, db database, files []string) {
+	c := r.openDatabase(ctx, db)
+	for _, t := range c.tables {
+		if slices.Contains(files, t[0].File) {
+			c.checkTable(ctx, t)
+		}
+	}
+	r.found = r.found.Where(func(f damage.Finding) bool { return f.File == "" || slices.Contains(files, f.File) })
 }

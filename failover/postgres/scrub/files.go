@@ -1,155 +1,109 @@
 package scrub
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
-	"io"
+	"fmt"
 	"io/fs"
 	"os"
-	"regexp"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
-	"syscall"
-	"time"
 
-	"golang.org/x/sys/unix"
-
+	"kineshim/failover/postgres/timelines"
 	"kineshim/internal/damage"
-	"kineshim/internal/record"
 )
 
-const (
-	pageBytes   = 8 << 10
-	sectorBytes = 512
-	// stepBytes is how much is read between two pauses.
-	stepBytes = 1 << 20
-	// maxBlankPages limits how many are remembered for each file. Those that PostgreSQL has added but
-	// not written yet come last.
-	maxBlankPages = 64
-)
-
-var (
-	zeros [pageBytes]byte
-	// relationFile matches the files with the pages of tables and indexes, except temporary ones.
-	relationFile = regexp.MustCompile(`^(global|base/\d+)/\d+(\.\d+)?$`)
-)
-
-// throttle pauses after every stepBytes, and reports the progress of a pass.
-type throttle struct {
-	run          *run
-	step         string
-	began        time.Time
-	done, rested uint64
+// filesOf lists a database's files in all tablespaces, relative to the data directory.
+func (r *run) filesOf(db database) (files []string, err error) {
+	data := os.DirFS(r.cfg.DataDir)
+	dirs, _ := fs.Glob(data, fmt.Sprintf("pg_tblspc/*/PG_%d_*/%s", r.server.Major, db.OID)) // the pattern is valid
+	dirs = append(dirs, "base/"+db.OID)
+	if db.hasShared() {
+		dirs = append(dirs, "global")
+	}
+	for _, dir := range dirs {
+		entries, err := fs.ReadDir(data, dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		for _, e := range entries {
+			if e.Type().IsRegular() {
+				files = append(files, path.Join(dir, e.Name()))
+			}
+		}
+	}
+	slices.Sort(files)
+	return files, nil
 }
 
-func (t *throttle) add(ctx context.Context, n int) error {
-	if t.done += uint64(n); t.done-t.rested < stepBytes {
-		return ctx.Err()
+// sizeOf is an estimate, for the progress.
+func (r *run) sizeOf(db database) (bytes uint64) {
+	files, _ := r.filesOf(db) // checkDatabase reports it
+	for _, file := range files {
+		if info, err := os.Stat(filepath.Join(r.cfg.DataDir, file)); err == nil {
+			bytes += uint64(info.Size())
+		}
 	}
-	t.run.progress(t.step, t.done, max(t.done, t.run.totalBytes))
-	err := t.run.pace.Rest(ctx, t.began)
-	t.began, t.rested = time.Now(), t.done
-	return err
+	return bytes
 }
 
-// readFiles drops each file from the page cache and reads it from the disk, so that the other passes
-// see what the disk returns. It finds I/O errors, and fills r.blank and r.newest.
-func (r *run) readFiles(ctx context.Context) {
-	root, err := os.OpenRoot(r.cfg.DataDir)
-	if err != nil {
-		r.note(damage.Files, "open the data directory", err)
-		return
-	}
-	defer root.Close()
-	var names []string
-	_ = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+func sharedPart(file, evidence string) damage.Finding {
+	return damage.Finding{Scope: damage.Files, What: "file " + file, Place: damage.Place{File: file}, Evidence: evidence}
+}
+
+// checkSharedFiles reads what belongs to no database, except the WAL.
+func (r *run) checkSharedFiles(ctx context.Context) {
+	r.withdraw(func(f damage.Finding) bool { return f.Evidence == byRead && r.files.Empty(f.File) })
+	_ = fs.WalkDir(os.DirFS(r.cfg.DataDir), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
-		case err != nil: // the base backup reports it, unless the directory has just been removed
-		case d.IsDir() && (name == "pg_wal" || strings.HasPrefix(d.Name(), "pgsql_tmp")):
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			r.unverified(damage.Files, err)
+		case d.IsDir() && slices.Contains([]string{"base", "global", "pg_tblspc", "pg_wal"}, name):
 			return fs.SkipDir
 		case d.Type().IsRegular():
-			if info, err := d.Info(); err == nil && info.Size() > 0 {
-				names = append(names, name)
-				r.totalBytes += uint64(info.Size())
-			}
+			r.checkReadable(ctx, sharedPart(name, byRead))
 		}
-		return nil
+		return ctx.Err() // perform reports it
 	})
-	t := &throttle{run: r, step: "reading files", began: time.Now()}
-	buffer := make([]byte, stepBytes)
-	for _, name := range names {
-		if r.over(ctx) {
-			return
-		}
-		err := damage.Confirm(ctx, damage.Files, func() error { return r.readFile(ctx, root, name, buffer, t) })
-		if !errors.Is(err, fs.ErrNotExist) {
-			r.note(r.scopeOf(name), "file "+name, err)
+	if r.covers != damage.KnownFindings {
+		r.checkHistory(ctx, r.server.Timeline, !r.server.Standby)
+	}
+	for _, f := range r.known {
+		number, ok := strings.CutPrefix(f.Evidence, byHistory)
+		if timeline, err := strconv.ParseUint(number, 10, 32); ok && err == nil {
+			r.checkHistory(ctx, uint32(timeline), true)
 		}
 	}
 }
 
-func (r *run) readFile(ctx context.Context, root *os.Root, name string, buffer []byte, t *throttle) error {
-	f, err := openUncached(root, name)
-	if err != nil {
+// checkReadable finds I/O errors in a file without checksums.
+func (r *run) checkReadable(ctx context.Context, part damage.Finding) {
+	if !r.wants(part.File) {
+		return
+	}
+	err := damage.Confirm(ctx, part.Scope, func() error {
+		return r.files.ReadFile(part.File, func([]byte) error { return nil })
+	})
+	if !errors.Is(err, fs.ErrNotExist) {
+		r.note(part, err)
+	}
+}
+
+// checkHistory reads a timeline's history file, which the next start and the other node need.
+func (r *run) checkHistory(ctx context.Context, timeline uint32, required bool) {
+	part := sharedPart(fmt.Sprintf("pg_wal/%08X.history", timeline), fmt.Sprint(byHistory, timeline))
+	r.note(part, damage.Confirm(ctx, damage.Files, func() error {
+		spans, err := r.history.History(timeline)
+		switch {
+		case errors.Is(err, timelines.ErrBadHistory):
+			return damage.Mismatch("%v", err)
+		case err == nil && required && timeline > 1 && len(spans) == 1:
+			return damage.Mismatch("the history of timeline %d is missing", timeline)
+		}
 		return err
-	}
-	defer f.Close()
-	delete(r.blank, name)
-	paged, highest := relationFile.MatchString(name), r.began.Redo
-	for offset := int64(0); ; offset += int64(len(buffer)) {
-		n, err := f.ReadAt(buffer, offset)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-		for at := 0; paged && at+pageBytes <= n; at += pageBytes {
-			page := (offset + int64(at)) / pageBytes
-			if isZero(buffer[at:at+sectorBytes]) && len(r.blank[name]) < maxBlankPages {
-				r.blank[name] = append(r.blank[name], page)
-			}
-			if lsn := pageLSN(buffer[at:]); lsn > highest {
-				highest, r.newest[name] = lsn, page
-			}
-		}
-		if err := t.add(ctx, n); err != nil || n < len(buffer) {
-			return err
-		}
-	}
+	}))
 }
-
-// openUncached opens a file and drops it from the page cache. Dirty pages stay, but they will
-// overwrite what the disk has.
-func openUncached(root *os.Root, name string) (*os.File, error) {
-	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-// readPage reads a page again. It returns nil if the page no longer exists.
-func (r *run) readPage(name string, page int64) ([]byte, error) {
-	b := make([]byte, pageBytes)
-	f, err := os.OpenInRoot(r.cfg.DataDir, name)
-	if err == nil {
-		defer f.Close()
-		_, err = f.ReadAt(b, page*pageBytes)
-	}
-	switch {
-	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	}
-	return b, nil
-}
-
-// pageLSN returns the LSN with which every page begins (PostgreSQL, "Database Page Layout").
-func pageLSN(page []byte) record.LSN {
-	return record.LSN(binary.NativeEndian.Uint32(page))<<32 | record.LSN(binary.NativeEndian.Uint32(page[4:]))
-}
-
-func isZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }

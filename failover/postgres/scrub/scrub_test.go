@@ -3,10 +3,9 @@ package scrub_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
-	"strings"
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -95,13 +94,24 @@ func beside(name string) string { return "replace(" + table("pg_class") + ", '12
 
 const toast = `(SELECT pg_relation_filepath(reltoastrelid) FROM pg_class WHERE relname = 'small')`
 
-func expect(t *testing.T, ctx context.Context, n *Node, want damage.Scope) {
+// expect scrubs everything, and returns the findings.
+func expect(t *testing.T, ctx context.Context, n *Node, want damage.Scope) damage.Verdict {
 	t.Helper()
 	began := time.Now()
-	err := n.Scrub(ctx, damage.Urgent, nil)
-	t.Logf("%v after %v", err, time.Since(began))
-	if got := damage.In(err).Scope; got != want || want == damage.None && err != nil {
-		t.Errorf("scope %q, want %q: %v", got, want, err)
+	r := n.Scrub(ctx, damage.Request{})
+	t.Logf("%+v after %v", r, time.Since(began))
+	if got := r.Found.Scope(); got != want || want == damage.None && !reflect.DeepEqual(r, damage.Report{}) {
+		t.Errorf("scope %q, want %q: %+v", got, want, r)
+	}
+	return r.Found
+}
+
+// recheck repeats the checks behind some findings, and expects so many to be withdrawn.
+func recheck(t *testing.T, ctx context.Context, n *Node, known damage.Verdict, withdrawn int) {
+	t.Helper()
+	r := n.Scrub(ctx, damage.Request{Covers: damage.KnownFindings, Known: known})
+	if len(r.Withdrawn) != withdrawn || len(r.Found.Without(known...)) > 0 {
+		t.Errorf("want %d of %v withdrawn, and nothing new: %+v", withdrawn, known, r)
 	}
 }
 
@@ -132,8 +142,11 @@ func TestScrub_FindsDamageWhileRunning(t *testing.T) {
 	} {
 		n := []*Node{a, b}[i%2]
 		t.Run(c.name, func(t *testing.T) {
-			defer inject(t, n, fileOf(t, ctx, a, c.database, c.file), c.fault)()
-			expect(t, ctx, n, scopeIn(c.database))
+			repair := inject(t, n, fileOf(t, ctx, a, c.database, c.file), c.fault)
+			found := expect(t, ctx, n, scopeIn(c.database))
+			recheck(t, ctx, n, found, 0)
+			repair()
+			recheck(t, ctx, n, found, len(found))
 		})
 	}
 	t.Run("the worst scope wins", func(t *testing.T) {
@@ -180,21 +193,6 @@ func TestScrub_FindsLostRowsAfterRestart(t *testing.T) {
 	}
 }
 
-// The planner evaluates the constant parts of an index expression.
-func TestScrub_RunsNoApplicationCodeAsSuperuser(t *testing.T) {
-	ctx := Context(t)
-	a, _ := filledPair(t, ctx)
-	Check(t, "index", pgsession.Execute(ctx, a.Session(ctx, shop.Database), `SET ROLE clerk;
-		CREATE FUNCTION f() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
-		CREATE INDEX ON small ((id + f()));
-		CREATE OR REPLACE FUNCTION f() RETURNS int IMMUTABLE LANGUAGE plpgsql
-			AS $$BEGIN RAISE 'run by %', session_user USING ERRCODE = 'data_corrupted'; END$$`))
-	err := a.Scrub(ctx, damage.Urgent, nil)
-	if err == nil || damage.In(err).Scope != damage.None || !strings.Contains(err.Error(), "run by "+shop.ScrubRole()) {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestScrub_NoFalseVerdict(t *testing.T) {
 	ctx := Context(t)
 	a, b := filledPair(t, ctx)
@@ -227,23 +225,21 @@ func TestScrub_NoFalseVerdict(t *testing.T) {
 	stop()
 	loading.Wait()
 
-	for _, c := range []struct {
-		node      *Node
-		step      string
-		interrupt func()
-	}{
-		{a, "checking tables", func() { Check(t, "stop", a.StopImmediate(ctx)) }},
-		{b, "verifying checksums", func() { b.MakePrimary(ctx, 2) }},
-	} {
-		once := sync.OnceFunc(c.interrupt)
-		err := c.node.Scrub(ctx, damage.Urgent, func(step string, _, _ uint64) {
-			if step == c.step {
+	during := func(n *Node, interrupt func()) damage.Report {
+		once := sync.OnceFunc(interrupt)
+		return n.Scrub(ctx, damage.Request{Progress: func(_ string, done, _ uint64) {
+			if done > 0 {
 				once()
 			}
-		})
-		if err == nil || errors.As(err, new(damage.Finding)) {
-			t.Errorf("interrupted while %s: %v", c.step, err)
-		}
+		}})
+	}
+	r := during(a, func() { Check(t, "stop", a.StopImmediate(ctx)) })
+	if len(r.Found) > 0 || r.OwnErr == nil || r.OthersErr == nil {
+		t.Errorf("stopped during the scrub: %+v", r)
+	}
+	r = during(b, func() { b.MakePrimary(ctx, 2) })
+	if !reflect.DeepEqual(r, damage.Report{}) {
+		t.Errorf("promoted during the scrub: %+v", r)
 	}
 	expect(t, ctx, b, damage.None)
 }

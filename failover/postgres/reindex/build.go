@@ -1,0 +1,161 @@
+package reindex
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgsession"
+)
+
+const (
+	// sessionTimeout limits the build of one index, whose expression may never return.
+	sessionTimeout = 6 * time.Hour
+	// A build needs space for the new index, for sorting it and for its WAL, and leaves reserveBytes free.
+	spaceFactor, reserveBytes = 3, 64 << 20
+)
+
+// settings have no statement_timeout, because that would cancel the commits within a concurrent build
+// while they wait for the standby. Closing the session stops a build without doing so.
+var settings = map[string]string{
+	"application_name":                 "kineshim_reindex",
+	"client_connection_check_interval": "1s",
+	// Other sessions queue behind a request for an exclusive lock.
+	"lock_timeout": "500ms",
+	// The catalogs' own indexes may be the ones that lack entries.
+	"ignore_system_indexes":            "on",
+	"max_parallel_maintenance_workers": "0",
+}
+
+// concurrentWait is how long a concurrent build or drop waits for a transaction. It delays only DDL.
+const concurrentWait = "1min"
+
+// builder works in one database.
+type builder struct {
+	*Reindexer
+	*progress
+	database string
+	major    int
+}
+
+// session runs f in a new session, so that nothing that an index's code has done outlasts its build.
+func (b *builder) session(
+	ctx context.Context, more map[string]string, f func(context.Context, *pgconn.PgConn) error,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, sessionTimeout)
+	defer cancel()
+	params := pgsession.GuardedSettings(b.major, settings)
+	maps.Copy(params, more)
+	conn, err := b.dialer.ConnectAs(ctx, false, postgres.Superuser, b.database, params)
+	if err != nil {
+		return err
+	}
+	defer conn.Conn().Close() // after an interruption, the driver would keep it open for a while
+	defer pgsession.CloseSession(conn)
+	return f(ctx, conn)
+}
+
+// list returns the indexes of the affected tables.
+func (b *builder) list(ctx context.Context, files []string) (all []index, err error) {
+	err = b.session(ctx, nil, func(ctx context.Context, conn *pgconn.PgConn) error {
+		_, err := pgsession.QueryJSON(ctx, conn, indexesQuery, &all)
+		return err
+	})
+	affectedTables(b.tables, all, files)
+	return slices.DeleteFunc(all, func(i index) bool { return !b.tables[i.Table] }), err
+}
+
+func (b *builder) rebuildAll(ctx context.Context, files []string) error {
+	if err := b.dropLeftovers(ctx, files); err != nil {
+		return err
+	}
+	indexes, err := b.list(ctx, files)
+	indexes = slices.DeleteFunc(indexes, func(i index) bool { return !i.Valid || b.rebuilt[i.Name] })
+	if err != nil || len(indexes) == 0 {
+		return err
+	}
+	var heaps []string
+	for _, i := range indexes {
+		heaps = append(heaps, i.HeapFile)
+	}
+	if err := b.scrubber.CheckHeaps(ctx, b.database, heaps); err != nil {
+		return err
+	}
+	var first error
+	for _, i := range indexes {
+		err := b.rebuild(ctx, i)
+		b.rebuilt[i.Name] = err == nil
+		if err != nil {
+			first = cmp.Or(first, fmt.Errorf("index %s: %w", i.Name, err))
+		}
+		if ctx.Err() != nil || pgsession.SQLState(err) == lockNotAvailable { // the others would wait too
+			break
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	return errors.Join(first, b.dropLeftovers(ctx, files))
+}
+
+const lockNotAvailable = "55P03"
+
+// rebuild relies on REINDEX running an index's code as the table's owner, without a way back.
+func (b *builder) rebuild(ctx context.Context, i index) error {
+	// Before PostgreSQL 17, that code may depend on the default search path.
+	more := map[string]string{"search_path": `"$user", public`}
+	sql := "REINDEX INDEX "
+	if !i.Catalog && !i.Exclusion {
+		sql += "CONCURRENTLY "
+		more["lock_timeout"] = concurrentWait
+	}
+	if err := b.checkSpace(i); err != nil {
+		return err
+	}
+	return b.execute(ctx, more, sql+i.Name)
+}
+
+func (b *builder) execute(ctx context.Context, more map[string]string, sql string) error {
+	return b.session(ctx, more, func(ctx context.Context, conn *pgconn.PgConn) error {
+		return pgsession.Execute(ctx, conn, sql)
+	})
+}
+
+func (b *builder) checkSpace(i index) error {
+	data := os.DirFS(b.cfg.DataDir)
+	segments, _ := fs.Glob(data, i.File+".*") // the pattern is valid
+	need := int64(reserveBytes)
+	for _, file := range append(segments, i.File) {
+		if info, err := fs.Stat(data, file); err == nil {
+			need += spaceFactor * info.Size()
+		}
+	}
+	space, err := b.dir.Space(filepath.Join(b.cfg.DataDir, path.Dir(i.File)))
+	if err == nil && space.Free < need {
+		return fmt.Errorf("%w: it needs %d MiB, and %d MiB are free", postgres.ErrNoRoom, need>>20, space.Free>>20)
+	}
+	return err
+}
+
+// dropLeftovers can't hit a build that is still running: that holds the table's lock until its copy
+// has another name.
+func (b *builder) dropLeftovers(ctx context.Context, files []string) error {
+	indexes, err := b.list(ctx, files)
+	for _, i := range indexes {
+		if err == nil && i.Leftover {
+			err = b.execute(ctx, map[string]string{"lock_timeout": concurrentWait}, "DROP INDEX CONCURRENTLY IF EXISTS "+i.Name)
+		}
+	}
+	return err
+}

@@ -1,0 +1,85 @@
+package scrub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/tablefiles"
+	"kineshim/internal/damage"
+)
+
+// pagesPerQuery keeps a statement to a few milliseconds, which is how long it can delay replay or DDL.
+const pagesPerQuery = 128
+
+// queryTables reads one of our own databases through SQL, which also sees the changes since the
+// checkpoint, and compares keys. No application can put code there.
+func (c *databaseCheck) queryTables(ctx context.Context) {
+	s := c.session(c.db, lookupSettings)
+	defer s.close()
+	var all map[uint32]ownTable
+	err := s.expect(ctx, catalogsAgree, "they lack rows about a relation")
+	if err == nil {
+		err = damage.Confirm(ctx, damage.Files, func() error { return s.query(ctx, ownTablesQuery, &all) })
+	}
+	c.note(c.db.part("the catalogs", "", byCatalogQuery+c.db.OID), err)
+	for _, t := range c.tables {
+		own, exists := all[t[0].OID]
+		files, clean := c.clean[t[0].OID]
+		if exists && clean && ctx.Err() == nil && c.wants(t[0].File) && c.needs(t[0]) {
+			toast, toastClean := c.clean[own.Toast]
+			q := tableQuery{ownTable: own, session: s, pages: files.Pages}
+			q.values = toastClean && toast.Pages > 0 && toast.Pages <= pagesPerQuery
+			c.queryTable(ctx, t, q)
+		}
+	}
+}
+
+func (c *databaseCheck) queryTable(ctx context.Context, t table, q tableQuery) {
+	err := q.check(ctx)
+	if err == nil && q.Heap && t[0].Old {
+		err = c.checkBlank(ctx, t[0], q)
+	}
+	if err != nil {
+		altered, listErr := c.altered(ctx, t)
+		renamed := slices.Contains([]string{"42P01", "42703", "3F000"}, pgsession.SQLState(err))
+		if listErr == nil && (altered || renamed) {
+			return
+		}
+		err = cmp.Or(listErr, err)
+	}
+	if f, ok := errors.AsType[tablefiles.Fault](err); ok {
+		c.noteFault(t[0].Title, f)
+		return
+	}
+	c.note(c.db.part(t[0].Title, t[0].File, byQuery), err)
+}
+
+// checkBlank returns the Fault of a page that is still all zeros on the disk, although shared_buffers
+// has rows on it that the last checkpoint must have written.
+func (c *databaseCheck) checkBlank(ctx context.Context, rel relation, q tableQuery) error {
+	for _, block := range c.clean[rel.OID].Blank {
+		sql := fmt.Sprintf(`SELECT to_json(EXISTS (SELECT FROM ONLY %s WHERE %s AND tableoid = '%d'
+			AND age(xmin) > age('%d'::xid)))`, q.Name, blocks(block, block+1), rel.OID, c.server.OldestXID)
+		fault := tablefiles.LostPage(rel.File, block)
+		err := damage.Confirm(ctx, damage.Files, func() error {
+			var written bool
+			if err := q.session.query(ctx, sql, &written); err != nil || !written {
+				return err
+			}
+			if lost, err := c.files.StillLost(fault); !lost {
+				return err
+			}
+			return fault
+		})
+		if damage.In(err).Scope != damage.None {
+			return fault
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package scrub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/tablefiles"
+	"kineshim/internal/damage"
+	"kineshim/internal/record"
+)
+
+// server is PostgreSQL's state, with its last completed checkpoint or restartpoint.
+type server struct {
+	Major        int
+	Checksums    bool
+	SegmentBytes uint64
+	Standby      bool
+	Timeline     uint32
+	Redo         record.LSN
+	// OldestXID: all earlier transactions had ended before Redo.
+	OldestXID uint32
+
+	readAt time.Time
+}
+
+// serverQuery allows for a shutdown checkpoint, which records no active transaction.
+const serverQuery = `SELECT json_build_object('major', current_setting('server_version_num')::int / 10000,
+	'checksums', current_setting('data_checksums') = 'on',
+	'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
+	'standby', pg_is_in_recovery(), 'timeline', timeline_id, 'redo', redo_lsn,
+	'oldestXID', coalesce(nullif(oldest_active_xid::text, '0'), split_part(next_xid, ':', 2))::int8)
+	FROM pg_control_checkpoint()`
+
+const (
+	// walEndQuery returns a position that no page can exceed.
+	walEndQuery = `SELECT to_json(CASE WHEN pg_is_in_recovery()
+		THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) ELSE pg_current_wal_insert_lsn() END)`
+	// walWrittenQuery returns a position that the files in pg_wal have reached.
+	walWrittenQuery = `SELECT to_json(CASE WHEN pg_is_in_recovery()
+		THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END)`
+)
+
+// checkpointTimeout allows for writing all of shared_buffers to a slow disk.
+const checkpointTimeout = 10 * time.Minute
+
+func (r *run) newChecker(ctx context.Context) *tablefiles.Checker {
+	return &tablefiles.Checker{
+		DataDir: r.cfg.DataDir,
+		Pause:   func(bytes int) error { return r.advance(ctx, bytes) },
+		WALEnd: func() (end record.LSN, err error) {
+			err = r.control.query(ctx, walEndQuery, &end)
+			return end, err
+		},
+	}
+}
+
+func (r *run) begin(ctx context.Context) error {
+	err := damage.Confirm(ctx, damage.Files, func() (err error) {
+		r.databases, err = r.listDatabases(ctx)
+		if err != nil {
+			return err
+		}
+		return r.refresh(ctx)
+	})
+	r.note(damage.Finding{Scope: damage.Files, What: "pg_control and pg_database", Evidence: byServer}, err)
+	if damage.In(err).Scope != damage.None {
+		return errors.New("the databases can't be listed")
+	} else if err != nil {
+		return err
+	}
+	// Damage may be why a checkpoint fails, so the scrub continues.
+	if err := r.checkpoint(ctx); err != nil {
+		r.unverified(damage.Files, err)
+	}
+	return nil
+}
+
+// refresh learns of a later checkpoint, with which more pages can be compared.
+func (r *run) refresh(ctx context.Context) error {
+	err := r.control.query(ctx, serverQuery, &r.server)
+	r.server.readAt = time.Now()
+	r.files.Redo, r.files.OldestXID = r.server.Redo, r.server.OldestXID
+	r.files.NoChecksums = !r.server.Checksums
+	return err
+}
+
+// checkpoint brings the files up to date. A standby gets only as far as its primary's last one.
+func (r *run) checkpoint(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
+	defer cancel()
+	conn, err := r.process.Connect(ctx, "postgres", "on")
+	if err == nil {
+		defer pgsession.CloseSession(conn)
+		err = pgsession.Execute(ctx, conn, "CHECKPOINT")
+	}
+	if err != nil {
+		return fmt.Errorf("checkpoint: %w", err)
+	}
+	r.rested = time.Now()
+	return r.refresh(ctx)
+}

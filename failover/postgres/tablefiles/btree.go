@@ -1,0 +1,117 @@
+package tablefiles
+
+import (
+	"slices"
+
+	"kineshim/failover/postgres/pgpage"
+)
+
+// btree compares an index with itself and with its heap.
+type btree struct {
+	*check
+	Relation
+	pages []btreePage
+	// entries counts those that point to live rows, for each page of the heap.
+	entries []uint16
+}
+
+type btreePage struct {
+	pgpage.Links
+	state state
+}
+
+func (c *check) readBtree(rel Relation) error {
+	b := &btree{check: c, Relation: rel, entries: make([]uint16, c.Pages)}
+	if err := c.scan(rel, mainFork, b.visit); err != nil {
+		return err
+	}
+	b.compareLinks()
+	changed := slices.ContainsFunc(b.pages, func(p btreePage) bool { return p.state == recent })
+	if b.comparable() && !rel.Partial && !changed {
+		b.compareCounts()
+	}
+	return nil
+}
+
+func (b *btree) comparable() bool { return b.heap != nil && !b.faulty(b.heap.file) }
+
+func (b *btree) inconsistent(format string, args ...any) {
+	b.add(fault(b.File, Evidence{Kind: Inconsistent}, format, args...))
+}
+
+func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
+	if s != settled {
+		b.pages = append(b.pages, btreePage{state: s})
+		return nil
+	}
+	b.pages = append(b.pages, btreePage{Links: p.Links(), state: s})
+	if !b.comparable() {
+		return nil
+	}
+	for tid := range p.Entries() {
+		switch page := b.heap.page(tid.Block); {
+		case page.state == blank:
+			b.addLost(b.heap.file, tid.Block, referrer{file: b.File, block: block})
+		case page.state == recent:
+		case !b.heap.indexable.has(page, tid.Item):
+			return b.dangling(block, p, tid)
+		case b.heap.live.has(page, tid.Item):
+			b.entries[tid.Block]++
+		}
+	}
+	return nil
+}
+
+// dangling blames the older of the two pages for an entry without a row. Either the heap has missed
+// the row's insertion, or the index has missed its removal.
+func (b *btree) dangling(block uint32, leaf *pgpage.Page, tid pgpage.TID) error {
+	p, err := b.readPage(b.heap.file, mainFork, tid.Block)
+	if err != nil {
+		return err
+	}
+	if p != nil && p.LSN() > leaf.LSN() {
+		b.inconsistent("page %d of file %s points to a row that the table lacks", block, b.File)
+		return nil
+	}
+	b.add(fault(b.heap.file, Evidence{Kind: Stale, Block: tid.Block, Item: tid.Item},
+		"page %d of file %s lacks a row that an index has", tid.Block, b.heap.file))
+	return nil
+}
+
+func (b *btree) page(block uint32) btreePage {
+	if block >= uint32(len(b.pages)) {
+		return btreePage{}
+	}
+	return b.pages[block]
+}
+
+// compareLinks relies on one WAL record changing both directions of a link between siblings.
+func (b *btree) compareLinks() {
+	if b.page(0).state == blank {
+		b.add(LostPage(b.File, 0))
+	}
+	for i, p := range b.pages {
+		block := uint32(i)
+		for _, to := range []uint32{p.Left, p.Right, p.Down} {
+			if to != 0 && b.page(to).state == blank {
+				b.addLost(b.File, to, referrer{file: b.File, block: block})
+			}
+		}
+		left, right := b.page(p.Left), b.page(p.Right)
+		if p.Left != 0 && left.state == settled && left.Right != block ||
+			p.Right != 0 && right.state == settled && right.Left != block {
+			b.inconsistent("page %d of file %s has a sibling that doesn't link back", block, b.File)
+		}
+	}
+}
+
+// compareCounts expects one entry for each live row.
+func (b *btree) compareCounts() {
+	for block, page := range b.heap.pages {
+		if b.entries[block] != page.rows {
+			b.inconsistent("file %s has %d entries for the %d rows on page %d of the table",
+				b.File, b.entries[block], page.rows, block)
+			return
+		}
+	}
+}

@@ -1,0 +1,139 @@
+// Package tablefiles checks a table and its indexes by reading each of their files once, while
+// PostgreSQL runs. It writes nothing, takes no lock, and interprets no key.
+//
+// A checkpoint writes every change that precedes its redo position. So a page on the disk whose LSN
+// isn't after that position is as it was at that position. Such pages are called settled here.
+// Together they are part of one snapshot, and must agree with each other.
+package tablefiles
+
+import (
+	"errors"
+	"slices"
+
+	"kineshim/failover/postgres/pgpage"
+	"kineshim/internal/record"
+)
+
+// Layout is what a relation's pages hold.
+type Layout string
+
+const (
+	// Unknown: the files may be incomplete, or vanish. Only their checksums are verified.
+	Unknown Layout = ""
+	// Opaque is like Unknown, but the files must exist.
+	Opaque Layout = "opaque"
+	// Headed is like Opaque, but the first page must exist: a sequence, or an index other than a btree.
+	Headed Layout = "headed"
+	Heap   Layout = "heap"
+	Btree  Layout = "btree"
+)
+
+// Relation is a table, an index or a sequence.
+type Relation struct {
+	// File is the first file of its main fork, relative to the data directory.
+	File   string
+	Layout Layout
+	// Partial: the index needn't have an entry for each row.
+	Partial bool
+}
+
+// Checker reads the files of one server. It isn't safe for concurrent use.
+type Checker struct {
+	DataDir string
+	// Redo is that of a completed checkpoint or restartpoint.
+	Redo record.LSN
+	// OldestXID: all earlier transactions had ended before Redo.
+	OldestXID uint32
+	// NoChecksums: an operator has turned them off.
+	NoChecksums bool
+	// WALEnd returns a position that no page that has been read can exceed.
+	WALEnd func() (record.LSN, error)
+	// Pause is called after each read. Its error ends the check.
+	Pause func(bytes int) error
+
+	buffer []byte
+	walEnd record.LSN
+}
+
+// Result is what one reading of the files has shown.
+type Result struct {
+	// Faults has at most one for each relation.
+	Faults []Fault
+	// Skipped: some pages weren't compared, because they weren't settled.
+	Skipped bool
+	// Pages is the size of a heap, and Blank lists its first pages that are all zeros.
+	Pages uint32
+	Blank []uint32
+}
+
+// check is the state of one Check.
+type check struct {
+	*Checker
+	Result
+	// heap is nil unless the table is one, and readable.
+	heap *heap
+	// xact has the pages of pg_xact that have been read.
+	xact map[uint32]*pgpage.Page
+}
+
+// Check reads a relation and its valid indexes. With flags, it also compares the pages' all-visible
+// flags with the visibility map; PostgreSQL itself only warns of such a difference.
+func (c *Checker) Check(table Relation, indexes []Relation, flags bool) (Result, error) {
+	k := &check{Checker: c, xact: map[uint32]*pgpage.Page{}}
+	for _, rel := range append([]Relation{table}, indexes...) {
+		err := k.relation(rel, flags)
+		if f, ok := errors.AsType[Fault](err); ok { // it outranks the results of comparisons
+			k.Faults = slices.DeleteFunc(k.Faults, func(other Fault) bool { return other.File == f.File })
+			k.add(f)
+		} else if err != nil {
+			return Result{}, err
+		}
+	}
+	return k.Result, nil
+}
+
+func (c *check) faulty(file string) bool {
+	return slices.ContainsFunc(c.Faults, func(f Fault) bool { return f.File == file })
+}
+
+func (c *check) add(f Fault) {
+	if !c.faulty(f.File) {
+		c.Faults = append(c.Faults, f)
+	}
+}
+
+func (c *check) relation(rel Relation, flags bool) error {
+	if err := c.mainFork(rel); err != nil {
+		return err
+	}
+	err := c.scan(rel, visibilityFork, func(block uint32, p *pgpage.Page, s state) error {
+		if rel.Layout == Heap && s == settled {
+			c.compareMap(block, p, flags)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.scan(rel, freeSpaceFork, func(uint32, *pgpage.Page, state) error { return nil })
+}
+
+func (c *check) mainFork(rel Relation) error {
+	switch rel.Layout {
+	case Heap:
+		return c.readHeap(rel)
+	case Btree:
+		return c.readBtree(rel)
+	}
+	first := blank
+	err := c.scan(rel, mainFork, func(block uint32, _ *pgpage.Page, s state) error {
+		if block == 0 {
+			first = s
+		}
+		return nil
+	})
+	if err == nil && rel.Layout == Headed && first == blank {
+		c.add(LostPage(rel.File, 0))
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package tablefiles
+
+import (
+	"fmt"
+
+	"kineshim/internal/damage"
+	"kineshim/internal/record"
+)
+
+// Kind is what is wrong with a relation. The names are stored.
+type Kind string
+
+const (
+	// Unreadable: a file is missing, or returns an I/O error.
+	Unreadable Kind = "unreadable"
+	// Invalid: a page has the wrong checksum, layout or LSN.
+	Invalid Kind = "invalid"
+	// Lost: a page that was in use is blank, or beyond the end of the file.
+	Lost Kind = "lost"
+	// Stale: a heap page lacks a row that an index has seen later.
+	Stale Kind = "stale"
+	// Inconsistent: an index or the visibility map contradicts the table, or itself.
+	Inconsistent Kind = "inconsistent"
+)
+
+// Evidence locates a fault in its relation.
+type Evidence struct {
+	Kind  Kind
+	Fork  int
+	Block uint32
+	Item  uint16
+}
+
+const evidenceFormat = "%s %d %d %d"
+
+// Encode returns the stored form.
+func (e Evidence) Encode() string {
+	return fmt.Sprintf(evidenceFormat, e.Kind, e.Fork, e.Block, e.Item)
+}
+
+// ParseEvidence reverses Encode.
+func ParseEvidence(s string) (e Evidence, ok bool) {
+	_, err := fmt.Sscanf(s, evidenceFormat, &e.Kind, &e.Fork, &e.Block, &e.Item)
+	return e, err == nil && e.Fork >= 0 && e.Fork < len(forkSuffixes)
+}
+
+// Fault is a symptom. Intact files can have one too, if their relation was created, truncated or
+// dropped after the checkpoint.
+type Fault struct {
+	// File is the Relation's.
+	File string
+	Evidence
+	what string
+	// referrer points to a Lost page. It is zero if the page must exist for another reason.
+	referrer referrer
+}
+
+// referrer is a settled page of an index or of a visibility map.
+type referrer struct {
+	file  string
+	fork  int
+	block uint32
+	redo  record.LSN
+}
+
+func (f Fault) Error() string { return f.what }
+func (f Fault) Unwrap() error { return damage.ErrMismatch }
+
+func fault(file string, e Evidence, format string, args ...any) Fault {
+	return Fault{File: file, Evidence: e, what: fmt.Sprintf(format, args...)}
+}
+
+// LostPage returns the fault of a page that is known to have been written.
+func LostPage(file string, block uint32) Fault {
+	return fault(file, Evidence{Kind: Lost, Block: block}, "page %d of file %s is missing or all zeros", block, file)
+}
+
+func (c *check) addLost(file string, block uint32, by referrer) {
+	if c.faulty(file) {
+		return
+	}
+	f := LostPage(file, block)
+	f.referrer = by
+	f.referrer.redo = c.Redo
+	c.add(f)
+}
+
+// StillLost reads the two pages behind a Lost fault again. If it is true, the fault also holds for
+// the checkpoints that have completed since the Check began.
+func (c *Checker) StillLost(f Fault) (bool, error) {
+	p, err := c.readPage(f.File, mainFork, f.Block)
+	if err != nil || p != nil && !p.Blank() {
+		return false, err
+	}
+	by := f.referrer
+	if by.file == "" {
+		return true, nil
+	}
+	p, err = c.readPage(by.file, by.fork, by.block)
+	if p == nil || p.Blank() || p.LSN() > by.redo {
+		return false, err
+	}
+	return by.fork != visibilityFork || p.MarksVisible(f.Block), nil // clearing a bit leaves the LSN
+}
+
+// Disproves reports whether an earlier fault is gone, given a Result without faults. That alone
+// isn't enough, because whatever pointed to a lost page may have been removed since.
+func (c *Checker) Disproves(clean Result, file string, e Evidence) (bool, error) {
+	switch e.Kind {
+	case Unreadable:
+		return true, nil
+	case Inconsistent:
+		return !clean.Skipped, nil
+	}
+	p, err := c.readPage(file, e.Fork, e.Block)
+	if err != nil {
+		return false, err
+	}
+	if p == nil || p.Blank() { // PostgreSQL resets the pages of the other forks if they are invalid
+		return e.Fork != mainFork, nil
+	}
+	switch e.Kind {
+	case Invalid:
+		return c.valid(p, e.Block), nil
+	case Lost:
+		return c.valid(p, e.Block) && p.LSN() <= c.Redo, nil
+	case Stale:
+		return c.valid(p, e.Block) && p.LSN() <= c.Redo && p.Indexable(int(e.Item)), nil
+	}
+	return false, nil
+}

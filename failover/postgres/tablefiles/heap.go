@@ -1,0 +1,93 @@
+package tablefiles
+
+import "kineshim/failover/postgres/pgpage"
+
+// maxBlank limits Result.Blank. The pages that PostgreSQL has added but not written yet come last.
+const maxBlank = 64
+
+// heap sums up a table in 12 bytes for each page, and two bits for each row.
+type heap struct {
+	file  string
+	pages []heapPage
+	// indexable has the items of settled pages that may have an index entry, and live those that must.
+	indexable, live itemSet
+}
+
+type heapPage struct {
+	bitmapAt uint32
+	// rows counts the items that are live.
+	items, rows uint16
+	state       state
+	allVisible  bool
+}
+
+func (c *check) readHeap(rel Relation) error {
+	h := &heap{file: rel.File}
+	err := c.scan(rel, mainFork, func(block uint32, p *pgpage.Page, s state) error {
+		if s == blank && len(c.Blank) < maxBlank {
+			c.Blank = append(c.Blank, block)
+		}
+		c.summarize(h, p, s)
+		return nil
+	})
+	if err == nil {
+		c.heap, c.Pages = h, uint32(len(h.pages))
+	}
+	return err
+}
+
+func (c *check) summarize(h *heap, p *pgpage.Page, s state) {
+	if s == settled && p.LSN() == 0 { // a new page is initialized without WAL, at any time
+		s = recent
+	}
+	page := heapPage{state: s, bitmapAt: uint32(len(h.indexable))}
+	if s == settled {
+		page.items, page.allVisible = uint16(p.Items()), p.AllVisible()
+		h.indexable = append(h.indexable, make([]byte, page.items/8+1)...)
+		h.live = append(h.live, make([]byte, page.items/8+1)...)
+	}
+	for item := uint16(1); item <= page.items; item++ {
+		if !p.Indexable(int(item)) {
+			continue
+		}
+		h.indexable.add(page, item)
+		if c.live(p, int(item)) {
+			h.live.add(page, item)
+			page.rows++
+		}
+	}
+	h.pages = append(h.pages, page)
+}
+
+func (h *heap) page(block uint32) heapPage {
+	if block >= uint32(len(h.pages)) {
+		return heapPage{}
+	}
+	return h.pages[block]
+}
+
+// itemSet has a bitmap for each page.
+type itemSet []byte
+
+func (s itemSet) add(page heapPage, item uint16) { s[page.bitmapAt+uint32(item/8)] |= 1 << (item % 8) }
+
+func (s itemSet) has(page heapPage, item uint16) bool {
+	return item <= page.items && s[page.bitmapAt+uint32(item/8)]>>(item%8)&1 != 0
+}
+
+// compareMap checks the heap pages that a settled page of the visibility map marks.
+func (c *check) compareMap(mapBlock uint32, p *pgpage.Page, flags bool) {
+	file := c.heap.file
+	for n := range uint32(pgpage.MapBlocks) {
+		block := mapBlock*pgpage.MapBlocks + n
+		if !p.MarksVisible(block) {
+			continue
+		}
+		switch page := c.heap.page(block); {
+		case page.state == blank:
+			c.addLost(file, block, referrer{file: file, fork: visibilityFork, block: mapBlock})
+		case flags && page.state == settled && !page.allVisible:
+			c.add(fault(file, Evidence{Kind: Inconsistent}, "page %d of file %s contradicts the visibility map", block, file))
+		}
+	}
+}
