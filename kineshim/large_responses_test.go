@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"runtime"
 	"sync"
@@ -142,6 +143,34 @@ func TestLargeResponses_StalledClientDoesNotBlockOthers(t *testing.T) {
 	}
 	if usage := s.answers.Usage(); usage.Building != 0 || usage.Queued != 0 || usage.Unadmitted != 0 {
 		t.Errorf("still in use: %+v", usage)
+	}
+}
+
+func TestLargeResponses_StalledClientsAreDisconnectedWhenOthersWait(t *testing.T) {
+	const stall = 300 * time.Millisecond
+	s := startLargeStore(t, 3*responseBytes, stall)
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.client = ln.Addr().String()
+	server := grpc.NewServer(s.endpoint.ClientServerOptions()...)
+	s.endpoint.Register(server)
+	defer server.Stop()
+	var evicted atomic.Int64
+	go server.Serve(membudget.Listener(ln, func(net.Addr) { evicted.Add(1) }))
+	for range 2 {
+		silent(t.Context(), t, s.connect(t))
+	}
+	testenv.Until(t, "two answers wait", func() bool { return s.answers.Usage().Held > 2*responseBytes })
+	time.Sleep(2 * stall)
+	if n := evicted.Load(); n > 0 {
+		t.Fatalf("%d connections were closed while nobody waited", n)
+	}
+	good := s.connect(t)
+	testenv.Until(t, "another client is served", func() bool { return listAll(t, good) == nil })
+	if evicted.Load() == 0 {
+		t.Error("the memory was released, but no connection was closed")
 	}
 }
 

@@ -25,6 +25,7 @@ const (
 	// block the others.
 	shares = 8
 	// DefaultStall is how long a call waits while no response is built and no client reads anything.
+	// It is also how long a connection may read nothing while others wait.
 	DefaultStall = 10 * time.Second
 )
 
@@ -60,7 +61,7 @@ type Budget struct {
 // New returns a budget whose pools hold limit bytes each. A response of up to largest bytes may
 // exceed that, alone in its pool. A call fails if it waits for stall without any progress.
 func New(limit, largest int64, stall time.Duration) *Budget {
-	newPool := func() pool { return pool{limit: limit, clients: map[string]int64{}} }
+	newPool := func() pool { return pool{limit: limit, clients: map[string]int64{}, unread: map[*unread]bool{}} }
 	return &Budget{largest: largest, stall: stall, ordinary: newPool(), oversized: newPool()}
 }
 
@@ -81,6 +82,9 @@ type pool struct {
 	blocked bool
 	// progress is when memory was last returned, or a client last read something.
 	progress time.Time
+	// unread has the responses whose connections may be closed, and swept is when they were last checked.
+	unread map[*unread]bool
+	swept  time.Time
 }
 
 // charge is memory that is counted in a pool. The zero charge is none.

@@ -7,6 +7,9 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
+// pieceBytes is the step in which a response's progress is seen.
+const pieceBytes = 256 << 10
+
 // Hold counts an encoded message until gRPC has sent or dropped it, in place of what its reservation
 // held. The reservation may be nil. A nil Budget counts nothing.
 func (b *Budget) Hold(buffers mem.BufferSlice, r *Reservation) mem.BufferSlice {
@@ -14,17 +17,11 @@ func (b *Budget) Hold(buffers mem.BufferSlice, r *Reservation) mem.BufferSlice {
 	if b == nil || r == nil && size < LargeResponse {
 		return buffers
 	}
-	h := &heldResponse{budget: b, inner: buffers, charge: charge{pool: b.poolFor(size), bytes: size}}
-	tracked := make(mem.BufferSlice, len(buffers))
-	for n, buffer := range buffers {
-		data := buffer.ReadOnlyData()
-		tracked[n] = mem.NewBuffer(&data, h)
-		if !mem.IsBelowBufferPoolingThreshold(cap(data)) { // gRPC doesn't return smaller ones
-			h.unsent++
-		}
-	}
+	h := &heldResponse{budget: b, inner: buffers, unread: &unread{charge: charge{pool: b.poolFor(size), bytes: size}}}
+	tracked := h.track(size)
 	if r != nil {
 		h.charge.client = r.chargeFor(size).client
+		h.conn = connOf(r.ctx)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -39,11 +36,15 @@ func (b *Budget) Hold(buffers mem.BufferSlice, r *Reservation) mem.BufferSlice {
 		return buffers
 	}
 	h.charge.count(1)
-	h.cleanup = runtime.AddCleanup(h, func(c charge) {
+	if h.conn != nil {
+		h.progress = time.Now()
+		h.charge.pool.unread[h.unread] = true
+	}
+	h.cleanup = runtime.AddCleanup(h, func(u *unread) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		c.replace(charge{})
-	}, h.charge)
+		u.release()
+	}, h.unread)
 	return tracked
 }
 
@@ -51,12 +52,31 @@ func (b *Budget) Hold(buffers mem.BufferSlice, r *Reservation) mem.BufferSlice {
 type heldResponse struct {
 	budget *Budget
 	inner  mem.BufferSlice
-	// charge and unsent are guarded by the budget's mutex.
-	charge charge
+	*unread
+	// unsent is guarded by the budget's mutex.
 	unsent int
 	// cleanup covers responses that gRPC drops without returning them, as it may when a connection
 	// breaks. They count until they are garbage collected.
 	cleanup runtime.Cleanup
+}
+
+// track returns the message in pieces that gRPC passes to Put.
+func (h *heldResponse) track(size int64) mem.BufferSlice {
+	tracked := make(mem.BufferSlice, 0, len(h.inner)+int(size/pieceBytes))
+	for _, buffer := range h.inner {
+		for rest := buffer.ReadOnlyData(); len(rest) > 0; {
+			piece := rest
+			if len(rest) >= 2*pieceBytes { // so the last piece is never too small to be returned
+				piece = rest[:pieceBytes]
+			}
+			rest = rest[len(piece):]
+			tracked = append(tracked, mem.NewBuffer(&piece, h))
+			if !mem.IsBelowBufferPoolingThreshold(cap(piece)) { // gRPC doesn't return smaller ones
+				h.unsent++
+			}
+		}
+	}
+	return tracked
 }
 
 // Get satisfies the interface. The pool's buffers are all in use.
@@ -66,10 +86,13 @@ func (h *heldResponse) Get(length int) *[]byte { b := make([]byte, length); retu
 func (h *heldResponse) Put(*[]byte) {
 	h.budget.mu.Lock()
 	defer h.budget.mu.Unlock()
-	h.charge.pool.progress = time.Now()
+	h.progress = time.Now()
+	if p := h.charge.pool; p != nil {
+		p.progress = h.progress
+	}
 	if h.unsent--; h.unsent == 0 {
 		h.cleanup.Stop()
-		h.charge.replace(charge{})
+		h.release()
 		h.inner.Free()
 	}
 }

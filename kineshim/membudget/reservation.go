@@ -194,11 +194,9 @@ func (r *Reservation) await(ctx context.Context, bytes int64) error {
 
 func (r *Reservation) awaitTurn(ctx context.Context, w *waiter) error {
 	b := r.budget
-	stalled := time.NewTimer(b.stall)
-	defer stalled.Stop()
-	if r.terms.Stream {
-		stalled.Stop()
-	}
+	began := time.Now()
+	tick := time.NewTicker(b.stall / sweepsPerStall)
+	defer tick.Stop()
 	for {
 		select {
 		case <-w.admitted:
@@ -207,19 +205,19 @@ func (r *Reservation) awaitTurn(ctx context.Context, w *waiter) error {
 			return engine.ContextError(ctx.Err())
 		case <-r.ended:
 			return engine.Unavailable(engine.ErrStopped.Error())
-		case <-stalled.C:
+		case <-tick.C:
 		}
-		b.mu.Lock()
-		left := b.stall
-		if p := w.charge.pool; p.building == 0 { // a slow query isn't a stalled client
-			left -= time.Since(p.progress)
-		}
-		b.mu.Unlock()
-		if left <= 0 {
+		b.evictStalled(w.charge.pool)
+		if !r.terms.Stream && time.Since(began) >= b.stall && b.isStalled(w.charge.pool) {
 			return ErrExhausted
 		}
-		stalled.Reset(left)
 	}
+}
+
+func (b *Budget) isStalled(p *pool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return p.building == 0 && time.Since(p.progress) >= b.stall // a slow query isn't a stalled client
 }
 
 // Admitted is a large response. The codec encodes Message and passes Reservation to Hold.

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/netio/connlimit"
 	"kineshim/internal/netio/rawio"
 	"kineshim/internal/process/loglimit"
+	"kineshim/kineshim/membudget"
 
 	"golang.org/x/sys/unix"
 )
@@ -112,16 +113,28 @@ func (l *Limits) Sample() map[string]nodemetrics.Connections {
 	return all
 }
 
-// Wrap limits the listener's connections, and logs refused ones at a limited rate.
+// Wrap limits the listener's connections, and logs refused ones. The memory budget may close those
+// of clients, but not the other node's, which also carry replication.
 func (l *Limits) Wrap(t *connlimit.Limiter, ln net.Listener, key string) net.Listener {
-	return t.Wrap(rawio.Listener(ln), func(from net.Addr, why error) {
-		source := connlimit.Source(from)
-		line := l.logLimit.Allow(time.Now(), key+" "+source, why.Error())
-		if line.Source == loglimit.OtherSources {
-			source = loglimit.OtherSources
-		}
-		if line.Due {
-			l.log.Warn("refused connections", "listener", key, "from", source, "why", why, "suppressed", line.Suppressed)
-		}
+	ln = t.Wrap(rawio.Listener(ln), func(from net.Addr, why error) {
+		l.warn("refused connections", key, from, why.Error())
 	})
+	if t != l.Clients {
+		return ln
+	}
+	return membudget.Listener(ln, func(from net.Addr) {
+		l.warn("closed a stalled connection", key, from, "other requests wait for the memory of its unread responses")
+	})
+}
+
+// warn logs at a limited rate.
+func (l *Limits) warn(message, key string, from net.Addr, why string) {
+	source := connlimit.Source(from)
+	line := l.logLimit.Allow(time.Now(), key+" "+source, why)
+	if line.Source == loglimit.OtherSources {
+		source = loglimit.OtherSources
+	}
+	if line.Due {
+		l.log.Warn(message, "listener", key, "from", source, "why", why, "suppressed", line.Suppressed)
+	}
 }
