@@ -23,8 +23,11 @@ func (v view) ownExclusion() (_ []health.Condition, excluded bool) {
 	disowned := !v.GetServing() && slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool {
 		return health.Exclusion(n.GetExclusion()) == health.Disowned
 	})
+	other := v.Member(v.OtherData(v.GetNode()))
 	var c health.Condition
 	switch {
+	case self.GetState().GetVoid() != "" && other.GetState().GetVoid() != "" && other.GetReachable():
+		return v.bothExcluded(), true
 	case self.GetState().GetVoid() != "":
 		c = v.included(self)
 	case disowned:
@@ -35,6 +38,17 @@ func (v view) ownExclusion() (_ []health.Condition, excluded bool) {
 	}
 	return []health.Condition{c.Because(v.GetNotArmed()...), health.Unsure(health.DatastoreUnavailable, "",
 		fmt.Sprintf("%s For the datastore's state, run shimctl status on %s.", c.Summary, v.OtherData(v.GetNode())))}, true
+}
+
+// bothExcluded is for servers that were both restored or copied, so that neither can replace the other.
+func (v view) bothExcluded() []health.Condition {
+	const remedy = "on the server with the newest data: shimctl serve --alone --force (first shows what would be " +
+		"lost). Then re-enroll the other members"
+	return []health.Condition{
+		health.Fail(health.MemberExcluded, v.GetNode(), "%s is no longer a member of the cluster.", v.GetNode()).Do(remedy),
+		health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: both servers are out of the cluster.").
+			Because(v.GetNotArmed()...).Do(remedy),
+	}
 }
 
 func (v view) available() health.Condition {
