@@ -55,6 +55,9 @@ func IsSymptom(err error) bool {
 	if errors.Is(err, ErrMismatch) || errors.Is(err, syscall.EIO) {
 		return true
 	}
+	if errors.Is(err, syscall.EUCLEAN) || errors.Is(err, syscall.EBADMSG) { // a file system's own checks
+		return true
+	}
 	if LacksLocale(err) || LacksLibrary(err) {
 		return false
 	}

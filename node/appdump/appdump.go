@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/failover/postgres/scrub"
 	"kineshim/internal/config"
 )
 
@@ -61,6 +62,11 @@ func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
 		return err
 	} else if description.GetSkip() { // an uploader of an older version doesn't ask first
 		return errors.New("the recovery has not restored it yet")
+	}
+	// pg_dump would omit the rows of a lost page without an error, and could spread the damage. A check
+	// that merely fails must not prevent a backup.
+	if err := d.Postgres.CheckHeaps(ctx, name, nil); errors.Is(err, scrub.ErrDamaged) {
+		return fmt.Errorf("%w: run shimctl verify", err)
 	}
 	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/scrub"
 	"kineshim/internal/config"
 	pb "kineshim/proto"
 	"kineshim/testkit/testenv"
@@ -82,6 +83,18 @@ func expectNoStaging(t *testing.T, ctx context.Context, n *Node) {
 	if got := n.Value(ctx, `SELECT concat((SELECT max(datname) FROM pg_database WHERE datname LIKE '%-%'),
 		(SELECT max(rolname) FROM pg_roles WHERE rolname LIKE '%-%'))`); got != "" {
 		t.Errorf("left behind: %s", got)
+	}
+}
+
+func TestDump_RefusesLostRows(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	n.In(ctx, shop.Database, "CREATE INDEX i ON t (n)", "VACUUM t", "CHECKPOINT")
+	n.ZeroPage(n.ValueIn(ctx, shop.Database, "SELECT pg_relation_filepath('i')"), 1)
+	dump(t, ctx, databases(n, true)) // it needs no index
+	n.ZeroPage(n.ValueIn(ctx, shop.Database, "SELECT pg_relation_filepath('t')"), 0)
+	if err := databases(n, true).Dump(ctx, shop.Database, io.Discard); !errors.Is(err, scrub.ErrDamaged) {
+		t.Errorf("got %v", err)
 	}
 }
 

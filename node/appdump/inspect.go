@@ -62,7 +62,8 @@ func (d Databases) withSession(ctx context.Context, name string, f func(context.
 	if err != nil {
 		return err
 	}
-	conn, err := pgconn.Connect(ctx, conninfo+" search_path=pg_catalog dbname="+name)
+	// An index scan that meets a lost page would spread the loss to the standby.
+	conn, err := pgconn.Connect(ctx, conninfo+" search_path=pg_catalog ignore_system_indexes=on dbname="+name)
 	if err == nil {
 		defer conn.Close(ctx)
 		err = f(ctx, conn)

@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
-	"kineshim/internal/netio/pgwire"
 )
 
 // staleCollationsQuery checks only collations that an index uses, since the catalog has hundreds.
 const staleCollationsQuery = `WITH sorted AS MATERIALIZED (
-		SELECT DISTINCT indexrelid::regclass::text AS index, unnest(indcollation::oid[]) AS sorter FROM pg_index
+		SELECT DISTINCT indexrelid::regclass AS index, unnest(indcollation::oid[]) AS sorter FROM pg_index
 	), known AS MATERIALIZED (
 		SELECT oid, oid::regcollation::text AS name, collversion AS made, pg_collation_actual_version(oid) AS here
 			FROM pg_collation
@@ -24,7 +22,8 @@ const staleCollationsQuery = `WITH sorted AS MATERIALIZED (
 	)
 	SELECT coalesce(json_agg(json_build_object('name', name, 'made', made, 'here', coalesce(here, ''),
 		'indexes', indexes) ORDER BY name), '[]') FROM (
-		SELECT name, made, here, array_agg(index ORDER BY index) AS indexes FROM known JOIN sorted ON sorter = oid
+		SELECT name, made, here, array_agg(index::text ORDER BY index::text) AS indexes
+			FROM known JOIN sorted ON sorter = oid
 			WHERE made IS DISTINCT FROM here GROUP BY 1, 2, 3) stale`
 
 // defaultCollation adds the database's default, whose version PostgreSQL has recorded since version
@@ -43,15 +42,18 @@ func (m *Monitor) StaleCollations(ctx context.Context) ([]postgres.StaleCollatio
 func FindStaleCollations(
 	ctx context.Context, socketDir string, port int, password string,
 ) ([]postgres.StaleCollation, error) {
+	major := 0
 	session := func(database string) (*pgconn.PgConn, error) {
+		// An index scan that meets a lost page would spread the loss to the standby.
 		return pgsession.Connect(ctx, socketDir, port, postgres.Superuser, password, database,
-			pgwire.SessionSettings(map[string]string{"application_name": "kineshim", "search_path": "pg_catalog"}))
+			pgsession.GuardedSettings(major, map[string]string{"application_name": "kineshim", "ignore_system_indexes": "on"}))
 	}
 	conn, err := session("postgres")
 	if err != nil {
 		return nil, fmt.Errorf("search for stale collations: %w", err)
 	}
 	defer pgsession.CloseSession(conn)
+	major = pgsession.Major(conn)
 	var databases []string
 	_, err = pgsession.QueryJSON(ctx, conn,
 		`SELECT json_agg(datname ORDER BY datname) FROM pg_database WHERE datallowconn AND NOT datistemplate`, &databases)
@@ -77,7 +79,7 @@ func FindStaleCollations(
 
 func staleCollationsIn(ctx context.Context, conn *pgconn.PgConn, database string) ([]postgres.StaleCollation, error) {
 	own := defaultCollation
-	if strings.HasPrefix(conn.ParameterStatus("server_version"), "14") {
+	if pgsession.Major(conn) == 14 {
 		own = ""
 	}
 	var found []postgres.StaleCollation

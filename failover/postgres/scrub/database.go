@@ -129,13 +129,3 @@ func (c *databaseCheck) addUnlisted(ctx context.Context) {
 		}
 	}
 }
-
-func (r *run) checkHeaps(ctx context.Context, db database, files []string) {
-	c := r.openDatabase(ctx, db)
-	for _, t := range c.tables {
-		if slices.Contains(files, t[0].File) {
-			c.checkTable(ctx, t)
-		}
-	}
-	r.found = r.found.Where(func(f damage.Finding) bool { return f.File == "" || slices.Contains(files, f.File) })
-}

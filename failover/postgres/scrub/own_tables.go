@@ -55,7 +55,12 @@ func (c *databaseCheck) queryTable(ctx context.Context, t table, q tableQuery) {
 		c.noteFault(t[0].Title, f)
 		return
 	}
-	c.note(c.db.part(t[0].Title, t[0].File, byQuery), err)
+	if c.server.Standby || err == nil {
+		c.note(c.db.part(t[0].Title, t[0].File, byQuery), err)
+	}
+	if !c.server.Standby {
+		c.note(c.db.part(t[0].Title, t[0].File, byPrimaryQuery), err)
+	}
 }
 
 // checkBlank returns the Fault of a page that is still all zeros on the disk, although shared_buffers

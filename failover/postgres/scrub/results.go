@@ -29,6 +29,9 @@ const (
 	byHistory = "history "
 	// byQuery: SQL has found damage in one of our own tables, or in its indexes.
 	byQuery = "query"
+	// byPrimaryQuery is byQuery on a primary. A standby can't repeat it, because it ignores the marks of
+	// dead index entries.
+	byPrimaryQuery = byQuery + "_primary"
 )
 
 // results collects a Report.

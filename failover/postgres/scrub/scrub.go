@@ -3,7 +3,6 @@
 package scrub
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -39,22 +38,6 @@ func (s *Scrubber) Scrub(ctx context.Context, req damage.Request) damage.Report 
 		return damage.Report{}
 	}
 	return s.with(ctx, req, (*run).all)
-}
-
-// CheckHeaps returns an error unless some tables of a database, named by their first files, seem to
-// have all their rows. It ignores damage in their indexes, and never returns a damage.Finding.
-func (s *Scrubber) CheckHeaps(ctx context.Context, name string, files []string) error {
-	report := s.with(ctx, damage.Request{}, func(r *run, ctx context.Context) {
-		for _, db := range r.databases {
-			if db.Name == name {
-				r.checkHeaps(ctx, db, files)
-			}
-		}
-	})
-	if len(report.Found) > 0 {
-		return fmt.Errorf("this copy is damaged too: %s", report.Found.Worst().What)
-	}
-	return cmp.Or(report.OwnErr, report.OthersErr)
 }
 
 // run is the state of one Scrub.

@@ -46,6 +46,8 @@ type Checker struct {
 	OldestXID uint32
 	// NoChecksums: an operator has turned them off.
 	NoChecksums bool
+	// Cached reads what PostgreSQL would, instead of dropping each file from the page cache first.
+	Cached bool
 	// WALEnd returns a position that no page that has been read can exceed.
 	WALEnd func() (record.LSN, error)
 	// Pause is called after each read. Its error ends the check.

@@ -45,16 +45,18 @@ func (c *Checker) Empty(name string) bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
 }
 
-// ReadFile drops any file from the page cache, and reads it from the disk. Dirty pages stay, but
-// they will overwrite what the disk has.
+// ReadFile reads any file. Its dirty pages come from the page cache in any case, but they will
+// overwrite what the disk has.
 func (c *Checker) ReadFile(name string, each func([]byte) error) error {
 	f, err := c.open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
-		return err
+	if !c.Cached {
+		if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+			return err
+		}
 	}
 	if c.buffer == nil {
 		c.buffer = make([]byte, stepBytes)

@@ -3,9 +3,9 @@ package tablefiles
 import (
 	"errors"
 	"io/fs"
-	"syscall"
 
 	"kineshim/failover/postgres/pgpage"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -31,7 +31,7 @@ func (c *check) scan(rel Relation, fork int, visit visitor) error {
 		switch {
 		case missing && required && first == 0:
 			return fault(rel.File, Evidence{Kind: Unreadable}, "file %s is missing", rel.File)
-		case errors.Is(err, syscall.EIO):
+		case errors.As(err, new(*fs.PathError)) && damage.IsSymptom(err):
 			return fault(rel.File, Evidence{Kind: Unreadable}, "%v", err)
 		case err != nil && !missing:
 			return err
