@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -115,6 +116,8 @@ const lockNotAvailable = "55P03"
 func (b *builder) rebuild(ctx context.Context, i index) error {
 	// Before PostgreSQL 17, that code may depend on the default search path.
 	more := map[string]string{"search_path": `"$user", public`}
+	// With this setting, each TOAST value that is read logs a warning.
+	more["ignore_system_indexes"] = strconv.FormatBool(i.Catalog)
 	sql := "REINDEX INDEX "
 	if !i.Catalog && !i.Exclusion {
 		sql += "CONCURRENTLY "
