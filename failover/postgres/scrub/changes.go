@@ -36,7 +36,9 @@ func (c *databaseCheck) unexplained(
 }
 
 // explainedByWAL takes the redo position with which the fault was found.
-func (c *databaseCheck) explainedByWAL(ctx context.Context, t table, f tablefiles.Fault, redo record.LSN) (bool, error) {
+func (c *databaseCheck) explainedByWAL(
+	ctx context.Context, t table, f tablefiles.Fault, redo record.LSN,
+) (bool, error) {
 	old := t.relation(f.File).Old
 	switch f.Kind {
 	case tablefiles.Unreadable:
