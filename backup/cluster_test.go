@@ -62,7 +62,7 @@ type cluster struct {
 	capacity atomic.Int64
 
 	mu    sync.Mutex
-	calls map[string]int // "list", "get", "delete", and for uploads the kind
+	calls map[string]int // "list", "recent", "get", "delete", and for uploads the kind
 }
 
 type node struct {
@@ -73,7 +73,9 @@ type node struct {
 	manager     atomic.Pointer[Manager]
 	destination atomic.Int32
 	damage      atomic.Pointer[damage.Finding]
-	stop        func()
+	// stuck replaces the cluster's data on this node, unless it is nil.
+	stuck atomic.Pointer[backuptest.Data]
+	stop  func()
 }
 
 func must[T any](v T, err error) T {
@@ -239,10 +241,14 @@ func (c *cluster) works(spans int) {
 	}
 }
 
-// verify is shimctl backup verify on the standby.
+// verify is shimctl backup verify on the node that uploads.
 func (c *cluster) verify() error {
 	request := &pb.RunBackupRequest{Job: pb.RunBackupRequest_VERIFY}
-	return ControlServer{Manager: c.b.manager.Load()}.Run(request, discard{ctx: c.Context()})
+	m := c.b.manager.Load()
+	if m.Status().GetUploader() == c.a.name {
+		m = c.a.manager.Load()
+	}
+	return ControlServer{Manager: m}.Run(request, discard{ctx: c.Context()})
 }
 
 type discard struct {
@@ -271,8 +277,9 @@ func (n *node) create() {
 	m := New(Config{
 		Node: n.name, Other: n.other().name, Cluster: "c1", Leases: n, Peer: n, Databases: dumps{c: c},
 		Log: slog.New(slog.DiscardHandler), Settings: func() config.Node { return c.settings },
-		Damage: func() damage.Verdict { return damage.Verdict{}.With(*cmp.Or(n.damage.Load(), &damage.Finding{})) },
-		Data:   func() (Data, bool) { return c.data.Load(), true }, Primary: func() bool { return c.primary.Load() == n },
+		Damage:     func() damage.Verdict { return damage.Verdict{}.With(*cmp.Or(n.damage.Load(), &damage.Finding{})) },
+		Data:       func() (Data, bool) { return cmp.Or(n.stuck.Load(), c.data.Load()), true },
+		Primary:    func() bool { return c.primary.Load() == n },
 		LastForced: func() uint64 { return 0 },
 		Describe: func(context.Context) (_ archive.Config, problem string, _ error) {
 			if c.broken.Load() {
@@ -387,7 +394,7 @@ func (l link) call(ctx context.Context, what string) error {
 	case state == hanging:
 		timers.Sleep(ctx, time.Minute) // as package destination does
 		return errors.New("timeout")
-	case state == down || state == readOnly && what != "list" && what != "get":
+	case state == down || state == readOnly && what != "list" && what != "recent" && what != "get":
 		return errors.New("refused")
 	}
 	return ctx.Err()
@@ -416,6 +423,13 @@ func (l link) List(ctx context.Context) ([]store.Object, error) {
 		return nil, err
 	}
 	return l.Store.List(ctx)
+}
+
+func (l link) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
+	if err := l.call(ctx, "recent"); err != nil {
+		return nil, err
+	}
+	return l.Store.ListAfter(ctx, name)
 }
 
 func (l link) Delete(ctx context.Context, name string) error {

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ var summaries = map[health.Code]string{
 	health.BackupDumpUnusable:  "The dump of an application database can't be fully restored.",
 	health.BackupIncomplete:    "The backup is incomplete.",
 	health.BackupOneServer:     "Only one server can make backups.",
+	health.BackupDiverged:      "The servers were rolled back, and lack writes that the backup has.",
 }
 
 func problem(code health.Code, text string) health.Condition {
@@ -31,7 +33,11 @@ func problem(code health.Code, text string) health.Condition {
 // Conditions returns those of a status, which is nil if no backup is configured.
 func Conditions(s *pb.BackupStatus) (all health.Report) {
 	if len(s.GetConditions()) > 0 {
-		return pb.ReportOf(s.GetConditions())
+		all = pb.ReportOf(s.GetConditions())
+		if has(all, health.BackupDamaged) && !has(all, health.BackupDiverged) { // from 0.4.0
+			all = append(all, health.Condition{Code: health.BackupDiverged, Status: health.Unknown, Unsupported: true})
+		}
+		return all
 	}
 	for _, text := range s.GetProblems() { // from an older release
 		all = append(all, problem(health.ReleasedBackupCode(text), text))
@@ -45,6 +51,10 @@ func Conditions(s *pb.BackupStatus) (all health.Report) {
 		}
 	}
 	return all
+}
+
+func has(r health.Report, code health.Code) bool {
+	return slices.ContainsFunc(r, func(c health.Condition) bool { return c.Code == code })
 }
 
 // setConditions also derives the problems.
@@ -97,7 +107,30 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 		check(health.BackupDumpUnusable, unusable, loaded, time.Time{}),
 		check(health.BackupOneServer, overdue(access, fmt.Sprintf("%s%s: ", health.PhraseBackupOneServer, m.Node)),
 			able, time.Time{}),
+		m.job.divergence(),
 	}
+}
+
+// divergence fails from a rollback until the table has a new lineage ID. Until then, clients may have
+// seen its revisions with other content. The caller holds the manager's mu.
+func (j *job) divergence() health.Condition {
+	const code = health.BackupDiverged
+	origin, diverged := j.stored.Divergence(j.history)
+	switch last := j.handover.report.GetStatus(); {
+	case diverged:
+	case j.listed:
+		return health.Pass(code, "")
+	case last != nil:
+		return Conditions(last).Get(code, "")
+	default:
+		return health.Unsure(code, "", "The backup has not been compared with the live data yet.")
+	}
+	const restore = "stop k3s on both servers, and run on the primary: sudo shimctl backup restore --history "
+	return health.Fail(code, "", "%s", summaries[code]).
+		Because(fmt.Sprintf("the servers were rolled back before %s. The writes that they lost are kept in the "+
+			"backup's history %s", catalog.Format(origin.Time), origin.Parent())).
+		Do("to keep the present data, under revisions that no client has seen, "+restore+string(j.history),
+			"or, to return to the data from before the rollback, "+restore+string(origin.Parent()))
 }
 
 // dumpProblems describes the dumps that don't load, and reports whether all have been tried. The

@@ -25,3 +25,12 @@ func (m *Manager) refuseDamagedDatabase(name string) error {
 	}
 	return nil
 }
+
+// refuseUnfitCopy returns an error if this node's keys may be damaged or outdated.
+func (s *session) refuseUnfitCopy() error {
+	err := s.m.refuseDamagedKeys()
+	if err == nil && !s.m.isCurrent() {
+		return errDetached
+	}
+	return err
+}

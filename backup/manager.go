@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -103,6 +104,10 @@ type job struct {
 	// listed the destination since. The manager's mu guards both.
 	handover peerState
 	listed   bool
+	// proven is the revision up to which the history can only have the live data, and next the branch
+	// that replaces it. The manager's mu guards both.
+	proven int64
+	next   catalog.History
 	// databases has what is known beyond the listing, by name. The manager's mu guards it.
 	databases map[string]databaseState
 }
@@ -169,23 +174,11 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.damaged = damaged
-	switch old := m.job; {
-	case cfg.Backup.To == "" || cfg.BackupKeyFile == "" || !loaded:
+	if cfg.Backup.To == "" || cfg.BackupKeyFile == "" || !loaded {
 		m.job, m.uploading = nil, false
 		return nil, false
-	case old == nil || old.data != data || old.history != catalog.HistoryOf(m.Cluster, data.Lineage()) ||
-		old.settings != cfg.Backup || old.keyFile != cfg.BackupKeyFile:
-		revision, _ := data.Position()
-		j := &job{
-			settings: cfg.Backup, keyFile: cfg.BackupKeyFile, data: data, began: now,
-			history: catalog.HistoryOf(m.Cluster, data.Lineage()), journal: journal.New(revision, now),
-			databases: map[string]databaseState{},
-		}
-		if old != nil && old.data == data && old.history == j.history && old.settings.To == j.settings.To {
-			j.journal = old.journal
-		}
-		m.job, m.health, m.uploading = j, outcomes{}, false
 	}
+	m.updateJob(cfg, data, now)
 	j, peer := m.job, m.peer.recent(now)
 	if peer != nil && !j.sharedWith(peer) {
 		peer = &pb.BackupReport{} // it is reachable, but of no help with this job
@@ -194,12 +187,40 @@ func (m *Manager) plan(now time.Time) (*job, bool) {
 		j.handover, j.listed = m.peer, false
 		m.health.adopt(Conditions(peer.GetStatus()), now)
 	}
+	own := m.report(now, primary)
+	if replicates(own, peer) && peer.GetProven() <= own.GetRevision() {
+		j.proven = max(j.proven, peer.GetProven())
+	}
 	asked := !m.peer.at.Before(j.began)
 	settling := now.Sub(j.began) < settleTime(j.settings)
-	if m.uploading = asked && shouldUpload(m.report(now, primary), peer, m.Node < m.Other, settling); !m.uploading {
+	if m.uploading = asked && shouldUpload(own, peer, m.Node < m.Other, settling); !m.uploading {
 		m.health.upload, m.health.alone = failure{}, failure{} // only another attempt could clear them
 	}
 	return j, m.uploading
+}
+
+// updateJob replaces the job if it is outdated. The caller holds mu.
+func (m *Manager) updateJob(cfg config.Node, data Data, now time.Time) {
+	old := cmp.Or(m.job, &job{})
+	history := m.historyFor(data, cfg.Backup.To, now)
+	if old.data == data && old.history == history && old.settings == cfg.Backup && old.keyFile == cfg.BackupKeyFile {
+		return
+	}
+	revision, _ := data.Position()
+	j := &job{
+		settings: cfg.Backup, keyFile: cfg.BackupKeyFile, data: data, began: now,
+		history: history, journal: journal.New(revision, now), databases: map[string]databaseState{},
+	}
+	var kept outcomes
+	switch {
+	case old.data != data || old.settings.To != j.settings.To:
+	case old.history == history:
+		j.journal, j.proven = old.journal, old.proven
+	case old.history.LastBranch(history) == history:
+		j.journal = old.journal
+		kept = outcomes{damage: m.health.damage, damageFound: m.health.damageFound} // it may be the branch's cause
+	}
+	m.job, m.health, m.uploading = j, kept, false
 }
 
 // record fills the journal, and discards what the other node has stored.

@@ -43,7 +43,7 @@ func TestManager_StoresEachChangeWithinTheInterval(t *testing.T) {
 						c.Fatalf("the moment before revision %d has %d", revision, got)
 					}
 				}
-				c.expect(map[string]int{"changes": 5, "snapshot": 0, "list": 0})
+				c.expect(map[string]int{"changes": 5, "recent": 5, "snapshot": 0, "list": 0})
 			}, func(b *config.Backup) { b.Interval = interval })
 		})
 	}

@@ -57,6 +57,11 @@ func bridges(r, other *pb.BackupReport) bool {
 	return r.GetJournalAfter() <= stored && stored < needed && needed <= r.GetRevision()
 }
 
+// replicates reports whether one node is the primary, and the other one keeps up with it.
+func replicates(a, b *pb.BackupReport) bool {
+	return min(a.GetRank(), b.GetRank()) == rankPrimary && max(a.GetRank(), b.GetRank()) == rankStandby
+}
+
 // peerState is the outcome of asking the other node.
 type peerState struct {
 	// report is nil if the last call failed.
@@ -127,6 +132,7 @@ func (m *Manager) report(now time.Time, primary bool) *pb.BackupReport {
 		return r
 	}
 	r.Revision, _ = j.data.Position()
+	r.Proven = j.proven
 	r.Able = m.health.able(now)
 	r.JournalAfter, r.Shipped = j.journal.State(0).After, j.shipped()
 	peer := m.peer.recent(now)

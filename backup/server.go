@@ -131,7 +131,7 @@ func (s *session) do(ctx context.Context, r *pb.RunBackupRequest, p progress) er
 	job := r.GetJob()
 	p.doing("storing the latest changes")
 	revision, _ := s.data.Position()
-	revision = max(revision, s.m.primaryRevision(ctx, s.job))
+	revision = max(revision, s.m.freshReport(ctx, s.job).GetRevision()) // a standby may be behind
 	if err := s.flush(ctx, revision); err != nil || job == pb.RunBackupRequest_FLUSH {
 		return err
 	}
@@ -149,15 +149,14 @@ func (s *session) do(ctx context.Context, r *pb.RunBackupRequest, p progress) er
 	return errors.Join(s.dumpIfDue(ctx, p), s.verify(ctx, p), s.loadDumps(ctx, r, p))
 }
 
-// primaryRevision returns the other node's revision, which a standby may not have reached yet; 0 if
-// it is unknown.
-func (m *Manager) primaryRevision(ctx context.Context, j *job) int64 {
+// freshReport asks the other node. It returns nil if that is unreachable, or has another job.
+func (m *Manager) freshReport(ctx context.Context, j *job) *pb.BackupReport {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	if r, err := m.Peer.Report(ctx, &pb.BackupReportRequest{}); err == nil && j.sharedWith(r) {
-		return r.GetRevision()
+		return r
 	}
-	return 0
+	return nil
 }
 
 func refuse(err error) error { return status.Error(codes.FailedPrecondition, err.Error()) }

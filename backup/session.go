@@ -112,11 +112,15 @@ func (s *session) resume(ctx context.Context) error {
 		return err
 	}
 	if err = s.checkEnd(ctx, listed, stored); errors.Is(err, errBroken) {
-		s.m.Log.Error("backup objects are missing", "error", err)
-		s.setDamage(fmt.Sprintf("%v. Check the destination, then run shimctl backup verify", err))
+		s.reportMissing(err)
 		return nil
 	}
 	return err
+}
+
+func (s *session) reportMissing(err error) {
+	s.m.Log.Error("backup objects are missing", "error", err)
+	s.setDamage(fmt.Sprintf("%v. Check the destination, then run shimctl backup verify", err))
 }
 
 func (m *Manager) setSession(s *session) {
@@ -131,11 +135,16 @@ func (s *session) list(ctx context.Context) (catalog.Catalog, error) {
 		return nil, err
 	}
 	defer s.shipping.release()
+	revision, _ := s.data.Position()
 	all, err := s.archive.List(ctx)
 	if err != nil {
 		return nil, err
 	}
 	all = all.OfCluster(s.m.Cluster)
+	if err := s.checkContinuity(ctx, all, revision); err != nil {
+		return nil, err
+	}
+	all = all.WithoutAbandoned(catalog.Origin, catalog.Snapshot, catalog.Changes) // which new origins need
 	s.update(func(catalog.Catalog) catalog.Catalog { return all })
 	return all, nil
 }
@@ -162,6 +171,9 @@ func (s *session) put(ctx context.Context, e catalog.Entry, write func(io.Writer
 	}
 	if e.History = s.history; e.Through == 0 {
 		e.Through, _ = s.data.Position() // orders configs and dumps, whatever the clock says
+	}
+	if err := s.checkRecent(ctx); err != nil {
+		return e, fmt.Errorf("%w the %s: %w", archive.ErrUpload, e.Kind, err)
 	}
 	e, err := s.archive.Put(ctx, e, previous, write)
 	switch {
@@ -306,11 +318,8 @@ func (s *session) flush(ctx context.Context, revision int64) error {
 
 // snapshot uploads all keys, after what a recovery needs with them. After an error, the entry is zero.
 func (s *session) snapshot(ctx context.Context) (catalog.Entry, error) {
-	if err := s.m.refuseDamagedKeys(); err != nil {
+	if err := s.refuseUnfitCopy(); err != nil {
 		return catalog.Entry{}, err
-	}
-	if !s.m.isCurrent() {
-		return catalog.Entry{}, errDetached
 	}
 	if err := s.storeConfig(ctx, true); errors.Is(err, archive.ErrUpload) {
 		return catalog.Entry{}, err

@@ -617,6 +617,7 @@ type BackupReport struct {
 	Uploading     bool                   `protobuf:"varint,5,opt,name=uploading,proto3" json:"uploading,omitempty"`
 	JournalAfter  int64                  `protobuf:"varint,6,opt,name=journal_after,json=journalAfter,proto3" json:"journal_after,omitempty"` // it could upload the changes after this revision
 	Shipped       int64                  `protobuf:"varint,7,opt,name=shipped,proto3" json:"shipped,omitempty"`                               // the changes up to this revision are stored
+	Proven        int64                  `protobuf:"varint,8,opt,name=proven,proto3" json:"proven,omitempty"`                                 // the history is known to match the live data up to this revision
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -700,6 +701,13 @@ func (x *BackupReport) GetShipped() int64 {
 	return 0
 }
 
+func (x *BackupReport) GetProven() int64 {
+	if x != nil {
+		return x.Proven
+	}
+	return 0
+}
+
 var File_backup_proto protoreflect.FileDescriptor
 
 const file_backup_proto_rawDesc = "" +
@@ -742,7 +750,7 @@ const file_backup_proto_rawDesc = "" +
 	"\x17RestoreDatabaseResponse\x12\x18\n" +
 	"\askipped\x18\x01 \x03(\tR\askipped\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\"\x15\n" +
-	"\x13BackupReportRequest\"\xe2\x01\n" +
+	"\x13BackupReportRequest\"\xfa\x01\n" +
 	"\fBackupReport\x121\n" +
 	"\x06status\x18\x01 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06status\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x12\n" +
@@ -750,7 +758,8 @@ const file_backup_proto_rawDesc = "" +
 	"\x04able\x18\x04 \x01(\bR\x04able\x12\x1c\n" +
 	"\tuploading\x18\x05 \x01(\bR\tuploading\x12#\n" +
 	"\rjournal_after\x18\x06 \x01(\x03R\fjournalAfter\x12\x18\n" +
-	"\ashipped\x18\a \x01(\x03R\ashipped2\xfd\x01\n" +
+	"\ashipped\x18\a \x01(\x03R\ashipped\x12\x16\n" +
+	"\x06proven\x18\b \x01(\x03R\x06proven2\xfd\x01\n" +
 	"\rBackupControl\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12^\n" +

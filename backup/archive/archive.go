@@ -59,7 +59,15 @@ func IsLost(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err
 
 // List returns the objects that are ours.
 func (a *Archive) List(ctx context.Context) (catalog.Catalog, error) {
-	objects, err := a.Store.List(ctx)
+	return parseListing(a.Store.List(ctx))
+}
+
+// ListSince returns a history's objects that are dated t or later, and perhaps others.
+func (a *Archive) ListSince(ctx context.Context, h catalog.History, t time.Time) (catalog.Catalog, error) {
+	return parseListing(a.Store.ListAfter(ctx, h.NameAt(t)))
+}
+
+func parseListing(objects []store.Object, err error) (catalog.Catalog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the backups: %w", err)
 	}

@@ -53,6 +53,16 @@ func (d *Data) Commit(rows ...snapshot.Row) int64 {
 	return revision
 }
 
+// Image returns an independent copy.
+func (d *Data) Image() *Data {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &Data{
+		lineage: d.lineage, first: d.first, compacted: d.compacted,
+		commits: slices.Clone(d.commits), keys: maps.Clone(d.keys),
+	}
+}
+
 // Compact makes the changes up to a revision unreadable.
 func (d *Data) Compact(revision int64) {
 	d.mu.Lock()
@@ -111,6 +121,7 @@ func (d *Data) Position() (revision, compacted int64) {
 // Changes yields the first changes after a revision, and returns up to where they are complete.
 func (d *Data) Changes(_ context.Context, after, through int64, yield func(snapshot.Row, bool)) (int64, error) {
 	d.mu.Lock()
+	after = max(after, d.first)
 	commits, compacted := d.commits[after-d.first:through-d.first], d.compacted
 	unreadable := time.Now().Before(d.unreadableUntil)
 	d.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 
@@ -70,6 +71,14 @@ func (s *Store) List(context.Context) (all []store.Object, _ error) {
 		all = append(all, store.Object{Name: name, Size: int64(len(s.objects[name]))})
 	}
 	return all, nil
+}
+
+// ListAfter implements store.Store.
+func (s *Store) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
+	all, err := s.List(ctx)
+	return slices.DeleteFunc(all, func(o store.Object) bool {
+		return o.Name <= name || path.Dir(o.Name) != path.Dir(name)
+	}), err
 }
 
 // Delete implements store.Store.

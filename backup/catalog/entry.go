@@ -36,7 +36,7 @@ const (
 )
 
 // History is a sequence of revisions of one cluster. A restore or a forced promotion begins a new
-// one. It is the name of a folder.
+// one; see also branch.go. It is the name of a folder.
 type History string
 
 // HistoryOf returns the history with that lineage ID.
@@ -49,6 +49,9 @@ func (h History) Cluster() string {
 	cluster, _, _ := strings.Cut(string(h), "-")
 	return cluster
 }
+
+// NameAt returns how the names of the history's objects of a time begin. They sort by their times.
+func (h History) NameAt(t time.Time) string { return string(h) + "/" + t.UTC().Format(timeLayout) }
 
 // Entry is an object. All but its size is in its name.
 type Entry struct {
@@ -75,7 +78,7 @@ var unreadableName = regexp.MustCompile(`^[0-9a-f]+-[0-9a-f]{16}/$`)
 
 // Name returns the object's name in the destination.
 func (e Entry) Name() string {
-	name := fmt.Sprintf("%s/%s_%s_%d_%d_%s", e.History, e.Time.UTC().Format(timeLayout), e.Kind, e.After, e.Through, e.ID)
+	name := fmt.Sprintf("%s_%s_%d_%d_%s", e.History.NameAt(e.Time), e.Kind, e.After, e.Through, e.ID)
 	if e.Database != "" {
 		name += "_" + e.Database
 	}

@@ -28,6 +28,7 @@ var ErrEmpty = errors.New("the destination has no backup: check the bucket and t
 // one history.
 func (c Catalog) Bases(m Moment) (Catalog, error) {
 	all := c
+	m.Current = c.LastBranch(m.Current) // a node that has just started doesn't know it yet
 	c = c.Where(func(e Entry) bool { return strings.HasPrefix(string(e.History), m.History) })
 	switch unreadable := c.Of(Unreadable); {
 	case len(unreadable) > 0 && len(c.In(m.Current).Of(Snapshot).Until(m.Time)) == 0:

@@ -109,6 +109,9 @@ func (c Catalog) ancestors(h History) []History {
 // origin returns the entry for the history that h's data came from.
 func (c Catalog) origin(h History) (Entry, bool) {
 	own := c.In(h).Of(Origin)
+	if branched := own.originsBy(Diverged, Gap); len(branched) > 0 {
+		return branched.Oldest(), true
+	}
 	if len(own) == 0 { // a recovery may record it before the restored data has its own lineage
 		own = c.Of(Origin).Where(func(o Entry) bool { return o.describes(h) })
 	}
@@ -128,6 +131,10 @@ func (c Catalog) Provenance(h History) string {
 	}
 	how := "restored from"
 	switch {
+	case o.Cause() == Diverged:
+		return fmt.Sprintf("began after the servers were rolled back; history %s has the writes that they lost", o.Parent())
+	case o.Cause() == Gap:
+		return fmt.Sprintf("began after a gap in the backup, at the end of history %s", o.Parent())
 	case o.isForced():
 		how = "began with a forced promotion, with"
 	case o.Parent().Cluster() != h.Cluster():

@@ -18,9 +18,10 @@ type Policy struct{ Hours, Days, Weeks int }
 
 // Expired returns the objects of the current history's cluster that no kept moment needs, the highest
 // revision first: deleting them in that order never leaves changes without their predecessor.
-// Nothing expires until the current history has been verified.
+// Nothing expires until the current history has been verified, and an abandoned history never does.
 func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 	all := c.OfCluster(current.Cluster()).Where(func(e Entry) bool { return e.Kind != Unreadable })
+	all = all.WithoutAbandoned(Origin)
 	dated := all.Until(now) // the others may have false dates, and must not displace anything
 	verified := dated.In(current).Of(Verified).Latest()
 	if verified.Kind == "" {
@@ -54,6 +55,7 @@ func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 		}
 	}
 	keep.origins(all)
+	keep.endsBeforeGaps(all)
 	keep.companions(all)
 	configs := all.Of(Config)
 	for _, s := range all.Of(Snapshot) {
@@ -71,7 +73,7 @@ func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 // ExpiredUnverified is Expired for a destination that may be too full to store another verification.
 // If the current history has none, an earlier one's counts.
 func (c Catalog) ExpiredUnverified(current History, p Policy, now time.Time) Catalog {
-	verified := c.OfCluster(current.Cluster()).Of(Verified).Until(now)
+	verified := c.OfCluster(current.Cluster()).WithoutAbandoned().Of(Verified).Until(now)
 	if len(verified) == 0 || len(verified.In(current)) > 0 {
 		return c.Expired(current, p, now)
 	}
@@ -130,6 +132,17 @@ func (k kept) origins(c Catalog) {
 		k.from(parent, parent.Of(Snapshot).Where(func(s Entry) bool { return s.Through <= o.After }).Latest())
 		for _, name := range parent.Databases() {
 			k.add(parent.Dumps(name).Latest())
+		}
+	}
+}
+
+// endsBeforeGaps keeps the last moments before a gap for as long as their snapshot, because the gap
+// may hide a rollback.
+func (k kept) endsBeforeGaps(c Catalog) {
+	for _, o := range c.originsBy(Gap) {
+		parent := c.In(o.Parent())
+		if base := parent.Of(Snapshot).Latest(); k[base.Name()] {
+			k.from(parent, base)
 		}
 	}
 }

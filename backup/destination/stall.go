@@ -63,6 +63,12 @@ func (g stallGuard) List(ctx context.Context) ([]store.Object, error) {
 	return g.Store.List(ctx)
 }
 
+func (g stallGuard) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
+	ctx, w := watch(ctx)
+	defer w.stop()
+	return g.Store.ListAfter(ctx, name)
+}
+
 func (g stallGuard) Delete(ctx context.Context, name string) error {
 	ctx, w := watch(ctx)
 	defer w.stop()

@@ -58,8 +58,8 @@ func (b *builder) explainEnd(ctx context.Context, atLeast int64) error {
 	}
 	r := b.result
 	// Of a history that has ended, retention may have left only snapshots.
-	thinned := !b.Time.IsZero() && b.revision == r.Base.Through &&
-		r.Catalog.OfCluster(r.Base.History.Cluster()).Of(catalog.Snapshot).Latest().History != r.Base.History
+	last := r.Catalog.OfCluster(r.Base.History.Cluster()).WithoutAbandoned().Of(catalog.Snapshot).Latest()
+	thinned := !b.Time.IsZero() && b.revision == r.Base.Through && last.History != r.Base.History
 	r.Incomplete = thinned || b.history.Chain().Last().Through > b.revision
 	return nil
 }

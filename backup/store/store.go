@@ -38,6 +38,9 @@ type Store interface {
 	// List returns all complete objects, in any order, including those that aren't ours. A folder
 	// that can't be read is listed as "FOLDER/".
 	List(ctx context.Context) ([]Object, error)
+	// ListAfter returns the objects in the folder of "FOLDER/FILE" whose names sort after that one,
+	// which need not exist. It may return others too.
+	ListAfter(ctx context.Context, name string) ([]Object, error)
 	// Delete removes an object. One that doesn't exist is no error.
 	Delete(ctx context.Context, name string) error
 	// Close releases connections.

@@ -52,6 +52,7 @@ const (
 	BackupDumpUnusable  Code = "backup_dump_unusable"
 	BackupIncomplete    Code = "backup_incomplete"
 	BackupOneServer     Code = "backup_one_server"
+	BackupDiverged      Code = "backup_diverged"
 
 	CheckUnknown   Code = "check_unknown"
 	ReleaseWarning Code = "older_release_warning"
@@ -205,6 +206,9 @@ var Checks = []Check{
 	{Code: BackupDamaged, Scope: Cluster, Impact: Attention, Alarm: "backup",
 		Meaning: "A verification has found a missing or wrong object. A new full backup replaces it.",
 		Remedy:  "Check the destination, and run `sudo shimctl backup verify`."},
+	{Code: BackupDiverged, Scope: Cluster, Impact: Attention, Alarm: "backup",
+		Meaning: "The servers were rolled back, and lack writes that the backup has. It continues in a new history.",
+		Remedy:  "[Restore the history that you want](restore.md#after-a-rollback-of-both-servers)."},
 	{Code: BackupUnverified, Scope: Cluster, Impact: Attention, Alarm: "backup",
 		Meaning: "The backup has not been verified for over two days.",
 		Remedy:  "Run `sudo shimctl backup verify`, which shows why."},

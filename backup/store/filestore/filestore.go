@@ -5,10 +5,12 @@
 package filestore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"io/fs"
+	"path"
 	"sync/atomic"
 	"time"
 
@@ -154,6 +156,22 @@ func (s *Store) List(ctx context.Context) ([]store.Object, error) {
 	err := s.run(ctx, func(t tree) (err error) {
 		objects, err = t.list(ctx)
 		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list objects: %w", err)
+	}
+	return objects, nil
+}
+
+// ListAfter implements store.Store. A directory can't be read in part, and reading it isn't billed.
+func (s *Store) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
+	if err := store.CheckName(name); err != nil {
+		return nil, err
+	}
+	var objects []store.Object
+	err := s.run(ctx, func(t tree) (err error) {
+		objects, err = t.listFolder(path.Dir(name))
+		return cmp.Or(err, t.checkMarker())
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list objects: %w", err)

@@ -81,17 +81,11 @@ func (t tree) list(ctx context.Context) ([]store.Object, error) {
 		store.Progress(ctx)
 		switch {
 		case entry.IsDir():
-			files, err := t.ReadDir(t.path(entry.Name()))
-			if errors.Is(err, fs.ErrPermission) { // usually lost+found, or a NAS's recycle bin
-				objects = append(objects, store.Object{Name: entry.Name() + "/"})
-			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			files, err := t.listFolder(entry.Name())
+			if err != nil {
 				return nil, err
 			}
-			for _, f := range files {
-				if f.Mode().IsRegular() {
-					objects = append(objects, store.Object{Name: entry.Name() + "/" + f.Name(), Size: f.Size()})
-				}
-			}
+			objects = append(objects, files...)
 		case strings.HasPrefix(entry.Name(), tempPrefix):
 			if time.Since(entry.ModTime()) > tempLifetime {
 				_ = t.Remove(t.path(entry.Name())) // A restore must work with read-only access.
@@ -102,6 +96,21 @@ func (t tree) list(ctx context.Context) ([]store.Object, error) {
 	}
 	// If the share was unmounted meanwhile, the listing is incomplete.
 	return objects, t.checkMarker()
+}
+
+func (t tree) listFolder(folder string) (objects []store.Object, _ error) {
+	files, err := t.ReadDir(t.path(folder))
+	if errors.Is(err, fs.ErrPermission) { // usually lost+found, or a NAS's recycle bin
+		objects = append(objects, store.Object{Name: folder + "/"})
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, f := range files {
+		if f.Mode().IsRegular() {
+			objects = append(objects, store.Object{Name: folder + "/" + f.Name(), Size: f.Size()})
+		}
+	}
+	return objects, nil
 }
 
 func (t tree) delete(name string) error {

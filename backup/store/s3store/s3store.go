@@ -122,7 +122,7 @@ func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 
 func (s *Store) oldestVersion(ctx context.Context, name string) (string, error) {
 	if _, known := s.oldest.Load(name); !known {
-		if _, err := s.list(ctx, name); err != nil {
+		if _, err := s.list(ctx, name, ""); err != nil {
 			return "", err
 		}
 	}
@@ -135,12 +135,18 @@ func (s *Store) oldestVersion(ctx context.Context, name string) (string, error) 
 
 // List implements store.Store.
 func (s *Store) List(ctx context.Context) ([]store.Object, error) {
-	objects, err := s.list(ctx, "")
+	objects, err := s.list(ctx, "", "")
 	return objects, s.explain(ctx, "list objects", err)
 }
 
-// list returns the objects whose names begin with start.
-func (s *Store) list(ctx context.Context, start string) ([]store.Object, error) {
+// ListAfter implements store.Store.
+func (s *Store) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
+	objects, err := s.list(ctx, path.Dir(name)+"/", s.prefix+name)
+	return objects, s.explain(ctx, "list objects", err)
+}
+
+// list returns the objects whose names begin with start, and whose keys sort after afterKey.
+func (s *Store) list(ctx context.Context, start, afterKey string) ([]store.Object, error) {
 	type version struct {
 		id       string
 		size     int64
@@ -148,7 +154,7 @@ func (s *Store) list(ctx context.Context, start string) ([]store.Object, error) 
 	}
 	found := map[string]version{}
 	options := minio.ListObjectsOptions{
-		Prefix: s.prefix + start, Recursive: true, WithVersions: s.versions, FetchOwner: new(false),
+		Prefix: s.prefix + start, StartAfter: afterKey, Recursive: true, WithVersions: s.versions, FetchOwner: new(false),
 	}
 	for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 		if o.Err != nil {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -33,7 +34,7 @@ func Run(t *testing.T, open func(t *testing.T, name string) store.Store) {
 	}
 	for name, test := range map[string]func(*testing.T, store.Store){
 		"RoundTrip": roundTrip, "Large": large, "Delete": deletion, "FailedPut": failedPut,
-		"InvalidNames": invalidNames, "Canceled": canceled, "Concurrent": concurrent,
+		"InvalidNames": invalidNames, "Canceled": canceled, "Concurrent": concurrent, "ListAfter": listAfter,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, start(t, name)) })
 	}
@@ -138,6 +139,21 @@ func large(t *testing.T, s store.Store) {
 		t.Fatalf("reading after the cancellation returned %v", err)
 	}
 	WantList(t, s, map[string]int64{"a/large": largeSize})
+}
+
+func listAfter(t *testing.T, s store.Store) {
+	for _, name := range []string{"a/1", "a/3", "a/4", "b/1"} {
+		Put(t, s, name, "x")
+	}
+	objects, err := s.ListAfter(t.Context(), "a/2")
+	Check(t, err)
+	for _, name := range []string{"a/3", "a/4"} {
+		if !slices.Contains(objects, store.Object{Name: name, Size: 1}) {
+			t.Errorf("listed %v, without %s", objects, name)
+		}
+	}
+	_, err = s.ListAfter(t.Context(), "missing/1")
+	Check(t, err)
 }
 
 func deletion(t *testing.T, s store.Store) {
