@@ -67,7 +67,7 @@ func TestBudget_EvictsOnlyWhatStallsOthers(t *testing.T) {
 		// slowly reads beside bytes. The waiter needs wanted, if own then on the holder's connection.
 		held, rate, beside, wanted int
 		busy, own, evicted         bool
-		waitSeconds                time.Duration
+		waitSeconds                float64
 	}{
 		"silent":                       {held: limit, wanted: limit, evicted: true, waitSeconds: 10},
 		"silent, and nobody waits":     {held: limit / 2, wanted: limit / 2},
@@ -93,7 +93,7 @@ func TestBudget_EvictsOnlyWhatStallsOthers(t *testing.T) {
 			waiter.read(b, c.wanted, limit)
 			waited := time.Since(began)
 			time.Sleep(10 * time.Minute)
-			if holder.closed.Load() != c.evicted || waited != c.waitSeconds*time.Second {
+			if holder.closed.Load() != c.evicted || waited.Seconds() != c.waitSeconds {
 				t.Errorf("%s: evicted is %v, after a wait of %v", name, holder.closed.Load(), waited)
 			}
 		})
