@@ -605,7 +605,7 @@ func (x *NodeState) GetClientAdvice() string {
 // node's clock; 0: never.
 type Integrity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Known damage: "applications", "files" or "keys", in order of severity. Empty: none.
+	// Known damage: "templates", "applications", "files" or "keys", in order of severity. Empty: none.
 	DamageScope       string    `protobuf:"bytes,1,opt,name=damage_scope,json=damageScope,proto3" json:"damage_scope,omitempty"`
 	Damage            string    `protobuf:"bytes,2,opt,name=damage,proto3" json:"damage,omitempty"`                                                   // what was found
 	Disk              string    `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`                                                       // the data directory, and its device if that is known
@@ -618,11 +618,21 @@ type Integrity struct {
 	// PostgreSQL receives no WAL, and the fields below are about to be updated.
 	TablePending bool `protobuf:"varint,10,opt,name=table_pending,json=tablePending,proto3" json:"table_pending,omitempty"`
 	// The table had this row, and this version of the users and roles, by this WAL position; 0: not known.
-	TableRow      int64  `protobuf:"varint,11,opt,name=table_row,json=tableRow,proto3" json:"table_row,omitempty"`
-	TableAccess   uint64 `protobuf:"varint,12,opt,name=table_access,json=tableAccess,proto3" json:"table_access,omitempty"`
-	TableLsn      uint64 `protobuf:"varint,13,opt,name=table_lsn,json=tableLsn,proto3" json:"table_lsn,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TableRow    int64  `protobuf:"varint,11,opt,name=table_row,json=tableRow,proto3" json:"table_row,omitempty"`
+	TableAccess uint64 `protobuf:"varint,12,opt,name=table_access,json=tableAccess,proto3" json:"table_access,omitempty"`
+	TableLsn    uint64 `protobuf:"varint,13,opt,name=table_lsn,json=tableLsn,proto3" json:"table_lsn,omitempty"`
+	// The fields below are empty before 0.5.0.
+	Findings    []*Finding `protobuf:"bytes,14,rep,name=findings,proto3" json:"findings,omitempty"`                          // all known damage, the worst first
+	ScrubRemedy string     `protobuf:"bytes,15,opt,name=scrub_remedy,json=scrubRemedy,proto3" json:"scrub_remedy,omitempty"` // what an operator must do about scrub_error; empty: it is retried
+	// Why this node, as the standby or as the source, delays the clone that repairs the standby:
+	// checking, no_space, clone_failed, gave_up, reindex_failed or unverified. Empty: it doesn't.
+	RepairObstacle     string   `protobuf:"bytes,16,opt,name=repair_obstacle,json=repairObstacle,proto3" json:"repair_obstacle,omitempty"`
+	RepairError        string   `protobuf:"bytes,17,opt,name=repair_error,json=repairError,proto3" json:"repair_error,omitempty"`                         // the error behind it
+	WithdrawnUnixMilli int64    `protobuf:"varint,18,opt,name=withdrawn_unix_milli,json=withdrawnUnixMilli,proto3" json:"withdrawn_unix_milli,omitempty"` // when the data last passed the checks that it had failed
+	Withdrawn          string   `protobuf:"bytes,19,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`                                                // what had been found
+	SetAside           []string `protobuf:"bytes,20,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`                                  // directories that may have the only good copy of an application's data
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Integrity) Reset() {
@@ -746,6 +756,132 @@ func (x *Integrity) GetTableLsn() uint64 {
 	return 0
 }
 
+func (x *Integrity) GetFindings() []*Finding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *Integrity) GetScrubRemedy() string {
+	if x != nil {
+		return x.ScrubRemedy
+	}
+	return ""
+}
+
+func (x *Integrity) GetRepairObstacle() string {
+	if x != nil {
+		return x.RepairObstacle
+	}
+	return ""
+}
+
+func (x *Integrity) GetRepairError() string {
+	if x != nil {
+		return x.RepairError
+	}
+	return ""
+}
+
+func (x *Integrity) GetWithdrawnUnixMilli() int64 {
+	if x != nil {
+		return x.WithdrawnUnixMilli
+	}
+	return 0
+}
+
+func (x *Integrity) GetWithdrawn() string {
+	if x != nil {
+		return x.Withdrawn
+	}
+	return ""
+}
+
+func (x *Integrity) GetSetAside() []string {
+	if x != nil {
+		return x.SetAside
+	}
+	return nil
+}
+
+// Finding is one piece of known damage.
+type Finding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Scope         string                 `protobuf:"bytes,1,opt,name=scope,proto3" json:"scope,omitempty"`                  // as Integrity.damage_scope
+	Check         string                 `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`                  // the check that found it; empty: a release before 0.5.0
+	Database      string                 `protobuf:"bytes,3,opt,name=database,proto3" json:"database,omitempty"`            // empty: unknown
+	File          string                 `protobuf:"bytes,4,opt,name=file,proto3" json:"file,omitempty"`                    // in the data directory; empty: unknown
+	OfKeys        bool                   `protobuf:"varint,5,opt,name=of_keys,json=ofKeys,proto3" json:"of_keys,omitempty"` // the file belongs to a table that a restore of the keys replaces
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Finding) Reset() {
+	*x = Finding{}
+	mi := &file_kineshim_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Finding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Finding) ProtoMessage() {}
+
+func (x *Finding) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Finding.ProtoReflect.Descriptor instead.
+func (*Finding) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Finding) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
+func (x *Finding) GetCheck() string {
+	if x != nil {
+		return x.Check
+	}
+	return ""
+}
+
+func (x *Finding) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
+}
+
+func (x *Finding) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *Finding) GetOfKeys() bool {
+	if x != nil {
+		return x.OfKeys
+	}
+	return false
+}
+
 // TakeoverProblem is a precondition of a takeover that a standby has tested, and that fails.
 type TakeoverProblem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -757,7 +893,7 @@ type TakeoverProblem struct {
 
 func (x *TakeoverProblem) Reset() {
 	*x = TakeoverProblem{}
-	mi := &file_kineshim_proto_msgTypes[3]
+	mi := &file_kineshim_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +905,7 @@ func (x *TakeoverProblem) String() string {
 func (*TakeoverProblem) ProtoMessage() {}
 
 func (x *TakeoverProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[3]
+	mi := &file_kineshim_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +918,7 @@ func (x *TakeoverProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeoverProblem.ProtoReflect.Descriptor instead.
 func (*TakeoverProblem) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{3}
+	return file_kineshim_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TakeoverProblem) GetNeed() string {
@@ -811,7 +947,7 @@ type VipConnection struct {
 
 func (x *VipConnection) Reset() {
 	*x = VipConnection{}
-	mi := &file_kineshim_proto_msgTypes[4]
+	mi := &file_kineshim_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +959,7 @@ func (x *VipConnection) String() string {
 func (*VipConnection) ProtoMessage() {}
 
 func (x *VipConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[4]
+	mi := &file_kineshim_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +972,7 @@ func (x *VipConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VipConnection.ProtoReflect.Descriptor instead.
 func (*VipConnection) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{4}
+	return file_kineshim_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *VipConnection) GetAddress() []byte {
@@ -892,7 +1028,7 @@ type VipState struct {
 
 func (x *VipState) Reset() {
 	*x = VipState{}
-	mi := &file_kineshim_proto_msgTypes[5]
+	mi := &file_kineshim_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +1040,7 @@ func (x *VipState) String() string {
 func (*VipState) ProtoMessage() {}
 
 func (x *VipState) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[5]
+	mi := &file_kineshim_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +1053,7 @@ func (x *VipState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VipState.ProtoReflect.Descriptor instead.
 func (*VipState) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{5}
+	return file_kineshim_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *VipState) GetAddress() string {
@@ -1026,18 +1162,22 @@ func (x *VipState) GetHookFailures() uint64 {
 }
 
 type BeginRebuildRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Instance      string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	Nonce         string                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Node     string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Instance string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
+	Nonce    string                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// These are false before 0.5.0.
+	Rewind            bool `protobuf:"varint,5,opt,name=rewind,proto3" json:"rewind,omitempty"`                                                  // it isn't a clone
+	Damaged           bool `protobuf:"varint,6,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
+	KnowsSourceDamage bool `protobuf:"varint,7,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *BeginRebuildRequest) Reset() {
 	*x = BeginRebuildRequest{}
-	mi := &file_kineshim_proto_msgTypes[6]
+	mi := &file_kineshim_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1189,7 @@ func (x *BeginRebuildRequest) String() string {
 func (*BeginRebuildRequest) ProtoMessage() {}
 
 func (x *BeginRebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[6]
+	mi := &file_kineshim_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1202,7 @@ func (x *BeginRebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebuildRequest.ProtoReflect.Descriptor instead.
 func (*BeginRebuildRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{6}
+	return file_kineshim_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BeginRebuildRequest) GetNode() string {
@@ -1093,6 +1233,27 @@ func (x *BeginRebuildRequest) GetNonce() string {
 	return ""
 }
 
+func (x *BeginRebuildRequest) GetRewind() bool {
+	if x != nil {
+		return x.Rewind
+	}
+	return false
+}
+
+func (x *BeginRebuildRequest) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
+}
+
+func (x *BeginRebuildRequest) GetKnowsSourceDamage() bool {
+	if x != nil {
+		return x.KnowsSourceDamage
+	}
+	return false
+}
+
 type BeginRebuildResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Granted       bool                   `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`
@@ -1103,7 +1264,7 @@ type BeginRebuildResponse struct {
 
 func (x *BeginRebuildResponse) Reset() {
 	*x = BeginRebuildResponse{}
-	mi := &file_kineshim_proto_msgTypes[7]
+	mi := &file_kineshim_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1276,7 @@ func (x *BeginRebuildResponse) String() string {
 func (*BeginRebuildResponse) ProtoMessage() {}
 
 func (x *BeginRebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[7]
+	mi := &file_kineshim_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1289,7 @@ func (x *BeginRebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebuildResponse.ProtoReflect.Descriptor instead.
 func (*BeginRebuildResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{7}
+	return file_kineshim_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BeginRebuildResponse) GetGranted() bool {
@@ -1158,7 +1319,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_kineshim_proto_msgTypes[8]
+	mi := &file_kineshim_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1331,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[8]
+	mi := &file_kineshim_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1344,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{8}
+	return file_kineshim_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PromoteRequest) GetNode() string {
@@ -1233,7 +1394,7 @@ type PromoteResponse struct {
 
 func (x *PromoteResponse) Reset() {
 	*x = PromoteResponse{}
-	mi := &file_kineshim_proto_msgTypes[9]
+	mi := &file_kineshim_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1406,7 @@ func (x *PromoteResponse) String() string {
 func (*PromoteResponse) ProtoMessage() {}
 
 func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[9]
+	mi := &file_kineshim_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1419,7 @@ func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{9}
+	return file_kineshim_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromoteResponse) GetDone() bool {
@@ -1298,7 +1459,7 @@ type PreviewForceRequest struct {
 
 func (x *PreviewForceRequest) Reset() {
 	*x = PreviewForceRequest{}
-	mi := &file_kineshim_proto_msgTypes[10]
+	mi := &file_kineshim_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1310,7 +1471,7 @@ func (x *PreviewForceRequest) String() string {
 func (*PreviewForceRequest) ProtoMessage() {}
 
 func (x *PreviewForceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[10]
+	mi := &file_kineshim_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1323,7 +1484,7 @@ func (x *PreviewForceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewForceRequest.ProtoReflect.Descriptor instead.
 func (*PreviewForceRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{10}
+	return file_kineshim_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PreviewForceRequest) GetNode() string {
@@ -1351,7 +1512,7 @@ type PreviewForceResponse struct {
 
 func (x *PreviewForceResponse) Reset() {
 	*x = PreviewForceResponse{}
-	mi := &file_kineshim_proto_msgTypes[11]
+	mi := &file_kineshim_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1524,7 @@ func (x *PreviewForceResponse) String() string {
 func (*PreviewForceResponse) ProtoMessage() {}
 
 func (x *PreviewForceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[11]
+	mi := &file_kineshim_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1537,7 @@ func (x *PreviewForceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewForceResponse.ProtoReflect.Descriptor instead.
 func (*PreviewForceResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{11}
+	return file_kineshim_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PreviewForceResponse) GetPossible() bool {
@@ -1445,7 +1606,7 @@ type SetPausedRequest struct {
 
 func (x *SetPausedRequest) Reset() {
 	*x = SetPausedRequest{}
-	mi := &file_kineshim_proto_msgTypes[12]
+	mi := &file_kineshim_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1618,7 @@ func (x *SetPausedRequest) String() string {
 func (*SetPausedRequest) ProtoMessage() {}
 
 func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[12]
+	mi := &file_kineshim_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1631,7 @@ func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
 func (*SetPausedRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{12}
+	return file_kineshim_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetPausedRequest) GetPaused() bool {
@@ -1495,7 +1656,7 @@ type SetPausedResponse struct {
 
 func (x *SetPausedResponse) Reset() {
 	*x = SetPausedResponse{}
-	mi := &file_kineshim_proto_msgTypes[13]
+	mi := &file_kineshim_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1668,7 @@ func (x *SetPausedResponse) String() string {
 func (*SetPausedResponse) ProtoMessage() {}
 
 func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[13]
+	mi := &file_kineshim_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1681,7 @@ func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
 func (*SetPausedResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{13}
+	return file_kineshim_proto_rawDescGZIP(), []int{14}
 }
 
 type RevokeRequest struct {
@@ -1533,7 +1694,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_kineshim_proto_msgTypes[14]
+	mi := &file_kineshim_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1706,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[14]
+	mi := &file_kineshim_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1719,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{14}
+	return file_kineshim_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RevokeRequest) GetName() string {
@@ -1583,7 +1744,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_kineshim_proto_msgTypes[15]
+	mi := &file_kineshim_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1756,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[15]
+	mi := &file_kineshim_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1769,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{15}
+	return file_kineshim_proto_rawDescGZIP(), []int{16}
 }
 
 type RaiseLevelRequest struct {
@@ -1621,7 +1782,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kineshim_proto_msgTypes[16]
+	mi := &file_kineshim_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1633,7 +1794,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[16]
+	mi := &file_kineshim_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,7 +1807,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{16}
+	return file_kineshim_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaiseLevelRequest) GetLevel() uint32 {
@@ -1673,7 +1834,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kineshim_proto_msgTypes[17]
+	mi := &file_kineshim_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1685,7 +1846,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[17]
+	mi := &file_kineshim_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1698,7 +1859,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{17}
+	return file_kineshim_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseLevelResponse) GetDone() bool {
@@ -1733,7 +1894,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_kineshim_proto_msgTypes[18]
+	mi := &file_kineshim_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1906,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[18]
+	mi := &file_kineshim_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1919,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{18}
+	return file_kineshim_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MigrateRequest) GetEpoch() uint64 {
@@ -1821,7 +1982,7 @@ type MigrateResponse struct {
 
 func (x *MigrateResponse) Reset() {
 	*x = MigrateResponse{}
-	mi := &file_kineshim_proto_msgTypes[19]
+	mi := &file_kineshim_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +1994,7 @@ func (x *MigrateResponse) String() string {
 func (*MigrateResponse) ProtoMessage() {}
 
 func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[19]
+	mi := &file_kineshim_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +2007,7 @@ func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateResponse.ProtoReflect.Descriptor instead.
 func (*MigrateResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{19}
+	return file_kineshim_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MigrateResponse) GetStopped() bool {
@@ -1882,7 +2043,7 @@ type UpgradePostgresRequest struct {
 
 func (x *UpgradePostgresRequest) Reset() {
 	*x = UpgradePostgresRequest{}
-	mi := &file_kineshim_proto_msgTypes[20]
+	mi := &file_kineshim_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +2055,7 @@ func (x *UpgradePostgresRequest) String() string {
 func (*UpgradePostgresRequest) ProtoMessage() {}
 
 func (x *UpgradePostgresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[20]
+	mi := &file_kineshim_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +2068,7 @@ func (x *UpgradePostgresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePostgresRequest.ProtoReflect.Descriptor instead.
 func (*UpgradePostgresRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{20}
+	return file_kineshim_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UpgradePostgresRequest) GetTo() uint32 {
@@ -1952,7 +2113,7 @@ type UpgradePostgresResponse struct {
 
 func (x *UpgradePostgresResponse) Reset() {
 	*x = UpgradePostgresResponse{}
-	mi := &file_kineshim_proto_msgTypes[21]
+	mi := &file_kineshim_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2125,7 @@ func (x *UpgradePostgresResponse) String() string {
 func (*UpgradePostgresResponse) ProtoMessage() {}
 
 func (x *UpgradePostgresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[21]
+	mi := &file_kineshim_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2138,7 @@ func (x *UpgradePostgresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePostgresResponse.ProtoReflect.Descriptor instead.
 func (*UpgradePostgresResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{21}
+	return file_kineshim_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UpgradePostgresResponse) GetProgress() *Progress {
@@ -2030,7 +2191,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_kineshim_proto_msgTypes[22]
+	mi := &file_kineshim_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2203,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[22]
+	mi := &file_kineshim_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2216,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{22}
+	return file_kineshim_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplaceRequest) GetNode() string {
@@ -2125,7 +2286,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_kineshim_proto_msgTypes[23]
+	mi := &file_kineshim_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2298,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[23]
+	mi := &file_kineshim_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2311,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{23}
+	return file_kineshim_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceResponse) GetDone() bool {
@@ -2231,7 +2392,7 @@ type PreviewAloneRequest struct {
 
 func (x *PreviewAloneRequest) Reset() {
 	*x = PreviewAloneRequest{}
-	mi := &file_kineshim_proto_msgTypes[24]
+	mi := &file_kineshim_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2243,7 +2404,7 @@ func (x *PreviewAloneRequest) String() string {
 func (*PreviewAloneRequest) ProtoMessage() {}
 
 func (x *PreviewAloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[24]
+	mi := &file_kineshim_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2256,7 +2417,7 @@ func (x *PreviewAloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewAloneRequest.ProtoReflect.Descriptor instead.
 func (*PreviewAloneRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{24}
+	return file_kineshim_proto_rawDescGZIP(), []int{25}
 }
 
 type PreviewAloneResponse struct {
@@ -2281,7 +2442,7 @@ type PreviewAloneResponse struct {
 
 func (x *PreviewAloneResponse) Reset() {
 	*x = PreviewAloneResponse{}
-	mi := &file_kineshim_proto_msgTypes[25]
+	mi := &file_kineshim_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2454,7 @@ func (x *PreviewAloneResponse) String() string {
 func (*PreviewAloneResponse) ProtoMessage() {}
 
 func (x *PreviewAloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[25]
+	mi := &file_kineshim_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2467,7 @@ func (x *PreviewAloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewAloneResponse.ProtoReflect.Descriptor instead.
 func (*PreviewAloneResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{25}
+	return file_kineshim_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PreviewAloneResponse) GetPossible() bool {
@@ -2420,7 +2581,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_kineshim_proto_msgTypes[26]
+	mi := &file_kineshim_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2593,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[26]
+	mi := &file_kineshim_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2606,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{26}
+	return file_kineshim_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Verdict) GetBreach() string {
@@ -2488,7 +2649,7 @@ type LostMember struct {
 
 func (x *LostMember) Reset() {
 	*x = LostMember{}
-	mi := &file_kineshim_proto_msgTypes[27]
+	mi := &file_kineshim_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2661,7 @@ func (x *LostMember) String() string {
 func (*LostMember) ProtoMessage() {}
 
 func (x *LostMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[27]
+	mi := &file_kineshim_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2674,7 @@ func (x *LostMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostMember.ProtoReflect.Descriptor instead.
 func (*LostMember) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{27}
+	return file_kineshim_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LostMember) GetName() string {
@@ -2555,7 +2716,7 @@ type ServeAloneRequest struct {
 
 func (x *ServeAloneRequest) Reset() {
 	*x = ServeAloneRequest{}
-	mi := &file_kineshim_proto_msgTypes[28]
+	mi := &file_kineshim_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2728,7 @@ func (x *ServeAloneRequest) String() string {
 func (*ServeAloneRequest) ProtoMessage() {}
 
 func (x *ServeAloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[28]
+	mi := &file_kineshim_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2741,7 @@ func (x *ServeAloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServeAloneRequest.ProtoReflect.Descriptor instead.
 func (*ServeAloneRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{28}
+	return file_kineshim_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ServeAloneRequest) GetOperator() string {
@@ -2615,7 +2776,7 @@ type ServeAloneResponse struct {
 
 func (x *ServeAloneResponse) Reset() {
 	*x = ServeAloneResponse{}
-	mi := &file_kineshim_proto_msgTypes[29]
+	mi := &file_kineshim_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2788,7 @@ func (x *ServeAloneResponse) String() string {
 func (*ServeAloneResponse) ProtoMessage() {}
 
 func (x *ServeAloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[29]
+	mi := &file_kineshim_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2801,7 @@ func (x *ServeAloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServeAloneResponse.ProtoReflect.Descriptor instead.
 func (*ServeAloneResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{29}
+	return file_kineshim_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ServeAloneResponse) GetDone() bool {
@@ -2673,7 +2834,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_kineshim_proto_msgTypes[30]
+	mi := &file_kineshim_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2685,7 +2846,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[30]
+	mi := &file_kineshim_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2698,7 +2859,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{30}
+	return file_kineshim_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *VerifyRequest) GetOperator() string {
@@ -2722,7 +2883,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_kineshim_proto_msgTypes[31]
+	mi := &file_kineshim_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +2895,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[31]
+	mi := &file_kineshim_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +2908,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{31}
+	return file_kineshim_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *VerifyResponse) GetNode() string {
@@ -2795,7 +2956,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_kineshim_proto_msgTypes[32]
+	mi := &file_kineshim_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2968,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[32]
+	mi := &file_kineshim_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2981,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{32}
+	return file_kineshim_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AcceptLossRequest) GetOperator() string {
@@ -2839,16 +3000,17 @@ func (x *AcceptLossRequest) GetCheck() bool {
 
 type AcceptLossResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Done          bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`    // with check: it is possible
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // the reason for a refusal, and what to do
-	Damage        string                 `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"` // what was found
+	Done          bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`                               // with check: it is possible
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                            // the reason for a refusal, and what to do
+	Damage        string                 `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`                            // what was found
+	KeysIntact    bool                   `protobuf:"varint,4,opt,name=keys_intact,json=keysIntact,proto3" json:"keys_intact,omitempty"` // nothing is discarded: a scrub replaces findings that no check can repeat
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_kineshim_proto_msgTypes[33]
+	mi := &file_kineshim_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +3022,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[33]
+	mi := &file_kineshim_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +3035,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{33}
+	return file_kineshim_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AcceptLossResponse) GetDone() bool {
@@ -2897,6 +3059,13 @@ func (x *AcceptLossResponse) GetDamage() string {
 	return ""
 }
 
+func (x *AcceptLossResponse) GetKeysIntact() bool {
+	if x != nil {
+		return x.KeysIntact
+	}
+	return false
+}
+
 type HistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2905,7 +3074,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_kineshim_proto_msgTypes[34]
+	mi := &file_kineshim_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2917,7 +3086,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[34]
+	mi := &file_kineshim_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2930,7 +3099,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{34}
+	return file_kineshim_proto_rawDescGZIP(), []int{35}
 }
 
 type HistoryEvent struct {
@@ -2946,7 +3115,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_kineshim_proto_msgTypes[35]
+	mi := &file_kineshim_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3127,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[35]
+	mi := &file_kineshim_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3140,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{35}
+	return file_kineshim_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HistoryEvent) GetAtUnixMilli() int64 {
@@ -3018,7 +3187,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_kineshim_proto_msgTypes[36]
+	mi := &file_kineshim_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3199,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[36]
+	mi := &file_kineshim_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3212,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{36}
+	return file_kineshim_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -3065,7 +3234,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3246,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3259,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{37}
+	return file_kineshim_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RestoreRequest) GetReplace() bool {
@@ -3132,7 +3301,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3313,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3326,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{38}
+	return file_kineshim_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RestoreResponse) GetKeys() int64 {
@@ -3189,7 +3358,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3370,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3383,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{39}
+	return file_kineshim_proto_rawDescGZIP(), []int{40}
 }
 
 type NodeStatus struct {
@@ -3239,7 +3408,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3251,7 +3420,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3264,7 +3433,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{40}
+	return file_kineshim_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -3380,7 +3549,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3561,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3574,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{41}
+	return file_kineshim_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Condition) GetCode() string {
@@ -3531,7 +3700,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3712,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3725,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{42}
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -3750,7 +3919,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3931,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3944,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -3889,7 +4058,7 @@ type DatabaseBackup struct {
 
 func (x *DatabaseBackup) Reset() {
 	*x = DatabaseBackup{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3901,7 +4070,7 @@ func (x *DatabaseBackup) String() string {
 func (*DatabaseBackup) ProtoMessage() {}
 
 func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3914,7 +4083,7 @@ func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseBackup.ProtoReflect.Descriptor instead.
 func (*DatabaseBackup) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DatabaseBackup) GetName() string {
@@ -3960,7 +4129,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4141,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4154,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -4038,7 +4207,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4050,7 +4219,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4063,7 +4232,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 type ReadIndexResponse struct {
@@ -4081,7 +4250,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4262,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4275,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -4154,7 +4323,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4335,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4348,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -4241,7 +4410,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4422,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4435,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -4335,7 +4504,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4516,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4529,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -4388,7 +4557,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4569,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4582,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -4439,7 +4608,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4451,7 +4620,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4464,7 +4633,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -4482,7 +4651,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4663,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4676,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 type TakeAuthorityRequest struct {
@@ -4519,7 +4688,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4700,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4713,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -4562,7 +4731,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4743,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4756,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 type RenewAuthorityRequest struct {
@@ -4600,7 +4769,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4781,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4794,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -4651,7 +4820,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4663,7 +4832,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4676,7 +4845,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{57}
+	return file_kineshim_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -4762,7 +4931,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +
 	"clientUrls\x12#\n" +
-	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"\xcb\x03\n" +
+	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"\xd9\x05\n" +
 	"\tIntegrity\x12!\n" +
 	"\fdamage_scope\x18\x01 \x01(\tR\vdamageScope\x12\x16\n" +
 	"\x06damage\x18\x02 \x01(\tR\x06damage\x12\x12\n" +
@@ -4778,7 +4947,20 @@ const file_kineshim_proto_rawDesc = "" +
 	" \x01(\bR\ftablePending\x12\x1b\n" +
 	"\ttable_row\x18\v \x01(\x03R\btableRow\x12!\n" +
 	"\ftable_access\x18\f \x01(\x04R\vtableAccess\x12\x1b\n" +
-	"\ttable_lsn\x18\r \x01(\x04R\btableLsn\"7\n" +
+	"\ttable_lsn\x18\r \x01(\x04R\btableLsn\x120\n" +
+	"\bfindings\x18\x0e \x03(\v2\x14.kineshim.v1.FindingR\bfindings\x12!\n" +
+	"\fscrub_remedy\x18\x0f \x01(\tR\vscrubRemedy\x12'\n" +
+	"\x0frepair_obstacle\x18\x10 \x01(\tR\x0erepairObstacle\x12!\n" +
+	"\frepair_error\x18\x11 \x01(\tR\vrepairError\x120\n" +
+	"\x14withdrawn_unix_milli\x18\x12 \x01(\x03R\x12withdrawnUnixMilli\x12\x1c\n" +
+	"\twithdrawn\x18\x13 \x01(\tR\twithdrawn\x12\x1b\n" +
+	"\tset_aside\x18\x14 \x03(\tR\bsetAside\"~\n" +
+	"\aFinding\x12\x14\n" +
+	"\x05scope\x18\x01 \x01(\tR\x05scope\x12\x14\n" +
+	"\x05check\x18\x02 \x01(\tR\x05check\x12\x1a\n" +
+	"\bdatabase\x18\x03 \x01(\tR\bdatabase\x12\x12\n" +
+	"\x04file\x18\x04 \x01(\tR\x04file\x12\x17\n" +
+	"\aof_keys\x18\x05 \x01(\bR\x06ofKeys\"7\n" +
 	"\x0fTakeoverProblem\x12\x12\n" +
 	"\x04need\x18\x01 \x01(\tR\x04need\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"v\n" +
@@ -4806,12 +4988,15 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tconflicts\x18\t \x01(\x04R\tconflicts\x12\x1c\n" +
 	"\ttakeovers\x18\n" +
 	" \x01(\x04R\ttakeovers\x12#\n" +
-	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"q\n" +
+	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\xd3\x01\n" +
 	"\x13BeginRebuildRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\binstance\x18\x03 \x01(\tR\binstance\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\tR\x05nonce\"H\n" +
+	"\x05nonce\x18\x04 \x01(\tR\x05nonce\x12\x16\n" +
+	"\x06rewind\x18\x05 \x01(\bR\x06rewind\x12\x18\n" +
+	"\adamaged\x18\x06 \x01(\bR\adamaged\x12.\n" +
+	"\x13knows_source_damage\x18\a \x01(\bR\x11knowsSourceDamage\"H\n" +
 	"\x14BeginRebuildResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\bR\agranted\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x82\x01\n" +
@@ -4944,11 +5129,13 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tintegrity\x18\x05 \x01(\v2\x16.kineshim.v1.IntegrityR\tintegrity\"E\n" +
 	"\x11AcceptLossRequest\x12\x1a\n" +
 	"\boperator\x18\x01 \x01(\tR\boperator\x12\x14\n" +
-	"\x05check\x18\x02 \x01(\bR\x05check\"X\n" +
+	"\x05check\x18\x02 \x01(\bR\x05check\"y\n" +
 	"\x12AcceptLossResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06damage\x18\x03 \x01(\tR\x06damage\"\x10\n" +
+	"\x06damage\x18\x03 \x01(\tR\x06damage\x12\x1f\n" +
+	"\vkeys_intact\x18\x04 \x01(\bR\n" +
+	"keysIntact\"\x10\n" +
 	"\x0eHistoryRequest\"\x82\x01\n" +
 	"\fHistoryEvent\x12\"\n" +
 	"\rat_unix_milli\x18\x01 \x01(\x03R\vatUnixMilli\x12\x14\n" +
@@ -5153,150 +5340,152 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
 	(*Integrity)(nil),               // 2: kineshim.v1.Integrity
-	(*TakeoverProblem)(nil),         // 3: kineshim.v1.TakeoverProblem
-	(*VipConnection)(nil),           // 4: kineshim.v1.VipConnection
-	(*VipState)(nil),                // 5: kineshim.v1.VipState
-	(*BeginRebuildRequest)(nil),     // 6: kineshim.v1.BeginRebuildRequest
-	(*BeginRebuildResponse)(nil),    // 7: kineshim.v1.BeginRebuildResponse
-	(*PromoteRequest)(nil),          // 8: kineshim.v1.PromoteRequest
-	(*PromoteResponse)(nil),         // 9: kineshim.v1.PromoteResponse
-	(*PreviewForceRequest)(nil),     // 10: kineshim.v1.PreviewForceRequest
-	(*PreviewForceResponse)(nil),    // 11: kineshim.v1.PreviewForceResponse
-	(*SetPausedRequest)(nil),        // 12: kineshim.v1.SetPausedRequest
-	(*SetPausedResponse)(nil),       // 13: kineshim.v1.SetPausedResponse
-	(*RevokeRequest)(nil),           // 14: kineshim.v1.RevokeRequest
-	(*RevokeResponse)(nil),          // 15: kineshim.v1.RevokeResponse
-	(*RaiseLevelRequest)(nil),       // 16: kineshim.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 17: kineshim.v1.RaiseLevelResponse
-	(*MigrateRequest)(nil),          // 18: kineshim.v1.MigrateRequest
-	(*MigrateResponse)(nil),         // 19: kineshim.v1.MigrateResponse
-	(*UpgradePostgresRequest)(nil),  // 20: kineshim.v1.UpgradePostgresRequest
-	(*UpgradePostgresResponse)(nil), // 21: kineshim.v1.UpgradePostgresResponse
-	(*ReplaceRequest)(nil),          // 22: kineshim.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),         // 23: kineshim.v1.ReplaceResponse
-	(*PreviewAloneRequest)(nil),     // 24: kineshim.v1.PreviewAloneRequest
-	(*PreviewAloneResponse)(nil),    // 25: kineshim.v1.PreviewAloneResponse
-	(*Verdict)(nil),                 // 26: kineshim.v1.Verdict
-	(*LostMember)(nil),              // 27: kineshim.v1.LostMember
-	(*ServeAloneRequest)(nil),       // 28: kineshim.v1.ServeAloneRequest
-	(*ServeAloneResponse)(nil),      // 29: kineshim.v1.ServeAloneResponse
-	(*VerifyRequest)(nil),           // 30: kineshim.v1.VerifyRequest
-	(*VerifyResponse)(nil),          // 31: kineshim.v1.VerifyResponse
-	(*AcceptLossRequest)(nil),       // 32: kineshim.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),      // 33: kineshim.v1.AcceptLossResponse
-	(*HistoryRequest)(nil),          // 34: kineshim.v1.HistoryRequest
-	(*HistoryEvent)(nil),            // 35: kineshim.v1.HistoryEvent
-	(*HistoryResponse)(nil),         // 36: kineshim.v1.HistoryResponse
-	(*RestoreRequest)(nil),          // 37: kineshim.v1.RestoreRequest
-	(*RestoreResponse)(nil),         // 38: kineshim.v1.RestoreResponse
-	(*StatusRequest)(nil),           // 39: kineshim.v1.StatusRequest
-	(*NodeStatus)(nil),              // 40: kineshim.v1.NodeStatus
-	(*Condition)(nil),               // 41: kineshim.v1.Condition
-	(*StatusResponse)(nil),          // 42: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 43: kineshim.v1.BackupStatus
-	(*DatabaseBackup)(nil),          // 44: kineshim.v1.DatabaseBackup
-	(*AlarmFailure)(nil),            // 45: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 46: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 47: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 48: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 49: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 50: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 51: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 52: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 53: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 54: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 55: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 56: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 57: kineshim.v1.RenewAuthorityResponse
+	(*Finding)(nil),                 // 3: kineshim.v1.Finding
+	(*TakeoverProblem)(nil),         // 4: kineshim.v1.TakeoverProblem
+	(*VipConnection)(nil),           // 5: kineshim.v1.VipConnection
+	(*VipState)(nil),                // 6: kineshim.v1.VipState
+	(*BeginRebuildRequest)(nil),     // 7: kineshim.v1.BeginRebuildRequest
+	(*BeginRebuildResponse)(nil),    // 8: kineshim.v1.BeginRebuildResponse
+	(*PromoteRequest)(nil),          // 9: kineshim.v1.PromoteRequest
+	(*PromoteResponse)(nil),         // 10: kineshim.v1.PromoteResponse
+	(*PreviewForceRequest)(nil),     // 11: kineshim.v1.PreviewForceRequest
+	(*PreviewForceResponse)(nil),    // 12: kineshim.v1.PreviewForceResponse
+	(*SetPausedRequest)(nil),        // 13: kineshim.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),       // 14: kineshim.v1.SetPausedResponse
+	(*RevokeRequest)(nil),           // 15: kineshim.v1.RevokeRequest
+	(*RevokeResponse)(nil),          // 16: kineshim.v1.RevokeResponse
+	(*RaiseLevelRequest)(nil),       // 17: kineshim.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 18: kineshim.v1.RaiseLevelResponse
+	(*MigrateRequest)(nil),          // 19: kineshim.v1.MigrateRequest
+	(*MigrateResponse)(nil),         // 20: kineshim.v1.MigrateResponse
+	(*UpgradePostgresRequest)(nil),  // 21: kineshim.v1.UpgradePostgresRequest
+	(*UpgradePostgresResponse)(nil), // 22: kineshim.v1.UpgradePostgresResponse
+	(*ReplaceRequest)(nil),          // 23: kineshim.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),         // 24: kineshim.v1.ReplaceResponse
+	(*PreviewAloneRequest)(nil),     // 25: kineshim.v1.PreviewAloneRequest
+	(*PreviewAloneResponse)(nil),    // 26: kineshim.v1.PreviewAloneResponse
+	(*Verdict)(nil),                 // 27: kineshim.v1.Verdict
+	(*LostMember)(nil),              // 28: kineshim.v1.LostMember
+	(*ServeAloneRequest)(nil),       // 29: kineshim.v1.ServeAloneRequest
+	(*ServeAloneResponse)(nil),      // 30: kineshim.v1.ServeAloneResponse
+	(*VerifyRequest)(nil),           // 31: kineshim.v1.VerifyRequest
+	(*VerifyResponse)(nil),          // 32: kineshim.v1.VerifyResponse
+	(*AcceptLossRequest)(nil),       // 33: kineshim.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),      // 34: kineshim.v1.AcceptLossResponse
+	(*HistoryRequest)(nil),          // 35: kineshim.v1.HistoryRequest
+	(*HistoryEvent)(nil),            // 36: kineshim.v1.HistoryEvent
+	(*HistoryResponse)(nil),         // 37: kineshim.v1.HistoryResponse
+	(*RestoreRequest)(nil),          // 38: kineshim.v1.RestoreRequest
+	(*RestoreResponse)(nil),         // 39: kineshim.v1.RestoreResponse
+	(*StatusRequest)(nil),           // 40: kineshim.v1.StatusRequest
+	(*NodeStatus)(nil),              // 41: kineshim.v1.NodeStatus
+	(*Condition)(nil),               // 42: kineshim.v1.Condition
+	(*StatusResponse)(nil),          // 43: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 44: kineshim.v1.BackupStatus
+	(*DatabaseBackup)(nil),          // 45: kineshim.v1.DatabaseBackup
+	(*AlarmFailure)(nil),            // 46: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 47: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 48: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 49: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 50: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 51: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 52: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 53: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 54: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 55: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 56: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 57: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 58: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
-	3,  // 1: kineshim.v1.NodeState.takeover_problems:type_name -> kineshim.v1.TakeoverProblem
+	4,  // 1: kineshim.v1.NodeState.takeover_problems:type_name -> kineshim.v1.TakeoverProblem
 	2,  // 2: kineshim.v1.NodeState.integrity:type_name -> kineshim.v1.Integrity
-	5,  // 3: kineshim.v1.NodeState.vips:type_name -> kineshim.v1.VipState
-	4,  // 4: kineshim.v1.NodeState.vip_connections:type_name -> kineshim.v1.VipConnection
+	6,  // 3: kineshim.v1.NodeState.vips:type_name -> kineshim.v1.VipState
+	5,  // 4: kineshim.v1.NodeState.vip_connections:type_name -> kineshim.v1.VipConnection
 	0,  // 5: kineshim.v1.Integrity.scrub:type_name -> kineshim.v1.Progress
-	0,  // 6: kineshim.v1.UpgradePostgresResponse.progress:type_name -> kineshim.v1.Progress
-	27, // 7: kineshim.v1.PreviewAloneResponse.others:type_name -> kineshim.v1.LostMember
-	26, // 8: kineshim.v1.PreviewAloneResponse.verdict:type_name -> kineshim.v1.Verdict
-	0,  // 9: kineshim.v1.VerifyResponse.progress:type_name -> kineshim.v1.Progress
-	2,  // 10: kineshim.v1.VerifyResponse.integrity:type_name -> kineshim.v1.Integrity
-	35, // 11: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
-	1,  // 12: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	40, // 13: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	45, // 14: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	43, // 15: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	41, // 16: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
-	41, // 17: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	44, // 18: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
-	50, // 19: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	51, // 20: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 21: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	6,  // 22: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	8,  // 23: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	12, // 24: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	14, // 25: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	16, // 26: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	22, // 27: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	18, // 28: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	30, // 29: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	46, // 30: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	48, // 31: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	39, // 32: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	8,  // 33: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	10, // 34: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	12, // 35: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	14, // 36: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	16, // 37: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	20, // 38: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	22, // 39: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	24, // 40: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	28, // 41: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	34, // 42: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	37, // 43: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	30, // 44: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	32, // 45: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	54, // 46: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	52, // 47: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	56, // 48: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 49: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	7,  // 50: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	9,  // 51: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	13, // 52: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	15, // 53: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	17, // 54: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	23, // 55: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	19, // 56: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	31, // 57: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	47, // 58: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	49, // 59: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	42, // 60: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	9,  // 61: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	11, // 62: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	13, // 63: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	15, // 64: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	17, // 65: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	21, // 66: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	23, // 67: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	25, // 68: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	29, // 69: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	36, // 70: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	38, // 71: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	31, // 72: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	33, // 73: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	55, // 74: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	53, // 75: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	57, // 76: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	49, // [49:77] is the sub-list for method output_type
-	21, // [21:49] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	3,  // 6: kineshim.v1.Integrity.findings:type_name -> kineshim.v1.Finding
+	0,  // 7: kineshim.v1.UpgradePostgresResponse.progress:type_name -> kineshim.v1.Progress
+	28, // 8: kineshim.v1.PreviewAloneResponse.others:type_name -> kineshim.v1.LostMember
+	27, // 9: kineshim.v1.PreviewAloneResponse.verdict:type_name -> kineshim.v1.Verdict
+	0,  // 10: kineshim.v1.VerifyResponse.progress:type_name -> kineshim.v1.Progress
+	2,  // 11: kineshim.v1.VerifyResponse.integrity:type_name -> kineshim.v1.Integrity
+	36, // 12: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
+	1,  // 13: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
+	41, // 14: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	46, // 15: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	44, // 16: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	42, // 17: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
+	42, // 18: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	45, // 19: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	51, // 20: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	52, // 21: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 22: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	7,  // 23: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	9,  // 24: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	13, // 25: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 26: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 27: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	23, // 28: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	19, // 29: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	31, // 30: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	47, // 31: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	49, // 32: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	40, // 33: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	9,  // 34: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	11, // 35: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	13, // 36: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 37: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 38: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 39: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	23, // 40: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	25, // 41: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	29, // 42: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	35, // 43: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	38, // 44: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	31, // 45: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	33, // 46: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	55, // 47: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	53, // 48: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	57, // 49: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 50: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 51: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 52: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 53: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 54: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 55: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 56: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 57: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 58: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	48, // 59: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	50, // 60: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	43, // 61: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 62: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 63: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 64: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 65: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 66: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 67: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 68: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 69: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 70: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	37, // 71: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	39, // 72: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 73: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 74: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	56, // 75: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	54, // 76: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	58, // 77: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	50, // [50:78] is the sub-list for method output_type
+	22, // [22:50] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -5304,14 +5493,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[48].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[49].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

@@ -6,3 +6,18 @@ const (
 	VerifyDamaged = "damaged"
 	VerifyUnknown = "unknown"
 )
+
+// The values of Integrity.RepairObstacle.
+const (
+	// RepairChecking ends by itself.
+	RepairChecking = "checking"
+
+	// On the standby.
+	RepairNoSpace     = "no_space"
+	RepairCloneFailed = "clone_failed"
+	RepairGaveUp      = "gave_up"
+
+	// On the primary.
+	RepairReindexFailed = "reindex_failed"
+	RepairUnverified    = "unverified"
+)

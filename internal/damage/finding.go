@@ -18,7 +18,7 @@ const (
 	FileScrub Check = "file_scrub"
 )
 
-// These need a complete scrub on a serving primary.
+// These need a complete scrub.
 const (
 	// Memory: the table differs from the keys in memory. No engine starts after such a finding, so
 	// one that runs still has those keys.
@@ -55,6 +55,8 @@ type Finding struct {
 	What  string `json:"what"`
 	Check Check  `json:"check,omitempty"`
 	Place
+	// OfKeys: the file belongs to a table that a restore of the keys replaces.
+	OfKeys bool `json:"ofKeys,omitempty"`
 	// Evidence is what the check needs to repeat itself, in a format of its own.
 	Evidence string `json:"evidence,omitempty"`
 }

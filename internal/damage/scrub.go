@@ -1,5 +1,10 @@
 package damage
 
+import (
+	"cmp"
+	"slices"
+)
+
 // Coverage is what a scrub reads.
 type Coverage int
 
@@ -7,6 +12,8 @@ const (
 	Everything Coverage = iota
 	// OwnDatabases leaves out templates and applications' databases, so their size doesn't matter.
 	OwnDatabases
+	// OtherDatabases is the rest.
+	OtherDatabases
 	// KnownFindings only repeats the checks behind Request.Known.
 	KnownFindings
 )
@@ -30,6 +37,16 @@ type Report struct {
 	// OwnErr is why a part of our own databases or of the shared files isn't verified. OthersErr is
 	// the same for templates and applications' databases.
 	OwnErr, OthersErr error
+}
+
+// And combines the reports about two parts of the data.
+func (r Report) And(other Report) Report {
+	return Report{
+		Found:     r.Found.With(other.Found...),
+		Withdrawn: slices.Concat(r.Withdrawn, other.Withdrawn),
+		OwnErr:    cmp.Or(r.OwnErr, other.OwnErr),
+		OthersErr: cmp.Or(r.OthersErr, other.OthersErr),
+	}
 }
 
 // Unverifiable is the error of a check that fails until an operator acts, as with a missing locale.
