@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/tablefiles"
 	"kineshim/internal/damage"
 )
@@ -80,6 +81,9 @@ func (c *databaseCheck) list(ctx context.Context) ([]table, error) {
 	if !slices.ContainsFunc(tables, func(t table) bool { return t[0].OID == pgClass }) {
 		return nil, damage.Mismatch("pg_class lacks its own row")
 	}
+	if c.db.Name == postgres.Database {
+		c.keyFiles = all.filesOf(tables, "kine", "kineshim_lease")
+	}
 	return slices.DeleteFunc(tables, func(t table) bool { return isShared(t[0].File) && !c.db.hasShared() }), nil
 }
 
@@ -104,6 +108,24 @@ func (c catalog) tables() (tables []table) {
 		tables[n] = append(t, indexes[t[0].OID]...)
 	}
 	return tables
+}
+
+// filesOf returns the files of the named tables, with their TOAST tables and all indexes.
+func (c catalog) filesOf(tables []table, names ...string) (files []string) {
+	var oids []uint32
+	for _, class := range c.Classes {
+		if slices.Contains(names, class.Name) {
+			oids = append(oids, class.OID, class.Toast)
+		}
+	}
+	for _, t := range tables {
+		for _, rel := range t {
+			if slices.Contains(oids, t[0].OID) {
+				files = append(files, rel.File)
+			}
+		}
+	}
+	return files
 }
 
 var kindNames = map[string]string{"r": "table", "t": "table", "m": "materialized view", "i": "index", "S": "sequence"}

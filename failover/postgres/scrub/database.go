@@ -21,6 +21,8 @@ type databaseCheck struct {
 	tables, relisted []table
 	// listed has the first files of the relations in the catalogs. It is empty if those can't be read.
 	listed map[string]bool
+	// keyFiles are those that a restore of the keys replaces.
+	keyFiles []string
 	// clean has the results of our own tables whose files aren't damaged, by OID.
 	clean map[uint32]tablefiles.Result
 	// wal covers the WAL from walFrom on.
@@ -74,6 +76,11 @@ func (c *databaseCheck) check(ctx context.Context) {
 	}
 	if c.db.own() && len(c.listed) > 0 && len(c.standing().Where(inFiles)) == 0 {
 		c.queryTables(ctx)
+	}
+	for i, f := range c.found {
+		if slices.Contains(c.keyFiles, f.File) {
+			c.found[i].OfKeys = true
+		}
 	}
 }
 

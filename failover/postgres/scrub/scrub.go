@@ -91,7 +91,9 @@ func (r *run) all(ctx context.Context) {
 	for _, db := range covered {
 		r.totalBytes += r.sizeOf(db)
 	}
-	r.checkSharedFiles(ctx)
+	if r.covers != damage.OtherDatabases {
+		r.checkSharedFiles(ctx)
+	}
 	for _, db := range covered {
 		if ctx.Err() == nil {
 			r.checkDatabase(ctx, db)
@@ -103,6 +105,8 @@ func (r *run) includes(db database) bool {
 	switch r.covers {
 	case damage.OwnDatabases:
 		return db.own()
+	case damage.OtherDatabases:
+		return !db.own()
 	case damage.KnownFindings:
 		return slices.ContainsFunc(r.known, db.has)
 	}
