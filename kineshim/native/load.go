@@ -21,7 +21,7 @@ func (e *Engine) load(ctx context.Context, forced bool, reached int64) error {
 		return err
 	}
 	if meta.LastID < reached {
-		return damage.Mismatch("the table ends at row %d, but had reached row %d", meta.LastID, reached)
+		return damage.Short("the table ends at row %d, but had reached row %d", meta.LastID, reached)
 	}
 	if forced {
 		if meta, err = e.fork(ctx, meta); err != nil {

@@ -24,8 +24,7 @@ const checkLockTimeout = time.Second
 func (r *Replica) Check(ctx context.Context, existed bool) error {
 	r.setSpare(nil)
 	return damage.Confirm(ctx, damage.Keys, func() error {
-		// Sessions that are open already wouldn't read the catalog again.
-		table := kinetable.OpenReader(kinetable.Config{DSN: r.cfg.DSN, LockTimeout: checkLockTimeout, Log: r.log})
+		table := r.openAgain()
 		defer table.Close()
 		switch verifiable, err := table.CheckState(ctx); {
 		case errors.Is(err, kinetable.ErrNoTable) && existed:
@@ -43,6 +42,35 @@ func (r *Replica) Check(ctx context.Context, existed bool) error {
 		}
 		return err
 	})
+}
+
+// Recheck repeats damage.TableLoad or damage.TableRows, and returns nil if it passes. It uses a
+// keyspace of its own, so PostgreSQL need not stream. hadDigests: a table without them doesn't pass.
+func (r *Replica) Recheck(ctx context.Context, check damage.Check, hadDigests bool) error {
+	table := r.openAgain()
+	defer table.Close()
+	verifiable, err := table.CheckState(ctx)
+	if err != nil {
+		return err
+	}
+	if hadDigests && !verifiable {
+		return damage.Mismatch("the table has lost its digests")
+	}
+	k, err := r.load(ctx, table)
+	if err != nil {
+		return err
+	}
+	defer k.Abandon()
+	if check == damage.TableRows {
+		s := &scrub{Replica: r, k: k, detached: true, pace: damage.Urgent, progress: func(string, uint64, uint64) {}}
+		_, err = s.run(ctx)
+	}
+	return err
+}
+
+// openAgain returns a new reader, because sessions that are open already wouldn't read the catalog again.
+func (r *Replica) openAgain() *kinetable.Reader {
+	return kinetable.OpenReader(kinetable.Config{DSN: r.cfg.DSN, LockTimeout: checkLockTimeout, Log: r.log})
 }
 
 func (r *Replica) setSpare(k *keyspace.Keyspace) {
@@ -72,7 +100,7 @@ func (r *Replica) Extent(ctx context.Context) (Extent, error) {
 		return Extent{}, err
 	}
 	if found.LastID < committed {
-		return Extent{}, damage.Mismatch("the table ends at row %d, but had reached row %d", found.LastID, committed)
+		return Extent{}, damage.Short("the table ends at row %d, but had reached row %d", found.LastID, committed)
 	}
 	access := auth.New()
 	if found.Access != nil {

@@ -82,7 +82,7 @@ func (r *Replica) round(ctx context.Context) {
 			k, err = r.loadStandby(ctx)
 		}
 		if damage.In(err).Scope != damage.None {
-			r.cfg.Engine.Suspect(err)
+			r.cfg.Engine.Suspect(damage.FoundBy(damage.TableLoad, err))
 		}
 		if err != nil {
 			r.log.Debug("loading the replica failed", "error", err)

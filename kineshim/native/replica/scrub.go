@@ -64,6 +64,8 @@ func (r *Replica) awaitKeyspace(ctx context.Context) *keyspace.Keyspace {
 type scrub struct {
 	*Replica
 	k *keyspace.Keyspace
+	// detached: k was loaded for this scrub alone, and follows nothing.
+	detached bool
 	// engine serves from k; nil on a standby, whose PostgreSQL then has this life.
 	engine   *native.Engine
 	life     uint64
@@ -90,16 +92,17 @@ func (s *scrub) part(ctx context.Context, read func() error) error {
 	var mismatch bool
 	err := damage.Confirm(ctx, damage.Files, func() error {
 		err := s.patiently(ctx, read)
-		if mismatch = errors.Is(err, damage.ErrMismatch); damage.IsSymptom(err) {
+		mismatch = errors.Is(err, damage.ErrMismatch)
+		if damage.IsSymptom(err) && !s.detached {
 			return cmp.Or(s.sameHistory(ctx), err)
 		}
 		return err
 	})
 	if f := damage.In(err); f.Scope != damage.None && mismatch { // a load might not notice it
-		f.Scope = damage.Keys
+		f.Scope, f.Check = damage.Keys, damage.Memory
 		return f
 	}
-	return cmp.Or(err, s.pace.Rest(ctx, began))
+	return cmp.Or(damage.FoundBy(damage.TableRows, err), s.pace.Rest(ctx, began))
 }
 
 // patiently repeats a read that replay or a compaction has upset. Once the keyspace is replaced, no
@@ -107,7 +110,7 @@ func (s *scrub) part(ctx context.Context, read func() error) error {
 func (s *scrub) patiently(ctx context.Context, read func() error) error {
 	for began := time.Now(); ; {
 		err := read()
-		if s.keys.Load() != s.k {
+		if !s.detached && s.keys.Load() != s.k {
 			return keyspace.ErrDropped
 		}
 		again := errors.Is(err, kinetable.ErrBehind) || errors.Is(err, keyspace.ErrCompactedMeanwhile)

@@ -273,8 +273,12 @@ func TestVerdict_FindsWhatPassesChecksums(t *testing.T) {
 				t.Fatalf("before: verifiable %v, %v", verifiable, err)
 			}
 			edit(c.sql)
-			if _, err := n.scrub(t.Context()); damage.In(err).Scope != damage.Keys {
-				t.Errorf("the scrub: %v", err)
+			_, err := n.scrub(t.Context())
+			if f := damage.In(err); f.Scope != damage.Keys || f.Check != damage.Memory {
+				t.Errorf("the scrub: %#v", err)
+			}
+			if err := n.replica.Recheck(t.Context(), damage.TableLoad, true); !damage.IsSymptom(err) {
+				t.Errorf("the recheck: %v", err)
 			}
 			if err := n.replica.Check(t.Context(), true); damage.In(err).Scope != damage.Keys {
 				t.Errorf("the check: %v", err)
@@ -295,7 +299,7 @@ func TestVerdict_FindsWhatPassesChecksums(t *testing.T) {
 			t.Fatal(err)
 		}
 		edit("DELETE FROM kine WHERE name = 'last'")
-		if _, err := n.replica.Extent(t.Context()); !damage.IsSymptom(err) {
+		if _, err := n.replica.Extent(t.Context()); !errors.Is(err, damage.ErrShort) {
 			t.Errorf("while the engine runs: %v", err)
 		}
 		n.stop()
@@ -303,6 +307,33 @@ func TestVerdict_FindsWhatPassesChecksums(t *testing.T) {
 			t.Errorf("the extent was %+v, and is %+v, %v", before, after, err)
 		}
 	})
+}
+
+// A load reads no values, so it can't withdraw a finding about one.
+func TestRecheck_ReadsValuesWithoutAnEngineOrAPrimary(t *testing.T) {
+	ctx, pg := t.Context(), pgtest.New(t)
+	n, edit := written(t, pg, "recheck")
+	large := make([]byte, 100<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(large) // it never fails
+	if _, err := n.engine.Put(ctx, new(engine.Call), &pb.PutRequest{Key: []byte("large"), Value: large}); err != nil {
+		t.Fatal(err)
+	}
+	n.stop()
+	restarted := newReplicaNode(t, pg, "recheck").replica
+	if err := restarted.Recheck(ctx, damage.TableRows, true); err != nil {
+		t.Errorf("an intact table: %v", err)
+	}
+	edit(`
+		UPDATE pg_class SET relkind = 'r' WHERE oid = (SELECT reltoastrelid FROM pg_class WHERE relname = 'kine');
+		DO $$ BEGIN EXECUTE 'DELETE FROM ' || (SELECT reltoastrelid::regclass FROM pg_class WHERE relname = 'kine'); END $$;
+		SELECT 1`)
+	if err := restarted.Recheck(ctx, damage.TableRows, true); damage.In(err).Check != damage.TableRows {
+		t.Errorf("a lost value: %v", err)
+	}
+	edit("UPDATE kineshim_state SET lease_clock_ms = lease_clock_ms")
+	if err := restarted.Recheck(ctx, damage.TableLoad, true); !damage.IsSymptom(err) {
+		t.Errorf("a table that has lost its digests: %v", err)
+	}
 }
 
 // An older version, or kine, writes rows without digests.
