@@ -1,7 +1,6 @@
 package actions
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,7 +17,7 @@ import (
 
 // rebuildBy returns an action that replaces the local data by a rewind or a clone, once the primary
 // has permitted it. decide/rejoin.go has the reasons.
-func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context.Context, *datanode.Node) error {
+func rebuildBy(method decide.Action) func(context.Context, *datanode.Node) error {
 	return func(ctx context.Context, n *datanode.Node) error {
 		if err := stillUnusable(ctx, n); err != nil {
 			return err
@@ -29,10 +28,14 @@ func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context
 			n.Update(func(s *state.State, _ time.Time) { s.Standby.Rebuilt, s.Postgres.Progress = nonce, postgres.Progress{} })
 			n.Push.Send()
 		}()
-		if err := askToRebuild(ctx, n, nonce); err != nil {
+		if err := askToRebuild(ctx, n, method, nonce); err != nil {
 			return err
 		}
 		n.Push.Send()
+		replace := clone
+		if method == decide.Rewind {
+			replace = rewind
+		}
 		err := replace(ctx, n)
 		return errors.Join(err, n.Inspect(context.WithoutCancel(ctx)))
 	}
@@ -55,12 +58,18 @@ func stillUnusable(ctx context.Context, n *datanode.Node) error {
 }
 
 // askToRebuild returns nil if this node may destroy its data.
-func askToRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
+func askToRebuild(ctx context.Context, n *datanode.Node, method decide.Action, nonce string) error {
 	ctx, cancel := context.WithTimeout(ctx, datanode.PeerTimeout)
 	defer cancel()
 	rec, _ := n.Store.Record()
-	r, err := n.Peer.BeginRebuild(ctx,
-		&pb.BeginRebuildRequest{Node: n.Self, Epoch: rec.Epoch, Instance: n.Instance, Nonce: nonce})
+	s := n.State()
+	if method == decide.Rewind && s.MayOutdoPeer() { // learned since the decision
+		return state.ErrNotNow
+	}
+	r, err := n.Peer.BeginRebuild(ctx, &pb.BeginRebuildRequest{
+		Node: n.Self, Epoch: rec.Epoch, Instance: n.Instance, Nonce: nonce, Rewind: method == decide.Rewind,
+		Damaged: len(s.Postgres.Data.Damage) > 0, KnowsSourceDamage: s.Peer.Last.GetDataDamaged(),
+	})
 	if err != nil {
 		return fmt.Errorf("request the primary's permission: %w", err)
 	}
@@ -93,37 +102,51 @@ func clone(ctx context.Context, n *datanode.Node) error {
 	if err := Halt(ctx, n); err != nil {
 		return err
 	}
-	found := damageToRepair(n.View())
-	keepAt := n.LostWrites.Set(n.State().Standby.TailID).GetDataDirectory()
-	if err := n.Postgres.Clone(ctx, keepAt, showProgress(n)); err != nil {
+	v := n.View()
+	keepAt := n.LostWrites.Set(v.Standby.TailID).GetDataDirectory()
+	if keepAt == "" && v.MayOutdoPeer() {
+		keepAt = n.Postgres.NextSetAside()
+	}
+	copyPeer := n.Postgres.Clone
+	if v.Peer.Last.GetDataDamaged() {
+		copyPeer = n.Postgres.CloneDamaged
+	}
+	if err := copyPeer(ctx, keepAt, showProgress(n)); err != nil {
+		n.Update(func(s *state.State, now time.Time) { s.CloneFailed(err, now) })
 		return err
 	}
 	n.Update(func(s *state.State, _ time.Time) { s.Cloned() })
-	// Otherwise this copy would count as the better one until it is scrubbed, and take over.
-	if source := n.State().Peer.Last; source.GetDataDamaged() {
-		n.NoteDamage(damage.Finding{Scope: state.DamageOf(source),
-			What: "it is a clone of the damaged data on " + n.Other})
-		return nil
+	inheritDamage(n)
+	if found := damageToRepair(v); found != "" {
+		noteRepair(n, found)
 	}
-	if m := n.State().Peer.Last; m.GetDataDamaged() { // or this copy would count as the better one
-		n.NoteDamage(damage.Finding{Scope: state.DamageOf(m),
-			What: cmp.Or(m.GetIntegrity().GetDamage(), "damage") + " (copied from " + n.Other + ")"})
-		return nil
-	}
-	if found == "" {
-		return nil
-	}
-	repair := postgres.Repair{At: n.Now().UTC(), What: found}
+	return nil
+}
+
+func noteRepair(n *datanode.Node, found string) {
 	n.Log.Warn("damaged data was replaced by a copy of the primary's: check the disk", "found", found, "dir", n.DataDir)
-	n.Update(func(s *state.State, now time.Time) { s.Repaired(repair, now) })
-	return n.Postgres.MarkRepaired(repair)
+	n.ChangeRepair(func(r *postgres.Repair) {
+		r.At, r.What = n.Now().UTC(), found
+		r.Clones++
+	})
+	n.Update(func(s *state.State, now time.Time) { s.Repaired(now) })
+}
+
+// inheritDamage gives a clone the findings of its source. Otherwise it would count as the better copy
+// until it is scrubbed, and take over.
+func inheritDamage(n *datanode.Node) {
+	found := n.State().Peer.Last.Verdict()
+	for i := range found {
+		found[i].Check, found[i].What = damage.Inherited, "it is a clone of the damaged data on "+n.Other
+	}
+	n.Revise(found, nil)
 }
 
 // damageToRepair describes what the disk has done to the data; "" if a clone has another reason.
 func damageToRepair(v *datanode.View) string {
 	switch d := &v.Postgres.Data; {
-	case d.Damage.Scope != damage.None:
-		return d.Damage.What
+	case d.Damage.Scope() > v.In.Peer.Disk.Damage:
+		return d.Damage.Worst().What
 	case !d.Complete && d.What != "" && !d.Interrupted:
 		return d.Why
 	}

@@ -131,7 +131,8 @@ func stop(ctx context.Context, n *datanode.Node) error {
 	err := datanode.WithTimeout(context.WithoutCancel(ctx), StopTimeout, n.Postgres.StopImmediate)
 	engine.Wait()
 	if lostWAL {
-		n.NoteDamage(damage.Finding{Scope: damage.Keys, What: "this node has lost WAL that " + n.Other + " had received"})
+		n.NoteDamage(damage.Finding{Scope: damage.Keys, Check: damage.LostWAL,
+			What: "this node has lost WAL that " + n.Other + " had received"})
 	}
 	if err != nil && !errors.Is(err, postgres.ErrNotRunning) {
 		return err

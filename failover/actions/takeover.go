@@ -113,7 +113,7 @@ func startEngine(ctx context.Context, n *datanode.Node) error {
 		n.LogFailure(ctx, "rebuild the table's indexes", n.Engine.ReindexTable(ctx))
 	}
 	if err := n.Engine.StartEngine(ctx, s); err != nil {
-		n.NoteDamage(err)
+		n.NoteDamage(damage.FoundBy(damage.TableLoad, err))
 		// A canceled commit becomes visible without being replicated, so the next start needs another
 		// barrier.
 		if ctx.Err() != nil {

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"kineshim/failover/datanode"
@@ -15,12 +16,20 @@ import (
 const acceptTimeout = 20 * time.Minute
 
 // AcceptLoss handles shimctl serve --accept-loss. The request lifts decide's keysWrong, and the action
-// that starts the engine then salvages the table.
+// that starts the engine then salvages the table. If the keys are intact, it only lets a scrub replace
+// the findings that no check can repeat.
 func (s Server) AcceptLoss(ctx context.Context, q *pb.AcceptLossRequest) (*pb.AcceptLossResponse, error) {
 	n := s.Node
 	v := n.View()
-	r := &pb.AcceptLossResponse{Damage: v.Postgres.Data.Damage.What, Reason: cannotAcceptLoss(v)}
-	if r.Done = r.Reason == ""; !r.Done || q.Check {
+	r := &pb.AcceptLossResponse{Damage: v.Postgres.Data.Damage.Worst().What, Reason: cannotAcceptLoss(v)}
+	r.Done = r.Reason == ""
+	r.KeysIntact = v.In.Local.Disk.Damage != damage.Keys
+	if !r.Done || q.Check {
+		return r, nil
+	}
+	if r.KeysIntact {
+		n.Log.Warn("an operator has accepted damage that can't be checked again", "operator", q.Operator, "found", r.Damage)
+		n.Remedied(isFinal)
 		return r, nil
 	}
 	n.Log.Warn("an operator has accepted the loss of the damaged keys", "operator", q.Operator, "found", r.Damage)
@@ -47,17 +56,20 @@ func (s Server) AcceptLoss(ctx context.Context, q *pb.AcceptLossRequest) (*pb.Ac
 	return r, nil
 }
 
+func isFinal(f damage.Finding) bool { return !f.Check.Repeatable() && f.Check != damage.Remedied }
+
 // cannotAcceptLoss returns why the request is refused; "" if it isn't.
 func cannotAcceptLoss(v *datanode.View) string {
 	in := &v.In
+	keysDamaged := in.Local.Disk.Damage == damage.Keys
 	switch {
 	case v.Record.Primary != v.Self:
 		return "this node is not the primary. Its damaged data is replaced automatically once the primary's is intact"
-	case in.Local.Disk.Damage != damage.Keys:
+	case !keysDamaged && !slices.ContainsFunc(v.Postgres.Data.Damage, isFinal):
 		return "the keys here are not known to be damaged, so there is no loss to accept"
-	case in.Local.Engine:
+	case keysDamaged && in.Local.Engine:
 		return "this node is still serving the right keys from memory: restore a backup (shimctl backup restore)"
-	case in.StandbyPromotable():
+	case in.StandbyPromotable() && in.Peer.Disk.Damage < in.Local.Disk.Damage:
 		return v.Other + " has an intact copy with every write, and takes over unless failover is paused: shimctl resume"
 	case !in.Raft.Leads():
 		return "this node has no majority. Bring another member back, and try again"

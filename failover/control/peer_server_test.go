@@ -29,8 +29,15 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 			f.Store.Set(recordtest.FailedOver())
 		},
 		"this node has never served": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Primary.ServedEpoch = 0 },
-		"the data here is damaged": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
-			f.S.Postgres.Data.Damage.Scope = damage.Applications
+		"the keys here are damaged": func(f nodetest.Node, r *pb.BeginRebuildRequest) {
+			f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}}
+			r.KnowsSourceDamage, r.Rewind = true, true
+		},
+		"it is damaged, and no scrub has passed here since": func(_ nodetest.Node, r *pb.BeginRebuildRequest) {
+			r.Damaged = true
+		},
+		"it doesn't know of the damage here": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
+			f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Applications}}
 		},
 		"stale epoch":                     func(_ nodetest.Node, r *pb.BeginRebuildRequest) { r.Epoch = 0 },
 		"another may be the primary":      func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.Store.SetLease(0) },

@@ -12,7 +12,7 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/report"
-	"kineshim/internal/damage"
+	"kineshim/failover/state"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 )
@@ -43,30 +43,16 @@ func (s PeerServer) Verify(q *pb.VerifyRequest, stream pb.Peer_VerifyServer) err
 	return verifyOwn(stream.Context(), s.Node, q, stream.Send)
 }
 
-// verifyOwn waits for a scrub that starts after the call, and sends its progress and its result.
+// verifyOwn waits for a recheck and a scrub that start after the call, and sends their progress and
+// the result.
 func verifyOwn(ctx context.Context, n *datanode.Node, q *pb.VerifyRequest, send func(*pb.VerifyResponse) error) error {
 	n.Log.Info("verifying the data at an operator's request", "operator", q.Operator)
-	began, number := n.View(), n.RequestScrub()
-	lastAble := began.Now
+	n.Update(func(s *state.State, _ time.Time) { s.RetryRepairs() })
+	request := verification{began: n.View(), scrub: n.RequestScrub(), lastAble: n.Now()}
 	for timers.Sleep(ctx, verifyPoll) {
 		v := n.View()
-		found, unable := v.Postgres.Data.Damage, v.CannotScrub()
-		if unable == "" {
-			lastAble = v.Now
-		}
 		r := &pb.VerifyResponse{Node: n.Self}
-		switch over := v.Scrubs.Finished >= number; {
-		case found.Scope != damage.None && (over || unable != "" || found != began.Postgres.Data.Damage):
-			r.Result, r.Reason = pb.VerifyDamaged, found.What
-		case v.Postgres.DamageFound > began.Postgres.DamageFound: // and it is repaired already
-			r.Result, r.Reason = pb.VerifyDamaged, v.Postgres.Data.Repair.What
-		case over && v.Scrubs.Failure != "":
-			r.Result, r.Reason = pb.VerifyUnknown, v.Scrubs.Failure
-		case over:
-			r.Result = pb.VerifyIntact
-		case v.Now.Sub(lastAble) > scrubStartTimeout:
-			r.Result, r.Reason = pb.VerifyUnknown, unable
-		}
+		r.Result, r.Reason = request.result(v)
 		if r.Result != "" {
 			r.Integrity = report.NodeState(n, v).Integrity
 			return send(r)
@@ -78,6 +64,40 @@ func verifyOwn(ctx context.Context, n *datanode.Node, q *pb.VerifyRequest, send 
 		}
 	}
 	return ctx.Err()
+}
+
+// verification is one request to verify this node's copy.
+type verification struct {
+	began *datanode.View
+	// scrub is the number of the first scrub that answers it.
+	scrub uint64
+	// lastAble is when the node was last able to work on it.
+	lastAble time.Time
+}
+
+// result returns "" while there is none yet.
+func (q *verification) result(v *datanode.View) (result, reason string) {
+	data, before := &v.Postgres.Data, &q.began.Postgres.Data
+	unable, rechecks := v.CannotScrub(), v.Repairs.RecheckPending()
+	if unable == "" || rechecks && v.CanRecheck() {
+		q.lastAble = v.Now
+	}
+	timedOut := v.Now.Sub(q.lastAble) > scrubStartTimeout
+	over := v.Scrubs.Finished >= q.scrub && !rechecks
+	foundMore := len(data.Damage.Without(before.Damage...)) > 0
+	switch {
+	case len(data.Damage) > 0 && (over || foundMore || timedOut || unable != "" && !rechecks):
+		return pb.VerifyDamaged, data.Damage.Worst().What
+	case data.Repair.At.After(before.Repair.At):
+		return pb.VerifyDamaged, data.Repair.What
+	case over && v.Scrubs.Failure != "":
+		return pb.VerifyUnknown, v.Scrubs.Failure
+	case over:
+		return pb.VerifyIntact, ""
+	case timedOut:
+		return pb.VerifyUnknown, unable
+	}
+	return "", ""
 }
 
 // verifyOther relays the other node's responses, and supplies the result if that node doesn't.

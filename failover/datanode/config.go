@@ -88,6 +88,8 @@ type Table interface {
 	// CheckTable compares the table with its digests, while PostgreSQL is in recovery. existed says that
 	// a missing table is damage. The error is a damage.Finding, or leaves the question open.
 	CheckTable(ctx context.Context, existed bool) error
+	// RecheckTable repeats damage.TableLoad or damage.TableRows, and returns nil if it passes.
+	RecheckTable(ctx context.Context, check damage.Check, hadDigests bool) error
 	// ScrubTable compares it with the keys in memory, and reads all values. The error is as in
 	// CheckTable. verifiable: the table has digests.
 	ScrubTable(ctx context.Context, pace damage.Pace, progress damage.Progress) (verifiable bool, err error)

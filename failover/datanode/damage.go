@@ -1,8 +1,10 @@
 package datanode
 
 import (
+	"slices"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 )
@@ -21,56 +23,84 @@ func (n *Node) Suspect(err error) {
 	}
 }
 
-// NoteDamage records the finding in an error, if it has one that is worse than what was known.
-func (n *Node) NoteDamage(err error) {
-	f := damage.In(err)
-	var worse bool
-	if n.Update(func(s *state.State, _ time.Time) { worse = s.Postgres.Damaged(f) }); !worse {
-		return
+// NoteDamage records the finding in an error, if it has one.
+func (n *Node) NoteDamage(err error) { n.Revise(damage.Verdict{}.With(damage.In(err)), nil) }
+
+// Revise records findings, and withdraws those whose checks have passed, in one step.
+func (n *Node) Revise(found, passed damage.Verdict) {
+	revise := func(v damage.Verdict) damage.Verdict { return v.Without(passed...).With(found...) }
+	known := n.State().Postgres.Data.Damage
+	// First, so that the alarm about the disk is sent even if the process dies in between.
+	if len(revise(known)) == 0 && len(known) > len(known.Of(damage.Remedied)) {
+		n.ChangeRepair(func(r *postgres.Repair) { r.WithdrawnAt, r.Withdrawn = n.Now().UTC(), known.Worst().What })
 	}
-	n.Push.Send()
-	n.Decide.Send()
-	n.Log.Error("this node's data is damaged: check the disk", "scope", f.Scope.String(), "found", f.What,
-		"dir", n.DataDir)
-	if err := n.Postgres.MarkDamaged(f); err != nil {
-		n.Log.Warn("can't record the damage; after a restart it must be found again", "error", err)
+	for _, f := range found.Without(known...) {
+		n.Log.Error("this node's data is damaged: check the disk", "scope", f.Scope.String(), "found", f.What,
+			"dir", n.DataDir)
 	}
+	withdrawn := known.Without(revise(known)...)
+	n.Update(func(s *state.State, _ time.Time) { s.ReindexWithdrawn(withdrawn) })
+	for _, f := range withdrawn {
+		n.Log.Warn("a finding is withdrawn, because its check passes now: check the disk", "found", f.What,
+			"dir", n.DataDir)
+	}
+	n.changeVerdict(revise)
 }
 
-// ClearDamage forgets known damage, because the damaged data has been replaced or has passed a scrub.
-func (n *Node) ClearDamage() {
-	var was damage.Finding
-	n.Update(func(s *state.State, _ time.Time) {
-		was, s.Postgres.Data.Damage = s.Postgres.Data.Damage, damage.Finding{}
-	})
-	if was.Scope == damage.None {
-		return
-	}
-	n.Push.Send()
-	n.Decide.Send()
-	n.Log.Info("the damaged data is gone", "found", was.What)
-	if err := n.Postgres.MarkDamaged(damage.Finding{}); err != nil {
-		n.Log.Warn("can't remove the record of the damage", "error", err)
-	}
-}
+// ClearDamage forgets all findings, because the data has been replaced.
+func (n *Node) ClearDamage() { n.changeVerdict(func(damage.Verdict) damage.Verdict { return nil }) }
 
-// TableReplaced notes that the table has new files, so its keys are right. Any known damage may also
-// be elsewhere, so it stands until a scrub has passed.
+// TableReplaced notes that the table has new files, so its keys are right.
 func (n *Node) TableReplaced() {
-	var f damage.Finding
-	n.Update(func(s *state.State, _ time.Time) {
-		known := &s.Postgres.Data.Damage
-		known.Scope, s.Requests.AcceptLoss = min(known.Scope, damage.Files), false
-		f = *known
-	})
-	if f.Scope == damage.None {
+	n.Remedied(func(f damage.Finding) bool { return f.Scope > damage.Applications && f.Check != damage.FileScrub })
+	n.Update(func(s *state.State, _ time.Time) { s.Requests.AcceptLoss = false })
+}
+
+// Remedied notes that an operator has dealt with some findings. The damage may also be elsewhere, so
+// the data counts as damaged until a scrub has ended.
+func (n *Node) Remedied(dealtWith func(damage.Finding) bool) {
+	if len(n.State().Postgres.Data.Damage) == 0 {
 		return
 	}
-	n.Decide.Send()
-	if err := n.Postgres.MarkDamaged(f); err != nil {
-		n.Log.Warn("can't update the record of the damage", "error", err)
-	}
+	n.changeVerdict(func(v damage.Verdict) damage.Verdict {
+		gone := v.Where(dealtWith)
+		rest := damage.Finding{Scope: min(gone.Scope(), damage.Files), What: gone.Worst().What, Check: damage.Remedied}
+		return v.Without(gone...).With(rest)
+	})
 	n.RequestScrub()
+}
+
+// changeVerdict applies a change at once, and then stores it.
+func (n *Node) changeVerdict(change func(damage.Verdict) damage.Verdict) {
+	var before, after damage.Verdict
+	n.Update(func(s *state.State, _ time.Time) {
+		before = s.Postgres.Data.Damage
+		after = change(before)
+		s.SetVerdict(after)
+	})
+	if slices.Equal(before, after) {
+		return
+	}
+	n.Push.Send()
+	n.Decide.Send()
+	if len(after) == 0 {
+		n.Log.Info("the damaged data is gone", "found", before.Worst().What)
+	}
+	n.marking.Lock()
+	defer n.marking.Unlock()
+	if err := n.Postgres.MarkDamaged(n.State().Postgres.Data.Damage); err != nil {
+		n.Log.Warn("can't update the record of the damage; a restart returns to the old one", "error", err)
+	}
+}
+
+// ChangeRepair changes the record of how damage has ended, and stores it.
+func (n *Node) ChangeRepair(change func(*postgres.Repair)) {
+	n.Update(func(s *state.State, _ time.Time) { change(&s.Postgres.Data.Repair) })
+	n.marking.Lock()
+	defer n.marking.Unlock()
+	if err := n.Postgres.MarkRepaired(n.State().Postgres.Data.Repair); err != nil {
+		n.Log.Warn("can't record the repair", "error", err)
+	}
 }
 
 // RequestScrub starts a scrub as soon as one can run. It returns the count that Scrubs.Finished has

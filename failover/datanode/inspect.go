@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -43,13 +44,12 @@ func (n *Node) Inspect(ctx context.Context) error {
 		s.Postgres.Inspecting = false
 		switch pg := &s.Postgres; {
 		case err == nil:
-			// The markers may be unwritable.
-			if known := pg.Data.Damage; known.Scope >= data.Damage.Scope {
-				data.Damage = known
+			// The markers may be unwritable, or a finding may just have been withdrawn.
+			if pg.Up {
+				data.Damage = nil
 			}
-			if known := pg.Data.Repair; known.At.After(data.Repair.At) {
-				data.Repair = known
-			}
+			data.Damage = pg.Data.Damage.With(data.Damage...)
+			data.Repair = cmp.Or(pg.Data.Repair, data.Repair)
 			pg.Data, pg.Unread, pg.CopyLeft, pg.Successor = data, "", left, successor
 		case ctx.Err() == nil:
 			pg.Data.Exists, pg.Unread = true, err.Error()

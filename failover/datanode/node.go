@@ -35,6 +35,8 @@ type Node struct {
 	stopped  chan struct{}
 	tasks    sync.WaitGroup
 	failures *loglimit.Limiter
+	// marking orders the writes of the files about damage, so that the latest state is written last.
+	marking sync.Mutex
 
 	mu    sync.Mutex // guards the fields below
 	state state.State

@@ -21,6 +21,7 @@ type Postgres interface {
 	Primary
 	Monitor
 	Integrity
+	ReplacedData
 }
 
 // Process starts and stops PostgreSQL.
@@ -40,6 +41,8 @@ type DataDirectory interface {
 	Inspect(ctx context.Context) (postgres.DataState, error)
 	InitDB(ctx context.Context) error
 	Clone(ctx context.Context, keepAt string, progress func(postgres.Progress)) error
+	CloneDamaged(ctx context.Context, keepAt string, progress func(postgres.Progress)) error
+	CheckCloneSpace(setsAside bool) error
 	Rewind(ctx context.Context, progress func(postgres.Progress)) error
 	Adopt(ctx context.Context, dir string, systemID uint64) error
 	RemoveReplaced(ctx context.Context) error
@@ -83,11 +86,19 @@ type Monitor interface {
 // Integrity looks for damage, and records what is known about it.
 type Integrity interface {
 	Symptoms(ctx context.Context) (int64, error)
-	Scrub(context.Context, damage.Request) damage.Report
-	MarkDamaged(damage.Finding) error
+	Scrub(ctx context.Context, q damage.Request) damage.Report
+	Reindex(ctx context.Context, places []damage.Place) error
+	MarkDamaged(damage.Verdict) error
 	MarkVerified(postgres.Verified) error
 	MarkRepaired(postgres.Repair) error
+}
+
+// ReplacedData manages the data directories that clones have replaced.
+type ReplacedData interface {
 	DiscardPrevious() error
+	SetPreviousAside() error
+	NextSetAside() string
+	ListSetAside() ([]string, error)
 }
 
 // Sentinel is an idle session that is terminated with PostgreSQL's shared memory.

@@ -28,6 +28,12 @@ func (in *Input) keysWrong() bool {
 	return in.Local.Disk.Damage == scope.Keys && !in.Request.AcceptLoss
 }
 
+// repairCanStart reports whether the primary's copy is the better one, and both nodes are ready for
+// the clone.
+func (in *Input) repairCanStart(primary, standby Disk) bool {
+	return standby.Damage > primary.Damage && !in.Local.DelaysRepair && !in.Peer.DelaysRepair
+}
+
 // checked reports whether a promotion need not wait for the table's check any longer. If that keeps
 // failing without a verdict, the engine's own load decides.
 func (in *Input) checked() bool {

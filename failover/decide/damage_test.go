@@ -117,7 +117,7 @@ func TestRestart_WithDamagedKeysServesOnlyIfTheLossIsAccepted(t *testing.T) {
 
 func TestRejoin_NeverReplacesDataWithAWorseCopy(t *testing.T) {
 	for name, worse := range map[string]func(*Input){
-		"damaged":          func(in *Input) { in.Peer.Disk.Damage = scope.Applications },
+		"damaged":          func(in *Input) { in.Peer.Disk.Damage = scope.Files },
 		"has never served": func(in *Input) { in.Peer.GateOpen = false },
 	} {
 		diverged := func(in *Input) { in.Local.LSN, in.Local.Disk.Damage = 1200, scope.Keys }
@@ -140,7 +140,7 @@ func checkDamage(t *rapid.T, in *Input, p Plan) {
 		t.Errorf("%s with damaged keys, or in a disowned epoch: %+v", a, l)
 	case a == Clone || a == Rewind:
 		hasData := l.Role != Absent && l.Role != Broken
-		if !in.Peer.GateOpen || hasData && in.Peer.Disk.Damage != scope.None {
+		if !in.Peer.GateOpen || hasData && in.Peer.Disk.Damage > scope.Applications || a == Rewind && l.MayOutdoPeer {
 			t.Errorf("%s of %s data from %+v", a, l.Role, in.Peer)
 		}
 	}

@@ -41,10 +41,10 @@ func (d Disk) unfitForSync() string {
 }
 
 // standbyUnfitForSync returns why commits must not wait for the other node although it streams; "" if
-// they may. Damage to its applications' data counts only if this node's copy can replace it.
+// they may. Damage outside our own databases counts only once its repair can start.
 func (in *Input) standbyUnfitForSync() string {
 	p := &in.Peer
-	if p.Disk.Damage > in.Local.Disk.Damage {
+	if in.repairCanStart(in.Local.Disk, p.Disk) {
 		return cmp.Or(p.Disk.unfitForSync(), whyDamaged)
 	}
 	return cmp.Or(p.Disk.unfitForSync(), p.Replay)

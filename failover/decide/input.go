@@ -120,8 +120,11 @@ type Local struct {
 	// known to end before the other node's. CheckFailingFor is how long that has been impossible.
 	Checked         bool
 	CheckFailingFor time.Duration
-	// CloneBackoff: new copies have been damaged too, so another one is delayed.
-	CloneBackoff bool
+	// DelaysRepair: this node, as the standby or as the source, isn't ready for the clone that repairs
+	// the standby.
+	DelaysRepair bool
+	// MayOutdoPeer: the data here may be the only good copy of something in an application's database.
+	MayOutdoPeer bool
 	// TookOverAt is the end of the WAL with which this process began the record's epoch; 0: it didn't.
 	// Disowned: it has decided never to serve in that epoch.
 	TookOverAt record.LSN
@@ -238,6 +241,8 @@ type Peer struct {
 	// Unready is why its takeover would fail or leave clients without service, by its own
 	// rehearsal; "" if it wouldn't. It affects what is reported, never whether it takes over.
 	Unready string
+	// DelaysRepair is as in Local.
+	DelaysRepair bool
 	// TablePending: it is about to report where its table ends.
 	TablePending bool
 	// VIPsDown counts the virtual addresses that it can't hold, or couldn't a moment ago.

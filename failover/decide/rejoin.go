@@ -7,12 +7,13 @@ import (
 )
 
 // mayRebuild reports whether this node's data may be destroyed and rebuilt: the record excludes the
-// node, and the primary's copy is no worse. That one serves clients, and has no known damage unless
-// there is nothing usable here. The agent asks that primary once more before it destroys anything.
+// node, and the primary's keys are no worse. That one serves clients, and has no known damage in our
+// own databases, unless there is nothing usable here. The agent asks that primary once more before it
+// destroys anything.
 func (in *Input) mayRebuild() bool {
 	empty := in.Local.Role == Absent || in.Local.Role == Broken
 	return in.otherIsPrimary() && !in.Record.InSyncHas(in.Self) && in.PeerServes() && in.Peer.GateOpen &&
-		(empty || in.Peer.Disk.Damage == scope.None) && !in.Request.Stopping
+		(empty || in.Peer.Disk.Damage <= scope.Applications) && !in.Request.Stopping
 }
 
 // mayHoldLostWrites reports whether the data here must be checked for acknowledged writes that the
@@ -41,7 +42,7 @@ func (in *Input) cloneNeeded() string {
 		return "the database here has writes that the primary lacks, so it is set aside"
 	case l.WALRemoved && l.Role == Standby && !l.Streaming:
 		return "the primary has removed WAL that this node still needs"
-	case l.Disk.Damage != scope.None && !l.CloneBackoff:
+	case in.repairCanStart(in.Peer.Disk, l.Disk):
 		return "the data here is damaged"
 	case l.Unstartable() != "":
 		return l.Unstartable()
@@ -53,6 +54,8 @@ func (in *Input) cloneNeeded() string {
 		return "the database here is older than the cluster's history"
 	case l.RewoundEpoch == r.Epoch && (in.diverged() || in.cannotFollow() || l.Role == Stopped && l.StartFailures > 0):
 		return "the rewind did not help"
+	case l.MayOutdoPeer && in.rewindNeeded() != "":
+		return "a rewind could overwrite the only good copy of an application's data, so the data here is set aside"
 	}
 	return ""
 }

@@ -43,6 +43,8 @@ func Start(ctx context.Context, n *datanode.Node) {
 		{prepareEvery, prepareTakeover},
 		{datanode.InspectEvery, inspectUnusable},
 		{symptomsEvery, checkSymptoms},
+		{cloneSpaceEvery, new(spaceChecker).check},
+		{replacedDataEvery, manageReplacedData},
 		{dueEvery, readStatistics},
 		{dueEvery, searchCollations},
 	} {

@@ -3,6 +3,7 @@ package observe
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"kineshim/failover/datanode"
@@ -21,9 +22,6 @@ const (
 
 // checkSymptoms notices failed reads of any session, such as an application's or autovacuum's.
 func checkSymptoms(ctx context.Context, n *datanode.Node) {
-	if n.Disk != nil && n.Disk.State().Low {
-		n.LogFailure(ctx, "remove the replaced data", n.Postgres.DiscardPrevious())
-	}
 	if !n.State().Postgres.Up {
 		return
 	}
@@ -41,7 +39,7 @@ func checkSymptoms(ctx context.Context, n *datanode.Node) {
 	}
 }
 
-// runScrubs runs one scrub at a time, whenever one is due.
+// runScrubs runs rechecks, index rebuilds and scrubs, one at a time, whenever one is due.
 func runScrubs(ctx context.Context, n *datanode.Node) {
 	t := time.NewTimer(scrubPoll)
 	defer t.Stop()
@@ -52,71 +50,125 @@ func runScrubs(ctx context.Context, n *datanode.Node) {
 		case <-t.C:
 		case <-n.Scrub:
 		}
-		var pace damage.Pace
+		recheck(ctx, n)
+		reindex(ctx, n)
+		var q damage.Request
 		var due bool
-		if n.Update(func(s *state.State, now time.Time) { pace, due = s.BeginScrub(now) }); due {
-			scrub(ctx, n, pace)
+		n.Update(func(s *state.State, now time.Time) { q, due = s.BeginScrub(now) })
+		if due {
+			scrub(ctx, n, q)
 			n.Scrub.Send()
 		}
 		t.Reset(timers.Align(scrubPoll))
 	}
 }
 
-// scrub reads all of this node's data, and records the result.
-func scrub(ctx context.Context, n *datanode.Node, pace damage.Pace) {
+var errRestarted = errors.New("PostgreSQL was restarted during the scrub")
+
+// scrub reads this node's data, and records the result.
+func scrub(ctx context.Context, n *datanode.Node, q damage.Request) {
+	ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool { return s.ScrubMustStop(q.Pace, n.Now()) })
+	defer cancel()
 	before, began := n.State(), n.Now()
-	verifiable, err := readEverything(ctx, n, pace)
-	if now := n.State().Postgres; !now.Up || !now.UpSince.Equal(before.Postgres.UpSince) {
-		err = errors.New("PostgreSQL was restarted during the scrub")
+	r, hasDigests := readData(ctx, n, q, before.Postgres.Data.Damage)
+	if now := n.State(); !now.Postgres.RunsSince(&before.Postgres) {
+		r = damage.Report{OwnErr: errRestarted}
 	}
-	switch {
-	case err == nil:
-		n.Log.Info("the data is intact", "keysVerified", verifiable, "took", n.Now().Sub(began).Round(time.Millisecond))
-		if n.State().Postgres.Data.Damage == before.Postgres.Data.Damage { // nothing was found meanwhile
-			n.ClearDamage()
-			markVerified(ctx, n, postgres.Verified{At: n.Now().UTC(), Keys: verifiable})
-		}
-	case damage.In(err).Scope != damage.None:
-		n.NoteDamage(err)
-	default:
-		n.LogFailure(ctx, "the scrub could not finish", err)
+	n.Revise(r.Found, r.Withdrawn)
+	if ctx.Err() != nil && !errors.Is(r.OwnErr, errRestarted) {
+		n.Update(func(s *state.State, now time.Time) { s.Scrubs.GaveWay(now) })
+		return
+	}
+	n.LogFailure(ctx, "the scrub could not finish", errors.Join(r.OwnErr, r.OthersErr))
+	if q.Covers == damage.Everything && r.OwnErr == nil && r.Found.Scope() <= damage.Applications {
+		noteOwnDataPassed(ctx, n, r, hasDigests, began)
 	}
 	n.Update(func(s *state.State, now time.Time) {
-		s.Scrubs.End(pace, err, began, now)
-		if damage.IsRefusal(err) { // the check shows whether a takeover would be refused too
+		s.EndScrub(q, r, began, now)
+		if damage.IsRefusal(r.OwnErr) { // the check shows whether a takeover would be refused too
 			s.Postgres.Table.Checked = false
 		}
 	})
 	n.Push.Send()
 }
 
-func markVerified(ctx context.Context, n *datanode.Node, v postgres.Verified) {
-	n.LogFailure(ctx, "record the scrub", n.Postgres.MarkVerified(v))
-	n.Update(func(s *state.State, _ time.Time) { s.Postgres.Data.Verified = v })
-	n.LogFailure(ctx, "remove the replaced data", n.Postgres.DiscardPrevious())
+// noteOwnDataPassed records a scrub of everything that has verified at least our own databases.
+func noteOwnDataPassed(ctx context.Context, n *datanode.Node, r damage.Report, hasDigests bool, began time.Time) {
+	s := n.State()
+	data := &s.Postgres.Data
+	if data.Repair.Clones > 0 && readAllItCan(r) && data.Damage.Scope() <= state.DamageOf(s.Peer.Last) {
+		n.ChangeRepair(func(r *postgres.Repair) { r.Clones = 0 })
+	}
+	intact := r.OthersErr == nil && len(data.Damage) == 0
+	verified := postgres.Verified{At: data.Verified.At, Keys: hasDigests}
+	if intact {
+		verified.At = n.Now().UTC()
+		n.Log.Info("the data is intact", "keysVerified", hasDigests, "took", n.Now().Sub(began).Round(time.Millisecond))
+	}
+	n.LogFailure(ctx, "record the scrub", n.Postgres.MarkVerified(verified))
+	n.Update(func(s *state.State, _ time.Time) { s.Postgres.Data.Verified = verified })
+	if intact && !s.PreviousMayBeOnlyCopy() {
+		n.LogFailure(ctx, "remove the replaced data", n.Postgres.DiscardPrevious())
+	}
 }
 
-// readEverything scrubs the table, and then PostgreSQL's files. A gentle scrub gives way to an urgent one.
-func readEverything(ctx context.Context, n *datanode.Node, pace damage.Pace) (verifiable bool, err error) {
+// readAllItCan reports whether another attempt would verify no more.
+func readAllItCan(r damage.Report) bool {
+	_, needsOperator := errors.AsType[damage.Unverifiable](r.OthersErr)
+	return r.OwnErr == nil && (r.OthersErr == nil || needsOperator)
+}
+
+// readData scrubs our own files, the table, and then the other databases. The files come first, because
+// a query on a primary spreads the damage that it meets.
+func readData(
+	ctx context.Context, n *datanode.Node, q damage.Request, known damage.Verdict,
+) (r damage.Report, hasDigests bool) {
+	progress := scrubProgress(n)
+	files := func(part damage.Coverage) damage.Report {
+		return n.Postgres.Scrub(ctx, damage.Request{Covers: part, Pace: q.Pace, Progress: progress, Known: q.Known})
+	}
+	progress("reading files", 0, 0)
+	r = files(damage.OwnDatabases)
+	if standing := q.Known.Without(r.Withdrawn...).With(r.Found...); standing.Scope() > damage.Applications {
+		r.Found = standing
+		return r, false
+	}
+	progress("reading keys and values", 0, 0)
+	hasDigests, err := n.Engine.ScrubTable(ctx, q.Pace, progress)
+	if f := damage.In(err); f.Scope != damage.None {
+		return r.And(damage.Report{Found: damage.Verdict{f}}), false
+	}
+	r.OwnErr = errors.Join(r.OwnErr, err)
+	if err == nil {
+		r.Withdrawn = slices.Concat(r.Withdrawn, known.Of(damage.TableRows, damage.Memory))
+	}
+	if q.Covers == damage.OwnDatabases {
+		return r, hasDigests
+	}
+	r = r.And(files(damage.OtherDatabases))
+	if readAllItCan(r) {
+		r.Withdrawn = slices.Concat(r.Withdrawn, known.Of(damage.Remedied))
+	}
+	return r, hasDigests
+}
+
+func scrubProgress(n *datanode.Node) damage.Progress {
+	return damage.Progress(postgres.NewReporter("verify", func(p postgres.Progress) {
+		n.Update(func(s *state.State, _ time.Time) { s.Scrubs.Progress = p })
+	}))
+}
+
+// cancelWhen returns a context that is canceled soon after the state says so.
+func cancelWhen(
+	ctx context.Context, n *datanode.Node, mustStop func(*state.State) bool,
+) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	report := postgres.NewReporter("verify", func(p postgres.Progress) {
-		n.Update(func(s *state.State, now time.Time) {
-			s.Scrubs.Progress = p
-			if s.CannotScrub() != "" || pace != damage.Urgent && s.Scrubs.Urgent && !now.Before(s.Scrubs.Due) {
+	n.Go(func() {
+		for timers.Sleep(ctx, observeEvery) {
+			if s := n.State(); mustStop(&s) {
 				cancel()
 			}
-		})
+		}
 	})
-	report("reading keys and values", 0, 0)
-	verifiable, err = n.Engine.ScrubTable(ctx, pace, damage.Progress(report))
-	if damage.In(err).Scope != damage.None {
-		return false, err
-	}
-	// Damaged files may be why the table couldn't be read.
-	files := n.Postgres.Scrub(ctx, damage.Request{Pace: pace, Progress: damage.Progress(report)})
-	if len(files.Found) > 0 {
-		return verifiable, files.Found.Worst()
-	}
-	return verifiable, errors.Join(files.OwnErr, files.OthersErr, err)
+	return ctx, cancel
 }

@@ -38,7 +38,6 @@ func watchTable(ctx context.Context, n *datanode.Node) {
 		}
 		compareExtent(ctx, n) // first: it is quick, and the other node may be waiting for it
 		checkTable(ctx, n)
-		reindexForClone(ctx, n)
 		pause := observeEvery
 		if n.Calm.Load() {
 			pause = time.Second
@@ -49,12 +48,11 @@ func watchTable(ctx context.Context, n *datanode.Node) {
 
 // updateTable applies the result of a read, unless PostgreSQL has been restarted since before.
 func updateTable(n *datanode.Node, before *state.State, err error, apply func(*state.Table)) {
-	current := func(s *state.State) bool { return s.Postgres.Up && s.Postgres.UpSince.Equal(before.Postgres.UpSince) }
-	if now := n.State(); current(&now) {
+	if now := n.State(); now.Postgres.RunsSince(&before.Postgres) {
 		n.NoteDamage(err) // first, or a decision could see the table as checked
 	}
 	n.Update(func(s *state.State, _ time.Time) {
-		if current(s) {
+		if s.Postgres.RunsSince(&before.Postgres) {
 			apply(&s.Postgres.Table)
 		}
 	})
@@ -68,37 +66,43 @@ func compareExtent(ctx context.Context, n *datanode.Node) {
 	rec, _ := n.Store.Record()
 	pg := &s.Postgres
 	due := n.Now().Sub(pg.Table.ExtentAt) >= extentEvery || s.ExtentPending() || s.PeerExtentIsNewer(rec)
-	if !due || pg.ObsAt.IsZero() || pg.Data.Damage.Scope == damage.Keys {
+	if !due || pg.ObsAt.IsZero() || pg.Data.Damage.Scope() == damage.Keys {
 		return
 	}
-	other, replayed := s.PeerExtent(rec), pg.Obs.ReplayLSN
+	if err := readExtent(ctx, n, &s); err != nil {
+		n.Log.Debug("read the end of the table", "error", err)
+	}
+	if s.ExtentPending() {
+		n.Push.Send()
+	}
+}
+
+// readExtent records the extent, or what is wrong with it.
+func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
+	rec, _ := n.Store.Record()
+	other, replayed := s.PeerExtent(rec), s.Postgres.Obs.ReplayLSN
 	var own state.Extent
 	read := func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, extentTimeout)
 		defer cancel()
 		if own, err = n.Engine.TableExtent(ctx); err == nil && own.Lacks(other, replayed) {
-			return damage.Mismatch("the table ends at row %d with version %d of the users, but %s has had %d and %d",
+			return damage.Short("the table ends at row %d with version %d of the users, but %s has had %d and %d",
 				own.Row, own.Access, n.Other, other.Row, other.Access)
 		}
 		return err
 	}
-	err := damage.Confirm(ctx, damage.Keys, read)
-	if err != nil {
-		n.Log.Debug("read the end of the table", "error", err)
-	}
-	updateTable(n, &s, err, func(t *state.Table) {
+	err := damage.FoundBy(damage.TableEnd, damage.Confirm(ctx, damage.Keys, read))
+	updateTable(n, s, err, func(t *state.Table) {
 		t.Extent, t.ExtentAt, t.Replayed, t.ExtentKnown = own, n.Now(), replayed, err == nil
 	})
-	if s.ExtentPending() {
-		n.Push.Send()
-	}
+	return err
 }
 
 // checkTable compares a standby's table with its digests, unless that is done.
 func checkTable(ctx context.Context, n *datanode.Node) {
 	s := n.State()
 	pg := &s.Postgres
-	if s.Role() != decide.Standby || s.Primary.Promoting || pg.Table.Checked || pg.Data.Damage.Scope == damage.Keys {
+	if s.Role() != decide.Standby || s.Primary.Promoting || pg.Table.Checked || pg.Data.Damage.Scope() == damage.Keys {
 		return
 	}
 	began := n.Now()
@@ -111,24 +115,11 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 			What: fmt.Sprintf("the table can't be read here, unlike on %s: %v", n.Other, err)}
 	}
 	n.LogFailure(ctx, "verify the table", err)
-	updateTable(n, &s, err, func(t *state.Table) {
+	updateTable(n, &s, damage.FoundBy(damage.TableLoad, err), func(t *state.Table) {
 		t.Checked = err == nil
 		t.Check.Note(err, n.Now())
 	})
 	if n.Push.Send(); err != nil {
 		timers.Sleep(ctx, checkRetry)
 	}
-}
-
-// reindexForClone makes one attempt for each damaged clone.
-func reindexForClone(ctx context.Context, n *datanode.Node) {
-	before := n.State()
-	if !before.ReindexDue() {
-		return
-	}
-	n.Log.Info("rebuilding the table's indexes, because the last clone was damaged too")
-	n.LogFailure(ctx, "rebuild the table's indexes", datanode.WithTimeout(ctx, checkTimeout, n.Engine.ReindexTable))
-	n.Update(func(s *state.State, _ time.Time) {
-		s.Primary.ReindexedFor = before.Peer.Last.GetIntegrity().GetRepairedUnixMilli()
-	})
 }

@@ -45,7 +45,7 @@ type DataState struct {
 	Minimums  Minimums
 	Promotion Promotion
 	// Damage is what MarkDamaged has recorded about this data directory.
-	Damage damage.Finding
+	Damage damage.Verdict
 	// Verified is what MarkVerified has recorded.
 	Verified Verified
 	// Repair is what MarkRepaired has recorded.
@@ -136,12 +136,16 @@ type Verified struct {
 	Keys bool `json:"keys"`
 }
 
-// Repair is repaired.json: the last time that damaged data was replaced by a clone.
+// Repair is repaired.json: how earlier damage has ended.
 type Repair struct {
-	// At is zero if that has never happened.
-	At time.Time `json:"at"`
-	// What had been found.
-	What string `json:"what"`
+	// At is when a clone last replaced damaged data; zero: never. What had been found.
+	At   time.Time `json:"at"`
+	What string    `json:"what"`
+	// Clones counts such clones since a scrub last found nothing to repair.
+	Clones int `json:"clones,omitempty"`
+	// WithdrawnAt is when a verdict was last withdrawn; zero: never. Withdrawn had been found.
+	WithdrawnAt time.Time `json:"withdrawnAt,omitzero"`
+	Withdrawn   string    `json:"withdrawn,omitempty"`
 }
 
 // Upgraded is DataState.What for a data directory that Adopt has moved into place.

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"strings"
 	"time"
 
 	"kineshim/failover/datanode"
@@ -66,10 +67,20 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 func integrity(node *datanode.Node, v *datanode.View) *pb.Integrity {
 	d, table := &v.Postgres.Data, &v.Postgres.Table
 	i := &pb.Integrity{
-		DamageScope: d.Damage.Scope.String(), Damage: d.Damage.What, Disk: node.DiskName,
+		DamageScope: d.Damage.Scope().String(), Damage: d.Damage.Worst().What, Disk: node.DiskName,
 		VerifiedUnixMilli: unixMilli(d.Verified.At), KeysVerified: d.Verified.Keys,
-		Scrub: Progress(v.Scrubs.Progress), ScrubError: v.Scrubs.Failure,
+		Scrub: Progress(v.Scrubs.Progress), ScrubError: v.Scrubs.Failure, ScrubRemedy: v.Scrubs.Remedy,
 		RepairedUnixMilli: unixMilli(d.Repair.At), Repaired: d.Repair.What, TablePending: v.ExtentPending(),
+		WithdrawnUnixMilli: unixMilli(d.Repair.WithdrawnAt), Withdrawn: d.Repair.Withdrawn, SetAside: v.Repairs.SetAside,
+	}
+	for _, f := range d.Damage {
+		i.Findings = append(i.Findings,
+			&pb.Finding{Scope: f.Scope.String(), Check: string(f.Check), Database: f.Database, File: f.File, OfKeys: f.OfKeys})
+	}
+	obstacle, cause := v.RepairObstacle(v.Now)
+	i.RepairObstacle = obstacle
+	if cause != nil {
+		i.RepairError = strings.ToValidUTF8(cause.Error(), "?") // it may quote an application's row
 	}
 	if e := table.Extent; table.ExtentKnown {
 		i.TableRow, i.TableAccess, i.TableLsn = e.Row, e.Access, uint64(e.LSN)
@@ -126,7 +137,7 @@ func diskTrouble(v *datanode.View) string {
 	switch {
 	case v.Disk.Trouble() != "":
 		return v.Disk.Trouble()
-	case v.Postgres.Data.Damage.Scope != damage.None:
+	case v.Postgres.Data.Damage.Scope() != damage.None:
 		return damagedText
 	case len(v.Postgres.StaleCollations) > 0:
 		return staleText

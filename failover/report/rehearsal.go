@@ -81,8 +81,8 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 // dataProblem returns why a standby's data can't be relied on; "" if it can.
 func dataProblem(v *datanode.View) string {
 	switch t := &v.Postgres.Table; {
-	case v.Postgres.Data.Damage.Scope != damage.None:
-		return "has damaged data: " + v.Postgres.Data.Damage.What
+	case v.Postgres.Data.Damage.Scope() > damage.Applications:
+		return "has damaged data: " + v.Postgres.Data.Damage.Worst().What
 	case t.Check.Last != nil:
 		return fmt.Sprintf("can't verify its data: check its log (%v)", t.Check.Last)
 	case !v.In.Local.Checked:

@@ -105,7 +105,7 @@ func TestStatus_DiskTroubleReachesPeerAndOperator(t *testing.T) {
 			t.Errorf("the operator reads: %q", n.GetHealth())
 		}
 	}
-	f.S.Postgres.Data.Damage = damage.Finding{Scope: damage.Files}
+	f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}}
 	if s := stateOf(f); !s.GetDataDamaged() || s.GetDiskTrouble() != damagedText {
 		t.Errorf("it reports: damaged %v, %q", s.GetDataDamaged(), s.GetDiskTrouble())
 	}

@@ -22,6 +22,7 @@ func (s *State) Input(env *Env) decide.Input {
 func (s *State) localInput(env *Env) decide.Local {
 	pg, standby, primary, session := &s.Postgres, &s.Standby, &s.Primary, &s.Primary.Session
 	now, rec := env.Now, env.Record
+	obstacle, _ := s.RepairObstacle(now)
 	in := decide.Local{
 		Role: s.Role(), SystemID: pg.Data.SystemID, Timeline: pg.Data.Timeline, LSN: pg.Data.MinRecovery,
 		MarkerEpoch: pg.Data.Promotion.Epoch, MarkerTimeline: pg.Data.Promotion.Timeline, Successor: pg.Successor,
@@ -29,12 +30,12 @@ func (s *State) localInput(env *Env) decide.Local {
 		StartFailed: pg.FailedStarts > 0, StartFailures: pg.dataFailures, WALMissing: pg.walMissing,
 		Disk: decide.Disk{
 			Low: env.Disk.Low, Roomy: env.Disk.Roomy, Full: env.Disk.Full, Failing: env.Disk.Failing != "",
-			Damage: pg.Data.Damage.Scope,
+			Damage: pg.Data.Damage.Scope(),
 		},
 		VIPsDown: s.VIPs.down,
 		Checked:  pg.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, pg.Table.Check.Since),
-		CloneBackoff: now.Before(s.Scrubs.noCloneBefore),
-		Disowned:     rec.Initialized() && primary.disownedEpoch == rec.Epoch,
+		DelaysRepair: obstacle != "", MayOutdoPeer: s.MayOutdoPeer(),
+		Disowned: rec.Initialized() && primary.disownedEpoch == rec.Epoch,
 
 		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: standby.RewoundEpoch,
 		TailChecked: rec.Initialized() && standby.TailCheckedEpoch == rec.Epoch, KeepData: env.KeepData,

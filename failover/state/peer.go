@@ -32,6 +32,8 @@ type Peer struct {
 	// lag is how far this standby is behind the primary.
 	lag  lagMark
 	vips VIPHealth
+	// damage is the last that this node has reacted to.
+	damage peerDamage
 }
 
 // PeerReported takes a state that the other node has sent. asked is when it was requested; zero if
@@ -61,9 +63,6 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 		p.CaughtUpAt = now
 	}
 	p.lag.note(there, here, now)
-	if m.DataDamaged && !old.GetDataDamaged() { // this copy is about to be the only one
-		s.Scrubs.ScrubBy(now)
-	}
 	if s.Primary.Granted() && s.Primary.grant.over(m, asked) {
 		s.Primary.grant = grant{}
 	}
@@ -110,7 +109,7 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 		DataComplete: m.DataComplete, Streaming: m.Streaming, CannotStart: m.StartFailed || m.Void != "",
 		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving,
 		Unready: strings.Join(Reasons(m.TakeoverProblems), "; "), VIPsDown: p.vips.down,
-		TablePending: m.GetIntegrity().GetTablePending(),
+		TablePending: m.GetIntegrity().GetTablePending(), DelaysRepair: m.GetIntegrity().GetRepairObstacle() != "",
 		Disk: decide.Disk{
 			Low: m.DiskLow, Roomy: m.DiskRoomy, Full: m.DiskFull, Failing: m.DiskFailing, Damage: DamageOf(m),
 		},

@@ -6,7 +6,6 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
-	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -57,6 +56,9 @@ type Postgres struct {
 
 // Received is the end of a standby's WAL.
 func (p *Postgres) Received() record.LSN { return max(p.Obs.ReceiveLSN, p.Obs.ReplayLSN) }
+
+// RunsSince reports whether the same PostgreSQL runs as in an earlier state.
+func (p *Postgres) RunsSince(before *Postgres) bool { return p.Up && p.UpSince.Equal(before.UpSince) }
 
 // StartFailed counts a failed start.
 func (p *Postgres) StartFailed(err error) {
@@ -130,7 +132,7 @@ func (s *State) Promoted(epoch uint64, timeline uint32, switchLSN record.LSN) {
 // Cloned notes that the data directory has been replaced by a copy of the primary's.
 func (s *State) Cloned() {
 	s.Postgres.forgetFailedStarts()
-	s.Standby.TailID, s.Postgres.Data.Damage = "", damage.Finding{}
+	s.Standby.TailID, s.Postgres.Data.Damage = "", nil
 }
 
 // Observed takes an observation of PostgreSQL.

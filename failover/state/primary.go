@@ -6,7 +6,6 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
-	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -44,8 +43,6 @@ type Primary struct {
 	tookOverAt                   record.LSN
 	// LostWAL: the standby was ahead, and that has yet to be recorded as damage.
 	LostWAL bool
-	// ReindexedFor is the time of the standby's last repair that made this node rebuild its indexes.
-	ReindexedFor int64
 	// Setup tracks the steps from the promotion to a running engine.
 	Setup Failure
 	// Generation counts the sessions.
@@ -76,8 +73,7 @@ type Session struct {
 	flushed, standbyFlushed record.LSN
 	lag                     lagMark
 	joinedAt, noJoinUntil   time.Time
-	// urgentScrub is the number of the first urgent scrub in this session; 0: there was none.
-	urgentScrub uint64
+	source                  sourceScrub
 }
 
 // end forgets the promotion.
@@ -199,12 +195,9 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 		return "PostgreSQL is not serving here"
 	case s.Primary.ServedEpoch != rec.Epoch:
 		return "this node has not served in its epoch, so its data may be unusable"
-	case s.Postgres.Data.Damage.Scope != damage.None && (s.Peer.Last == nil || s.Peer.Last.DataComplete):
-		return "the data here is damaged, and must not replace another copy"
-	case s.ReindexDue():
-		return "the indexes here are being rebuilt first"
-	case s.Peer.Last.GetDataDamaged() && s.Primary.tookOverEpoch == rec.Epoch && !s.scrubbedAsPrimary(env.Now):
-		return "the data here is being verified first"
+	}
+	if why := s.unfitAsSource(q, env.Now); why != "" {
+		return why
 	}
 	s.Primary.grant, s.Primary.Session.Proven = grant{q.Instance, q.Nonce, env.Now}, false
 	return ""

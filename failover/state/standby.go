@@ -81,7 +81,7 @@ func (s *State) Streams() bool {
 // primary's history. A standby that has just started may hold, and show, WAL that the primary
 // lacks. It must also have passed its check.
 func (s *State) ReadStandby(rec *record.Record) bool {
-	if !s.followsRecord(rec) || !s.Postgres.Table.Checked || s.Postgres.Data.Damage.Scope > damage.Applications {
+	if !s.followsRecord(rec) || !s.Postgres.Table.Checked || s.Postgres.Data.Damage.Scope() > damage.Applications {
 		return false
 	}
 	if s.Postgres.ReplicaEpoch == 0 {

@@ -99,7 +99,7 @@ func TestState_ReadStandbyOnlyWhileStreamingFromRecordedPrimary(t *testing.T) {
 		"upstream unclear":    func(f *fixture) { f.UpstreamChanged(Unclear, f.Now) },
 		"just reconnected":    func(f *fixture) { f.UpstreamChanged(Following, f.Now) },
 		"not checked yet":     func(f *fixture) { f.Postgres.Table.Checked = false },
-		"damaged":             func(f *fixture) { f.Postgres.Data.Damage.Scope = damage.Files },
+		"damaged":             func(f *fixture) { f.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}} },
 		"being promoted":      func(f *fixture) { f.Primary.Promoting = true },
 		"promoted":            func(f *fixture) { f.Primary.Epoch = 1 },
 		"not streaming":       func(f *fixture) { f.Standby.noteStreaming(postgres.WalReceiver{}, f.Now) },

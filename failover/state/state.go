@@ -37,6 +37,8 @@ type State struct {
 	VIPs       VIPHealth
 	Failovers  Failovers
 	Scrubs     Scrubs
+	Repairs    Repairs
+	Reindexing Reindexing
 
 	// Plan is the last decision, and NotArmed why a failover would not have succeeded then.
 	Plan     decide.Plan
@@ -62,7 +64,7 @@ type Env struct {
 
 // New returns the state of a process that has just started.
 func New(setup Setup, now time.Time) State {
-	s := State{Setup: setup, Started: now}
+	s := State{Setup: setup, Started: now, Repairs: Repairs{requests: 1}}
 	s.Standby.UnstreamedSince, s.Postgres.DownSince, s.Leadership.LeaderSeenAt = now, now, now
 	return s
 }
@@ -75,6 +77,7 @@ func (s *State) Note(env *Env) (elected bool) {
 	if session := &s.Primary.Session; env.EngineFailed && session.Engine {
 		session.Engine, session.EpochCommitted = false, false
 	}
+	s.notePeerDamage(env)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)
 }
 

@@ -22,9 +22,11 @@ type defect int
 
 const (
 	intact defect = iota
-	// badPage and badApplicationPage: reads fail, and the scrub of the files finds them.
+	// badPage and badApplicationPage: reads fail, and the scrub of the files finds them. Nothing else
+	// reads badTemplatePage.
 	badPage
 	badApplicationPage
+	badTemplatePage
 	// badTablePage: the table doesn't match its digests.
 	badTablePage
 	// lostLastRow: it does, and only the other node's table shows the loss.
@@ -51,8 +53,12 @@ func (e *engine) CheckTable(ctx context.Context, _ bool) error {
 	return e.server().query(ctx, checkTakes, e.p.m.pg.dir.tableError)
 }
 
+func (e *engine) RecheckTable(ctx context.Context, _ damage.Check, _ bool) error {
+	return e.CheckTable(ctx, true)
+}
+
 func (e *engine) ScrubTable(ctx context.Context, _ damage.Pace, _ damage.Progress) (bool, error) {
-	return true, e.server().query(ctx, scrubTakes, e.p.m.pg.dir.tableError)
+	return true, damage.FoundBy(damage.Memory, e.server().query(ctx, scrubTakes, e.p.m.pg.dir.tableError))
 }
 
 func (e *engine) TableExtent(ctx context.Context) (extent state.Extent, err error) {
@@ -87,29 +93,39 @@ func (s server) Symptoms(ctx context.Context) (count int64, err error) {
 	return count, err
 }
 
-func (s server) Scrub(ctx context.Context, _ damage.Request) (r damage.Report) {
+var scopeOfPage = map[defect]damage.Scope{
+	badPage: damage.Files, badApplicationPage: damage.Applications, badTemplatePage: damage.Templates,
+}
+
+func (s server) Scrub(ctx context.Context, q damage.Request) (r damage.Report) {
+	covered := func(f damage.Finding) bool { return q.Covers != damage.OwnDatabases || f.Scope == damage.Files }
 	r.OwnErr = s.query(ctx, scrubTakes, func() error {
-		scopes := map[defect]damage.Scope{badPage: damage.Files, badApplicationPage: damage.Applications}
-		if scope, ok := scopes[s.db.dir.damage]; ok {
-			r.Found = damage.Verdict{{Scope: scope, What: "invalid page"}}
-		}
+		page := damage.Finding{Scope: scopeOfPage[s.db.dir.damage], What: "invalid page", Check: damage.FileScrub}
+		r.Found = damage.Verdict{}.With(page).Where(covered)
+		r.Withdrawn = q.Known.Without(page).Where(covered)
 		return nil
 	})
 	return r
 }
 
-func (s server) MarkDamaged(f damage.Finding) error {
+func (s server) MarkDamaged(v damage.Verdict) error   { return s.mark(func() { s.db.dir.found = v }) }
+func (s server) MarkRepaired(r postgres.Repair) error { return s.mark(func() { s.db.repair = r }) }
+
+func (s server) mark(write func()) error {
 	s.m.w.locked(func() {
 		if s.alive() {
-			s.db.dir.found = f
+			write()
 		}
 	})
 	return nil
 }
 
-func (server) MarkVerified(postgres.Verified) error { return nil }
-func (server) MarkRepaired(postgres.Repair) error   { return nil }
-func (server) DiscardPrevious() error               { return nil }
+func (server) Reindex(context.Context, []damage.Place) error { return nil }
+func (server) MarkVerified(postgres.Verified) error          { return nil }
+func (server) DiscardPrevious() error                        { return nil }
+func (server) SetPreviousAside() error                       { return nil }
+func (server) NextSetAside() string                          { return "pgdata.kept" }
+func (server) ListSetAside() ([]string, error)               { return nil, nil }
 
 // whileRunning returns an injector that damages the data of a running node, if the other one has
 // everything.
@@ -129,7 +145,7 @@ func (m *machine) restoreBackup() {
 	if m.pg == nil || m.w.record().InSyncHas(m.other().name) {
 		return
 	}
-	m.change(func() { m.pg.dir.damage, m.pg.dir.found = intact, damage.Finding{} })
+	m.change(func() { m.pg.dir.damage, m.pg.dir.found = intact, nil })
 	if m.process != nil {
 		m.process.agent.ClearDamage()
 	}
@@ -218,14 +234,6 @@ var damageScenarios = []scenario{
 		w.b.keepsData(time.Minute)
 		w.require(w.b.pg.receiver != nil, "b doesn't stream")
 	}},
-	{"new copies are damaged again and again", func(w *world) {
-		for range 2 {
-			w.b.spoil(badPage)
-			w.await("b is cloned", 30*second, func() bool { return w.b.pg.dir.damage == intact })
-		}
-		w.b.spoil(badPage)
-		w.b.keepsData(9 * time.Minute)
-	}},
 	{"the only copy has wrong keys", func(w *world) {
 		w.loseStandby()
 		off(w.a)
@@ -239,7 +247,7 @@ var damageScenarios = []scenario{
 		w.a.spoil(badApplicationPage)
 		w.b.spoil(badApplicationPage)
 		w.sleep(time.Minute)
-		w.require(w.paired() && !w.armed(), "it must be paired, but not armed")
+		w.require(w.armed(), "it isn't armed")
 		survivor := w.primary().other()
 		off(w.primary())
 		survivor.takesOver(10 * second)

@@ -105,6 +105,10 @@ func (w *world) awaitRepair() time.Duration {
 	for _, m := range w.machines[:2] {
 		m.setPaused(false, 2*time.Minute)
 	}
-	w.await("armed after everything has healed", 2*time.Minute, func() bool { return w.armed() && !w.busy() })
+	w.await("armed after everything has healed", 2*time.Minute, func() bool {
+		w.a.verifyIfAdvised()
+		w.b.verifyIfAdvised()
+		return w.armed() && !w.busy()
+	})
 	return w.now() - healed
 }

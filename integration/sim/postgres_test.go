@@ -9,7 +9,6 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/postgres"
-	"kineshim/internal/damage"
 )
 
 // About how long PostgreSQL takes.
@@ -39,6 +38,11 @@ type database struct {
 	injured bool
 	// unread: the data was damaged since PostgreSQL started, so the node may not know until its scrub.
 	unread bool
+	// repair is repaired.json, and setAside has the data directories that a clone has kept.
+	repair   postgres.Repair
+	setAside []dataDir
+	// noSpaceForCopy: the disk is over half full. cloneFails: for another reason.
+	noSpaceForCopy, cloneFails bool
 	// noResources counts the faults that keep PostgreSQL from starting, whatever the data.
 	noResources int
 	// recordTakes is how long a thin link needs for each record to this standby; 0: no time. The next one
@@ -169,7 +173,7 @@ func (s server) Inspect(ctx context.Context) (state postgres.DataState, err erro
 		d := &s.db.dir
 		state = postgres.DataState{
 			Exists: d.exists, Complete: d.complete, SystemID: d.system, Timeline: d.timeline,
-			MinRecovery: d.lsn(s.db.depth()), Promotion: d.marker, Damage: d.found,
+			MinRecovery: d.lsn(s.db.depth()), Promotion: d.marker, Damage: d.found, Repair: s.db.repair,
 		}
 		if d.adopting {
 			state.What = postgres.Upgraded
@@ -227,7 +231,7 @@ func (s server) copyPeer(ctx context.Context, d time.Duration, begin func(peer *
 		}
 		end()
 		s.db.dir = peer.dir
-		s.db.dir.marker, s.db.dir.removed, s.db.dir.found = postgres.Promotion{}, 0, damage.Finding{}
+		s.db.dir.marker, s.db.dir.removed, s.db.dir.found = postgres.Promotion{}, 0, nil
 		return nil
 	})
 }
@@ -235,16 +239,33 @@ func (s server) copyPeer(ctx context.Context, d time.Duration, begin func(peer *
 // Clone works beside the old data.
 func (s server) Clone(ctx context.Context, keepAt string, _ func(postgres.Progress)) error {
 	return s.copyPeer(ctx, cloneTakes, func(*database) error {
-		if s.m.fullDisk > 0 {
-			return postgres.ErrNoRoom
+		if s.db.cloneFails {
+			return errors.New("pg_basebackup has failed")
 		}
-		return nil
+		return s.db.cloneSpace()
 	}, func() {
 		if keepAt != "" {
+			s.db.setAside = append(s.db.setAside, s.db.dir)
 			s.m.w.check.saved(s.m)
 		}
 		s.m.w.check.destroys(s.m, "clone")
 	})
+}
+
+func (s server) CloneDamaged(ctx context.Context, keepAt string, progress func(postgres.Progress)) error {
+	return s.Clone(ctx, keepAt, progress)
+}
+
+func (s server) CheckCloneSpace(bool) (err error) {
+	s.m.w.locked(func() { err = s.db.cloneSpace() })
+	return err
+}
+
+func (db *database) cloneSpace() error {
+	if db.m.fullDisk > 0 || db.noSpaceForCopy {
+		return postgres.ErrNoRoom
+	}
+	return nil
 }
 
 // Rewind works in place, and repairs no damage.

@@ -15,7 +15,7 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return slices.Concat(labScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
-		damageScenarios)
+		damageScenarios, repairScenarios)
 }
 
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {

@@ -68,7 +68,7 @@ type dataDir struct {
 	adopting bool
 	// damage is what is wrong, and found what the node has recorded about it.
 	damage defect
-	found  damage.Finding
+	found  damage.Verdict
 }
 
 func (d *dataDir) lsn(depth int32) record.LSN { return record.LSN(depth-d.base) * recordBytes }

@@ -74,6 +74,13 @@ func (e agentEngine) CheckTable(ctx context.Context, existed bool) error {
 	return e.replica.Check(ctx, existed)
 }
 
+func (e agentEngine) RecheckTable(ctx context.Context, check damage.Check, hadDigests bool) error {
+	if e.replica == nil {
+		return errors.ErrUnsupported
+	}
+	return e.replica.Recheck(ctx, check, hadDigests)
+}
+
 func (e agentEngine) ScrubTable(ctx context.Context, pace damage.Pace, progress damage.Progress) (bool, error) {
 	if e.replica == nil {
 		return false, nil

@@ -25,7 +25,7 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
 		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
 		Databases: n.databases(),
-		Damage:    func() damage.Verdict { return damage.Verdict{}.With(n.agent.State().Postgres.Data.Damage) },
+		Damage:    func() damage.Verdict { return n.agent.State().Postgres.Data.Damage },
 		LastForced: func() uint64 {
 			rec, _ := n.raft.Record()
 			return state.LastForced(rec)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,9 +15,7 @@ import (
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/failover/postgres/timelines"
-	"kineshim/internal/damage"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/process/service"
 )
 
 // Clone replaces the data directory with a copy of the peer's, which must be running. PostgreSQL
@@ -26,27 +23,45 @@ import (
 // replaces it only when it is complete; what an interrupted operation has left is removed first.
 // After an error the old data directory is unchanged, or Inspect reports it as incomplete.
 //
-// The old directory is renamed to keepAt. If that is "", it is kept until DiscardPrevious, if there
-// is enough free space.
+// The old directory is renamed to keepAt. If that is "", it is kept until DiscardPrevious, if it is
+// damaged or there is plenty of free space.
 func (b *Builder) Clone(ctx context.Context, keepAt string, progress func(postgres.Progress)) error {
+	return b.cloneLocked(ctx, cloneJob{keepAt: keepAt, report: postgres.NewReporter("clone", progress)})
+}
+
+// CloneDamaged is Clone for a peer with known damage. It copies invalid pages too.
+func (b *Builder) CloneDamaged(ctx context.Context, keepAt string, progress func(postgres.Progress)) error {
+	return b.cloneLocked(ctx, cloneJob{keepAt: keepAt, peerDamaged: true, report: postgres.NewReporter("clone", progress)})
+}
+
+// cloneJob is one attempt to clone.
+type cloneJob struct {
+	keepAt      string
+	peerDamaged bool
+	report      postgres.Reporter
+	// old is the data that the copy replaces.
+	old postgres.DataState
+}
+
+func (b *Builder) cloneLocked(ctx context.Context, job cloneJob) error {
 	release, err := b.dir.Acquire(ctx)
 	if err != nil {
 		return fmt.Errorf("clone: %w", err)
 	}
 	defer release()
-	if err := b.clone(ctx, keepAt, postgres.NewReporter("clone", progress)); err != nil {
+	if err := b.clone(ctx, job); err != nil {
 		return fmt.Errorf("clone: %w", err)
 	}
 	return nil
 }
 
-func (b *Builder) clone(ctx context.Context, keepAt string, report postgres.Reporter) error {
-	report("querying the peer", 0, 0)
+func (b *Builder) clone(ctx context.Context, job cloneJob) error {
+	job.report("querying the peer", 0, 0)
 	if err := b.canCopy(ctx); err != nil {
 		return err
 	}
 	programs := b.runner.BinDir()
-	report("preparing", 0, 0)
+	job.report("preparing", 0, 0)
 	fresh, err := b.freshDataDir(ctx)
 	if err != nil {
 		return err
@@ -58,7 +73,7 @@ func (b *Builder) clone(ctx context.Context, keepAt string, report postgres.Repo
 	if err := b.removeUnusable(d); err != nil {
 		return err
 	}
-	if d, err = b.inspector.Inspect(ctx); err != nil { // what remains
+	if job.old, err = b.inspector.Inspect(ctx); err != nil { // what remains
 		return err
 	}
 	if err := errors.Join(b.dir.WriteFile(b.dir.ToolPassfile(), b.conf.RenderPassfile()), b.conf.WriteTLS()); err != nil {
@@ -66,50 +81,56 @@ func (b *Builder) clone(ctx context.Context, keepAt string, report postgres.Repo
 	}
 	// Inspect has switched to other programs if the old data is from another version.
 	b.runner.UseBinDir(programs)
-	if err := b.copyUsable(ctx, fresh, d, report); err != nil {
+	if err := b.copyUsable(ctx, fresh, job); err != nil {
 		os.RemoveAll(fresh)
 		return err
 	}
 	switch {
-	case keepAt != "" && d.Exists:
-		err = b.moveDataAside(keepAt)
-	case d.Complete:
-		err = b.keepReplacedWAL(ctx, d)
+	case job.keepAt != "" && job.old.Exists:
+		err = b.moveDataAside(job.keepAt)
+	case job.old.Complete:
+		err = b.keepReplacedWAL(ctx, job.old)
 	}
 	if err != nil {
 		os.RemoveAll(fresh)
 		return err
 	}
-	report("putting the copy in place", 0, 0)
-	if b.keepsPrevious() {
+	job.report("putting the copy in place", 0, 0)
+	// If the keys here have passed a scrub, what an earlier clone has replaced is the worse of the two.
+	if job.old.Verified.Keys && job.old.Complete {
+		if err := b.DiscardPrevious(); err != nil {
+			return err
+		}
+	}
+	if b.keepsPrevious(job.old) {
 		return b.exchangeDataDir(ctx, fresh, "clone", true)
 	}
 	return b.replaceDataDir(ctx, fresh, "clone")
 }
 
 // copyUsable is copyPeer, with another attempt for each obstacle that may be removed.
-func (b *Builder) copyUsable(
-	ctx context.Context, fresh string, old postgres.DataState, report postgres.Reporter,
-) error {
-	again := func(more ...string) error {
+func (b *Builder) copyUsable(ctx context.Context, fresh string, job cloneJob) error {
+	again := func() error {
 		if _, err := b.freshDataDir(ctx); err != nil {
 			return err
 		}
-		return b.copyPeer(ctx, fresh, old, report, more...)
+		return b.copyPeer(ctx, fresh, job)
 	}
-	err := b.copyPeer(ctx, fresh, old, report)
-	// Otherwise the previous directory may be the better of the two.
-	if errors.Is(err, postgres.ErrNoRoom) && b.hasPrevious() && old.Complete && old.Damage.Scope == damage.None {
+	err := b.copyPeer(ctx, fresh, job)
+	// Otherwise the previous directory may be the best copy.
+	bothIntact := job.old.Complete && len(job.old.Damage) == 0 && !job.peerDamaged
+	if errors.Is(err, postgres.ErrNoRoom) && b.hasPrevious() && bothIntact {
 		if err = b.DiscardPrevious(); err == nil {
 			err = again()
 		}
 	}
-	if err != nil && damagedPeer.MatchString(err.Error()) && !old.Complete {
+	if err != nil && damagedPeer.MatchString(err.Error()) && !job.old.Complete {
 		b.log.Error(
 			"the primary has damaged pages; cloning them too so that the rest of the data is replicated. See "+
 				"docs/understand/failures.md",
 			"error", err)
-		err = again("--no-verify-checksums")
+		job.peerDamaged = true
+		err = again()
 	}
 	return err
 }
@@ -119,9 +140,11 @@ func (b *Builder) copyUsable(
 var damagedPeer = regexp.MustCompile(`checksum error occurred`)
 
 // copyPeer copies the peer's data into the fresh directory, if it fits beside the old data.
-func (b *Builder) copyPeer(
-	ctx context.Context, fresh string, old postgres.DataState, report postgres.Reporter, more ...string,
-) error {
+func (b *Builder) copyPeer(ctx context.Context, fresh string, job cloneJob) error {
+	var more []string
+	if job.peerDamaged {
+		more = []string{"--no-verify-checksums"}
+	}
 	b.log.Info("cloning", "from", b.cfg.PeerHost(), "port", b.cfg.Peer.Port)
 	cmd := b.runner.Command(syscall.SIGKILL, "pg_basebackup",
 		append([]string{"-D", fresh, "-X", "stream", "--checkpoint=fast",
@@ -130,8 +153,8 @@ func (b *Builder) copyPeer(
 			// temp_file_limit.
 			"--no-manifest",
 			"-d", b.conf.PeerConninfo(cloneName, b.dialer.PeerAddress(ctx))}, more...)...)
-	report("waiting for the peer's checkpoint", 0, 0)
-	dense, files := density(b.cfg.DataDir) // before the copy starts, which doesn't wait
+	job.report("waiting for the peer's checkpoint", 0, 0)
+	here := footprintOf(b.cfg.DataDir) // before the copy starts, which doesn't wait
 	copying, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	began := false
@@ -142,11 +165,12 @@ func (b *Builder) copyPeer(
 		}
 		if !began { // later on, the copy itself has taken space
 			began = true
-			if err := b.checkSpace(uint64(float64(total-min(total, done))*dense), files, old); err != nil {
+			rest := int64(float64(total-min(total, done)) * here.density())
+			if err := b.checkSpace(rest, here.files, job); err != nil {
 				giveUp(err)
 			}
 		}
-		report("copying", done, max(done, total))
+		job.report("copying", done, max(done, total))
 	})
 	if cause := context.Cause(copying); err != nil && errors.Is(cause, postgres.ErrNoRoom) {
 		return cause
@@ -168,68 +192,6 @@ func (b *Builder) canCopy(ctx context.Context) error {
 	}
 	defer pgsession.CloseSession(stream)
 	return b.runner.SelectForPeer(ctx, stream)
-}
-
-// cloneReserve is how much space a clone leaves free, since WAL arrives with the copy.
-const cloneReserve = 64 << 20
-
-// checkSpace returns ErrNoRoom if a copy with that many bytes and files doesn't fit beside the old
-// data directory. Without an old directory the copy is tried anyway, as nothing could be removed
-// for it.
-func (b *Builder) checkSpace(size uint64, files int64, old postgres.DataState) error {
-	removable := b.cfg.DataDir
-	if b.hasPrevious() {
-		removable = b.previousDir()
-	} else if !old.Exists {
-		return nil
-	}
-	r, err := b.dir.Space(filepath.Dir(b.cfg.DataDir))
-	if err != nil {
-		b.log.Warn("can't check free space for the clone", "error", err)
-		return nil
-	}
-	var lacks string
-	if need := size + cloneReserve; uint64(max(r.Free, 0)) < need {
-		lacks = fmt.Sprintf("%d MiB, and %d MiB", need>>20, r.Free>>20)
-	} else if need := files + fsutil.FullInodes; r.Inodes > 0 && r.FreeInodes < need {
-		lacks = fmt.Sprintf("about %d inodes, one per file, and %d", need, r.FreeInodes)
-	}
-	if lacks == "" {
-		return nil
-	}
-	return fmt.Errorf(
-		"%w: the copy needs %s are free on the disk of %s: free some space. "+
-			"The old data is kept until the copy is complete; "+
-			"if this node's old data is no longer needed: systemctl stop kineshim, rm -r %s, systemctl start kineshim",
-		postgres.ErrNoRoom,
-		lacks,
-		b.cfg.DataDir,
-		service.ShellQuote(removable),
-	)
-}
-
-// density returns the ratio of disk usage to apparent size for the files in a directory. It is less
-// than 1 on a file system that compresses, and a copy will shrink as much. files is their number,
-// of which a copy has about as many.
-func density(dir string) (dense float64, files int64) {
-	var taken, sizes uint64
-	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
-			return err
-		}
-		fi, err := d.Info()
-		if err != nil {
-			return err
-		}
-		taken += uint64(fi.Sys().(*syscall.Stat_t).Blocks) * 512
-		sizes += uint64(fi.Size())
-		files++
-		return nil
-	})
-	if err != nil || sizes == 0 || taken > sizes {
-		return 1, files
-	}
-	return float64(taken) / float64(sizes), files
 }
 
 // keepReplacedWAL keeps the WAL that only the old data directory has. After a forced promotion of

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"kineshim/failover/postgres"
@@ -33,7 +34,7 @@ func TestInspect_TransientFailureIsNotIncomplete(t *testing.T) {
 		t.Errorf("%+v, %v", d, err)
 	}
 	a.Runner.UseBinDir(programs)
-	if d, err := a.Inspect(ctx); err != nil || d != before {
+	if d, err := a.Inspect(ctx); err != nil || !reflect.DeepEqual(d, before) {
 		t.Errorf("afterwards: %+v, %v", d, err)
 	}
 }

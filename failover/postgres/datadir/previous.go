@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"kineshim/failover/disk"
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/statedir"
 )
 
@@ -20,9 +21,12 @@ func (b *Builder) hasPrevious() bool {
 
 // keepsPrevious reports whether the data directory is kept when the finished copy replaces it. If
 // one is kept already, the data directory is a clone that was never verified, so the older one stays.
-func (b *Builder) keepsPrevious() bool {
+func (b *Builder) keepsPrevious(old postgres.DataState) bool {
 	if there, err := statedir.Exists(b.cfg.DataDir); err != nil || !there || b.hasPrevious() {
 		return false
+	}
+	if len(old.Damage) > 0 { // the verdict may be wrong, or the copy worse
+		return true
 	}
 	usage, err := b.dir.Space(filepath.Dir(b.cfg.DataDir))
 	return err == nil && disk.Of(usage).Roomy

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -324,7 +325,7 @@ func TestRewind_SkipsStandbyOnPeerTimeline(t *testing.T) {
 	Check(t, "rewind", b.Rewind(ctx, nil))
 	d, err := b.Inspect(ctx)
 	Check(t, "inspect", err)
-	if d != before {
+	if !reflect.DeepEqual(d, before) {
 		t.Errorf("%+v, before %+v", d, before)
 	}
 	if _, err := os.Stat(filepath.Join(b.Root, "diverged")); !errors.Is(err, os.ErrNotExist) {

@@ -55,7 +55,7 @@ func (s *Server) SetSecrets(n postgres.Secrets) { s.Dialer.SetSecrets(n) }
 func (s *Server) KineDSN(socketDir string) string { return s.Dialer.KineDSN(socketDir) }
 
 // MarkDamaged calls statedir.Dir.MarkDamaged.
-func (s *Server) MarkDamaged(f damage.Finding) error { return s.Dir.MarkDamaged(f) }
+func (s *Server) MarkDamaged(v damage.Verdict) error { return s.Dir.MarkDamaged(v) }
 
 // MarkVerified calls statedir.Dir.MarkVerified.
 func (s *Server) MarkVerified(v postgres.Verified) error { return s.Dir.MarkVerified(v) }

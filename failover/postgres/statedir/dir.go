@@ -63,6 +63,8 @@ const (
 	OldSuffix = ".old"
 	// PreviousSuffix names the data directory that a clone has replaced, until the copy is verified.
 	PreviousSuffix = ".previous"
+	// KeptSuffix and a time name a data directory that only an operator may delete.
+	KeptSuffix = ".kept-"
 )
 
 // Acquire takes the operation lock, which serializes all changes to the process and the data

@@ -8,14 +8,23 @@ import (
 	"kineshim/internal/damage"
 )
 
-// Damage is damaged.json. It remains until a clone replaces the data directory, or a scrub finds
-// nothing. Older versions only check whether it exists.
+// Damage is damaged.json. It remains until a clone replaces the data directory, or all findings are
+// withdrawn. Releases before 0.4.0 only check whether it exists, and 0.4.0 reads Scope and What.
 type Damage struct {
 	// Pages is the number of checksum failures that an older version counted.
 	Pages int64     `json:"pages"`
 	At    time.Time `json:"at"`
 	Scope string    `json:"scope,omitempty"`
 	What  string    `json:"what,omitempty"`
+	// Findings is empty before 0.5.0.
+	Findings damage.Verdict `json:"findings,omitempty"`
+}
+
+func (d Damage) verdict() damage.Verdict {
+	if len(d.Findings) > 0 {
+		return d.Findings
+	}
+	return damage.Verdict{{Scope: damage.ParseScope(d.Scope), What: d.What}}
 }
 
 func (d *Dir) damagePath() string { return d.Path("damaged.json") }
@@ -26,12 +35,12 @@ func (d *Dir) repairPath() string { return d.Path("repaired.json") }
 
 // ReadIntegrity returns what is recorded about the data directory. These files are on the same disk,
 // so they may be unreadable: damage then still counts, and the others don't.
-func (d *Dir) ReadIntegrity() (found damage.Finding, verified postgres.Verified, repair postgres.Repair) {
+func (d *Dir) ReadIntegrity() (found damage.Verdict, verified postgres.Verified, repair postgres.Repair) {
 	known := Damage{What: "PostgreSQL has found pages with wrong checksums"}
 	if there, err := ReadMarker(d.damagePath(), &known); there {
-		found = damage.Finding{Scope: damage.ParseScope(known.Scope), What: known.What}
+		found = known.verdict()
 	} else if errors.Is(err, ErrBadMarker) {
-		found = damage.Finding{Scope: damage.Files, What: err.Error()}
+		found = damage.Verdict{{Scope: damage.Files, What: err.Error()}}
 	}
 	if _, err := ReadMarker(d.verifiedPath(), &verified); err != nil {
 		verified = postgres.Verified{}
@@ -42,18 +51,19 @@ func (d *Dir) ReadIntegrity() (found damage.Finding, verified postgres.Verified,
 	return found, verified, repair
 }
 
-// MarkDamaged records a finding. The zero Finding removes the record.
-func (d *Dir) MarkDamaged(f damage.Finding) error {
-	if f.Scope == damage.None {
+// MarkDamaged records a verdict. An empty one removes the record.
+func (d *Dir) MarkDamaged(v damage.Verdict) error {
+	if len(v) == 0 {
 		return RemoveDurably(d.damagePath())
 	}
-	return d.WriteMarker(d.damagePath(), Damage{At: time.Now().UTC(), Scope: f.Scope.String(), What: f.What})
+	return d.WriteMarker(d.damagePath(),
+		Damage{At: time.Now().UTC(), Scope: v.Scope().String(), What: v.Worst().What, Findings: v})
 }
 
 // MarkVerified records a scrub that found no damage.
 func (d *Dir) MarkVerified(v postgres.Verified) error { return d.WriteMarker(d.verifiedPath(), v) }
 
-// MarkRepaired records that a clone has replaced damaged data.
+// MarkRepaired records how damage has ended.
 func (d *Dir) MarkRepaired(r postgres.Repair) error { return d.WriteMarker(d.repairPath(), r) }
 
 // ForgetIntegrity removes what was recorded about a data directory that has been replaced.

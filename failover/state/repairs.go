@@ -1,0 +1,139 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"kineshim/failover/decide"
+	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
+	pb "kineshim/proto"
+)
+
+const (
+	// maxRepairClones allows one more clone after the source has rebuilt its indexes. A finding that
+	// survives that is on the source, or this disk keeps failing.
+	maxRepairClones = 2
+	// cloneRetry is the pause after a failed repair, during which the standby streams again.
+	cloneRetry = 15 * time.Second
+	// recheckRetry is the pause after a recheck without a result.
+	recheckRetry = 5 * time.Second
+)
+
+// Repairs is about getting rid of this node's own damage: by a recheck, which repeats the checks that
+// found it, or else by a clone.
+type Repairs struct {
+	// SpaceChecked: since the damage was found. NoSpace is why a clone doesn't fit; nil: it does.
+	SpaceChecked bool
+	NoSpace      error
+	// SetAside lists the data directories that only an operator may delete.
+	SetAside []string
+
+	// requests counts the start of the process and each shimctl verify. A restart of PostgreSQL doesn't
+	// count, or a finding that only shows after a promotion would cause one promotion after another.
+	requests, answered uint64
+	recheck, clone     backoff
+	// extraClone: an operator allows one beyond maxRepairClones.
+	extraClone bool
+}
+
+// RecheckPending reports whether a recheck has been requested, and has not ended.
+func (r *Repairs) RecheckPending() bool { return r.answered < r.requests }
+
+// RetryRepairs asks for a recheck, and allows another attempt at whatever has failed.
+func (s *State) RetryRepairs() {
+	r, data := &s.Repairs, &s.Postgres.Data
+	s.Reindexing.retry.until = time.Time{}
+	if len(data.Damage) == 0 {
+		return
+	}
+	r.requests++
+	r.clone = backoff{}
+	r.extraClone = data.Repair.Clones >= maxRepairClones
+}
+
+// CanRecheck reports whether PostgreSQL is in recovery, or serves.
+func (s *State) CanRecheck() bool {
+	recovers := s.Role() == decide.Standby && !s.Primary.Promoting && !s.Postgres.ObsAt.IsZero()
+	return (recovers || s.Primary.Session.Engine) && !s.Requests.yielding()
+}
+
+// RecheckDue reports whether a recheck must start.
+func (s *State) RecheckDue(now time.Time) bool {
+	r := &s.Repairs
+	retries := r.recheck.err != nil && !r.recheck.waits(now)
+	return (r.RecheckPending() || retries) && s.CanRecheck()
+}
+
+// EndRecheck takes the state before a recheck, and the error that has left it without a result, if any.
+func (s *State) EndRecheck(before *State, err error, now time.Time) {
+	r := &s.Repairs
+	r.answered = before.Repairs.requests
+	s.Scrubs.Progress = postgres.Progress{}
+	if err == nil || s.Postgres.Data.Damage.Scope() <= damage.Applications { // scrubs repeat those checks
+		r.recheck = backoff{}
+		return
+	}
+	r.recheck.failed(err, recheckRetry, now)
+}
+
+// CloneFailed delays the next attempt to repair the data. The pause grows only if each attempt
+// interrupts a working failover.
+func (s *State) CloneFailed(err error, now time.Time) {
+	scope := s.Postgres.Data.Damage.Scope()
+	if scope > damage.Applications {
+		s.Repairs.clone = backoff{}
+	}
+	if scope != damage.None {
+		s.Repairs.clone.failed(err, cloneRetry, now)
+	}
+}
+
+// Repaired notes that a clone has replaced damaged data, and asks for a scrub of the copy.
+func (s *State) Repaired(now time.Time) {
+	s.Repairs.clone, s.Repairs.extraClone = backoff{}, false
+	s.Scrubs.noUrgentBefore = time.Time{}
+	s.Scrubs.ScrubBy(now)
+}
+
+// RepairObstacle returns why this node delays the clone that repairs the standby, as in
+// Integrity.RepairObstacle, and the error behind that, if there is one.
+func (s *State) RepairObstacle(now time.Time) (obstacle string, cause error) {
+	r, data := &s.Repairs, &s.Postgres.Data
+	switch {
+	case s.Role() == decide.Primary && s.Peer.Last.GetDataDamaged():
+		return s.sourceObstacle()
+	case s.Role() == decide.Primary || len(data.Damage) == 0:
+		return "", nil
+	case r.RecheckPending() || !r.SpaceChecked:
+		return pb.RepairChecking, nil
+	case data.Repair.Clones >= maxRepairClones && !r.extraClone:
+		return pb.RepairGaveUp, nil
+	case r.NoSpace != nil:
+		return pb.RepairNoSpace, r.NoSpace
+	case r.clone.waits(now):
+		return pb.RepairCloneFailed, r.clone.err
+	}
+	return "", nil
+}
+
+// PreviousMayBeOnlyCopy reports whether the data that a clone has replaced must be set aside. What a
+// second repair replaces is only a clone that has failed its scrub.
+func (s *State) PreviousMayBeOnlyCopy() bool {
+	data := &s.Postgres.Data
+	inApplication := func(f damage.Finding) bool { return f.Scope == damage.Applications }
+	return !s.Clones() && data.Repair.Clones < maxRepairClones &&
+		(slices.ContainsFunc(data.Damage, inApplication) || slices.ContainsFunc(s.Peer.Last.Verdict(), inApplication))
+}
+
+// PreviousIsExpendable reports whether that data may be deleted for its space, before a scrub has
+// verified everything.
+func (s *State) PreviousIsExpendable() bool {
+	pg := &s.Postgres
+	known := !pg.Inspecting && pg.Unread == "" && pg.Data.Complete && !s.Clones()
+	return known && pg.Data.Repair.Clones == 0 &&
+		max(pg.Data.Damage.Scope(), DamageOf(s.Peer.Last)) < damage.Applications
+}
+
+// Clones reports whether a clone is in progress.
+func (s *State) Clones() bool { return s.Lanes[PostgresLane].Running == decide.Clone }
