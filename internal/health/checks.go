@@ -23,6 +23,7 @@ const (
 
 	DiskTrouble         Code = "disk_trouble"
 	DataDamaged         Code = "data_damaged"
+	DataSetAside        Code = "data_set_aside"
 	DataRepaired        Code = "data_repaired"
 	DataUnverified      Code = "data_unverified"
 	WritesLost          Code = "writes_lost"
@@ -210,7 +211,7 @@ var Checks = []Check{
 		Meaning: "The servers were rolled back, and lack writes that the backup has. It continues in a new history.",
 		Remedy:  "[Restore the history that you want](restore.md#after-a-rollback-of-both-servers)."},
 	{Code: BackupUnverified, Scope: Cluster, Impact: Attention, Alarm: "backup",
-		Meaning: "The backup has not been verified for over two days.",
+		Meaning: "The backup has not been verified for over two days, or a missing package keeps it from that.",
 		Remedy:  "Run `sudo shimctl backup verify`, which shows why."},
 	{Code: BackupDumpFailing, Scope: Cluster, Impact: Attention, Alarm: "backup",
 		Meaning: "An application database can't be dumped.",
@@ -236,6 +237,9 @@ var Checks = []Check{
 		Meaning: "A member's configuration file or [cluster settings](../reference/configuration.md#cluster-settings) " +
 			"aren't in effect.",
 		Remedy: "Correct the key that is named, or restart the member if the warning asks for that."},
+	{Code: DataSetAside, Scope: EachServer, Impact: Attention, Alarm: "health",
+		Meaning: "A server has kept its old data directory, which may have the only good copy of an application's data.",
+		Remedy:  "[Recover what you need](emergency.md#data-was-set-aside), and delete the directory."},
 	{Code: DataUnverified, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		ImpliedBy: []Code{DataDamaged, PostgresNotReady},
 		Meaning:   "A server's copy has not passed a scrub for over two days.",
@@ -257,7 +261,7 @@ var Checks = []Check{
 		Remedy:  "The warning includes its remedy."},
 
 	{Code: DataRepaired, Scope: EachServer, Impact: Notice,
-		Meaning: "Damaged data was replaced within the last week.",
+		Meaning: "Damaged data was replaced, or a finding was withdrawn, within the last week.",
 		Remedy:  "Check the disk that is named, and replace it if it is failing."},
 	{Code: VolumeSingleCopy, Scope: Occasional, Impact: Notice,
 		Meaning: "A Longhorn volume has a good copy on only one node, and is detached, has a single replica, or waits " +

@@ -21,7 +21,7 @@ var (
 	// serverChecks need a recent state of the server.
 	serverChecks = []func(view, *pb.NodeStatus) health.Condition{
 		view.postgres, view.takeover, view.disk, view.addresses, view.lostWrites, view.collation,
-		view.intact, view.repaired, view.verified,
+		view.intact, view.repaired, view.verified, view.setAside,
 	}
 )
 

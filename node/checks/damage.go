@@ -3,6 +3,7 @@ package checks
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"kineshim/internal/damage/scope"
@@ -39,26 +40,47 @@ func (v view) intact(n *pb.NodeStatus) health.Condition {
 	c := health.Fail(health.DataDamaged, name, "The data on %s is damaged (%s).", name, disk).
 		Because(fmt.Sprintf("DATA IS DAMAGED on %s (%s): %s", name, disk, cmp.Or(i.GetDamage(), "see its postgres.log")))
 	if primary := v.Member(v.GetPrimary()); primary != nil {
-		c = c.Do(damageRemedies(primary, v.Member(v.OtherData(primary.Name)), v.GetPaused())...)
+		c = c.Do(v.damageRemedies(primary, v.Member(v.OtherData(primary.Name)))...)
 	}
 	return c.Do(CheckDisk(name, i))
 }
 
 func (v view) repaired(n *pb.NodeStatus) health.Condition {
 	name, i := n.GetName(), n.GetState().GetIntegrity()
-	at := time.UnixMilli(i.GetRepairedUnixMilli())
+	at := time.UnixMilli(max(i.GetRepairedUnixMilli(), i.GetWithdrawnUnixMilli()))
 	if v.now.Sub(at) > repairShownFor {
 		return health.Pass(health.DataRepaired, name)
 	}
-	c := health.Fail(health.DataRepaired, name,
-		"Damaged data on %s was replaced by a copy from %s. The disk needs checking (%s).", name, v.OtherData(name), i.Disk)
+	what := fmt.Sprintf("Damaged data on %s was replaced by a copy from %s.", name, v.OtherData(name))
+	details := fmt.Sprintf("repaired %s; found: %s", showTime(at), i.Repaired)
+	if i.WithdrawnUnixMilli > i.RepairedUnixMilli {
+		what = fmt.Sprintf("The data on %s had failed a check, and passes it now.", name)
+		details = fmt.Sprintf("withdrawn %s; found: %s", showTime(at), i.Withdrawn)
+	}
+	c := health.Fail(health.DataRepaired, name, "%s The disk needs checking (%s).", what, i.Disk)
 	c.At = at
-	return c.Because(fmt.Sprintf("repaired %s; found: %s", showTime(at), i.Repaired)).Do(CheckDisk(name, i))
+	return c.Because(details).Do(CheckDisk(name, i))
+}
+
+func (view) setAside(n *pb.NodeStatus) health.Condition {
+	name, paths := n.GetName(), n.GetState().GetIntegrity().GetSetAside()
+	if len(paths) == 0 {
+		return health.Pass(health.DataSetAside, name)
+	}
+	list := strings.Join(paths, ", ")
+	return health.Fail(health.DataSetAside, name,
+		"%s has kept %s, which may have the only good copy of an application's data.", name, list).
+		Do(fmt.Sprintf("on %s, dump what you need from %s (docs/recover/emergency.md#data-was-set-aside), "+
+			"and then delete it", name, list))
 }
 
 func (v view) verified(n *pb.NodeStatus) health.Condition {
 	name, i := n.GetName(), n.GetState().GetIntegrity()
+	cause := fmt.Sprintf("the data on %s is not verified: %s", name, i.GetScrubError())
 	switch at := i.GetVerifiedUnixMilli(); {
+	case i.GetScrubRemedy() != "":
+		return health.Fail(health.DataUnverified, name, "Some data on %s can't be verified.", name).
+			Because(cause).Do(ScrubRemedy(name, i))
 	case at == 0:
 		c := health.Unsure(health.DataUnverified, name, "The data on "+name+" has not passed its first scrub yet.")
 		c.Unsupported = i == nil
@@ -66,8 +88,19 @@ func (v view) verified(n *pb.NodeStatus) health.Condition {
 	case v.now.Sub(time.UnixMilli(at)) <= verifyOverdue:
 		return health.Pass(health.DataUnverified, name)
 	}
-	return health.Fail(health.DataUnverified, name, "The data on %s has not been verified for over two days.", name).
-		Do("run sudo shimctl verify")
+	c := health.Fail(health.DataUnverified, name, "The data on %s has not been verified for over two days.", name)
+	if i.GetScrubError() != "" {
+		c = c.Because(cause)
+	}
+	return c.Do("run sudo shimctl verify")
+}
+
+// ScrubRemedy is the advice for a scrub that can't finish without an operator; "" for any other.
+func ScrubRemedy(node string, i *pb.Integrity) string {
+	if i.GetScrubRemedy() == "" {
+		return ""
+	}
+	return fmt.Sprintf("on %s, %s. Then run sudo shimctl verify", node, i.GetScrubRemedy())
 }
 
 // Verification describes the last scrub that found no damage, and the one in progress; "" from a
@@ -101,72 +134,4 @@ func showTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST"
 func CheckDisk(node string, i *pb.Integrity) string {
 	return fmt.Sprintf("check the disk of %s (%s) with dmesg and smartctl, and replace it if it is failing",
 		node, cmp.Or(i.GetDisk(), "its data directory"))
-}
-
-// damageRemedies returns the ways to get good data again, the best one first.
-func damageRemedies(primary, standby *pb.NodeStatus, paused bool) []string {
-	p, s := primary.GetName(), standby.GetName()
-	switch damage := damageOf(primary); {
-	case damage == scope.None && damageOf(standby) == scope.None:
-		return nil
-	case !primary.GetReachable():
-		return []string{fmt.Sprintf("bring %s back, because the copy on %s is damaged. If %[1]s is permanently lost, "+
-			"recover from the backup: kineshim init --from", p, s)}
-	case damage == scope.None && standby.GetState().GetIntegrity().DamagedAgain():
-		return []string{fmt.Sprintf("the new copy on %s is damaged too, and is replaced again. If that keeps happening "+
-			"and its disk is fine, the cause is on %s: restore the backup (shimctl backup restore)", s, p)}
-	case damage == scope.None:
-		return []string{fmt.Sprintf("wait: the damaged data on %s is replaced automatically by a copy from %s", s, p)}
-	case relieves(standby, primary) && paused:
-		return []string{fmt.Sprintf("%s has a better copy than %s, and takes over after shimctl resume", s, p)}
-	case relieves(standby, primary):
-		return []string{fmt.Sprintf("wait: %s has a better copy, and takes over automatically to replace the one on %s",
-			s, p)}
-	case damage == scope.Applications:
-		return []string{
-			fmt.Sprintf("only applications' databases are damaged on %s. There, restore the database (shimctl backup "+
-				"restore --database NAME --no-undo), or REINDEX or drop the damaged object. Then run shimctl verify", p),
-			fmt.Sprintf("until shimctl verify finds %s intact, %s is not rewound or re-cloned, even if it needs that", p, s),
-		}
-	}
-	return choicesWithoutGoodCopy(primary, standby)
-}
-
-// relieves reports whether the standby is going to take over from a damaged primary. One that
-// streams from a serving primary gets in sync by itself.
-func relieves(standby, primary *pb.NodeStatus) bool {
-	s := standby.GetState()
-	return standby.GetReachable() && damageOf(standby) < min(damageOf(primary), scope.Files) &&
-		s.GetDataComplete() && !s.GetStartFailed() && !s.GetDiskFailing() &&
-		(standby.GetInSync() || s.GetStreaming() && primary.GetState().GetGateOpen())
-}
-
-// choicesWithoutGoodCopy is for a damaged primary that no standby relieves.
-func choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
-	p, s := primary.GetName(), standby.GetName()
-	force := fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
-		"(first shows what would be lost)", p, s)
-	backup := "or use the backup"
-	switch {
-	case damageOf(standby) > scope.Applications:
-		backup = "both copies are damaged, so use the backup"
-	case !standby.GetReachable():
-		out = append(out, fmt.Sprintf("bring %s back: its copy may be intact. If it isn't in sync then, %s", s, force))
-	case standby.GetState().GetDataComplete():
-		out = append(out, fmt.Sprintf("to use the copy on %s, which can't take over by itself: %s", s, force))
-	default:
-		backup = s + " has no complete copy, so use the backup"
-	}
-	switch {
-	case primary.GetState().GetGateOpen():
-		return append(out, fmt.Sprintf("%s: stop k3s, and on %s run shimctl backup restore, which clears the damage. "+
-			"Don't restart kineshim there first: it may not serve again", backup, p))
-	case damageOf(primary) != scope.Keys:
-		return append(out, backup+": kineshim init --from creates a new cluster from it")
-	}
-	return append(out,
-		backup+": kineshim init --from creates a new cluster from it. To keep this cluster, stop k3s, "+
-			"accept the loss as below, and run shimctl backup restore",
-		fmt.Sprintf("last resort, on %s: shimctl serve --accept-loss serves the keys that are still readable "+
-			"(first shows what would be lost)", p))
 }

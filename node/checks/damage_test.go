@@ -12,6 +12,10 @@ func TestAdvice_Damage(t *testing.T) {
 	damage := func(n *pb.NodeStatus, scope string) {
 		n.State.DataDamaged, n.State.Integrity = true, &pb.Integrity{DamageScope: scope, Disk: "/dev/sd" + n.Name}
 	}
+	found := func(n *pb.NodeStatus, scope, check string) {
+		damage(n, scope)
+		n.State.Integrity.Findings = []*pb.Finding{{Scope: scope, Check: check}}
+	}
 	for name, c := range map[string]struct {
 		change         func(st *pb.StatusResponse, a, b *pb.NodeStatus)
 		want, unwanted []string
@@ -48,7 +52,27 @@ func TestAdvice_Damage(t *testing.T) {
 			b.InSync = true
 		}, []string{"both copies are damaged", "/dev/sda", "/dev/sdb"}, []string{"--force", "wait:"}},
 		"applications": {func(_ *pb.StatusResponse, a, _ *pb.NodeStatus) { damage(a, "applications") },
-			[]string{"--database", "REINDEX", "shimctl verify", "b is not rewound"}, []string{"--accept-loss"}},
+			[]string{"--database", "REINDEX", "shimctl verify"}, []string{"--accept-loss"}},
+		"the witness is down": {func(st *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "files")
+			a.State.GateOpen, b.State.Streaming = true, true
+			st.Nodes = append(st.Nodes, &pb.NodeStatus{Name: "w", Role: pb.WitnessRole})
+		}, []string{"bring the witness back: b has a better copy"}, []string{"wait: b", "--force"}},
+		"a read has failed": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			found(a, "keys", "table_load")
+			b.Reachable = false
+		}, []string{"repeats the check", "--force", "--accept-loss"}, nil},
+		"WAL is lost": {func(_ *pb.StatusResponse, a, _ *pb.NodeStatus) { found(a, "keys", "lost_wal") },
+			[]string{"--force"}, []string{"shimctl verify"}},
+		"a catalog on both": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			found(a, "files", "file_scrub")
+			found(b, "files", "file_scrub")
+			a.State.GateOpen = true
+		}, []string{"init --from"}, []string{"backup restore"}},
+		"the source can't be verified": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(b, "files")
+			a.State.Integrity = &pb.Integrity{RepairObstacle: pb.RepairUnverified, RepairError: "out of memory"}
+		}, []string{"a must pass a scrub", "out of memory"}, []string{"wait: the damaged"}},
 	} {
 		a := &pb.NodeStatus{Name: "a", Reachable: true, InSync: true,
 			State: &pb.NodeState{Role: "standby", DataComplete: true}}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/overview"
+	"kineshim/cmd/shimctl/integritycmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -151,12 +153,27 @@ func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name 
 		partial = fmt.Errorf("it has all its rows, but these could not be created:\n%s",
 			render.Indent(strings.Join(skipped, "\n")))
 	}
+	if err := withdrawFindings(ctx, a, b.node); err != nil {
+		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; run shimctl verify\n", err)
+	}
 	// Otherwise, a recovery on new machines would bring the replaced content back.
 	if err := updateBackup(ctx, a, b.node, proto.RunBackupRequest_SNAPSHOT); err != nil {
 		return errors.Join(partial,
 			fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err))
 	}
 	return partial
+}
+
+// withdrawFindings has the data verified if a server reports damage, since that refuses to dump a
+// database until it has seen that the damage is gone.
+func withdrawFindings(ctx context.Context, a *command.App, n *client.Node) error {
+	damaged := func(member *proto.NodeStatus) bool { return member.GetState().GetDataDamaged() }
+	if !slices.ContainsFunc(n.Status.GetNodes(), damaged) {
+		return nil
+	}
+	fmt.Fprintln(a.Stdout, "Verifying the data, which was damaged before.")
+	_, err := integritycmd.AwaitScrubs(ctx, a, n)
+	return err
 }
 
 func uploadDump(ctx context.Context, a *command.App, b *openedBackup, e catalog.Entry,

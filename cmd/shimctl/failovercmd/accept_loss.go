@@ -31,6 +31,18 @@ const acceptLossText = `%[1]s will serve what is left of its damaged keys.
 
 `
 
+// acceptFindingText takes the same arguments, for a node whose keys are intact.
+const acceptFindingText = `%[1]s has damage that no check can repeat, such as an older release's finding.
+
+  Found: %[2]s
+
+  Nothing is discarded here. A new scrub replaces the finding, but may not notice rows that were lost.
+  If it passes, the copy on %[3]s may be OVERWRITTEN, even if it is better.
+
+  First bring %[3]s back, if its copy may be intact, or restore the damaged database from the backup.
+
+`
+
 // serveDamaged makes the node that responds, a primary with damaged keys, serve those that it can
 // read.
 func serveDamaged(ctx context.Context, a *command.App, dryRun bool) error {
@@ -49,7 +61,11 @@ func serveDamaged(ctx context.Context, a *command.App, dryRun bool) error {
 	case !preview.GetDone():
 		return exitcode.Errorf(exitcode.Unsafe, "%s has refused, and nothing has changed: %s", self, preview.GetReason())
 	}
-	fmt.Fprintf(a.Stdout, acceptLossText, self, preview.GetDamage(), n.Status.OtherData(self))
+	text := acceptLossText
+	if preview.GetKeysIntact() {
+		text = acceptFindingText
+	}
+	fmt.Fprintf(a.Stdout, text, self, preview.GetDamage(), n.Status.OtherData(self))
 	if dryRun {
 		fmt.Fprintln(a.Stdout, "Nothing has changed.")
 		return nil
@@ -57,7 +73,9 @@ func serveDamaged(ctx context.Context, a *command.App, dryRun bool) error {
 	if err := a.Confirm(ctx, acceptPhrase); err != nil {
 		return err
 	}
-	fmt.Fprintln(a.Stdout, "Rewriting the table, which can take minutes.")
+	if !preview.GetKeysIntact() {
+		fmt.Fprintln(a.Stdout, "Rewriting the table, which can take minutes.")
+	}
 	resp, err := n.Control.AcceptLoss(ctx, &proto.AcceptLossRequest{Operator: client.Operator()}) // the node has a timeout
 	switch {
 	case err != nil:
@@ -65,6 +83,9 @@ func serveDamaged(ctx context.Context, a *command.App, dryRun bool) error {
 			client.ExplainCallError(n.Address, err))
 	case !resp.GetDone():
 		return fmt.Errorf("the command failed on %s: %s", self, resp.GetReason())
+	case resp.GetKeysIntact():
+		fmt.Fprintln(a.Stdout, "A scrub has started. For its result, run sudo shimctl verify.")
+		return nil
 	}
 	fmt.Fprintf(a.Stdout, "%s is serving. Restore the backup now (shimctl backup restore), or check what is missing.\n"+
 		"Then %s.\n", self, checks.CheckDisk(self, n.Status.Member(self).GetState().GetIntegrity()))

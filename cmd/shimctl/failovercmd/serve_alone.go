@@ -43,7 +43,8 @@ If the witness still works, use shimctl promote NODE --force instead.
 serve --accept-loss is the last resort for a primary whose keys are damaged, if no intact copy is
 available. It discards what can't be read and serves the rest, so keys may be missing or stale.
 The other data node's copy is then overwritten. It first shows what was found and the better choices,
-and changes nothing until you type "accept loss".`,
+and changes nothing until you type "accept loss". If the keys are intact, it discards nothing, and lets
+a new scrub replace a finding that shimctl verify can't repeat, such as an older release's.`,
 		Example: `  sudo shimctl serve --alone --dry-run                     show what would be lost
   sudo shimctl serve --alone
   echo serve alone | sudo shimctl serve --alone --force    from a script

@@ -38,7 +38,9 @@ func NewVerify(a *command.App) *cobra.Command {
 values, the indexes, PostgreSQL's catalogs and the applications' databases. The scrubs are
 throttled, and clients are served meanwhile. Interrupting the command doesn't stop them.
 
-A damaged copy is replaced automatically if the other one is intact.
+A damaged copy is replaced automatically if the other one is intact. verify first repeats the checks
+that have found damage, and withdraws the findings that pass. It also allows another attempt at a
+repair that has failed.
 
 Exit codes: 0 both copies are intact, 6 a copy is damaged, 1 a copy could not be verified.`,
 		Example: `  sudo shimctl verify
@@ -56,7 +58,7 @@ func runVerify(ctx context.Context, a *command.App, format command.Format) error
 		return err
 	}
 	defer n.Close()
-	results, err := awaitScrubs(ctx, a, n)
+	results, err := AwaitScrubs(ctx, a, n)
 	if err != nil {
 		return err
 	}
@@ -73,6 +75,9 @@ func runVerify(ctx context.Context, a *command.App, format command.Format) error
 	}
 	for _, r := range results {
 		fmt.Fprintf(a.Stdout, "%s: %s\n", r.GetNode(), verifyResult(r))
+		if remedy := checks.ScrubRemedy(r.GetNode(), r.GetIntegrity()); remedy != "" {
+			fmt.Fprintf(a.Stdout, "  do: %s\n", remedy)
+		}
 	}
 	if overall == proto.VerifyDamaged {
 		for _, line := range afterDamage(ctx, a, n, results) {
@@ -82,8 +87,8 @@ func runVerify(ctx context.Context, a *command.App, format command.Format) error
 	return exit
 }
 
-// awaitScrubs starts the scrubs, shows their progress, and returns both results, by name.
-func awaitScrubs(ctx context.Context, a *command.App, n *client.Node) (results []*proto.VerifyResponse, err error) {
+// AwaitScrubs starts the scrubs, shows their progress, and returns both results, by name.
+func AwaitScrubs(ctx context.Context, a *command.App, n *client.Node) (results []*proto.VerifyResponse, err error) {
 	stream, err := n.Control.Verify(ctx, &proto.VerifyRequest{Operator: client.Operator()})
 	if err != nil {
 		return nil, client.ExplainCallError(n.Address, err)
