@@ -48,16 +48,28 @@ func TestTakeover_YieldsIfItCannotServe(t *testing.T) {
 
 func TestStandby_IsNotArmedIfItWouldRefuseWrites(t *testing.T) {
 	begin(t, true)
-	testenv.RootWith(t, testenv.SysAdmin)
 	// Writes are refused below 5% of free space, and commits stop waiting for the standby below 32 MB.
 	const leaveBytes = 45 << 20
+	r, leaveFree := smallStandbyRig(t)
+	leaveFree(leaveBytes)
+	for _, node := range cluster.DataNodes {
+		r.untilStatus(node, "failover is not armed", func(s *proto.StatusResponse) bool { return !s.GetArmed() })
+		r.names(node, "would refuse writes")
+	}
+	leaveFree(500 << 20)
+	r.armed()
+}
+
+// smallStandbyRig returns a cluster whose standby has a disk of its own, and a function that fills it.
+func smallStandbyRig(t *testing.T) (r *rig, leaveFree func(bytes int64)) {
+	testenv.RootWith(t, testenv.SysAdmin)
 	dir := clusterDir(t)
 	disk := filepath.Join(dir, cluster.B)
 	must(t, os.Mkdir(disk, 0o755))
 	must(t, unix.Mount("kineshim", disk, "tmpfs", 0, "size=1200m,mode=755"))
 	unmount := func() { _ = unix.Unmount(disk, unix.MNT_DETACH) } // fails the second time
 	t.Cleanup(func() { unmount(); os.RemoveAll(dir) })
-	r := newRig(t, dir)
+	r = newRig(t, dir)
 	r.spent = true
 	t.Cleanup(func() {
 		if !t.Failed() { // otherwise the log is needed
@@ -65,16 +77,12 @@ func TestStandby_IsNotArmedIfItWouldRefuseWrites(t *testing.T) {
 		}
 	})
 
-	var space unix.Statfs_t
-	r.must(unix.Statfs(disk, &space))
-	filler, err := os.Create(filepath.Join(disk, "filler"))
-	r.must(err)
-	defer filler.Close()
-	r.must(unix.Fallocate(int(filler.Fd()), 0, 0, int64(space.Bavail)*int64(space.Bsize)-leaveBytes))
-	for _, node := range cluster.DataNodes {
-		r.untilStatus(node, "failover is not armed", func(s *proto.StatusResponse) bool { return !s.GetArmed() })
-		r.names(node, "would refuse writes")
+	return r, func(bytes int64) {
+		filler, err := os.Create(filepath.Join(disk, "filler"))
+		r.must(err)
+		defer filler.Close()
+		var space unix.Statfs_t
+		r.must(unix.Statfs(disk, &space))
+		r.must(unix.Fallocate(int(filler.Fd()), 0, 0, int64(space.Bavail)*int64(space.Bsize)-bytes))
 	}
-	r.must(filler.Truncate(0))
-	r.armed()
 }

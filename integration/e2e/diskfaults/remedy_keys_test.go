@@ -1,0 +1,175 @@
+package diskfaults
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"kineshim/integration/harness/audit"
+	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
+	"kineshim/node/checks"
+	"kineshim/proto"
+)
+
+// stopAsOnlyCopy stops both nodes, the primary last.
+func (r *rig) stopAsOnlyCopy(primary string) {
+	r.must(r.Stop(r.ctx, cluster.Other(primary)))
+	r.solo(primary)
+	r.must(r.Stop(r.ctx, primary))
+}
+
+// hasAllValues compares the keys and values, but not the revisions, which a restore may change.
+func (r *rig) hasAllValues(client *clientv3.Client) {
+	r.t.Helper()
+	resp, err := client.Get(r.ctx, dataPrefix, clientv3.WithPrefix())
+	r.must(err)
+	if len(resp.Kvs) != len(r.model.keys) {
+		r.t.Errorf("%d keys, want %d", len(resp.Kvs), len(r.model.keys))
+	}
+	for _, kv := range resp.Kvs {
+		if entryOf(kv).Sum != r.model.keys[string(kv.Key)].Sum {
+			r.t.Errorf("%s has a wrong value", kv.Key)
+		}
+	}
+}
+
+func TestRemedy_PassingFaultOfTheOnlyCopy(t *testing.T) {
+	begin(t, false)
+	r, a, b := remedyRig(t)
+	file := r.settledFile(a, kubernetes, "kine")
+	r.stopAsOnlyCopy(a)
+	for _, restarts := range []bool{false, true} {
+		r.flipByte(a, file)
+		r.must(r.Start(r.ctx, a))
+		s := r.untilStatus(a, a+" finds the damage", isDamaged)
+		if first := checks.Report(s).Get(health.DataDamaged, r.Name(a)).Remedy[0]; !strings.Contains(first, "verify") {
+			t.Errorf("the first remedy is %q", first)
+		}
+		if out := r.runVerify(a); !isDamaged(r.status(a)) {
+			t.Fatalf("the finding was withdrawn while the fault lasts: %s", out)
+		}
+		r.flipByte(a, file)
+		if restarts {
+			r.must(r.Stop(r.ctx, a))
+			r.must(r.Start(r.ctx, a))
+		} else {
+			r.runVerify(a)
+		}
+		r.serves(a)
+		r.untilStatus(a, "the disk is still reported", func(s *proto.StatusResponse) bool {
+			return checks.Report(s).Get(health.DataRepaired, r.Name(a)).Fails()
+		})
+		r.must(r.Stop(r.ctx, a))
+	}
+	r.must(r.StartAll(r.ctx))
+	r.endsHealthy()
+	r.compare(a, b)
+}
+
+func TestRemedy_WitnessIsDown(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	file := r.settledFile(a, kubernetes, "kine")
+	r.must(r.Stop(r.ctx, cluster.Witness))
+	r.solo(a)
+	r.flipByte(a, file)
+	r.findsDamage(a)
+	r.advice(a, "bring the witness back: .* has a better copy")
+	r.must(r.Start(r.ctx, cluster.Witness))
+	r.serves(b)
+	r.endsHealthy()
+	r.compare(a, b)
+}
+
+func TestRemedy_StaleStandbyIsForced(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	file := r.settledFile(a, kubernetes, "kine")
+	r.stopAsOnlyCopy(a)
+	r.flipByte(a, file)
+	r.must(r.StartAll(r.ctx))
+	advice := r.advice(b, "stop kineshim on "+r.Name(a)+`, and on .* shimctl promote \S+ --force`)
+	_, command, _ := strings.Cut(advice, "shimctl ")
+	r.must(r.Stop(r.ctx, a))
+	_, err := r.shimctl(b, "promote "+r.Name(b), strings.Fields(command)...)
+	r.must(err)
+	r.must(r.Start(r.ctx, a))
+	r.endsHealthy()
+	r.hasAllValues(r.clients[a])
+}
+
+func TestRemedy_KeysOfBothCopiesAreRestored(t *testing.T) {
+	begin(t, true)
+	for name, stopped := range map[string]bool{"serving": false, "stopped": true} {
+		t.Run(name, func(t *testing.T) {
+			r, a, b := remedyRig(t)
+			r.setUpBackup(a)
+			file := r.settledFile(a, kubernetes, "kine")
+			if stopped {
+				r.stopAsOnlyCopy(a)
+				r.flipByte(a, file)
+				r.flipByte(b, file)
+				r.must(r.StartAll(r.ctx))
+				r.advice(a, "both copies are damaged")
+				moment := time.Now().UTC().Format(time.RFC3339)
+				restore := strings.Fields(strings.Replace(r.advice(a, "backup restore --at TIME"), "TIME", moment, 1))
+				r.must(r.follow(a, "serve --accept-loss", "accept loss"))
+				_, err := r.shimctl(a, "replace all keys", restore...)
+				r.must(err)
+			} else {
+				r.damageBoth(a, file)
+				r.must(r.follow(a, "backup restore", "replace all keys"))
+			}
+			r.endsHealthy()
+			r.hasAllValues(r.clients[b])
+		})
+	}
+}
+
+func TestRemedy_CatalogOfBothCopiesNeedsANewCluster(t *testing.T) {
+	begin(t, true)
+	r, a, _ := remedyRig(t)
+	destination, keyFile := r.setUpBackup(a)
+	r.damageBoth(a, r.settledFile(a, kubernetes, "pg_description"))
+	r.advice(a, "both copies are damaged, so use the backup: kineshim init --from")
+	r.must(r.Abandon())
+
+	b, err := binaries()
+	r.must(err)
+	recovered, err := cluster.NewTemp(r.ctx, cluster.Options{
+		Binaries: b, InitFlags: []string{"--from", destination, "--recovery-key-file", keyFile},
+	})
+	r.must(err)
+	defer recovered.Destroy()
+	r.must(recovered.StartAll(r.ctx))
+	r.must(recovered.WaitArmed(r.ctx))
+	r.must(recovered.Verify(r.ctx))
+	client, err := audit.Dial(recovered.ClientURL(cluster.A))
+	r.must(err)
+	defer client.Close()
+	r.hasAllValues(client)
+}
+
+func TestRemedy_FindingOfAnOlderRelease(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	r.stopAsOnlyCopy(a)
+	// As 0.4.0 wrote it, but without the optional checksum.
+	const marker = `{"pages": 0, "at": "2026-12-01T00:00:00Z", "scope": "applications", "what": "an old finding"}`
+	for _, node := range cluster.DataNodes {
+		r.must(os.WriteFile(filepath.Join(r.DataDir(node), "damaged.json"), []byte(marker), 0o644))
+	}
+	r.must(r.StartAll(r.ctx))
+	r.armed()
+	if out := r.runVerify(a); !isDamaged(r.status(a)) || !isDamaged(r.status(b)) {
+		t.Fatalf("a clean read has withdrawn it: %s", out)
+	}
+	r.must(r.follow(a, "serve --accept-loss", "accept loss"))
+	r.endsHealthy()
+	r.compare(a, b)
+}
