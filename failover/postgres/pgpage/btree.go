@@ -54,22 +54,22 @@ func (p *Page) tidAt(at int) TID {
 	return TID{Block: uint32(p.uint16At(at))<<16 | uint32(p.uint16At(at+2)), Item: p.uint16At(at + 4)}
 }
 
-// Entries returns the rows to which a btree's leaf points, even from entries that are marked as dead.
-func (p *Page) Entries() iter.Seq[TID] {
+// Entries returns the rows to which a btree's leaf points, and whether each entry is marked as dead.
+func (p *Page) Entries() iter.Seq2[TID, bool] {
 	const tidBytes, postingList, countMask = 6, 0x2000, 0xfff
-	return func(yield func(TID) bool) {
+	return func(yield func(TID, bool) bool) {
 		if p.uint16At(btreeFlagsAt)&(leaf|deleted|halfDead) != leaf {
 			return
 		}
 		for item, last := p.firstEntry(), p.Items(); item <= last; item++ {
-			at, _ := p.linePointer(item)
+			at, state := p.linePointer(item)
 			count := 1
 			if p.uint16At(at+tidBytes)&postingList != 0 { // the tuple's TID then locates the list
 				list := p.tidAt(at)
 				at, count = at+int(list.Block), int(list.Item&countMask)
 			}
 			for i := range count {
-				if !yield(p.tidAt(at + i*tidBytes)) {
+				if !yield(p.tidAt(at+i*tidBytes), state == dead) {
 					return
 				}
 			}

@@ -43,7 +43,7 @@ func (p *Page) Blank() bool { return *p == Page{} }
 func (p *Page) Items() int { return max(min(int(p.uint16At(lowerAt)), Size)-headerBytes, 0) / 4 }
 
 // States of a line pointer.
-const unused, normal, redirect = 0, 1, 2
+const unused, normal, redirect, dead = 0, 1, 2, 3
 
 func (p *Page) linePointer(item int) (tupleAt, state int) {
 	bits := p.uint32At(headerBytes + 4*(item-1))

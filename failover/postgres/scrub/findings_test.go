@@ -125,6 +125,21 @@ func TestScrub_FindsDeadMarksInOwnIndexes(t *testing.T) {
 	recheck(t, ctx, a, found, 1)
 }
 
+func TestScrub_FindsDeadMarksInApplicationsOnAPrimary(t *testing.T) {
+	ctx := Context(t)
+	a, b := filledPair(t, ctx)
+	file := fileOf(t, ctx, a, shop.Database, table("small"))
+	a.Restart(ctx, func() { inject(t, a, file, overwrite(page, page, 0)) })
+	a.MakePrimary(ctx, 2)
+	a.In(ctx, shop.Database, `CHECKPOINT`, `SET enable_sort = off`, `SELECT ctid FROM small ORDER BY id`, `CHECKPOINT`)
+	expect(t, ctx, b, damage.None)
+	b.TakeOver(ctx, a, 3)
+	found := expect(t, ctx, b, damage.Applications)
+	Check(t, "reindex", b.Reindex(ctx, []damage.Place{found.Worst().Place}))
+	recheck(t, ctx, b, found, 1)
+	Check(t, "pg_amcheck", b.Amcheck(ctx, shop.Database))
+}
+
 func TestScrub_ScopesAndLimits(t *testing.T) {
 	ctx := Context(t)
 	a, _ := filledPair(t, ctx)

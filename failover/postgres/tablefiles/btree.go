@@ -48,14 +48,18 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 	if !b.comparable() {
 		return nil
 	}
-	for tid := range p.Entries() {
+	for tid, dead := range p.Entries() {
 		switch page := b.heap.page(tid.Block); {
 		case page.state == blank:
 			b.addLost(b.heap.file, tid.Block, referrer{file: b.File, block: block})
 		case page.state == recent:
 		case !b.heap.indexable.has(page, tid.Item):
 			return b.dangling(block, p, tid)
-		case b.heap.live.has(page, tid.Item):
+		case !b.heap.live.has(page, tid.Item):
+		case dead && b.DeadMarks:
+			b.inconsistent("page %d of file %s marks a live row as dead", block, b.File)
+			return nil
+		default:
 			b.entries[tid.Block]++
 		}
 	}

@@ -46,6 +46,8 @@ type Checker struct {
 	OldestXID uint32
 	// NoChecksums: an operator has turned them off.
 	NoChecksums bool
+	// DeadMarks: an index entry that is marked as dead, although its row is live, is a fault.
+	DeadMarks bool
 	// Cached reads what PostgreSQL would, instead of dropping each file from the page cache first.
 	Cached bool
 	// WALEnd returns a position that no page that has been read can exceed.
