@@ -175,14 +175,13 @@ func (r *Reindexing) add(place damage.Place) {
 	}
 }
 
-// possibleReindex leaves out what is damaged here too: new indexes would hide and spread lost rows.
+// possibleReindex is empty while our own databases are damaged. The rebuild checks an application's
+// table itself, because a finding in one of its indexes is a reason to proceed.
 func (s *State) possibleReindex() Reindex {
-	pending, own := s.Reindexing.pending, s.Postgres.Data.Damage
-	damagedHere := func(p damage.Place) bool { return own.Affects(p.Database) }
-	return Reindex{
-		Table:  pending.Table && own.Scope() <= damage.Applications,
-		Places: slices.DeleteFunc(slices.Clone(pending.Places), damagedHere),
+	if s.Postgres.Data.Damage.Scope() > damage.Applications {
+		return Reindex{}
 	}
+	return s.Reindexing.pending
 }
 
 // ReindexDue returns what to rebuild now.

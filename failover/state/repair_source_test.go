@@ -84,14 +84,14 @@ func TestReindexDue_AfterATakeoverOrADamagedClone(t *testing.T) {
 		"the last clone was damaged":        {scope: "files", repaired: 4, table: true, places: 1},
 		"only in an application":            {scope: "applications", repaired: 4, places: 1},
 		"a former primary":                  {scope: "applications", wasPrimary: true, places: 1},
-		"the database is damaged here too":  {scope: "applications", wasPrimary: true, damagedHere: true},
+		"our own files are damaged here":    {scope: "applications", wasPrimary: true, damagedHere: true},
 	} {
 		f := serving()
 		if c.wasPrimary {
 			f.Record.Forks = append(f.Record.Forks, record.Fork{Primary: "b"})
 		}
 		if c.damagedHere {
-			f.SetVerdict(damage.Verdict{{Scope: damage.Applications, Place: damage.Place{Database: "shop"}}})
+			f.SetVerdict(damage.Verdict{{Scope: damage.Files}})
 		}
 		f.hears(c.scope, &pb.Integrity{RepairedUnixMilli: c.repaired, VerifiedUnixMilli: c.verified})
 		due := f.ReindexDue(f.Now)
