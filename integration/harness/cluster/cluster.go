@@ -63,6 +63,8 @@ type Options struct {
 	Env map[string][]string
 	// Cgroups are the directories of the cgroups in which nodes run, by node.
 	Cgroups map[string]string
+	// Mounts are seen only by a node's own processes, by node. They need root.
+	Mounts map[string][]Mount
 	// Network makes the members join by tokens, and leaves their configurations to init and join.
 	// The cluster then runs when New returns. Not for clusters with a Place.
 	Network Network

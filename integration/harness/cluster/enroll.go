@@ -57,7 +57,7 @@ func (c *Cluster) JoinWithToken(ctx context.Context, node, token string) (string
 func (c *Cluster) run(ctx context.Context, node, typed, verb string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, c.binary(node), append([]string{verb, "--config", c.configPath(node)}, args...)...)
 	cmd.Stdin = strings.NewReader(typed)
-	out, err := cmd.CombinedOutput()
+	out, err := outputWithMounts(cmd, c.opts.Mounts[node])
 	if err != nil {
 		return "", fmt.Errorf("%s on %s: %w\n%s", verb, node, err, out)
 	}

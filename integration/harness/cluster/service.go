@@ -84,8 +84,10 @@ func (c *Cluster) enterService(node string) error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
-	if c.opts.Place == nil {
-		return nil
+	if c.opts.Place != nil {
+		if err := c.opts.Place.Enter(node); err != nil {
+			return err
+		}
 	}
-	return c.opts.Place.Enter(node)
+	return enterMounts(c.opts.Mounts[node])
 }
