@@ -17,7 +17,7 @@ sample=(
 	# failover
 	TestLab TestNemesis_ClientsNoticeNoFailure TestAllKilled_StartInAnyOrder
 	# damage
-	TestFixed TestGenerated
+	TestFixed TestGenerated TestHealthyDisks
 	# backup
 	TestBackup_SurvivesFaultsAndTheLossOfAllMachines
 	# upgrade from the newest release

@@ -78,11 +78,12 @@ upgrade-test: setup build ## clusters of released versions change to this one an
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/e2e/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
 
 .PHONY: damage-test
-damage-test: setup build ## damage a file of one member in CASES=150 generated ways, starting from SEED=1, and in fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`); COST=1 measures the scrub instead
+damage-test: setup build ## CASES=150 generated cases with a damaged file and as many with healthy disks, starting from SEED=1, and fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`); POSTGRES=18 unpacks and uses that version; COST=1 measures the scrub instead
 ifneq ($(filter-out 0,$(COST)),)
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test -p 1 ./failover/postgres/scrub ./integration/e2e -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/e2e/diskfaults -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
+	@$(if $(POSTGRES),bin=$$(scripts/postgres-tree.sh $(POSTGRES) "$${TREES:-/var/tmp/kineshim-postgres}/$(POSTGRES)") && PATH="$$bin:$$PATH") \
+		KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/e2e/diskfaults -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
 endif
 
 .PHONY: postgres-test

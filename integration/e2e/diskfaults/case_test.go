@@ -5,13 +5,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/harness/clusterload"
+	"kineshim/testkit/wait"
 )
 
 // outcome is what became of a case.
@@ -22,6 +25,8 @@ type outcome struct {
 	found string
 	// repaired: the member's data was replaced automatically. replaced: an operator had to replace the member.
 	repaired, replaced bool
+	// withdrawn: the finding went away without either.
+	withdrawn bool
 	// spread and shopWrong are the exceptions: a wrong page has reached both copies, or an application.
 	spread, shopWrong bool
 }
@@ -38,6 +43,8 @@ type trial struct {
 	logOffset, oldPID int
 	startedAt         time.Time
 	load              *clusterload.Load
+	// lift ends a fault that passes.
+	lift func()
 	// repairs counts the clones that have replaced damaged data, and repairedAt has each node's last.
 	repairs    int
 	repairedAt map[string]int64
@@ -54,6 +61,12 @@ func (r *rig) run(p plan) outcome {
 	c.plan = p
 	stopAsking := c.damage()
 	defer stopAsking()
+	if c.read {
+		c.readDamagedTable()
+	}
+	if c.passes != never {
+		c.endFault()
+	}
 	if c.settle(); c.spread {
 		return c.finishSpread()
 	}
@@ -63,12 +76,18 @@ func (r *rig) run(p plan) outcome {
 	if c.isVoterState() && c.restartVictim() {
 		c.compareAll()
 	}
+	repairs := c.repairs
 	c.failOver()
 	if !c.spread && c.restartVictim() && !c.spread {
 		c.compareAll()
 	}
 	if c.spread {
 		return c.finishSpread()
+	}
+	if c.repairs > repairs { // the standby's copy is not the one that was judged
+		c.must(c.Switchover(c.ctx, cluster.Other(c.primary())))
+		c.judge(c.primary())
+		c.rearm()
 	}
 	c.checkLoad()
 	stopAsking()
@@ -114,6 +133,14 @@ func (c *trial) damage() (stopAsking func()) {
 	if c.target == recentWAL {
 		located = c.walOf(primary, func() { c.writeKeys(writes, primary, 50) })
 	}
+	if c.read {
+		c.evictBuffers(primary)
+	}
+	if c.alone {
+		c.must(c.Stop(c.ctx, standby))
+		c.solo(primary)
+	}
+	up := slices.DeleteFunc(slices.Clone(cluster.Nodes), func(node string) bool { return c.alone && node == standby })
 
 	switch c.moment {
 	case afterStop:
@@ -121,7 +148,7 @@ func (c *trial) damage() (stopAsking func()) {
 	case afterKill:
 		c.must(c.KillNode(c.victim))
 	case afterCut:
-		c.cutPower(cluster.Nodes...)
+		c.cutPower(up...)
 	}
 	if c.file = c.choose(choices, c.victim, c.plan, located, older); c.file == "" {
 		c.t.Fatalf("%s has no file that can be %s", c.victim, c.kind)
@@ -131,20 +158,20 @@ func (c *trial) damage() (stopAsking func()) {
 	what, hit, lift, err := inject(choices, filepath.Join(c.DataDir(c.victim), c.file), c.plan, located[c.file],
 		older[c.file])
 	c.must(err)
+	c.lift = lift
 	c.t.Cleanup(lift)
 	_, targeted := located[c.file]
 	c.live = hit && (targeted || c.isVoterState())
 	c.logf("the %s %s: %s %s", c.role, c.victim, c.file, what)
 	if c.moment == beforeCrash {
-		c.until("a backend is killed", func() string {
-			if err := c.Signal(c.victim, "backend", syscall.SIGKILL); err != nil && len(c.PostgresPIDs(c.victim)) > 0 {
-				return err.Error()
-			}
-			return ""
-		})
+		c.killBackend(c.victim)
 	}
 	c.startedAt = time.Now()
-	c.must(c.StartAll(c.ctx))
+	for _, node := range up {
+		if !c.Running(node) {
+			c.start(node)
+		}
+	}
 	return c.keepAsking()
 }
 
@@ -184,32 +211,59 @@ func (c *trial) compareAll() {
 	c.compareShop()
 }
 
-// compareShop tolerates wrong rows only if they may come from a page that passes its checksum.
 func (c *trial) compareShop() {
 	c.retry("the application reads its table", func(ctx context.Context) error {
 		err := c.askShop(ctx, c.primary())
 		if !errors.Is(err, errWrong) {
 			return err
 		}
-		// Replay recreates a deleted file, with zeros for the pages that aren't in the WAL.
-		if c.target.database() != shop || !c.mayPassChecksums() && c.kind != deleted {
-			c.t.Fatal(err)
-		}
-		c.logf("exception: %v", err)
-		c.shopWrong, c.spent = true, true
+		c.wrongIn(shop, err)
 		return nil
 	})
 }
 
-// failOver kills the primary. The other node must then serve everything, with the witness's vote.
+// wrongIn fails the case, unless an application has read a wrong page that no scrub could find: an old
+// one, or zeros that were gone by then.
+func (c *trial) wrongIn(database string, err error) {
+	c.t.Helper()
+	undetectable := c.kind == rolledBack || c.read && c.passes == soon && c.mayPassChecksums()
+	if database != shop || c.target.database() != shop || !undetectable || c.found != "" {
+		c.t.Fatal(err)
+	}
+	c.logf("exception: %v", err)
+	c.shopWrong, c.spent = true, true
+}
+
+// readDamagedTable lets the application's index scan meet the damage, which may mark entries as dead.
+func (c *trial) readDamagedTable() {
+	ctx, cancel := context.WithTimeout(c.ctx, 2*requestWithin)
+	defer cancel()
+	var err error
+	_ = wait.Until(ctx, "the application connects", func() string { // the damage may prevent a start
+		err = c.askShop(ctx, c.victim)
+		if _, refused := errors.AsType[*pgconn.ConnectError](err); refused {
+			return err.Error()
+		}
+		return ""
+	})
+	c.logf("the application has read its table: %v", err)
+	// Replay recreates a deleted file, with zeros for the pages that aren't in the WAL.
+	if errors.Is(err, errWrong) && !c.mayPassChecksums() && c.kind != deleted {
+		c.t.Fatal(err)
+	}
+}
+
+// failOver kills the primary. The other node must then serve everything, with the witness's vote. Each
+// copy is judged while it is the primary.
 func (c *trial) failOver() {
 	old := c.primary()
+	c.judge(old)
 	c.logf("kill the primary %s", old)
 	c.must(c.KillNode(old))
 	next := cluster.Other(old)
 	c.serves(next)
 	c.compare(next)
-	c.compareShop()
+	c.judge(next)
 	c.must(c.Start(c.ctx, old))
 	if c.rearm(); !c.spread {
 		c.compare(old)

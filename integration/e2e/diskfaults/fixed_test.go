@@ -29,6 +29,12 @@ func TestFixed(t *testing.T) {
 			length: pageBytes, moment: running, frozen: true, idle: true}},
 		{name: "LostLastPage", long: true, found: "has had", plan: plan{role: onPrimary, target: lastRows, kind: zeroed,
 			length: pageBytes, moment: afterCut, frozen: true, idle: true, unprompted: true}},
+		{name: "ZeroedPageOfIdleApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
+			kind: zeroed, length: pageBytes, moment: afterCut, idle: true}},
+		{name: "ZeroedPageReadByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
+			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true}},
+		{name: "PassingZerosReadByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
+			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: beforeVerify}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			begin(t, c.long)

@@ -1,6 +1,7 @@
 package diskfaults
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -12,14 +13,14 @@ import (
 	"text/tabwriter"
 )
 
-// defaultSeeds cover all three roles, and several kinds and moments.
-var defaultSeeds = []uint64{3, 5, 17, 50}
+// defaultSeeds cover all three roles, an application's table, and a fault that passes.
+var defaultSeeds = []uint64{5, 20, 37, 50}
 
 // seeds returns those that the environment asks for.
-func seeds(t *testing.T) (all []uint64) {
+func seeds(t *testing.T, defaults []uint64) (all []uint64) {
 	first, cases := os.Getenv("KINESHIM_SEED"), os.Getenv("KINESHIM_CASES")
 	if first == "" && cases == "" {
-		return defaultSeeds
+		return defaults
 	}
 	number := func(text string) uint64 {
 		if text == "" {
@@ -39,7 +40,7 @@ func TestGenerated(t *testing.T) {
 	begin(t, false)
 	s := &summary{counts: map[string]map[string]int{}}
 	t.Cleanup(func() { t.Log("\n" + s.String()) })
-	for _, seed := range seeds(t) {
+	for _, seed := range seeds(t, defaultSeeds) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			t.Parallel()
 			p := drawPlan(seed)
@@ -59,7 +60,7 @@ func TestGenerated(t *testing.T) {
 	}
 }
 
-var columns = []string{"cases", "live data", "detected", "repaired", "replaced", "exception: spread",
+var columns = []string{"cases", "live data", "detected", "withdrawn", "repaired", "replaced", "exception: spread",
 	"exception: application", "left out", "failed"}
 
 // summary counts cases by row and column.
@@ -75,9 +76,10 @@ func (s *summary) add(p plan, o outcome, t *testing.T) {
 	if t.Failed() {
 		s.failed = append(s.failed, p.seed)
 	}
-	facts := []bool{true, o.live, o.found != "", o.repaired, o.replaced, o.spread, o.shopWrong, t.Skipped(), t.Failed()}
+	facts := []bool{true, o.live, o.found != "", o.withdrawn, o.repaired, o.replaced, o.spread, o.shopWrong,
+		t.Skipped(), t.Failed()}
 	for _, row := range []string{"all", "kind: " + string(p.kind), "member: " + string(p.role),
-		"moment: " + string(p.moment)} {
+		"moment: " + string(p.moment), "database: " + p.target.database(), "passes: " + cmp.Or(string(p.passes), "never")} {
 		if s.counts[row] == nil {
 			s.counts[row] = map[string]int{}
 		}

@@ -1,8 +1,9 @@
 // Package diskfaults tests the promise about lying disks on clusters of real processes. Any file of one
 // member may be damaged in any way. Clients then get no wrong answer, no acknowledged write is lost,
-// and the cluster repairs itself and is armed again.
+// and the cluster repairs itself and is armed again. Healthy disks are never called damaged.
 //
-// TestGenerated draws cases from seeds: KINESHIM_CASES is how many, and KINESHIM_SEED the first one.
+// TestGenerated and TestHealthyDisks draw cases from seeds: KINESHIM_CASES is how many, and
+// KINESHIM_SEED the first one. They use the PostgreSQL whose pg_config is first in PATH.
 // KINESHIM_LONG=1 adds the slower fixed scenarios. go test's -parallel is the number of clusters.
 // KINESHIM_BIN_DIR has the binaries; otherwise they are built.
 package diskfaults
@@ -15,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -36,7 +38,7 @@ const (
 // nodeSettings have small caches, so that reads reach the files.
 const nodeSettings = `native: {cache_bytes: 8388608}
 postgres: {settings: {shared_buffers: 2MB}}
-applications: {listen: ["127.0.0.1:%d"], accept_plain_text: true, databases: [{name: shop, password_file: %s}]}
+applications: {listen: ["127.0.0.1:%d"], accept_plain_text: true, databases: [%s]}
 `
 
 const shopPassword = "correct-horse"
@@ -52,17 +54,42 @@ var (
 	})
 )
 
-// idle has the healthy clusters that no test is using.
-var idle struct {
-	sync.Mutex
+// pool has the healthy clusters of one kind that no test is using.
+type pool struct {
+	// ownPackages: each data node has its own locales and libraries, and there is a second application.
+	ownPackages bool
+
+	mu   sync.Mutex
 	rigs []*rig
+}
+
+var idle pool
+
+// take returns nil if the pool is empty.
+func (p *pool) take() (r *rig) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n := len(p.rigs); n > 0 {
+		r, p.rigs = p.rigs[n-1], p.rigs[:n-1]
+	}
+	return r
+}
+
+func (p *pool) put(r *rig) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rigs = append(p.rigs, r)
+}
+
+func (p *pool) destroy() {
+	for r := p.take(); r != nil; r = p.take() {
+		r.destroy()
+	}
 }
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	for _, r := range idle.rigs {
-		r.destroy()
-	}
+	idle.destroy()
 	removeBinaries()
 	os.Exit(code)
 }
@@ -70,6 +97,7 @@ func TestMain(m *testing.M) {
 // rig is a cluster with its clients and its expected contents. One test uses it at a time.
 type rig struct {
 	*cluster.Cluster
+	pool      *pool
 	clients   clusterload.Clients
 	shopPorts map[string]int
 	// superuser is PostgreSQL's password. It is read once, because its file may be damaged later.
@@ -95,15 +123,12 @@ func begin(t *testing.T, long bool) {
 }
 
 // armedRig returns an armed cluster with data. It is passed on unless the test fails or spends it.
-func armedRig(t *testing.T) *rig {
-	var r *rig
-	idle.Lock()
-	if n := len(idle.rigs); n > 0 {
-		r, idle.rigs = idle.rigs[n-1], idle.rigs[:n-1]
-	}
-	idle.Unlock()
+func armedRig(t *testing.T) *rig { return idle.armedRig(t) }
+
+func (p *pool) armedRig(t *testing.T) *rig {
+	r := p.take()
 	if r == nil {
-		return newRig(t, clusterDir(t))
+		return p.newRig(t, clusterDir(t))
 	}
 	r.use(t)
 	r.armed()
@@ -119,16 +144,25 @@ func clusterDir(t *testing.T) string {
 }
 
 // newRig creates a cluster in the directory, which is removed with it.
-func newRig(t *testing.T, dir string) *rig {
-	r := &rig{clients: clusterload.Clients{}, shopPorts: map[string]int{}, model: newModel()}
+func newRig(t *testing.T, dir string) *rig { return idle.newRig(t, dir) }
+
+func (p *pool) newRig(t *testing.T, dir string) *rig {
+	r := &rig{pool: p, clients: clusterload.Clients{}, shopPorts: map[string]int{}, model: newModel()}
 	password, extra := filepath.Join(dir, "shop-password"), map[string]string{}
+	databases := fmt.Sprintf("{name: %s, password_file: %s}", shop, password)
+	var mounts map[string][]cluster.Mount
+	if p.ownPackages {
+		databases += fmt.Sprintf(", {name: %s, password_file: %s, locale: %s}", books, password, booksLocale)
+		mounts = copyPackages(t, dir)
+	}
 	for _, node := range cluster.DataNodes {
 		r.shopPorts[node] = testenv.Port(t)
-		extra[node] = fmt.Sprintf(nodeSettings, r.shopPorts[node], password)
+		extra[node] = fmt.Sprintf(nodeSettings, r.shopPorts[node], databases)
 	}
 	b, err := binaries()
 	if err = errors.Join(err, os.WriteFile(password, []byte(shopPassword+"\n"), 0o600)); err == nil {
-		r.Cluster, err = cluster.New(t.Context(), dir, cluster.Options{Binaries: b, JSONLogs: true, Extra: extra})
+		r.Cluster, err = cluster.New(t.Context(), dir,
+			cluster.Options{Binaries: b, JSONLogs: true, Extra: extra, Mounts: mounts})
 	}
 	if err != nil {
 		t.Fatal(errors.Join(err, os.RemoveAll(dir)))
@@ -161,9 +195,7 @@ func (r *rig) use(t *testing.T) {
 			r.destroy()
 			return
 		}
-		idle.Lock()
-		defer idle.Unlock()
-		idle.rigs = append(idle.rigs, r)
+		r.pool.put(r)
 	})
 }
 
@@ -280,6 +312,17 @@ func (r *rig) cutPower(nodes ...string) {
 	for _, node := range nodes {
 		r.must(r.KillNode(node))
 	}
+}
+
+// killBackend makes PostgreSQL recover from a crash, unless it is down already.
+func (r *rig) killBackend(node string) {
+	r.t.Helper()
+	r.until("a backend is killed", func() string {
+		if err := r.Signal(node, "backend", syscall.SIGKILL); err != nil && len(r.PostgresPIDs(node)) > 0 {
+			return err.Error()
+		}
+		return ""
+	})
 }
 
 func (r *rig) pgdata(node string) string { return filepath.Join(r.DataDir(node), "pgdata") }

@@ -7,10 +7,12 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync"
 )
 
 // inject damages a file in place, as a disk would, and describes what it did. It aims at a byte in the
-// live parts that the damage changes; hit reports whether there is one. lift ends an I/O error.
+// live parts that the damage changes; hit reports whether there is one. lift ends an I/O error, or
+// a fault that passes.
 func inject(rng *rand.Rand, file string, p plan, live []span, older []byte) (
 	what string, hit bool, lift func(), err error,
 ) {
@@ -56,7 +58,34 @@ func inject(rng *rand.Rand, file string, p plan, live []span, older []byte) (
 	if p.kind == rolledBack && p.length == wholeFile {
 		return what, hit, lift, errors.Join(overwrite(file, 0, older), os.Truncate(file, int64(len(older))))
 	}
+	if p.passes != never {
+		lift, err = overwriteUntilLifted(file, now, from, other[from:to])
+		return what, hit, lift, err
+	}
 	return what, hit, lift, overwrite(file, from, other[from:to])
+}
+
+// overwriteUntilLifted takes the file's right contents. lift restores the pages that have not been
+// written since. It follows the file through a rename, and so never touches a clone.
+func overwriteUntilLifted(file string, right []byte, offset int64, b []byte) (lift func(), err error) {
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	damaged := slices.Clone(right)
+	copy(damaged[offset:], b)
+	lift = sync.OnceFunc(func() {
+		defer f.Close()
+		page := make([]byte, pageBytes)
+		for at := offset - offset%pageBytes; at < offset+int64(len(b)); at += pageBytes {
+			_, err := f.ReadAt(page, at)
+			if err == nil && bytes.HasPrefix(damaged[at:], page) {
+				_, _ = f.WriteAt(right[at:at+pageBytes], at) // or else the fault lasts, which a case notices
+			}
+		}
+	})
+	_, err = f.WriteAt(b, offset)
+	return lift, err
 }
 
 // aim returns the offset of a random byte in the spans at which two contents differ. Without spans, it

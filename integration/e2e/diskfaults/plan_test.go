@@ -10,6 +10,7 @@ type (
 	target string
 	kind   string
 	moment string
+	ending string
 )
 
 const (
@@ -53,6 +54,14 @@ const (
 	afterCut    moment = "after a power cut"
 )
 
+// An ending is when a fault goes away, as with a loose cable.
+const (
+	never        ending = ""
+	soon         ending = "within a second"
+	beforeVerify ending = "between two scrubs"
+	atRestart    ending = "at a restart"
+)
+
 const (
 	sectorBytes = 512
 	pageBytes   = 8 << 10
@@ -80,6 +89,11 @@ type plan struct {
 	idle bool
 	// unprompted: the damage must be repaired without a request to verify.
 	unprompted bool
+	// read: the application reads its table on the primary before any scrub does.
+	read bool
+	// passes is when the fault ends. alone: the standby is down until then, so no clone can help.
+	passes ending
+	alone  bool
 }
 
 func (p plan) String() string {
@@ -87,7 +101,8 @@ func (p plan) String() string {
 	for _, option := range []struct {
 		set  bool
 		name string
-	}{{p.dirty, "no checkpoint"}, {p.frozen, "frozen"}, {p.idle, "idle"}} {
+	}{{p.dirty, "no checkpoint"}, {p.frozen, "frozen"}, {p.idle, "idle"}, {p.read, "read by the application"},
+		{p.passes != never, "passes " + string(p.passes)}, {p.alone, "alone"}} {
 		if option.set {
 			s += ", " + option.name
 		}
@@ -136,6 +151,20 @@ func drawPlan(seed uint64) plan {
 		if p.target = anyFile; p.moment == beforeCrash {
 			p.moment = running
 		}
+		return p
+	}
+	if rng.IntN(5) == 0 {
+		p.target = weighted[target]{{2, shopTable}, {1, shopIndex}}.draw(rng)
+	}
+	p.read = p.target.database() == shop && p.role == onPrimary && rng.IntN(3) > 0
+	if relations[p.target] != "" && rng.IntN(3) == 0 {
+		p.kind = weighted[kind]{{2, unreadable}, {2, flipped}, {1, zeroed}}.draw(rng)
+		p.passes = weighted[ending]{{1, soon}, {2, beforeVerify}, {2, atRestart}}.draw(rng)
+		// What PostgreSQL writes after reading a wrong page doesn't go away with the fault.
+		p.alone = p.role == onPrimary && !p.mayPassChecksums() && rng.IntN(3) > 0
+	}
+	if p.read && !p.alone && p.moment != running { // otherwise the standby takes over first
+		p.moment = afterCut
 	}
 	return p
 }

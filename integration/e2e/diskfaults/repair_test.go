@@ -173,6 +173,9 @@ func (c *trial) note(node string, i *proto.Integrity) {
 		}
 		found, c.repaired = i.GetRepaired(), c.repaired || node == c.victim
 	}
+	if node == c.victim && i.GetWithdrawnUnixMilli() >= c.damagedAt.UnixMilli() {
+		found, c.withdrawn = cmp.Or(found, i.GetWithdrawn()), true
+	}
 	if found != "" && c.found == "" {
 		c.found = found
 		c.logf("%s has found: %s", node, found)

@@ -3,9 +3,14 @@ package diskfaults
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"strconv"
+	"strings"
+	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/testkit/testenv"
 )
 
 // The databases of the etcd API and of the application.
@@ -38,8 +43,17 @@ func (r *rig) superuserDSN(node, database string) string {
 }
 
 // shopDSN is how the application connects.
-func (r *rig) shopDSN(node string) string {
-	return fmt.Sprintf("host=127.0.0.1 port=%d user=shop password=%s dbname=shop", r.shopPorts[node], shopPassword)
+func (r *rig) shopDSN(node string) string { return r.applicationDSN(node, shop) }
+
+func (r *rig) applicationDSN(node, name string) string {
+	return fmt.Sprintf("host=127.0.0.1 port=%d password=%s user=%s dbname=%[3]s", r.shopPorts[node], shopPassword, name)
+}
+
+// postgresDir returns a directory of the PostgreSQL that the nodes use, by pg_config's option.
+func postgresDir(t *testing.T, option string) string {
+	out, err := exec.CommandContext(t.Context(), testenv.Program(t, "pg_config"), option).Output()
+	must(t, err)
+	return strings.TrimSpace(string(out))
 }
 
 // sql runs statements as the superuser. They must be safe to repeat.
