@@ -195,7 +195,7 @@ func choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
 	}
 	return append(out, fmt.Sprintf("%s%s. Last resort, to keep this cluster: stop k3s, and on %s run shimctl serve "+
 		"--accept-loss, which serves the keys that are still readable (first shows what would be lost). "+
-		"Then run shimctl backup restore --at TIME, with a time before that", backup, newCluster, p))
+		"Then run shimctl backup restore --no-undo --at TIME, with a time before that", backup, newCluster, p))
 }
 
 // canBeWithdrawn reports whether shimctl verify repeats the checks behind the node's worst findings.
