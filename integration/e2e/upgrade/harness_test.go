@@ -117,6 +117,7 @@ type rig struct {
 	release  Release
 	old, now cluster.Binaries
 	versions map[string]cluster.Binaries // of nodes that have changed
+	damaged  bool                        // by the test
 	// clients are named after the node that they use; the one named both has both endpoints.
 	clients clusterload.Clients
 	loads   int
@@ -145,7 +146,7 @@ func createdBy(t *testing.T, release Release, change ...func(*cluster.Options)) 
 	r.Cluster, err = cluster.NewTemp(ctx, options)
 	must(t, err)
 	t.Cleanup(func() {
-		if err := r.NoDamageFound(); err != nil {
+		if err := r.NoDamageFound(); err != nil && !r.damaged {
 			t.Error(err)
 		}
 		if t.Failed() {
