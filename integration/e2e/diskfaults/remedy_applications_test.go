@@ -68,6 +68,30 @@ func (r *rig) restoreCommand(primary, dump string) string {
 	return "pg_restore --clean -d '" + r.shopDSN(primary) + " sslmode=disable' " + dump
 }
 
+func TestRemedy_ReindexFailsAfterATakeover(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	const define = "CREATE OR REPLACE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN %s; END'"
+	works, fails := fmt.Sprintf(define, "$1"), fmt.Sprintf(define, "$1 / 0")
+	_, err := execute(r.ctx, r.shopDSN(a), works, "CREATE INDEX ON sold (f(id))")
+	r.must(err)
+	file := r.settledFile(a, shop, "sold")
+	_, err = execute(r.ctx, r.shopDSN(a), fails)
+	r.must(err)
+	r.flipByte(a, file)
+	r.findsDamage(a)
+	r.serves(b)
+	r.advice(b, "must first rebuild the indexes .*division by zero")
+	r.staysArmed(b)
+	_, err = execute(r.ctx, r.shopDSN(b), works)
+	r.must(err)
+	r.runVerify(b)
+	r.endsHealthy()
+	if left := r.sql(b, shop, "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid"); len(left) > 0 {
+		t.Errorf("the failed attempts have left %q", left)
+	}
+}
+
 func TestRemedy_TemplateOfBothCopies(t *testing.T) {
 	begin(t, true)
 	r, a, _ := remedyRig(t)
@@ -102,9 +126,10 @@ func TestRemedy_OnlyGoodCopyIsSetAside(t *testing.T) {
 	work := kept + "/../recovered"
 	script := strings.NewReplacer(
 		"/usr/lib/postgresql/15/bin", programs.Dir, "/var/lib/kineshim/pgdata.kept-TIME", kept, "/var/tmp/kept", work,
+		"TABLE", "sold",
 	).Replace(strings.Join(emergencyLines(t, "Data was set aside", "^    .*"), "\n"))
 	const stopOnError = "trap 'pg_ctl -D . stop' ERR\n"
-	r.runAsOwner(r.DataDir(a), stopOnError+script+"\n"+r.restoreCommand(b, "shop.dump"))
+	r.runAsOwner(r.DataDir(a), stopOnError+script+"\n"+r.restoreCommand(b, "sold.dump"))
 	r.runVerify(b)
 	r.must(os.RemoveAll(kept))
 	r.endsHealthy()
@@ -145,7 +170,9 @@ func TestRemedy_CloningStopsOnAFailingDisk(t *testing.T) {
 	begin(t, true)
 	r, a, b := remedyRig(t)
 	file := r.settledFile(a, kubernetes, "pg_description")
-	// The disk damages each new copy, before its scrub gets there.
+	// The disk damages each copy, before the scrub that follows its start.
+	r.must(r.Stop(r.ctx, b))
+	r.must(r.Start(r.ctx, b))
 	var damaged os.FileInfo
 	copies := 0
 	r.untilStatus(b, "cloning has stopped", func(s *proto.StatusResponse) bool {
@@ -153,9 +180,6 @@ func TestRemedy_CloningStopsOnAFailingDisk(t *testing.T) {
 			r.flipByte(b, file)
 			damaged = now
 			copies++
-			if copies == 1 {
-				r.findsDamage(b)
-			}
 		}
 		return cluster.Self(s).GetIntegrity().GetRepairObstacle() == proto.RepairGaveUp
 	})

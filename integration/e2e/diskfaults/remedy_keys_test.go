@@ -96,8 +96,12 @@ func TestRemedy_StaleStandbyIsForced(t *testing.T) {
 	advice := r.advice(b, "stop kineshim on "+r.Name(a)+`, and on .* shimctl promote \S+ --force`)
 	_, command, _ := strings.Cut(advice, "shimctl ")
 	r.must(r.Stop(r.ctx, a))
-	_, err := r.shimctl(b, "promote "+r.Name(b), strings.Fields(command)...)
-	r.must(err)
+	r.until("the witness has stopped hearing "+a+", and "+b+" is promoted", func() string {
+		if out, err := r.shimctl(b, "promote "+r.Name(b), strings.Fields(command)...); err != nil {
+			return out
+		}
+		return ""
+	})
 	r.must(r.Start(r.ctx, a))
 	r.endsHealthy()
 	r.hasAllValues(r.clients[a])
@@ -117,7 +121,7 @@ func TestRemedy_KeysOfBothCopiesAreRestored(t *testing.T) {
 				r.must(r.StartAll(r.ctx))
 				r.advice(a, "both copies are damaged")
 				moment := time.Now().UTC().Format(time.RFC3339)
-				restore := strings.Fields(strings.Replace(r.advice(a, "backup restore --at TIME"), "TIME", moment, 1))
+				restore := strings.Fields(strings.Replace(r.advice(a, "backup restore --no-undo --at TIME"), "TIME", moment, 1))
 				r.must(r.follow(a, "serve --accept-loss", "accept loss"))
 				_, err := r.shimctl(a, "replace all keys", restore...)
 				r.must(err)
@@ -142,7 +146,8 @@ func TestRemedy_CatalogOfBothCopiesNeedsANewCluster(t *testing.T) {
 	b, err := binaries()
 	r.must(err)
 	recovered, err := cluster.NewTemp(r.ctx, cluster.Options{
-		Binaries: b, InitFlags: []string{"--from", destination, "--recovery-key-file", keyFile},
+		Binaries: b, Network: cluster.Loopback(),
+		InitFlags: []string{"--from", destination, "--recovery-key-file", keyFile},
 	})
 	r.must(err)
 	defer recovered.Destroy()
@@ -162,7 +167,7 @@ func TestRemedy_FindingOfAnOlderRelease(t *testing.T) {
 	// As 0.4.0 wrote it, but without the optional checksum.
 	const marker = `{"pages": 0, "at": "2026-12-01T00:00:00Z", "scope": "applications", "what": "an old finding"}`
 	for _, node := range cluster.DataNodes {
-		r.must(os.WriteFile(filepath.Join(r.DataDir(node), "damaged.json"), []byte(marker), 0o644))
+		r.must(os.WriteFile(filepath.Join(r.DataDir(node), "postgres", "damaged.json"), []byte(marker), 0o644))
 	}
 	r.must(r.StartAll(r.ctx))
 	r.armed()
