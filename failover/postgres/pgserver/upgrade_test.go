@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"kineshim/failover/postgres"
@@ -111,7 +112,7 @@ func TestRewind_MissingProgramKeepsData(t *testing.T) {
 	}
 	after, err := a.Inspect(ctx)
 	Check(t, "inspect", err)
-	if after != before || !after.Complete || after.Promotion.Epoch == 0 {
+	if !reflect.DeepEqual(after, before) || !after.Complete || after.Promotion.Epoch == 0 {
 		t.Errorf("the data was %+v and are %+v", before, after)
 	}
 	a.Config.BinDir = usual
