@@ -1168,9 +1168,8 @@ type BeginRebuildRequest struct {
 	Instance string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	Nonce    string                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// These are false before 0.5.0.
-	Rewind            bool `protobuf:"varint,5,opt,name=rewind,proto3" json:"rewind,omitempty"`                                                  // it isn't a clone
-	Damaged           bool `protobuf:"varint,6,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
-	KnowsSourceDamage bool `protobuf:"varint,7,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
+	Damaged           bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
+	KnowsSourceDamage bool `protobuf:"varint,6,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1231,13 +1230,6 @@ func (x *BeginRebuildRequest) GetNonce() string {
 		return x.Nonce
 	}
 	return ""
-}
-
-func (x *BeginRebuildRequest) GetRewind() bool {
-	if x != nil {
-		return x.Rewind
-	}
-	return false
 }
 
 func (x *BeginRebuildRequest) GetDamaged() bool {
@@ -4988,15 +4980,14 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tconflicts\x18\t \x01(\x04R\tconflicts\x12\x1c\n" +
 	"\ttakeovers\x18\n" +
 	" \x01(\x04R\ttakeovers\x12#\n" +
-	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\xd3\x01\n" +
+	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\xbb\x01\n" +
 	"\x13BeginRebuildRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\binstance\x18\x03 \x01(\tR\binstance\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\tR\x05nonce\x12\x16\n" +
-	"\x06rewind\x18\x05 \x01(\bR\x06rewind\x12\x18\n" +
-	"\adamaged\x18\x06 \x01(\bR\adamaged\x12.\n" +
-	"\x13knows_source_damage\x18\a \x01(\bR\x11knowsSourceDamage\"H\n" +
+	"\x05nonce\x18\x04 \x01(\tR\x05nonce\x12\x18\n" +
+	"\adamaged\x18\x05 \x01(\bR\adamaged\x12.\n" +
+	"\x13knows_source_damage\x18\x06 \x01(\bR\x11knowsSourceDamage\"H\n" +
 	"\x14BeginRebuildResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\bR\agranted\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x82\x01\n" +

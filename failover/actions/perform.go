@@ -30,8 +30,8 @@ var table = map[decide.Action]action{
 	decide.Stop:      {do: stop},
 	decide.Freeze:    {do: freeze, timeout: 10 * time.Second},
 	decide.Follow:    {do: follow, timeout: 10 * time.Second},
-	decide.Rewind:    {do: rebuildBy(decide.Rewind)},
-	decide.Clone:     {do: rebuildBy(decide.Clone)},
+	decide.Rewind:    {do: rebuildBy(rewind)},
+	decide.Clone:     {do: rebuildBy(clone)},
 	decide.CheckTail: {do: checkTail, timeout: engineTimeout},
 	decide.Adopt:     {do: adopt},
 

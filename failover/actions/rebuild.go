@@ -17,7 +17,7 @@ import (
 
 // rebuildBy returns an action that replaces the local data by a rewind or a clone, once the primary
 // has permitted it. decide/rejoin.go has the reasons.
-func rebuildBy(method decide.Action) func(context.Context, *datanode.Node) error {
+func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context.Context, *datanode.Node) error {
 	return func(ctx context.Context, n *datanode.Node) error {
 		if err := stillUnusable(ctx, n); err != nil {
 			return err
@@ -28,14 +28,10 @@ func rebuildBy(method decide.Action) func(context.Context, *datanode.Node) error
 			n.Update(func(s *state.State, _ time.Time) { s.Standby.Rebuilt, s.Postgres.Progress = nonce, postgres.Progress{} })
 			n.Push.Send()
 		}()
-		if err := askToRebuild(ctx, n, method, nonce); err != nil {
+		if err := askToRebuild(ctx, n, nonce); err != nil {
 			return err
 		}
 		n.Push.Send()
-		replace := clone
-		if method == decide.Rewind {
-			replace = rewind
-		}
 		err := replace(ctx, n)
 		return errors.Join(err, n.Inspect(context.WithoutCancel(ctx)))
 	}
@@ -58,16 +54,13 @@ func stillUnusable(ctx context.Context, n *datanode.Node) error {
 }
 
 // askToRebuild returns nil if this node may destroy its data.
-func askToRebuild(ctx context.Context, n *datanode.Node, method decide.Action, nonce string) error {
+func askToRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
 	ctx, cancel := context.WithTimeout(ctx, datanode.PeerTimeout)
 	defer cancel()
 	rec, _ := n.Store.Record()
 	s := n.State()
-	if method == decide.Rewind && s.MayOutdoPeer() { // learned since the decision
-		return state.ErrNotNow
-	}
 	r, err := n.Peer.BeginRebuild(ctx, &pb.BeginRebuildRequest{
-		Node: n.Self, Epoch: rec.Epoch, Instance: n.Instance, Nonce: nonce, Rewind: method == decide.Rewind,
+		Node: n.Self, Epoch: rec.Epoch, Instance: n.Instance, Nonce: nonce,
 		Damaged: len(s.Postgres.Data.Damage) > 0, KnowsSourceDamage: s.Peer.Last.GetDataDamaged(),
 	})
 	if err != nil {
@@ -84,6 +77,9 @@ func askToRebuild(ctx context.Context, n *datanode.Node, method decide.Action, n
 
 // rewind takes the data back to where the primary's history left them.
 func rewind(ctx context.Context, n *datanode.Node) error {
+	if s := n.State(); s.MayOutdoPeer() { // learned since the decision
+		return state.ErrNotNow
+	}
 	n.Transact(func(v *datanode.View) { v.Standby.RewoundEpoch = v.Record.Epoch })
 	if err := Halt(ctx, n); err != nil {
 		return err

@@ -31,7 +31,7 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 		"this node has never served": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Primary.ServedEpoch = 0 },
 		"the keys here are damaged": func(f nodetest.Node, r *pb.BeginRebuildRequest) {
 			f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}}
-			r.KnowsSourceDamage, r.Rewind = true, true
+			r.KnowsSourceDamage = true
 		},
 		"it is damaged, and no scrub has passed here since": func(_ nodetest.Node, r *pb.BeginRebuildRequest) {
 			r.Damaged = true

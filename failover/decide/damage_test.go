@@ -131,6 +131,15 @@ func TestRejoin_NeverReplacesDataWithAWorseCopy(t *testing.T) {
 	}
 }
 
+func TestRejoin_WhileTheRepairIsDelayed(t *testing.T) {
+	for damage, want := range map[scope.Scope]bool{scope.Applications: true, scope.Files: false} {
+		diverged := func(in *Input) { in.Local.LSN, in.Local.Disk.Damage, in.Peer.DelaysRepair = 1200, damage, true }
+		if s := Decide(with(oldPrimary(), diverged)).Postgres; s.Action == Clone || (s.Action == Rewind) != want {
+			t.Errorf("with damaged %s, rule %q wants %s", damage, s.Rule, s.Action)
+		}
+	}
+}
+
 // checkDamage is part of TestDecide_SafeForRandomInputs.
 func checkDamage(t *rapid.T, in *Input, p Plan) {
 	l := &in.Local

@@ -123,6 +123,8 @@ type Local struct {
 	// DelaysRepair: this node, as the standby or as the source, isn't ready for the clone that repairs
 	// the standby.
 	DelaysRepair bool
+	// LostWAL: as a primary, this node has lost WAL, and may have written other WAL in its place.
+	LostWAL bool
 	// MayOutdoPeer: the data here may be the only good copy of something in an application's database.
 	MayOutdoPeer bool
 	// TookOverAt is the end of the WAL with which this process began the record's epoch; 0: it didn't.

@@ -134,7 +134,7 @@ var postgresRules = []rule{
 		name: "follow",
 		when: func(in *Input) bool {
 			return in.otherIsPrimary() && in.Local.Role == Standby && (in.Local.Frozen || in.Local.UpstreamUnclear) &&
-				!in.Raft.Leader && !in.forces() && !in.foreignTimeline()
+				!in.Raft.Leader && !in.forces() && !in.foreignTimeline() && !in.Local.LostWAL
 		},
 		do:  do(Follow),
 		why: because("the other node is the primary"),

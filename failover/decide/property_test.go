@@ -116,6 +116,8 @@ func randomInput(t *rapid.T) *Input {
 	scopes := rapid.SampledFrom([]scope.Scope{scope.None, scope.None, scope.None, scope.Applications, scope.Files,
 		scope.Keys})
 	in.Local.Disk.Damage, in.Peer.Disk.Damage = scopes.Draw(t, "damage"), scopes.Draw(t, "peer damage")
+	in.Local.DelaysRepair, in.Peer.DelaysRepair = !often("ready"), !often("peer ready")
+	in.Local.MayOutdoPeer = in.Peer.Disk.Damage == scope.Applications && yes("outdoes")
 	in.Local.Checked, in.Local.CheckFailingFor = often("checked"), age("check failing")
 	in.Local.TookOverAt, in.Local.Disowned = lsn("took over"), !often("owned")
 	in.Local.StandbyAhead, in.Peer.TablePending = !often("standby behind"), yes("table pending")

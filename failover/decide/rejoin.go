@@ -63,6 +63,8 @@ func (in *Input) cloneNeeded() string {
 // rewindNeeded returns why the local data can't just follow the primary.
 func (in *Input) rewindNeeded() string {
 	switch {
+	case in.Local.Disk.Damage > scope.Applications: // it waits for its clone, which keeps the old data
+		return ""
 	case in.diverged():
 		return fmt.Sprintf("this node has WAL up to %s, but the primary left that timeline earlier", in.Local.LSN)
 	case in.cannotFollow():

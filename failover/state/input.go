@@ -5,6 +5,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 )
 
 // Input returns everything that a decision may depend on.
@@ -35,6 +36,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		VIPsDown: s.VIPs.down,
 		Checked:  pg.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, pg.Table.Check.Since),
 		DelaysRepair: obstacle != "", MayOutdoPeer: s.MayOutdoPeer(),
+		LostWAL:  len(pg.Data.Damage.Of(damage.LostWAL)) > 0,
 		Disowned: rec.Initialized() && primary.disownedEpoch == rec.Epoch,
 
 		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: standby.RewoundEpoch,

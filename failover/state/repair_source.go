@@ -109,7 +109,7 @@ func (s *State) unfitAsSource(q *pb.BeginRebuildRequest, now time.Time) string {
 		return ""
 	case own > damage.Applications, own != damage.None && !q.KnowsSourceDamage:
 		return "the data here is damaged, and must not replace another copy"
-	case q.Rewind, own == damage.None && !q.Damaged && !peer.GetDataDamaged():
+	case own == damage.None && !q.Damaged && !peer.GetDataDamaged():
 		return ""
 	}
 	s.requireSourceScrub(true, now)
