@@ -222,12 +222,10 @@ func (c *trial) compareShop() {
 	})
 }
 
-// wrongIn fails the case, unless an application has read a wrong page that no scrub could find: an old
-// one, or zeros that were gone by then.
+// wrongIn fails the case, unless the application has an old page that no other page contradicts.
 func (c *trial) wrongIn(database string, err error) {
 	c.t.Helper()
-	undetectable := c.kind == rolledBack || c.read && c.passes == soon && c.mayPassChecksums()
-	if database != shop || c.target.database() != shop || !undetectable || c.found != "" {
+	if database != shop || c.target.database() != shop || c.kind != rolledBack || c.found != "" {
 		c.t.Fatal(err)
 	}
 	c.logf("exception: %v", err)

@@ -35,6 +35,8 @@ func TestFixed(t *testing.T) {
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true}},
 		{name: "PassingZerosReadByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: beforeVerify}},
+		{name: "ZerosSeenOnlyByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
+			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: soon}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			begin(t, c.long)

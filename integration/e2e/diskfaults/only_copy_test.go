@@ -163,6 +163,16 @@ func TestOnlyCopy_ServesDespiteDamagedApplication(t *testing.T) {
 	c.compareAll()
 }
 
+// forgetFreeSpace makes a solo primary add rows at the end of kine's table. A write to a damaged page
+// would stop its engine.
+func (r *rig) forgetFreeSpace(primary string) {
+	file := r.sql(primary, kubernetes, "SELECT pg_relation_filepath('kine')")[0]
+	r.must(r.Stop(r.ctx, primary))
+	r.must(os.Remove(filepath.Join(r.pgdata(primary), file+"_fsm")))
+	r.must(r.Start(r.ctx, primary))
+	r.serves(primary)
+}
+
 func TestStandbyWithoutData_ClonesDamagedPrimaryOnce(t *testing.T) {
 	begin(t, true)
 	r := armedRig(t)
@@ -173,6 +183,7 @@ func TestStandbyWithoutData_ClonesDamagedPrimaryOnce(t *testing.T) {
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)
 	r.must(os.RemoveAll(r.pgdata(b)))
+	r.forgetFreeSpace(a)
 	damagePage(a, flipped, 16)
 	r.must(r.Start(r.ctx, b))
 	r.untilStatus(b, b+" finds the damage in its clone", isDamaged)
