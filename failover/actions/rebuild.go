@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/damage/damagepb"
 	pb "kineshim/proto"
 )
 
@@ -131,7 +132,7 @@ func noteRepair(n *datanode.Node, found string) {
 // inheritDamage gives a clone the findings of its source. Otherwise it would count as the better copy
 // until it is scrubbed, and take over.
 func inheritDamage(n *datanode.Node) {
-	found := n.State().Peer.Last.Verdict()
+	found := damagepb.Verdict(n.State().Peer.Last)
 	for i := range found {
 		found[i].Check, found[i].What = damage.Inherited, "it is a clone of the damaged data on "+n.Other
 	}

@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/damage/damagepb"
 	pb "kineshim/proto"
 )
 
@@ -72,10 +73,7 @@ func integrity(node *datanode.Node, v *datanode.View) *pb.Integrity {
 		Scrub: Progress(v.Scrubs.Progress), ScrubError: v.Scrubs.Failure, ScrubRemedy: v.Scrubs.Remedy,
 		RepairedUnixMilli: unixMilli(d.Repair.At), Repaired: d.Repair.What, TablePending: v.ExtentPending(),
 		WithdrawnUnixMilli: unixMilli(d.Repair.WithdrawnAt), Withdrawn: d.Repair.Withdrawn, SetAside: v.Repairs.SetAside,
-	}
-	for _, f := range d.Damage {
-		i.Findings = append(i.Findings,
-			&pb.Finding{Scope: f.Scope.String(), Check: string(f.Check), Database: f.Database, File: f.File, OfKeys: f.OfKeys})
+		Findings: damagepb.Findings(d.Damage),
 	}
 	obstacle, cause := v.RepairObstacle(v.Now)
 	i.RepairObstacle = obstacle

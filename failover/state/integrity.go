@@ -5,6 +5,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/internal/damage"
+	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -84,7 +85,9 @@ func DamageOf(m *pb.NodeState) damage.Scope {
 
 // MayOutdoPeer reports whether the data here may be the only good copy of something in an
 // application's database.
-func (s *State) MayOutdoPeer() bool { return s.Postgres.Data.Damage.MayOutdo(s.Peer.Last.Verdict()) }
+func (s *State) MayOutdoPeer() bool {
+	return s.Postgres.Data.Damage.MayOutdo(damagepb.Verdict(s.Peer.Last))
+}
 
 // SetVerdict replaces the known damage.
 func (s *State) SetVerdict(v damage.Verdict) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/damage"
+	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -145,7 +146,7 @@ func (s *State) planReindex(rec *record.Record) {
 		return
 	}
 	r := &s.Reindexing
-	for _, f := range s.Peer.Last.Verdict() {
+	for _, f := range damagepb.Verdict(s.Peer.Last) {
 		if f.Check == damage.Inherited {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
+	"kineshim/internal/damage/damagepb"
 	pb "kineshim/proto"
 )
 
@@ -122,8 +123,8 @@ func (s *State) RepairObstacle(now time.Time) (obstacle string, cause error) {
 func (s *State) PreviousMayBeOnlyCopy() bool {
 	data := &s.Postgres.Data
 	inApplication := func(f damage.Finding) bool { return f.Scope == damage.Applications }
-	return !s.Clones() && data.Repair.Clones < maxRepairClones &&
-		(slices.ContainsFunc(data.Damage, inApplication) || slices.ContainsFunc(s.Peer.Last.Verdict(), inApplication))
+	both := slices.Concat(data.Damage, damagepb.Verdict(s.Peer.Last))
+	return !s.Clones() && data.Repair.Clones < maxRepairClones && slices.ContainsFunc(both, inApplication)
 }
 
 // PreviousIsExpendable reports whether that data may be deleted for its space, before a scrub has

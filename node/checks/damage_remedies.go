@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kineshim/internal/damage"
+	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/damage/scope"
 	"kineshim/internal/process/service"
 	pb "kineshim/proto"
@@ -142,7 +143,7 @@ func checkAgain(node string) string {
 func applicationRepair(primary, standby *pb.NodeStatus) []string {
 	otherwise := "otherwise drop the damaged table, or " + restoreDatabases(primary)
 	// WAL would carry either of those to the good copy.
-	if standby.GetReachable() && standby.GetState().Verdict().MayOutdo(primary.GetState().Verdict()) {
+	if standby.GetReachable() && damagepb.Verdict(standby.GetState()).MayOutdo(damagepb.Verdict(primary.GetState())) {
 		otherwise = fmt.Sprintf("a table that is damaged on only one server can be dumped on the other, so do that "+
 			"first (docs/recover/emergency.md#each-server-has-another-damaged-table); %s", otherwise)
 	}
@@ -155,7 +156,7 @@ func applicationRepair(primary, standby *pb.NodeStatus) []string {
 
 func restoreDatabases(damaged *pb.NodeStatus) string {
 	var commands []string
-	for _, f := range damaged.GetState().Verdict() {
+	for _, f := range damagepb.Verdict(damaged.GetState()) {
 		name := service.ShellQuote(cmp.Or(f.Database, "NAME"))
 		command := "sudo shimctl backup restore --database " + name + " --no-undo"
 		if f.Scope == scope.Applications && !slices.Contains(commands, command) {
@@ -200,7 +201,7 @@ func choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
 
 // canBeWithdrawn reports whether shimctl verify repeats the checks behind the node's worst findings.
 func canBeWithdrawn(n *pb.NodeStatus) bool {
-	return !slices.ContainsFunc(n.GetState().Verdict(), func(f damage.Finding) bool {
+	return !slices.ContainsFunc(damagepb.Verdict(n.GetState()), func(f damage.Finding) bool {
 		byScrub := (f.Check == damage.Memory || f.Check == damage.Remedied) && n.GetState().GetGateOpen()
 		return f.Scope == damageOf(n) && !f.Check.Repeatable() && !byScrub
 	})
@@ -209,7 +210,7 @@ func canBeWithdrawn(n *pb.NodeStatus) bool {
 // isConfinedToTable reports whether a restore of the keys replaces all that is known to be damaged in
 // our own databases.
 func isConfinedToTable(n *pb.NodeStatus) bool {
-	return !slices.ContainsFunc(n.GetState().Verdict(), func(f damage.Finding) bool {
+	return !slices.ContainsFunc(damagepb.Verdict(n.GetState()), func(f damage.Finding) bool {
 		return f.Scope == scope.Files && f.Check != damage.TableRows && !f.OfKeys
 	})
 }
