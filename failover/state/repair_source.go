@@ -21,7 +21,7 @@ const (
 	// reindexPatience is how long a rebuild may delay an urgent scrub.
 	reindexPatience = 30 * time.Second
 	// maxReindexPlaces is enough for several verdicts.
-	maxReindexPlaces = 64
+	maxReindexPlaces = 512
 )
 
 // peerDamage changes with each of the other node's findings and clones.

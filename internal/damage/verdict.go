@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// maxFindings limits a verdict, which is part of each message between the data nodes.
-const maxFindings = 16
+// maxFindings limits those of each scope, since a verdict is part of each message between the data
+// nodes. It is enough for a disk that fails all reads of twenty databases.
+const maxFindings = 64
 
 // Verdict has the findings that stand against a copy of the data, the worst one first. Its methods
 // never change it, so copies may share it.
@@ -30,7 +31,8 @@ func (v Verdict) With(found ...Finding) Verdict {
 		if f.Scope == None || v.includes(f) {
 			continue
 		}
-		if len(v) >= maxFindings {
+		sameScope := v.Where(func(known Finding) bool { return known.Scope == f.Scope })
+		if len(sameScope) >= maxFindings {
 			f = Finding{Scope: f.Scope, What: f.What}
 		}
 		if !v.includes(f) {

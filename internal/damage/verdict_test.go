@@ -33,6 +33,9 @@ func TestVerdict_BeyondItsLimitCannotBeWithdrawn(t *testing.T) {
 	if len(v) != maxFindings+1 || left.Scope() != Applications || left.Worst().Check.Repeatable() {
 		t.Errorf("%d findings, and after their withdrawal: %+v", len(v), left)
 	}
+	if worst := v.With(Finding{Scope: Keys, Check: TableLoad}).Worst(); worst.Check != TableLoad {
+		t.Errorf("applications' findings have displaced the evidence about the keys: %#v", worst)
+	}
 }
 
 func TestVerdict_AffectsOnlyWhatItNames(t *testing.T) {
