@@ -17,7 +17,7 @@ sample=(
 	# failover
 	TestLab TestNemesis_ClientsNoticeNoFailure TestAllKilled_StartInAnyOrder
 	# damage
-	TestFixed TestGenerated TestHealthyDisks
+	TestFixed TestGenerated TestHealthyDisks TestRemedy_PassingFaultOfTheOnlyCopy
 	# backup
 	TestBackup_SurvivesFaultsAndTheLossOfAllMachines
 	# upgrade from the newest release
@@ -45,15 +45,8 @@ prepare() {
 	return "$status"
 }
 
-# compared runs the tests that compare kineshim's responses with those of other implementations.
-compared() {
-	local status=0
-	echo "go test: Kubernetes' storage tests"
-	integration/engine/kubernetes/run.sh "$@" || status=1
-	echo "go test: random operations, compared with etcd's and kine's responses"
-	(cd integration/engine/oracle && run_tests -count=1 "$@" ./...) || status=1
-	return "$status"
-}
+# compared compares the responses to random requests with etcd's and kine's.
+compared() { (cd integration/engine/oracle && run_tests -count=1 "$@" ./...); }
 
 # run_sample fails if a name in the list no longer selects a test.
 run_sample() {

@@ -63,7 +63,7 @@ fuzz: ## random inputs for whatever reads from the network or from disk: FUZZTIM
 	@scripts/fuzz.sh $(or $(FUZZTIME),30s)
 
 .PHONY: e2e
-e2e: setup ## Kubernetes' own storage tests (also part of `make test-all`; OLDER=1 takes an older release), then a real control plane that moves from kine into kineshim, through a failover, and out again: ONLY=storage or ONLY=move for one of them, OBJECTS=2000, SOURCE=mysql://... instead of SQLite
+e2e: setup ## Kubernetes' own storage tests (OLDER=1 takes an older release), then a real control plane that moves from kine into kineshim, through a failover, and out again: ONLY=storage or ONLY=move for one of them, OBJECTS=2000, SOURCE=mysql://... instead of SQLite
 	@[[ "$(ONLY)" =~ ^(storage|move)?$$ ]] || { echo "ONLY is storage or move" >&2; exit 1; }
 	@[[ "$(ONLY)" == move ]] || OLDER="$(OLDER)" integration/engine/kubernetes/run.sh $(TESTFLAGS)
 	@[[ "$(ONLY)" == storage ]] || OBJECTS="$(OBJECTS)" SOURCE="$(SOURCE)" integration/e2e/controlplane/run.sh $(TESTFLAGS)
