@@ -102,6 +102,7 @@ func (w *world) canServe() bool {
 func (w *world) awaitRepair() time.Duration {
 	w.heal()
 	healed := w.now()
+	w.sleep(second) // a pause whose request timed out in a partition may still arrive
 	for _, m := range w.machines[:2] {
 		m.setPaused(false, 2*time.Minute)
 	}
