@@ -17,6 +17,7 @@ import (
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
 	pb "kineshim/proto"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // newAgent returns the agent of data node a or b. Its lanes are occupied, so it starts no actions.
@@ -207,6 +208,7 @@ func TestAgent_ConnectionOpenedPushesState(t *testing.T) {
 
 // A node whose files can't be read still votes, and forwards its clients' requests.
 func TestAgent_KeepsRunningWithUnreadableData(t *testing.T) {
+	pgbin.Require(t)
 	a := New(nodetest.Config("b", recordtest.FailedOver()))
 	cfg := nodetest.PostgresConfig(t.TempDir())
 	cfg.SocketDir = "/tmp"

@@ -37,8 +37,8 @@ containing() {
 
 # using_postgres prints the packages of its input whose tests link pgtest, as all fixtures for it do.
 using_postgres() {
-	xargs go list -test -f '{{.ImportPath}} {{join .Deps " "}}' |
-		sed -n 's|^\([^ ]*\)\.test .*kineshim/testkit/pgtest.*|\1|p'
+	xargs go list -test -f '{{.ImportPath}} {{join .Deps " "}} ' |
+		sed -n 's|^\([^ ]*\)\.test .*kineshim/testkit/pgtest .*|\1|p'
 }
 
 case ${1:-} in

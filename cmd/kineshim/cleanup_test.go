@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kineshim/testkit/pgtest/pgbin"
+
 	"golang.org/x/sys/unix"
 )
 
 func TestCleanUp_NoLeftovers(t *testing.T) {
+	pgbin.Require(t)
 	path, dataDir := writeConfig(t, "a", "")
 	if code, out := call("clean-up", "--config", path); code != 0 || out != "" {
 		t.Errorf("before the node was ever started: exit %d, %s", code, out)

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/pki/clientcerts"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -51,6 +52,7 @@ func TestJoin_InheritsClientAuthentication(t *testing.T) {
 
 // Scripts for the first release may say so. The file then has what was decided.
 func TestInit_HTTPSelectsPlainText(t *testing.T) {
+	pgbin.Require(t)
 	a := newMachine(t, "a")
 	url := "http://" + testenv.Address(t)
 	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", url)...)
@@ -64,6 +66,7 @@ func TestInit_HTTPSelectsPlainText(t *testing.T) {
 }
 
 func TestInit_RequiresClientCertificates(t *testing.T) {
+	pgbin.Require(t)
 	a := newMachine(t, "a")
 	address := testenv.Address(t)
 	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", address)...)

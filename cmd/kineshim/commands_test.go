@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/version"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 func expectCall(t *testing.T, wantCode int, want string, args ...string) {
@@ -30,6 +31,7 @@ func expectAbsent(t *testing.T, paths ...string) {
 }
 
 func TestCommandLine_SpellingsOfReleases(t *testing.T) {
+	pgbin.Require(t)
 	path, _ := writeConfig(t, "a", "")
 	for _, c := range []struct {
 		line string
@@ -67,6 +69,7 @@ func TestCommandLine_SpellingsOfReleases(t *testing.T) {
 }
 
 func TestCheck_ChangesNothingWithAnyCommand(t *testing.T) {
+	pgbin.Require(t)
 	m := newMachine(t, "a")
 	expectCall(t, 0, "is valid", m.flags("init", "--check")...)
 	expectCall(t, 0, "is valid", m.flags("join", "--check")...)
@@ -85,6 +88,7 @@ func TestCheck_ChangesNothingWithAnyCommand(t *testing.T) {
 }
 
 func TestInit_WritesAllFlags(t *testing.T) {
+	pgbin.Require(t)
 	m, dir := newMachine(t, "a"), t.TempDir()
 	cert, key := filepath.Join(dir, "cert"), filepath.Join(dir, "key")
 	writePair(t, cert, key)

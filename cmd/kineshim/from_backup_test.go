@@ -15,6 +15,7 @@ import (
 	"kineshim/backup/envelope"
 	"kineshim/backup/store/dirstore"
 	"kineshim/kineshim/snapshot"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // backupWith returns the flags for a backup without keys, and its recovery key.
@@ -38,6 +39,7 @@ func backupWith(t *testing.T, config string) (flags []string, recoveryKey string
 }
 
 func TestInitFrom_StagesOnlyWhatIsVerified(t *testing.T) {
+	pgbin.Require(t)
 	a, system := newMachine(t, "a"), newK3sSystem(t, nil)
 	from, key := backupWith(t, `{"file": "node: old", "k3s": {"token": "old"}}`)
 	_, otherKey := backupWith(t, `{}`)

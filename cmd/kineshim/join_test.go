@@ -24,6 +24,7 @@ import (
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -142,6 +143,7 @@ func serveJoins(t *testing.T, a machine, id member.Identity) {
 }
 
 func TestInitAndJoin_WithTokens(t *testing.T) {
+	pgbin.Require(t)
 	a, b := newMachine(t, "a"), newMachine(t, "b")
 	first, second := newK3sSystem(t, nil), newK3sSystem(t, nil)
 	out := first.run(t, "", 0, "",
@@ -244,6 +246,7 @@ func checkInterruptedJoin(t *testing.T, system k3sSystem, b machine, token strin
 }
 
 func TestJoin_ResumesAfterInterruption(t *testing.T) {
+	pgbin.Require(t)
 	a, b := newMachine(t, "a"), newMachine(t, "b")
 	code, out := typed(t.Context(), "", a.flags("init")...)
 	if code != 0 {
@@ -278,6 +281,7 @@ func TestJoin_ResumesAfterInterruption(t *testing.T) {
 }
 
 func TestDryRun_ChangesNothing(t *testing.T) {
+	pgbin.Require(t)
 	a := newMachine(t, "a")
 	code, out := typed(t.Context(), "", a.flags("init", "--dry-run")...)
 	if code != 0 || !strings.Contains(out, "Nothing has changed") ||
@@ -344,6 +348,7 @@ func TestJoin_RejectsTokenArgument(t *testing.T) {
 }
 
 func TestInit_RerunKeepsServiceOwnership(t *testing.T) {
+	pgbin.Require(t)
 	testenv.Root(t)
 	const daemon = 1 // daemon, on each Debian
 	a := newMachine(t, "a")
@@ -375,6 +380,7 @@ func TestInit_RerunKeepsServiceOwnership(t *testing.T) {
 }
 
 func TestToken_KeepsServiceOwnership(t *testing.T) {
+	pgbin.Require(t)
 	testenv.Root(t)
 	a := newMachine(t, "a")
 	if code, out := typed(t.Context(), "", a.flags("init")...); code != 0 {

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/cli"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -69,6 +70,7 @@ const k3sServerDir = k3sconfig.DefaultDataDir + "/server/"
 var k3sWithData = map[string]string{k3sServerDir + "db/state.db": "", k3sServerDir + "token": "K10ab::server:old\n"}
 
 func TestInitK3s_ChoosesTokens(t *testing.T) {
+	pgbin.Require(t)
 	for name, c := range map[string]struct {
 		files     map[string]string
 		env, file string
@@ -96,6 +98,7 @@ func TestInitK3s_ChoosesTokens(t *testing.T) {
 }
 
 func TestInitK3s_LeavesAK3sWithDataAlone(t *testing.T) {
+	pgbin.Require(t)
 	a, system := newMachine(t, "a"), newK3sSystem(t, k3sWithData)
 	t.Setenv("K3S_TOKEN", "new")
 	system.run(t, "", 1, "It keeps its own", a.flags("init", "--k3s")...)
@@ -109,6 +112,7 @@ func TestInitK3s_LeavesAK3sWithDataAlone(t *testing.T) {
 }
 
 func TestInitK3s_ChangesNothingIfRefusedOrDry(t *testing.T) {
+	pgbin.Require(t)
 	a, system := newMachine(t, "a"), newK3sSystem(t, nil)
 	system.run(t, "", 0, "write k3s's configuration", a.flags("init", "--k3s", "--dry-run")...)
 	system.run(t, "", 2, "need --k3s", a.flags("init", "--k3s-token-file", "t")...)

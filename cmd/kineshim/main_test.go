@@ -21,6 +21,7 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/node/passwords"
 	"kineshim/raftwitness/member"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // call runs the command and returns its exit code and all that it printed.
@@ -70,6 +71,7 @@ func TestCommandLine_UsageErrors(t *testing.T) {
 }
 
 func TestConfig_AcceptsTrailingSlash(t *testing.T) {
+	pgbin.Require(t)
 	dir := t.TempDir()
 	path := writeConfigOf(t, "a", dir+"/data", "")
 	text, err := os.ReadFile(path)
@@ -85,6 +87,7 @@ func TestConfig_AcceptsTrailingSlash(t *testing.T) {
 }
 
 func TestCheck_ReportsAllErrors(t *testing.T) {
+	pgbin.Require(t)
 	path, _ := writeConfig(t, "a", "engine: none\nlog: {level: loud}\n")
 	if code, out := call("--config", path, "--check"); code != 1 || !strings.Contains(out, "engine:") ||
 		!strings.Contains(out, "log.level:") {
@@ -115,6 +118,7 @@ func TestCheck_AloneRejectsMisreadFile(t *testing.T) {
 }
 
 func TestCheck_ValidatesTLSFiles(t *testing.T) {
+	pgbin.Require(t)
 	path, _ := writeConfig(t, "a", "")
 	args := []string{"--config", path, "--check", "--client-listen", "127.0.0.1:11",
 		"--cert-file", "no-cert", "--key-file", "no-key"}
@@ -146,6 +150,7 @@ func TestCheck_ValidatesTLSFiles(t *testing.T) {
 // k3s creates these files later, so they may be missing. But if they stay missing, no API server
 // ever counts as ready.
 func TestCheck_WarnsAboutUnreadableAPIServerFiles(t *testing.T) {
+	pgbin.Require(t)
 	path, _ := writeConfig(t, "a",
 		"apiserver: {listen: \":7443\", ca_file: /none/ca, cert_file: /none/crt, key_file: /none/key}\n")
 	code, out := call("--config", path, "--check")
@@ -158,6 +163,7 @@ func TestCheck_WarnsAboutUnreadableAPIServerFiles(t *testing.T) {
 
 // They are first read when the node becomes the primary.
 func TestCheck_WarnsAboutPasswordFiles(t *testing.T) {
+	pgbin.Require(t)
 	short := filepath.Join(t.TempDir(), "short")
 	if err := os.WriteFile(short, []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)

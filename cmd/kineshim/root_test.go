@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -15,6 +16,7 @@ const serviceUser = 1
 // Nothing that the service's user puts into the data directory can make root's commands touch a
 // file elsewhere.
 func TestRoot_StaysInDataDirectory(t *testing.T) {
+	pgbin.Require(t)
 	testenv.Root(t)
 	for name, c := range map[string]struct{ command, link, to string }{
 		"certificates":      {"init", "tls", ""},

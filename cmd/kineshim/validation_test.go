@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // flaws are keys that releases have run with, by what the validation says about them.
@@ -57,6 +59,7 @@ func TestValidation_SameForCheckInitAndJoin(t *testing.T) {
 }
 
 func TestValidation_OnlyWarnsAService(t *testing.T) {
+	pgbin.Require(t)
 	path, _ := writeConfig(t, "a", allFlaws())
 	expectFlaws(t, 1, "level=WARN", "--config", path)
 	expectCall(t, 1, "create a cluster with kineshim init", "--config", path) // past the validation

@@ -16,6 +16,7 @@ import (
 	"kineshim/failover/state"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // A package upgrade may remove programs for a moment. Data that can't be read must not count as
@@ -71,6 +72,7 @@ func destroy(t *testing.T) func(context.Context, *datanode.Node) error {
 
 // A clone would not start with invalid settings either, and the data would be gone.
 func TestStart_InvalidSettingIsNoReasonToClone(t *testing.T) {
+	pgbin.Require(t)
 	cfg := nodetest.PostgresConfig(t.TempDir())
 	cfg.SocketDir, cfg.Settings = "/tmp", map[string]string{"work_mem": "a lot"}
 	f := nodetest.New("a", &record.Record{})

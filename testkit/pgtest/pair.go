@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/wait"
 )
 
@@ -24,7 +25,7 @@ type Pair struct{ Primary, Standby *Server }
 // have a path short enough for sockets. fsync is on; settings are name=value, for both. When it
 // returns, commits wait for the standby's disk.
 func StartPair(dir string, settings ...string) (*Pair, error) {
-	bin, err := binaries()
+	bin, err := pgbin.Dir()
 	if err != nil {
 		return nil, err
 	}

@@ -13,16 +13,14 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/failover/postgres/pgexec"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/program"
-	"kineshim/testkit/testenv"
 )
 
 const (
@@ -50,7 +48,7 @@ type Server struct {
 // Start creates a database cluster and starts it. settings are name=value; fsync is off unless they
 // turn it on. Call Remove when it is no longer needed.
 func Start(settings ...string) (*Server, error) {
-	bin, err := binaries()
+	bin, err := pgbin.Dir()
 	if err != nil {
 		return nil, err
 	}
@@ -84,26 +82,13 @@ func (s *Server) found() error {
 	return s.Exec("CREATE ROLE " + Role + " LOGIN PASSWORD '" + Password + "'")
 }
 
-// binaries finds PostgreSQL's programs, the same ones that kineshim would run.
-var binaries = sync.OnceValues(func() (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), startBound)
-	defer cancel()
-	found, err := pgexec.FindPrograms(ctx, "", "/nonexistent")
-	if err != nil {
-		return "", fmt.Errorf("find PostgreSQL (make setup installs it): %w", err)
-	}
-	return found.Dir, nil
-})
-
 // Require skips the test with -short, or if PostgreSQL isn't installed.
 func Require(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts PostgreSQL: run make test-all, or omit -short")
 	}
-	if _, err := binaries(); err != nil {
-		testenv.Lacks(t, "PostgreSQL: %v", err)
-	}
+	pgbin.Require(t)
 }
 
 // New is Require and Start for one test. It removes the server at the test's end.

@@ -13,10 +13,12 @@ import (
 	"kineshim/internal/record"
 	"kineshim/node/passwords"
 	"kineshim/raftwitness/member"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // The datastore must not depend on a file that only another application needs.
 func TestNewNode_ToleratesMissingApplicationCertificate(t *testing.T) {
+	pgbin.Require(t)
 	data := t.TempDir()
 	ids := member.Found("a", config.DefaultHeartbeatTimeout, []member.Peer{
 		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "127.0.0.1:1"},

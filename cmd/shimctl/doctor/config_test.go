@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"kineshim/internal/pki"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 func TestConfig_ReportsAllErrors(t *testing.T) {
+	pgbin.Require(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "k.yaml")
 	for name, tc := range map[string]struct {

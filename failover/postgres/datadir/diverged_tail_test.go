@@ -16,6 +16,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/timelines"
+	"kineshim/testkit/pgtest/pgbin"
 )
 
 // withWAL returns a stopped server whose pg_wal has the given files, each with its position, and
@@ -63,6 +64,7 @@ func keptTails(t *testing.T, s *pgserver.Server) []timelines.TailInfo {
 // other node was promoted by force, from its older position. Only this node has the writes in
 // between.
 func TestKeepDiverged_CoversAllTimelines(t *testing.T) {
+	pgbin.Require(t)
 	const mb = TailSegment
 	s := withWAL(t, map[uint32]string{5: "3\t0/200000\tx\n4\t0/580000\tx\n"}, map[string]uint64{
 		"000000040000000000000002": 2 * mb, "000000040000000000000003": 3 * mb, "000000040000000000000004": 4 * mb,
@@ -108,6 +110,7 @@ func TestKeepDiverged_CoversAllTimelines(t *testing.T) {
 // A standby that was down for too long is cloned. It has nothing that its primary lacks, and must
 // not evict what another clone has kept.
 func TestKeepDiverged_SkipsStandbyWAL(t *testing.T) {
+	pgbin.Require(t)
 	const mb = TailSegment
 	s := withWAL(t, map[uint32]string{2: "1\t0/80000\tx\n"}, map[string]uint64{"000000020000000000000001": mb})
 	peer := timelines.Peer{Timeline: 2, Flushed: 9 * mb, Forks: []timelines.Span{{Timeline: 1, End: mb / 2}}}
@@ -132,6 +135,7 @@ func TestKeepDiverged_SkipsStandbyWAL(t *testing.T) {
 // A rewind or a clone that fails is retried. If each attempt left its partial copy, the disk would
 // soon fill up.
 func TestKeepDiverged_RemovesPartialCopy(t *testing.T) {
+	pgbin.Require(t)
 	s := withWAL(t, nil, map[string]uint64{"000000010000000000000001": TailSegment})
 	var err error
 	OnFullDisk(t, func() {
@@ -148,6 +152,7 @@ func TestKeepDiverged_RemovesPartialCopy(t *testing.T) {
 
 // Machines without a battery-backed clock boot with an old time.
 func TestKeepDiverged_KeepsNewestAfterClockStepsBack(t *testing.T) {
+	pgbin.Require(t)
 	s := withWAL(t, nil, map[string]uint64{"000000010000000000000001": TailSegment})
 	for _, later := range []string{"29990101T000000.000", "29990102T000000.000", "29990103T000000.000"} {
 		Check(t, "an earlier tail", os.MkdirAll(filepath.Join(s.Config.StateDir, "diverged", later), 0o700))

@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -23,6 +24,7 @@ func installedPrograms(t *testing.T) string {
 }
 
 func TestTrySettings_SuggestsRemedy(t *testing.T) {
+	pgbin.Require(t)
 	bin := installedPrograms(t)
 	for _, c := range []struct {
 		name, value string

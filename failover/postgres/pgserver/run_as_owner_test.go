@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -68,6 +69,7 @@ func TestAsOwner_FollowsSymlink(t *testing.T) {
 
 // The data directory's version is used only as a number, and can't lead to another directory.
 func TestFindBinDir_IgnoresPathInVersionFile(t *testing.T) {
+	pgbin.Require(t)
 	bin, data := theirBinDir(t), t.TempDir()
 	Check(t, "move", os.Rename(bin, filepath.Join(filepath.Dir(bin), "bin")))
 	Check(t, "write", os.WriteFile(filepath.Join(data, "PG_VERSION"), []byte("../../.."+filepath.Dir(bin)+"\n"), 0o600))

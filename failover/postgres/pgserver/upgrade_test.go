@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/testkit/pgtest"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )
 
@@ -63,6 +64,7 @@ func TestServer_SurvivesPackageUpgrade(t *testing.T) {
 }
 
 func TestStart_BrokenProgramsAreNotDataError(t *testing.T) {
+	pgbin.Require(t)
 	ctx := Context(t)
 	programs := linked(t, usualPrograms(t))
 	n := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.BinDir = programs }).WithData(ctx)

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/kineshim/engine"
 	"kineshim/testkit/pgtest"
+	"kineshim/testkit/pgtest/pgbin"
 
 	"github.com/jackc/pgx/v5"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,6 +19,7 @@ import (
 // The commits that the replica lacks are compacted, and the standby's PostgreSQL hasn't replayed
 // them yet. A replica that is loaded now would be refused like the last one.
 func TestReplica_LoadsOnceAfterMissedCompaction(t *testing.T) {
+	pgbin.Require(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	pair := startPair(t)
 	if err := pair.Primary.CreateDatabase("away"); err != nil {

@@ -23,6 +23,7 @@ import (
 	"kineshim/kineshim/native/keyspace"
 	rpc "kineshim/proto"
 	"kineshim/testkit/pgtest"
+	"kineshim/testkit/pgtest/pgbin"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
@@ -278,6 +279,7 @@ func startPair(t *testing.T) *pgtest.Pair {
 
 // The primary's PostgreSQL is killed under load. The standby's is promoted, and the roles change.
 func TestReplica_SurvivesFailover(t *testing.T) {
+	pgbin.Require(t)
 	t.Run("to a node with a loaded replica", func(t *testing.T) { replicasSurvive(t, true) })
 	t.Run("to a node that has to load the table", func(t *testing.T) { replicasSurvive(t, false) })
 }

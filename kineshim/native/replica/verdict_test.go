@@ -17,6 +17,7 @@ import (
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/snapshot"
 	"kineshim/testkit/pgtest"
+	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -88,6 +89,7 @@ func (n *replicaNode) restore(ctx context.Context) error {
 
 // Both copies are verified all the time, while everything but damage happens to them.
 func TestVerdict_NeverFalse(t *testing.T) {
+	pgbin.Require(t)
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
