@@ -154,6 +154,7 @@ func deletesStopAtTheFloor(t *testing.T, d *fullDisk) {
 		t.Fatalf("refused deletes have left %d keys", len(left))
 	}
 	d.drop("large/00")
+	d.space.Check() // until the next measurement, that tombstone counts against the space for two
 	must(t, d.revokeLease(lease))
 }
 
