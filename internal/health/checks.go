@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -34,16 +35,6 @@ const (
 	SettingsUnapplied   Code = "settings_unapplied"
 	RecoveryIncomplete  Code = "recovery_incomplete"
 	AlarmsFailing       Code = "alarms_failing"
-
-	PodsWaiting           Code = "pods_waiting"
-	PodsPending           Code = "pods_pending"
-	PodsPinned            Code = "pods_pinned"
-	NodeNotReady          Code = "node_not_ready"
-	MaintenanceOn         Code = "maintenance_on"
-	MaintenanceLifted     Code = "maintenance_lifted"
-	VolumeDegraded        Code = "volume_degraded"
-	VolumeSingleCopy      Code = "volume_single_copy"
-	KubernetesUnreachable Code = "kubernetes_unreachable"
 
 	BackupBehind        Code = "backup_behind"
 	BackupDamaged       Code = "backup_damaged"
@@ -109,7 +100,10 @@ const (
 )
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
-var Checks = []Check{
+var Checks = slices.Concat(datastoreChecks, podChecks, upkeepChecks)
+
+// datastoreChecks are about serving, and about failover.
+var datastoreChecks = []Check{
 	{Code: DatastoreUnavailable, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover,
 		Meaning: "No server answers etcd clients, so `kubectl` fails. Without a primary, websites at the " +
 			"virtual address and application databases are down too. Running pods keep running.",
@@ -117,19 +111,6 @@ var Checks = []Check{
 	{Code: WritesStalled, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover, Explains: true,
 		Meaning: "The primary serves, but its writes don't complete.",
 		Remedy:  "Check both servers' disks with `dmesg` and `shimctl doctor`."},
-
-	{Code: PodsWaiting, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
-		Meaning: "An application's pods are all on a server that is down or has no working k3s, and kineshim may not " +
-			"move them yet: they need [proof that it is off](../set-up/workloads.md#exclusive-pods), or the hold-off " +
-			"isn't over.",
-		Remedy: "Bring the server back. Or switch it off, and run `sudo shimctl node off NAME`."},
-	{Code: PodsPending, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
-		Meaning: "A server is down, and an application's replacement pods don't become ready.",
-		Remedy: "End any maintenance. `kubectl describe pod` shows other causes, such as a lack of memory or a " +
-			"missing image."},
-	{Code: PodsPinned, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: reboot,
-		Meaning: "An application can only run on a server that is down, for example because of a local volume.",
-		Remedy:  "Bring the server back. `sudo shimctl workloads` shows what pins the pods."},
 
 	{Code: FailoverNotArmed, Scope: Cluster, Impact: NotArmed, Alarm: "not_armed", Grace: reboot,
 		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
@@ -177,23 +158,10 @@ var Checks = []Check{
 	{Code: WritesLost, Scope: EachServer, Impact: Attention, Alarm: "lost_writes",
 		Meaning: "A server took over with less data than the other one, which has saved the difference.",
 		Remedy:  "[Recover or discard the saved writes](emergency.md#writes-were-lost)."},
-	{Code: NodeNotReady, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
-		ImpliedBy: []Code{MemberUnreachable, MemberExcluded},
-		Meaning:   "A server's Node isn't Ready in Kubernetes, so it can run no pods.",
-		Remedy:    "Check `systemctl status k3s` there."},
-	{Code: MaintenanceOn, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
-		Meaning: "A server is in maintenance, and takes pods only if the other machine is lost.",
-		Remedy:  "Run `sudo shimctl maintenance end` on that server."},
-	{Code: MaintenanceLifted, Scope: EachServer, Impact: Attention, Alarm: "workloads",
-		Meaning: "kineshim has ended a server's maintenance, because the other machine was lost.",
-		Remedy:  "Leave it running until the other server is back. Then start the maintenance again."},
-	{Code: VolumeDegraded, Scope: Cluster, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
-		Meaning: "An attached Longhorn volume has a good copy on only one node. That is normal after a reboot.",
-		Remedy:  "Don't restart that server until [Longhorn](../set-up/workloads.md#longhorn) has rebuilt the other copy."},
-	{Code: KubernetesUnreachable, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
-		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
-		Meaning:   "A server can't use its Kubernetes API, so it could not move pods.",
-		Remedy:    "Check `systemctl status k3s` there. If k3s's CA has changed, run `sudo shimctl workloads enable`."},
+}
+
+// upkeepChecks are about addresses, backups, settings and the members' files.
+var upkeepChecks = []Check{
 	{Code: AddressTrouble, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot,
 		Meaning: "A server can't hold a virtual address, another host claims it, or its hook fails.",
 		Remedy:  "See [the address's status messages](../set-up/address.md#status-messages)."},
@@ -263,8 +231,4 @@ var Checks = []Check{
 	{Code: DataRepaired, Scope: EachServer, Impact: Notice,
 		Meaning: "Damaged data was replaced, or a finding was withdrawn, within the last week.",
 		Remedy:  "Check the disk that is named, and replace it if it is failing."},
-	{Code: VolumeSingleCopy, Scope: Occasional, Impact: Notice,
-		Meaning: "A Longhorn volume has a good copy on only one node, and is detached, has a single replica, or waits " +
-			"for a server that is down or cordoned.",
-		Remedy: "See [Longhorn](../set-up/workloads.md#longhorn)."},
 }
