@@ -4,6 +4,13 @@ set -e
 
 name=@NAME@
 
+# The next version may be an older one, without these timers. postinst.sh starts those that it has.
+if [ "$1" = upgrade ] && [ -d /run/systemd/system ]; then
+	for timer in @PREFIX@/lib/systemd/system/"$name"-*.timer; do
+		[ ! -e "$timer" ] || systemctl stop "${timer##*/}" "$(basename "$timer" .timer).service" || true
+	done
+fi
+
 case "$1" in
 remove | 0) ;;
 *) exit 0 ;; # an upgrade: the service keeps running
