@@ -29,6 +29,8 @@ type observation struct {
 	// silent means that the other machine was known to be silent.
 	silent bool
 	outage rules.Outage
+	// schedulable is about this server.
+	schedulable health.Condition
 	// notReady, maintenance and lifted are names of servers.
 	notReady, maintenance, lifted []string
 	// rebuilding and single describe the Longhorn volumes that have one good copy, unless copiesUnknown.
@@ -53,12 +55,13 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 		}
 		o.rebuilding, o.single = appendCopies(o.rebuilding, n.Name, rebuilding), appendCopies(o.single, n.Name, single)
 	}
-	if c.Pods == nil && c.Troubled(silent, o.at) {
+	if c.Pods == nil && (c.Troubled(silent, o.at) || m.taintsMatter(c)) {
 		if c, err = a.snapshot(ctx, withPods); err != nil {
 			return err
 		}
 	}
 	o.outage = c.Outage(silent, o.at)
+	o.schedulable = m.schedulable(c)
 	for _, name := range []string{m.cfg.Self, m.cfg.Other} {
 		n := c.Server(name)
 		if n != nil && !rules.Ready(n) {
@@ -96,7 +99,7 @@ func (m *Manager) Conditions() []health.Condition {
 	case !m.identityLoaded:
 		return nil
 	case m.api.Load() == nil: // an operator has switched it off
-		s.observation = observation{}
+		s.observation = observation{schedulable: health.Pass(health.NodeUnschedulable, s.self)}
 		return append(slices.Concat(s.nodes(), s.volumes(), s.pods()), s.access(nil))
 	}
 	var all []health.Condition
@@ -155,7 +158,7 @@ func (s standpoint) nodes() (all []health.Condition) {
 		}
 		all = append(all, ready, inService, lifted)
 	}
-	return all
+	return append(all, s.schedulable)
 }
 
 func (s standpoint) volumes() []health.Condition {

@@ -172,7 +172,7 @@ func (m *Manager) pass(ctx context.Context, a *api, s situation) time.Duration {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.seen.outage.Pending)+len(m.seen.outage.Starting) > 0 {
+	if len(m.seen.outage.Pending)+len(m.seen.outage.Starting) > 0 || m.seen.schedulable.Waiting {
 		return startingEvery
 	}
 	return idleEvery

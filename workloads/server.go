@@ -7,9 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3s/k3ssetup"
@@ -151,6 +153,10 @@ func (s Server) Uncordon(ctx context.Context, _ *pb.UncordonRequest) (*pb.Uncord
 			return nil, err
 		}
 		delete(n.Annotations, rules.CordonedAnnotation)
+		n.Spec.Unschedulable = false
+		n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, func(t core.Taint) bool {
+			return t.Key == core.TaintNodeUnschedulable
+		})
 		return &pb.UncordonResponse{Text: s.cfg.Self + " takes pods again."}, s.observe(ctx, a, c)
 	case n != nil && n.Spec.Unschedulable:
 		return nil, refuse("kineshim didn't cordon this node. To undo it anyway: kubectl uncordon %s", n.Name)

@@ -21,7 +21,7 @@ type faults struct {
 }
 
 // machineFaults are those of one server. The zero value is healthy.
-type machineFaults struct{ unplugged, k3sDown, kineshimStopped bool }
+type machineFaults struct{ unplugged, k3sDown, kubeletDown, kineshimStopped bool }
 
 // step is the moment before or after an effect: a write to the API, a use of a switch, or a switchover.
 type step struct {

@@ -24,7 +24,7 @@ func (w *world) runKubernetes() {
 		return
 	}
 	for _, m := range w.machines() {
-		if m.hasAPI() {
+		if m.hasAPI() && !m.kubeletDown {
 			m.runKubelet()
 		}
 		m.runNodeController()
@@ -41,6 +41,7 @@ func (w *world) runKubernetes() {
 
 func (m *machine) runKubelet() {
 	m.heartbeat = time.Now()
+	m.node.Status.NodeInfo.BootID = m.bootedAt.String()
 	m.setReadiness(core.ConditionTrue)
 	statusDue := time.Since(m.w.began)%statusEvery == m.statusPhase
 	containers := map[types.UID]*app{}

@@ -56,9 +56,11 @@ func (m *machine) confirmOtherOff() error {
 }
 
 // reports returns whether the manager has a failing condition about the whole cluster.
-func (m *machine) reports(code health.Code) bool {
+func (m *machine) reports(code health.Code) bool { return m.condition(code, "").Fails() }
+
+func (m *machine) condition(code health.Code, subject string) health.Condition {
 	manager := m.process.manager
 	m.w.mu.Unlock()
 	defer m.w.mu.Lock()
-	return health.Report(manager.Conditions()).Get(code, "").Fails()
+	return health.Report(manager.Conditions()).Get(code, subject)
 }

@@ -49,12 +49,14 @@ func (m *machine) start() {
 		Datastore:   fakeDatastore{p: p},
 		Log:         slog.New(slog.DiscardHandler),
 	})
+	bootID := m.bootedAt.String()
 	p.manager.sys = system{
 		client: func(id identity.Identity) (*kube.Client, error) {
 			return kube.New(&rest.Config{Host: id.Server, Transport: fakeAPI{p}})
 		},
 		powerSwitch:  func(cfg config.Fence) fence.Power { return fakeSwitch{p, w.machine(cfg.Command[0])} },
 		hostname:     func() (string, error) { return m.name, nil },
+		bootID:       func() (string, error) { return bootID, nil },
 		resetWatches: p.resetWatches,
 	}
 	m.process = p

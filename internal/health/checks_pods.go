@@ -7,6 +7,7 @@ const (
 	PodsPending           Code = "pods_pending"
 	PodsPinned            Code = "pods_pinned"
 	NodeNotReady          Code = "node_not_ready"
+	NodeUnschedulable     Code = "node_unschedulable"
 	MaintenanceOn         Code = "maintenance_on"
 	MaintenanceLifted     Code = "maintenance_lifted"
 	VolumeDegraded        Code = "volume_degraded"
@@ -33,6 +34,11 @@ var podChecks = []Check{
 		ImpliedBy: []Code{MemberUnreachable, MemberExcluded},
 		Meaning:   "A server's Node isn't Ready in Kubernetes, so it can run no pods.",
 		Remedy:    "Check `systemctl status k3s` there."},
+	{Code: NodeUnschedulable, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: reboot,
+		ImpliedBy: []Code{MemberUnreachable, MemberExcluded, NodeNotReady, MaintenanceOn},
+		Meaning: "A server couldn't take the other one's pods: its Node is cordoned, tainted or missing, or it has " +
+			"just booted.",
+		Remedy: "Follow the `do:` line."},
 	{Code: MaintenanceOn, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: time.Hour,
 		Meaning: "A server is in maintenance, and takes pods only if the other machine is lost.",
 		Remedy:  "Run `sudo shimctl maintenance end` on that server."},
