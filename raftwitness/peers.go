@@ -168,3 +168,14 @@ func (n *Node) tryNext(m record.Member, address string) {
 		n.route[m.Name]++
 	}
 }
+
+// OtherAddresses returns the Raft addresses at which this node dials the other voters, by name.
+func (n *Node) OtherAddresses() map[string]string {
+	all := map[string]string{}
+	for _, m := range n.OtherVoters() {
+		if address, ok := n.addressOf(m); ok {
+			all[m.Name] = address
+		}
+	}
+	return all
+}

@@ -74,6 +74,10 @@ type Check struct {
 	Explains bool
 	// ImpliedBy are the checks whose failure, for the same subject or the cluster, makes this one a symptom.
 	ImpliedBy []Code
+	// Mutual means that it depends on the other server too, so ImpliedBy applies whichever server fails.
+	Mutual bool
+	// Unit is the systemd service that runs it as root, and submits its results; "": the daemon runs it.
+	Unit string
 	// Meaning and Remedy are its entry in docs/recover/troubleshooting.md.
 	Meaning, Remedy string
 }
@@ -100,7 +104,7 @@ const (
 )
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
-var Checks = slices.Concat(datastoreChecks, podChecks, upkeepChecks)
+var Checks = slices.Concat(datastoreChecks, podChecks, takeoverChecks, upkeepChecks)
 
 // datastoreChecks are about serving, and about failover.
 var datastoreChecks = []Check{

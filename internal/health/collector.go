@@ -50,7 +50,7 @@ func (col *Collector) Collect(now time.Time, own []Condition, members []Member) 
 	col.mu.Lock()
 	defer col.mu.Unlock()
 	r := col.complete(own, members)
-	r.markSymptoms(col.Self)
+	r.markSymptoms(col.Self, members)
 	for i := range r {
 		if r[i].Observer == col.Self && r[i].Code != CheckUnknown {
 			col.age(&r[i], now)
@@ -132,7 +132,7 @@ func (col *Collector) merge(own Condition, members []Member) Condition {
 	if own.Status != Unknown || own.Code == CheckUnknown {
 		return own
 	}
-	server := slices.ContainsFunc(members, func(m Member) bool { return m.Name == col.Self && m.Server })
+	server := isServer(members, col.Self)
 	for _, m := range members {
 		if !m.Answered || !m.mayReport(own) {
 			continue
@@ -147,6 +147,10 @@ func (col *Collector) merge(own Condition, members []Member) Condition {
 		}
 	}
 	return own
+}
+
+func isServer(members []Member, name string) bool {
+	return slices.ContainsFunc(members, func(m Member) bool { return m.Name == name && m.Server })
 }
 
 // mayReport limits a witness to its own machine, because it may have been stolen.
@@ -186,7 +190,7 @@ func (col *Collector) age(c *Condition, now time.Time) {
 
 // markSymptoms sets ImpliedBy. A check has no result for a good reason while its subject is out of
 // reach, or while this member can't see the cluster.
-func (r Report) markSymptoms(self string) {
+func (r Report) markSymptoms(self string, members []Member) {
 	failing := r.Where(Condition.Fails)
 	for i, c := range r {
 		if c.Status == OK {
@@ -195,7 +199,8 @@ func (r Report) markSymptoms(self string) {
 		check := c.Code.Check()
 		first := slices.IndexFunc(failing, func(cause Condition) bool {
 			related := cause.Subject == c.Subject || cause.Subject == ""
-			if listed := related && slices.Contains(check.ImpliedBy, cause.Code); listed || c.Fails() {
+			mutual := check.Mutual && isServer(members, cause.Subject)
+			if listed := (related || mutual) && slices.Contains(check.ImpliedBy, cause.Code); listed || c.Fails() {
 				return listed
 			}
 			switch cause.Code {

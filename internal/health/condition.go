@@ -69,7 +69,8 @@ type Condition struct {
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.
 	At time.Time `json:"at,omitzero"`
-	// Unsupported means that an older release can't report it. The status is then unknown, or a guess.
+	// Unsupported means that an older release can't report it, or that the check isn't installed. The status is
+	// then unknown, or a guess.
 	Unsupported bool `json:"unsupported,omitempty"`
 
 	// The Collector sets the fields below.
@@ -100,9 +101,22 @@ func Unsure(code Code, subject, summary string) Condition {
 	return Condition{Code: code, Subject: subject, Status: Unknown, Summary: summary}
 }
 
+// NotSupported returns the condition of a check that can't run here, which is no problem.
+func NotSupported(code Code, subject string) Condition {
+	return Condition{Code: code, Subject: subject, Status: Unknown, Unsupported: true}
+}
+
 // Because adds details, except for empty ones.
 func (c Condition) Because(details ...string) Condition {
 	c.Details = union(c.Details, details)
+	return c
+}
+
+// PassIfEmpty turns a failure for which no details were found into a pass.
+func (c Condition) PassIfEmpty() Condition {
+	if len(c.Details) == 0 {
+		return Pass(c.Code, c.Subject)
+	}
 	return c
 }
 
@@ -130,9 +144,9 @@ func (c Condition) Key() string {
 // Fails reports whether the condition is failing.
 func (c Condition) Fails() bool { return c.Status == Failing }
 
-// IsDoubtful reports whether it is unknown, although it should be known.
+// IsDoubtful reports whether it is unknown, although it should be known, and could be a problem.
 func (c Condition) IsDoubtful() bool {
-	return c.Status != OK && c.Status != Failing && !c.Unsupported && c.ImpliedBy == ""
+	return c.Status != OK && c.Status != Failing && !c.Unsupported && c.ImpliedBy == "" && c.Impact != Notice
 }
 
 // IsDue reports whether it has been failing for longer than its check tolerates.

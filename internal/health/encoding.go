@@ -2,6 +2,7 @@ package health
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"unicode"
 )
@@ -22,18 +23,23 @@ func (r Report) Encode(self string) []byte {
 	return b
 }
 
-// Decode reads another member's report, and makes its texts single lines of limited length.
+// Decode reads another member's report, and sanitizes it.
 func Decode(b []byte) (r Report, err error) {
 	if err := json.Unmarshal(b, &r); err != nil {
 		return nil, err
 	}
-	r = r[:min(len(r), maxConditions)]
+	return r.Sanitized(), nil
+}
+
+// Sanitized returns a report of limited length, whose texts are single lines of limited length.
+func (r Report) Sanitized() Report {
+	r = slices.Clone(r[:min(len(r), maxConditions)])
 	for i, c := range r {
 		c.Code, c.Subject, c.Impact = Code(oneLine(string(c.Code))), oneLine(c.Subject), Impact(oneLine(string(c.Impact)))
 		c.Summary, c.Details, c.Remedy = oneLine(c.Summary), oneLineEach(c.Details), oneLineEach(c.Remedy)
 		r[i] = c
 	}
-	return r, nil
+	return r
 }
 
 func oneLineEach(lines []string) (clean []string) {

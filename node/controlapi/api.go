@@ -18,6 +18,7 @@ import (
 	"kineshim/kineshim"
 	"kineshim/kineshim/engine"
 	"kineshim/node/certs"
+	"kineshim/node/hostreport"
 	"kineshim/node/members"
 	"kineshim/node/shutdown"
 	pb "kineshim/proto"
@@ -42,6 +43,7 @@ type API struct {
 	Shutdown      *shutdown.Coordinator
 	Workloads     *workloads.Manager
 	Backup        *backup.Manager
+	HostReport    *hostreport.Store
 	// Complete adds the health report to the agent's status.
 	Complete func(*pb.StatusResponse)
 	// File returns the values of the configuration file that are in effect.
@@ -63,6 +65,7 @@ func (a *API) LocalServer() *grpc.Server {
 	pb.RegisterShutdownControlServer(s, shutdown.ControlServer{Coordinator: a.Shutdown})
 	pb.RegisterWorkloadsControlServer(s, workloads.Server{Manager: a.Workloads})
 	pb.RegisterBackupControlServer(s, backup.ControlServer{Manager: a.Backup})
+	pb.RegisterHostChecksControlServer(s, a.HostReport)
 	pb.RegisterLostWritesControlServer(s, lostwrites.Server{Archive: a.Agent.LostWrites, Log: a.Log})
 	return s
 }

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health/alarm"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
+	"kineshim/node/routes"
 )
 
 const (
@@ -26,6 +27,7 @@ const (
 type Health struct {
 	list      *List
 	collector health.Collector
+	routes    routes.Watcher
 
 	mu sync.Mutex // guards the fields below
 	// others and their reports are from askedAt.
@@ -58,6 +60,11 @@ func (h *Health) Run(ctx context.Context, report func() health.Report) {
 			return
 		}
 	}
+}
+
+// WatchRoutes checks the routes to the other members until ctx is canceled.
+func (h *Health) WatchRoutes(ctx context.Context, resolve routes.Resolve) {
+	h.routes.Run(ctx, h.list.id.Name, h.list.voter.Load().OtherAddresses, resolve)
 }
 
 func (h *Health) ask() {
@@ -96,6 +103,7 @@ func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health
 	age := time.Since(h.askedAt)
 	h.mu.Unlock()
 	own = append(slices.Clip(own), alarm.Delivery(h.list.id.Self().Member, failures))
+	own = append(own, h.routes.Conditions()...)
 	var primary string
 	if voter := h.list.voter.Load(); voter != nil {
 		rec, _ := voter.Record()

@@ -43,7 +43,7 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 // report collects the conditions of all parts. st is nil before the agent's first decision.
 func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 	self, now := n.Config.Name, time.Now()
-	own := slices.Concat(n.Workloads.Conditions(), backup.Conditions(b), n.Settings.Conditions(),
+	own := slices.Concat(n.Workloads.Conditions(), backup.Conditions(b), n.Settings.Conditions(), n.Takeover(),
 		[]health.Condition{n.Recovery.Condition(), n.BulkWrite(), certificates(self, n.ownCertificates(), now)})
 	switch since := n.sinceDecided(n.Agent.Metrics()); {
 	case since > monitor.MaxDecisionAge:
@@ -70,10 +70,7 @@ func certificates(node string, all map[string]monitor.Certificate, now time.Time
 				v.NotAfter.UTC().Format(time.DateTime)))
 		}
 	}
-	if len(c.Details) == 0 {
-		return health.Pass(health.CertificateExpiring, node)
-	}
-	return c
+	return c.PassIfEmpty()
 }
 
 // ownCertificates leaves out those of the other members, which report their own.

@@ -45,6 +45,8 @@ type Node struct {
 	// ClientTLS is nil, and ApplicationTLS returns nil, if those connections are in plain text.
 	ClientTLS      *tlsfiles.Source
 	ApplicationTLS func() *tlsfiles.Source
+	// Takeover returns the conditions of what applications need from this machine in a failover.
+	Takeover func() []health.Condition
 	// BulkWrite returns that check's condition.
 	BulkWrite func() health.Condition
 	Alarms    *Alarms

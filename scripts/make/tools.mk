@@ -20,8 +20,7 @@ setup-long:
 proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc: apt-get install protobuf-compiler)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler" >&2; exit 1; }
 	PATH="$(CURDIR)/$(TOOLS):$$PATH" protoc -I proto --go_out=proto --go_opt=paths=source_relative \
-		--go-grpc_out=proto --go-grpc_opt=paths=source_relative kineshim.proto alarms.proto lost_writes.proto api_servers.proto \
-		settings.proto workloads.proto shutdown.proto backup.proto
+		--go-grpc_out=proto --go-grpc_opt=paths=source_relative $(notdir $(wildcard proto/*.proto))
 
 $(MANUAL): $(wildcard scripts/manual/*.go) go.mod
 	@go build -buildvcs=false -o $@ ./scripts/manual

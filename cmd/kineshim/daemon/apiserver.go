@@ -17,6 +17,7 @@ import (
 
 // startBalancer serves the balancer for the Kubernetes API, if it is configured.
 func (n *node) startBalancer(context.Context) (stop func() error, err error) {
+	n.balancer.Store(nil)
 	cfg := n.config.Current().APIServer
 	if cfg.Listen == "" {
 		return nil, nil
@@ -28,6 +29,7 @@ func (n *node) startBalancer(context.Context) (stop func() error, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("apiserver: %w", err)
 	}
+	n.balancer.Store(b)
 	ln, err := ports.Listen(n.hosts, cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("apiserver.listen: %w", err)

@@ -60,10 +60,11 @@ func (n *node) start(ctx context.Context) error {
 		g.Worker(func(ctx context.Context) { n.hosts.Run(ctx, n.dialedAddresses) }),
 		g.Task(func(ctx context.Context) error { return n.liveness.WatchRaft(ctx, n.raft.CheckLiveness) }),
 		n.startInterruptedJoins,
-		n.startEndpoint, // these four create the parts that are started below
+		n.startEndpoint, // these five create the parts that are started below
 		n.createWorkloads,
 		n.createBackup,
 		n.createRecovery,
+		n.createTakeoverChecks,
 	)
 	if err != nil {
 		return err
@@ -92,6 +93,8 @@ func (n *node) start(ctx context.Context) error {
 		g.Optional("alarms", func(ctx context.Context) { n.alarms.Watch(ctx, n.observed) }),
 		g.Optional("workloads", n.workloads.Run),
 		g.Optional("backup", n.backup.Run),
+		g.Optional("firewall check", n.firewall.Run),
+		g.Optional("route check", func(ctx context.Context) { n.alarms.Health.WatchRoutes(ctx, n.hosts.First) }),
 		n.startReloads,
 		n.config.Listen(n.cfg.DataDir, func(ln net.Listener) net.Listener { return controlapi.RefusePostgres(ln, n.log) }),
 		g.Worker(func(context.Context) { n.settings.Run(ctx) }), // ends when the shutdown begins

@@ -12,6 +12,7 @@ import (
 	"kineshim/backup"
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover"
+	"kineshim/failover/apibalancer"
 	"kineshim/failover/gate"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
@@ -29,6 +30,8 @@ import (
 	"kineshim/node/applications"
 	"kineshim/node/certs"
 	"kineshim/node/etcdcluster"
+	"kineshim/node/firewall"
+	"kineshim/node/hostreport"
 	"kineshim/node/members"
 	"kineshim/node/monitoring"
 	"kineshim/node/passwords"
@@ -218,10 +221,13 @@ type node struct {
 	recovery   *recovery.Worker
 	enroller   *replacement.Service
 	shutdown   *shutdown.Coordinator
+	hostReport *hostreport.Store
+	firewall   *firewall.Checker
 	servers    servers
 	// agentGate is for requests that reach the voter before the agent exists.
 	agentGate atomic.Pointer[gate.Gate]
-	// applications is replaced when their configuration changes.
+	// applications and balancer are replaced when their configuration changes.
 	applications atomic.Pointer[applications.Server]
+	balancer     atomic.Pointer[apibalancer.Balancer]
 	stopping     atomic.Bool
 }

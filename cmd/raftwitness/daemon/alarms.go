@@ -23,6 +23,7 @@ func (w *witness) runAlarms(ctx context.Context) {
 	for _, v := range w.running() {
 		wg.Go(func() { v.alarms.Run(ctx) })
 		wg.Go(func() { v.health.Run(ctx, func() health.Report { return w.report(v) }) })
+		wg.Go(func() { v.health.WatchRoutes(ctx, w.hosts.First) })
 	}
 	wg.Wait()
 }

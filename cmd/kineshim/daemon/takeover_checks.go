@@ -1,0 +1,30 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+
+	"kineshim/failover/apibalancer"
+	"kineshim/internal/health"
+	"kineshim/node/apiservers"
+	"kineshim/node/firewall"
+	"kineshim/node/hostreport"
+	pb "kineshim/proto"
+)
+
+// createTakeoverChecks creates the checks of what applications need from this machine in a failover.
+func (n *node) createTakeoverChecks(context.Context) (stop func() error, err error) {
+	n.hostReport = hostreport.Open(n.cfg.Name, n.cfg.DataDir)
+	n.firewall = &firewall.Checker{Config: n.config.Current, Peer: pb.NewPortsPeerClient(n.peer), Resolve: n.hosts.First}
+	n.observed.Takeover = n.takeoverConditions
+	return nil, nil
+}
+
+func (n *node) takeoverConditions() []health.Condition {
+	var servers []apibalancer.State
+	if b := n.balancer.Load(); b != nil {
+		servers = b.States()
+	}
+	api := apiservers.Condition(n.config.Current(), servers, n.workloads.Enabled())
+	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(), []health.Condition{api})
+}

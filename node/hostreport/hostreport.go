@@ -1,0 +1,116 @@
+// Package hostreport brings the results of checks that need root into the daemon's health report. A
+// systemd timer runs each group of checks, which then calls Submit.
+//
+// Results are kept in memory, and expire. The disk has only an empty file for each unit that has ever
+// submitted: the checks of such a unit are unknown without a result, and all others are unsupported.
+package hostreport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+// Submit hands conditions about this server to the daemon behind a control socket. The daemon sets their
+// subject. An older release has no use for them, which is no error.
+func Submit(ctx context.Context, conn grpc.ClientConnInterface, validFor time.Duration, all ...health.Condition) error {
+	request := &pb.SubmitConditionsRequest{
+		Conditions: pb.Conditions(health.Report(all).Sanitized()),
+		ValidMs:    validFor.Milliseconds(),
+	}
+	_, err := pb.NewHostChecksControlClient(conn).Submit(ctx, request)
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return fmt.Errorf("submit the results to kineshim: %w", err)
+	}
+	return nil
+}
+
+// Store has the submitted results. It is safe for concurrent use.
+type Store struct {
+	pb.UnimplementedHostChecksControlServer
+	self, dataDir string
+
+	mu        sync.Mutex // guards the fields below
+	results   map[health.Code]result
+	installed map[string]bool // by unit
+}
+
+type result struct {
+	condition health.Condition
+	expires   time.Time
+}
+
+// Open returns the store of the server named self.
+func Open(self, dataDir string) *Store {
+	s := &Store{self: self, dataDir: dataDir, results: map[health.Code]result{}, installed: map[string]bool{}}
+	for _, check := range health.Checks {
+		if check.Unit != "" {
+			s.installed[check.Unit] = s.hasMarker(check.Unit)
+		}
+	}
+	return s
+}
+
+func (s *Store) marker(unit string) string { return filepath.Join(s.dataDir, unit+".installed") }
+
+func (s *Store) hasMarker(unit string) bool {
+	_, err := os.Stat(s.marker(unit))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// Submit implements the RPC. It skips the codes of a later release, whose shimctl is installed before the
+// daemon restarts.
+func (s *Store) Submit(_ context.Context, in *pb.SubmitConditionsRequest) (*pb.SubmitConditionsResponse, error) {
+	known := pb.ReportOf(in.GetConditions()).Where(func(c health.Condition) bool { return c.Code.Check().Unit != "" })
+	s.keep(known, time.Duration(in.GetValidMs())*time.Millisecond)
+	for _, c := range known {
+		if unit := c.Code.Check().Unit; !s.hasMarker(unit) {
+			if err := fsutil.WriteDurably(s.marker(unit), nil, 0o600); err != nil {
+				return nil, status.Errorf(codes.Internal, "record that %s is installed: %v", unit, err)
+			}
+		}
+	}
+	return &pb.SubmitConditionsResponse{}, nil
+}
+
+func (s *Store) keep(all health.Report, validFor time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range all {
+		c.Subject = s.self
+		s.results[c.Code] = result{c, time.Now().Add(validFor)}
+		s.installed[c.Code.Check().Unit] = true
+	}
+}
+
+// Conditions returns a condition for each check that a unit runs. It doesn't block.
+func (s *Store) Conditions() (all []health.Condition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, check := range health.Checks {
+		switch r := s.results[check.Code]; {
+		case check.Unit == "":
+		case time.Now().Before(r.expires):
+			all = append(all, r.condition)
+		case s.installed[check.Unit]:
+			all = append(all, health.Unsure(check.Code, s.self,
+				fmt.Sprintf("%s has not run lately. On %s: sudo systemctl start %[1]s.timer %[1]s", check.Unit, s.self)))
+		default:
+			all = append(all, health.NotSupported(check.Code, s.self))
+		}
+	}
+	return all
+}

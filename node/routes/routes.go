@@ -1,0 +1,87 @@
+// Package routes checks that a member's route to another one doesn't depend on the third. If it did, that
+// machine's failure would leave no majority. The witness links it too.
+package routes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"kineshim/internal/health"
+	"kineshim/internal/timers"
+)
+
+// checkEvery also limits the time for resolving names.
+const checkEvery = 15 * time.Second
+
+// Watcher checks the routes of one member. Its zero value has no results.
+type Watcher struct {
+	last atomic.Pointer[[]health.Condition]
+}
+
+// Resolve returns the IP address in a host:port.
+type Resolve func(ctx context.Context, address string) (netip.Addr, error)
+
+// Conditions returns the last results. It doesn't block.
+func (w *Watcher) Conditions() []health.Condition {
+	if last := w.last.Load(); last != nil {
+		return *last
+	}
+	return nil
+}
+
+// Run checks until ctx is canceled. others returns the other members' addresses, by name.
+func (w *Watcher) Run(ctx context.Context, self string, others func() map[string]string, resolve Resolve) {
+	for {
+		w.last.Store(new(check(self, resolveAll(ctx, others(), resolve))))
+		if !timers.Sleep(ctx, timers.Align(checkEvery)) {
+			return
+		}
+	}
+}
+
+// resolveAll leaves out a member without an IP address, to which no route is in use.
+func resolveAll(ctx context.Context, addresses map[string]string, resolve Resolve) map[string]netip.Addr {
+	ctx, cancel := context.WithTimeout(ctx, checkEvery)
+	defer cancel()
+	all := map[string]netip.Addr{}
+	for name, address := range addresses {
+		if ip, err := resolve(ctx, address); err == nil {
+			all[name] = ip
+		}
+	}
+	return all
+}
+
+func check(self string, others map[string]netip.Addr) []health.Condition {
+	member := health.Fail(health.RouteThroughMember, self, "%s reaches one member only through the other.", self)
+	tunnel := health.Fail(health.RouteThroughTunnel, self, "%s reaches a member through a tunnel.", self)
+	names := slices.Sorted(maps.Keys(others))
+	for _, name := range names {
+		r, err := lookUp(others[name])
+		third := slices.IndexFunc(names, func(n string) bool { return others[n] == r.gateway && r.gateway != others[name] })
+		switch {
+		case errors.Is(err, syscall.EAFNOSUPPORT): // the unit of an older release forbids netlink
+			return []health.Condition{health.NotSupported(member.Code, self), health.NotSupported(tunnel.Code, self)}
+		case errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.EHOSTUNREACH): // there is no route
+		case err != nil:
+			return []health.Condition{health.Unsure(member.Code, self, err.Error())}
+		case third >= 0:
+			member = member.
+				Because(fmt.Sprintf("%s reaches %s through %s, so there is no majority if %[3]s fails", self, name, names[third])).
+				Do(fmt.Sprintf("give %s a direct route to %s. This shows the current one: ip route get %s",
+					self, name, others[name]))
+		case r.tunnel || r.detour:
+			tunnel = tunnel.Because(fmt.Sprintf("%s reaches %s through %s", self, name, r.device)).
+				Do(fmt.Sprintf("make sure that %s on %s doesn't lead through the third member. If that is a Tailscale "+
+					"subnet router, on %[2]s: sudo tailscale set --accept-routes=false", r.device, self))
+		}
+	}
+	return []health.Condition{member.PassIfEmpty(), tunnel.PassIfEmpty()}
+}
