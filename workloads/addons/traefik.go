@@ -24,6 +24,7 @@ var (
 type helmObject struct {
 	Metadata metav1.ObjectMeta
 	Spec     struct {
+		FailurePolicy string
 		ValuesContent string
 		Values, Set   object
 		ValuesSecrets []any
@@ -50,6 +51,10 @@ func spreadTraefik(ctx context.Context, c *kube.Client) (string, error) {
 	switch spec := (object{"valuesContent": content}); {
 	case content == "":
 	case config == nil:
+		// The CRD's default, reinstall, would override the chart's policy. Older CRDs reject retry.
+		if policy := chart.Spec.FailurePolicy; policy != "" {
+			spec["failurePolicy"] = policy
+		}
 		err = c.Create(ctx, chartConfigs, "", object{"apiVersion": "helm.cattle.io/v1", "kind": "HelmChartConfig",
 			"metadata": object{"name": traefik.name}, "spec": spec})
 	default:
@@ -63,7 +68,7 @@ func spreadTraefik(ctx context.Context, c *kube.Client) (string, error) {
 }
 
 // planTraefik returns the HelmChartConfig's new valuesContent; "" to leave it. config and running
-// may be nil. In doubt it changes nothing, because k3s uninstalls a chart whose upgrade fails.
+// may be nil. In doubt it changes nothing, because k3s may uninstall a chart whose upgrade fails.
 func planTraefik(chart, config *helmObject, running *appsv1.Deployment) (content, note string) {
 	const unchanged = "Traefik was left unchanged, because "
 	if config == nil {
