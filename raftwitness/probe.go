@@ -222,7 +222,8 @@ func (n *Node) health(caller string) transport.Health {
 			"if this persists, check its connection to the primary", name)
 	case err != nil && n.cfg.Identity.Role == record.Witness:
 		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v): check the address of %s, "+
-			"and the network and firewall between the two", name, err, name)
+			"and the network and firewall between the two. If the address has changed, run: "+
+			"shimctl witness replace --yes", name, err, name)
 	}
 	return h
 }

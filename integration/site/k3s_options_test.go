@@ -35,7 +35,7 @@ func TestMigrate_FromAServerWithOptionsAndAnAgent(t *testing.T) {
 	s.Node2.Write(config, "cluster-domain: shop.example\n")
 	refuses(s.Node2, "shimctl k3s install-command", "cluster-domain")
 	s.Node2.Run("rm "+config+" && shimctl k3s install-command | tee /dev/stderr | sh",
-		"--secrets-encryption=true", "--https-listen-port=16443")
+		"secrets-encryption: true", "https-listen-port: 16443")
 	s.AwaitNodes(s.Node2)
 	s.Node2.Run("k3s kubectl get secret late -o jsonpath={.data.a} | base64 -d", "readable")
 	s.Witness.Until("curl -sk https://"+VIP+":7443/readyz", "Unauthorized")
@@ -47,4 +47,25 @@ func TestMigrate_FromAServerWithOptionsAndAnAgent(t *testing.T) {
 	refuses(s.Node2, "shimctl doctor", "isn't an address of this machine")
 	s.Node2.Run("shimctl k3s configure && systemctl restart k3s")
 	s.AwaitNodes(s.Node2)
+}
+
+func TestK3s_InheritedOptionsSurviveAnUpgrade(t *testing.T) {
+	const install = "shimctl k3s install-command | sh"
+	s := New(t, WithPostgres)
+	s.InstallPackages()
+	s.Node1.Run("ip address add fd00::10/64 dev eth0 nodad")
+	s.Node1.Write("/etc/rancher/k3s/config.yaml", "secrets-encryption: true\ncluster-cidr: 10.42.0.0/16,fd42::/56\n")
+	s.CreateCluster("--k3s --vip " + VIP)
+	s.Node1.Run(install)
+	s.Node1.Until("k3s kubectl create secret generic early --from-literal=a=readable")
+
+	s.Node2.fails(1, install, "an address in each family")
+	s.Node2.Run("ip address add fd00::11/64 dev eth0 nodad")
+	s.Node2.Run(install+"; grep node-ip /etc/rancher/k3s/config.yaml.d/kineshim.yaml", s.Node2.Address+",fd00::11")
+	s.AwaitNodes(s.Node2)
+
+	s.Node2.Run("curl -sfL https://get.k3s.io | K3S_NODE_NAME=node2 sh -s - server --flannel-iface eth0")
+	s.Node2.Run("k3s kubectl get secret early -o jsonpath={.data.a} | base64 -d", "readable")
+	s.Node2.Run(install+"; cat /etc/systemd/system/k3s.service{,.env}", "--flannel-iface eth0", "K3S_NODE_NAME=node2")
+	s.Node2.requireK3sPassesDoctor()
 }

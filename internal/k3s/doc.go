@@ -9,8 +9,8 @@
 // These use it:
 //
 //   - cmd/kineshim/enrol configures k3s in init and join.
-//   - cmd/shimctl has the k3s commands (configure, install-command, kubeconfig, migrate, leave and
-//     repair), and doctor's checks of k3s.
+//   - cmd/shimctl has the k3s commands (configure, install-command, prepare, kubeconfig, migrate,
+//     leave and repair), and doctor's checks of k3s.
 //   - kineshim/snapshot/opener finds a k3s's datastore for an import.
 //   - node/backupconfig puts k3s's tokens and version into the backup, and node/recovery restores
 //     them. node/replacement passes the tokens to a new server.

@@ -192,7 +192,7 @@ func (src *Source) adaptKeys(ctx context.Context) error {
 			if slices.Contains(passwords, row.Key) {
 				return nil
 			}
-			row.Value = k3sdata.WithoutEmbeddedEtcd(row.Key, row.Value)
+			row.Value = src.K3s.ForNewServers(row.Key, row.Value)
 			return yield(row)
 		})
 	}

@@ -201,12 +201,10 @@ func installSteps(s k3ssetup.Settings, k k3sconfig.Server, c *k3sdata.Cluster) s
 		return "But k3s's tokens have changed since they were stored. As root, run shimctl k3s configure, and then:" + pinned
 	}
 	if version := c.ServerVersion(); version != "" {
-		flags, err := c.InstallFlags(k)
-		if err != nil {
+		if _, err := c.OptionsToInherit(k); err != nil {
 			return err.Error() + ". Then install k3s, as root:" + pinned
 		}
-		return "Install the cluster's version of k3s, as root:\n\n  " +
-			k3ssetup.ServerInstallCommand(version, flags...) + "\n"
+		return "Install the cluster's version of k3s, " + version + ", as root:" + pinned
 	}
 	return "No server runs k3s yet. Install it on one server after the other, as root. Both get the same version:" + pinned
 }

@@ -24,8 +24,8 @@ func newConfigure(a *command.App) *cobra.Command {
 		Use:   "configure",
 		Short: "write k3s's configuration for this cluster",
 		Long: `configure writes ` + k3sconfig.DefaultDropIn + `, as kineshim init --k3s does.
-Run it on both servers of a cluster that was created without --k3s, and after you have changed the
-virtual addresses, node-ip or k3s's token. It doesn't restart k3s.
+Run it on both servers of a cluster that was created without --k3s, and after you have changed an
+address or k3s's token. It removes an outdated address from the Node, and doesn't restart k3s.
 
 It uses the server token that fits the datastore, and takes the agent token from there. If this
 machine doesn't have that token, pass it in --token-file or K3S_TOKEN.`,
@@ -41,7 +41,10 @@ machine doesn't have that token, pass it in --token-file or K3S_TOKEN.`,
 			if err != nil {
 				return err
 			}
-			return configureK3s(a, h, c, given)
+			if err := configureK3s(a, h, c, given); err != nil {
+				return err
+			}
+			return clearStaleAddress(ctx, a, h)
 		}),
 	}
 	addConfigFlag(cmd, &configPath)

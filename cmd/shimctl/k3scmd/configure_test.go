@@ -65,7 +65,7 @@ func configuring(c *k3sdata.Cluster, given string) func(*command.App, k3shost.Ho
 }
 
 func installing(c *k3sdata.Cluster) func(*command.App, k3shost.Host) error {
-	return func(a *command.App, h k3shost.Host) error { return printServerInstall(a, h, c) }
+	return func(a *command.App, h k3shost.Host) error { return printServerInstall(a, h, c, config.DefaultNodeFile) }
 }
 
 // runningK3s returns a cluster with these tokens, whose newest server has v1.34.10+k3s1.
@@ -82,14 +82,14 @@ func runningK3s(t *testing.T, server, agent string) *k3sdata.Cluster {
 	return c
 }
 
-const pinnedInstall = "curl -sfL https://get.k3s.io | INSTALL_K3S_VERSION=v1.34.10+k3s1 sh -s - server\n"
+const pinnedInstall = " | INSTALL_K3S_VERSION=v1.34.10+k3s1 sh -s - server\n"
 
 func TestK3sConfigure_NewClusterThenRotationElsewhere(t *testing.T) {
 	m, empty := newK3sMachine(t, nil), &k3sdata.Cluster{}
 	m.expect(exitcode.Unsafe, "shimctl k3s configure", installing(empty))
 	m.expect(exitcode.OK, "Wrote", configuring(empty, ""))
 	m.expect(exitcode.OK, "up to date", configuring(empty, ""))
-	m.expect(exitcode.OK, "curl -sfL https://get.k3s.io | sh -s - server\n", installing(empty))
+	m.expect(exitcode.OK, " | sh -s - server\n", installing(empty))
 	first := m.host().K3s.Configured
 	m.expect(exitcode.OK, pinnedInstall, installing(runningK3s(t, first.Server, first.Agent)))
 

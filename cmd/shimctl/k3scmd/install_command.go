@@ -11,8 +11,10 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
+	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/process/service"
 	"kineshim/internal/timers"
 	"kineshim/node/recovery"
 )
@@ -40,7 +42,7 @@ With --agent, it prints the command for an additional worker machine, which cont
 			if agent {
 				return printAgentInstall(a, h, c)
 			}
-			return printServerInstall(a, h, c)
+			return printServerInstall(a, h, c, configPath)
 		}),
 	}
 	addConfigFlag(cmd, &configPath)
@@ -80,38 +82,53 @@ func awaitsBackup(h k3shost.Host, c *k3sdata.Cluster) bool {
 	return h.Settings != nil && h.Settings.RestoreOn != "" && (c.UID == "" || recovery.Restoring(h.Config.DataDir))
 }
 
-func printServerInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
+// planServerInstall returns the options to inherit, or why k3s must not be installed yet.
+func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (map[string]string, error) {
 	tokens := h.K3s.EffectiveTokens()
 	b, err := c.Bootstrap(tokens.Server)
 	switch {
 	case h.K3s.Agent:
-		return exitcode.Errorf(exitcode.Unsafe, "%w", k3ssetup.ErrAgent)
+		return nil, exitcode.Errorf(exitcode.Unsafe, "%w", k3ssetup.ErrAgent)
 	case awaitsBackup(h, c):
-		return exitcode.Errorf(exitcode.Unsafe,
+		return nil, exitcode.Errorf(exitcode.Unsafe,
 			"the backup has not been restored yet. Run this again when shimctl status on %s "+
 				"no longer warns of that", h.Settings.RestoreOn)
 	case h.K3s.HasData && h.K3s.Endpoint == "":
-		return exitcode.Errorf(exitcode.Unsafe, "the k3s in %s has data in another datastore. To move it into kineshim: "+
-			"shimctl k3s migrate", h.K3s.ServerDir)
+		return nil, exitcode.Errorf(exitcode.Unsafe, "the k3s in %s has data in another datastore. "+
+			"To move it into kineshim: shimctl k3s migrate", h.K3s.ServerDir)
 	case h.K3s.Endpoint == "":
-		return exitcode.Errorf(exitcode.Unsafe, "k3s isn't configured to use kineshim. First run: shimctl k3s configure")
+		return nil, exitcode.Errorf(exitcode.Unsafe,
+			"k3s isn't configured to use kineshim. First run: shimctl k3s configure")
 	case errors.Is(err, k3sdata.ErrWrongToken) || b != nil && b.Tokens != tokens:
-		return exitcode.Errorf(exitcode.Unsafe, "k3s is configured with other tokens than the cluster's. "+
+		return nil, exitcode.Errorf(exitcode.Unsafe, "k3s is configured with other tokens than the cluster's. "+
 			"First run: shimctl k3s configure")
 	case err != nil:
-		return err
+		return nil, err
 	case b == nil && c.UID == "" && h.Settings != nil && h.Settings.MigrateFrom != "":
-		return exitcode.Errorf(exitcode.Unsafe, "the datastore is empty, so k3s would create a new cluster. "+
+		return nil, exitcode.Errorf(exitcode.Unsafe, "the datastore is empty, so k3s would create a new cluster. "+
 			"First run this on %s: shimctl k3s migrate", h.Settings.MigrateFrom)
 	}
-	flags, err := c.InstallFlags(h.K3s)
+	options, err := c.OptionsToInherit(h.K3s)
 	if err != nil {
-		return exitcode.Errorf(exitcode.Unsafe, "%w", err)
+		return nil, exitcode.Errorf(exitcode.Unsafe, "%w", err)
 	}
-	if c.ServerVersion() == "" {
+	return options, nil
+}
+
+func printServerInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster, configPath string) error {
+	if _, err := planServerInstall(h, c); err != nil {
+		return err
+	}
+	install := k3ssetup.ServerInstallCommand(c.ServerVersion(), h.K3s)
+	switch {
+	case c.ServerVersion() == "":
 		fmt.Fprintln(a.Stderr, "shimctl: no k3s server has registered yet, so this installs the stable release")
+	case configPath == config.DefaultNodeFile:
+		install = "shimctl k3s prepare && " + install
+	default:
+		install = "shimctl k3s prepare --config " + service.ShellQuote(configPath) + " && " + install
 	}
-	_, err = fmt.Fprintln(a.Stdout, k3ssetup.ServerInstallCommand(c.ServerVersion(), flags...))
+	_, err := fmt.Fprintln(a.Stdout, install)
 	return err
 }
 

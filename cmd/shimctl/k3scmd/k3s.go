@@ -13,7 +13,7 @@ import (
 // NewK3s returns the command k3s.
 func NewK3s(a *command.App) *cobra.Command {
 	return command.Group("k3s", "configure and use the k3s on this server",
-		newInstallCommand(a), newConfigure(a),
+		newInstallCommand(a), newPrepare(a), newConfigure(a),
 		newKubeconfig(a),
 		newMigrate(a), newLeave(a), newRepair(a),
 	)

@@ -32,10 +32,14 @@ func ParseFlags(args []string) Flags {
 	return f
 }
 
-// readFlags reads the configuration files. A key replaces the values of earlier files, and key+ adds to them.
-func readFlags(configFile string) (Flags, error) {
+// readFlags reads the configuration files, except for those in skip. A key replaces the values of
+// earlier files, and key+ adds to them.
+func readFlags(configFile string, skip ...string) (Flags, error) {
 	f := Flags{}
-	return f, readFiles(configFile, func(_ string, mapping *yaml.Node) {
+	return f, readFiles(configFile, func(path string, mapping *yaml.Node) {
+		if slices.Contains(skip, path) {
+			return
+		}
 		for pair := range slices.Chunk(mapping.Content, 2) {
 			flag, appends := strings.CutSuffix(pair[0].Value, "+")
 			if !appends {
@@ -52,9 +56,14 @@ func readFlags(configFile string) (Flags, error) {
 }
 
 // Flags returns FileFlags, followed by the service's command line.
-func (k Server) Flags() Flags {
+func (k Server) Flags() Flags { return k.withCommandLine(k.FileFlags) }
+
+// OwnFlags returns Flags without those in InheritedFile.
+func (k Server) OwnFlags() Flags { return k.withCommandLine(k.ownFileFlags) }
+
+func (k Server) withCommandLine(files Flags) Flags {
 	all := ParseFlags(k.service.command)
-	for flag, values := range k.FileFlags {
+	for flag, values := range files {
 		all[flag] = slices.Concat(values, all[flag])
 	}
 	return all
@@ -68,6 +77,7 @@ var sharedDefaults = map[string]string{
 	"flannel-backend": "vxlan", "flannel-ipv6-masq": "false", "flannel-external-ip": "false",
 	"disable": "", "disable-network-policy": "false", "disable-kube-proxy": "false",
 	"disable-cloud-controller": "false", "disable-helm-controller": "false", "secrets-encryption": "false",
+	"secrets-encryption-provider": "aescbc", "embedded-registry": "false",
 }
 
 // Shared returns the effective value of a flag that must be the same on all servers, in a canonical form.

@@ -22,6 +22,9 @@ const dropInName = "kineshim.yaml"
 // DefaultDropIn is the path of that file, unless k3s is started with another configuration file.
 const DefaultDropIn = DefaultFile + ".d/" + dropInName
 
+// inheritedName is the drop-in with the options that were copied from the other server.
+const inheritedName = "kineshim-inherited.yaml"
+
 const defaultKubeconfig = "/etc/rancher/k3s/k3s.yaml"
 
 // agentLinks exist while systemd has an agent enabled or running, or OpenRC has it enabled.
@@ -51,9 +54,10 @@ type Server struct {
 	// Agent means that a k3s agent is running here, or starts at boot. It reads the same files.
 	Agent bool
 
-	program string // from the unit
-	service service
-	sources []lookupFunc // by ascending priority
+	ownFileFlags Flags
+	program      string // from the unit
+	service      service
+	sources      []lookupFunc // by ascending priority
 }
 
 // Inspect reads the configuration and the tokens of the k3s server below root, as Load does.
@@ -92,6 +96,9 @@ func Inspect(root string) (Server, error) {
 	if k.FileFlags, err = readFlags(filepath.Join(root, s.configFile())); err != nil {
 		return k, err
 	}
+	if k.ownFileFlags, err = readFlags(filepath.Join(root, s.configFile()), k.InheritedFile()); err != nil {
+		return k, err
+	}
 	k.Agent = slices.ContainsFunc(agentLinks, func(link string) bool {
 		_, err := os.Lstat(filepath.Join(root, link))
 		return err == nil
@@ -103,6 +110,9 @@ func Inspect(root string) (Server, error) {
 	}
 	return k, k.readTokens(tokenFile, agentTokenFile)
 }
+
+// InheritedFile returns the path of the drop-in with the other server's options, including Root.
+func (k Server) InheritedFile() string { return filepath.Join(filepath.Dir(k.DropIn), inheritedName) }
 
 // findData sets HasData and EmbeddedEtcd. tls/ doesn't count: operators put their own CAs there
 // before the first start.

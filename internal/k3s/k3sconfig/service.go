@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -60,6 +61,8 @@ type service struct {
 	env         environment
 	// unitFiles and envFiles are where those come from.
 	unitFiles, envFiles []string
+	// unitCommand is the command in the unit's main file, with its variables unexpanded.
+	unitCommand []string
 }
 
 // readService reads the unit from its files, which also works on a disk that is only mounted.
@@ -89,6 +92,9 @@ func readService(root string) (service, error) {
 			switch key, value = strings.TrimSpace(key), strings.TrimSpace(value); {
 			case key == "ExecStart":
 				command, s.commandFrom = value, path
+				if path == files[0] {
+					s.unitCommand = words(value)
+				}
 			case key == "EnvironmentFile" && value == "":
 				envFiles = nil
 			case key == "EnvironmentFile":
@@ -112,6 +118,24 @@ func readService(root string) (service, error) {
 	s.command = s.env.expand(words(command))
 	return s, nil
 }
+
+// InstallerInput returns the server's arguments and variables that k3s's installer discards unless
+// it is given them again.
+func (k Server) InstallerInput() (args []string, variables map[string]string) {
+	if i := slices.Index(k.service.unitCommand, "server"); i >= 0 {
+		args = k.service.unitCommand[i+1:]
+	}
+	variables = map[string]string{}
+	for name, v := range k.service.env {
+		if filepath.Base(v.from) == unitName+".env" && installerVariable.MatchString(name) {
+			variables[name] = v.value
+		}
+	}
+	return args, variables
+}
+
+// installerVariable matches the variables that the installer copies into the unit's environment file.
+var installerVariable = regexp.MustCompile(`^((K3S|CONTAINERD)_\w+|(?i:(no|https?)_proxy))$`)
 
 // expand substitutes variables as systemd does: $NAME as a word of its own, and ${NAME} anywhere.
 func (e environment) expand(command []string) (expanded []string) {

@@ -35,8 +35,10 @@ type Diagnosis struct {
 	// OwnKeysOn are the other servers that may have generated another one, which they would then lose.
 	UnsharedKey bool
 	OwnKeysOn   []string
+	// StaleAddress means that k3s exits, because its Node has an address that this machine lacks.
+	StaleAddress bool
 
-	serverDir string
+	server k3sconfig.Server
 	// files must leave the server directory, and keys the datastore.
 	files []string
 	keys  []*mvccpb.KeyValue
@@ -54,7 +56,7 @@ func Diagnose(ctx context.Context, kv etcdserverpb.KVClient, k k3sconfig.Server,
 		return nil, err
 	}
 	effective := k.EffectiveTokens()
-	d := &Diagnosis{Tokens: effective, serverDir: k.ServerDir}
+	d := &Diagnosis{Tokens: effective, server: k}
 	b, err := c.Bootstrap(append(tokens, effective.Server, k.Stored.Server)...)
 	switch {
 	case errors.Is(err, ErrWrongToken) && c.HasCAIn(k.ServerDir):
@@ -75,6 +77,15 @@ func Diagnose(ctx context.Context, kv etcdserverpb.KVClient, k k3sconfig.Server,
 	}
 	if len(names) > 0 {
 		d.problem("embedded etcd's finalizer, which blocks kubectl delete node, or its role is on %s", some(names))
+	}
+	moved, err := c.staleNode(k)
+	if err != nil {
+		return nil, err
+	}
+	if moved != nil {
+		d.StaleAddress = true
+		d.problem("k3s will exit with \"failed to find interface with specified node ip\", because the Node %s "+
+			"has the address %s, and this machine doesn't", moved.Name, moved.Addresses[0])
 	}
 	return d, nil
 }
@@ -179,7 +190,7 @@ func (d *Diagnosis) findUnsharedKey(c *Cluster, k k3sconfig.Server, b *Bootstrap
 // Problems describes what Repair and the right tokens would fix.
 func (d *Diagnosis) Problems() []string { return d.problems }
 
-// BlocksStart reports whether k3s would exit at its next start, or the one after it.
+// BlocksStart reports whether k3s's tokens or files make it exit at its next start, or the one after it.
 func (d *Diagnosis) BlocksStart() bool { return d.WrongTokens || d.LostToken || len(d.files) > 0 }
 
 // NeedsRestart reports whether k3s must be stopped for the repair. Otherwise only Nodes change.
@@ -200,6 +211,11 @@ func (d *Diagnosis) Repair(ctx context.Context, kv etcdserverpb.KVClient, aside 
 			return err
 		}
 	}
+	if d.StaleAddress {
+		if _, err := ClearStaleAddress(ctx, kv, d.server); err != nil {
+			return err
+		}
+	}
 	for _, e := range d.keys { // before the files, which make a Secret suspect
 		err := keep(filepath.Join("keys", url.PathEscape(string(e.Key))), e.Value)
 		if err == nil {
@@ -210,7 +226,7 @@ func (d *Diagnosis) Repair(ctx context.Context, kv etcdserverpb.KVClient, aside 
 		}
 	}
 	for _, name := range d.files {
-		path := filepath.Join(d.serverDir, name)
+		path := filepath.Join(d.server.ServerDir, name)
 		content, err := os.ReadFile(path)
 		if err == nil {
 			err = keep(name, content)

@@ -18,10 +18,15 @@ func (c *Cluster) IsServerPassword(key string) bool {
 	})
 }
 
-// WithoutEmbeddedEtcd returns a key's value without what k3s's embedded etcd puts on Nodes.
-func WithoutEmbeddedEtcd(key string, value []byte) []byte {
-	if strings.HasPrefix(key, nodesPrefix) {
-		return withoutEtcdMarks(value)
+// ForNewServers returns a key's value without what k3s's embedded etcd puts on Nodes, and without the
+// old servers' addresses (see staleNode).
+func (c *Cluster) ForNewServers(key string, value []byte) []byte {
+	name, isNode := strings.CutPrefix(key, nodesPrefix)
+	if !isNode {
+		return value
 	}
-	return value
+	if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Server && n.Name == name }) {
+		value = withoutAddresses(value)
+	}
+	return withoutEtcdMarks(value)
 }

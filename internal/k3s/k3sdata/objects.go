@@ -108,17 +108,26 @@ func (m message) without(path []protowire.Number, drop func(protowire.Number, me
 	return kept
 }
 
-// withoutEtcdMarks returns a stored Node without embedded etcd's finalizer, role and annotations.
-func withoutEtcdMarks(value []byte) []byte {
+// withoutFields returns a stored object without the fields of one of its parts that drop selects.
+func withoutFields(value []byte, part protowire.Number, drop func(protowire.Number, message) bool) []byte {
 	envelope, ok := bytes.CutPrefix(value, []byte(objectPrefix))
 	if !ok {
 		return value
 	}
-	return slices.Concat([]byte(objectPrefix), message(envelope).without([]protowire.Number{unknownRaw, objectMetadata},
-		func(number protowire.Number, content message) bool {
-			key := string(content.first(entryKey))
-			return number == metaFinalizers && string(content) == etcdFinalizer ||
-				number == metaLabels && key == etcdRoleLabel ||
-				number == metaAnnotations && strings.HasPrefix(key, etcdAnnotationPrefix)
-		}))
+	return slices.Concat([]byte(objectPrefix), message(envelope).without([]protowire.Number{unknownRaw, part}, drop))
+}
+
+// withoutEtcdMarks returns a stored Node without embedded etcd's finalizer, role and annotations.
+func withoutEtcdMarks(value []byte) []byte {
+	return withoutFields(value, objectMetadata, func(number protowire.Number, content message) bool {
+		key := string(content.first(entryKey))
+		return number == metaFinalizers && string(content) == etcdFinalizer ||
+			number == metaLabels && key == etcdRoleLabel ||
+			number == metaAnnotations && strings.HasPrefix(key, etcdAnnotationPrefix)
+	})
+}
+
+// withoutAddresses returns a stored Node without status.addresses.
+func withoutAddresses(value []byte) []byte {
+	return withoutFields(value, nodeStatus, func(n protowire.Number, _ message) bool { return n == statusAddresses })
 }

@@ -3,7 +3,6 @@ package k3sdata
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	"kineshim/internal/k3s/k3sconfig"
@@ -47,15 +46,19 @@ func (c *Cluster) CompareOptions(k k3sconfig.Server) (differences []string, comp
 	own := k.Flags()
 	for _, n := range others {
 		for _, flag := range own.Differences(n.Flags) {
-			differences = append(differences, describeDifference(flag, own, n))
+			text := describeDifference(flag, own, n)
+			if own.Shared(flag) != k.OwnFlags().Shared(flag) {
+				text += " (see " + k.InheritedFile() + ")"
+			}
+			differences = append(differences, text)
 		}
 	}
 	return differences, len(others) > 0, err
 }
 
-// InstallFlags returns the arguments for k3s's installer, which replaces the command line, that give k the
-// cluster's options. It fails if k's files have others. A new machine may inherit them from its predecessor.
-func (c *Cluster) InstallFlags(k k3sconfig.Server) (args []string, err error) {
+// OptionsToInherit returns the cluster's options that k doesn't set itself; nil if no server's are
+// known. It fails if k sets others. A new machine may inherit them from its predecessor.
+func (c *Cluster) OptionsToInherit(k k3sconfig.Server) (map[string]string, error) {
 	models, predecessor, err := c.otherServers(k)
 	if predecessor != nil && !k.HasData {
 		models = append(models, *predecessor)
@@ -63,22 +66,22 @@ func (c *Cluster) InstallFlags(k k3sconfig.Server) (args []string, err error) {
 	if len(models) == 0 || err != nil {
 		return nil, err
 	}
-	model, with := models[0], k3sconfig.Flags{}
-	for flag, values := range k.FileFlags {
-		with[flag] = slices.Clip(values)
-	}
-	for _, flag := range k.FileFlags.Differences(model.Flags) {
-		if value := model.Flags.Shared(flag); k.FileFlags[flag] == nil || flag == "disable" {
-			args, with[flag] = append(args, "--"+flag+"="+value), append(with[flag], value)
+	model := models[0]
+	own := k.OwnFlags()
+	options := map[string]string{}
+	var conflicts []string
+	for _, flag := range own.Differences(model.Flags) {
+		value := model.Flags.Shared(flag)
+		merged := k3sconfig.Flags{flag: append(own[flag], value)}
+		if own[flag] == nil || flag == "disable" && merged.Shared(flag) == value {
+			options[flag] = value
+		} else {
+			conflicts = append(conflicts, describeDifference(flag, own, model))
 		}
 	}
-	var conflicts []string
-	for _, flag := range with.Differences(model.Flags) {
-		conflicts = append(conflicts, describeDifference(flag, k.FileFlags, model))
-	}
 	if conflicts != nil {
-		return nil, fmt.Errorf("k3s must have the same options on both servers, but %s. Correct %s, and restart a k3s "+
-			"whose options you have changed", strings.Join(conflicts, "; "), k3sconfig.DefaultFile)
+		return nil, fmt.Errorf("k3s must have the same options on both servers, but %s. Correct %s or k3s.service, "+
+			"and restart a k3s whose options you have changed", strings.Join(conflicts, "; "), k3sconfig.DefaultFile)
 	}
-	return args, nil
+	return options, nil
 }

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -29,11 +31,16 @@ func APIURL(cfg config.Node, k k3sconfig.Server) (url string, highlyAvailable bo
 }
 
 // ServerInstallCommand returns the command that installs a k3s server, as root. Without a version,
-// it installs the current stable release.
-func ServerInstallCommand(version string, flags ...string) string {
-	command := installer(version) + "sh -s - server"
-	for _, flag := range flags {
-		command += " " + service.ShellQuote(flag)
+// it installs the current stable release. An installed k3s keeps its arguments and variables.
+func ServerInstallCommand(version string, k k3sconfig.Server) string {
+	args, variables := k.InstallerInput()
+	command := installer(version)
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		command += name + "=" + service.ShellQuote(variables[name]) + " "
+	}
+	command += "sh -s - server"
+	for _, arg := range args {
+		command += " " + service.ShellQuote(arg)
 	}
 	return command
 }
@@ -45,7 +52,8 @@ func AgentInstallCommand(version, url, token string) string {
 }
 
 func installer(version string) string {
-	const download = "curl -sfL https://get.k3s.io | "
+	// With curl in the pipe, a failed download would be an empty script, which succeeds.
+	const download = `installer=$(curl -fsSL https://get.k3s.io) && printf %s "$installer" | `
 	if version == "" {
 		return download
 	}

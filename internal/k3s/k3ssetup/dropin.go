@@ -133,12 +133,15 @@ func (d DropIn) Render() []byte {
 
 // Write atomically replaces the drop-in of k, unless it is up to date. Only root can read it.
 func (d DropIn) Write(k k3sconfig.Server) (changed bool, err error) {
-	content := d.Render()
-	if old, err := fsutil.ReadFile(k.DropIn); err == nil && bytes.Equal(old, content) {
+	return writeIfChanged(k.DropIn, d.Render())
+}
+
+func writeIfChanged(path string, content []byte) (changed bool, err error) {
+	if old, err := fsutil.ReadFile(path); err == nil && bytes.Equal(old, content) {
 		return false, nil
 	}
-	if err = fsutil.MkdirAll(filepath.Dir(k.DropIn), 0o755); err == nil {
-		err = fsutil.WriteDurably(k.DropIn, content, 0o600)
+	if err = fsutil.MkdirAll(filepath.Dir(path), 0o755); err == nil {
+		err = fsutil.WriteDurably(path, content, 0o600)
 	}
 	if err != nil {
 		return false, fmt.Errorf("write k3s's configuration: %w", err)

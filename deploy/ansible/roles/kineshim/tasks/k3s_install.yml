@@ -25,6 +25,11 @@
       changed_when: true
       when: ansible_check_mode
 
+    - name: Copy the other server's options
+      ansible.builtin.command: shimctl k3s prepare
+      changed_when: true
+      when: "'k3s prepare' in kineshim_k3s_command.stdout | default('')"
+
     - name: Run k3s's installer
       ansible.builtin.shell: |
         set -e

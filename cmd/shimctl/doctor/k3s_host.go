@@ -1,0 +1,52 @@
+package doctor
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"kineshim/internal/k3s/k3sconfig"
+)
+
+// checkK3sHost finds what the k3s below root lacks in the kernel, or would lose in an upgrade.
+func checkK3sHost(root string) []Finding {
+	k, err := k3sconfig.Inspect(root)
+	if err != nil || k.Endpoint == "" { // checkK3sData reports an error
+		return nil
+	}
+	f := findings{check: datastoreCheck}
+	switch missing, err := lacksMemoryCgroup(root); {
+	case err != nil:
+		f.warn("run this again", "can't check the memory cgroup: %v", err)
+	case missing:
+		f.fail("add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
+			"on Raspberry Pi OS, that is the line in /boot/firmware/cmdline.txt",
+			"the memory cgroup is disabled, so k3s can't start")
+	}
+	if flags := k.FileFlags.Differences(k.Flags()); len(flags) > 0 {
+		f.warn("move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",
+			"k3s's installer discards these options at the next upgrade, unless you pass them again: %s",
+			strings.Join(flags, ", "))
+	}
+	return f.all
+}
+
+var memoryController = regexp.MustCompile(`(^|[ :,])memory([\s:,]|$)`)
+
+// lacksMemoryCgroup reads the lists of controllers for cgroup v2 and v1. Either may be absent.
+func lacksMemoryCgroup(root string) (missing bool, err error) {
+	for _, list := range []string{"sys/fs/cgroup/cgroup.controllers", "proc/self/cgroup"} {
+		text, err := os.ReadFile(filepath.Join(root, list))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil || memoryController.Match(text) {
+			return false, err
+		}
+		missing = true
+	}
+	return missing, nil
+}
