@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: The backup has not passed verification for two nights.
           action: Run shimctl backup verify on either server to see why.
+      - alert: KineshimDatastoreUnavailable
+        expr: kineshim_condition{impact="unavailable"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} cannot use the datastore ({{ $labels.code }})."
+          action: Run shimctl status there. It says why, and what to do.
       - alert: KineshimApplicationsDown
         expr: kineshim_condition{impact="applications_down"} == 1
         for: 1m
@@ -88,6 +95,27 @@ groups:
         annotations:
           summary: "Applications are down because of a server ({{ $labels.code }})."
           action: Run shimctl status on either server. It names the applications, and what to do.
+      - alert: KineshimFailoverBlocked
+        expr: kineshim_condition{impact="not_armed"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The check {{ $labels.code }} fails, so the loss of the primary would be an outage."
+          action: Run shimctl status on either server, and do not restart the primary.
+      - alert: KineshimRenewalDue
+        expr: kineshim_condition{code="renewal_due"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate on {{ $labels.subject }} expires soon, and is not renewed automatically."
+          action: Run shimctl status on either server. It names the certificate, and the command that renews it.
+      - alert: KineshimNotice
+        expr: kineshim_condition{impact="notice", code!="renewal_due"} == 1
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "The check {{ $labels.code }} has a notice, which leaves the cluster healthy."
+          action: Run shimctl status on either server, and look up the code in docs/recover/troubleshooting.md.
       - alert: KineshimNeedsAttention
         expr: kineshim_condition{impact="attention"} == 1
         for: 1h

@@ -6,10 +6,12 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/health/monitor"
 
 	"go.yaml.in/yaml/v3"
@@ -130,26 +132,67 @@ func TestMistakesOf_FindsInvalidExpressions(t *testing.T) {
 	}
 }
 
-func TestAlerts_UseExistingMetricsAndHaveActions(t *testing.T) {
+type ruleFile struct {
+	Groups []struct {
+		Name  string
+		Rules []struct {
+			Alert, Expr         string
+			For                 *string
+			Labels, Annotations map[string]string
+		}
+	}
+}
+
+func readRules(t *testing.T) (file ruleFile) {
 	b, err := os.ReadFile(deployDir + "alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
-	}
-	var file struct {
-		Groups []struct {
-			Name  string
-			Rules []struct {
-				Alert, Expr         string
-				For                 *string
-				Labels, Annotations map[string]string
-			}
-		}
 	}
 	d := yaml.NewDecoder(strings.NewReader(string(b)))
 	d.KnownFields(true)
 	if err := d.Decode(&file); err != nil {
 		t.Fatal(err)
 	}
+	return file
+}
+
+// severitiesOf returns those of the rules that select a failing condition.
+func severitiesOf(file ruleFile, check health.Check) (all []string) {
+	labels := map[string]string{"code": string(check.Code), "impact": string(check.Impact)}
+	form := regexp.MustCompile(`^kineshim_condition\{(.*)\} == 1$`)
+	for _, g := range file.Groups {
+		for _, r := range g.Rules {
+			selects := form.MatchString(r.Expr)
+			for _, m := range matcherForm.FindAllStringSubmatch(r.Expr, -1) {
+				equal := strconv.Quote(labels[m[1]]) == m[2]
+				selects = selects && equal != strings.Contains(m[0], "!=")
+			}
+			if selects {
+				all = append(all, r.Labels["severity"])
+			}
+		}
+	}
+	return all
+}
+
+func TestAlerts_EveryConditionHasOneRuleOfItsSeverity(t *testing.T) {
+	file := readRules(t)
+	for _, check := range health.Checks {
+		want := "warning"
+		switch {
+		case check.Impact.IsOutage():
+			want = "critical"
+		case check.Impact == health.Notice && check.Alarm == "":
+			want = "info"
+		}
+		if got := severitiesOf(file, check); !slices.Equal(got, []string{want}) {
+			t.Errorf("%s has rules with the severities %q, want %s", check.Code, got, want)
+		}
+	}
+}
+
+func TestAlerts_UseExistingMetricsAndHaveActions(t *testing.T) {
+	file := readRules(t)
 	names := map[string]bool{}
 	for _, g := range file.Groups {
 		for _, r := range g.Rules {
@@ -163,7 +206,7 @@ func TestAlerts_UseExistingMetricsAndHaveActions(t *testing.T) {
 				t.Errorf("%s has no for", r.Alert)
 			case r.Annotations["summary"] == "" || r.Annotations["action"] == "":
 				t.Errorf("%s has no summary, or no action", r.Alert)
-			case r.Labels["severity"] != "critical" && r.Labels["severity"] != "warning":
+			case !slices.Contains([]string{"critical", "warning", "info"}, r.Labels["severity"]):
 				t.Errorf("%s has the severity %q", r.Alert, r.Labels["severity"])
 			}
 			names[r.Alert] = true
