@@ -324,3 +324,6 @@ func decodePair(b []byte) (pair, error) {
 	}
 	return pair{cert, key}, nil
 }
+
+// AuthorityFile returns the path of the CA's certificate in a member's directory.
+func AuthorityFile(dir string) string { return filepath.Join(dir, authorityFile) }

@@ -143,6 +143,10 @@ func TestAddon_Problem(t *testing.T) {
 		"unready":  {2, []corev1.Pod{a, unready}, "1 of 2"},
 		"one node": {2, []corev1.Pod{a, leaving, a}, "are on a|rollout restart deployment/coredns"},
 	} {
-		expect(t, name, coreDNS.problem(c.replicas, c.pods), c.want)
+		got := ""
+		if p := coreDNS.problem(c.replicas, c.pods); p != nil {
+			got = p.Found + ": " + p.Remedy
+		}
+		expect(t, name, got, c.want)
 	}
 }

@@ -12,15 +12,21 @@ import (
 	"kineshim/workloads/kube"
 )
 
-// Check returns "PROBLEM: REMEDY." for each add-on that the failure of one node would stop.
+// singleReplica is the annotation with which an operator accepts that a Deployment has one replica.
+const singleReplica = "kineshim/single-replica"
+
+// Problem is why an add-on depends on one node, and what to do.
+type Problem struct{ Found, Remedy string }
+
+// Check returns a problem for each add-on that the failure of one node would stop.
 // Absent add-ons are no problem. It changes nothing.
-func Check(ctx context.Context, c *kube.Client) (problems []string, err error) {
+func Check(ctx context.Context, c *kube.Client) (problems []Problem, err error) {
 	for _, a := range []addon{coreDNS, traefik} {
 		d, err := find[appsv1.Deployment](ctx, c, deployments, a.name)
 		if err != nil {
 			return problems, err
 		}
-		if d == nil {
+		if d == nil || replicasOf(d) == 0 || d.Annotations[singleReplica] == "true" {
 			continue
 		}
 		selector := kube.Selector{Labels: metav1.FormatLabelSelector(d.Spec.Selector)}
@@ -28,14 +34,14 @@ func Check(ctx context.Context, c *kube.Client) (problems []string, err error) {
 		if err != nil {
 			return problems, err
 		}
-		if problem := a.problem(replicasOf(d), pods); problem != "" {
-			problems = append(problems, problem)
+		if problem := a.problem(replicasOf(d), pods); problem != nil {
+			problems = append(problems, *problem)
 		}
 	}
 	return problems, nil
 }
 
-func (a addon) problem(replicas int, pods []corev1.Pod) string {
+func (a addon) problem(replicas int, pods []corev1.Pod) *Problem {
 	var nodes []string // of each ready pod
 	for _, p := range pods {
 		if p.DeletionTimestamp == nil && slices.ContainsFunc(p.Status.Conditions, isReady) {
@@ -44,16 +50,16 @@ func (a addon) problem(replicas int, pods []corev1.Pod) string {
 	}
 	switch {
 	case replicas < wantReplicas:
-		return fmt.Sprintf("%s has fewer than two replicas: shimctl workloads enable adds one, or says what to change.",
-			a.title)
+		return &Problem{a.title + " has fewer than two replicas",
+			"shimctl workloads enable adds one, or says what to change"}
 	case len(nodes) < wantReplicas:
-		return fmt.Sprintf("%s has %d of %d replicas ready: kubectl -n %s describe pods shows why.",
-			a.title, len(nodes), replicas, namespace)
+		return &Problem{fmt.Sprintf("%s has %d of %d replicas ready", a.title, len(nodes), replicas),
+			fmt.Sprintf("kubectl -n %s describe pods shows why", namespace)}
 	case len(slices.Compact(nodes)) == 1:
-		return fmt.Sprintf("All ready replicas of %s are on %s: once another node is ready, run "+
-			"kubectl -n %s rollout restart deployment/%s.", a.title, nodes[0], namespace, a.name)
+		return &Problem{fmt.Sprintf("All ready replicas of %s are on %s", a.title, nodes[0]),
+			fmt.Sprintf("once another node is ready, run kubectl -n %s rollout restart deployment/%s", namespace, a.name)}
 	}
-	return ""
+	return nil
 }
 
 func isReady(c corev1.PodCondition) bool {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/proto"
 	"kineshim/workloads/fence"
 )
@@ -28,30 +29,52 @@ func (n *node) checkSwitches(ctx context.Context, files Files) []Finding {
 	return slices.Concat(found...)
 }
 
+// checkOtherSwitch reads the one switch that this server would use. It leaves that alone while the other
+// server is unreachable: many devices allow one session at a time, and kineshim may need it for a power cut.
+func (n *node) checkOtherSwitch(ctx context.Context, p Probes) []Finding {
+	other := n.cfg.Other()
+	cfg, configured := n.cfg.Workloads.Fence[other]
+	f := findings{check: fenceCheck}
+	switch {
+	case !configured:
+	case !n.isRunning(other):
+		f.unsure("wait", "%s's switch isn't read while that server is unreachable", other)
+	default:
+		return n.checkSwitch(ctx, p.Files, other, cfg)
+	}
+	return f.all
+}
+
 func (n *node) checkSwitch(ctx context.Context, files Files, name string, cfg config.Fence) []Finding {
 	f := findings{check: fenceCheck}
 	s := fence.New(cfg)
 	switch uid := os.Geteuid(); {
 	case !n.user.known || uid != 0 && uid != n.user.UID:
-		f.warn("run it as root, once the service is installed: sudo shimctl doctor",
+		f.unsure("run it as root, once the service is installed: sudo shimctl doctor",
 			"%s's switch was not checked, because its agent must run as the service's user", name)
 		return f.all
 	case cfg.OptionsFile != "" && checkAccess(files, n.user.User, cfg.OptionsFile, 4) != nil:
-		return nil // checkNamedFiles reports it. The agent must not get a file that only root can read.
+		// The agent must not get a file that only root can read.
+		f.fail("let the service's user read that file; sudo shimctl doctor shows how",
+			"%s's switch can't be used, because the service can't read %s", name, cfg.OptionsFile)
+		f.violates(health.PowerSwitchTrouble)
+		return f.all
 	case uid != n.user.UID:
 		s = s.As(n.user.credential())
 	}
 	switch off, err := s.IsOff(ctx); {
 	case errors.Is(err, context.DeadlineExceeded): // doctor's limit, which is shorter than the switch's
-		f.warn("check that the switch is reachable from this server", "%s's switch did not answer within %v",
+		f.unsure("check that the switch is reachable from this server", "%s's switch did not answer within %v",
 			name, checkTimeout)
 	case err != nil:
 		f.fail("check the switch and workloads.fence."+name+"; see docs/set-up/fencing.md", "%s's switch: %v", name, err)
+		f.violates(health.PowerSwitchTrouble)
 	case off && n.isRunning(name):
 		f.fail("fix workloads.fence."+name+" now: with this switch, a pod could run twice",
 			"%s's switch reports off, but %s is running: it is not that server's only power source", name, name)
+		f.violates(health.PowerSwitchTrouble)
 	case off:
-		f.warn("switch it on when "+name+" should start; kineshim never does", "%s's switch is off", name)
+		f.warn("when "+name+" should start: sudo shimctl node on "+name, "%s's switch is off", name)
 	default:
 		f.ok("%s's switch answers, and is on", name)
 	}

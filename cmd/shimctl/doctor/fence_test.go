@@ -18,7 +18,7 @@ func TestCheckSwitches(t *testing.T) {
 		want          string
 	}{
 		{"b", on, true, "ok b's switch answers, and is on"},
-		{"b", off, false, "warn b's switch is off // switch it on"},
+		{"b", off, false, "warn b's switch is off // shimctl node on b"},
 		{"b", off, true, "FAIL reports off, but b is running // run twice"},
 		{"a", off, false, "FAIL reports off, but a is running // run twice"},
 		{"b", "exit 2", true, "FAIL no valid state // docs/set-up/fencing.md"},
@@ -34,7 +34,8 @@ func TestCheckSwitches(t *testing.T) {
 func TestCheckSwitches_RunsNothingWithMoreRightsThanTheService(t *testing.T) {
 	n := newNode(t, "workloads: {fence: {b: {command: [/bin/false], options_file: /etc/private}}}")
 	n.user.UID = max(os.Geteuid(), 1)
-	expect(t, n.checkSwitches(t.Context(), fakeFiles{"/etc/private": {Mode: 0o600}}))
+	expect(t, n.checkSwitches(t.Context(), fakeFiles{"/etc/private": {Mode: 0o600}}),
+		"FAIL the service can't read /etc/private")
 	n.user = serviceUser{}
 	expect(t, n.checkSwitches(t.Context(), fakeFiles{}), "warn was not checked // as root")
 }

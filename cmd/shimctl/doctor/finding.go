@@ -3,6 +3,8 @@ package doctor
 import (
 	"fmt"
 	"strings"
+
+	"kineshim/internal/health"
 )
 
 // Level is a finding's severity.
@@ -30,6 +32,10 @@ type Finding struct {
 	Found string `json:"found"`
 	// Do is what to do, with one step or command per element; nil if the level is OK.
 	Do []string `json:"do,omitempty"`
+	// Code is the condition that it makes fail in the health report; "": none.
+	Code health.Code `json:"code,omitempty"`
+	// inconclusive means that the check could not be completed.
+	inconclusive bool
 }
 
 // Report has the findings of all checks, in order.
@@ -73,4 +79,13 @@ func (n *findings) add(l Level, do, format string, args ...any) {
 		f.Do = strings.Split(do, "\n")
 	}
 	n.all = append(n.all, f)
+}
+
+// violates gives the last finding a code.
+func (n *findings) violates(code health.Code) { n.all[len(n.all)-1].Code = code }
+
+// unsure adds a warning that the check could not be completed.
+func (n *findings) unsure(do, format string, args ...any) {
+	n.warn(do, format, args...)
+	n.all[len(n.all)-1].inconclusive = true
 }

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/k3smove"
+	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
 )
@@ -32,9 +33,10 @@ func (n *node) checkK3sData(ctx context.Context, root string, keysOf KeysOf) []F
 	}
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		f.warn("sudo shimctl doctor", "can't compare k3s's files with the datastore: %v", err)
+		f.unsure("sudo shimctl doctor", "can't compare k3s's files with the datastore: %v", err)
 	case err != nil:
 		f.fail("fix that file", "can't read k3s's files: %v", err)
+		f.violates(health.K3sCannotStart)
 	case unfinished != "":
 		f.fail("if it isn't running, run it again: sudo "+unfinished, "%s has not finished", unfinished)
 	case k.Agent: // see checkK3sSettings
@@ -75,14 +77,21 @@ func (n *node) checkBootstrap(ctx context.Context, f *findings, k k3sconfig.Serv
 	}
 	switch {
 	case errors.Is(err, k3sdata.ErrWrongToken):
-		f.fail("save the server token from the time of the data in a file\n"+repair+" --token-file FILE",
+		f.fail("find the server token that k3s had when the data was written, and save it in a file\n"+
+			repair+" --token-file FILE",
 			"%v, so k3s can't start", err)
+		f.violates(health.K3sCannotStart)
 		return
 	case err != nil:
-		f.warn("run this again", "can't compare k3s's files with the datastore: %v", err)
+		f.unsure("run this again", "can't compare k3s's files with the datastore: %v", err)
 		return
 	case d.NeedsRestart() || d.UnsharedKey:
 		f.fail(repair, "%s", strings.Join(d.Problems(), "\n"))
+		if d.UnsharedKey {
+			f.violates(health.SecretsKeyUnshared)
+		} else if d.BlocksStart() {
+			f.violates(health.K3sCannotStart)
+		}
 	case len(d.Problems()) > 0:
 		f.warn(repair, "%s", strings.Join(d.Problems(), "\n"))
 	default:
@@ -90,5 +99,6 @@ func (n *node) checkBootstrap(ctx context.Context, f *findings, k k3sconfig.Serv
 	}
 	if d.NeedsEncryption {
 		f.fail("add secrets-encryption: true to k3s's config.yaml, and restart k3s", "%s", k3smove.MissingEncryption)
+		f.violates(health.SecretsKeyUnshared)
 	}
 }

@@ -2,11 +2,13 @@ package doctor
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/k3s/k3ssetup"
@@ -31,18 +33,36 @@ func (n *node) checkK3sSettings(root string) []Finding {
 		failWith(err)
 	}
 	if stale, err := k3ssetup.StaleNodeIP(k); err != nil {
-		f.warn("run this again", "can't check k3s's node-ip: %v", err)
+		f.unsure("run this again", "can't check k3s's node-ip: %v", err)
 	} else if stale != "" {
 		f.fail("shimctl k3s configure && systemctl restart k3s",
 			"%s has node-ip %s, which isn't an address of this machine", k.DropIn, stale)
+		f.violates(health.K3sCannotStart)
 	}
+	n.checkAPIAddress(&f, k)
+	return f.all
+}
+
+// checkAPIAddress finds settings that move k3s's API away from where the load balancer looks for it.
+func (n *node) checkAPIAddress(f *findings, k k3sconfig.Server) {
 	servers, port := n.cfg.APIServer.Servers, k.APIPort()
 	hasPort := func(server string) bool { return strings.HasSuffix(server, ":"+port) }
 	if k.HasData && len(servers) > 0 && !slices.ContainsFunc(servers, hasPort) {
 		f.fail("set apiserver.server_port: "+port+" with shimctl config edit",
 			"k3s has https-listen-port %s, but the load balancer connects to %s", port, strings.Join(servers, " and "))
 	}
-	return f.all
+	bound, err := netip.ParseAddr(k.Setting("bind-address"))
+	if err != nil || bound.IsUnspecified() || len(servers) == 0 {
+		return
+	}
+	mayBeBound := func(server string) bool {
+		at, err := netip.ParseAddrPort(server)
+		return err != nil || at.Addr() == bound // a name may resolve to it
+	}
+	if !slices.ContainsFunc(servers, mayBeBound) {
+		f.fail("list both servers' bind-address and port in apiserver.servers, with shimctl config edit",
+			"k3s has bind-address %s, but the load balancer connects to %s", bound, strings.Join(servers, " and "))
+	}
 }
 
 func checkOptions(ctx context.Context, f *findings, k k3sconfig.Server, kv etcdserverpb.KVClient) {
@@ -56,10 +76,11 @@ func checkOptions(ctx context.Context, f *findings, k k3sconfig.Server, kv etcds
 	}
 	switch {
 	case err != nil:
-		f.warn("run this again", "can't compare the servers' k3s options: %v", err)
+		f.unsure("run this again", "can't compare the servers' k3s options: %v", err)
 	case len(differences) > 0:
 		f.fail("give both servers the same options in "+k3sconfig.DefaultFile+", and restart k3s; or, for a server "+
 			"that is gone: kubectl delete node NAME", "k3s's options differ: %s", strings.Join(differences, "\n"))
+		f.violates(health.K3sOptionsDiffer)
 	case compared:
 		f.ok("k3s has the same cluster-wide options on both servers")
 	}

@@ -19,6 +19,9 @@ func TestK3sSettings_FindsWhatKeepsK3sFromWorking(t *testing.T) {
 			[]string{"FAIL disable --now k3s-agent"}},
 		"an old address": {map[string]string{k3sconfig.DefaultDropIn: "node-ip: 203.0.113.77"},
 			[]string{"FAIL node-ip 203.0.113.77 // shimctl k3s configure"}},
+		"the member's address": {map[string]string{k3sconfig.DefaultFile: "bind-address: 192.0.2.1"}, nil},
+		"another address": {map[string]string{k3sconfig.DefaultFile: "bind-address: 100.64.0.1"},
+			[]string{"FAIL bind-address 100.64.0.1 // apiserver.servers"}},
 		"another port": {map[string]string{data: "a", k3sconfig.DefaultFile: "https-listen-port: 16443"},
 			[]string{"FAIL https-listen-port 16443 // apiserver.server_port: 16443"}},
 	} {

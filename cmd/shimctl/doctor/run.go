@@ -50,6 +50,8 @@ type Probes struct {
 	Now     func() time.Time
 }
 
+func (p Probes) root() string { return cmp.Or(p.Root, "/") }
+
 // node is what the checks know about this node. It doesn't change while they run.
 type node struct {
 	path       string
@@ -64,6 +66,11 @@ type node struct {
 	// response; nil if there is none.
 	running bool
 	status  *proto.StatusResponse
+	// kubernetes has Kubernetes' units. unitErr and statusErr are why the units or the status aren't known.
+	kubernetes         map[string]unit
+	unitErr, statusErr error
+	// storedSettings are the findings about the cluster settings.
+	storedSettings []Finding
 }
 
 // check is one group of checks, or several that use the same facts.
@@ -75,22 +82,12 @@ type check struct {
 // Run runs all checks for the node with the configuration at path. It takes little more than ten
 // seconds at most. An invalid configuration is reported without further checks.
 func Run(ctx context.Context, path string, p Probes) Report {
-	cfg, mistakes := loadConfig(path)
+	n, mistakes := inspect(ctx, path, p)
 	if mistakes != nil {
-		return unusable(cfg.Name, mistakes)
+		return unusable(n.cfg.Name, mistakes)
 	}
-	n := &node{path: path, cfg: cfg, now: p.Now(), enrollment: loadEnrollment(cfg.DataDir)}
-	if err := complete(&n.cfg, n.enrollment.id); err != nil {
-		return unusable(cfg.Name, evaluateConfig(path, err))
-	}
-	stored := n.applyClusterSettings()
-	cfg = n.cfg
-	n.self, n.others = membersOf(cfg, n.enrollment.id)
-	kubernetes, unitErr, statusErr := n.ask(ctx, p)
-	n.user = findServiceUser(n.unit, cfg.DataDir, p.Files, p.Users)
-
-	root := cmp.Or(p.Root, "/")
-	r := Report{Node: cfg.Name, Other: otherData(n.others).name}
+	root := p.root()
+	r := Report{Node: n.cfg.Name, Other: otherData(n.others).name}
 	if n.enrollment.id != nil {
 		r.Cluster = n.enrollment.id.ClusterID
 	}
@@ -99,27 +96,28 @@ func Run(ctx context.Context, path string, p Probes) Report {
 	for _, found := range runAll(ctx, []check{
 		{configCheck, func(context.Context) []Finding { return n.checkConfig(path, p.Files) }},
 		{configCheck, func(ctx context.Context) []Finding { return n.checkValues(ctx, p.Ports) }},
-		{configCheck, func(context.Context) []Finding { return stored }},
+		{configCheck, func(context.Context) []Finding { return n.storedSettings }},
 		{enrollmentCheck, func(context.Context) []Finding { return n.checkEnrollment(p.Files) }},
 		{portsCheck, func(ctx context.Context) []Finding { return n.checkNetwork(ctx, p) }},
 		{diskCheck, func(ctx context.Context) []Finding { return n.checkDisk(ctx, p.Disk) }},
 		{postgresCheck, func(ctx context.Context) []Finding { return n.checkPostgres(ctx, p.Postgres, p.Files, p.Users) }},
 		{vipCheck, func(ctx context.Context) []Finding { return n.checkVIPs(ctx, p.Host) }},
-		{vipCheck, func(context.Context) []Finding { return n.checkNodeIP(kubernetes[k3sUnit], k3sConfig) }},
+		{vipCheck, func(context.Context) []Finding { return n.checkNodeIP(n.kubernetes[k3sUnit], k3sConfig) }},
 		{datastoreCheck, func(context.Context) []Finding {
-			return n.checkDatastore(kubernetes[k3sUnit],
+			return n.checkDatastore(n.kubernetes[k3sUnit],
 				k3sConfig, k3sEtcd)
 		}},
 		{datastoreCheck, func(ctx context.Context) []Finding { return n.checkK3sData(ctx, root, p.KeysOf) }},
 		{datastoreCheck, func(context.Context) []Finding { return n.checkK3sEndpoints(root) }},
 		{datastoreCheck, func(context.Context) []Finding { return n.checkK3sSettings(root) }},
+		{expiryCheck, func(context.Context) []Finding { return n.checkExpiry(root) }},
 		{k0sCheck, func(ctx context.Context) []Finding { return n.checkK0s(ctx, root, p.Users) }},
 		{addonsCheck, func(ctx context.Context) []Finding { return checkAddons(ctx, root) }},
 		{fenceCheck, func(ctx context.Context) []Finding { return n.checkSwitches(ctx, p.Files) }},
 		{bindCheck, func(context.Context) []Finding { return n.checkOwnPorts(p.Ports) }},
-		{systemdCheck, func(context.Context) []Finding { return n.checkSystemd(kubernetes, unitErr) }},
+		{systemdCheck, func(context.Context) []Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
 		{backupCheck, func(context.Context) []Finding { return n.checkBackup() }},
-		{daemonCheck, func(context.Context) []Finding { return n.checkDaemon(statusErr, p.Version) }},
+		{daemonCheck, func(context.Context) []Finding { return n.checkDaemon(n.statusErr, p.Version) }},
 	}) {
 		r.Findings = append(r.Findings, found...)
 	}
@@ -127,10 +125,30 @@ func Run(ctx context.Context, path string, p Probes) Report {
 	return r
 }
 
+// inspect gathers what the checks need. If the configuration has mistakes, it stops there.
+func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes []Finding) {
+	n = &node{path: path}
+	if n.cfg, mistakes = loadConfig(path); mistakes != nil {
+		return n, mistakes
+	}
+	n.now = p.Now()
+	n.enrollment = loadEnrollment(n.cfg.DataDir)
+	if err := complete(&n.cfg, n.enrollment.id); err != nil {
+		return n, evaluateConfig(path, err)
+	}
+	n.storedSettings = n.applyClusterSettings()
+	n.self, n.others = membersOf(n.cfg, n.enrollment.id)
+	n.kubernetes, n.unitErr, n.statusErr = n.ask(ctx, p)
+	n.user = findServiceUser(n.unit, n.cfg.DataDir, p.Files, p.Users)
+	return n, nil
+}
+
 // unusable is the report for an invalid configuration.
 func unusable(name string, mistakes []Finding) Report {
-	rest := Finding{configCheck, Warn, "nothing else was checked, because the other checks need the configuration",
-		[]string{"fix it first, and run this again"}}
+	rest := Finding{
+		Check: configCheck, Level: Warn, Do: []string{"fix it first, and run this again"},
+		Found: "nothing else was checked, because the other checks need the configuration",
+	}
 	return Report{Node: name, Failed: true, Findings: append(mistakes, rest)}
 }
 
@@ -207,6 +225,7 @@ func wait(ctx context.Context, c check, result <-chan []Finding) []Finding {
 		f := findings{check: c.name}
 		f.fail("dmesg; is a disk broken, or a network file system unavailable?", "%s",
 			fmt.Sprintf("timeout after %v: a system call is hung", checkTimeout))
+		f.all[0].inconclusive = true
 		return f.all
 	}
 }

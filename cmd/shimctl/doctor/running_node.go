@@ -58,6 +58,7 @@ func (f *findings) addConditions(r health.Report) {
 		do := cmp.Or(strings.Join(c.Remedy, "\n"), "shimctl status shows this warning until it is fixed")
 		lines := append([]string{c.Summary + " [" + string(c.Code) + "]"}, c.Details...)
 		f.add(level, do, "%s", strings.Join(lines, "\n"))
+		f.violates(c.Code)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/health"
 	"kineshim/internal/process/service"
 )
 
@@ -35,6 +36,11 @@ func (u unit) installed() bool { return u["LoadState"] == "loaded" }
 
 // running also reports units that are being started or stopped.
 func (u unit) running() bool { return u["MainPID"] != "" && u["MainPID"] != "0" }
+
+// disabled reports whether the unit is known not to start at boot. A static or generated one may.
+func (u unit) disabled() bool {
+	return u["UnitFileState"] == "disabled" || u["UnitFileState"] == "enabled-runtime"
+}
 
 // capabilities returns those of the unit's process: the bounding set for root, and the ambient ones
 // for other users.
@@ -81,7 +87,7 @@ func findServiceUser(u unit, dataDir string, files Files, users Users) serviceUs
 func (n *node) checkSystemd(kubernetes map[string]unit, unitErr error) []Finding {
 	f := findings{check: systemdCheck}
 	if unitErr != nil {
-		f.warn("let this machine's service manager start kineshim, and restart it whenever it stops",
+		f.unsure("let this machine's service manager start kineshim, and restart it whenever it stops",
 			"can't check kineshim's unit: %v", unitErr)
 		return f.all
 	}
@@ -95,6 +101,9 @@ func (n *node) checkSystemd(kubernetes map[string]unit, unitErr error) []Finding
 	case u["UnitFileState"] != "enabled":
 		f.warn("systemctl enable kineshim", "%s is %s: kineshim doesn't start at boot", ourUnit,
 			orNothing(u["UnitFileState"]))
+		if u.disabled() {
+			f.violates(health.UnitDisabled)
+		}
 	case u["ActiveState"] == "failed" || u["SubState"] == "auto-restart":
 		f.fail("journalctl -u kineshim -n 50", "%s keeps failing (%s, %s, result %s)", ourUnit,
 			u["ActiveState"], u["SubState"], orNothing(u["Result"]))
@@ -114,6 +123,10 @@ func (n *node) checkSystemd(kubernetes map[string]unit, unitErr error) []Finding
 	n.checkPrivilegedPorts(&f)
 	for _, name := range service.KubernetesUnits {
 		checkOrder(&f, name, kubernetes[name])
+		if u := kubernetes[name]; u.running() && u.disabled() {
+			f.warn("systemctl enable "+name, "%s is running, but doesn't start at boot", name)
+			f.violates(health.UnitDisabled)
+		}
 	}
 	return f.all
 }

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -21,13 +22,16 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/version"
+	"kineshim/node/hostreport"
 	"kineshim/proto"
 )
 
 // NewDoctor returns the command doctor.
 func NewDoctor(a *command.App) *cobra.Command {
 	path, format := config.DefaultNodeFile, command.Table
+	var submit bool
 	cmd := &cobra.Command{
 		Use:         "doctor",
 		Short:       "check this data node's machine and suggest fixes",
@@ -43,14 +47,16 @@ needed). The exit code is 1 if any check failed, otherwise 0.`,
   sudo shimctl doctor --config /srv/kineshim.yaml
   sudo shimctl doctor -o json | jq -r '.findings[] | select(.level == "fail") | .found'`,
 		Args: command.NoArgs,
-		RunE: command.Run(func(ctx context.Context, _ []string) error { return runDoctor(ctx, a, path, format) }),
+		RunE: command.Run(func(ctx context.Context, _ []string) error { return runDoctor(ctx, a, path, format, submit) }),
 	}
 	cmd.Flags().StringVar(&path, "config", path, "`path` of the node's configuration file")
 	cmd.Flags().VarP(&format, "output", "o", "output format")
+	cmd.Flags().BoolVar(&submit, "submit", false,
+		"run only the health checks that need root, and hand their results to kineshim, as kineshim-checks.timer does")
 	return cmd
 }
 
-func runDoctor(ctx context.Context, a *command.App, path string, format command.Format) error {
+func runDoctor(ctx context.Context, a *command.App, path string, format command.Format, submit bool) error {
 	path, err := filepath.Abs(path) // for commands in the report, which run elsewhere
 	if err != nil {
 		return err
@@ -65,11 +71,37 @@ func runDoctor(ctx context.Context, a *command.App, path string, format command.
 	probes.KeysOf = func(ctx context.Context, socket string) (etcdserverpb.KVClient, func(), error) {
 		return keysOf(ctx, a, socket)
 	}
+	if submit {
+		return feed(ctx, a, path, probes)
+	}
 	r := doctor.Run(ctx, path, probes)
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
 	return ShowReport(a.Stdout, r, format)
+}
+
+const (
+	// resultsValidFor allows for the timer's interval and two slow runs.
+	resultsValidFor = 5 * time.Minute
+	submitTimeout   = 10 * time.Second
+)
+
+func feed(ctx context.Context, a *command.App, path string, probes doctor.Probes) error {
+	err := doctor.Feed(ctx, path, probes, func(ctx context.Context, socket string, all health.Report) error {
+		ctx, cancel := context.WithTimeout(ctx, submitTimeout)
+		defer cancel()
+		n, err := a.Ask(ctx, socket)
+		if err != nil {
+			return err
+		}
+		defer n.Close()
+		return hostreport.Submit(ctx, n.Conn, resultsValidFor, all...)
+	})
+	if ctx.Err() != nil { // its unit stops with kineshim's, which is no failure
+		return nil
+	}
+	return err
 }
 
 // ShowReport prints the report. The returned error has the exit code.

@@ -25,12 +25,15 @@ import (
 // anyway, and would warn again about each new one.
 const selfSignedLifetime = 10 * 365 * 24 * time.Hour
 
+// SelfSignedFile returns the path of the certificate that TLS generates in dir.
+func SelfSignedFile(dir string) string { return filepath.Join(dir, "page.crt") }
+
 // TLS returns the configured certificate or a self-signed one, which is generated in dir if it is
 // missing.
 func TLS(cfg config.Page, dir string, log *slog.Logger) (*tls.Config, error) {
 	files := tlsfiles.Files{Cert: cfg.CertFile, Key: cfg.KeyFile}
 	if files.Cert == "" {
-		files = tlsfiles.Files{Cert: filepath.Join(dir, "page.crt"), Key: filepath.Join(dir, "page.key")}
+		files = tlsfiles.Files{Cert: SelfSignedFile(dir), Key: filepath.Join(dir, "page.key")}
 		if err := ensureCertificate(files, time.Now()); err != nil {
 			return nil, fmt.Errorf("generate the status page's certificate: %w", err)
 		}
