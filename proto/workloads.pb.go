@@ -728,6 +728,102 @@ func (x *ConfirmOffResponse) GetWarnings() []string {
 	return nil
 }
 
+type SwitchOnRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the log
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchOnRequest) Reset() {
+	*x = SwitchOnRequest{}
+	mi := &file_workloads_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchOnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchOnRequest) ProtoMessage() {}
+
+func (x *SwitchOnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_workloads_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchOnRequest.ProtoReflect.Descriptor instead.
+func (*SwitchOnRequest) Descriptor() ([]byte, []int) {
+	return file_workloads_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SwitchOnRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *SwitchOnRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+type SwitchOnResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WasOn         bool                   `protobuf:"varint,1,opt,name=was_on,json=wasOn,proto3" json:"was_on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchOnResponse) Reset() {
+	*x = SwitchOnResponse{}
+	mi := &file_workloads_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchOnResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchOnResponse) ProtoMessage() {}
+
+func (x *SwitchOnResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_workloads_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchOnResponse.ProtoReflect.Descriptor instead.
+func (*SwitchOnResponse) Descriptor() ([]byte, []int) {
+	return file_workloads_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SwitchOnResponse) GetWasOn() bool {
+	if x != nil {
+		return x.WasOn
+	}
+	return false
+}
+
 var File_workloads_proto protoreflect.FileDescriptor
 
 const file_workloads_proto_rawDesc = "" +
@@ -780,14 +876,20 @@ const file_workloads_proto_rawDesc = "" +
 	"\x05check\x18\x03 \x01(\bR\x05check\"N\n" +
 	"\x12ConfirmOffResponse\x12\x1c\n" +
 	"\tworkloads\x18\x01 \x03(\tR\tworkloads\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings2\x85\x03\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"A\n" +
+	"\x0fSwitchOnRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
+	"\boperator\x18\x02 \x01(\tR\boperator\")\n" +
+	"\x10SwitchOnResponse\x12\x15\n" +
+	"\x06was_on\x18\x01 \x01(\bR\x05wasOn2\xce\x03\n" +
 	"\x10WorkloadsControl\x12E\n" +
 	"\x06Report\x12\x1d.kineshim.v1.WorkloadsRequest\x1a\x1c.kineshim.v1.WorkloadsReport\x12P\n" +
 	"\vSetIdentity\x12\x1f.kineshim.v1.SetIdentityRequest\x1a .kineshim.v1.SetIdentityResponse\x12@\n" +
 	"\x05Drain\x12\x19.kineshim.v1.DrainRequest\x1a\x1a.kineshim.v1.DrainProgress0\x01\x12G\n" +
 	"\bUncordon\x12\x1c.kineshim.v1.UncordonRequest\x1a\x1d.kineshim.v1.UncordonResponse\x12M\n" +
 	"\n" +
-	"ConfirmOff\x12\x1e.kineshim.v1.ConfirmOffRequest\x1a\x1f.kineshim.v1.ConfirmOffResponseB\x10Z\x0ekineshim/protob\x06proto3"
+	"ConfirmOff\x12\x1e.kineshim.v1.ConfirmOffRequest\x1a\x1f.kineshim.v1.ConfirmOffResponse\x12G\n" +
+	"\bSwitchOn\x12\x1c.kineshim.v1.SwitchOnRequest\x1a\x1d.kineshim.v1.SwitchOnResponseB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_workloads_proto_rawDescOnce sync.Once
@@ -801,7 +903,7 @@ func file_workloads_proto_rawDescGZIP() []byte {
 	return file_workloads_proto_rawDescData
 }
 
-var file_workloads_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_workloads_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_workloads_proto_goTypes = []any{
 	(*WorkloadsRequest)(nil),    // 0: kineshim.v1.WorkloadsRequest
 	(*WorkloadsReport)(nil),     // 1: kineshim.v1.WorkloadsReport
@@ -815,6 +917,8 @@ var file_workloads_proto_goTypes = []any{
 	(*UncordonResponse)(nil),    // 9: kineshim.v1.UncordonResponse
 	(*ConfirmOffRequest)(nil),   // 10: kineshim.v1.ConfirmOffRequest
 	(*ConfirmOffResponse)(nil),  // 11: kineshim.v1.ConfirmOffResponse
+	(*SwitchOnRequest)(nil),     // 12: kineshim.v1.SwitchOnRequest
+	(*SwitchOnResponse)(nil),    // 13: kineshim.v1.SwitchOnResponse
 }
 var file_workloads_proto_depIdxs = []int32{
 	2,  // 0: kineshim.v1.WorkloadsReport.servers:type_name -> kineshim.v1.ServerForecast
@@ -824,13 +928,15 @@ var file_workloads_proto_depIdxs = []int32{
 	6,  // 4: kineshim.v1.WorkloadsControl.Drain:input_type -> kineshim.v1.DrainRequest
 	8,  // 5: kineshim.v1.WorkloadsControl.Uncordon:input_type -> kineshim.v1.UncordonRequest
 	10, // 6: kineshim.v1.WorkloadsControl.ConfirmOff:input_type -> kineshim.v1.ConfirmOffRequest
-	1,  // 7: kineshim.v1.WorkloadsControl.Report:output_type -> kineshim.v1.WorkloadsReport
-	5,  // 8: kineshim.v1.WorkloadsControl.SetIdentity:output_type -> kineshim.v1.SetIdentityResponse
-	7,  // 9: kineshim.v1.WorkloadsControl.Drain:output_type -> kineshim.v1.DrainProgress
-	9,  // 10: kineshim.v1.WorkloadsControl.Uncordon:output_type -> kineshim.v1.UncordonResponse
-	11, // 11: kineshim.v1.WorkloadsControl.ConfirmOff:output_type -> kineshim.v1.ConfirmOffResponse
-	7,  // [7:12] is the sub-list for method output_type
-	2,  // [2:7] is the sub-list for method input_type
+	12, // 7: kineshim.v1.WorkloadsControl.SwitchOn:input_type -> kineshim.v1.SwitchOnRequest
+	1,  // 8: kineshim.v1.WorkloadsControl.Report:output_type -> kineshim.v1.WorkloadsReport
+	5,  // 9: kineshim.v1.WorkloadsControl.SetIdentity:output_type -> kineshim.v1.SetIdentityResponse
+	7,  // 10: kineshim.v1.WorkloadsControl.Drain:output_type -> kineshim.v1.DrainProgress
+	9,  // 11: kineshim.v1.WorkloadsControl.Uncordon:output_type -> kineshim.v1.UncordonResponse
+	11, // 12: kineshim.v1.WorkloadsControl.ConfirmOff:output_type -> kineshim.v1.ConfirmOffResponse
+	13, // 13: kineshim.v1.WorkloadsControl.SwitchOn:output_type -> kineshim.v1.SwitchOnResponse
+	8,  // [8:14] is the sub-list for method output_type
+	2,  // [2:8] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
 	2,  // [2:2] is the sub-list for extension extendee
 	0,  // [0:2] is the sub-list for field type_name
@@ -847,7 +953,7 @@ func file_workloads_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_workloads_proto_rawDesc), len(file_workloads_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	WorkloadsControl_Drain_FullMethodName       = "/kineshim.v1.WorkloadsControl/Drain"
 	WorkloadsControl_Uncordon_FullMethodName    = "/kineshim.v1.WorkloadsControl/Uncordon"
 	WorkloadsControl_ConfirmOff_FullMethodName  = "/kineshim.v1.WorkloadsControl/ConfirmOff"
+	WorkloadsControl_SwitchOn_FullMethodName    = "/kineshim.v1.WorkloadsControl/SwitchOn"
 )
 
 // WorkloadsControlClient is the client API for WorkloadsControl service.
@@ -44,6 +45,8 @@ type WorkloadsControlClient interface {
 	Uncordon(ctx context.Context, in *UncordonRequest, opts ...grpc.CallOption) (*UncordonResponse, error)
 	// ConfirmOff takes an operator's word that the other server is off, and moves its pods.
 	ConfirmOff(ctx context.Context, in *ConfirmOffRequest, opts ...grpc.CallOption) (*ConfirmOffResponse, error)
+	// SwitchOn ends the proof that the other server is off, and switches it on.
+	SwitchOn(ctx context.Context, in *SwitchOnRequest, opts ...grpc.CallOption) (*SwitchOnResponse, error)
 }
 
 type workloadsControlClient struct {
@@ -113,6 +116,16 @@ func (c *workloadsControlClient) ConfirmOff(ctx context.Context, in *ConfirmOffR
 	return out, nil
 }
 
+func (c *workloadsControlClient) SwitchOn(ctx context.Context, in *SwitchOnRequest, opts ...grpc.CallOption) (*SwitchOnResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SwitchOnResponse)
+	err := c.cc.Invoke(ctx, WorkloadsControl_SwitchOn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // WorkloadsControlServer is the server API for WorkloadsControl service.
 // All implementations must embed UnimplementedWorkloadsControlServer
 // for forward compatibility.
@@ -129,6 +142,8 @@ type WorkloadsControlServer interface {
 	Uncordon(context.Context, *UncordonRequest) (*UncordonResponse, error)
 	// ConfirmOff takes an operator's word that the other server is off, and moves its pods.
 	ConfirmOff(context.Context, *ConfirmOffRequest) (*ConfirmOffResponse, error)
+	// SwitchOn ends the proof that the other server is off, and switches it on.
+	SwitchOn(context.Context, *SwitchOnRequest) (*SwitchOnResponse, error)
 	mustEmbedUnimplementedWorkloadsControlServer()
 }
 
@@ -153,6 +168,9 @@ func (UnimplementedWorkloadsControlServer) Uncordon(context.Context, *UncordonRe
 }
 func (UnimplementedWorkloadsControlServer) ConfirmOff(context.Context, *ConfirmOffRequest) (*ConfirmOffResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfirmOff not implemented")
+}
+func (UnimplementedWorkloadsControlServer) SwitchOn(context.Context, *SwitchOnRequest) (*SwitchOnResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SwitchOn not implemented")
 }
 func (UnimplementedWorkloadsControlServer) mustEmbedUnimplementedWorkloadsControlServer() {}
 func (UnimplementedWorkloadsControlServer) testEmbeddedByValue()                          {}
@@ -258,6 +276,24 @@ func _WorkloadsControl_ConfirmOff_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _WorkloadsControl_SwitchOn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SwitchOnRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WorkloadsControlServer).SwitchOn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: WorkloadsControl_SwitchOn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WorkloadsControlServer).SwitchOn(ctx, req.(*SwitchOnRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // WorkloadsControl_ServiceDesc is the grpc.ServiceDesc for WorkloadsControl service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -280,6 +316,10 @@ var WorkloadsControl_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ConfirmOff",
 			Handler:    _WorkloadsControl_ConfirmOff_Handler,
+		},
+		{
+			MethodName: "SwitchOn",
+			Handler:    _WorkloadsControl_SwitchOn_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -31,6 +31,11 @@ type observation struct {
 	outage rules.Outage
 	// schedulable is about this server.
 	schedulable health.Condition
+	// switchedOff means that kineshim has cut the other server's power, and rebooting that it has announced its
+	// absence, and isn't overdue.
+	switchedOff, rebooting bool
+	// booting means that this server is returning from a shutdown.
+	booting bool
 	// notReady, maintenance and lifted are names of servers.
 	notReady, maintenance, lifted []string
 	// rebuilding and single describe the Longhorn volumes that have one good copy, unless copiesUnknown.
@@ -41,7 +46,7 @@ type observation struct {
 // observe records the state of the servers' Nodes, of Longhorn's replicas, which it adds to c, and, if a server
 // is in trouble, of the pods.
 func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err error) {
-	v, _ := m.current()
+	v, in := m.current()
 	o, silent := observation{at: time.Now(), silent: v.Silent}, ""
 	if v.Silent {
 		silent = m.cfg.Other
@@ -62,6 +67,11 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 	}
 	o.outage = c.Outage(silent, o.at)
 	o.schedulable = m.schedulable(c)
+	o.booting = rules.Booting(c.Server(m.cfg.Self), o.at)
+	if n := c.Server(m.cfg.Other); n != nil {
+		o.switchedOff = rules.SwitchedOff(n, in.readOff)
+		o.rebooting = v.Silent && rules.Expected(n) && !m.overdue(in) || !v.Silent && rules.Booting(n, o.at)
+	}
 	for _, name := range []string{m.cfg.Self, m.cfg.Other} {
 		n := c.Server(name)
 		if n != nil && !rules.Ready(n) {
@@ -142,9 +152,6 @@ func (s standpoint) nodes() (all []health.Condition) {
 		ready, inService := health.Pass(health.NodeNotReady, name), health.Pass(health.MaintenanceOn, name)
 		if slices.Contains(s.notReady, name) {
 			ready = health.Fail(health.NodeNotReady, name, "The Node of %s is not Ready.", name).Do(checkK3s(name))
-			if name == s.other && !s.Primary {
-				ready = ready.Do("if it has the virtual address, and applications don't answer: sudo shimctl promote " + s.self)
-			}
 		}
 		lifted := health.Pass(health.MaintenanceLifted, name)
 		if slices.Contains(s.lifted, name) {
@@ -158,7 +165,7 @@ func (s standpoint) nodes() (all []health.Condition) {
 		}
 		all = append(all, ready, inService, lifted)
 	}
-	return append(all, s.schedulable)
+	return append(all, s.schedulable, s.address(), s.power(), health.Pass(health.ServerSwitchedOff, s.self))
 }
 
 func (s standpoint) volumes() []health.Condition {
@@ -206,6 +213,15 @@ func (s standpoint) pods() (all []health.Condition) {
 }
 
 func (s standpoint) waiting(c health.Condition, down string) health.Condition {
+	if s.rebooting && down == s.other {
+		c.Summary += fmt.Sprintf(" until %s is back from its planned shutdown.", down)
+		return c.Wait(fmt.Sprintf("wait for %s. Only if it stays off, on %s: sudo shimctl node off %[1]s", down, s.self),
+			"", "")
+	}
+	if down == s.self && s.booting {
+		c.Summary += fmt.Sprintf(" until k3s on %s has started.", down)
+		return c.Wait("wait for "+down, "", "")
+	}
 	if !s.silent {
 		c.Summary += fmt.Sprintf(": their pods are on %s, whose Node is not Ready.", down)
 		return c.Do(checkK3s(down), fmt.Sprintf("if k3s can't be fixed: switch %s off, and then on the other server: "+

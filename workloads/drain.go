@@ -5,26 +5,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	core "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
-	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
 )
 
-const (
-	// proxyLag is how long a pod keeps running after it has left its Services. kube-proxy updates its
-	// rules at most once a second, and many programs stop accepting connections at SIGTERM.
-	proxyLag = 2500 * time.Millisecond
-	// drainEvery is the pause between two steps of a drain.
-	drainEvery = 500 * time.Millisecond
-)
+// drainEvery is the pause between two steps of a drain.
+const drainEvery = 500 * time.Millisecond
 
 // drainable returns this server's Node if its pods have somewhere to go.
 func (m *Manager) drainable(c *rules.Cluster) (*core.Node, error) {
@@ -101,7 +92,7 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 		})
 		slices.Sort(attached)
 		attached = slices.Compact(attached)
-		blocked, err := a.move(ctx, step.Moves, fmt.Sprintf("draining server %s for %s", m.cfg.Self, why))
+		blocked, err := m.mover(a, fmt.Sprintf("draining server %s for %s", m.cfg.Self, why), drainLag).move(ctx, step.Moves)
 		a.flush(ctx)
 		switch waiting := append(blocked, step.Waiting...); {
 		case err != nil:
@@ -131,59 +122,4 @@ func (a *api) uncordon(ctx context.Context, node string) error {
 		n.Spec.Unschedulable, n.Annotations[rules.ReturnedAnnotation] = false, timestamp()
 		delete(n.Annotations, rules.CordonedAnnotation)
 	})
-}
-
-// move deletes running pods. It returns a line for each that a disruption budget protects.
-func (a *api) move(ctx context.Context, moves []rules.Move, purpose string) (blocked []string, err error) {
-	var mu sync.Mutex // guards blocked
-	err = each(moves, func(m rules.Move) error {
-		err := a.moveOne(ctx, m, purpose)
-		if !apierrors.IsTooManyRequests(err) {
-			return err
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		blocked = append(blocked, fmt.Sprintf("a PodDisruptionBudget protects pod %s/%s", m.Pod.Namespace, m.Pod.Name))
-		return nil
-	})
-	slices.Sort(blocked)
-	return blocked, err
-}
-
-func (a *api) moveOne(ctx context.Context, m rules.Move, purpose string) error {
-	p, pods := m.Pod, kube.Pods.In(m.Pod.Namespace)
-	evict := func(dryRun ...string) error {
-		return a.Create(ctx, pods, p.Name+"/eviction", fields{
-			"apiVersion": "policy/v1", "kind": "Eviction", "metadata": fields{"name": p.Name},
-			"deleteOptions": metav1.DeleteOptions{DryRun: dryRun, Preconditions: metav1.NewUIDPreconditions(string(p.UID))},
-		})
-	}
-	if m.Covered {
-		// A budget no longer protects a pod that isn't ready, so it is consulted first.
-		if err := evict(metav1.DryRunAll); err != nil {
-			return err
-		}
-		if out, err := a.takeOutOfServices(ctx, p, purpose); !out {
-			return err // the next step starts over
-		}
-	}
-	return a.record(evict(), "v1", "Pod", p, change{"Evicted", "evicted the pod: " + purpose})
-}
-
-// takeOutOfServices reports whether the pod has had no new requests for proxyLag. Its kubelet marks it as
-// ready again every ten seconds. A second attempt right after that has the time, whereas the next step
-// may always come at the same point of the kubelet's cycle.
-func (a *api) takeOutOfServices(ctx context.Context, p *core.Pod, purpose string) (bool, error) {
-	for range 2 {
-		if err := a.markUnready(ctx, p, change{"Moving", "took the pod out of its Services: " + purpose}); err != nil {
-			return false, err
-		}
-		timers.Sleep(ctx, proxyLag)
-		now, err := kube.Get[core.Pod](ctx, a.Client, kube.Pods.In(p.Namespace), p.Name)
-		if err != nil || !rules.PodReady(now) {
-			return err == nil, err
-		}
-		p = now
-	}
-	return false, nil
 }

@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -40,5 +41,32 @@ func TestManager_KeepsForeignCordon(t *testing.T) {
 		w.require("maintenance end is refused", w.node2.endMaintenance() != nil)
 		w.run(2 * idleEvery)
 		w.require("node2 stays cordoned", w.node2.node.Spec.Unschedulable)
+	})
+}
+
+func TestManager_SpreadsOnlyPodsWithoutRequests(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.require("the drain succeeds", w.node2.startMaintenance() == nil)
+		w.require("maintenance ends", w.node2.endMaintenance() == nil)
+		before := slices.Clone(w.pods)
+		evicted := func(p *pod) bool { return p.DeletionTimestamp != nil }
+		w.endpointsStuck = true
+		w.run(time.Minute)
+		w.require("no pod is evicted while it is an endpoint", !slices.ContainsFunc(before, evicted))
+		w.awaitRecovery()
+		p := before[slices.IndexFunc(before, evicted)]
+		w.require("the proxies have had time", p.DeletionTimestamp.Sub(p.servedAt) >= spreadLag)
+	})
+}
+
+func TestManager_StopsSpreadingToSilentServer(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.require("the drain succeeds", w.node2.startMaintenance() == nil)
+		w.require("maintenance ends", w.node2.endMaintenance() == nil)
+		before := slices.Clone(w.pods)
+		w.await("a pod leaves its Services", time.Minute, func() bool { return len(w.podEndpoints.Endpoints) < len(before) })
+		w.node2.powerOff()
+		w.run(time.Minute)
+		w.require("all pods stay", slices.Equal(before, w.pods))
 	})
 }

@@ -2,10 +2,12 @@ package workloads
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	core "k8s.io/api/core/v1"
 
+	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/workloads/rules"
 )
@@ -25,29 +27,73 @@ func (m *Manager) relieve(ctx context.Context, a *api, c *rules.Cluster) error {
 	peerSince := m.peerSince
 	m.mu.Unlock()
 	s, own, other := m.cfg.Standing(), c.Server(m.cfg.Self), c.Server(m.cfg.Other)
-	if s.Paused || peerSince.IsZero() || m.shuttingDown.Load() || !rules.MustRelieve(own, other, time.Now()) {
+	if s.Paused || peerSince.IsZero() || m.shuttingDown.Load() || !rules.MustRelieve(own, other, time.Now()) ||
+		rules.FromEarlierBoot(own, m.cfg.BootID) {
 		return nil
 	}
 	why := "the Node of " + m.cfg.Other + " is not Ready"
-	if !s.Primary && c.MayTakeOver(time.Now()) && m.cfg.Armed() {
-		// First, so that the limit also holds after a crash.
-		if err := a.updateNode(ctx, own.Name, changef("TakingOver", "asking to become the primary: %s", why),
-			func(n *core.Node) { n.Annotations[rules.TookOverAnnotation] = timestamp() }); err != nil {
+	if !s.Primary && m.cfg.Armed() {
+		if err := m.takeOver(ctx, a, c, why); err != nil {
 			return err
-		}
-		if err := m.cfg.TakeOver(ctx, why); err != nil {
-			m.cfg.Log.Warn("can't take over from a server without k3s", "error", err)
 		}
 	}
 	if time.Since(peerSince) < rules.ProvenAfter { // it may have just booted
 		return nil
 	}
-	return a.vacate(ctx, m.cfg.Other, why)
+	return m.vacate(ctx, a, why)
 }
 
-func (a *api) vacate(ctx context.Context, server, why string) error {
+// takeOver asks for a switchover, if the rate limit allows it.
+func (m *Manager) takeOver(ctx context.Context, a *api, c *rules.Cluster, why string) error {
+	own := c.Server(m.cfg.Self)
+	record := func(n *core.Node) {
+		n.Annotations[rules.TookOverAnnotation] = timestamp()
+		delete(n.Annotations, rules.TookBackAnnotation)
+	}
+	if !c.MayTakeOver(time.Now()) {
+		count, exempt := c.TakeBack(own, m.started)
+		if m.served || !exempt {
+			return nil
+		}
+		record = func(n *core.Node) { n.Annotations[rules.TookBackAnnotation] = count }
+	}
+	// First, so that the limits also hold after a crash.
+	err := a.updateNode(ctx, own.Name, changef("TakingOver", "asking to become the primary: %s", why), record)
+	if err != nil {
+		return err
+	}
+	if err := m.cfg.TakeOver(ctx, why); err != nil {
+		m.cfg.Log.Warn("can't take over from a server without k3s", "error", err)
+	}
+	return nil
+}
+
+func (m *Manager) addressIsStranded() bool {
+	on := m.cfg.Standing().AddressOn
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Contains(m.seen.notReady, on)
+}
+
+// address returns whether the virtual address leads to a working k3s.
+func (s standpoint) address() health.Condition {
+	if !slices.Contains(s.notReady, s.AddressOn) {
+		return health.Pass(health.AddressWithoutNode, "")
+	}
+	c := health.Fail(health.AddressWithoutNode, "",
+		"APPLICATIONS ARE DOWN: the virtual address is on %s, whose Node is not Ready.", s.AddressOn).
+		Because("requests to the virtual address need k3s on " + s.AddressOn)
+	for _, name := range []string{s.self, s.other} {
+		if !slices.Contains(s.notReady, name) {
+			c = c.Do("fix any trouble with the disk or address of " + name + ", and run: sudo shimctl promote " + name)
+		}
+	}
+	return c.Do(checkK3s(s.AddressOn))
+}
+
+func (m *Manager) vacate(ctx context.Context, a *api, why string) error {
 	c, err := a.snapshot(ctx, withPods)
-	n := c.Server(server)
+	n := c.Server(m.cfg.Other)
 	if err != nil || n == nil || rules.Ready(n) {
 		return err
 	}
@@ -57,7 +103,7 @@ func (a *api) vacate(ctx context.Context, server, why string) error {
 			func(n *core.Node) { n.Annotations[rules.VacatedAnnotation] = timestamp() })
 	}
 	if err == nil {
-		_, err = a.move(ctx, moves, why)
+		_, err = m.mover(a, why, drainLag).move(ctx, moves)
 	}
 	return err
 }

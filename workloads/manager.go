@@ -41,6 +41,8 @@ type Standing struct {
 	Paused            bool
 	// PeerHeard is the time of the other data node's last message; zero if that is overdue.
 	PeerHeard time.Time
+	// AddressOn is the server that should have the virtual addresses; "": there are none.
+	AddressOn string
 }
 
 // Ping tests whether the other server's machine is up, within a few seconds. Neither result is true
@@ -52,12 +54,15 @@ type Config struct {
 	Self, Other string
 	DataDir     string
 	// RunDir is emptied when the machine boots; "": there is no such directory.
-	RunDir   string
+	RunDir string
+	// BootID identifies this machine's boot; "": unknown.
+	BootID   string
 	Settings func() config.Workloads
 	Standing func() Standing
 	// Ping tests the other machine from here, and WitnessPing from the witness.
 	Ping, WitnessPing Ping
-	// Armed reports whether failover is, and TakeOver asks the primary for a switchover to this server.
+	// Armed reports whether failover is, and this server would keep the primary role. TakeOver asks the
+	// primary for a switchover to this server.
 	Armed    func() bool
 	TakeOver func(ctx context.Context, why string) error
 	// Addresses returns this machine's own IP addresses.
@@ -69,8 +74,9 @@ type Config struct {
 // Manager runs on both data nodes. Each watches the other's machine and drains its own Node, and
 // the primary does the rest. Its methods are safe for concurrent use.
 type Manager struct {
-	cfg Config
-	sys system
+	cfg     Config
+	sys     system
+	started time.Time
 	// api is nil while moving pods is disabled.
 	api atomic.Pointer[api]
 	// shuttingDown means that this process has drained its Node for a shutdown.
@@ -85,6 +91,8 @@ type Manager struct {
 	workers     sync.WaitGroup
 	// actedAt is the time of the last pass over an incident. Only the loop uses it.
 	actedAt time.Time
+	// served means that this process has been the primary. Only the loop uses it.
+	served bool
 
 	mu       sync.Mutex // guards the fields below
 	tracker  *liveness.Tracker
@@ -104,7 +112,8 @@ type Manager struct {
 
 // New creates a Manager and starts nothing.
 func New(cfg Config) *Manager {
-	return &Manager{cfg: cfg, sys: realSystem, tracker: liveness.New(time.Now(), wasSettled(cfg.RunDir))}
+	now := time.Now()
+	return &Manager{cfg: cfg, sys: realSystem, started: now, tracker: liveness.New(now, wasSettled(cfg.RunDir))}
 }
 
 // Run returns when ctx is done.
@@ -118,6 +127,7 @@ func (m *Manager) Run(ctx context.Context) {
 	)
 	for {
 		now := m.situation()
+		m.served = m.served || now.primary
 		if a := m.api.Load(); a != nil && (now != last || !time.Now().Before(due)) {
 			last, due = now, time.Now().Add(m.pass(ctx, a, now))
 		}
@@ -167,7 +177,7 @@ func (m *Manager) pass(ctx context.Context, a *api, s situation) time.Duration {
 	if busy || err != nil && s.act {
 		return busyEvery
 	}
-	if !s.silent && m.otherAPIServerIsDown(ctx) {
+	if !s.silent && (m.addressIsStranded() || m.otherAPIServerIsDown(ctx)) {
 		return suspectEvery
 	}
 	m.mu.Lock()

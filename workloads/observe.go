@@ -19,6 +19,8 @@ type incident struct {
 	heard time.Time
 	// proof says how the machine is known to be off; "" if it isn't.
 	proof string
+	// readOff means that the power switch has reported off, and switchedOn that an operator has switched it on.
+	readOff, switchedOn bool
 	// switchProblem is why the power switch gave no proof when it was last used, at switchedAt.
 	switchProblem error
 	switchedAt    time.Time

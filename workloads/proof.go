@@ -49,7 +49,10 @@ func (m *Manager) seekProof(ctx context.Context, a *api, c *rules.Cluster, node 
 			report(err) // only the first, since a later "on" would hide why it is still on
 		}
 		m.update(in, func(in *incident) {
-			if in.switchedAt, in.spared = time.Now(), spared; err == nil && in.proof == "" {
+			in.switchedAt = time.Now()
+			in.spared = spared
+			in.readOff = err == nil
+			if err == nil && in.proof == "" {
 				in.proof = "its power switch reports off"
 			}
 		})

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 // fenceWithoutDeleting ends with proof that node2 is off, while db is still assigned to it.
@@ -84,7 +86,61 @@ func TestManager_SparesAnnouncedShutdownUntilOverdue(t *testing.T) {
 		w.node2.unplugged = true
 		w.run(holdOff - tickEvery)
 		w.require("node2 stays on", !w.node2.off)
+		w.require("the advice is to wait", w.node1.condition(health.PodsWaiting, "").Waiting)
 		w.awaitRescue(w.node1, 30*time.Second)
 		w.awaitRecovery()
 	})
+}
+
+func TestManager_AdvisesUnpluggingOnlyWhenOverdue(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.budgetExhausted = true
+		w.switchDown = true
+		w.require("the drain times out", w.node2.prepareShutdown() != nil)
+		w.node2.powerOff()
+		began := time.Now()
+		w.await("the advice", 2*holdOff, func() bool { return w.node1.advises(health.PodsWaiting, "", "unplug") })
+		w.require("it is overdue", time.Since(began) >= holdOff)
+		w.run(time.Minute)
+		w.require("a failed cut isn't reported as done", !w.node1.condition(health.ServerSwitchedOff, "node2").Fails())
+	})
+}
+
+func TestManager_ReportsSwitchedOffUntilHeard(t *testing.T) {
+	simulate(t, func(w *world) {
+		power := func() health.Condition { return w.node1.condition(health.ServerSwitchedOff, "node2") }
+		w.node2.unplugged = true
+		w.awaitRescue(w.node1, 2*moveAfter)
+		w.node1.kill()
+		for range 20 {
+			w.run(tickEvery)
+			w.require("a restart resolves nothing", power().Status != health.OK)
+		}
+		w.switchStuck = true
+		w.require("an agent that ignores on is noticed", w.node1.switchOtherOn() != nil && power().NeedsAction())
+		w.switchStuck = false
+		w.witnessDown = true
+		w.node2.machineFaults = machineFaults{kineshimStopped: true}
+		w.require("node on needs no datastore", w.node1.switchOtherOn() == nil && power().Waiting)
+		w.witnessDown = false
+		w.await("it is resolved", bootTime+idleEvery, func() bool { return power().Status == health.OK })
+		w.awaitRecovery()
+	})
+}
+
+func TestManager_SwitchOnEndsProofAndCut(t *testing.T) {
+	for name, prepare := range map[string]func(*world){"proof": fenceWithoutDeleting, "cut": failFirstCut} {
+		for after, then := range map[string]func(*machine){"": func(*machine) {}, ", restart": (*machine).kill} {
+			t.Run(name+after, func(t *testing.T) {
+				simulate(t, func(w *world) {
+					prepare(w)
+					w.require("node on succeeds", w.node1.switchOtherOn() == nil)
+					w.onStep = nil
+					then(w.node1)
+					w.run(2 * holdOff)
+					w.require("node2 stays on, and db waits", !w.node2.off && w.node1.runs(db) == 0)
+				})
+			})
+		}
+	}
 }

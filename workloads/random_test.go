@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/workloads/rules"
 )
 
@@ -24,6 +25,8 @@ var randomEvents = []struct {
 	{"cable", 5, func(_ *world, m *machine) { m.unplugged = !m.unplugged }},
 	{"power off", 2, func(_ *world, m *machine) { m.powerOff() }},
 	{"power on", 2, func(_ *world, m *machine) { m.powerOn() }},
+	{"node on", 3, func(_ *world, m *machine) { _ = m.switchOtherOn() }},
+	{"kubelet fails", 1, func(_ *world, m *machine) { m.kubeletDown = true }},
 	{"crash", 1, func(_ *world, m *machine) { m.kill() }},
 	{"kineshim stops", 1, func(_ *world, m *machine) { m.kineshimStopped = true }},
 	{"k3s fails", 1, func(_ *world, m *machine) { m.k3sDown = true }},
@@ -95,7 +98,9 @@ func requireLiveness(w *world) {
 		}
 	}
 	w.awaitRecovery()
+	w.await("all conditions pass", 2*idleEvery, func() bool { return w.node1.healthy() && w.node2.healthy() })
 	victim := w.machine(w.pod("db-0").Spec.NodeName)
 	victim.unplugged = true
 	w.awaitRescue(victim.other(), 2*moveAfter)
+	w.require("the cut is reported", victim.other().advises(health.ServerSwitchedOff, victim.name, "node on"))
 }

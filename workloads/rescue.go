@@ -44,7 +44,7 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 		return false, nil
 	}
 	if rules.Returned(node) {
-		m.distrustSilence()
+		m.holdOff("a kubelet has reported from a silent machine")
 		return false, errKubeletAlive
 	}
 	plan := c.Rescue(rules.Incident{Node: node, Off: in.proof != "", Hostname: hostname})
@@ -70,10 +70,11 @@ func (m *Manager) liftMaintenance(ctx context.Context, a *api, c *rules.Cluster)
 	})
 }
 
-func (m *Manager) distrustSilence() {
+// holdOff ends the incident with its proof, and gives the other machine time to return.
+func (m *Manager) holdOff(cause string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.tracker.HoldOff("a kubelet has reported from a silent machine", time.Now())
+	m.tracker.HoldOff(cause, time.Now())
 	m.incident = incident{}
 }
 
@@ -158,14 +159,21 @@ func (m *Manager) markLost(ctx context.Context, a *api, node *core.Node, plan ru
 			return err
 		}
 	}
-	if !plan.MarkLost && len(plan.Taints) == 0 {
+	markOff := rules.SwitchedOff(node, in.readOff) && node.Annotations[rules.SwitchedOffAnnotation] == ""
+	if !plan.MarkLost && !markOff && len(plan.Taints) == 0 {
 		return nil
 	}
 	c := changef("Tainted", "tainted the node, so that no pod is scheduled on it")
-	if in.proof != "" {
+	switch {
+	case markOff && len(plan.Taints) == 0:
+		c = change{"SwitchedOff", in.proof}
+	case in.proof != "":
 		c = changef("OutOfService", "tainted the node as out of service: %s", in.proof)
 	}
 	return a.updateNode(ctx, node.Name, c, func(n *core.Node) {
+		if markOff && !m.ended(in) {
+			n.Annotations[rules.SwitchedOffAnnotation] = timestamp()
+		}
 		if plan.MarkLost {
 			n.Annotations[rules.LostAnnotation] = timestamp()
 		}

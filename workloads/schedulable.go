@@ -24,16 +24,13 @@ func (m *Manager) schedulable(c *rules.Cluster) health.Condition {
 	returning := func(why string) health.Condition {
 		return fail(why).Wait("wait until k3s on "+self+" has started", checkK3s(self), why)
 	}
-	bootID, err := m.sys.bootID()
 	switch n := c.Server(self); {
-	case err != nil:
-		return health.Unsure(health.NodeUnschedulable, self, err.Error())
 	case n == nil && c.HasOpenAgent():
 	case n == nil:
 		return fail("it has no Node").Do("on " + self + ": sudo systemctl restart k3s, without the option disable-agent")
 	case !rules.Ready(n), n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance: // other checks fail
 		return health.Unsure(health.NodeUnschedulable, self, "Its Node is not Ready, or in maintenance.")
-	case rules.FromEarlierBoot(n, bootID):
+	case rules.FromEarlierBoot(n, m.cfg.BootID):
 		return returning("its kubelet hasn't reported since the boot")
 	case n.Annotations[rules.CordonedAnnotation] == rules.ForShutdown:
 		return returning("it is cordoned for a shutdown")

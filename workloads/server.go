@@ -20,7 +20,7 @@ import (
 	"kineshim/workloads/rules"
 )
 
-// Server serves shimctl's commands workloads, maintenance and node off.
+// Server serves shimctl's commands workloads, maintenance, node off and node on.
 type Server struct {
 	pb.UnimplementedWorkloadsControlServer
 	*Manager

@@ -22,8 +22,8 @@ func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err 
 	if err != nil {
 		return false, err
 	}
-	errs := []error{m.relieve(ctx, a, c), m.observe(ctx, a, c), m.register(ctx, a, c), m.refreshForecast(ctx, a),
-		m.tidyOwnNode(ctx, a, c)}
+	errs := []error{m.relieve(ctx, a, c), m.notePowerIsBack(ctx, a, c), m.observe(ctx, a, c), m.register(ctx, a, c),
+		m.refreshForecast(ctx, a), m.tidyOwnNode(ctx, a, c)}
 	silent := m.cfg.Standing().PeerHeard.IsZero()
 	for _, n := range c.Nodes {
 		switch {
@@ -35,7 +35,7 @@ func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err 
 		case n.Annotations[rules.VacatedAnnotation] != "" && rules.Ready(&n):
 			errs = append(errs, a.endVacancy(ctx, n.Name))
 		case n.Annotations[rules.ReturnedAnnotation] != "" && !m.cfg.Standing().Paused:
-			errs = append(errs, a.spread(ctx, n.Name))
+			errs = append(errs, m.spread(ctx, a, n.Name))
 		}
 	}
 	return busy, errors.Join(errs...)
@@ -81,7 +81,7 @@ func (m *Manager) tidyOwnNode(ctx context.Context, a *api, c *rules.Cluster) (er
 	if why == rules.ForShutdown && running || why != "" && !n.Spec.Unschedulable { // by someone else
 		err = a.uncordon(ctx, n.Name)
 	}
-	if n.Annotations[rules.ShutdownAnnotation] != "" && running {
+	if n.Annotations[rules.ShutdownAnnotation] != "" && running && rules.Ready(n) {
 		err = errors.Join(err, a.updateNode(ctx, n.Name, change{"Booted", "the shutdown is over"}, func(n *core.Node) {
 			if !m.shuttingDown.Load() {
 				delete(n.Annotations, rules.ShutdownAnnotation)
@@ -106,21 +106,29 @@ func (a *api) readmit(ctx context.Context, node string) error {
 		})
 		delete(n.Annotations, rules.LostAnnotation)
 		delete(n.Annotations, rules.FencedAnnotation)
+		delete(n.Annotations, rules.SwitchedOffAnnotation)
 		n.Annotations[rules.ReturnedAnnotation] = timestamp()
 	})
 }
 
-// spread moves some replicas to a node that has returned.
-func (a *api) spread(ctx context.Context, node string) error {
+// spread moves one replica to a node that has returned.
+func (m *Manager) spread(ctx context.Context, a *api, node string) error {
 	c, err := a.snapshot(ctx, withPods)
 	i := slices.IndexFunc(c.Nodes, func(n core.Node) bool { return n.Name == node })
 	if err != nil || i < 0 {
 		return err
 	}
 	moves, done := c.Spread(&c.Nodes[i], time.Now())
+	var failed error
+	for one := range slices.Chunk(moves, 1) {
+		blocked, err := m.mover(a, "spreading its replicas to node "+node, spreadLag).move(ctx, one)
+		if err == nil && len(blocked) == 0 {
+			break
+		}
+		failed = errors.Join(failed, err) // a pod that can't be evicted must not hold up the others
+	}
 	if !done {
-		_, err := a.move(ctx, moves, "spreading its replicas to node "+node)
-		return err
+		return failed
 	}
 	since := c.Nodes[i].Annotations[rules.ReturnedAnnotation]
 	return a.updateNode(ctx, node, change{"Spread", "no more replicas move to the node"}, func(n *core.Node) {

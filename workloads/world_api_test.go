@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"time"
 
+	discovery "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -116,7 +117,7 @@ func (a fakeAPI) write(q request) error {
 		return patch(w, w.lease, q.body)
 	case "PATCH endpointslices":
 		w.checkLost(a.p.other(), "removal of its endpoints")
-		return patch(w, w.apiEndpoints, q.body)
+		return patch(w, w.find(q.resource, q.name).(*discovery.EndpointSlice), q.body)
 	case "DELETE pods":
 		return w.deletePod(w.pod(q.name), decode[metav1.DeleteOptions](q.body), false)
 	case "POST pods":

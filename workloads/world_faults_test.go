@@ -14,6 +14,8 @@ type faults struct {
 	switchDown, switchStuck bool
 	// budgetExhausted refuses the eviction of ready pods.
 	budgetExhausted bool
+	// endpointsStuck stops the updates of the EndpointSlices of pods.
+	endpointsStuck bool
 	// writeLatency delays each change of a Kubernetes object.
 	writeLatency time.Duration
 	// onStep is called before and after each effect, and may change the world. The manager gets its error.

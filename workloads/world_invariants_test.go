@@ -31,6 +31,8 @@ type evidence struct {
 	// cutAnnouncedAt is when the annotation was set, and cutFinished means that the switch has read off since.
 	cutAnnouncedAt time.Time
 	cutFinished    bool
+	// switchedOnAt is when shimctl node on last used its switch.
+	switchedOnAt time.Time
 }
 
 func (m *machine) recordSilence() {
@@ -106,6 +108,9 @@ func (w *world) checkNodeChange(m *machine, old *core.Node) {
 	if added(rules.LostAnnotation) || rules.Ready(old) && !rules.Ready(m.node) {
 		w.checkLost(m, "its Node is marked as lost")
 	}
+	if added(rules.SwitchedOffAnnotation) {
+		w.checkProof(m, "it is reported as switched off")
+	}
 	if added(rules.FencedAnnotation) {
 		m.cutAnnouncedAt = time.Now()
 		m.cutFinished = false
@@ -140,6 +145,8 @@ func (w *world) checkCut(by, target *machine) {
 		w.violate(3, "power cut while failover is paused")
 	case target.node.Annotations[rules.FencedAnnotation] == "":
 		w.violate(3, "power cut without the annotation")
+	case time.Since(target.switchedOnAt) < bootTime:
+		w.violate(3, "power cut during the boot after shimctl node on")
 	case target.cutFinished:
 		w.violate(3, "power cut after the switch has read off")
 	case time.Since(target.cutAnnouncedAt) > time.Minute:
@@ -152,8 +159,13 @@ func (w *world) checkTakeOver(by *machine) {
 	if c.Status == core.ConditionTrue && !w.recent(c.LastTransitionTime.Time) {
 		w.violate(6, "switchover away from a Ready Node")
 	}
-	if n := len(w.takeOvers); n > 0 && w.takeOvers[n-1].Add(10*time.Minute).After(time.Now()) {
-		w.violate(6, "two switchovers within ten minutes")
+	if n := len(w.takeOvers); n > 0 && w.takeOvers[n-1].After(by.process.startedAt) {
+		if time.Since(w.limitedSince) < 10*time.Minute {
+			w.violate(6, "two switchovers within ten minutes, without a restart")
+		}
+	}
+	if time.Since(w.limitedSince) >= 10*time.Minute {
+		w.limitedSince = time.Now()
 	}
 }
 
@@ -177,8 +189,10 @@ func (w *world) awaitRecovery() {
 }
 
 func (m *machine) inService() bool {
+	lasting := []string{rules.ServerAnnotation, rules.HostnameAnnotation, rules.TookOverAnnotation,
+		rules.TookBackAnnotation}
 	for key := range m.node.Annotations {
-		if key != rules.ServerAnnotation && key != rules.HostnameAnnotation && key != rules.TookOverAnnotation {
+		if !slices.Contains(lasting, key) {
 			return false
 		}
 	}

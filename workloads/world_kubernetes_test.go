@@ -5,6 +5,7 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
+	discovery "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -37,11 +38,26 @@ func (w *world) runKubernetes() {
 			w.schedule(p)
 		}
 	}
+	if !w.endpointsStuck {
+		w.updateEndpoints()
+	}
+}
+
+func (w *world) updateEndpoints() {
+	w.podEndpoints = discovery.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault,
+		Name: "pods", Labels: map[string]string{discovery.LabelManagedBy: "endpointslice-controller.k8s.io"}}}
+	for _, p := range w.pods {
+		if rules.PodReady(&p.Pod) {
+			p.servedAt = time.Now()
+			w.podEndpoints.Endpoints = append(w.podEndpoints.Endpoints, discovery.Endpoint{
+				TargetRef: &core.ObjectReference{UID: p.UID}, Conditions: discovery.EndpointConditions{Serving: new(true)}})
+		}
+	}
 }
 
 func (m *machine) runKubelet() {
 	m.heartbeat = time.Now()
-	m.node.Status.NodeInfo.BootID = m.bootedAt.String()
+	m.node.Status.NodeInfo.BootID = m.bootedAt.Format("15-04-05")
 	m.setReadiness(core.ConditionTrue)
 	statusDue := time.Since(m.w.began)%statusEvery == m.statusPhase
 	containers := map[types.UID]*app{}

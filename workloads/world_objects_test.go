@@ -38,6 +38,8 @@ var (
 type pod struct {
 	core.Pod
 	app *app
+	// servedAt is when it was last among the endpoints.
+	servedAt time.Time
 }
 
 // objects are what Kubernetes stores, apart from the machines' Nodes.
@@ -46,6 +48,7 @@ type objects struct {
 	pods         []*pod
 	lease        *coordination.Lease
 	apiEndpoints *discovery.EndpointSlice
+	podEndpoints discovery.EndpointSlice
 }
 
 func (w *world) createObjects() {
@@ -79,7 +82,7 @@ func (w *world) list(resource string) (all []metav1.Object) {
 	case "leases":
 		all = append(all, w.lease)
 	case "endpointslices":
-		all = append(all, w.apiEndpoints)
+		all = append(all, w.apiEndpoints, &w.podEndpoints)
 	case "deployments", "statefulsets", "persistentvolumes", "persistentvolumeclaims":
 	default:
 		w.t.Errorf("the fake API server has no %s", resource)

@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"kineshim/internal/health"
@@ -59,8 +60,29 @@ func (m *machine) confirmOtherOff() error {
 func (m *machine) reports(code health.Code) bool { return m.condition(code, "").Fails() }
 
 func (m *machine) condition(code health.Code, subject string) health.Condition {
+	return m.conditions().Get(code, subject)
+}
+
+func (m *machine) healthy() bool {
+	all := m.conditions()
+	return len(all) > 0 && len(all.Where(func(c health.Condition) bool { return c.Status != health.OK })) == 0
+}
+
+func (m *machine) conditions() health.Report {
 	manager := m.process.manager
 	m.w.mu.Unlock()
 	defer m.w.mu.Lock()
-	return health.Report(manager.Conditions()).Get(code, subject)
+	return manager.Conditions()
+}
+
+// switchOtherOn is shimctl node on.
+func (m *machine) switchOtherOn() error {
+	return m.call(func(ctx context.Context, s Server) error {
+		_, err := s.SwitchOn(ctx, &pb.SwitchOnRequest{Node: m.other().name})
+		return err
+	})
+}
+
+func (m *machine) advises(code health.Code, subject, text string) bool {
+	return strings.Contains(strings.Join(m.condition(code, subject).Remedy, "\n"), text)
 }

@@ -23,7 +23,8 @@ import (
 // process is one run of kineshim. It connects a Manager to the world.
 type process struct {
 	*machine
-	manager *Manager
+	manager   *Manager
+	startedAt time.Time
 	// ctx is done once it was killed. Its goroutines then have no more effects.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -31,13 +32,14 @@ type process struct {
 
 func (m *machine) start() {
 	w := m.w
-	p := &process{machine: m}
+	p := &process{machine: m, startedAt: time.Now()}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	settings := config.Workloads{MoveAfter: moveAfter, HoldOff: holdOff, DrainTimeout: time.Minute,
 		Fence: map[string]config.Fence{"node1": {Command: []string{"node1"}}, "node2": {Command: []string{"node2"}}}}
 	p.manager = New(Config{
 		Self:        m.name,
 		Other:       m.other().name,
+		BootID:      m.bootedAt.Format("150405"),
 		RunDir:      m.runDir,
 		Settings:    func() config.Workloads { return settings },
 		Standing:    func() Standing { return locked(w, p.standing) },
@@ -49,14 +51,12 @@ func (m *machine) start() {
 		Datastore:   fakeDatastore{p: p},
 		Log:         slog.New(slog.DiscardHandler),
 	})
-	bootID := m.bootedAt.String()
 	p.manager.sys = system{
 		client: func(id identity.Identity) (*kube.Client, error) {
 			return kube.New(&rest.Config{Host: id.Server, Transport: fakeAPI{p}})
 		},
 		powerSwitch:  func(cfg config.Fence) fence.Power { return fakeSwitch{p, w.machine(cfg.Command[0])} },
 		hostname:     func() (string, error) { return m.name, nil },
-		bootID:       func() (string, error) { return bootID, nil },
 		resetWatches: p.resetWatches,
 	}
 	m.process = p
@@ -88,7 +88,7 @@ func (m *machine) stampCutFile() {
 }
 
 func (p *process) standing() Standing {
-	s := Standing{Primary: p.serves(), Majority: p.hasLeaderLease(), Paused: p.w.paused}
+	s := Standing{Primary: p.serves(), Majority: p.hasLeaderLease(), Paused: p.w.paused, AddressOn: p.w.primary.name}
 	if p.hearsPeer() {
 		s.PeerHeard = time.Now()
 	}

@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // fakeSwitch is the target's power switch, as one process sees it.
@@ -43,4 +44,17 @@ func (s fakeSwitch) IsOff(context.Context) (off bool, err error) {
 	s.target.provenOff = true
 	s.target.cutFinished = true
 	return true, nil
+}
+
+func (s fakeSwitch) On(context.Context) error {
+	return s.p.effect("switches on "+s.target.name, func() error {
+		s.target.provenOff = false
+		s.target.provenAt = time.Time{}
+		s.target.switchedOnAt = time.Now()
+		err := s.connect()
+		if err == nil && !s.p.w.switchStuck {
+			s.target.powerOn()
+		}
+		return err
+	})
 }

@@ -31,6 +31,8 @@ type world struct {
 	node1, node2, primary *machine
 	// takeOvers are the times of the switchovers that managers have asked for.
 	takeOvers []time.Time
+	// limitedSince is the last one that no restart has exempted from the rate limit.
+	limitedSince time.Time
 	// delayedUntil is when the last slow request ends.
 	delayedUntil time.Time
 	history      []string

@@ -45,13 +45,19 @@ func (in *Input) reliefBecause() string {
 }
 
 // switchoverBecause returns why this primary, while still healthy enough to lose no request, should
-// hand its role over without being asked by an operator; "" if it shouldn't. The criteria are
-// ranked, and the first in which the nodes differ decides, so the role never moves back and forth.
+// hand its role over without being asked by an operator; "" if it shouldn't.
 func (in *Input) switchoverBecause() string {
-	l, p := &in.Local, &in.Peer
 	if !in.serves() || in.Record.Paused || in.Request.Stopping || in.Request.Migrating || !in.CanHandOver() {
 		return ""
 	}
+	return in.PeerFitterBecause()
+}
+
+// PeerFitterBecause returns why this node, as the primary, would hand its role to the other; "" if it
+// wouldn't. The criteria are ranked, and the first in which the nodes differ decides, so the role never
+// moves back and forth.
+func (in *Input) PeerFitterBecause() string {
+	l, p := &in.Local, &in.Peer
 	switch {
 	case l.Disk.Damage > p.Disk.Damage:
 		return "the data here is damaged, and the standby's copy is better"

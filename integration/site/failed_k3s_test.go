@@ -57,12 +57,20 @@ func TestWorkloads_LeaveAServerWhoseK3sFails(t *testing.T) {
 	s.gather(s.Node1)
 	requireMove("k3s stops on the standby", s.Node2, func() { s.Node1.Run("systemctl stop k3s") })
 
-	// As if ten minutes had passed. A routine restart then hands the address to the server without k3s.
-	s.Node2.Run("k3s kubectl annotate node node2 kineshim/took-over- && systemctl restart kineshim")
+	// A routine restart hands the address to the server without k3s, while the rate limit is in effect.
+	s.Node2.Run("k3s kubectl annotate --overwrite node node2 kineshim/took-over=$(date -u +%FT%TZ)")
+	s.Node2.Run("systemctl restart kineshim")
 	restarted := time.Now()
 	s.Node2.Until("shimctl history | grep -c 'the Node of node1 is not Ready'", "2")
-	s.awaitRecovery("a restart of kineshim beside a stopped k3s", restarted, limit, webPort, tillPort)
+	s.awaitRecovery("a restart of kineshim beside a stopped k3s", restarted, limit/3, webPort, tillPort)
 	requirePrimary(s.Node2)
+	s.Node2.Until("shimctl wait 2>&1", "armed", "warning: node_not_ready (node1)")
+
+	// An operator's switchover isn't undone, but reported.
+	s.promote(s.Node1)
+	s.Node1.Until("shimctl status", "APPLICATIONS ARE DOWN: the virtual address is on node1", "shimctl promote node2")
+	s.promote(s.Node2)
+	s.awaitRecovery("the remedy", time.Now(), limit/3, webPort, tillPort)
 
 	if events := s.Node2.events(); strings.Contains(events, "ForceDeleted") || strings.Contains(events, "OutOfService") ||
 		s.timesSwitchedOff() > 0 {

@@ -1,8 +1,11 @@
 package site
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 // recreated is exclusive, and a drain leaves it.
@@ -44,6 +47,7 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 	s.awaitRecovery("a crash during a rescue, and a refused off", began, time.Minute, tillPort, dbPort)
 	s.Node2.Run("journalctl -u kineshim | grep 'gives no proof'", "switch off with")
 	requireCommands(2)
+	s.switchOnAsAdvised(s.Node1)
 	s.readmit(s.Node1)
 
 	// It is killed while the plug switches off.
@@ -87,11 +91,56 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 		k3s kubectl wait --for=condition=Available deployment/recreated && k3s kubectl uncordon node2
 		k3s kubectl cordon node1`)
 	s.BIOS = bios
+	advice := s.Node2.Start(`until { shimctl status || true; } | grep -A20 'DOWN until node1 is back'; do sleep 1; done`)
 	s.Node1.Reboot("reboot")
+	if text := advice(); strings.Contains(text, "unplug") || !strings.Contains(text, "wait for node1") {
+		t.Errorf("during a planned reboot: %s", text)
+	}
 	s.AwaitNodes(s.Node1)
 	s.Node2.Run("k3s kubectl get events --field-selector source=kineshim,reason=ShuttingDown", "node1")
 	s.Node1.Until("! k3s kubectl get node node1 -o yaml | grep kineshim/shutdown && k3s kubectl get node node1",
 		"SchedulingDisabled")
 	requireCommands(5)
+	s.requireOneWriter()
+}
+
+// switchOnAsAdvised follows the alarm about a server that kineshim has switched off.
+func (s *shop) switchOnAsAdvised(h *Host) {
+	s.t.Helper()
+	remedy := "sudo shimctl node on " + h.Name
+	s.awaitAlarm("wrong", health.ServerSwitchedOff, remedy)
+	s.Witness.Until("raftwitness status || true", remedy)
+	s.other(h).Run("shimctl status >/root/status || ! grep 'node replace' /root/status")
+	h.SetCable(true)
+	s.other(h).Run(remedy, "is switched on")
+	h.awaitBoot()
+}
+
+func TestWorkloads_SpreadBackWithoutFailedRequests(t *testing.T) {
+	s := newShop(t)
+	s.installIngress()
+	s.installPlugs()
+	s.gather(s.Node1)
+	s.promote(s.Node1)
+	time.Sleep(steady)
+	awaitReplicas := func(nodes string) {
+		t.Helper()
+		for _, app := range []string{"web", "traefik", "coredns"} {
+			s.Node2.Until(`k3s kubectl get pods -o wide --no-headers -l app=`+app+` |
+				awk '$2 == "1/1" && $3 == "Running" {print $(NF-2)}' | sort | xargs`, nodes)
+		}
+	}
+	s.Node1.SetCable(false)
+	awaitReplicas("node2 node2")
+	s.awaitRecovery("a pulled cable", time.Now(), time.Minute, webPort, tillPort, dbPort)
+	s.switchOnAsAdvised(s.Node1)
+	s.readmit(s.Node1)
+
+	web, till := s.send(webPort), s.send(tillPort)
+	awaitReplicas("node1 node2")
+	time.Sleep(settled) // the last replacement gets requests too
+	s.requireNoFailure("spreading, to web", web())
+	s.requireNoFailure("spreading, to till", till())
+	s.awaitAlarm("well", health.ServerSwitchedOff, "Resolved")
 	s.requireOneWriter()
 }

@@ -73,17 +73,23 @@ func (h *Host) newDisk() error {
 func (s *Site) PowerOn(hosts ...*Host) {
 	s.t.Helper()
 	for _, h := range hosts {
-		s.Logf("%s is switched on", h.Name)
-		h.mu.Lock()
-		h.stopped, h.powerCut = make(chan struct{}), false
-		cmd, err := h.start()
-		h.mu.Unlock()
-		s.must(err)
-		go h.firmware(cmd)
+		s.must(h.switchOn())
 	}
 	for _, h := range hosts {
 		h.awaitBoot()
 	}
+}
+
+func (h *Host) switchOn() error {
+	h.site.Logf("%s is switched on", h.Name)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.stopped, h.powerCut = make(chan struct{}), false
+	cmd, err := h.start()
+	if err == nil {
+		go h.firmware(cmd)
+	}
+	return err
 }
 
 func (h *Host) awaitBoot() {

@@ -32,11 +32,12 @@ init() {
 	mount -t devpts -o newinstance,ptmxmode=666,gid=5,mode=620 devpts dev/pts
 	ln -s pts/ptmx dev/ptmx
 	# Only the network's settings belong to the host. The kubelet insists on three others, so it is
-	# shown files with those values.
+	# shown files with those values. Each boot gets its own ID in the same way.
 	mount --bind proc/sys/net proc/sys/net
 	mount --rbind proc/sys proc/sys
 	mount -o remount,bind,ro proc/sys
-	for setting in vm/overcommit_memory=1 kernel/panic=10 kernel/panic_on_oops=1; do
+	for setting in vm/overcommit_memory=1 kernel/panic=10 kernel/panic_on_oops=1 \
+		"kernel/random/boot_id=$(<proc/sys/kernel/random/uuid)"; do
 		echo "${setting#*=}" >"$dir/${setting//\//.}"
 		mount --bind "$dir/${setting//\//.}" "proc/sys/${setting%=*}"
 	done

@@ -32,7 +32,7 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 
 	primary, standby := s.Primary()
 	for _, h := range []*Host{standby, primary} {
-		h.Run(page.Block("systemctl restart kineshim"), "armed")
+		h.Run(page.Block("systemctl restart kineshim"), "is healthy")
 	}
 	check("restarted", "15")
 

@@ -108,7 +108,11 @@ func (s *shop) installPlugs() {
 
 func (s *shop) servePlug(w http.ResponseWriter, r *http.Request) {
 	relay, off := strings.CutSuffix(strings.TrimPrefix(r.FormValue("cmnd"), "Power"), " Off")
+	relay, on := strings.CutSuffix(relay, " On")
 	h := map[string]*Host{"1": s.Node1, "2": s.Node2}[relay]
+	if on && !h.isOn() {
+		s.must(h.switchOn())
+	}
 	if off {
 		s.mu.Lock()
 		refuse, onOff := s.refusals > 0, s.onOff

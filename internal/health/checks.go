@@ -137,7 +137,7 @@ var datastoreChecks = []Check{
 		Meaning: "A member was downgraded after `upgrade-finish`, and can't take part.",
 		Remedy:  "[Upgrade it again](../operate/upgrade.md#roll-back)."},
 	{Code: MemberUnreachable, Scope: EachMember, Impact: NotArmed, Grace: reboot, Explains: true,
-		ImpliedBy: []Code{MemberOutdated, MemberExcluded},
+		ImpliedBy: []Code{MemberOutdated, MemberExcluded, ServerSwitchedOff},
 		Meaning:   "A member is down, or a firewall blocks it.",
 		Remedy:    "Check its machine, its service and the [ports](../start/requirements.md#ports)."},
 	{Code: DiskTrouble, Scope: EachMember, Impact: Attention, Alarm: "disk", Grace: time.Minute, Explains: true,

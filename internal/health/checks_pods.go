@@ -6,6 +6,8 @@ const (
 	PodsWaiting           Code = "pods_waiting"
 	PodsPending           Code = "pods_pending"
 	PodsPinned            Code = "pods_pinned"
+	AddressWithoutNode    Code = "address_without_node"
+	ServerSwitchedOff     Code = "server_switched_off"
 	NodeNotReady          Code = "node_not_ready"
 	NodeUnschedulable     Code = "node_unschedulable"
 	MaintenanceOn         Code = "maintenance_on"
@@ -17,6 +19,10 @@ const (
 
 // podChecks are about Nodes, pods and their volumes.
 var podChecks = []Check{
+	{Code: AddressWithoutNode, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
+		ImpliedBy: []Code{DatastoreUnavailable},
+		Meaning:   "The virtual address is on a server whose Node isn't Ready.",
+		Remedy:    "Fix k3s there, or run `sudo shimctl promote` with the other server's name."},
 	{Code: PodsWaiting, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
 		Meaning: "An application's pods are all on a server that is down or has no working k3s, and kineshim may not " +
 			"move them yet: they need [proof that it is off](../set-up/workloads.md#exclusive-pods), or the hold-off " +
@@ -30,6 +36,9 @@ var podChecks = []Check{
 		Meaning: "An application can only run on a server that is down, for example because of a local volume.",
 		Remedy:  "Bring the server back. `sudo shimctl workloads` shows what pins the pods."},
 
+	{Code: ServerSwitchedOff, Scope: EachServer, Impact: Attention, Alarm: "workloads", Explains: true,
+		Meaning: "kineshim has [cut a silent server's power](../set-up/fencing.md), and it stays off.",
+		Remedy:  "On the other server, run `sudo shimctl node on NAME`."},
 	{Code: NodeNotReady, Scope: EachServer, Impact: Attention, Alarm: "workloads", Grace: 2 * time.Minute,
 		ImpliedBy: []Code{MemberUnreachable, MemberExcluded},
 		Meaning:   "A server's Node isn't Ready in Kubernetes, so it can run no pods.",

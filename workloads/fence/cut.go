@@ -21,6 +21,7 @@ var ErrOn = errors.New("it reports on")
 // Power is a Switch.
 type Power interface {
 	Off(context.Context) error
+	On(context.Context) error
 	IsOff(context.Context) (bool, error)
 }
 
@@ -57,4 +58,21 @@ func Cut(ctx context.Context, p Power, allowed func() bool, report func(error)) 
 		}
 	}
 	return Confirm(ctx, p)
+}
+
+// Restore returns nil once the switch reports on. It switches only one that reports off, because an agent
+// without the action "on" may take it for "off".
+func Restore(ctx context.Context, p Power) (wasOn bool, err error) {
+	off, err := p.IsOff(ctx)
+	if err != nil || !off {
+		return err == nil, err
+	}
+	if err := p.On(ctx); err != nil {
+		return false, err
+	}
+	off, err = p.IsOff(ctx)
+	if off {
+		return false, errors.New(`the switch still reports off: its agent may lack the action "on"`)
+	}
+	return false, err
 }

@@ -30,6 +30,11 @@ func (p *flakyPlug) respond() error {
 	return nil
 }
 
+func (p *flakyPlug) On(context.Context) error {
+	p.t.Error("a cut has switched on")
+	return nil
+}
+
 func (p *flakyPlug) Off(context.Context) error {
 	if p.readOff || !p.permitted {
 		p.t.Errorf("switched off: it has read off: %v, permitted: %v", p.readOff, p.permitted)

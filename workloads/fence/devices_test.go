@@ -82,6 +82,8 @@ func shelly(auth func(http.ResponseWriter, *http.Request, string) bool) func(*te
 			switch r.RequestURI {
 			case "/relay/0?turn=off":
 				off.Store(true)
+			case "/relay/0?turn=on":
+				off.Store(false)
 			case "/relay/0":
 			default:
 				http.NotFound(w, r)
@@ -97,8 +99,8 @@ func tasmota(t *testing.T) device {
 		switch command := r.URL.Path + " " + r.FormValue("cmnd"); {
 		case r.FormValue("user") != "admin" || r.FormValue("password") != password:
 			fmt.Fprint(w, `{"WARNING":"Need user=<username>&password=<password>"}`) // 200 in older versions
-		case command == "/cm Power1 Off":
-			off.Store(true)
+		case command == "/cm Power1 Off", command == "/cm Power1 On":
+			off.Store(strings.HasSuffix(command, "Off"))
 			fallthrough
 		case command == "/cm Power1":
 			fmt.Fprintf(w, `{"POWER":%q}`, choose(off, "OFF", "ON"))
@@ -140,6 +142,8 @@ func proxmox(t *testing.T) device {
 			}
 		case "GET nodes/pve1/qemu/101/status/current":
 			data = fmt.Sprintf(`{"status": %q}`, choose(off, "stopped", "running"))
+		case "POST nodes/pve1/qemu/101/status/start":
+			off.Store(false)
 		case "POST nodes/pve1/qemu/101/status/stop":
 			off.Store(true)
 		}
@@ -160,7 +164,7 @@ func ipmi(t *testing.T) device {
 	for name, text := range map[string]string{
 		"power": "1\n",
 		"chassis": `#!/bin/sh
-case "$*" in *"get power") echo "power:$(cat power)" ;; *"set power 0") echo 0 >power ;; esac
+case "$*" in *"get power") echo "power:$(cat power)" ;; *"set power "[01]) echo "$*" | tail -c 2 >power ;; esac
 `,
 		"commands": "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\nmc_enable 0x20\n",
 		"lan.conf": fmt.Sprintf(`name "bmc"

@@ -1,5 +1,5 @@
 // Package fence cuts a server's power through a program that follows the protocol of ClusterLabs'
-// fence agents. It never switches anything on. See docs/set-up/fencing.md.
+// fence agents. Only an operator switches it on again. See docs/set-up/fencing.md.
 package fence
 
 import (
@@ -43,13 +43,18 @@ func (s Switch) As(user *syscall.Credential) Switch {
 }
 
 // Off cuts the power. After an error, the power may or may not be off. Only IsOff is proof.
-func (s Switch) Off(ctx context.Context) error {
-	r, err := s.run(ctx, "off")
+func (s Switch) Off(ctx context.Context) error { return s.set(ctx, "off") }
+
+// On restores the power. Agents need not implement it.
+func (s Switch) On(ctx context.Context) error { return s.set(ctx, "on") }
+
+func (s Switch) set(ctx context.Context, state string) error {
+	r, err := s.run(ctx, state)
 	if err == nil && r.code != 0 {
 		err = r.failure("failed")
 	}
 	if err != nil {
-		return fmt.Errorf("switch off with %s: %w", s.cfg.Command[0], err)
+		return fmt.Errorf("switch %s with %s: %w", state, s.cfg.Command[0], err)
 	}
 	return nil
 }

@@ -66,6 +66,11 @@ func TestRecipes(t *testing.T) {
 			}
 			expect("off", good, true, false)
 			expect("wrong password", wrong, false, true)
+			for _, want := range []bool{false, true} {
+				if wasOn, err := Restore(t.Context(), good); err != nil || wasOn != want || d.isOff() {
+					t.Fatalf("on: was on: %v, is off: %v, %v", wasOn, d.isOff(), err)
+				}
+			}
 			d.stop()
 			expect("unreachable", good, false, true)
 		})

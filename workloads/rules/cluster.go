@@ -36,6 +36,10 @@ const (
 	VacatedAnnotation = "kineshim/vacated"
 	// TookOverAnnotation has the time at which the server last asked to become the primary.
 	TookOverAnnotation = "kineshim/took-over"
+	// TookBackAnnotation counts its requests since then that a restart has exempted from the rate limit.
+	TookBackAnnotation = "kineshim/took-back"
+	// SwitchedOffAnnotation is set from when a cut has succeeded until the machine is heard again.
+	SwitchedOffAnnotation = "kineshim/switched-off"
 )
 
 // The values of CordonedAnnotation.

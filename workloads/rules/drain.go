@@ -6,6 +6,7 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
+	discovery "k8s.io/api/discovery/v1"
 )
 
 // Move is a running pod that is to be replaced by one on another node.
@@ -93,4 +94,15 @@ func (c *Cluster) attachedVolumes(p *core.Pod) (names []core.UniqueVolumeName) {
 		}
 	}
 	return names
+}
+
+// InService reports whether Kubernetes still lists the pod as serving. Ready would stay true with
+// publishNotReadyAddresses.
+func InService(p *core.Pod, all []discovery.EndpointSlice) bool {
+	return slices.ContainsFunc(all, func(s discovery.EndpointSlice) bool {
+		return s.Labels[discovery.LabelManagedBy] == "endpointslice-controller.k8s.io" &&
+			slices.ContainsFunc(s.Endpoints, func(e discovery.Endpoint) bool {
+				return e.TargetRef != nil && e.TargetRef.UID == p.UID && e.Conditions.Serving != nil && *e.Conditions.Serving
+			})
+	})
 }

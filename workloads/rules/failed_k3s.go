@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"strconv"
 	"time"
 
 	core "k8s.io/api/core/v1"
@@ -13,6 +14,8 @@ const (
 	ProvenAfter = time.Minute
 	// takeOverEvery is the shortest time between two switchovers because of k3s.
 	takeOverEvery = 10 * time.Minute
+	// maxTakeBacks limits the exemptions from that, in case kineshim crashes whenever it is the primary.
+	maxTakeBacks = 5
 )
 
 // MustRelieve reports whether k3s has failed on the other server, and works on this one. Kubernetes marks a
@@ -34,6 +37,18 @@ func (c *Cluster) MayTakeOver(now time.Time) bool {
 		}
 	}
 	return true
+}
+
+// TakeBack reports whether a process that hasn't been the primary since it started is exempt from MayTakeOver:
+// its restart may have handed the role over. count is the next value of TookBackAnnotation.
+func (c *Cluster) TakeBack(own *core.Node, started time.Time) (count string, exempt bool) {
+	for i := range c.Nodes {
+		if at, ok := annotatedTime(&c.Nodes[i], TookOverAnnotation); ok && at.After(started) {
+			return "", false
+		}
+	}
+	used, _ := strconv.Atoi(own.Annotations[TookBackAnnotation]) // 0 without the annotation
+	return strconv.Itoa(used + 1), used < maxTakeBacks
 }
 
 // Vacate returns the stateless pods of a Node that fit elsewhere. Its machine is running, so nothing is

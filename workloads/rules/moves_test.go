@@ -96,3 +96,21 @@ func TestSpread(t *testing.T) {
 		}
 	}
 }
+
+func TestSpread_WaitsForThePreviousReplacement(t *testing.T) {
+	for age, want := range map[time.Duration]string{time.Second: "[]", startsWithin: "[next-0+]"} {
+		c := newCluster()
+		c.add("Deployment", "next", "node2", "node2")
+		replacement := c.add("Deployment", "previous", "node1", "node2")
+		replacement.CreationTimestamp = metav1.NewTime(now.Add(-age))
+		unready(replacement)
+		for i := range c.Pods {
+			c.Pods[i].Spec.TopologySpreadConstraints = []core.TopologySpreadConstraint{
+				{TopologyKey: core.LabelHostname, LabelSelector: &metav1.LabelSelector{}}}
+		}
+		c.Nodes[0].Annotations[ReturnedAnnotation] = ago(2 * time.Minute)
+		if moves, done := c.Spread(&c.Nodes[0], now); describe(moves) != want || done {
+			t.Errorf("after %v: %s, done: %v", age, describe(moves), done)
+		}
+	}
+}

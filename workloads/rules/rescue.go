@@ -182,3 +182,17 @@ func MayCutPower(n *core.Node, overdue bool) bool {
 func Expected(n *core.Node) bool {
 	return n.Annotations[CordonedAnnotation] != "" || n.Annotations[ShutdownAnnotation] != ""
 }
+
+// Booting reports whether a server's clean shutdown is so recent that its k3s may still be starting. n may be nil.
+func Booting(n *core.Node, now time.Time) bool {
+	if n == nil {
+		return false
+	}
+	at, ok := annotatedTime(n, ShutdownAnnotation)
+	return ok && now.Sub(at).Abs() < startTimeout
+}
+
+// SwitchedOff reports whether kineshim has cut the server's power. readOff is what its switch has reported.
+func SwitchedOff(n *core.Node, readOff bool) bool {
+	return n.Annotations[SwitchedOffAnnotation] != "" || readOff && n.Annotations[FencedAnnotation] != ""
+}

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"slices"
+	"strings"
 
 	core "k8s.io/api/core/v1"
 )
@@ -9,7 +10,7 @@ import (
 // FromEarlierBoot reports whether the Node's status predates its machine's boot. A Node stays Ready through a
 // quick reboot.
 func FromEarlierBoot(n *core.Node, bootID string) bool {
-	reported := n.Status.NodeInfo.BootID
+	reported := strings.ReplaceAll(n.Status.NodeInfo.BootID, "-", "") // as systemd prints it
 	return reported != "" && bootID != "" && reported != bootID
 }
 

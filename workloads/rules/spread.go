@@ -14,10 +14,12 @@ const (
 	// plugin and proxy start after its kubelet.
 	settleTime = 30 * time.Second
 	// spreadTimeout is how long after that a workload may take to become ready for a move.
-	spreadTimeout = 15 * time.Minute
+	spreadTimeout = 30 * time.Minute
+	// startsWithin is how long a pod that is starting delays the next move.
+	startsWithin = time.Minute
 )
 
-// Spread returns the pods to move to a node with ReturnedAnnotation now, at most one per workload.
+// Spread returns the pods of which one may move to a node with ReturnedAnnotation now, by priority.
 // done means that none will follow. Only pods from before the return move, so each does at most once,
 // wherever the scheduler puts its replacement.
 func (c *Cluster) Spread(node *core.Node, now time.Time) (moves []Move, done bool) {
@@ -29,6 +31,7 @@ func (c *Cluster) Spread(node *core.Node, now time.Time) (moves []Move, done boo
 		return nil, false
 	}
 	done = true
+	var ready []*core.Pod
 	for w, pods := range c.indexed().siblings {
 		p := c.surplus(pods, node, returned.Add(settleTime/2)) // the margin is for the servers' clocks
 		if p == nil {
@@ -36,8 +39,16 @@ func (c *Cluster) Spread(node *core.Node, now time.Time) (moves []Move, done boo
 		}
 		done = false
 		if here, elsewhere := c.serving(w, node.Name); here+elsewhere >= max(len(pods), c.specOf(w).replicas) {
-			moves = append(moves, Move{Pod: p, Covered: true})
+			ready = append(ready, p)
 		}
+	}
+	if slices.ContainsFunc(c.podsOn(node.Name), func(p *core.Pod) bool {
+		return wantsSpread(p) && !PodReady(p) && now.Sub(p.CreationTimestamp.Time) < startsWithin
+	}) {
+		return nil, done
+	}
+	for _, p := range byPriority(ready) {
+		moves = append(moves, Move{Pod: p, Covered: true})
 	}
 	return moves, done
 }

@@ -24,7 +24,7 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 		Self: n.cfg.Name, Other: n.cfg.Other(), DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: func() config.Workloads { return n.config.Current().Workloads },
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
-		RunDir: os.Getenv("RUNTIME_DIRECTORY"), Armed: n.armed, TakeOver: n.takeOver,
+		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.PingPeer), WitnessPing: asPing(n.raft.AskWitnessAboutPeer),
 	})
 	n.observed.Workloads = n.workloads
@@ -41,6 +41,9 @@ func asPing(test func() transport.Sighting) workloads.Ping {
 func (n *node) standing() workloads.Standing {
 	rec, _ := n.raft.Record()
 	s := workloads.Standing{Primary: n.agent.Gate.Admits(), Majority: n.raft.LeaseLeft() > 0, Paused: rec.Paused}
+	if len(n.vips.States()) > 0 {
+		s.AddressOn = rec.Primary
+	}
 	if n.agent.PeerReachable() {
 		s.PeerHeard = n.agent.State().Peer.At
 	}
@@ -49,7 +52,8 @@ func (n *node) standing() workloads.Standing {
 
 func (n *node) armed() bool {
 	v := n.agent.View()
-	return v.Requests.UpgradeTo == 0 && !recovery.Restoring(n.cfg.DataDir) && report.Status(n.agent.Node, v).GetArmed()
+	return v.Requests.UpgradeTo == 0 && !recovery.Restoring(n.cfg.DataDir) && v.In.PeerFitterBecause() == "" &&
+		report.Status(n.agent.Node, v).GetArmed()
 }
 
 func (n *node) takeOver(ctx context.Context, why string) error {

@@ -89,7 +89,8 @@ it over a secure connection, and delete it afterwards.`,
 		}),
 	}
 	r.flags(replace)
-	return command.Group("node", "replace a data node, or confirm that it is off", replace, workloadscmd.NewNodeOff(a))
+	return command.Group("node", "replace a data node, confirm that it is off, or switch it on", replace,
+		workloadscmd.NewNodeOff(a), workloadscmd.NewNodeOn(a))
 }
 
 func (r *replacement) flags(cmd *cobra.Command) {

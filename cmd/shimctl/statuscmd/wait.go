@@ -14,7 +14,9 @@ import (
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/health"
 	"kineshim/internal/timers"
+	"kineshim/node/checks"
 )
 
 const (
@@ -34,7 +36,8 @@ func NewWait(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait",
 		Short: "wait until failover is armed, or for another condition",
-		Long: `wait returns as soon as automatic failover is armed, which means that any one member can be stopped.
+		Long: `wait returns as soon as automatic failover is armed: the datastore survives the loss of any member.
+It then prints open problems to standard error. Before a reboot, use --for healthy, which includes pods.
 With --for, it waits until the datastore is available, until a given node serves as the primary, or
 until the cluster is healthy: armed, with every check observed to be OK and no warning.
 It also waits while kineshim is starting, and prints what it is waiting for to standard error.
@@ -101,6 +104,7 @@ func waitUntil(ctx context.Context, a *command.App, until condition, timeout tim
 				return err
 			}
 			if why = watch.observe(st, asked, time.Now()); why == "" {
+				printProblems(progress, checks.Report(st))
 				return nil
 			}
 			if code = exitcode.NotArmed; !st.GetServing() {
@@ -118,5 +122,15 @@ func waitUntil(ctx context.Context, a *command.App, until condition, timeout tim
 		}
 		report.Show(why, time.Now())
 		timers.Sleep(ctx, waitPollEvery)
+	}
+}
+
+// printProblems shows what is wrong although the condition holds.
+func printProblems(out io.Writer, r health.Report) {
+	for _, c := range r.Problems() {
+		fmt.Fprintf(out, "warning: %s: %s\n", c.Key(), c.Summary)
+	}
+	for _, step := range r.Do() {
+		fmt.Fprintln(out, "  do: "+step)
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 	"kineshim/proto"
 )
 
@@ -91,5 +93,16 @@ func TestWait_ExitCodes(t *testing.T) {
 		{node(Current()), "armed", exitcode.Usage, "stderr: use --for"},
 	} {
 		shimctl.Invoke(t, []string{c.socket}, "", strings.Fields("wait --timeout 1ns "+c.args)...).Expect(t, c.code, c.says)
+	}
+}
+
+func TestWait_PrintsOpenProblemsUnlessQuiet(t *testing.T) {
+	st := Current()
+	st.Conditions = proto.Conditions(healthtest.Report(*health.NodeUnschedulable.Check()))
+	sockets := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
+	shimctl.Invoke(t, sockets, "", "wait").Expect(t, exitcode.OK, "Automatic failover is armed.",
+		"stderr: warning: node_unschedulable (a): "+healthtest.Summary+"\n  do: "+healthtest.Remedy)
+	if r := shimctl.Invoke(t, sockets, "", "wait", "--quiet"); r.Stdout+r.Stderr != "" {
+		t.Errorf("%+v", r)
 	}
 }

@@ -26,24 +26,30 @@ So unplug it first. It can be switched on again at any time afterwards.
 Run it on the other server. It changes nothing until you type "NODE is off".`,
 		Example: `  sudo shimctl node off node1
   echo node1 is off | sudo shimctl node off node1    from a script`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return fmt.Errorf("node off takes one node name, got %d arguments", len(args))
-			}
-			return nil
-		},
+		Args: oneNode,
 		RunE: command.Run(func(ctx context.Context, args []string) error { return nodeOff(ctx, a, args[0]) }),
 	}
+}
+
+func oneNode(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return fmt.Errorf("node %s takes one node name, got %d arguments", cmd.Name(), len(args))
+	}
+	return nil
+}
+
+func checkServer(n *client.Node, name string) error {
+	if name == n.Status.WitnessName() {
+		return exitcode.Errorf(exitcode.Usage, "%s is the witness: name a server", name)
+	}
+	return client.CheckDataNode(n.Status, name)
 }
 
 func nodeOff(ctx context.Context, a *command.App, name string) error {
 	var waiting, warnings []string
 	ask := func(check bool) error {
 		return withWorkloads(ctx, a, func(ctx context.Context, n *client.Node, c proto.WorkloadsControlClient) error {
-			if name == n.Status.WitnessName() {
-				return exitcode.Errorf(exitcode.Usage, "%s is the witness: kineshim moves only the pods of servers", name)
-			}
-			if err := client.CheckDataNode(n.Status, name); err != nil {
+			if err := checkServer(n, name); err != nil {
 				return err
 			}
 			r, err := c.ConfirmOff(ctx, &proto.ConfirmOffRequest{Node: name, Operator: client.Operator(), Check: check})

@@ -51,8 +51,8 @@ const statusCommand = "to see the current state, on either server: sudo shimctl 
 func (t takeover) facts() Facts {
 	return Facts{
 		Headline: fmt.Sprintf("%s has taken over from %s.", t.to, t.from), Why: []string{t.why},
-		Do: []string{fmt.Sprintf("wait: %s rejoins automatically if its machine is healthy. You get another message if "+
-			"automatic failover isn't armed again", t.from)},
+		Do: []string{fmt.Sprintf("wait: %s rejoins once its machine is running. You get another message if it is "+
+			"switched off, or if automatic failover isn't armed again", t.from)},
 	}
 }
 
@@ -67,6 +67,9 @@ func compose(k Kind, m condition, now health.Report) Message {
 	case !m.Open:
 		msg.State, f = stateResolved, resolved(k, f, now)
 	}
+	if k == FailedOver && slices.ContainsFunc(now, isSwitchedOff) {
+		f.Do = nil // waiting won't bring it back
+	}
 	if !f.Act { // only the whole report can say that no action is required
 		for _, c := range now.Unsettled() {
 			msg.unsure = true
@@ -80,6 +83,10 @@ func compose(k Kind, m condition, now health.Report) Message {
 	}
 	msg.Headline, msg.Why, msg.Do, msg.Codes, msg.Act = f.Headline, f.Why, append(f.Do, statusCommand), f.Codes, f.Act
 	return msg
+}
+
+func isSwitchedOff(c health.Condition) bool {
+	return c.Code == health.ServerSwitchedOff && c.NeedsAction()
 }
 
 // resolved returns the texts of a resolution, from those of the problem.

@@ -138,3 +138,22 @@ func TestNotifier_InheritedAlarmNeedsAllConditions(t *testing.T) {
 	w.observe(time.Minute)
 	w.expect("a backup well")
 }
+
+var poweredOff = health.Fail(health.ServerSwitchedOff, "b", "b is off").Do("node on")
+
+func TestNotifier_DrillsDoNotSilenceAPowerCut(t *testing.T) {
+	w := newWorld(t, "a")
+	for range perHour {
+		w.got = nil
+		w.observe(20*time.Second, poweredOff)
+		w.expect("a workloads wrong")
+		w.observe(time.Minute)
+	}
+}
+
+func TestCompose_FailoverWithPowerCutNeedsAction(t *testing.T) {
+	m := compose(FailedOver, condition{Facts: takeover{from: "b", to: "a"}.facts()}, health.Report{poweredOff})
+	if !m.Act || !slices.Equal(m.Do, []string{"node on", statusCommand}) {
+		t.Errorf("%+v", m)
+	}
+}

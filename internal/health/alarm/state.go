@@ -12,7 +12,8 @@ const (
 	// clearAfter is the longest time that a problem must be absent before it counts as resolved. It
 	// keeps a flapping problem from sending a message each time.
 	clearAfter = time.Minute
-	// perHour limits the messages of one kind to one target, except for those that announce an outage.
+	// perHour limits the messages of one kind to one target, except for those that announce an outage
+	// or a power cut.
 	perHour = 4
 	// staleAfter is the age at which a failover is no longer reported, for example when alarms are
 	// re-enabled after months.
@@ -83,6 +84,13 @@ type lastSent struct {
 	Changes int           `json:"changes,omitempty"`
 	// Sent are the times of the messages within the last hour.
 	Sent []time.Time `json:"sent,omitempty"`
+
+	// switchedOff means that the last message reported a power cut.
+	switchedOff bool
+}
+
+func (c *condition) switchedOff() bool {
+	return slices.Contains(c.Facts.Codes, health.ServerSwitchedOff)
 }
 
 // prepare creates missing entries. New targets get no messages about past incidents. The state is
@@ -157,12 +165,13 @@ func (a *alarmState) due(target string, now time.Time) (soon, later []Kind) {
 		// The target was last told about an earlier incident, or an earlier stage of this one.
 		again, changed := firing && n.Open && c.Count != n.Count, firing && n.Open && c.Changes != n.Changes
 		outage := c.Impact.IsOutage() && (began || again || changed && c.Impact.Rank() > n.Impact.Rank())
+		urgent := outage || c.switchedOff() && (began || again || changed && !n.switchedOff)
 		resolved := !c.Open && !a.firingAgain(k)
 		passed := resolved && !n.Open && c.Count >= n.Count+2
 		over := resolved && n.Open
 		switch {
-		case !began && !changed && !outage && !passed && !over:
-		case len(n.Sent) < perHour || outage:
+		case !began && !changed && !urgent && !passed && !over:
+		case len(n.Sent) < perHour || urgent:
 			soon = append(soon, k)
 		default:
 			later = append(later, k)
@@ -187,6 +196,7 @@ func (n *lastSent) forget(now time.Time) {
 func (a *alarmState) markSent(target string, k Kind, c condition, now time.Time) {
 	n := a.Targets[target][k]
 	n.Open, n.Count, n.From, n.Until, n.Impact, n.Changes = c.Open, c.Count, c.From, c.Until, c.Impact, c.Changes
+	n.switchedOff = c.switchedOff()
 	n.Sent = append(n.Sent, now)
 }
 
