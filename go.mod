@@ -49,6 +49,7 @@ require (
 	k8s.io/apimachinery v0.37.0
 	k8s.io/client-go v0.37.0
 	k8s.io/component-helpers v0.37.0
+	k8s.io/cri-api v0.37.0
 	modernc.org/sqlite v1.63.0
 	pgregory.net/rapid v1.3.0
 )

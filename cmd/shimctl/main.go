@@ -17,6 +17,7 @@ import (
 	"kineshim/cmd/shimctl/configcmd"
 	"kineshim/cmd/shimctl/doctorcmd"
 	"kineshim/cmd/shimctl/failovercmd"
+	"kineshim/cmd/shimctl/imagescmd"
 	"kineshim/cmd/shimctl/integritycmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
@@ -90,6 +91,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 	addGroup(root, "setup", "Setup Commands:",
 		configcmd.NewConfig(a),
 		k3scmd.NewK3s(a),
+		imagescmd.NewImages(a),
 		configcmd.NewNotify(a),
 		membercmd.NewOperator(a))
 	addGroup(root, "emergency", "Emergency Commands (also promote --force):",

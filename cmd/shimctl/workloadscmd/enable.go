@@ -16,6 +16,7 @@ import (
 	"kineshim/proto"
 	"kineshim/workloads/addons"
 	"kineshim/workloads/identity"
+	"kineshim/workloads/images"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
 )
@@ -102,6 +103,9 @@ func enableWorkloads(ctx context.Context, a *command.App, path string) error {
 	if err != nil {
 		return err
 	}
+	if err := enableImagesIfNew(ctx, n, c); err != nil {
+		return err
+	}
 	if _, err := c.SetIdentity(ctx,
 		&proto.SetIdentityRequest{Identity: encoded, Operator: client.Operator()}); err != nil {
 		return client.ExplainRefusal(n, err)
@@ -122,6 +126,15 @@ func enableWorkloads(ctx context.Context, a *command.App, path string) error {
 		return fmt.Errorf("spread CoreDNS and Traefik: %w; run this command again", err)
 	}
 	return nil
+}
+
+// enableImagesIfNew must precede SetIdentity, which removes the request of kineshim init --k3s.
+func enableImagesIfNew(ctx context.Context, n *client.Node, c proto.WorkloadsControlClient) error {
+	r, err := c.Report(ctx, &proto.WorkloadsRequest{OnlyRequested: true})
+	if err != nil || !r.GetRequested() {
+		return client.ExplainRefusal(n, err)
+	}
+	return images.Enable(ctx, etcdserverpb.NewKVClient(n.Conn))
 }
 
 // enableIfRequested retries until the request is fulfilled or withdrawn. k3s may not be installed

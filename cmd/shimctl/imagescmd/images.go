@@ -1,0 +1,150 @@
+// Package imagescmd has the command shimctl images.
+package imagescmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/health"
+	"kineshim/node/hostreport"
+	"kineshim/workloads/identity"
+	"kineshim/workloads/images"
+	"kineshim/workloads/kube"
+	"kineshim/workloads/kubeconfig"
+)
+
+const (
+	// validFor lasts until the next run has ended.
+	validFor = images.RunTimeout + 5*time.Minute
+	// maxListed limits the images in the health report.
+	maxListed = 5
+)
+
+// session is a connection to the local server.
+type session struct {
+	app  *command.App
+	node *client.Node
+	kv   etcdserverpb.KVClient
+}
+
+// NewImages returns the command images.
+func NewImages(a *command.App) *cobra.Command {
+	var scheduled bool
+	pull := newCommand(a, "pull", "pull this server's missing images now, and list those that fail",
+		func(s session, ctx context.Context) error { return s.pull(ctx, scheduled) })
+	pull.Flags().BoolVar(&scheduled, "scheduled", false,
+		"for the timer: back off after failures, and report only to shimctl status")
+	return command.Group("images", "keep the images of movable pods on both servers",
+		newCommand(a, "enable", "pull them every two minutes, on both servers", session.enable),
+		newCommand(a, "disable", "stop pulling them, on both servers", session.disable), pull)
+}
+
+func newCommand(a *command.App, use, short string, run func(session, context.Context) error) *cobra.Command {
+	return &cobra.Command{
+		Use: use, Short: short, Example: "  sudo shimctl images " + use, Args: command.NoArgs,
+		RunE: command.Run(func(ctx context.Context, _ []string) error {
+			if a.IsRemote() {
+				return exitcode.Errorf(exitcode.Usage, "images isn't available remotely: run it on a server, as root")
+			}
+			n, err := a.Open(ctx)
+			if err != nil {
+				return err
+			}
+			defer n.Close()
+			return run(session{a, n, etcdserverpb.NewKVClient(n.Conn)}, ctx)
+		}),
+	}
+}
+
+func (s session) enable(ctx context.Context) error {
+	if _, err := k3sAdmin(); err != nil {
+		return fmt.Errorf("pulling images needs k3s on this server: %w", err)
+	}
+	switch id, err := identity.Load(ctx, s.kv); {
+	case err != nil:
+		return err
+	case id == nil:
+		return errors.New("moving pods isn't enabled: first run sudo shimctl workloads enable")
+	}
+	if err := images.Enable(ctx, s.kv); err != nil {
+		return err
+	}
+	fmt.Fprintln(s.app.Stdout, "Pulling images is enabled on both servers, and starts within two minutes.")
+	return nil
+}
+
+func (s session) disable(ctx context.Context) error {
+	if err := images.Disable(ctx, s.kv); err != nil {
+		return err
+	}
+	fmt.Fprintln(s.app.Stdout, "Pulling images is disabled on both servers. Pulled images are kept.")
+	return nil
+}
+
+var errDisabled = errors.New("pulling images isn't enabled: run sudo shimctl images enable")
+
+func (s session) pull(ctx context.Context, scheduled bool) error {
+	self := s.node.Status.GetNode()
+	missing, failed := s.pullIfEnabled(ctx, scheduled)
+	if scheduled && ctx.Err() != nil {
+		return nil // kineshim is stopping
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
+	defer cancel()
+	switch err := hostreport.Submit(ctx, s.node.Conn, validFor, condition(self, missing, failed)); {
+	case scheduled:
+		return err
+	case failed != nil || err != nil:
+		return errors.Join(failed, err)
+	case len(missing) > 0:
+		return fmt.Errorf("%s lacks these images:\n  %s\n%s", self, strings.Join(missing, "\n  "), credentialsHint)
+	}
+	fmt.Fprintf(s.app.Stdout, "%s has the images of all pods that can move to it.\n", self)
+	return nil
+}
+
+func (s session) pullIfEnabled(ctx context.Context, backOff bool) (missing []string, err error) {
+	switch enabled, err := images.Enabled(ctx, s.kv); {
+	case err != nil:
+		return nil, err
+	case !enabled:
+		return nil, errDisabled
+	}
+	admin, err := k3sAdmin()
+	if err != nil {
+		return nil, err
+	}
+	return images.Pull(ctx, admin, s.node.Status.GetNode(), backOff)
+}
+
+func k3sAdmin() (*kube.Client, error) {
+	config, err := kubeconfig.LoadConfig(kubeconfig.K3sAdmin)
+	if err != nil {
+		return nil, err
+	}
+	return kube.New(config)
+}
+
+const credentialsHint = "If the registry needs credentials, put them in /etc/rancher/k3s/registries.yaml, " +
+	"and restart k3s. imagePullSecrets aren't read."
+
+func condition(self string, missing []string, err error) health.Condition {
+	switch {
+	case err != nil && !errors.Is(err, errDisabled):
+		return health.Unsure(health.ImageMissing, self, fmt.Sprintf("%s's images can't be checked: %v", self, err))
+	case len(missing) == 0:
+		return health.Pass(health.ImageMissing, self)
+	}
+	return health.Fail(health.ImageMissing, self, "%s lacks %d of the images that it needs for a failover.",
+		self, len(missing)).Because(missing[:min(len(missing), maxListed)]...).
+		Do("Fix the cause, and retry on "+self+": sudo shimctl images pull", credentialsHint)
+}

@@ -1,0 +1,39 @@
+package site
+
+import "testing"
+
+func TestService_TimersFollowKineshim(t *testing.T) {
+	const (
+		active   = "systemctl is-active kineshim-checks.timer && systemctl is-active kineshim-images.timer"
+		gone     = `test -z "$(systemctl list-units --no-legend 'kineshim-checks.*' 'kineshim-images.*')"`
+		lastRun  = "$(systemctl show --value -p ExecMainStartTimestampMonotonic kineshim-checks)"
+		awaitRun = "; for i in $(seq $limit); do [ " + lastRun + " -le $last ] || exit 0; sleep 1; done; false"
+		install  = "dpkg -i /lab/dist/kineshim_*.deb; "
+	)
+	s := New(t, WithPostgres)
+	s.InstallPackages()
+	h := s.Node2
+	h.Run("systemctl start kineshim; " + gone) // it has no configuration
+	s.CreateCluster("")
+	h.Run(active)
+	for _, restart := range []string{"systemctl restart kineshim", "systemctl kill -s KILL --kill-who main kineshim"} {
+		h.Until("systemctl show -p ActiveState kineshim-checks", "=inactive")
+		h.Run("limit=20 last=" + lastRun + "; " + restart + awaitRun)
+	}
+
+	h.Reboot("reboot")
+	h.Until(active + " && shimctl wait")
+	h.Until("systemctl show -p ActiveState kineshim-checks", "=inactive")
+	h.Run("limit=90 last=" + lastRun + awaitRun)
+	h.Until("test $(systemctl show --value -p ExecMainExitTimestampMonotonic kineshim-images) != 0")
+	h.Run(`test -z "$(journalctl -bq -u kineshim-checks -u kineshim-images)"`)
+	h.Run("test $(journalctl -b | grep -c 'ordering cycle') = 0")
+
+	h.Run(install + active)
+	// A downgrade to a package without timers, and back.
+	h.Run(`dpkg-deb -R /lab/dist/kineshim_*.deb old; units=old/usr/lib/systemd/system
+		rm $units/kineshim-{checks,images}.*; sed -i 's/ kineshim-[a-z]*.timer//g' $units/kineshim.service
+		dpkg-deb -Znone -b old; dpkg -i old.deb; ` + gone)
+	h.Run(install + active)
+	h.Run("dpkg -r kineshim; " + gone)
+}

@@ -1,0 +1,85 @@
+package rules
+
+import (
+	"slices"
+	"strings"
+
+	core "k8s.io/api/core/v1"
+)
+
+// Image is one that a server needs to take over a pod.
+type Image struct {
+	// Name comes from a pod, and may be any text.
+	Name string
+	// Workload is the user with the highest priority.
+	Workload Workload
+	// CompressedBytes is 0 if no kubelet has reported the size.
+	CompressedBytes int64
+	// NeverPull means that a pod expects an imported image. In a registry, the name may be someone else's.
+	NeverPull bool
+}
+
+// ImagesFor returns the images of the other server's pods that can move to the Node, by priority.
+func (c *Cluster) ImagesFor(n *core.Node) (all []Image) {
+	var movable []*core.Pod
+	neverPull := map[string]bool{}
+	for i := range c.Pods {
+		p := &c.Pods[i]
+		if c.wouldTakeOver(n, p) {
+			movable = append(movable, p)
+		}
+		for _, use := range imageUses(p) {
+			if use.PullPolicy == core.PullNever {
+				neverPull[fullImageName(use.Reference)] = true
+			}
+		}
+	}
+	for _, p := range byPriority(movable) {
+		for _, use := range imageUses(p) {
+			name := fullImageName(use.Reference)
+			if !slices.ContainsFunc(all, func(i Image) bool { return i.Name == name }) {
+				all = append(all, Image{name, c.workloadOf(p), c.imageBytes(name), neverPull[name]})
+			}
+		}
+	}
+	return all
+}
+
+// wouldTakeOver ignores Kubernetes' own taints, which are temporary, and pods that have never started.
+func (c *Cluster) wouldTakeOver(n *core.Node, p *core.Pod) bool {
+	onOtherServer := slices.ContainsFunc(c.Nodes, func(from core.Node) bool {
+		return from.Name == p.Spec.NodeName && from.Name != n.Name && from.Annotations[ServerAnnotation] != ""
+	})
+	if !onOtherServer || p.Status.Phase != core.PodRunning || p.DeletionTimestamp != nil {
+		return false
+	}
+	healthy := *n
+	healthy.Spec.Taints = slices.DeleteFunc(slices.Clone(n.Spec.Taints), func(t core.Taint) bool {
+		return strings.HasPrefix(t.Key, "node.kubernetes.io/")
+	})
+	kind, _ := c.Classify(p)
+	return kind != Pinned && slices.Contains(c.destinations(p), n) && tolerates(p, &healthy)
+}
+
+func imageUses(p *core.Pod) (uses []core.ImageVolumeSource) {
+	for _, container := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+		uses = append(uses, core.ImageVolumeSource{Reference: container.Image, PullPolicy: container.ImagePullPolicy})
+	}
+	for _, v := range p.Spec.Volumes {
+		if v.Image != nil {
+			uses = append(uses, *v.Image)
+		}
+	}
+	return uses
+}
+
+func (c *Cluster) imageBytes(name string) int64 {
+	for _, n := range c.Nodes {
+		for _, image := range n.Status.Images {
+			if slices.Contains(image.Names, name) {
+				return image.SizeBytes
+			}
+		}
+	}
+	return 0
+}

@@ -1,0 +1,55 @@
+package rules
+
+import (
+	"strings"
+	"testing"
+
+	core "k8s.io/api/core/v1"
+)
+
+func TestCluster_ImagesFor(t *testing.T) {
+	taint := func(key string) func(*Cluster, *core.Pod) {
+		return func(c *Cluster, _ *core.Pod) {
+			c.Nodes[1].Spec.Taints = []core.Taint{{Key: key, Effect: core.TaintEffectNoSchedule}}
+		}
+	}
+	for name, test := range map[string]struct {
+		change func(*Cluster, *core.Pod)
+		want   string
+	}{
+		"cordoned":      {taint(core.TaintNodeUnschedulable), "nginx:latest"},
+		"dedicated":     {taint("gpu"), ""},
+		"pinned":        {func(_ *Cluster, p *core.Pod) { p.OwnerReferences = nil }, ""},
+		"already here":  {func(_ *Cluster, p *core.Pod) { p.Spec.NodeName = "node2" }, ""},
+		"on an agent":   {func(c *Cluster, _ *core.Pod) { c.Nodes[0].Annotations = nil }, ""},
+		"never started": {func(_ *Cluster, p *core.Pod) { p.Status.Phase = core.PodPending }, ""},
+		"init containers and volumes": {func(_ *Cluster, p *core.Pod) {
+			p.Spec.InitContainers = []core.Container{{Image: "setup:1@sha256:ab"}, {Image: "docker.io/nginx"}}
+			p.Spec.Volumes = []core.Volume{{VolumeSource: core.VolumeSource{Image: &core.ImageVolumeSource{Reference: "v:1"}}}}
+		}, "setup@sha256:ab nginx:latest v:1"},
+		"another pod forbids the pull": {func(c *Cluster, _ *core.Pod) {
+			c.add("DaemonSet", "local", "node2").Spec.Containers[0].ImagePullPolicy = core.PullNever
+		}, "nginx:latest never"},
+		"by priority": {func(c *Cluster, _ *core.Pod) {
+			dns := c.add("StatefulSet", "dns", "node1")
+			dns.Status.Phase = core.PodRunning
+			dns.Spec.Priority = new(int32(1))
+			dns.Spec.Containers[0].Image = "dns:1"
+		}, "dns:1 nginx:latest"},
+	} {
+		c := newCluster()
+		p := c.add("Deployment", "web", "node1")
+		p.Status.Phase = core.PodRunning
+		test.change(c, p)
+		var got []string
+		for _, image := range c.ImagesFor(c.Server("node2")) {
+			got = append(got, strings.TrimPrefix(image.Name, "docker.io/library/"))
+			if image.NeverPull {
+				got = append(got, "never")
+			}
+		}
+		if strings.Join(got, " ") != test.want {
+			t.Errorf("%s: got %v, want %s", name, got, test.want)
+		}
+	}
+}
