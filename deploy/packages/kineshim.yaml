@@ -6,6 +6,8 @@ description: |
   kineshim owns a local PostgreSQL, replicates it synchronously to the other
   server, and serves the etcd API to k3s on the same host. When one server is
   lost, the other one takes over about a second later.
+recommends:
+  - curl # downloads k3s's installer
 overrides:
   deb:
     depends:
@@ -14,9 +16,10 @@ overrides:
   rpm:
     depends:
       # Fedora and RHEL have postgresql-server. openSUSE and postgresql.org number the name.
-      # Fedora's contrib has pg_waldump, which reads lost writes.
+      # Fedora's contrib has pg_waldump, which reads lost writes. 19~ also excludes 19's betas.
       - >-
-        ((postgresql-server >= 14 and postgresql-contrib >= 14) or
+        (((postgresql-server >= 14 with postgresql-server < 19~) and
+        (postgresql-contrib >= 14 with postgresql-contrib < 19~)) or
         (postgresql18-server and postgresql18-contrib) or
         (postgresql17-server and postgresql17-contrib) or
         (postgresql16-server and postgresql16-contrib) or
