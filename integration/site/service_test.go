@@ -50,7 +50,7 @@ func (s *Site) restartWithoutWaiting() {
 }
 
 func (s *Site) followMaintenancePage() {
-	page := ReadPage(s.t, "docs/operate/maintenance.md", "Shut down for a UPS")
+	page := ReadPage(s.t, "docs/operate/maintenance.md", "Shut down for a UPS", "Change IP addresses")
 	wait := page.Command("shimctl wait")
 	if primary, _ := s.Primary(); primary != s.Node1 {
 		s.Node1.Run("shimctl promote node1")
@@ -58,10 +58,10 @@ func (s *Site) followMaintenancePage() {
 	s.Node1.Run(wait)
 	s.Node1.Run(page.Block("promote node2"), "armed")
 	s.Node1.Run(page.Block("systemctl restart kineshim"), "armed")
-	for _, h := range []*Host{s.Node2, s.Witness} {
-		h.Reboot(page.Command("sudo reboot"))
-		s.Node1.Run(wait)
-	}
+	s.Node2.Reboot(page.Command("sudo reboot"))
+	s.Node1.Run(wait)
+	s.Witness.Reboot("reboot")
+	s.Node1.Run(wait)
 	s.Node2.Run("shimctl wait --timeout 1s --for primary=node1")
 
 	s.Node1.Run(page.Command("shimctl pause"))

@@ -108,11 +108,7 @@ func (c config) node() (name, address string, err error) {
 		return "", "", err
 	}
 	if addresses := c.list("node-ip"); len(addresses) > 0 {
-		ln, err := net.Listen("tcp", net.JoinHostPort(addresses[0], "0"))
-		if err != nil {
-			return "", "", fmt.Errorf("failed to find interface with specified node ip: %w", err)
-		}
-		return name, addresses[0], ln.Close()
+		return name, addresses[0], cmp.Or(c.checkFamilies(), requireLocal(addresses[0]))
 	}
 	if link := c.last("flannel-iface"); link != "" {
 		address, err = onlyAddressOf(link)

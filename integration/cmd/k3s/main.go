@@ -10,6 +10,8 @@
 //   - With secrets-encryption, it generates a key if it has none, but never updates /bootstrap/.
 //   - It publishes its flags on its Node, and doesn't compare them with another server's.
 //   - It exits if node-ip isn't its own, or if flannel-iface has several addresses.
+//   - It exits if node-ip lacks a family of cluster-cidr, or if its Node has another machine's address.
+//     Only a cloud controller that has run for 15 s changes a Node's address.
 //   - It exits when one of its parts does. Pods keep running.
 //
 // It has no supervisor API, so further etcd members can't join, and an agent only checks its flags and takes

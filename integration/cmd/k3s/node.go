@@ -37,7 +37,10 @@ type node struct {
 		Labels, Annotations                           map[string]string
 		Finalizers                                    []string
 	}
-	Spec   struct{ PodCIDR string }
+	Spec struct {
+		PodCIDR string
+		Taints  []object
+	}
 	Status struct {
 		Addresses []struct{ Type, Address string }
 	}
@@ -67,13 +70,22 @@ func (s *server) runNode(ctx context.Context, a *api, embeddedEtcd bool) error {
 	if err := s.startKubelet(ctx); err != nil {
 		return err
 	}
+	nextUpdate := time.Now().Add(cloudLease)
+	policyStarted := false
 	for wait.For(ctx, reconcileEvery) {
 		var nodes struct{ Items []node }
 		err := a.do(ctx, "GET", "/api/v1/nodes", nil, &nodes)
 		for _, n := range nodes.Items {
 			err = errors.Join(err, s.connectPods(n), s.markNode(ctx, a, n, embeddedEtcd))
 			if n.Metadata.Name == s.name {
-				err = errors.Join(err, s.storePassword(ctx, a, n))
+				err = errors.Join(err, s.storePassword(ctx, a, n), initializeNode(ctx, a, n))
+				policyStarted = policyStarted || s.startNetworkPolicy(n)
+			}
+		}
+		if time.Now().After(nextUpdate) {
+			nextUpdate = time.Now().Add(cloudUpdateEvery)
+			for _, n := range nodes.Items {
+				err = errors.Join(err, updateAddress(ctx, a, n))
 			}
 		}
 		if err != nil {
@@ -134,6 +146,9 @@ func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool
 		if args := s.config.nodeArgs(); n.Metadata.Annotations[argsAnnotation] != args {
 			annotations[argsAnnotation] = args
 		}
+		if n.Metadata.Annotations[addressAnnotation] != s.address {
+			annotations[addressAnnotation] = s.address
+		}
 		if labels["node-role.kubernetes.io/control-plane"] = "true"; embeddedEtcd {
 			labels["node-role.kubernetes.io/etcd"] = "true"
 		}
@@ -154,7 +169,8 @@ func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool
 
 const bridgeConfig = `{"cniVersion": "0.4.0", "name": "pods", "plugins": [{
   "type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
-  "ipam": {"type": "host-local", "subnet": %q, "dataDir": "/run/cni/networks"}}]}
+  "ipam": {"type": "host-local", "subnet": %q, "dataDir": "/run/cni/networks"}},
+  {"type": "portmap", "capabilities": {"portMappings": true}}]}
 `
 
 // connectPods does flannel's job: a bridge for this node's pods, and a route to another node's.
@@ -170,10 +186,8 @@ func (s *server) connectPods(n node) error {
 		}
 		return writeFile(path, []byte(text))
 	}
-	for _, a := range n.Status.Addresses {
-		if a.Type == "InternalIP" {
-			return netlink.RouteReplace(&netlink.Route{Dst: pods, Gw: net.ParseIP(a.Address)})
-		}
+	if n.address() == "" {
+		return nil
 	}
-	return nil
+	return netlink.RouteReplace(&netlink.Route{Dst: pods, Gw: net.ParseIP(n.address())})
 }

@@ -177,7 +177,7 @@ func (s *server) startKubelet(ctx context.Context) error {
 	own, err := exec.CommandContext(ctx, kubernetesDir+"/kubelet", "--version").Output()
 	version := strings.TrimSpace(strings.TrimPrefix(string(own), "Kubernetes")) + "+k3s1"
 	return errors.Join(err,
-		s.startKubernetes(ctx, "kubelet", "--version="+version, "--config="+config,
+		s.startKubernetes(ctx, "kubelet", "--version="+version, "--config="+config, "--cloud-provider=external",
 			"--kubeconfig="+s.kubeconfig("kubelet"), "--hostname-override="+s.name, "--node-ip="+s.address),
 		// Connection tracking's settings belong to the whole machine; 0 leaves them alone.
 		s.startKubernetes(ctx, "kube-proxy", "--kubeconfig="+s.kubeconfig("kube-proxy"), "--proxy-mode=iptables",
