@@ -26,15 +26,17 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	}
 	s.PowerOn(hosts...)
 	for _, h := range s.Servers() {
-		h.Try("shimctl status; shimctl doctor | grep -A2 FAIL")
+		h.Until("shimctl status || true", "#change-ip-addresses")
 		h.Run(page.Block("stop k3s"))
+		h.fails(1, "shimctl doctor", "#change-ip-addresses")
 		h.Write("/root/members.yaml", page.File("members:"))
 		h.Run("cd /etc/kineshim; sed -i s/" + VIP + "/" + newVIP + "/ kineshim.yaml; cat /root/members.yaml >>kineshim.yaml")
 	}
-	Wait(s.Node1.Start(page.Block("start kineshim")), s.Node2.Start(page.Block("start kineshim")))
-	if strings.Contains(s.Node1.Run(page.Command("config get")), VIP) {
-		s.Node1.Type("", "EDITOR='sed -i s/"+VIP+"/"+newVIP+"/' "+strings.TrimPrefix(page.Command("config edit"), "sudo "))
+	for _, h := range s.Servers() {
+		h.Run(page.Block("start kineshim"))
 	}
+	s.Node1.Run(page.Block("--for available"))
+	s.Node1.Run(page.Command("config get"), "There are no cluster settings", newVIP)
 	s.Node1.Until("shimctl status || true", "witness replace")
 	s.Witness.Run(joinCommand(t, s.Node1.Run(page.Block("witness replace"))))
 
@@ -42,7 +44,7 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	s.Node1.Run("sed -i 's/^node-ip:.*/node-ip: " + s.Node1.Address + "/' /etc/rancher/k3s/config.yaml.d/kineshim.yaml")
 	s.Node1.Run("systemctl start --no-block k3s")
 	s.Node1.Until("journalctl -u k3s | grep 'unable to initialize network policy controller'")
-	s.Node1.Run("systemctl stop k3s; shimctl doctor | grep -A1 'the Node' || true", "has the address 192.168.1.10")
+	s.Node1.Run("systemctl stop k3s; shimctl doctor | grep -A1 'the Node' || true", "FAIL", "has the address 192.168.1.10")
 
 	for _, h := range s.Servers() {
 		h.Run(page.Block("k3s configure"), "Removed the old address")
@@ -53,6 +55,11 @@ func TestAddresses_ChangeAll(t *testing.T) {
 		h.CheckApplication()
 		h.requireK3sPassesDoctor()
 	}
+
+	s.Logf("only the witness moves")
+	s.Witness.Run("sed -i s/10.78.0.3/10.78.0.4/ /etc/systemd/network/eth0.network")
+	s.Witness.Reboot("reboot")
+	s.Witness.Run(joinCommand(t, s.Node1.Run(page.Block("witness replace"))))
 	primary, standby := s.Primary()
 	primary.PowerOff()
 	standby.Until("k3s kubectl --server https://" + newVIP + ":7443 --request-timeout 5s label secret shop moved=yes")

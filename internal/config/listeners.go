@@ -100,3 +100,6 @@ func (l Listener) excludes(other Listener) bool {
 func isUnspecifiedHost(host string) bool {
 	return host == "" || host == "::" || host == "0.0.0.0" // Go listens on IPv6, too, for 0.0.0.0
 }
+
+// AddressChangeRemedy is for a listener whose address the machine lacks.
+const AddressChangeRemedy = "if this machine has a new address, see docs/operate/maintenance.md#change-ip-addresses"

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover/actions"
 	"kineshim/failover/control"
+	"kineshim/internal/config"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
@@ -122,6 +124,9 @@ func (n *node) shutDown(ctx context.Context) error {
 
 func (n *node) startRaftPort(ctx context.Context) (stop func() error, err error) {
 	ln, err := n.hosts.Listen(ctx, n.cfg.Self().Raft, transport.Listen)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) { // the address may be from the enrollment, and in no YAML key
+		return nil, fmt.Errorf("open the Raft port: %w; %s", err, config.AddressChangeRemedy)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("members.%s.raft: %w", n.cfg.Name, err)
 	}

@@ -85,11 +85,11 @@ func (n *node) checkBootstrap(ctx context.Context, f *findings, k k3sconfig.Serv
 	case err != nil:
 		f.unsure("run this again", "can't compare k3s's files with the datastore: %v", err)
 		return
-	case d.NeedsRestart() || d.UnsharedKey:
+	case d.NeedsRestart() || d.UnsharedKey || d.StaleAddress:
 		f.fail(repair, "%s", strings.Join(d.Problems(), "\n"))
 		if d.UnsharedKey {
 			f.violates(health.SecretsKeyUnshared)
-		} else if d.BlocksStart() {
+		} else if d.BlocksStart() || d.StaleAddress {
 			f.violates(health.K3sCannotStart)
 		}
 	case len(d.Problems()) > 0:

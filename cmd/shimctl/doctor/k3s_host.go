@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sconfig"
 )
 
@@ -20,11 +21,12 @@ func checkK3sHost(root string) []Finding {
 	f := findings{check: datastoreCheck}
 	switch missing, err := lacksMemoryCgroup(root); {
 	case err != nil:
-		f.warn("run this again", "can't check the memory cgroup: %v", err)
+		f.unsure("run this again", "can't check the memory cgroup: %v", err)
 	case missing:
 		f.fail("add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
 			"on Raspberry Pi OS, that is the line in /boot/firmware/cmdline.txt",
 			"the memory cgroup is disabled, so k3s can't start")
+		f.violates(health.K3sCannotStart)
 	}
 	if flags := k.FileFlags.Differences(k.Flags()); len(flags) > 0 {
 		f.warn("move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",

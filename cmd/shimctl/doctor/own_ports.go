@@ -63,7 +63,7 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 		case errors.Is(err, syscall.EADDRINUSE):
 			evaluatePortInUse(&f, l, ports.Holders(l.Address), "kineshim is not running")
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			f.fail("fix it, or assign the address to this machine: ip -brief address",
+			f.fail("fix it, or assign the address to this machine: ip -brief address\n"+config.AddressChangeRemedy,
 				"%s: this machine has no address %s", l.Key, l.Address)
 		case errors.Is(err, syscall.EACCES):
 			f.warn("run it as root: sudo shimctl doctor", "%s: can't check whether %s is free: %v", l.Key, l.Address, err)

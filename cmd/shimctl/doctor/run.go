@@ -110,6 +110,7 @@ func Run(ctx context.Context, path string, p Probes) Report {
 		{datastoreCheck, func(ctx context.Context) []Finding { return n.checkK3sData(ctx, root, p.KeysOf) }},
 		{datastoreCheck, func(context.Context) []Finding { return n.checkK3sEndpoints(root) }},
 		{datastoreCheck, func(context.Context) []Finding { return n.checkK3sSettings(root) }},
+		{datastoreCheck, func(context.Context) []Finding { return checkK3sHost(root) }},
 		{expiryCheck, func(context.Context) []Finding { return n.checkExpiry(root) }},
 		{k0sCheck, func(ctx context.Context) []Finding { return n.checkK0s(ctx, root, p.Users) }},
 		{addonsCheck, func(ctx context.Context) []Finding { return checkAddons(ctx, root) }},

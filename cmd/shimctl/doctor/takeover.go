@@ -59,7 +59,8 @@ func (n *node) checkK3sStart(ctx context.Context, p Probes) []Finding {
 	if !n.status.GetServing() {
 		f.unsure("wait", "can't compare k3s's files with the datastore while that is unavailable")
 	}
-	return slices.Concat(f.all, n.checkK3sData(ctx, p.root(), p.KeysOf), n.checkK3sSettings(p.root()))
+	return slices.Concat(f.all, n.checkK3sData(ctx, p.root(), p.KeysOf), n.checkK3sSettings(p.root()),
+		checkK3sHost(p.root()))
 }
 
 // Submit hands conditions to the kineshim behind a control socket.
