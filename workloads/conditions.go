@@ -120,7 +120,9 @@ func (m *Manager) Conditions() []health.Condition {
 	if current {
 		all = slices.Concat(all, s.nodes(), s.volumes())
 	}
-	if current && (s.silent || time.Since(v.Heard) < suspectAfter) {
+	// A failover is quicker than suspectAfter, and its alarm must not say that the pods are fine.
+	alive := time.Since(v.Heard) < suspectAfter && (!s.PeerHeard.IsZero() || m.onlyMachineHeard)
+	if current && (s.silent || alive) {
 		all = append(all, s.pods()...)
 	}
 	return all

@@ -100,6 +100,8 @@ type Manager struct {
 	incident incident
 	// peerSince is the time since which the other data node is heard without a pause; zero: it isn't.
 	peerSince time.Time
+	// onlyMachineHeard means that at the last observation the other machine answered, but not its kineshim.
+	onlyMachineHeard bool
 	// identityLoaded means that it is known whether moving pods is enabled.
 	identityLoaded bool
 	// failure is the error of the last pass, and seen what the last successful one saw.

@@ -85,6 +85,7 @@ func (m *Manager) observeMachine() (settled bool) {
 	holdOff := m.cfg.Settings().HoldOff
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.onlyMachineHeard = m.peerSince.IsZero() && !heard.IsZero()
 	if heard.IsZero() {
 		m.tracker.Silent(confirmed, time.Now())
 	} else {

@@ -144,3 +144,13 @@ func TestManager_SwitchOnEndsProofAndCut(t *testing.T) {
 		}
 	}
 }
+
+func TestManager_DoubtsPodsUntilSilentPeersMachineAnswers(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.node2.kineshimStopped = true
+		w.node2.kill()
+		w.require("they are unknown at once", w.node1.condition(health.PodsWaiting, "").Status == health.Unknown)
+		w.run(tickEvery)
+		w.require("they are fine", w.node1.condition(health.PodsWaiting, "").Status == health.OK)
+	})
+}

@@ -49,7 +49,8 @@ func (m *Manager) schedulable(c *rules.Cluster) health.Condition {
 func removeTaints(node string, taints []string) (steps []string) {
 	for _, taint := range taints {
 		step := fmt.Sprintf("add a toleration, or run: sudo k3s kubectl taint node %s %s-", node, taint)
-		if strings.HasPrefix(taint, "node.kubernetes.io/") { // Kubernetes would add it again
+		// Kubernetes manages these itself.
+		if strings.HasPrefix(taint, "node.kubernetes.io/") || strings.HasPrefix(taint, "node.cloudprovider.kubernetes.io/") {
 			step = fmt.Sprintf("fix the cause of the taint %s: sudo k3s kubectl describe node %s", taint, node)
 		}
 		steps = append(steps, step)

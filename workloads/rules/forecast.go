@@ -85,6 +85,9 @@ func (c *Cluster) obstacles(p *core.Pod, free map[string]int64) []string {
 		if n != nil && lacksImage(n, container.Image) {
 			all = append(all, fmt.Sprintf("%s lacks the image %s", n.Name, container.Image))
 		}
+		if container.ImagePullPolicy == core.PullAlways {
+			all = append(all, "it needs the registry of "+container.Image+" (imagePullPolicy: Always)")
+		}
 	}
 	return all
 }

@@ -51,3 +51,11 @@ func TestFullImageName(t *testing.T) {
 		}
 	}
 }
+
+func TestForecast_PullAlwaysNeedsTheRegistry(t *testing.T) {
+	c := newCluster()
+	c.add("Deployment", "app", "node1").Spec.Containers[0].ImagePullPolicy = core.PullAlways
+	if obstacles := c.Forecast("node1")[0].Obstacles; len(obstacles) != 1 {
+		t.Errorf("the image is on node2, and the obstacles are %q", obstacles)
+	}
+}
