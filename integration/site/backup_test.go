@@ -122,7 +122,9 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.Spare.Run(restore.Command("init --from")+" --vip 192.168.1.51 --dry-run; test ! -e /var/lib/kineshim/recovery",
 		"would")
 
-	s.Logf("all machines are lost")
+	s.Logf("all machines are lost, and the new servers have other addresses")
+	s.Node1.Address = "192.168.1.20"
+	s.Node2.Address = "192.168.1.21"
 	for _, h := range []*Host{s.Node1, s.Node2, s.Witness} {
 		h.Reinstall()
 	}
