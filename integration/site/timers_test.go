@@ -5,7 +5,7 @@ import "testing"
 func TestService_TimersFollowKineshim(t *testing.T) {
 	const (
 		active   = "systemctl is-active kineshim-checks.timer && systemctl is-active kineshim-images.timer"
-		gone     = `test -z "$(systemctl list-units --no-legend 'kineshim-checks.*' 'kineshim-images.*')"`
+		gone     = "systemctl list-units 'kineshim-checks.*' 'kineshim-images.*' | grep '^0 loaded units'"
 		lastRun  = "$(systemctl show --value -p ExecMainStartTimestampMonotonic kineshim-checks)"
 		awaitRun = "; for i in $(seq $limit); do [ " + lastRun + " -le $last ] || exit 0; sleep 1; done; false"
 		install  = "dpkg -i /lab/dist/kineshim_*.deb; "
@@ -26,7 +26,7 @@ func TestService_TimersFollowKineshim(t *testing.T) {
 	h.Until("systemctl show -p ActiveState kineshim-checks", "=inactive")
 	h.Run("limit=90 last=" + lastRun + awaitRun)
 	h.Until("test $(systemctl show --value -p ExecMainExitTimestampMonotonic kineshim-images) != 0")
-	h.Run(`test -z "$(journalctl -bq -u kineshim-checks -u kineshim-images)"`)
+	h.Run("journalctl -b -u kineshim-checks -u kineshim-images", "No entries")
 	h.Run("test $(journalctl -b | grep -c 'ordering cycle') = 0")
 
 	h.Run(install + active)
@@ -34,6 +34,10 @@ func TestService_TimersFollowKineshim(t *testing.T) {
 	h.Run(`dpkg-deb -R /lab/dist/kineshim_*.deb old; units=old/usr/lib/systemd/system
 		rm $units/kineshim-{checks,images}.*; sed -i 's/ kineshim-[a-z]*.timer//g' $units/kineshim.service
 		dpkg-deb -Znone -b old; dpkg -i old.deb; ` + gone)
+	h.Run(install + active)
+	// The same in rpm's order.
+	h.Run(`old/DEBIAN/prerm 1; rm /usr/lib/systemd/system/kineshim-{checks,images}.*; old/DEBIAN/postrm 1`)
+	h.Until(gone)
 	h.Run(install + active)
 	h.Run("dpkg -r kineshim; " + gone)
 }
