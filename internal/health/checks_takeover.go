@@ -49,9 +49,11 @@ var takeoverChecks = []Check{
 		Meaning: "A server can't read the other one's power switch, or that reads off while its server runs.",
 		Remedy:  "Check the switch and [its settings](../set-up/fencing.md). `sudo shimctl doctor` reads it again."},
 	{Code: AddonsNotSpread, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: rollingChange, Unit: ChecksUnit,
-		ImpliedBy: []Code{MemberUnreachable, MemberExcluded, KubernetesUnreachable, NodeNotReady, MaintenanceOn},
-		Mutual:    true,
-		Meaning:   "CoreDNS or Traefik isn't ready on two nodes. That is normal for a few minutes after a reboot.",
+		ImpliedBy: []Code{
+			MemberUnreachable, MemberExcluded, KubernetesUnreachable, NodeNotReady, NodeUnschedulable, MaintenanceOn,
+		},
+		Mutual:  true,
+		Meaning: "CoreDNS or Traefik isn't ready on two nodes. That is normal for a few minutes after a reboot.",
 		Remedy: "Follow the `do:` line. To accept one replica, give its Deployment the annotation " +
 			"`kineshim/single-replica=true`."},
 	{Code: SecretsKeyUnshared, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: rollingChange,

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // Report is one member's view of the cluster, with the worst impact first. It is never modified.
@@ -99,12 +100,18 @@ func (r Report) Notices() Report {
 	return r.Where(func(c Condition) bool { return c.Fails() && c.Impact == Notice })
 }
 
-// Doubts returns a line for each check that should have a result, and has none.
+// Doubts names the checks that should have a result and have none, with a line for each reason.
 func (r Report) Doubts() (lines []string) {
-	for _, c := range r.Where(Condition.IsDoubtful) {
-		lines = append(lines, c.Key()+" has no result. "+cmp.Or(c.Summary, "No member has reported it yet."))
+	doubtful := r.Where(Condition.IsDoubtful)
+	for _, c := range doubtful {
+		keys := doubtful.Where(func(o Condition) bool { return o.Summary == c.Summary }).Keys()
+		subject := keys[0] + " has"
+		if len(keys) > 1 {
+			subject = strings.Join(keys, ", ") + " have"
+		}
+		lines = append(lines, subject+" no result. "+cmp.Or(c.Summary, "No member has reported it yet."))
 	}
-	return lines
+	return union(lines)
 }
 
 // Lines returns the details, or the summary if there are none.
