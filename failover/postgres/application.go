@@ -17,6 +17,8 @@ type Application struct {
 	Connections int
 	// Locale is that of a new database.
 	Locale Locale
+	// Extensions are created by the superuser. In SQL, their names need double quotes, but no escaping.
+	Extensions []string
 }
 
 // Locale is a database's LC_COLLATE and LC_CTYPE. The zero value is DefaultLocale.
@@ -39,18 +41,18 @@ func (l Locale) Validate() error {
 }
 
 // applicationName allows only names without quotes or capital letters.
-var applicationName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+var applicationName = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,62}$`)
 
 // ValidateApplicationName returns an error if an application's database or role may not have that
 // name.
 func ValidateApplicationName(name string) error {
 	switch {
 	case !applicationName.MatchString(name):
-		return fmt.Errorf("%q is not a valid name: use up to 63 lowercase letters, digits and _, not starting with a digit",
-			name)
+		return fmt.Errorf("%q is not a valid name: use up to 63 lowercase letters, digits, _ and -, "+
+			"starting with a letter or _", name)
 	case slices.Contains([]string{
 		// Used by kineshim and PostgreSQL.
-		Superuser, ReplicationRole, KineRole, Database, "postgres", "template0", "template1",
+		Superuser, ReplicationRole, KineRole, Database, Staging, "postgres", "template0", "template1",
 		"all", "sameuser", "samerole", "samegroup", "replication", // keywords in pg_hba.conf
 		"public", "none", "user", "current_user", "session_user", "current_role", // keywords in SQL
 	}, name) || strings.HasPrefix(name, "pg_"):
@@ -59,10 +61,26 @@ func ValidateApplicationName(name string) error {
 	return nil
 }
 
+var extensionName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
+
+// ValidateExtensions returns an error if a name is malformed or repeated.
+func ValidateExtensions(names []string) error {
+	for i, name := range names {
+		if !extensionName.MatchString(name) {
+			return fmt.Errorf("%q is not the name of an extension: write a list such as [vector, uuid-ossp]", name)
+		}
+		if slices.Contains(names[:i], name) {
+			return fmt.Errorf("the extension %s is listed twice", name)
+		}
+	}
+	return nil
+}
+
 func ValidateApplications(all []Application) error {
 	var errs []error
 	for _, a := range all {
-		errs = append(errs, ValidateApplicationName(a.Database), ValidateApplicationName(a.User), a.Locale.Validate())
+		errs = append(errs, ValidateApplicationName(a.Database), ValidateApplicationName(a.User), a.Locale.Validate(),
+			ValidateExtensions(a.Extensions))
 		if a.Connections < 1 {
 			errs = append(errs, fmt.Errorf("application %s: connections is %d; the minimum is 1", a.Database, a.Connections))
 		}

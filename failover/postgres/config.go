@@ -21,7 +21,7 @@ const (
 	// Database holds kine's table.
 	Database = "kubernetes"
 	// Staging names both the database in which an application's new content is built, and the role
-	// that builds it. No application can have a name with a hyphen.
+	// that builds it. No application can have this name.
 	Staging = "kineshim-staging"
 	// StandbyName is the walreceiver's application_name and the name of its slot.
 	StandbyName = "kineshim_standby"

@@ -42,6 +42,8 @@ type Application struct {
 	Connections int `yaml:"connections,omitempty"`
 	// Locale is that of a new database, for linguistic sorting; "": it sorts by code point.
 	Locale string `yaml:"locale,omitempty"`
+	// Extensions are created in the database, including those that need a superuser.
+	Extensions []string `yaml:"extensions,omitempty"`
 }
 
 // ReadPassword returns the content of PasswordFile, without the trailing newline.

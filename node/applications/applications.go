@@ -207,7 +207,7 @@ func (s applicationsSession) Over() bool                     { return s.g.Over(s
 // Postgres converts a configured application for package postgres.
 func Postgres(d config.Application) postgres.Application {
 	return postgres.Application{
-		Database: d.Name, User: d.User, Connections: d.Connections,
+		Database: d.Name, User: d.User, Connections: d.Connections, Extensions: d.Extensions,
 		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale},
 	}
 }

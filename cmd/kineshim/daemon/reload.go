@@ -97,7 +97,8 @@ func (n *node) checkChange(next config.Node) configcheck.Problems {
 	all := configcheck.NewListeners(new(n.config.Current()).Listeners(), next.Listeners())
 	for i, d := range next.Applications.Databases {
 		all.Add(fmt.Sprintf("applications.databases.%d", i),
-			cmp.Or(postgres.ValidateApplicationName(d.Name), postgres.ValidateApplicationName(d.User)))
+			cmp.Or(postgres.ValidateApplicationName(d.Name), postgres.ValidateApplicationName(d.User),
+				postgres.ValidateExtensions(d.Extensions)))
 	}
 	return all
 }
