@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -41,6 +42,8 @@ type link struct {
 	// closed, because that never waits for a client that doesn't read.
 	raw, client net.Conn
 	cut         bool // guarded by relay.mu
+	// params are those of the startup packet; nil before it.
+	params atomic.Pointer[map[string]string]
 
 	mu      sync.Mutex // guards the fields below
 	server  net.Conn
@@ -165,8 +168,9 @@ func (l *link) begin(ctx context.Context, from *bufio.Reader) ([]byte, *bufio.Re
 		_ = k.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 3})
 	}
 	_ = l.raw.SetDeadline(time.Now().Add(beginWithin)) // fails only on a closed connection
-	if l.relay.cfg.TLS != nil && isDirect(from) {
-		if from = l.encrypt(ctx, buffered{l.client, from}); from == nil {
+	offered := l.relay.access.Load().tls
+	if offered != nil && isDirect(from) {
+		if from = l.encrypt(ctx, buffered{l.client, from}, offered); from == nil {
 			return nil, nil
 		}
 		if l.encrypted().ConnectionState().NegotiatedProtocol != alpn {
@@ -189,14 +193,14 @@ func (l *link) begin(ctx context.Context, from *bufio.Reader) ([]byte, *bufio.Re
 				return nil, nil
 			}
 			answer := byte('N')
-			if code == pgwire.SSLRequest && l.relay.cfg.TLS != nil && l.encrypted() == nil {
+			if code == pgwire.SSLRequest && offered != nil && l.encrypted() == nil {
 				answer = 'S'
 			}
 			if _, err := l.client.Write([]byte{answer}); err != nil {
 				return nil, nil
 			}
 			if answer == 'S' {
-				if from = l.encrypt(ctx, l.client); from == nil {
+				if from = l.encrypt(ctx, l.client, offered); from == nil {
 					return nil, nil
 				}
 			}
@@ -220,14 +224,8 @@ func (l *link) admitted(packet []byte) bool {
 		l.refuse(protocolViolation, "kineshim: "+err.Error(), "")
 		return false
 	}
-	switch {
-	case !l.relay.cfg.Proven && !l.relay.allowedFrom(l.client.RemoteAddr()):
-		err = fmt.Errorf("connections from %s are not allowed", l.client.RemoteAddr())
-	case l.relay.cfg.NoPlainText && l.encrypted() == nil:
-		err = errors.New("connections without TLS are not allowed: set sslmode=require")
-	default:
-		err = l.relay.admit(params)
-	}
+	l.params.Store(&params) // before the check, so that a concurrent Update can't miss it
+	err = l.checkAccess()
 	if err != nil {
 		l.relay.refused(l.client.RemoteAddr(), err)
 		l.refuse(invalidAuthorization, "kineshim: "+err.Error(), l.relay.cfg.Hint)
@@ -237,9 +235,9 @@ func (l *link) admitted(packet []byte) bool {
 
 // encrypt does the TLS handshake with the client, and returns the reader to use from then on; nil:
 // it failed.
-func (l *link) encrypt(ctx context.Context, conn net.Conn) *bufio.Reader {
+func (l *link) encrypt(ctx context.Context, conn net.Conn, offered *tls.Config) *bufio.Reader {
 	records := &corked{Conn: conn}
-	c := tls.Server(records, namingProtocol(l.relay.cfg.TLS))
+	c := tls.Server(records, namingProtocol(offered))
 	if err := c.HandshakeContext(ctx); err != nil {
 		l.relay.refused(l.raw.RemoteAddr(), fmt.Errorf("TLS: %w", err))
 		return nil

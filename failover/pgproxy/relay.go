@@ -14,11 +14,11 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kineshim/internal/netio/accept"
@@ -137,8 +137,9 @@ const (
 
 // Relay serves listeners. Create it with New, then call Run once.
 type Relay struct {
-	cfg Config
-	log *slog.Logger
+	cfg    Config
+	access atomic.Pointer[access]
+	log    *slog.Logger
 	// limiter limits clients, and outsiders those from outside Config.From, which have a separate quota.
 	limiter, outsiders *connlimit.Limiter
 	logLimit           *loglimit.Limiter
@@ -156,14 +157,16 @@ func New(cfg Config) (*Relay, error) {
 		return nil, errors.New("pgproxy: a gate, a socket, a connection limit and a log are required")
 	}
 	cfg.unresponsiveAfter = cmp.Or(cfg.unresponsiveAfter, unresponsiveAfter)
-	limiter := connlimit.New(cfg.MaxConnections, cfg.MaxConnections-min(leftToOthers, cfg.MaxConnections/4))
 	roles := time.NewTicker(checkEvery)
 	roles.Stop()
-	return &Relay{
+	r := &Relay{
 		cfg: cfg, log: cfg.Log.With("for", cfg.For), logLimit: loglimit.New(loglimit.EveryMinute),
-		limiter: limiter, outsiders: connlimit.New(maxOutsiders, maxOutsiders), links: map[*link]struct{}{}, roles: roles,
+		limiter: connlimit.New(0, 0), outsiders: connlimit.New(maxOutsiders, maxOutsiders),
+		links: map[*link]struct{}{}, roles: roles,
 		committed: sharedCheck{ask: cfg.Committed, turn: make(chan struct{}, 1)},
-	}, nil
+	}
+	r.Update(cfg)
+	return r, nil
 }
 
 // Run serves the listeners until ctx is done. Then it closes them and all connections, and returns
@@ -294,44 +297,4 @@ func (r *Relay) refused(client net.Addr, err error) {
 	if line := r.logLimit.Allow(time.Now(), connlimit.Source(client), why); line.Due {
 		r.log.Warn("refused a connection to PostgreSQL", "client", client, "why", why, "suppressed", line.Suppressed)
 	}
-}
-
-// allowedFrom reports whether a client's address is in one of the networks.
-func (r *Relay) allowedFrom(addr net.Addr) bool {
-	if len(r.cfg.From) == 0 {
-		return true
-	}
-	at, err := netip.ParseAddrPort(addr.String())
-	if err != nil {
-		return false
-	}
-	for _, p := range r.cfg.From {
-		if p.Contains(at.Addr().Unmap().WithZone("")) {
-			return true
-		}
-	}
-	return false
-}
-
-// admit returns nil if the startup parameters belong to an account.
-func (r *Relay) admit(params map[string]string) error {
-	user, database := params["user"], params["database"]
-	if database == "" {
-		database = user
-	}
-	if r.cfg.Everywhere != nil && r.cfg.Everywhere(user) {
-		return nil
-	}
-	if v, asks := params["replication"]; asks {
-		if r.cfg.Replicator != "" && user == r.cfg.Replicator {
-			return nil
-		}
-		return fmt.Errorf("user %[2]q may not replicate here (%[1]q)", v, user)
-	}
-	for _, a := range r.cfg.Accounts {
-		if a.User == user && a.Database == database {
-			return nil
-		}
-	}
-	return fmt.Errorf("user %q with database %q is not one of kineshim's configured %s", user, database, r.cfg.For)
 }

@@ -21,14 +21,14 @@ const yieldEvery = 16
 
 // Limiter counts open connections. It is safe for concurrent use.
 type Limiter struct {
-	limit, limitPerSource int
-	arrived               atomic.Uint32
+	arrived atomic.Uint32
 
-	mu       sync.Mutex // guards the fields below
-	open     int
-	bySource map[string]int // only sources with open connections
-	separate map[netip.Addr]bool
-	refused  uint64
+	mu                    sync.Mutex // guards the fields below
+	limit, limitPerSource int
+	open                  int
+	bySource              map[string]int // only sources with open connections
+	separate              map[netip.Addr]bool
+	refused               uint64
 }
 
 // New returns a Limiter for limit connections in total, and limitPerSource from one source.
@@ -36,6 +36,14 @@ func New(limit, limitPerSource int) *Limiter {
 	return &Limiter{
 		limit: limit, limitPerSource: limitPerSource, bySource: map[string]int{}, separate: map[netip.Addr]bool{},
 	}
+}
+
+// SetLimits changes the limits for new connections.
+func (l *Limiter) SetLimits(limit, limitPerSource int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.limit = limit
+	l.limitPerSource = limitPerSource
 }
 
 // CountSeparately makes an address a source of its own, so that other hosts in its IPv6 network
