@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/disk"
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/datadir"
 	"kineshim/failover/postgres/pgsession"
 )
@@ -114,13 +115,23 @@ func (u *Successor) look(ctx context.Context) (source, error) {
 			refused = append(refused, "database "+d.Name+": "+r)
 		}
 	}
-	if replicated > maxReplicated {
+	var slots int // each database needs one, and a WAL sender, of which there are at least as many
+	if err := in(ctx, u.onSource, "template1", func(conn *pgconn.PgConn) error {
+		return query(ctx, conn, `SELECT to_json(current_setting('max_replication_slots')::int)`, &slots)
+	}); err != nil {
+		return s, err
+	}
+	switch maxReplicated := postgres.ReplicatedDatabases(u.cfg.Node.Applications); {
+	case replicated > maxReplicated:
 		refused = append(
 			refused,
 			fmt.Sprintf("%d databases have tables, but at most %d can be replicated at once: dump and drop the smallest, "+
 				"and restore them afterwards",
 				replicated, maxReplicated),
 		)
+	case replicated > slots-postgres.OwnWALSenders:
+		refused = append(refused, fmt.Sprintf("the primary has started with too few replication slots for %d databases: "+
+			"restart kineshim on the standby, and then on the primary", replicated))
 	}
 	if len(refused) > 0 {
 		return s, refused

@@ -37,8 +37,9 @@ type Config struct {
 	Node postgres.Config
 	// Adopter is the node's own server, which will run the copy. Only Rehearse needs it.
 	Adopter *pgserver.Server
-	// BinDir contains the programs of the new version.
+	// BinDir contains the programs of the new version, which is Major.
 	BinDir string
+	Major  int
 	// SourceBinDir contains those of the primary's version. They are needed only if that is the
 	// newer one, because pg_dump can't read a database that is newer than itself.
 	SourceBinDir string
@@ -71,6 +72,7 @@ func New(c Config) (*Successor, error) {
 		own.Settings = map[string]string{}
 	}
 	maps.Copy(own.Settings, ownSettings)
+	allowSubscriptions(own.Settings, postgres.ReplicatedDatabases(own.Applications), c.Major)
 	server, err := pgserver.New(own)
 	if err != nil {
 		return nil, fmt.Errorf("upgrade: %w", err)
@@ -80,17 +82,20 @@ func New(c Config) (*Successor, error) {
 	}, nil
 }
 
-// maxReplicated limits the databases with tables, because each needs one of the primary's ten
-// replication connections. The others must always be available: the standby uses one, kineshim
-// itself one, a clone two, a check one, and the creation of a slot one.
-const maxReplicated = 4
+// allowSubscriptions raises the settings that limit how many databases the successor can follow.
+func allowSubscriptions(settings map[string]string, databases, major int) {
+	raise := func(name string, to int) { settings[name] = fmt.Sprint(max(to, postgres.ParseInteger(settings[name]))) }
+	raise("max_logical_replication_workers", databases+1)
+	raise("max_worker_processes", databases+4) // also for the launcher and for parallel index builds
+	if major >= 18 {                           // before, max_replication_slots was the limit
+		raise("max_active_replication_origins", databases+1)
+	}
+}
 
-// ownSettings let the successor follow that many databases, and report quickly to the primary what
-// it has flushed, since Finish waits for that. The others keep password verifiers, which come with
-// the roles, out of its log.
+// ownSettings let the successor report quickly to the primary what it has flushed, since Finish
+// waits for that. The others keep password verifiers, which come with the roles, out of its log.
 var ownSettings = map[string]string{
-	"max_logical_replication_workers": fmt.Sprint(maxReplicated + 1),
-	"wal_writer_delay":                "10ms",
+	"wal_writer_delay": "10ms",
 
 	"log_statement":               "none",
 	"log_min_error_statement":     "panic",

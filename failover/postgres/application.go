@@ -40,6 +40,21 @@ func (l Locale) Validate() error {
 	return nil
 }
 
+var utf8Codeset = regexp.MustCompile(`(?i)\.utf[-_]?8`)
+
+// NormalLocale returns a locale's name as locale -a spells it.
+func NormalLocale(name string) string {
+	if name == "POSIX" {
+		return "C"
+	}
+	return utf8Codeset.ReplaceAllString(name, ".utf8")
+}
+
+// Same reports whether the locales differ at most in their spelling.
+func (l Locale) Same(other Locale) bool {
+	return NormalLocale(l.Collate) == NormalLocale(other.Collate) && NormalLocale(l.Ctype) == NormalLocale(other.Ctype)
+}
+
 // applicationName allows only names without quotes or capital letters.
 var applicationName = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,62}$`)
 
@@ -52,7 +67,7 @@ func ValidateApplicationName(name string) error {
 			"starting with a letter or _", name)
 	case slices.Contains([]string{
 		// Used by kineshim and PostgreSQL.
-		Superuser, ReplicationRole, KineRole, Database, Staging, "postgres", "template0", "template1",
+		Superuser, ReplicationRole, KineRole, Database, Staging, Exchanged, "postgres", "template0", "template1",
 		"all", "sameuser", "samerole", "samegroup", "replication", // keywords in pg_hba.conf
 		"public", "none", "user", "current_user", "session_user", "current_role", // keywords in SQL
 	}, name) || strings.HasPrefix(name, "pg_"):

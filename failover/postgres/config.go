@@ -23,6 +23,8 @@ const (
 	// Staging names both the database in which an application's new content is built, and the role
 	// that builds it. No application can have this name.
 	Staging = "kineshim-staging"
+	// Exchanged is that database's name while it takes the place of the application's.
+	Exchanged = "kineshim-new"
 	// StandbyName is the walreceiver's application_name and the name of its slot.
 	StandbyName = "kineshim_standby"
 	// SoloName is the application_name under which kineshim acknowledges commits itself.

@@ -28,7 +28,10 @@ type MinimumSetting struct {
 }
 
 var MinimumSettings = []MinimumSetting{
-	{"max_connections", "max_connections setting", 200, func(m *Minimums) *int { return &m.MaxConnections }},
+	{
+		"max_connections", "max_connections setting", DefaultMaxConnections,
+		func(m *Minimums) *int { return &m.MaxConnections },
+	},
 	{"max_worker_processes", "max_worker_processes setting", 8, func(m *Minimums) *int { return &m.MaxWorkerProcesses }},
 	{"max_wal_senders", "max_wal_senders setting", 10, func(m *Minimums) *int { return &m.MaxWALSenders }},
 	{

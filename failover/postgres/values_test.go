@@ -11,7 +11,7 @@ import (
 func TestValidateApplicationName(t *testing.T) {
 	for name, good := range map[string]bool{
 		"shop": true, "_x9": true, strings.Repeat("a", 63): true, strings.Repeat("a", 64): false, "": false, "9x": false,
-		"Shop": false, "a-b": false, `a"b`: false,
+		"Shop": false, "a-b": true, "-a": false, Staging: false, Exchanged: false, `a"b`: false,
 		"a b": false, "kine": false, "kineshim": false, "kineshim_repl": false, "kubernetes": false, "postgres": false,
 		"template1": false, "all": false,
 		"sameuser": false, "replication": false, "public": false, "pg_read_all_data": false, "a\n": false,

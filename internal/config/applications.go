@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/fsutil"
 )
+
+// ApplicationsSection is the key of Applications.
+const ApplicationsSection = "applications"
 
 // Applications configures access to the primary's PostgreSQL for other applications.
 type Applications struct {
@@ -38,7 +40,7 @@ type Application struct {
 	// PasswordFile contains the password, or PostgreSQL's verifier for it. It must exist on both
 	// nodes.
 	PasswordFile string `yaml:"password_file"`
-	// Connections limits the role's sessions; 0 is DefaultAppConnections.
+	// Connections is added to the role's limit of sessions; 0 is DefaultAppConnections.
 	Connections int `yaml:"connections,omitempty"`
 	// Locale is that of a new database, for linguistic sorting; "": it sorts by code point.
 	Locale string `yaml:"locale,omitempty"`
@@ -55,15 +57,18 @@ func (a Application) ReadPassword() (string, error) {
 const (
 	// DefaultAppConnections suits a small connection pool.
 	DefaultAppConnections = 20
-	// ownConnections is the part of PostgreSQL's max_connections that kineshim itself needs: for its
-	// superuser, for its engine (kine's pool has 20) and for sessions that are closing.
-	ownConnections        = 50
-	defaultMaxConnections = 200
+	// maxAppConnections is PostgreSQL's own limit.
+	maxAppConnections = 1<<18 - 1
 	// AppsConnecting is how many connections of applications may be in the login phase, in addition
 	// to established ones.
 	AppsConnecting  = 20
 	maxApplications = 100
 )
+
+// Enabled reports whether any key is set.
+func (a Applications) Enabled() bool {
+	return a.Port != 0 || len(a.Listen)+len(a.Databases)+len(a.From) > 0 || a.AcceptPlainText || a.TLS() != ClientTLS{}
+}
 
 // Networks parses From.
 func (a Applications) Networks() ([]netip.Prefix, error) {
@@ -102,8 +107,7 @@ func (a *Applications) setDefaults() {
 
 func (m *fieldErrors) applications(n *Node) {
 	a := n.Applications
-	if a.Port == 0 && len(a.Listen) == 0 && len(a.Databases) == 0 && len(a.From) == 0 && !a.AcceptPlainText &&
-		a.TLS() == (ClientTLS{}) {
+	if !a.Enabled() {
 		return
 	}
 	if a.Port != 0 {
@@ -131,33 +135,21 @@ func (m *fieldErrors) applications(n *Node) {
 
 func (m *fieldErrors) databases(n *Node) {
 	all := n.Applications.Databases
-	if len(all) == 0 || len(all) > maxApplications {
-		m.add("applications.databases", "has %d entries; must have between 1 and %d", len(all), maxApplications)
+	if len(all) > maxApplications {
+		m.add("applications.databases", "has %d entries; the limit is %d", len(all), maxApplications)
 	}
-	names, users := map[string]bool{}, map[string]bool{}
+	names := map[string]bool{}
 	for i, d := range all {
 		key := fmt.Sprintf("applications.databases.%d", i)
-		if names[d.Name] || users[d.User] {
-			m.add(key, "the database or the user is used twice: each application needs its own")
+		if names[d.Name] {
+			m.add(key, "the database %q is listed twice", d.Name)
 		}
-		names[d.Name], users[d.User] = true, true
+		names[d.Name] = true
 		if !filepath.IsAbs(d.PasswordFile) {
 			m.add(key+".password_file", "%q is not an absolute path", d.PasswordFile)
 		}
-		if d.Connections < 1 {
-			m.add(key+".connections", "%d must be at least 1", d.Connections)
+		if d.Connections < 1 || d.Connections > maxAppConnections {
+			m.add(key+".connections", "%d must be at least 1, and at most %d", d.Connections, maxAppConnections)
 		}
-	}
-	limit := defaultMaxConnections
-	// PostgreSQL reads 0300 as octal, too.
-	if v, err := strconv.ParseInt(n.Postgres.Settings["max_connections"], 0, 32); err == nil {
-		limit = int(v)
-	}
-	// Twice the sum, because sessions whose clients are gone can still exist beside new ones, and
-	// neither may use up the connections that kineshim needs.
-	if sum := n.Applications.TotalConnections(); 2*sum+AppsConnecting+ownConnections > limit {
-		m.add("applications.databases", "2 x %d application connections, plus %d for logins and %d for kineshim, "+
-			"exceed PostgreSQL's max_connections (%d): raise it in postgres.settings",
-			sum, AppsConnecting, ownConnections, limit)
 	}
 }

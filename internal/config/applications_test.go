@@ -53,18 +53,15 @@ func TestApplications_RejectsInvalidSettings(t *testing.T) {
 			"}": `applications.cert_file: "c" is not an absolute path`,
 		"{cert_file: /c, key_file: /k}": "applications: " +
 			"neither port nor listen",
-		"{listen: [\":5432\"], accept_plain_text: true}": "applications.databases: has 0 entries",
 		"{listen: [\":5432\"], accept_plain_text: true, from: [here], " + db +
 			"}": `applications.from: "here" is not a network`,
 
 		"{listen: [\":5432\"], accept_plain_text: true, databases: [{name: shop}]}": "applications.databases.0.password_file",
 
 		"{listen: [\":5432\"], accept_plain_text: true, database: []}": "unknown key",
-		"{databases: [{name: a, password_file: /x}, {name: b, user: a, password_file: /x}]}": "" +
-			"applications.databases.1: the database or the user is used twice",
-		"{databases: [{name: a, password_file: /x, connections: 66}]}": "" +
-			"applications.databases: 2 x 66 application connections, plus 20 for logins and 50 for kineshim, " +
-			"exceed PostgreSQL's max_connections (200)",
+		"{databases: [{name: a, password_file: /x}, {name: a, user: b, password_file: /x}]}": "" +
+			`applications.databases.1: the database "a" is listed twice`,
+		"{databases: [{name: a, password_file: /x, connections: 2000000000}]}": "and at most 262143",
 		"{databases: [{name: a, password_file: /x, connections: -1}]}": "" +
 			"applications.databases.0.connections: -1 must be at least 1",
 	} {

@@ -169,7 +169,7 @@ func (s *Sections) replaceIn(file Node) Node {
 	if a, own := &n.APIServer, file.APIServer; a.Listen != "" {
 		a.CAFile, a.CertFile, a.KeyFile = own.CAFile, own.CertFile, own.KeyFile
 	}
-	if a := &n.Applications; len(a.Databases) > 0 && len(file.Applications.Listen) > 0 {
+	if a := &n.Applications; a.Enabled() && len(file.Applications.Listen) > 0 {
 		a.Listen = file.Applications.Listen
 	}
 	return n

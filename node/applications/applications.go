@@ -2,11 +2,14 @@
 package applications
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"reflect"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,15 +49,57 @@ type Server struct {
 
 	// pacer is nil if there are no applications.
 	pacer *pacer
-	// provisioned means that all databases have been created, and failure why the last attempt failed.
-	provisioned atomic.Bool
-	failure     atomic.Pointer[error]
+	// wanted is nil unless the relay runs.
+	wanted atomic.Pointer[provision]
+
+	mu          sync.Mutex // orders the relay's updates
+	relay       *pgproxy.Relay
+	relayConfig pgproxy.Config
+}
+
+// provision is a list of databases, with the outcome of the last attempt to create them; nil before the first.
+type provision struct {
+	databases []config.Application
+	outcome   atomic.Pointer[error]
+}
+
+// Databases returns the current list, which replaces that in Config.
+func (s *Server) Databases() []config.Application {
+	if p := s.wanted.Load(); p != nil {
+		return p.databases
+	}
+	return nil
+}
+
+// SetDatabases replaces the list. It closes only connections whose database and user are no longer in it.
+func (s *Server) SetDatabases(all []config.Application) {
+	if p := s.wanted.Load(); p != nil && !reflect.DeepEqual(p.databases, all) {
+		s.wanted.Store(&provision{databases: all})
+		s.updateRelay()
+	}
+}
+
+func (s *Server) updateRelay() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cfg := s.relayConfig
+	all := s.Databases()
+	for _, d := range all {
+		cfg.Accounts = append(cfg.Accounts, pgproxy.Account{Database: d.Name, User: d.User})
+	}
+	_, total := postgres.ShareConnections(AllPostgres(all), s.maxConnections())
+	cfg.MaxConnections += total
+	s.relay.Update(cfg)
+}
+
+func (s *Server) maxConnections() int {
+	return cmp.Or(s.Postgres.Conf.MaxConnections(), postgres.DefaultMaxConnections)
 }
 
 // Start serves PostgreSQL to other applications, if any are configured.
 func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	apps := s.Config.Applications
-	if len(apps.Databases) == 0 {
+	if !apps.Enabled() {
 		return nil, nil
 	}
 	from, err := apps.Networks()
@@ -64,11 +109,8 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	cfg := pgproxy.Config{
 		For: "applications", Hint: "See applications in kineshim's configuration.",
 		Gate: applicationsGate{s.Config.Name, s.Gate}, From: from,
-		MaxConnections: apps.TotalConnections() + config.AppsConnecting, Log: s.Log,
+		MaxConnections: config.AppsConnecting, Log: s.Log,
 		Socket: s.Postgres.SocketPath(), Committed: s.Postgres.AwaitCommitted,
-	}
-	for _, d := range apps.Databases {
-		cfg.Accounts = append(cfg.Accounts, pgproxy.Account{Database: d.Name, User: d.User})
 	}
 	if s.TLS != nil {
 		cfg.TLS, cfg.NoPlainText = s.TLS.ServerConfig(), !apps.AcceptPlainText
@@ -88,6 +130,10 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
+	s.relay = r
+	s.relayConfig = cfg
+	s.wanted.Store(&provision{databases: apps.Databases})
+	s.updateRelay()
 	s.Limits.AddCounter("applications", r)
 	stopRelay := g.Go(func(ctx context.Context) error { return r.Run(ctx, lns) })
 	stopProvision, stopPacer := g.Go(s.provisionDatabases), g.Go(s.pacer.run)
@@ -128,54 +174,78 @@ func (s *Server) applicationListeners() ([]net.Listener, error) {
 }
 
 // provisionDatabases creates the applications' roles and databases each time that this node starts
-// to serve, until ctx is canceled.
+// to serve, and when they change, until ctx is canceled.
 func (s *Server) provisionDatabases(ctx context.Context) error {
-	var done gate.Token
-	for pause := provisionPoll; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(pause):
+	var (
+		tried    *provision
+		token    gate.Token
+		retryAt  time.Time // zero after a success
+		capacity int
+	)
+	for timers.Sleep(ctx, provisionPoll) {
+		if now := s.maxConnections(); now != capacity { // PostgreSQL has restarted
+			capacity = now
+			tried = nil
+			s.updateRelay()
 		}
-		pause = provisionPoll
+		p := s.wanted.Load()
 		t, err := s.Gate.Enter()
-		if err != nil || t == done {
+		if err != nil || p == tried && t == token && (retryAt.IsZero() || time.Now().Before(retryAt)) {
 			continue
 		}
-		if err := s.ensureDatabases(ctx); err == nil {
-			done = t
-			s.provisioned.Store(true)
-		} else if ctx.Err() == nil && s.Gate.Check(t) == nil {
-			s.Log.Warn("creating the applications' databases failed: retrying", "error", err, "retryAfter", provisionRetry)
-			s.failure.Store(&err)
-			pause = provisionRetry
+		outcome := s.ensureDatabases(ctx, p.databases)
+		if outcome != nil && (ctx.Err() != nil || s.Gate.Check(t) != nil) {
+			continue
 		}
-	}
-}
-
-// AwaitDatabases returns when the databases exist, or at once if this node doesn't create them.
-func (s *Server) AwaitDatabases(ctx context.Context) error {
-	for len(s.Config.Applications.Databases) > 0 && !s.provisioned.Load() && s.Gate.Closed() == "" {
-		if err := s.failure.Load(); err != nil {
-			return fmt.Errorf("create the applications' databases: %w", *err)
-		}
-		if !timers.Sleep(ctx, provisionPoll) {
-			return errors.New("the applications' databases have not been created yet")
+		p.outcome.Store(&outcome)
+		tried = p
+		token = t
+		retryAt = time.Time{}
+		if outcome != nil {
+			s.Log.Warn("creating the applications' databases failed: retrying", "error", outcome, "retryAfter", provisionRetry)
+			retryAt = time.Now().Add(provisionRetry)
 		}
 	}
 	return nil
 }
 
-func (s *Server) ensureDatabases(ctx context.Context) error {
+// Provisioned reports whether this node has tried to create the databases, or doesn't create them, and what has
+// failed. s may be nil.
+func (s *Server) Provisioned() (done bool, err error) {
+	if s == nil || len(s.Databases()) == 0 || s.Gate.Closed() != "" {
+		return true, nil
+	}
+	outcome := s.wanted.Load().outcome.Load()
+	if outcome != nil && *outcome != nil {
+		return true, fmt.Errorf("create the applications' databases: %w", *outcome)
+	}
+	return outcome != nil, nil
+}
+
+// AwaitDatabases returns when the databases exist, or at once if this node doesn't create them.
+func (s *Server) AwaitDatabases(ctx context.Context) error {
+	for {
+		if done, err := s.Provisioned(); done {
+			return err
+		}
+		if !timers.Sleep(ctx, provisionPoll) {
+			return errors.New("the applications' databases have not been created yet")
+		}
+	}
+}
+
+func (s *Server) ensureDatabases(ctx context.Context, all []config.Application) error {
 	ctx, cancel := context.WithTimeout(ctx, provisionTimeout)
 	defer cancel()
 	var errs []error
-	for i, d := range s.Config.Applications.Databases {
+	limits, _ := postgres.ShareConnections(AllPostgres(all), s.maxConnections())
+	for i, d := range all {
 		password, err := d.ReadPassword()
 		if err != nil {
 			errs = append(errs, fmt.Errorf("applications.databases.%d.password_file: %w", i, err))
 			continue
 		}
+		d.Connections = limits[d.User]
 		errs = append(errs, s.Postgres.EnsureApplication(ctx, Postgres(d), password))
 	}
 	return errors.Join(errs...)
@@ -210,4 +280,12 @@ func Postgres(d config.Application) postgres.Application {
 		Database: d.Name, User: d.User, Connections: d.Connections, Extensions: d.Extensions,
 		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale},
 	}
+}
+
+// AllPostgres is Postgres for a list.
+func AllPostgres(databases []config.Application) (all []postgres.Application) {
+	for _, d := range databases {
+		all = append(all, Postgres(d))
+	}
+	return all
 }

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	applicationsSection = "applications"
+	applicationsSection = config.ApplicationsSection
 	// clockSkew is how far the old servers' clocks may have been ahead.
 	clockSkew = time.Minute
 	// keyPath stands for the servers' key until that has a file.

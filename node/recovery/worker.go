@@ -213,7 +213,7 @@ func (w *Worker) applySettings(ctx context.Context, s stage, name string) error 
 
 // missingSettings returns the sections in a file that the cluster doesn't have yet.
 func (w *Worker) missingSettings(path string) (settings.Change, error) {
-	change := settings.Change{Files: map[string][]byte{}}
+	change := settings.Change{Files: map[string][]byte{}, Restored: true}
 	text, err := os.ReadFile(path)
 	if err != nil || len(text) == 0 {
 		return change, err

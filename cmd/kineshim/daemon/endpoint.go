@@ -99,7 +99,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		},
 		Peer: pb.NewPeerClient(peer), PeerLink: peer, PeerAddress: n.cfg.Members[n.cfg.Other()].Peer,
 		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: func() string { return n.certs.Advice(n.cfg, n.cfgPath) },
-		Ports: func() []string { return n.config.UnavailablePorts("vip_etcd", "apiserver", "applications") },
+		Ports: n.unservedPorts,
 		VIPs:  n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
 	})
 	n.agentGate.Store(n.agent.Gate)

@@ -226,6 +226,8 @@ type node struct {
 	servers    servers
 	// agentGate is for requests that reach the voter before the agent exists.
 	agentGate atomic.Pointer[gate.Gate]
+	// unfit has the cluster settings that are not in effect.
+	unfit atomic.Pointer[settings.Unfit]
 	// applications and balancer are replaced when their configuration changes.
 	applications atomic.Pointer[applications.Server]
 	balancer     atomic.Pointer[apibalancer.Balancer]

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,8 @@ import (
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/config/settings"
+	"kineshim/internal/health"
+	"kineshim/node/applications"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )
@@ -50,13 +51,19 @@ func (n *node) openConfig(file config.Node) {
 		Load: n.loadFile, Validate: func(cfg config.Node) error { return cfg.Validate() }, Log: n.log,
 		Override: func(file config.Node) (config.Node, []string) {
 			cfg, unfit := store.Snapshot().Override(file)
+			n.unfit.Store(&unfit)
 			return cfg, unfit.Warnings()
 		},
 	})
 	n.settings = &settings.Server{
-		Member: settings.Member{Store: store, Apply: n.config.Refresh, Warnings: func() []string {
-			return append(n.config.Warnings(), n.pg.BrokenSettings()...)
-		}},
+		Member: settings.Member{
+			Store: store, Apply: n.config.Refresh, Warnings: n.settingsWarnings,
+			Provided: func() []string { return applications.Provided(n.config.Current()) },
+		},
+		NewForm: func(s settings.Snapshot) string {
+			cfg, _ := s.Override(n.config.File()) // sections that don't fit are refused or reported elsewhere
+			return applications.NewForm(cfg)
+		},
 		Name: file.Name, Primary: n.primaryVersion, Check: n.checkSettings,
 	}
 }
@@ -80,7 +87,7 @@ func (n *node) loadFile(ctx context.Context) (cfg config.Node, warnings []string
 		}
 	}
 	if !all.Failed() {
-		all = append(all, n.checkChange(next)...)
+		all = append(all, n.checkChange(ctx, next)...)
 	}
 	if err := all.Report(n.file.Path, func(w string) { warnings = append(warnings, w) }); err != nil {
 		return cfg, nil, err
@@ -93,14 +100,46 @@ func (n *node) loadFile(ctx context.Context) (cfg config.Node, warnings []string
 }
 
 // checkChange finds what would otherwise only fail when the configuration is applied.
-func (n *node) checkChange(next config.Node) configcheck.Problems {
+func (n *node) checkChange(ctx context.Context, next config.Node) configcheck.Problems {
 	all := configcheck.NewListeners(new(n.config.Current()).Listeners(), next.Listeners())
-	for i, d := range next.Applications.Databases {
-		all.Add(fmt.Sprintf("applications.databases.%d", i),
-			cmp.Or(postgres.ValidateApplicationName(d.Name), postgres.ValidateApplicationName(d.User),
-				postgres.ValidateExtensions(d.Extensions)))
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	actual := func(database string) (postgres.Locale, error) {
+		locale, err := n.pg.ExistingLocale(ctx, database)
+		if _, primary := n.primaryVersion(); !primary { // it may be cloning, and the primary checks too
+			return locale, nil
+		}
+		return locale, err
+	}
+	before := n.config.Current().Applications.Databases
+	return append(all, applications.CheckLocaleChanges(before, next.Applications.Databases, actual)...)
+}
+
+// settingsWarnings is settings.Member.Warnings.
+func (n *node) settingsWarnings() []string {
+	all := append(n.config.Warnings(), n.pg.BrokenSettings()...)
+	// After a change, the reloader reports it too, but not after a failover.
+	if _, err := n.applications.Load().Provisioned(); err != nil && !strings.Contains(strings.Join(all, ""), err.Error()) {
+		all = append(all, err.Error())
+	}
+	if err := applications.CheckConnections(n.config.Current(), n.pg.Conf.MaxConnections()); err != nil {
+		all = append(all, err.Error())
 	}
 	return all
+}
+
+// unservedPorts returns why clients would find a port closed on this node.
+func (n *node) unservedPorts() []string {
+	all := n.config.UnavailablePorts("vip_etcd", "apiserver", config.ApplicationsSection)
+	if err := (*n.unfit.Load())[config.ApplicationsSection]; err != nil {
+		all = append(all, settings.Unfit{config.ApplicationsSection: err}.Warnings()...)
+	}
+	return all
+}
+
+func (n *node) restartCondition() health.Condition {
+	rec, _ := n.raft.Record()
+	return health.Restart(n.cfg.Name, n.cfg.Other(), rec.Primary == n.cfg.Name, n.pg.Conf.RestartReasons())
 }
 
 // addReloadableParts registers the parts that change in place. It precedes the components that are
@@ -135,13 +174,14 @@ func (n *node) addReloadableParts(context.Context) (stop func() error, err error
 func (n *node) startReloads(ctx context.Context) (stop func() error, err error) {
 	n.config.Add(reload.Part[config.Node]{
 		Keys: []string{"applications"},
-		Apply: func(ctx context.Context, _ config.Node) error {
+		Apply: func(ctx context.Context, cfg config.Node) error {
 			server := n.applications.Load()
 			if server == nil { // it has failed to start, which is reported
 				return nil
 			}
 			ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 			defer cancel()
+			server.SetDatabases(cfg.Applications.Databases)
 			return server.AwaitDatabases(ctx)
 		},
 	})
@@ -201,7 +241,7 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 	}
 	var errs []error
 	for _, p := range slices.Concat(enrol.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
-		n.checkChange(cfg), enrol.CheckLocales(ctx, cfg)) {
+		n.checkChange(ctx, cfg), enrol.CheckLocales(ctx, cfg)) {
 		key, _, _ := strings.Cut(p.Error(), ":")
 		// A node starts with an unusable secret, but there is no reason to store one.
 		refused := !p.Warning || strings.HasSuffix(key, "_file")

@@ -26,5 +26,5 @@ func (n *node) takeoverConditions() []health.Condition {
 		servers = b.States()
 	}
 	api := apiservers.Condition(n.config.Current(), servers, n.workloads.Enabled())
-	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(), []health.Condition{api})
+	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(), []health.Condition{api, n.restartCondition()})
 }

@@ -8,11 +8,13 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"kineshim/cmd/internal/setup"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
@@ -286,7 +288,7 @@ func joinProgress(ctx context.Context, control pb.ControlClient) (line string, a
 		return "waiting for the node to start", false
 	}
 	if st.GetArmed() {
-		return "Automatic failover is armed.", true
+		return ownWarnings(st) + "Automatic failover is armed.", true
 	}
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetName() == st.GetNode() && p.GetWhat() != "" {
@@ -297,6 +299,27 @@ func joinProgress(ctx context.Context, control pb.ControlClient) (line string, a
 		return "waiting for contact with the other server: if this persists, see shimctl status", false
 	}
 	return "not armed yet: " + strings.Join(st.GetNotArmed(), "; "), false
+}
+
+// joinChecks are about what a new server may lack. Others fail until its k3s has started.
+var joinChecks = []health.Code{health.SettingsUnapplied, health.RestartNeeded}
+
+// ownWarnings returns a line for each cause and remedy of what is wrong with this server.
+func ownWarnings(st *pb.StatusResponse) string {
+	var b strings.Builder
+	for _, c := range st.GetConditions() {
+		if c.GetSubject() != st.GetNode() || health.Status(c.GetStatus()) != health.Failing ||
+			!slices.Contains(joinChecks, health.Code(c.GetCode())) {
+			continue
+		}
+		for _, detail := range c.GetDetails() {
+			fmt.Fprintln(&b, "warning:", detail)
+		}
+		for _, step := range c.GetRemedy() {
+			fmt.Fprintln(&b, "do:", step)
+		}
+	}
+	return b.String()
 }
 
 // progressLine describes the progress of a clone or another long operation.

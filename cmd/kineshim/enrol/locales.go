@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/node/applications"
@@ -21,7 +22,7 @@ const listLocalesTimeout = 5 * time.Second
 func CheckLocales(ctx context.Context, cfg config.Node) (all configcheck.Problems) {
 	ctx, cancel := context.WithTimeout(ctx, listLocalesTimeout)
 	defer cancel()
-	normal := func(text string) string { return strings.ReplaceAll(text, ".UTF-8", ".utf8") }
+	normal := postgres.NormalLocale
 	for i, d := range cfg.Applications.Databases {
 		if d.Locale == "" {
 			continue
@@ -34,7 +35,7 @@ func CheckLocales(ctx context.Context, cfg config.Node) (all configcheck.Problem
 		switch installed, err := exec.CommandContext(ctx, "locale", "-a").Output(); {
 		case err != nil:
 			all.Warn(key, "can't list this machine's locales: %w", err)
-		case d.Locale != "C" && !strings.Contains(normal(d.Locale), ".utf8"):
+		case normal(d.Locale) != "C" && !strings.Contains(normal(d.Locale), ".utf8"):
 			all.Add(key, fmt.Errorf("%q must be a UTF-8 locale, such as de_DE.UTF-8", d.Locale))
 		case !slices.Contains(strings.Fields(normal(string(installed))), normal(d.Locale)):
 			all.Add(key, fmt.Errorf("this machine lacks the locale %s: install it on both servers, on Debian with "+

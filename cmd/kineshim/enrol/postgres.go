@@ -24,12 +24,8 @@ func PostgresConfig(cfg config.Node, secrets postgres.Secrets, log *slog.Logger)
 
 // LocalPostgres returns the part of it that doesn't depend on the members' addresses.
 func LocalPostgres(cfg config.Node, secrets postgres.Secrets, log *slog.Logger) postgres.Config {
-	var apps []postgres.Application
-	for _, d := range cfg.Applications.Databases {
-		apps = append(apps, applications.Postgres(d))
-	}
 	return postgres.Config{
-		Applications: apps,
+		Applications: applications.AllPostgres(cfg.Applications.Databases),
 		BinDir:       cfg.Postgres.BinDir, OSUser: cfg.Postgres.OSUser,
 		Settings: cfg.Postgres.Settings, SlotKeep: cfg.Postgres.SlotKeep,
 		DataDir: filepath.Join(cfg.DataDir, "pgdata"), StateDir: cfg.DataDir, Private: cfg.DataDir,

@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
+	"kineshim/node/applications"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )
@@ -66,7 +67,7 @@ func ValidateQuickly(cfg config.Node) configcheck.Problems {
 			all.Warn(key, "%w: %s can't log in once this node is the primary", err, d.User)
 		}
 	}
-	return append(all, checkVIPs(cfg)...)
+	return slices.Concat(all, applications.Validate(cfg), checkVIPs(cfg))
 }
 
 // checkVIPs checks that each virtual address has an interface on this machine.

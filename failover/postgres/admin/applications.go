@@ -111,6 +111,17 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 	return ad.restrictDatabase(ctx, conn, a.Database, a.User)
 }
 
+// ExistingLocale returns a database's locale, or the zero value if there is no such database.
+func (ad *Admin) ExistingLocale(ctx context.Context, database string) (postgres.Locale, error) {
+	var all map[string]postgres.Locale
+	err := ad.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
+		_, err := pgsession.QueryJSON(ctx, conn, `SELECT json_object_agg(datname,
+			json_build_object('collate', datcollate, 'ctype', datctype)) FROM pg_database`, &all)
+		return err
+	})
+	return all[database], err
+}
+
 func createDatabase(name string, a postgres.Application) string {
 	l := cmp.Or(a.Locale, postgres.DefaultLocale)
 	return fmt.Sprintf(`CREATE DATABASE "%s" OWNER "%s" ENCODING 'UTF8' LC_COLLATE '%s' LC_CTYPE '%s' TEMPLATE template0`,

@@ -179,9 +179,9 @@ const exchangeNames = `BEGIN;
 		WHERE setdatabase = (SELECT oid FROM pg_database WHERE datname = '` + postgres.Staging + `');
 	UPDATE pg_db_role_setting SET setdatabase = (SELECT oid FROM pg_database WHERE datname = '` + postgres.Staging + `')
 		WHERE setdatabase = (SELECT oid FROM pg_database WHERE datname = '%[1]s');
-	ALTER DATABASE ` + staging + ` RENAME TO "kineshim-new";
+	ALTER DATABASE ` + staging + ` RENAME TO "` + postgres.Exchanged + `";
 	ALTER DATABASE "%[1]s" RENAME TO ` + staging + `;
-	ALTER DATABASE "kineshim-new" RENAME TO "%[1]s"`
+	ALTER DATABASE "` + postgres.Exchanged + `" RENAME TO "%[1]s"`
 
 // terminateBlockers takes the application's database and the process that renames it. It does
 // nothing until that process has locked the database, which keeps new sessions out. It spares

@@ -40,6 +40,8 @@ type Writer struct {
 	broken atomic.Pointer[map[string]brokenSetting]
 	// minimums are those of the data that was last started. The operation lock guards them.
 	minimums postgres.Minimums
+	// started is nil before the first start.
+	started atomic.Pointer[startupSettings]
 
 	written writtenFiles
 }
@@ -87,7 +89,7 @@ func (w *Writer) ownSettings() [][2]string {
 		{"hot_standby", "on"},
 		{"hot_standby_feedback", "off"},
 		{"max_wal_senders", "10"},
-		{"max_replication_slots", "10"},
+		{"max_replication_slots", fmt.Sprint(w.minimums.With(w.Applications()).MaxWALSenders)},
 		{"max_slot_wal_keep_size", w.cfg.SlotKeep},
 		{"wal_sender_timeout", "10s"},
 		{"wal_receiver_timeout", "10s"},
@@ -111,7 +113,7 @@ func (w *Writer) ownSettings() [][2]string {
 
 // defaultSettings may be changed by the operator.
 var defaultSettings = [][2]string{
-	{"max_connections", "200"},
+	{"max_connections", fmt.Sprint(postgres.DefaultMaxConnections)},
 	{"wal_keep_size", "64MB"},
 	{"jit", "off"},
 	// It saves 8% of all that a server writes. The standby may lack the other methods.
@@ -153,25 +155,30 @@ func (w *Writer) renderConf(started bool) []byte {
 		}
 		put(name, configured[name])
 	}
-	libraries := preloaded
-	// With an empty item in the list, PostgreSQL would load none of them.
-	if more := strings.Trim(emptyItems.ReplaceAllString(w.settings()["shared_preload_libraries"], ","),
-		", \t"); more != "" {
-		libraries += ", " + more
-	}
-	put("shared_preload_libraries", libraries)
+	put("shared_preload_libraries", w.libraries())
 	for _, kv := range w.ownSettings() {
 		put(kv[0], kv[1])
 	}
 	for _, kv := range w.LockedSettings()[3:] {
 		put(kv[0], kv[1])
 	}
-	for _, r := range w.minimums.Raise(w.settings()) {
+	for _, r := range w.minimums.With(w.Applications()).Raise(w.settings()) {
 		put(r.Name, fmt.Sprint(r.To))
 	}
 	fmt.Fprintf(&b, "include_if_exists %s\n", confQuote(w.WALLimitPath()))
 	fmt.Fprintf(&b, "include %s\n", confQuote(w.upstreamPath()))
 	return []byte(b.String())
+}
+
+// libraries returns shared_preload_libraries.
+func (w *Writer) libraries() string {
+	libraries := preloaded
+	// With an empty item in the list, PostgreSQL would load none of them.
+	if more := strings.Trim(emptyItems.ReplaceAllString(w.settings()["shared_preload_libraries"], ","),
+		", \t"); more != "" {
+		libraries += ", " + more
+	}
+	return libraries
 }
 
 func (w *Writer) renderHBA() []byte {
@@ -188,6 +195,7 @@ func (w *Writer) renderHBA() []byte {
 
 // WriteAll writes all files that the postmaster reads, except upstream.conf.
 func (w *Writer) WriteAll() error {
+	w.started.Store(w.startupSettings(w.minimums))
 	files := []struct {
 		path    string
 		content []byte

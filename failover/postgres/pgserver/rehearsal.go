@@ -74,6 +74,7 @@ func (s *Server) rehearsalServer(ctx context.Context, dir string) (*Server, erro
 	}
 	cfg := *s.Config
 	release()
+	cfg.Applications = s.Conf.Applications()
 	cfg.DataDir, cfg.StateDir = dir, s.Dir.Path(rehearsalName)
 	cfg.SocketDir = filepath.Join(cfg.SocketDir, rehearsalName)
 	cfg.Secrets, cfg.TLS, cfg.Log = s.Secrets(), s.Dialer.TLS(), s.log.With("for", "rehearsal")

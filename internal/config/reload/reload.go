@@ -66,7 +66,7 @@ type state[T any] struct {
 	// pending are the keys that wait for a restart.
 	pending  []string
 	warnings []string
-	// unavailable has the error of each part whose port is unavailable, by its first key.
+	// unavailable has the error of each part whose port is unavailable, by the section of its first key.
 	unavailable map[string]error
 }
 
@@ -270,7 +270,8 @@ func (r *Reloader[T]) apply(ctx context.Context, file T, pending []string) (chan
 			failed = append(failed, fmt.Sprintf("applying the configuration failed; retrying: %v", p.err))
 		}
 		if lifecycle.PortUnavailable(p.err) {
-			unavailable[p.Keys[0]] = p.err
+			section, _, _ := strings.Cut(p.Keys[0], ".")
+			unavailable[section] = p.err
 		}
 	}
 	warnings = slices.Concat(warnings, failed)

@@ -29,6 +29,8 @@ type Change struct {
 	Unset []string
 	// Undo reverts the last change that was made on this node instead.
 	Undo bool
+	// Restored means that the sections come from a backup, whose data must not wait for the other server.
+	Restored bool
 }
 
 // Change validates a change on both data nodes, has the primary store it, and sends it to the
@@ -49,7 +51,7 @@ func (s *Server) Change(ctx context.Context, c Change) (changed, members []strin
 		return nil, nil, unchanged(err)
 	}
 	if len(proposal) > 0 {
-		if err := s.submit(ctx, proposal); err != nil {
+		if err := s.submit(ctx, proposal, c.Restored); err != nil {
 			return nil, nil, err
 		}
 		s.sync(ctx, true)
@@ -130,7 +132,7 @@ func nameFor(key string, content []byte, known ...map[string][]byte) string {
 }
 
 // submit validates the proposal here and on the other data node, and commits it on the primary.
-func (s *Server) submit(ctx context.Context, proposal map[string]section) error {
+func (s *Server) submit(ctx context.Context, proposal map[string]section, restored bool) error {
 	if err := s.check(ctx, proposal); err != nil {
 		return unchanged(err)
 	}
@@ -140,6 +142,9 @@ func (s *Server) submit(ctx context.Context, proposal map[string]section) error 
 		other := voters[i]
 		if last := s.peer(other); last.err != nil && !last.tooOld() && !primary {
 			return unchanged(fmt.Errorf("%s is not the primary, and can't reach %s: see shimctl status", s.Name, other.Name))
+		}
+		if err := s.checkSupported(proposal, other, restored); err != nil {
+			return unchanged(err)
 		}
 		p := s.exchange(ctx, other, message{Proposal: proposal, Commit: !primary})
 		onlyUnsets := len(Snapshot{}.with(proposal).Names()) == 0

@@ -14,6 +14,10 @@ type message struct {
 	Sections map[string]section `json:"sections,omitempty"`
 	// Warnings are about the sender's configuration.
 	Warnings []string `json:"warnings,omitempty"`
+	// Format says which forms of the settings the sender can read.
+	Format int `json:"format,omitempty"`
+	// Provided is the result of Member.Provided.
+	Provided []string `json:"provided,omitempty"`
 	// Proposal asks a data node to validate these sections. With Commit, it must be the primary, and
 	// store them.
 	Proposal map[string]section `json:"proposal,omitempty"`
@@ -29,6 +33,15 @@ type Member struct {
 	Apply func(context.Context)
 	// Warnings returns what is configured on this member but not in effect. It must not block.
 	Warnings func() []string
+	// Provided, if not nil, lists the settings in effect that the other data node needs too. It must not block.
+	Provided func() []string
+}
+
+func (m *Member) provided() []string {
+	if m.Provided == nil {
+		return nil
+	}
+	return m.Provided()
 }
 
 // AnswerAsWitness handles a data node's request on a witness.
@@ -50,6 +63,8 @@ func (m *Member) answer(request []byte, handle func(context.Context, message) (m
 		out.Error = err.Error()
 	}
 	out.Versions, out.Warnings = m.Store.Snapshot().versions(), m.Warnings()
+	out.Format = format
+	out.Provided = m.provided()
 	return out.encode()
 }
 

@@ -46,6 +46,8 @@ type Server struct {
 	Primary func() (Version, bool)
 	// Check returns why the settings, in which these sections have changed, don't suit this machine.
 	Check func(ctx context.Context, proposed Snapshot, changed []string) error
+	// NewForm, if not nil, returns something in the applications that older servers can't read, or "".
+	NewForm func(Snapshot) string
 
 	changing sync.Mutex // held during a Change
 	checking sync.Mutex // held while a proposal's files are on the disk
@@ -61,6 +63,8 @@ type peer struct {
 	// sent is what this node said about itself, and reply what the member said.
 	sent, reply message
 	err         error
+	// format is that of its last reply, even if it has been unreachable since.
+	format int
 }
 
 func (p peer) tooOld() bool { return errors.Is(p.err, errors.ErrUnsupported) }
@@ -114,7 +118,7 @@ func (s *Server) describe(m record.Member) message {
 	if m.Role != record.Data {
 		return message{Versions: s.sharedWith(m).versions()}
 	}
-	return message{Versions: s.sharedWith(m).versions(), Warnings: s.Warnings()}
+	return message{Versions: s.sharedWith(m).versions(), Warnings: s.Warnings(), Provided: s.provided()}
 }
 
 // exchange sends the request with the sections that the member is known to lack, and accepts newer
@@ -122,8 +126,10 @@ func (s *Server) describe(m record.Member) message {
 func (s *Server) exchange(ctx context.Context, m record.Member, request message) peer {
 	p := peer{at: time.Now(), sent: s.describe(m)}
 	request.Versions, request.Warnings = p.sent.Versions, p.sent.Warnings
+	request.Format = format
+	request.Provided = p.sent.Provided
 	if last := s.peer(m); !last.at.IsZero() && last.err == nil {
-		request.Sections = s.sharedWith(m).newerThan(last.reply.Versions)
+		request.Sections = s.sectionsFor(last.reply, s.sharedWith(m))
 	}
 	b, err := s.Network.ExchangeSettings(ctx, m, request.encode())
 	if err == nil {
@@ -135,6 +141,10 @@ func (s *Server) exchange(ctx context.Context, m record.Member, request message)
 		}
 	}
 	p.reply.Sections = nil
+	p.format = p.reply.Format
+	if err != nil && !p.tooOld() {
+		p.format = s.peer(m).format
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.peers == nil {
@@ -155,7 +165,7 @@ func (s *Server) Answer(from string, request []byte) []byte {
 	return s.answer(request, func(ctx context.Context, in message) (map[string]section, error) {
 		s.mu.Lock()
 		if p, ok := s.peers[from]; ok && p.err == nil {
-			p.reply = message{Versions: in.Versions, Warnings: in.Warnings}
+			p.reply = message{Versions: in.Versions, Warnings: in.Warnings, Format: in.Format, Provided: in.Provided}
 			s.peers[from] = p
 		}
 		s.mu.Unlock()
@@ -166,19 +176,23 @@ func (s *Server) Answer(from string, request []byte) []byte {
 		if err == nil && in.Commit {
 			err = s.commit(ctx, in.Proposal)
 		}
-		return s.Store.Snapshot().newerThan(in.Versions), err
+		return s.sectionsFor(in, s.Store.Snapshot()), err
 	})
 }
 
 // Conditions describes the configuration of this node, and of the members that it reaches. It doesn't block.
 func (s *Server) Conditions() []health.Condition {
-	all := []health.Condition{health.Settings(s.Name, prefixed(s.Name, s.Warnings()))}
+	own := s.Warnings()
+	var others []health.Condition
 	for _, m := range s.Network.OtherVoters() {
 		if p := s.peer(m); !p.at.IsZero() && (p.err == nil || p.tooOld()) {
-			all = append(all, health.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
+			others = append(others, health.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
+			if m.Role == record.Data {
+				own = append(own, lacking(s.provided(), p.reply.Provided, m.Name)...)
+			}
 		}
 	}
-	return all
+	return append([]health.Condition{health.Settings(s.Name, prefixed(s.Name, own))}, others...)
 }
 
 // problems returns how a member that has answered differs from this node, and its warnings.
@@ -193,6 +207,11 @@ func (s *Server) problems(m record.Member, p peer) (all []string) {
 	if lacks := ours.newerThan(p.reply.Versions); len(lacks) > 0 {
 		why := "doesn't have the current cluster settings for " + strings.Join(slices.Sorted(maps.Keys(lacks)), ", ")
 		all = append(all, strings.TrimSuffix(why+": "+p.reply.Error, ": "))
+	} else if m.Role == record.Data && p.format >= format {
+		all = lacking(p.reply.Provided, s.provided(), s.Name)
+	}
+	if form := s.newForm(ours, p.format); form != "" {
+		all = append(all, "its version doesn't support "+form+" in applications: upgrade it")
 	}
 	versions := ours.versions()
 	for _, name := range slices.Sorted(maps.Keys(p.reply.Versions)) {
