@@ -15,6 +15,7 @@ import (
 
 	"kineshim/cmd/shimctl/backupcmd"
 	"kineshim/cmd/shimctl/configcmd"
+	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/doctorcmd"
 	"kineshim/cmd/shimctl/failovercmd"
 	"kineshim/cmd/shimctl/imagescmd"
@@ -84,6 +85,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		membercmd.NewCertificates(a))
 	addGroup(root, "data", "Data Commands:",
 		backupcmd.NewBackup(a),
+		databasecmd.NewDatabase(a),
 		transfercmd.NewSnapshot(a),
 		transfercmd.NewImport(a),
 		transfercmd.NewExport(a),

@@ -44,6 +44,7 @@ type API struct {
 	Workloads     *workloads.Manager
 	Backup        *backup.Manager
 	HostReport    *hostreport.Store
+	Databases     pb.DatabasesServer
 	// Complete adds the health report to the agent's status.
 	Complete func(*pb.StatusResponse)
 	// File returns the values of the configuration file that are in effect.
@@ -65,6 +66,7 @@ func (a *API) LocalServer() *grpc.Server {
 	pb.RegisterShutdownControlServer(s, shutdown.ControlServer{Coordinator: a.Shutdown})
 	pb.RegisterWorkloadsControlServer(s, workloads.Server{Manager: a.Workloads})
 	pb.RegisterBackupControlServer(s, backup.ControlServer{Manager: a.Backup})
+	pb.RegisterDatabasesServer(s, a.Databases)
 	pb.RegisterHostChecksControlServer(s, a.HostReport)
 	pb.RegisterLostWritesControlServer(s, lostwrites.Server{Archive: a.Agent.LostWrites, Log: a.Log})
 	return s

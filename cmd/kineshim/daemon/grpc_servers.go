@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/netio/serverswap"
 	"kineshim/node/certs"
 	"kineshim/node/controlapi"
+	"kineshim/node/databases"
 	"kineshim/node/ports"
 	"kineshim/node/shutdown"
 	pb "kineshim/proto"
@@ -21,6 +22,7 @@ import (
 
 // startServers starts the servers for the other data node, for shimctl, and for etcd clients.
 func (n *node) startServers(context.Context) (stop func() error, err error) {
+	n.databaseAPI = n.newDatabaseAPI()
 	for _, listen := range []func() error{n.listenForPeer, n.listenForControl, n.listenForClients} {
 		if err := listen(); err != nil {
 			return nil, errors.Join(err, n.servers.stop())
@@ -59,7 +61,7 @@ func (n *node) controlAPI() *controlapi.API {
 		Members:       n.members, Agent: n.agent, Endpoint: n.endpoint, Renewer: n.renewer, Alarms: n.alarms.Service,
 		Settings: n.settings, File: n.config.File, Workloads: n.workloads, Backup: n.backup, Shutdown: n.shutdown,
 		SoleMember: soleMember(n.cfg, n.raft, n.group), Enroller: n.enroller, Complete: n.observed.Complete, Log: n.log,
-		HostReport: n.hostReport,
+		HostReport: n.hostReport, Databases: databases.Router{Own: n.databaseAPI, Peer: pb.NewDatabasesClient(n.peer)},
 	}
 }
 
@@ -89,6 +91,7 @@ func (n *node) newPeerServer() serverswap.Successor {
 	pb.RegisterPortsPeerServer(peer, n.firewall)
 	pb.RegisterShutdownPeerServer(peer, shutdown.PeerServer{Coordinator: n.shutdown})
 	pb.RegisterBackupPeerServer(peer, backup.PeerServer{Manager: n.backup})
+	pb.RegisterDatabasesServer(peer, n.databaseAPI)
 	if n.replica != nil {
 		pb.RegisterReadsServer(peer, n.endpoint.Reads())
 		pb.RegisterReplicationServer(peer, n.replica)

@@ -29,6 +29,7 @@ import (
 	"kineshim/kineshim/native/replica"
 	"kineshim/node/applications"
 	"kineshim/node/certs"
+	"kineshim/node/databases"
 	"kineshim/node/etcdcluster"
 	"kineshim/node/firewall"
 	"kineshim/node/hostreport"
@@ -227,7 +228,8 @@ type node struct {
 	// agentGate is for requests that reach the voter before the agent exists.
 	agentGate atomic.Pointer[gate.Gate]
 	// unfit has the cluster settings that are not in effect.
-	unfit atomic.Pointer[settings.Unfit]
+	unfit       atomic.Pointer[settings.Unfit]
+	databaseAPI *databases.Primary
 	// applications and balancer are replaced when their configuration changes.
 	applications atomic.Pointer[applications.Server]
 	balancer     atomic.Pointer[apibalancer.Balancer]

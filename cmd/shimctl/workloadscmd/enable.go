@@ -72,8 +72,8 @@ func addKubeconfigFlag(cmd *cobra.Command, path *string) {
 	cmd.Flags().StringVar(path, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
 }
 
-// adminOf returns a client for the cluster that the node stores, and its URL.
-func adminOf(ctx context.Context, n *client.Node, path string) (*kube.Client, string, error) {
+// AdminOf returns a client for the cluster that the node stores, and its URL.
+func AdminOf(ctx context.Context, n *client.Node, path string) (*kube.Client, string, error) {
 	config, err := kubeconfig.LoadConfig(path)
 	if err != nil {
 		return nil, "", err
@@ -91,7 +91,7 @@ func enableWorkloads(ctx context.Context, a *command.App, path string) error {
 		return err
 	}
 	defer n.Close()
-	admin, server, err := adminOf(ctx, n, path)
+	admin, server, err := AdminOf(ctx, n, path)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func disableWorkloads(ctx context.Context, a *command.App, path string) error {
 			return client.ExplainRefusal(n, err)
 		}
 		fmt.Fprintln(a.Stdout, "Moving pods is disabled on both servers.")
-		admin, _, err := adminOf(ctx, n, path)
+		admin, _, err := AdminOf(ctx, n, path)
 		if err == nil {
 			err = identity.Delete(ctx, admin)
 		}

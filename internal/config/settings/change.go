@@ -29,6 +29,8 @@ type Change struct {
 	Unset []string
 	// Undo reverts the last change that was made on this node instead.
 	Undo bool
+	// Compute, if set, derives the change from the newest settings, while other changes on this node wait.
+	Compute func(Snapshot) (Change, error)
 	// Restored means that the sections come from a backup, whose data must not wait for the other server.
 	Restored bool
 }
@@ -40,6 +42,11 @@ func (s *Server) Change(ctx context.Context, c Change) (changed, members []strin
 	defer s.changing.Unlock()
 	s.sync(ctx, true) // so that the change is compared with the newest settings
 	before := s.Store.Snapshot()
+	if c.Compute != nil {
+		if c, err = c.Compute(before); err != nil {
+			return nil, nil, unchanged(err)
+		}
+	}
 	proposal, err := before.propose(c, s.witnessVersion())
 	if c.Undo {
 		proposal, err = before.proposeUndo()

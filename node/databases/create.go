@@ -1,0 +1,127 @@
+package databases
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kineshim/failover/postgres"
+	"kineshim/internal/config"
+	pb "kineshim/proto"
+)
+
+const (
+	defaultPort = 5432
+	// createTimeout allows for an extension as large as PostGIS on a slow disk.
+	createTimeout = time.Minute
+)
+
+// Create implements Databases. The password is stored with the entry, before the role exists, so a
+// call after an interruption returns the same one.
+func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.DatabaseLogin, error) {
+	if err := postgres.ValidateApplicationName(r.Name); err != nil {
+		return nil, err
+	}
+	p.changing.Lock()
+	defer p.changing.Unlock()
+	before, err := p.find(ctx, r.Name)
+	if err != nil {
+		return nil, err
+	}
+	user := cmp.Or(r.User, before.GetUser(), r.Name)
+	verifier, err := p.Data.Postgres.ApplicationVerifier(ctx, user)
+	if err != nil {
+		return nil, err
+	}
+	notes, err := p.edit(ctx, func(s *section) error {
+		return cmp.Or(s.setAccess(r, len(p.Current().VIPs) > 0), s.setEntry(r, user, verifier))
+	})
+	if err != nil {
+		return nil, err
+	}
+	if before.GetExists() {
+		notes = append(notes, "The database already existed, and keeps its data.")
+	}
+	waiting, cancel := context.WithTimeout(ctx, createTimeout)
+	defer cancel()
+	if err := p.Await(waiting); err != nil { // possibly about another database
+		notes = append(notes, strings.Split("Warning: "+err.Error(), "\n")...)
+	}
+	after, err := p.find(ctx, r.Name)
+	if err != nil {
+		return nil, err
+	}
+	if !after.GetExists() {
+		return nil, fmt.Errorf("the entry is stored, but the database doesn't exist yet: see shimctl status, "+
+			"and run this again. %s", strings.Join(notes, "; "))
+	}
+	login, err := p.Login(ctx, &pb.DatabaseRequest{Name: r.Name})
+	if err != nil {
+		return nil, err
+	}
+	login.Notes = append(notes, login.Notes...)
+	return login, nil
+}
+
+// setAccess sets how applications connect.
+func (s *section) setAccess(r *pb.CreateDatabaseRequest, hasVIP bool) error {
+	s.AcceptPlainText = s.AcceptPlainText || r.AcceptPlainText
+	if !s.AcceptPlainText && !s.TLS().Enabled() {
+		return errors.New("without a certificate, queries and results (but not passwords) can be read on the network. " +
+			"Add --accept-plain-text, or first set applications.cert_file and key_file with shimctl config edit")
+	}
+	if r.Listen != "" {
+		s.Listen = union(s.Listen, r.Listen)
+	}
+	if s.Port != 0 || len(s.Listen) > 0 {
+		return nil
+	}
+	if !hasVIP {
+		return errors.New("there is no virtual address for applications to connect to: " +
+			"set vips with shimctl config edit, or add --listen HOST:PORT")
+	}
+	s.Port = defaultPort
+	return nil
+}
+
+// setEntry adds or completes the database's entry. verifier is that of the user, if it exists.
+func (s *section) setEntry(r *pb.CreateDatabaseRequest, user, verifier string) error {
+	s.newPassword = cmp.Or(verifier, rand.Text())
+	if !slices.ContainsFunc(s.Databases, named(r.Name)) {
+		entry := config.Application{Name: r.Name, User: user, PasswordFile: newPasswordFile}
+		if i := slices.IndexFunc(s.Databases, ownedBy(user)); i >= 0 {
+			entry.PasswordFile = s.Databases[i].PasswordFile
+		}
+		s.Databases = append(s.Databases, entry)
+	}
+	entry := &s.Databases[slices.IndexFunc(s.Databases, named(r.Name))]
+	if userOf(*entry) != user {
+		return fmt.Errorf("%s belongs to the user %s: to change that, run shimctl config edit", r.Name, userOf(*entry))
+	}
+	entry.Locale = cmp.Or(r.Locale, entry.Locale)
+	entry.Connections = cmp.Or(int(r.Connections), entry.Connections)
+	entry.Extensions = union(entry.Extensions, r.Extensions...)
+	if r.NewPassword {
+		s.newPassword = rand.Text()
+		for i, d := range s.Databases {
+			if userOf(d) == user {
+				s.Databases[i].PasswordFile = newPasswordFile
+			}
+		}
+	}
+	return nil
+}
+
+func union(list []string, more ...string) []string {
+	for _, item := range more {
+		if !slices.Contains(list, item) {
+			list = append(slices.Clip(list), item)
+		}
+	}
+	return list
+}
