@@ -18,10 +18,12 @@ import (
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/process/journald"
+	"kineshim/internal/process/pgenv"
 	"kineshim/internal/process/service"
 )
 
 func main() {
+	pgenv.Clear()
 	daemon.RunDeathwatch(os.Args[1:])
 	dirstore.Isolate(os.Args[1:])
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)

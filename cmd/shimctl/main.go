@@ -28,10 +28,12 @@ import (
 	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/cmd/shimctl/upgradecmd"
 	"kineshim/cmd/shimctl/workloadscmd"
+	"kineshim/internal/process/pgenv"
 	"kineshim/internal/process/service"
 )
 
 func main() {
+	pgenv.Clear("PGPASSWORD") // import takes the password of another server from it
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)
 	context.AfterFunc(ctx, stop) // a second signal kills the process, which may be blocked on a disk
 	code := command.Execute(ctx, newRoot, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)

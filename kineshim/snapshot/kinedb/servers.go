@@ -21,7 +21,7 @@ import (
 )
 
 // OpenPostgres opens kine's database in PostgreSQL. Its address is kine's, postgres://...; what is
-// missing there comes from PGPASSWORD, ~/.pgpass and PostgreSQL's other settings. files may be nil.
+// missing there comes from PGPASSWORD and ~/.pgpass. files may be nil.
 func OpenPostgres(ctx context.Context, address string, files *TLSFiles) (*snapshot.Content, io.Closer, error) {
 	db, err := connectPostgres(ctx, address, files)
 	if err != nil {
