@@ -45,6 +45,12 @@ func (u *Successor) Check(ctx context.Context) error {
 	_, err := u.look(ctx)
 	var refused Refusals
 	if err == nil || errors.As(err, &refused) {
+		for _, a := range u.cfg.Node.Applications {
+			for _, missing := range u.server.Conf.Packages().Missing(ctx, a) {
+				refused = append(refused, missing.Error())
+				err = refused
+			}
+		}
 		// Some exist in one major version only.
 		if settings := u.server.CheckSettings(ctx); settings != nil {
 			err = append(refused, settings.Error())

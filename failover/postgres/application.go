@@ -17,8 +17,10 @@ type Application struct {
 	Connections int
 	// Locale is that of a new database.
 	Locale Locale
-	// Extensions are created by the superuser. In SQL, their names need double quotes, but no escaping.
+	// Extensions are created by the superuser. See SplitExtension.
 	Extensions []string
+	// ExtensionSchemas are the schemas that a restore creates for extensions, by extension.
+	ExtensionSchemas map[string]string
 }
 
 // Locale is a database's LC_COLLATE and LC_CTYPE. The zero value is DefaultLocale.
@@ -76,7 +78,13 @@ func ValidateApplicationName(name string) error {
 	return nil
 }
 
-var extensionName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
+var extensionName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}(@[A-Za-z0-9][A-Za-z0-9_.-]{0,62})?$`)
+
+// SplitExtension splits an entry, NAME or NAME@VERSION. An older extension is updated to that version.
+func SplitExtension(entry string) (name, version string) {
+	name, version, _ = strings.Cut(entry, "@")
+	return name, version
+}
 
 // ValidateExtensions returns an error if a name is malformed or repeated.
 func ValidateExtensions(names []string) error {

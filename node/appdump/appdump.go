@@ -13,6 +13,7 @@ import (
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/scrub"
 	"kineshim/internal/config"
+	"kineshim/node/applications"
 )
 
 const (
@@ -36,7 +37,7 @@ type Databases struct {
 func (d Databases) find(name string) (postgres.Application, error) {
 	for _, a := range d.Applications() {
 		if a.Name == name {
-			return postgres.Application{Database: a.Name, User: a.User, Connections: a.Connections}, nil
+			return applications.Postgres(a), nil
 		}
 	}
 	return postgres.Application{}, fmt.Errorf("database %q is not configured: add it to applications.databases", name)

@@ -19,7 +19,9 @@ const inspectTimeout = 10 * time.Second
 // inspectQuery relies on OIDs below 16384 being PostgreSQL's own. The database's owner can't
 // influence it, because the search path has only pg_catalog. The statistics count changes to the
 // schema too, because those are rows of the catalogs. They are lost in a crash.
-const inspectQuery = `SELECT d.oid, EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'),
+const inspectQuery = `SELECT d.oid, EXISTS (SELECT FROM pg_class
+			WHERE oid >= 16384 AND relpersistence <> 't' AND relkind NOT IN ('i', 'I', 't', 'c')
+			AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')),
 		shobj_description(d.oid, 'pg_database'), ` + admin.DatabaseSettings + `,
 		CASE WHEN current_setting('track_counts')::bool THEN concat_ws(' ', d.oid, pg_postmaster_start_time(),
 			stats_reset, tup_inserted, tup_updated, tup_deleted) END
@@ -58,12 +60,7 @@ func (d Databases) withSession(ctx context.Context, name string, f func(context.
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
-	if err != nil {
-		return err
-	}
-	// An index scan that meets a lost page would spread the loss to the standby.
-	conn, err := pgconn.Connect(ctx, conninfo+" search_path=pg_catalog ignore_system_indexes=on dbname="+name)
+	conn, err := d.Postgres.Process.ConnectToInspect(ctx, name)
 	if err == nil {
 		defer conn.Close(ctx)
 		err = f(ctx, conn)
@@ -74,7 +71,7 @@ func (d Databases) withSession(ctx context.Context, name string, f func(context.
 	return nil
 }
 
-// Inspect returns a database's ID, which Restore changes, and whether it has any tables.
+// Inspect returns a database's ID, which Restore changes, and whether it has tables besides its extensions'.
 func (d Databases) Inspect(ctx context.Context, name string) (id string, hasTables bool, _ error) {
 	s, err := d.inspect(ctx, name)
 	return s.id, s.hasTables, err

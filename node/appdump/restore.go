@@ -102,7 +102,11 @@ func (d Databases) prepare(name string, dump io.Reader) (a postgres.Application,
 	if !d.IsPrimary() {
 		return a, nil, fmt.Errorf("%w: run this on the primary", postgres.ErrNotPrimary)
 	}
-	if a.Locale, whole, err = localeOf(dump); err != nil {
+	a.Locale, whole, err = localeOf(dump)
+	if err == nil && len(a.Extensions) > 0 {
+		a.ExtensionSchemas, whole, err = extensionSchemas(whole)
+	}
+	if err != nil {
 		return a, nil, fmt.Errorf("read the dump: %w", err)
 	}
 	return a, whole, nil
@@ -126,7 +130,7 @@ func (d Databases) load(ctx context.Context, conninfo, user string, dump io.Read
 		first = append(first, "--section=data")
 	}
 	if err := d.pgRestore(ctx, io.MultiReader(bytes.NewReader(contents.Bytes()), dump), nil, first...); err != nil {
-		return nil, err
+		return nil, explainExtension(err)
 	}
 	if rows { // a reader may report a failed authentication only at its end
 		if _, err := io.Copy(io.Discard, dump); err != nil {

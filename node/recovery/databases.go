@@ -71,7 +71,7 @@ func (w *Worker) examine(ctx context.Context, s stage, name string) (due bool, _
 	if hasTables {
 		return false, errors.New("it is already in use")
 	}
-	return true, nil
+	return true, w.Databases.CheckPackages(ctx, name) // waiting for a package uses up no attempts
 }
 
 // releaseDatabases lets those be backed up whose dumps are gone, because they are restored or the

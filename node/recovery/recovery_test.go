@@ -111,6 +111,8 @@ func (c *fakeCluster) Inspect(context.Context, string) (string, bool, error) {
 	return c.databaseID, c.tables != "", nil
 }
 
+func (c *fakeCluster) CheckPackages(context.Context, string) error { return nil }
+
 func (c *fakeCluster) HoldBackups(_ context.Context, _ string, hold bool) error {
 	c.held = hold
 	return nil

@@ -96,6 +96,7 @@ func (n *node) start(ctx context.Context) error {
 		g.Optional("alarms", func(ctx context.Context) { n.alarms.Watch(ctx, n.observed) }),
 		g.Optional("workloads", n.workloads.Run),
 		g.Optional("backup", n.backup.Run),
+		g.Optional("package check", n.packages.Run),
 		g.Optional("firewall check", n.firewall.Run),
 		g.Optional("route check", func(ctx context.Context) { n.alarms.Health.WatchRoutes(ctx, n.hosts.First) }),
 		n.startReloads,

@@ -232,6 +232,7 @@ type node struct {
 	databaseAPI *databases.Primary
 	// applications and balancer are replaced when their configuration changes.
 	applications atomic.Pointer[applications.Server]
+	packages     *applications.Packages
 	balancer     atomic.Pointer[apibalancer.Balancer]
 	stopping     atomic.Bool
 }

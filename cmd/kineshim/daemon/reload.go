@@ -215,7 +215,8 @@ func (n *node) sharedSettings() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return n.settings.Store.Snapshot().OverrideShared(shared, n.config.File())
+	shared, err = n.settings.Store.Snapshot().OverrideShared(shared, n.config.File())
+	return shared + enrol.DescribeNeeds(n.config.Current().Applications.Databases), err
 }
 
 // primaryVersion is settings.Server.Primary.
@@ -239,9 +240,13 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 			return unfit[name]
 		}
 	}
+	accepted := n.config.Current().Applications.Databases
+	if proposed.IsRestored(config.ApplicationsSection) { // one missing package must not block the whole recovery
+		accepted = cfg.Applications.Databases
+	}
 	var errs []error
 	for _, p := range slices.Concat(enrol.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
-		n.checkChange(ctx, cfg), enrol.CheckLocales(ctx, cfg)) {
+		n.checkChange(ctx, cfg), enrol.CheckPackages(ctx, cfg, accepted)) {
 		key, _, _ := strings.Cut(p.Error(), ":")
 		// A node starts with an unusable secret, but there is no reason to store one.
 		refused := !p.Warning || strings.HasSuffix(key, "_file")

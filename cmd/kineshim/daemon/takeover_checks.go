@@ -7,6 +7,7 @@ import (
 	"kineshim/failover/apibalancer"
 	"kineshim/internal/health"
 	"kineshim/node/apiservers"
+	"kineshim/node/applications"
 	"kineshim/node/firewall"
 	"kineshim/node/hostreport"
 	pb "kineshim/proto"
@@ -14,6 +15,7 @@ import (
 
 // createTakeoverChecks creates the checks of what applications need from this machine in a failover.
 func (n *node) createTakeoverChecks(context.Context) (stop func() error, err error) {
+	n.packages = &applications.Packages{Node: n.cfg.Name, Postgres: n.pg}
 	n.hostReport = hostreport.Open(n.cfg.Name, n.cfg.DataDir)
 	n.firewall = &firewall.Checker{Config: n.config.Current, Peer: pb.NewPortsPeerClient(n.peer), Resolve: n.hosts.First}
 	n.observed.Takeover = n.takeoverConditions
@@ -26,5 +28,6 @@ func (n *node) takeoverConditions() []health.Condition {
 		servers = b.States()
 	}
 	api := apiservers.Condition(n.config.Current(), servers, n.workloads.Enabled())
-	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(), []health.Condition{api, n.restartCondition()})
+	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(),
+		[]health.Condition{api, n.packages.Condition(), n.restartCondition()})
 }

@@ -65,6 +65,7 @@ func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, st
 	for _, w := range o.backup.Warnings {
 		o.Warn(w)
 	}
+	o.warnOfPackages(ctx, s.cfg, o.backup.Old.Applications.Databases)
 	fmt.Fprintln(stdout)
 	return o.InitWithTokens(ctx, stdin, stdout)
 }

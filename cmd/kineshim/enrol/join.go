@@ -70,6 +70,7 @@ func (o Options) joinWithFile(ctx context.Context, stdout io.Writer) error {
 	if err := o.validate(ctx, s); err != nil {
 		return err
 	}
+	o.warnOfPackages(ctx, s.cfg, parseNeeds(e.Settings))
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}
@@ -192,6 +193,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s nodeSetup
 	if err := CheckIdentity(s.cfg, e.Identity); err != nil {
 		return id, s, err
 	}
+	o.warnOfPackages(ctx, s.cfg, parseNeeds(a.Settings))
 	if s.inherited { // the rest was validated before the token was used
 		append(s.misread, ValidateQuickly(s.cfg)...).Print(o.Warn)
 	}
@@ -233,6 +235,7 @@ func (o Options) printJoinPlan(ctx context.Context, v join.Client, s nodeSetup, 
 	if err != nil {
 		return err
 	}
+	o.warnOfPackages(ctx, s.cfg, parseNeeds(a.Settings))
 	fmt.Fprintf(stdout, "Nothing has changed. %s would accept this machine in cluster %s. kineshim join would:\n",
 		a.Founder, v.Token.Cluster)
 	setup.PrintConfigPlan(stdout, s.ConfigFile)
@@ -302,7 +305,7 @@ func joinProgress(ctx context.Context, control pb.ControlClient) (line string, a
 }
 
 // joinChecks are about what a new server may lack. Others fail until its k3s has started.
-var joinChecks = []health.Code{health.SettingsUnapplied, health.RestartNeeded}
+var joinChecks = []health.Code{health.SettingsUnapplied, health.RestartNeeded, health.PackageMissing}
 
 // ownWarnings returns a line for each cause and remedy of what is wrong with this server.
 func ownWarnings(st *pb.StatusResponse) string {

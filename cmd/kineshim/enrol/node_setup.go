@@ -73,6 +73,7 @@ func (o Options) newSetup(by, shared string) (nodeSetup, error) {
 
 // joinSetup is newSetup for join, with the settings of the other data node.
 func (o Options) joinSetup(shared string) (nodeSetup, error) {
+	shared = needsLine.ReplaceAllString(shared, "")
 	s, err := o.newSetup("kineshim join", shared)
 	s.inherited = s.Text != nil && shared != ""
 	return s, err

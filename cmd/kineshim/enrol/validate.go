@@ -31,7 +31,7 @@ func Validate(ctx context.Context, cfg config.Node) configcheck.Problems {
 	}
 	all.Add(checkPostgres(ctx, cfg))
 	all.Add("data_dir", fsutil.CheckMmap(cfg.DataDir))
-	return append(all, CheckLocales(ctx, cfg)...)
+	return append(all, CheckPackages(ctx, cfg, nil)...)
 }
 
 // installation stands in for a key in problems of PostgreSQL's programs, user and directories.

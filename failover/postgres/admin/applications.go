@@ -108,7 +108,10 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 	} else if err := ad.takeOverDatabase(ctx, a); err != nil {
 		return fmt.Errorf("give the database to %s: %w", a.User, err)
 	}
-	return ad.restrictDatabase(ctx, conn, a.Database, a.User)
+	if err := ad.restrictDatabase(ctx, conn, a.Database, a.User); err != nil {
+		return err
+	}
+	return ad.ensureExtensions(ctx, a.Database, a)
 }
 
 // ExistingLocale returns a database's locale, or the zero value if there is no such database.

@@ -29,7 +29,8 @@ const (
 
 // ReplaceDatabase replaces the content of an application's database, on a primary.
 //
-// fill gets a connection string for an empty database with a.Locale. Its sessions log in as a temporary role that
+// fill gets a connection string for a new database with a.Locale and a.Extensions.
+// Its sessions log in as a temporary role that
 // has the application's privileges and no others, so they may run untrusted SQL. They must run SET
 // ROLE to the application's user before they create anything. If fill succeeds, one transaction
 // exchanges the two databases, and the application's sessions are terminated. Until then, the
@@ -156,6 +157,9 @@ func (ad *Admin) createStaging(ctx context.Context, conn *pgconn.PgConn, a postg
 		}
 	}
 	if err := ad.restrictDatabase(ctx, conn, postgres.Staging, a.User); err != nil {
+		return "", err
+	}
+	if err := ad.ensureExtensions(ctx, postgres.Staging, a); err != nil {
 		return "", err
 	}
 	err = ad.dir.WriteFile(ad.stagingPassfile(), fmt.Appendf(nil, "*:*:*:%s:%s\n", postgres.Staging, password))

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -38,6 +39,8 @@ type Writer struct {
 	reconfigured atomic.Pointer[operatorConfig]
 	// broken has the settings that are left out, by name; nil: none is.
 	broken atomic.Pointer[map[string]brokenSetting]
+	// leftOut has the names of the extensions' libraries that can't be loaded.
+	leftOut sync.Map
 	// minimums are those of the data that was last started. The operation lock guards them.
 	minimums postgres.Minimums
 	// started is nil before the first start.
@@ -178,7 +181,7 @@ func (w *Writer) libraries() string {
 		", \t"); more != "" {
 		libraries += ", " + more
 	}
-	return libraries
+	return strings.Join(append([]string{libraries}, w.extensionLibraries()...), ", ")
 }
 
 func (w *Writer) renderHBA() []byte {

@@ -203,7 +203,7 @@ func (s *Server) startWithSettings(ctx context.Context, report postgres.Reporter
 	}
 	s.settingsError = postgres.CachedError{}
 	before := s.Process.Last()
-	err := s.start(ctx, report)
+	err := s.startWithLibraries(ctx, report)
 	c := s.Process.Last()
 	switch {
 	case err == nil || !s.Conf.HasSettings() || ctx.Err() != nil || errors.Is(err, postgres.ErrPrograms):
@@ -228,4 +228,18 @@ func (s *Server) startWithSettings(ctx context.Context, report postgres.Reporter
 		Err: fmt.Errorf("%w, but starts without them: correct them: %w", postgres.ErrSettings, err), At: time.Now(),
 	}
 	return s.settingsError.Err
+}
+
+// startWithLibraries is start, repeated without each extension's library that PostgreSQL can't load.
+func (s *Server) startWithLibraries(ctx context.Context, report postgres.Reporter) error {
+	s.Conf.RetryLibraries()
+	for {
+		err := s.start(ctx, report)
+		if err == nil || !s.Conf.LeaveOutLibrary(err.Error()) {
+			return err
+		}
+		if stopErr := s.stopLocked(ctx); stopErr != nil {
+			return errors.Join(err, stopErr)
+		}
+	}
 }

@@ -14,14 +14,25 @@ import (
 
 // Connect opens a superuser session over the unix socket.
 func (s *Supervisor) Connect(ctx context.Context, database, synchronousCommit string) (*pgconn.PgConn, error) {
+	return s.connect(ctx, database, map[string]string{"synchronous_commit": synchronousCommit})
+}
+
+// ConnectToInspect opens one that reads catalogs without their indexes. An index scan that meets a lost page
+// would spread the loss to the standby.
+func (s *Supervisor) ConnectToInspect(ctx context.Context, database string) (*pgconn.PgConn, error) {
+	return s.connect(ctx, database, map[string]string{"ignore_system_indexes": "on"})
+}
+
+func (s *Supervisor) connect(ctx context.Context, database string, more map[string]string) (*pgconn.PgConn, error) {
 	if _, err := s.Current(); err != nil {
 		return nil, err
 	}
-	return s.dialer.ConnectAs(ctx, false, postgres.Superuser, database, pgwire.SessionSettings(map[string]string{
-		"application_name":   "kineshim",
-		"synchronous_commit": synchronousCommit,
-		"search_path":        "pg_catalog",
-	}))
+	more["application_name"] = "kineshim"
+	more["search_path"] = "pg_catalog"
+	if database != "postgres" { // an application may own it
+		more = pgsession.GuardedSettings(s.runner.Major(), more)
+	}
+	return s.dialer.ConnectAs(ctx, false, postgres.Superuser, database, pgwire.SessionSettings(more))
 }
 
 // WithSession runs f in a superuser session on database postgres, which f has to itself. The

@@ -66,6 +66,9 @@ func (s *Server) Change(ctx context.Context, c Change) (changed, members []strin
 	return slices.Sorted(maps.Keys(proposal)), s.outcome(), nil
 }
 
+// IsRestored reports whether a proposed section comes from a backup.
+func (s Snapshot) IsRestored(name string) bool { return s.doc.Sections[name].Restored }
+
 func unchanged(err error) error { return fmt.Errorf("nothing was changed: %w", err) }
 
 // witnessVersion returns the version of the witness's alarms, as far as it is known.
@@ -93,9 +96,12 @@ func (s Snapshot) propose(c Change, witness Version) (map[string]section, error)
 		all[name] = section{}
 	}
 	for _, name := range parsed.Names {
-		if all[name], err = s.pack(&parsed, name, c.Files); err != nil {
+		x, err := s.pack(&parsed, name, c.Files)
+		if err != nil {
 			return nil, err
 		}
+		x.Restored = c.Restored
+		all[name] = x
 	}
 	maps.DeleteFunc(all, func(name string, x section) bool {
 		have := s.doc.Sections[name]
@@ -198,6 +204,10 @@ func (s *Server) commit(ctx context.Context, proposal map[string]section) error 
 	now, primary := s.Primary()
 	if !primary {
 		return errors.New("only the primary can change the cluster settings, and there is none: see shimctl status")
+	}
+	for name, x := range proposal {
+		x.Restored = false
+		proposal[name] = x
 	}
 	if err := s.Store.commit(proposal, now); err != nil {
 		return fmt.Errorf("%s: %w", s.Name, err)
