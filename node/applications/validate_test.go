@@ -1,0 +1,34 @@
+package applications
+
+import (
+	"errors"
+	"testing"
+
+	"kineshim/failover/postgres"
+	"kineshim/internal/config"
+)
+
+func TestCheckLocaleChanges(t *testing.T) {
+	german := postgres.Locale{Collate: "de_DE.UTF-8", Ctype: "de_DE.UTF-8"}
+	for name, c := range map[string]struct {
+		before, after string
+		actual        postgres.Locale
+		err           error
+		refused       bool
+	}{
+		"new database":            {after: "C"},
+		"added":                   {after: "C", actual: postgres.DefaultLocale, refused: true},
+		"removed":                 {before: "de_DE.utf8", actual: german, refused: true},
+		"another spelling":        {after: "de_DE.Utf-8", actual: german},
+		"POSIX is C":              {after: "POSIX", actual: postgres.Locale{Collate: "C", Ctype: "C"}},
+		"ineffective and kept":    {before: "C", after: "C", actual: german},
+		"ineffective and removed": {before: "C", actual: postgres.DefaultLocale},
+		"unknown":                 {after: "C", err: errors.New("timeout"), refused: true},
+	} {
+		entry := func(locale string) []config.Application { return []config.Application{{Name: "a", Locale: locale}} }
+		actual := func(string) (postgres.Locale, error) { return c.actual, c.err }
+		if got := CheckLocaleChanges(entry(c.before), entry(c.after), actual); got.Failed() != c.refused {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
