@@ -93,10 +93,14 @@ func (u *Successor) finish(ctx context.Context) (Result, error) {
 	return Result{Dir: u.dir, SystemID: d.SystemID, Major: u.server.Major()}, u.server.Close(ctx)
 }
 
+// maxParallel limits the steps of last, each of which takes a connection of the primary.
+const maxParallel = 8
+
 // last does everything that must wait until the primary has stopped serving, in parallel, because
 // clients are waiting.
 func (u *Successor) last(ctx context.Context, t *tools, p progress) error {
 	all, ctx := errgroup.WithContext(ctx) // the first error cancels the rest
+	all.SetLimit(maxParallel)
 	all.Go(func() error {
 		s, err := u.look(ctx)
 		if err != nil {

@@ -37,9 +37,8 @@ type Config struct {
 	Node postgres.Config
 	// Adopter is the node's own server, which will run the copy. Only Rehearse needs it.
 	Adopter *pgserver.Server
-	// BinDir contains the programs of the new version, which is Major.
+	// BinDir contains the programs of the new version.
 	BinDir string
-	Major  int
 	// SourceBinDir contains those of the primary's version. They are needed only if that is the
 	// newer one, because pg_dump can't read a database that is newer than itself.
 	SourceBinDir string
@@ -72,7 +71,7 @@ func New(c Config) (*Successor, error) {
 		own.Settings = map[string]string{}
 	}
 	maps.Copy(own.Settings, ownSettings)
-	allowSubscriptions(own.Settings, postgres.ReplicatedDatabases(own.Applications), c.Major)
+	allowSubscriptions(own.Settings, postgres.ReplicatedDatabases(own.Applications))
 	server, err := pgserver.New(own)
 	if err != nil {
 		return nil, fmt.Errorf("upgrade: %w", err)
@@ -83,13 +82,10 @@ func New(c Config) (*Successor, error) {
 }
 
 // allowSubscriptions raises the settings that limit how many databases the successor can follow.
-func allowSubscriptions(settings map[string]string, databases, major int) {
+func allowSubscriptions(settings map[string]string, databases int) {
 	raise := func(name string, to int) { settings[name] = fmt.Sprint(max(to, postgres.ParseInteger(settings[name]))) }
 	raise("max_logical_replication_workers", databases+1)
 	raise("max_worker_processes", databases+4) // also for the launcher and for parallel index builds
-	if major >= 18 {                           // before, max_replication_slots was the limit
-		raise("max_active_replication_origins", databases+1)
-	}
 }
 
 // ownSettings let the successor report quickly to the primary what it has flushed, since Finish

@@ -28,8 +28,8 @@ import (
 )
 
 // replicationConnections limits the connections of the other node's PostgreSQL. It needs one for
-// replication, two more for a clone, and one briefly for each check.
-const replicationConnections = 24
+// replication, two more for a clone, and one briefly for each check. A major upgrade adds connectionsPerDatabase.
+const replicationConnections, connectionsPerDatabase = 16, 2
 
 // replicationLinger is how long the standby's walreceiver keeps its connection after PostgreSQL has
 // exited here, which is long enough for most takeovers. Otherwise the standby would start another
@@ -52,21 +52,25 @@ type Port struct {
 	Log       *slog.Logger
 }
 
-// replicationRelay forwards connections of the other node's PostgreSQL to this node's.
-func (p *Port) replicationRelay() (*pgproxy.Relay, error) {
-	return pgproxy.New(pgproxy.Config{
+// relayConfig is for the relay that forwards connections of the other node's PostgreSQL to this node's.
+func (p *Port) relayConfig() pgproxy.Config {
+	return pgproxy.Config{
 		For: "replication", Hint: "This port is for the other data node's PostgreSQL.", Gate: pgproxy.Always{},
 		Accounts:   []pgproxy.Account{{Database: "postgres", User: postgres.ReplicationRole}},
 		Replicator: postgres.ReplicationRole,
 		Everywhere: func(user string) bool { return user == postgres.Superuser && p.Agent.Copied() },
 		From:       p.replicatesFrom(), Proven: true, TLS: p.replicationTLS(), NoPlainText: true,
-		Socket: p.Postgres.SocketPath(), MaxConnections: replicationConnections, Linger: replicationLinger, Log: p.Log,
-	})
+		Socket: p.Postgres.SocketPath(), MaxConnections: p.maxConnections(), Linger: replicationLinger, Log: p.Log,
+	}
+}
+
+func (p *Port) maxConnections() int {
+	return replicationConnections + connectionsPerDatabase*postgres.ReplicatedDatabases(p.Postgres.Conf.Applications())
 }
 
 // Start serves the replication port.
 func (p *Port) Start(g *lifecycle.Group) (stop func() error, err error) {
-	relay, err := p.replicationRelay()
+	relay, err := pgproxy.New(p.relayConfig())
 	if err != nil {
 		return nil, err
 	}
@@ -85,10 +89,11 @@ const replacedMembersPoll = 500 * time.Millisecond
 
 // closeReplacedMembers closes the connections of data nodes that are no longer members, until ctx
 // is canceled. PostgreSQL's connections are also closed once the CA that verified them is no longer
-// trusted.
+// trusted. It also adjusts the relay's limit to the databases.
 func (p *Port) closeReplacedMembers(ctx context.Context, r *pgproxy.Relay) error {
 	t := timers.NewTicker(replacedMembersPoll)
 	defer t.Stop()
+	limit := 0
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,6 +110,10 @@ func (p *Port) closeReplacedMembers(ctx context.Context, r *pgproxy.Relay) error
 		}, "the member was replaced or given up")
 		r.Cut(func(s tls.ConnectionState) bool { return !p.Certs.Credentials.Trusts(s.PeerCertificates[0]) },
 			"the cluster's certificate authority was renewed")
+		if now := p.maxConnections(); now != limit {
+			limit = now
+			r.Update(p.relayConfig())
+		}
 		if closed > 0 {
 			p.Log.Info("closed the connections of a replaced member", "connections", closed)
 		}

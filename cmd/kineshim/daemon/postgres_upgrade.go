@@ -10,7 +10,7 @@ import (
 // newPostgresSuccessor creates a copy of the databases under another major version of PostgreSQL;
 // see datanode.Copies. Major version 0 is for removing leftovers.
 func (n *node) newPostgresSuccessor(major int) (*pgupgrade.Successor, error) {
-	c := pgupgrade.Config{Node: n.pc, Adopter: n.pg, Major: major}
+	c := pgupgrade.Config{Node: n.pc, Adopter: n.pg}
 	now := enrol.LocalPostgres(n.config.Current(), n.pc.Secrets, n.log)
 	c.Node.Settings, c.Node.Applications = now.Settings, now.Applications
 	c.Node.Secrets = n.pg.Secrets()

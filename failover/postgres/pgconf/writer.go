@@ -134,6 +134,9 @@ var defaultSettings = [][2]string{
 // than the running server and may call functions that it lacks.
 const preloaded = "plpgsql, libpqwalreceiver"
 
+// defaultReplicationOrigins is PostgreSQL's max_active_replication_origins.
+const defaultReplicationOrigins = 10
+
 // emptyItems matches commas with nothing between them.
 var emptyItems = regexp.MustCompile(`,[\s,]*,`)
 
@@ -150,6 +153,10 @@ func (w *Writer) renderConf(started bool) []byte {
 	put := func(name, value string) { fmt.Fprintf(&b, "%s = %s\n", name, confQuote(value)) }
 	for _, kv := range slices.Concat(defaultSettings, w.machineSettings()) {
 		put(kv[0], kv[1])
+	}
+	// A major upgrade needs one for each database. Before 18, max_replication_slots was the limit.
+	if n := postgres.ReplicatedDatabases(w.Applications()); n > defaultReplicationOrigins && w.runner.Major() >= 18 {
+		put("max_active_replication_origins", fmt.Sprint(n))
 	}
 	configured, effective := w.operator().settings, w.settings()
 	for _, name := range slices.Sorted(maps.Keys(configured)) {
