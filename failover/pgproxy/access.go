@@ -1,6 +1,7 @@
 package pgproxy
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -56,12 +57,11 @@ func (r *Relay) allowedFrom(addr net.Addr) bool {
 	return false
 }
 
+func databaseIn(params map[string]string) string { return cmp.Or(params["database"], params["user"]) }
+
 // admit returns nil if the startup parameters belong to an account.
 func (r *Relay) admit(params map[string]string) error {
-	user, database := params["user"], params["database"]
-	if database == "" {
-		database = user
-	}
+	user, database := params["user"], databaseIn(params)
 	if r.cfg.Everywhere != nil && r.cfg.Everywhere(user) {
 		return nil
 	}

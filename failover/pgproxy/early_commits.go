@@ -25,6 +25,7 @@ const waitRoutine = "SyncRepWaitForLSN"
 const (
 	commandComplete = 'C'
 	noticeResponse  = 'N'
+	backendKeyData  = 'K'
 	// headBytes is the length of a message's type and length fields.
 	headBytes = 5
 	// keepBytes is how much of a message is examined: more than PostgreSQL's longest tag or
@@ -37,6 +38,7 @@ type commitWatcher struct {
 	head []byte // of the current message
 	kept []byte // the beginning of its body, if it may matter
 	left int    // the rest of its body
+	pid  uint32 // from BackendKeyData
 }
 
 // early takes the next chunk. It reports whether a message that ends in it may report a commit that
@@ -52,12 +54,15 @@ func (w *commitWatcher) early(chunk []byte) (found bool) {
 			w.left = max(0, int(binary.BigEndian.Uint32(w.head[1:]))-4)
 		}
 		n := min(w.left, len(chunk))
-		if w.head[0] == commandComplete || w.head[0] == noticeResponse {
+		if w.head[0] == commandComplete || w.head[0] == noticeResponse || w.head[0] == backendKeyData {
 			w.kept = append(w.kept, chunk[:min(n, keepBytes-len(w.kept))]...)
 		}
 		w.left, chunk = w.left-n, chunk[n:]
 		if w.left > 0 {
 			return found
+		}
+		if w.head[0] == backendKeyData && len(w.kept) >= 4 {
+			w.pid = binary.BigEndian.Uint32(w.kept)
 		}
 		found = found || isEarly(w.head[0], w.kept)
 		w.head, w.kept = w.head[:0], w.kept[:0]

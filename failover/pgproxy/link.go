@@ -10,13 +10,10 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/netio/rawio"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -31,6 +28,7 @@ const (
 // SQLSTATEs of refusals.
 const (
 	cannotConnectNow     = "57P03"
+	diskFull             = "53100"
 	invalidAuthorization = "28000"
 	protocolViolation    = "08P01"
 )
@@ -41,7 +39,11 @@ type link struct {
 	// raw is the client's connection, and client is the same, or TLS on it. Only raw is ever
 	// closed, because that never waits for a client that doesn't read.
 	raw, client net.Conn
-	cut         bool // guarded by relay.mu
+	// relay.mu guards these four.
+	cut, restrictable, readOnly bool
+	database                    string
+	// pid is that of PostgreSQL's process; 0 before the login.
+	pid atomic.Uint32
 	// params are those of the startup packet; nil before it.
 	params atomic.Pointer[map[string]string]
 
@@ -58,23 +60,6 @@ func (l *link) over() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.session != nil && l.session.Over()
-}
-
-// unresponsive reports whether the client's machine has stopped acknowledging what is sent to it.
-// If only its program doesn't read, the machine still acknowledges.
-func (l *link) unresponsive() bool {
-	s, ok := l.raw.(syscall.Conn)
-	if !ok {
-		return false
-	}
-	c, err := s.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var info *unix.TCPInfo
-	// Fails only on a closed connection.
-	_ = c.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
-	return err == nil && info != nil && info.Retransmits >= l.relay.cfg.unresponsiveAfter
 }
 
 // encrypted returns the client's TLS connection; nil if it has none.
@@ -106,6 +91,10 @@ func (l *link) serve(ctx context.Context) {
 	if err != nil {
 		l.refuse(cannotConnectNow, "kineshim: "+err.Error(),
 			"Connect to the virtual address, or to the node that is the primary.")
+		return
+	}
+	if packet, err = l.restrict(packet); err != nil {
+		l.refuse(diskFull, "kineshim: "+err.Error(), "Run shimctl status on a server.")
 		return
 	}
 	d := net.Dialer{Timeout: dialWithin}
@@ -161,12 +150,7 @@ func (w pausingWriter) Write(b []byte) (int, error) {
 // begin reads the startup packet, and returns the reader for the rest. nil: there is nothing to
 // forward, and the client has received an error.
 func (l *link) begin(ctx context.Context, from *bufio.Reader) ([]byte, *bufio.Reader) {
-	if k, ok := l.raw.(interface {
-		SetKeepAliveConfig(net.KeepAliveConfig) error
-	}); ok {
-		// Fails only on a closed connection.
-		_ = k.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 3})
-	}
+	l.setKeepAlive(keepAlive)
 	_ = l.raw.SetDeadline(time.Now().Add(beginWithin)) // fails only on a closed connection
 	offered := l.relay.access.Load().tls
 	if offered != nil && isDirect(from) {
@@ -270,6 +254,7 @@ func (l *link) answer(ctx context.Context, server net.Conn, session Session) {
 			if l.relay.cfg.Committed != nil && watch.early(buf[:n]) && !l.settled(ctx, session) {
 				return
 			}
+			l.pid.Store(watch.pid)
 			if session.Check() != nil && !l.hold(ctx, session) {
 				return
 			}

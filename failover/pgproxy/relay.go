@@ -137,16 +137,18 @@ const (
 
 // Relay serves listeners. Create it with New, then call Run once.
 type Relay struct {
-	cfg    Config
-	access atomic.Pointer[access]
-	log    *slog.Logger
+	cfg         Config
+	access      atomic.Pointer[access]
+	restriction atomic.Pointer[Restriction]
+	log         *slog.Logger
 	// limiter limits clients, and outsiders those from outside Config.From, which have a separate quota.
 	limiter, outsiders *connlimit.Limiter
 	logLimit           *loglimit.Limiter
 	committed          sharedCheck
 
-	mu    sync.Mutex // guards links, and each link's cut
+	mu    sync.Mutex // guards links, ended, and each link's cut
 	links map[*link]struct{}
+	ended []backend
 	// roles ticks while there are connections whose session may end.
 	roles *time.Ticker
 }
@@ -278,6 +280,7 @@ func (r *Relay) add(l *link) {
 func (r *Relay) remove(l *link) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.rememberBackend(l)
 	if delete(r.links, l); len(r.links) == 0 {
 		r.roles.Stop()
 	}
