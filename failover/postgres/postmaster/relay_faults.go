@@ -85,7 +85,10 @@ func parseLine(line string) (severity, text string) {
 // first. It starts at the offset, and returns after the last lines when ctx is done.
 func (s *Supervisor) RelayFaults(ctx context.Context, offset int64) {
 	limit := loglimit.New(loglimit.EveryMinute)
+	kills := oomKills()
 	for running := true; running; {
+		killsBefore := kills // from the previous round, because a kill is counted before it is logged
+		kills = oomKills()
 		running = timers.Sleep(ctx, timers.Align(relayInterval))
 		info, err := os.Stat(s.LogPath())
 		if err != nil || info.Size() == offset {
@@ -95,6 +98,7 @@ func (s *Supervisor) RelayFaults(ctx context.Context, offset int64) {
 			offset = 0
 		}
 		for _, f := range faultsIn(s.LogSince(offset)) {
+			s.noteMemoryKill(f, killsBefore)
 			if line := limit.Allow(time.Now(), "postgres", f); line.Due {
 				s.log.Warn("PostgreSQL reports a fault", "message", f, "file", s.LogPath(), "suppressed", line.Suppressed)
 			}

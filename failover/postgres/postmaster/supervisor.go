@@ -32,7 +32,8 @@ type Supervisor struct {
 	dialer *pgsession.Dialer
 
 	// child is the current or last postmaster; nil before the first start.
-	child atomic.Pointer[Child]
+	child      atomic.Pointer[Child]
+	memoryKill atomic.Pointer[MemoryKill]
 }
 
 // New returns a Supervisor that uses the given parts.
