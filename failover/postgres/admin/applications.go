@@ -89,10 +89,13 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 	if err != nil {
 		return err
 	}
-	// This aborts a statement soon after its client disconnects, even one that would run for hours.
+	// This aborts a statement soon after its client disconnects, before it can fill the disk.
 	// It doesn't abort a commit that waits for the standby.
-	checkClient := fmt.Sprintf(`ALTER ROLE %s SET client_connection_check_interval = '10s'`, owner)
+	checkClient := fmt.Sprintf(`ALTER ROLE %s SET client_connection_check_interval = '100ms'`, owner)
 	if err := pgsession.Execute(ctx, conn, checkClient); err != nil {
+		return err
+	}
+	if err := ad.limitTempFiles(ctx, conn, a.User); err != nil {
 		return err
 	}
 	database, err := queryExists(ctx, conn, `SELECT to_json(EXISTS (SELECT FROM pg_database WHERE datname = '%s'))`,

@@ -48,7 +48,7 @@ func TestEnsureApplication_LimitsAccessAndChangesPassword(t *testing.T) {
 	Check(t, "use", pgsession.Execute(ctx, conn, `CREATE TABLE public.t (n int); INSERT INTO public.t VALUES (1)`))
 	for _, settings := range [][2]string{
 		{"synchronous_commit", "on"}, {"synchronous_standby_names", postgres.SynchronousStandbyNames},
-		{"client_connection_check_interval", "10s"},
+		{"client_connection_check_interval", "100ms"},
 	} {
 		if got := Value(t, ctx, conn, "SHOW "+settings[0]); got != settings[1] {
 			t.Errorf("%s is %s", settings[0], got)
