@@ -185,9 +185,7 @@ func (w *Watch) Run(ctx context.Context, changed func(State)) {
 		case <-ctx.Done():
 			return
 		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
+		if !w.followUsage(ctx, t.C) {
 			return
 		}
 	}

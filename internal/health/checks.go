@@ -104,7 +104,8 @@ const (
 )
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
-var Checks = slices.Concat(datastoreChecks, podChecks, takeoverChecks, upkeepChecks, restartChecks, packageChecks)
+var Checks = slices.Concat(datastoreChecks, isolationChecks,
+	podChecks, takeoverChecks, upkeepChecks, restartChecks, packageChecks)
 
 // datastoreChecks are about serving, and about failover.
 var datastoreChecks = []Check{

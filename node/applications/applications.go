@@ -45,10 +45,13 @@ type Server struct {
 	Hosts    *hostcache.Cache
 	VIPs     *vips.Set
 	Limits   *ports.Limits
+	Machines Machines
 	Log      *slog.Logger
 
-	// pacer is nil if there are no applications.
-	pacer *pacer
+	// pacer and space are nil if there are no applications.
+	pacer  *pacer
+	space  *spaceGuard
+	killed atomic.Pointer[killedQuery]
 	// wanted is nil unless the relay runs.
 	wanted atomic.Pointer[provision]
 
@@ -122,7 +125,7 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 		}
 		return s.Postgres.Backlog(ctx)
 	})
-	cfg.Pause = s.pacer.pause
+	cfg.Pause = s.pause
 	if r, err = pgproxy.New(cfg); err != nil {
 		return nil, err
 	}
@@ -135,9 +138,11 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	s.wanted.Store(&provision{databases: apps.Databases})
 	s.updateRelay()
 	s.Limits.AddCounter("applications", r)
+	s.space = s.newSpaceGuard(r)
+	stopIsolation := g.Go(func(ctx context.Context) error { return s.isolate(ctx, r) })
 	stopRelay := g.Go(func(ctx context.Context) error { return r.Run(ctx, lns) })
 	stopProvision, stopPacer := g.Go(s.provisionDatabases), g.Go(s.pacer.run)
-	return func() error { return errors.Join(stopProvision(), stopRelay(), stopPacer()) }, nil
+	return func() error { return errors.Join(stopProvision(), stopRelay(), stopPacer(), stopIsolation()) }, nil
 }
 
 // Condition returns the result of the check BulkWrite on the primary. s may be nil.

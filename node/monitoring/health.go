@@ -44,6 +44,7 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 	self, now := n.Config.Name, time.Now()
 	own := slices.Concat(n.Workloads.Conditions(), backup.Conditions(b), n.Settings.Conditions(), n.Takeover(),
+		n.Isolation(),
 		[]health.Condition{n.Recovery.Condition(), n.BulkWrite(), certificates(self, n.ownCertificates(), now)})
 	switch since := n.sinceDecided(n.Agent.Metrics()); {
 	case since > monitor.MaxDecisionAge:

@@ -47,6 +47,8 @@ type Node struct {
 	ApplicationTLS func() *tlsfiles.Source
 	// Takeover returns the conditions of what applications need from this machine in a failover.
 	Takeover func() []health.Condition
+	// Isolation returns the conditions of the resources that applications share.
+	Isolation func() []health.Condition
 	// BulkWrite returns that check's condition.
 	BulkWrite func() health.Condition
 	Alarms    *Alarms

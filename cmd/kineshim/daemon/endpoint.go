@@ -66,7 +66,7 @@ func (n *node) newObserved() *monitoring.Node {
 		Config: n.cfg, ClusterID: n.id.ClusterID, Voter: n.raft, RaftPort: n.listener, VIPs: n.vips, Limits: n.limits,
 		Certs: n.certs, ClientTLS: n.clientTLS, ApplicationTLS: n.applicationTLS, Alarms: n.alarms,
 		BulkWrite: func() health.Condition { return n.applications.Load().Condition() },
-		Settings:  n.settings, Stopping: n.stopping.Load, Log: n.log,
+		Settings:  n.settings, Isolation: n.isolationConditions, Stopping: n.stopping.Load, Log: n.log,
 		VerifyOperator: func(c *x509.Certificate) error {
 			return controlapi.VerifyOperator(c, n.certs.Credentials, n.members.IsRevoked)
 		},

@@ -190,7 +190,7 @@ func (n *node) startApplications(context.Context) (stop func() error, err error)
 	cfg := n.config.Current()
 	server := &applications.Server{
 		Config: cfg, Gate: n.agent.Gate, Postgres: n.pg, TLS: awaitApplicationTLS(cfg, n.log),
-		Hosts: n.hosts, VIPs: n.vips, Limits: n.limits, Log: n.log,
+		Hosts: n.hosts, VIPs: n.vips, Limits: n.limits, Machines: machines{n}, Log: n.log,
 	}
 	if stop, err = server.Start(n.group); err != nil {
 		server = nil

@@ -1,0 +1,48 @@
+package daemon
+
+import (
+	"time"
+
+	"kineshim/failover/disk"
+	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
+	"kineshim/raftwitness/transport"
+)
+
+// peerDiskValid is how long the other server's last report of its disk counts. It spans a restart of
+// kineshim there, since each stop and resumption of writes closes applications' connections.
+const peerDiskValid = 10 * time.Second
+
+// machines implements applications.Machines.
+type machines struct{ n *node }
+
+func (m machines) Disks() map[string]disk.State {
+	n := m.n
+	all := map[string]disk.State{n.cfg.Name: n.agent.Disk.State()}
+	if current, err := disk.Look(n.pc.DataDir); err == nil { // the directory is missing before a clone
+		all[n.cfg.Name] = current
+	}
+	if p := n.agent.State().Peer; p.Last != nil && time.Since(p.At) < peerDiskValid {
+		peer := p.Last
+		all[n.cfg.Other()] = disk.Of(fsutil.Usage{Free: int64(peer.DiskFreeBytes), Total: int64(peer.DiskTotalBytes)})
+	}
+	return all
+}
+
+// PeerLost needs the same evidence as moving pods, but also works while that is disabled or held off.
+func (m machines) PeerLost() bool {
+	n := m.n
+	if n.agent.PeerReachable() {
+		return false
+	}
+	witness := make(chan transport.Sighting, 1)
+	go func() { witness <- n.raft.AskWitnessAboutPeer() }()
+	own := n.raft.PingPeer()
+	return <-witness == transport.Silent && own == transport.Silent &&
+		time.Since(n.agent.State().Peer.At) >= n.config.Current().Workloads.MoveAfter
+}
+
+func (n *node) isolationConditions() []health.Condition {
+	s := n.applications.Load()
+	return []health.Condition{s.SpaceCondition(n.cfg.Name), s.MemoryCondition(n.cfg.Name, n.pg.Process)}
+}

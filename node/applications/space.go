@@ -1,0 +1,223 @@
+package applications
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kineshim/failover/disk"
+	"kineshim/failover/pgproxy"
+	"kineshim/failover/postgres/admin"
+	"kineshim/internal/health"
+	"kineshim/internal/process/loglimit"
+	"kineshim/internal/timers"
+)
+
+const (
+	// abortWithin is how long an aborted statement may take to return its space on both servers.
+	abortWithin = time.Second
+	// slackBytes is the growth, or the size of temporary files, for which no database is blamed.
+	slackBytes = 4 << 20
+	// measureTimeout limits a measurement of the databases. While writes are stopped, there is one
+	// every measureEvery, and whenever the free space has changed by slackBytes.
+	measureTimeout, measureEvery = 2 * time.Second, 5 * time.Second
+	// namedDatabases is how many of the largest databases the condition lists.
+	namedDatabases = 3
+)
+
+// spaceGuard stops applications before they fill a disk. It only closes and restricts connections in
+// the relay, so it stores nothing and interrupts no commit. It also runs on the standby, whose first
+// sessions after a promotion are therefore restricted too.
+type spaceGuard struct {
+	self     string
+	disks    func() map[string]disk.State
+	primary  func() bool
+	usages   func(context.Context) ([]admin.DatabaseUsage, error)
+	relay    *pgproxy.Relay
+	log      *slog.Logger
+	logLimit *loglimit.Limiter
+
+	// input is locked while applications' input is held back.
+	input sync.RWMutex
+	// failing is nil unless writes are stopped.
+	failing atomic.Pointer[health.Condition]
+
+	// Only run uses the fields below.
+
+	// smallest is each database's lowest size since writes were stopped. Those in refused have grown.
+	smallest map[string]int64
+	refused  []string
+	// writers were writing when that happened.
+	writers      []string
+	measuredAt   time.Time
+	measuredFree int64
+	// abortedBytes of temporary files are about to be freed. The file system may show that late.
+	abortedBytes int64
+	abortedAt    time.Time
+}
+
+func (s *Server) newSpaceGuard(relay *pgproxy.Relay) *spaceGuard {
+	return &spaceGuard{
+		self: s.Config.Name, disks: s.Machines.Disks, primary: s.Gate.Admits, usages: s.Postgres.DatabaseUsages,
+		relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute),
+	}
+}
+
+// pause is pgproxy.Config.Pause.
+func (s *Server) pause(ctx context.Context) {
+	s.pacer.pause(ctx)
+	s.space.input.RLock()
+	defer s.space.input.RUnlock()
+}
+
+func (g *spaceGuard) run(ctx context.Context) {
+	for {
+		g.check(ctx)
+		every := watchEvery
+		for _, d := range g.disks() {
+			if d.NearStop() {
+				every = disk.NearEvery
+			}
+		}
+		if !timers.Sleep(ctx, timers.Align(every)) {
+			return
+		}
+	}
+}
+
+func (g *spaceGuard) stopped() bool { return g.failing.Load() != nil }
+
+// shortages describes the disks that lack space, even if this server's gets some bytes back.
+func (g *spaceGuard) shortages(returning int64) (all []string) {
+	for name, d := range g.disks() {
+		if name == g.self && !d.Low {
+			d.Free += returning
+		}
+		if lack := d.StopsApplications(g.stopped()); lack != "" {
+			all = append(all, name+" has "+lack)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// check takes the mildest step that leaves enough space.
+func (g *spaceGuard) check(ctx context.Context) {
+	short := g.shortages(0)
+	switch {
+	case len(short) > 0 && g.stopped():
+		change := g.disks()[g.self].Free - g.measuredFree
+		if max(change, -change) > slackBytes || time.Since(g.measuredAt) > measureEvery {
+			g.restrict(ctx, short)
+		}
+	case len(short) > 0:
+		g.abortSpilling(g.measure(ctx))
+		if time.Since(g.abortedAt) > abortWithin || len(g.shortages(g.abortedBytes)) > 0 {
+			g.stop(ctx)
+		}
+	case g.stopped():
+		g.relay.Restrict(nil)
+		g.failing.Store(nil)
+		g.log.Info("disk space is available again: applications may write")
+	}
+}
+
+// measure returns nothing on a standby, or if it fails. Writes are stopped even then.
+func (g *spaceGuard) measure(ctx context.Context) []admin.DatabaseUsage {
+	if !g.primary() {
+		return nil
+	}
+	g.measuredAt = time.Now()
+	g.measuredFree = g.disks()[g.self].Free
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	all, err := g.usages(ctx)
+	if err != nil && g.logLimit.Allow(time.Now(), "measure", "").Due {
+		g.log.Warn("can't measure the applications' databases", "error", err)
+	}
+	return all
+}
+
+// abortSpilling aborts the statements with temporary files in the database that has most of them.
+// PostgreSQL's own limit applies to each process separately.
+func (g *spaceGuard) abortSpilling(all []admin.DatabaseUsage) {
+	if len(all) == 0 || g.disks()[g.self].StopsApplications(false) == "" {
+		return
+	}
+	d := slices.MaxFunc(all, func(a, b admin.DatabaseUsage) int { return cmp.Compare(a.TempBytes, b.TempBytes) })
+	if d.TempBytes <= slackBytes {
+		return
+	}
+	g.relay.CloseBackends(d.Spilling,
+		fmt.Sprintf("disk space is low, and database %s has %d MB of temporary files", d.Name, d.TempBytes>>20))
+	if d.TempBytes > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
+		g.abortedBytes = d.TempBytes
+		g.abortedAt = time.Now()
+	}
+}
+
+// stop lets short writes finish, and aborts long ones. Unless that frees enough, it stops all.
+func (g *spaceGuard) stop(ctx context.Context) {
+	g.input.Lock()
+	defer g.input.Unlock()
+	g.smallest = map[string]int64{}
+	g.refused = nil
+	g.writers = nil
+	for end := time.Now().Add(abortWithin); time.Now().Before(end) && ctx.Err() == nil; {
+		all := g.measure(ctx)
+		g.abortSpilling(all)
+		for _, d := range all {
+			if len(d.Writing) > 0 {
+				g.writers = append(g.writers, d.Name)
+				g.relay.CloseBackends(d.Writing, "disk space is low, and database "+d.Name+" is writing")
+			}
+		}
+		timers.Sleep(ctx, disk.NearEvery)
+		if len(g.shortages(0)) == 0 {
+			return
+		}
+	}
+	g.restrict(ctx, g.shortages(0))
+	g.log.Warn("disk space is low: applications' databases are read-only", "why", g.failing.Load().Details)
+}
+
+// restrict makes sessions read-only. Clients can override that, and some drivers always do, so it
+// refuses those of a database that still grows.
+func (g *spaceGuard) restrict(ctx context.Context, short []string) {
+	all := g.measure(ctx)
+	g.abortSpilling(all)
+	for _, d := range all {
+		g.smallest[d.Name] = min(d.Bytes, cmp.Or(g.smallest[d.Name], d.Bytes))
+		if d.Bytes > g.smallest[d.Name]+slackBytes && !slices.Contains(g.refused, d.Name) {
+			g.refused = append(g.refused, d.Name)
+			g.log.Warn("disk space is low, and a database keeps growing: refusing its connections", "database", d.Name)
+		}
+	}
+	g.relay.Restrict(&pgproxy.Restriction{Refused: g.refused})
+	c := g.describe(short, all)
+	g.failing.Store(&c)
+}
+
+// describe gives sizes and blames no database, because something else may have filled the disk.
+func (g *spaceGuard) describe(short []string, all []admin.DatabaseUsage) health.Condition {
+	c := health.Fail(health.DatabasesReadOnly, g.self, "Applications' databases are read-only: disk space is low.").
+		Because(short...)
+	for i, d := range all {
+		size := fmt.Sprintf("database %s has %d MB", d.Name, d.Bytes>>20)
+		switch {
+		case slices.Contains(g.refused, d.Name):
+			c = c.Because(size + ", and kept growing, so its connections are refused")
+		case slices.Contains(g.writers, d.Name):
+			c = c.Because(size + ", and was writing")
+		case i < namedDatabases:
+			c = c.Because(size)
+		}
+	}
+	return c.Do("free space on that disk, or enlarge it. Writes resume automatically",
+		"to shrink a database, use TRUNCATE or DROP TABLE in: sudo shimctl database psql NAME")
+}
