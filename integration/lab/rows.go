@@ -32,7 +32,7 @@ const (
 // Rows are all scenarios, in the order of their IDs.
 var Rows = slices.SortedFunc(slices.Values(slices.Concat(processRows, networkRows, vipRows, diskRows, clockRows,
 	identityRows, dataRows, lossRows, timingRows, aloneRows, packageRows, slowRows, renewalRows, spaceRows,
-	restartRows, armedRows)), byNumber)
+	restartRows, armedRows, applicationRows)), byNumber)
 
 // byNumber orders rows by their number, then by their letter.
 func byNumber(a, b Row) int {
@@ -70,6 +70,9 @@ var ownClusters = map[string]Change{
 	"81c": ownResolver,
 	"84":  Settings(""), // it loses writes
 	"89":  withClientNetwork,
+	"92a": withDatabases,
+	"92b": withDatabases,
+	"92c": withDatabases,
 }
 
 // Choose returns the rows with the given numbers, such as 19,53a; without any, all that can be run,
