@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/proto"
 )
@@ -52,6 +53,7 @@ func runPsql(ctx context.Context, s session, args []string) error {
 	}
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") })
 	env = append(env, "PGHOST="+l.Host, "PGPORT="+l.Port, "PGDATABASE="+l.Name, "PGUSER="+l.User,
-		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+sslMode(l), "PGCONNECT_TIMEOUT=10")
+		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+sslMode(l), "PGCONNECT_TIMEOUT=10",
+		"PGAPPNAME="+pgproxy.Maintenance)
 	return fmt.Errorf("run %s: %w", program, syscall.Exec(program, append([]string{program}, args[1:]...), env))
 }
