@@ -15,13 +15,21 @@ import (
 	"kineshim/internal/config"
 )
 
-func editSettings(ctx context.Context, a *command.App, n *client.Node, _ []string) error {
+func getSections(ctx context.Context, a *command.App, n *client.Node) ([]byte, config.Sections, error) {
 	text, err := getSettings(ctx, a, n)
 	if err != nil {
-		return err
+		return nil, config.Sections{}, err
 	}
-	before, err := config.ParseSections("the cluster settings", text)
-	if err != nil && len(before.Names) == 0 { // with misread values, the editor can correct them
+	sections, err := config.ParseSections("the cluster settings", text)
+	if len(sections.Names) > 0 { // with misread values, the editor can correct them
+		err = nil
+	}
+	return text, sections, err
+}
+
+func editSettings(ctx context.Context, a *command.App, n *client.Node, _ []string) error {
+	text, before, err := getSections(ctx, a, n)
+	if err != nil {
 		return err
 	}
 	f, err := os.CreateTemp("", "kineshim-settings-*.yaml")
@@ -58,6 +66,20 @@ func runEditor(a *command.App, path string) error {
 	return nil
 }
 
+// requireUnchanged keeps an edit from undoing a command that ran while the editor was open.
+func requireUnchanged(ctx context.Context, a *command.App, n *client.Node, old config.Sections, names []string) error {
+	_, now, err := getSections(ctx, a, n)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if now.Text(name) != old.Text(name) {
+			return fmt.Errorf("nothing was changed: %s has changed meanwhile: compare with shimctl config get", name)
+		}
+	}
+	return nil
+}
+
 // applyEdit sends only the sections that were edited, so that it doesn't undo another operator's
 // change of the others.
 func applyEdit(ctx context.Context, a *command.App, n *client.Node, before config.Sections, path string) error {
@@ -80,6 +102,9 @@ func applyEdit(ctx context.Context, a *command.App, n *client.Node, before confi
 	after.Names = slices.DeleteFunc(after.Names, func(name string) bool {
 		return slices.Contains(before.Names, name) && after.Text(name) == before.Text(name)
 	})
+	if err := requireUnchanged(ctx, a, n, before, slices.Concat(after.Names, deleted)); err != nil {
+		return err
+	}
 	request, err := RequestToSet(after, readNamedFile)
 	if err != nil {
 		return err
