@@ -190,27 +190,9 @@ func (c ControlServer) RestoreDatabase(in pb.BackupControl_RestoreDatabaseServer
 		return err
 	}
 	c.Manager.Log.Warn("restoring a database", "database", first.GetName(), "operator", first.GetOperator())
-	r, err := c.Manager.Databases.Restore(in.Context(), first, &dumpReader{in, first.GetData()})
+	r, err := c.Manager.Databases.Restore(in.Context(), first, pb.ReceiveDump(first, in.Recv))
 	if err != nil {
 		return refuse(err)
 	}
 	return in.SendAndClose(r)
-}
-
-type dumpReader struct {
-	in   pb.BackupControl_RestoreDatabaseServer
-	rest []byte
-}
-
-func (d *dumpReader) Read(p []byte) (int, error) {
-	for len(d.rest) == 0 {
-		m, err := d.in.Recv()
-		if err != nil {
-			return 0, err
-		}
-		d.rest = m.GetData()
-	}
-	n := copy(p, d.rest)
-	d.rest = d.rest[n:]
-	return n, nil
 }

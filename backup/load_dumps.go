@@ -125,7 +125,7 @@ func (p PeerServer) TryDump(in pb.BackupPeer_TryDumpServer) error {
 	if err != nil {
 		return err
 	}
-	r, err := p.Manager.Databases.Try(in.Context(), first, &dumpReader{in, first.GetData()})
+	r, err := p.Manager.Databases.Try(in.Context(), first, pb.ReceiveDump(first, in.Recv))
 	if err != nil {
 		return refuse(err)
 	}

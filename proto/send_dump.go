@@ -2,8 +2,8 @@ package proto
 
 import "io"
 
-// dumpChunk is the size of the messages in which a dump goes to the primary.
-const dumpChunk = 256 << 10
+// DumpChunk is the size of the messages in which a dump goes to the primary.
+const DumpChunk = 256 << 10
 
 // SendDump sends a request with a dump, and returns the response. After an error from the dump, the
 // caller must cancel the stream, so that the part that was sent isn't taken for the whole.
@@ -11,7 +11,7 @@ func SendDump(
 	out BackupPeer_TryDumpClient, first *RestoreDatabaseRequest, dump io.Reader,
 ) (*RestoreDatabaseResponse, error) {
 	for m := first; ; m = new(RestoreDatabaseRequest) {
-		m.Data = make([]byte, dumpChunk)
+		m.Data = make([]byte, DumpChunk)
 		n, err := dump.Read(m.Data)
 		if err != nil && err != io.EOF {
 			return nil, err
@@ -20,4 +20,27 @@ func SendDump(
 			return out.CloseAndRecv()
 		}
 	}
+}
+
+// ReceiveDump returns the data of a stream whose first message has been received.
+func ReceiveDump[M interface{ GetData() []byte }](first M, receive func() (M, error)) io.Reader {
+	return &dumpReader{rest: first.GetData(), receive: func() ([]byte, error) {
+		m, err := receive()
+		return m.GetData(), err
+	}}
+}
+
+type dumpReader struct {
+	receive func() ([]byte, error)
+	rest    []byte
+	err     error
+}
+
+func (d *dumpReader) Read(p []byte) (int, error) {
+	for len(d.rest) == 0 && d.err == nil {
+		d.rest, d.err = d.receive()
+	}
+	n := copy(p, d.rest)
+	d.rest = d.rest[n:]
+	return n, d.err
 }

@@ -251,7 +251,9 @@ func (s *Server) ensureDatabases(ctx context.Context, all []config.Application) 
 			continue
 		}
 		d.Connections = limits[d.User]
-		errs = append(errs, s.Postgres.EnsureApplication(ctx, Postgres(d), password))
+		if err := s.Postgres.EnsureApplication(ctx, Postgres(d), password); err != nil {
+			errs = append(errs, databaseError{err, d.Name})
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kineshim/failover/postgres"
 	"kineshim/internal/config"
+	"kineshim/node/applications"
 	pb "kineshim/proto"
 )
 
@@ -33,6 +33,9 @@ func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
+	if own := p.File().Applications.Listen; r.Listen != "" && len(own) > 0 && !slices.Contains(own, r.Listen) {
+		return nil, errors.New("--listen would have no effect: change applications.listen in the servers' files instead")
+	}
 	user := cmp.Or(r.User, before.GetUser(), r.Name)
 	verifier, err := p.Data.Postgres.ApplicationVerifier(ctx, user)
 	if err != nil {
@@ -47,18 +50,9 @@ func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.
 	if before.GetExists() {
 		notes = append(notes, "The database already existed, and keeps its data.")
 	}
-	waiting, cancel := context.WithTimeout(ctx, createTimeout)
-	defer cancel()
-	if err := p.Await(waiting); err != nil { // possibly about another database
-		notes = append(notes, strings.Split("Warning: "+err.Error(), "\n")...)
-	}
-	after, err := p.find(ctx, r.Name)
-	if err != nil {
-		return nil, err
-	}
-	if !after.GetExists() {
-		return nil, fmt.Errorf("the entry is stored, but the database doesn't exist yet: see shimctl status, "+
-			"and run this again. %s", strings.Join(notes, "; "))
+	if err := p.await(ctx, r.Name); err != nil {
+		return nil, oneLine(fmt.Errorf("the entry is stored, but the database isn't ready: %w. "+
+			"See shimctl status, and run this again", err))
 	}
 	login, err := p.Login(ctx, &pb.DatabaseRequest{Name: r.Name})
 	if err != nil {
@@ -66,6 +60,24 @@ func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.
 	}
 	login.Notes = append(notes, login.Notes...)
 	return login, nil
+}
+
+// await waits until the database has been set up. Failures of other databases don't count.
+func (p *Primary) await(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, createTimeout)
+	defer cancel()
+	server := p.Server()
+	if server == nil {
+		return errPortClosed
+	}
+	if err := server.AwaitDatabases(ctx); errors.Is(err, applications.FailedDatabase(name)) {
+		return err
+	}
+	d, err := p.find(ctx, name)
+	if err == nil && !d.GetExists() {
+		return errors.New("it has not been created")
+	}
+	return err
 }
 
 // setAccess sets how applications connect.

@@ -16,6 +16,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
 	"kineshim/node/appdump"
+	"kineshim/node/applications"
 	pb "kineshim/proto"
 )
 
@@ -26,14 +27,17 @@ type Primary struct {
 	Settings *settings.Server
 	// File returns the configuration without the cluster settings, and Current with them.
 	File, Current func() config.Node
-	// Await returns when the configured databases have been set up.
-	Await func(context.Context) error
-	Log   *slog.Logger
+	// Server returns nil while the applications' port isn't open.
+	Server func() *applications.Server
+	Log    *slog.Logger
 
 	changing sync.Mutex // keeps Create from adopting what Drop is about to delete
 }
 
-var errNoPrimary = errors.New("no primary is available: see shimctl status, and run this again")
+var (
+	errPortClosed = errors.New("the port for applications isn't open")
+	errNoPrimary  = errors.New("no primary is available: see shimctl status, and run this again")
+)
 
 // List implements Databases.
 func (p *Primary) List(ctx context.Context, _ *pb.ListDatabasesRequest) (*pb.ListDatabasesResponse, error) {

@@ -44,13 +44,16 @@ func (p *Primary) edit(ctx context.Context, change func(*section) error) (notes 
 	}
 	changed, members, err := p.Settings.Change(ctx, settings.Change{Compute: compute})
 	if err != nil {
-		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // an RPC's error is one line
+		return nil, oneLine(err)
 	}
 	if len(changed) == 0 {
 		return nil, nil
 	}
 	return append(notes, members...), nil
 }
+
+// oneLine is for errors with several lines, which shimctl would escape.
+func oneLine(err error) error { return errors.New(strings.Join(strings.Fields(err.Error()), " ")) }
 
 // read returns the cluster's section, or else the one in this node's file.
 func (p *Primary) read(stored settings.Snapshot) (section, error) {

@@ -22,7 +22,10 @@ import (
 
 // startServers starts the servers for the other data node, for shimctl, and for etcd clients.
 func (n *node) startServers(context.Context) (stop func() error, err error) {
-	n.databaseAPI = n.newDatabaseAPI()
+	n.databaseAPI = &databases.Primary{
+		Data: n.databases(), Settings: n.settings, File: n.config.File, Current: n.config.Current,
+		Server: n.applications.Load, Log: n.log,
+	}
 	for _, listen := range []func() error{n.listenForPeer, n.listenForControl, n.listenForClients} {
 		if err := listen(); err != nil {
 			return nil, errors.Join(err, n.servers.stop())

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/health"
 	"kineshim/proto"
 	"kineshim/workloads/kubeconfig"
 )
@@ -65,6 +66,7 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 		return err
 	}
 	s.note(login.Notes...)
+	defer s.noteRestart(ctx)
 	if target.name != "" {
 		if err := target.write(ctx, login); err != nil {
 			return fmt.Errorf("the database exists, but writing the Secret failed: %w. Run this again", err)
@@ -87,6 +89,21 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	}
 	_, err = fmt.Fprint(s.Stdout, text)
 	return err
+}
+
+// noteRestart says so if PostgreSQL must now be restarted.
+func (s session) noteRestart(ctx context.Context) {
+	st, err := s.node.Control.Status(ctx, &proto.StatusRequest{})
+	if err != nil {
+		s.note("Warning: can't check whether PostgreSQL needs a restart: see shimctl status")
+		return
+	}
+	due := proto.ReportOf(st.GetConditions()).Where(func(c health.Condition) bool {
+		return c.Code == health.RestartNeeded && c.Fails()
+	})
+	if len(due) > 0 {
+		s.note(due[0].Summary + " For the steps, see shimctl status.")
+	}
 }
 
 // credentials returns the keys of CloudNativePG's Secret for an application.

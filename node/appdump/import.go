@@ -1,0 +1,130 @@
+package appdump
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/failover/postgres/pgexec"
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/node/sqlscript"
+	pb "kineshim/proto"
+)
+
+// paceBytes of SQL are a fraction of the WAL that the standby may lack.
+const paceBytes = 512 << 10
+
+// archiveStart matches the first 8 bytes of pg_dump's custom and tar formats.
+var archiveStart = regexp.MustCompile(`^(PGDMP|toc\.dat\x00)`)
+
+// Import is Restore for a dump from another server, in any format that is one file. Every error is
+// fatal, and the database keeps its locale. It returns notes for the operator. pace may delay the load.
+func (d Databases) Import(
+	ctx context.Context, r *pb.ImportDatabaseRequest, dump io.Reader, pace func(context.Context),
+) (notes []string, _ error) {
+	if err := d.mayImport(ctx, r); err != nil {
+		return nil, err
+	}
+	script, stop, err := d.asScript(ctx, dump)
+	if err != nil {
+		return nil, err
+	}
+	defer stop()
+	a, script, err := d.prepare(r.Name, script)
+	if err != nil {
+		return nil, err
+	}
+	if a.Locale, err = d.Postgres.ExistingLocale(ctx, r.Name); err != nil {
+		return nil, err
+	}
+	unpaced := 0
+	paced := readerFunc(func(p []byte) (int, error) {
+		n, err := script.Read(p)
+		if unpaced += n; unpaced >= paceBytes {
+			unpaced = 0
+			pace(ctx)
+		}
+		return n, err
+	})
+	err = d.Postgres.ReplaceDatabase(ctx, a, nil, func(conninfo string) (err error) {
+		if notes, err = loadScript(ctx, conninfo+" role="+a.User, paced, r.Source); err != nil {
+			return fmt.Errorf("nothing was changed: %w", explainExtension(err))
+		}
+		return d.mayImport(ctx, r) // the application may have started meanwhile
+	})
+	return notes, err
+}
+
+func (d Databases) mayImport(ctx context.Context, r *pb.ImportDatabaseRequest) error {
+	switch _, hasTables, err := d.Inspect(ctx, r.Name); {
+	case err != nil:
+		return err
+	case !d.IsPrimary():
+		return errors.New("nothing was changed, because the primary has changed: run this again")
+	case d.Upgrading != nil && d.Upgrading():
+		return errors.New("nothing was changed: finish or cancel the PostgreSQL upgrade first")
+	case hasTables && !r.Replace:
+		return fmt.Errorf("nothing was changed, because %s has tables: to delete ALL its data, add --replace", r.Name)
+	}
+	return nil
+}
+
+// loadScript doesn't wait for the standby, because the exchange of the databases does that for all commits.
+func loadScript(ctx context.Context, conninfo string, script io.Reader, source string) ([]string, error) {
+	conn, err := pgconn.Connect(ctx, conninfo+" synchronous_commit=off statement_timeout=0")
+	if err != nil {
+		return nil, err
+	}
+	defer pgsession.CloseSession(conn)
+	notes, err := sqlscript.Load(ctx, conn, script, source)
+	if err != nil {
+		return nil, err
+	}
+	return notes, pgsession.Execute(ctx, conn, "ANALYZE")
+}
+
+// asScript converts an archive to SQL. The script ends with io.EOF only if the whole dump was read.
+func (d Databases) asScript(ctx context.Context, dump io.Reader) (script io.Reader, stop func(), _ error) {
+	in := bufio.NewReader(dump)
+	start, err := in.Peek(8)
+	if err != nil && err != io.EOF {
+		return nil, nil, err
+	}
+	if !archiveStart.Match(start) {
+		return in, func() {}, nil
+	}
+	output, out, err := os.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	exited := d.start(ctx, out, pgexec.Program{
+		Name: "pg_restore", In: in, Out: out, LowPriority: true, Args: []string{"--file=-"},
+	})
+	wait := sync.OnceValue(func() error { return <-exited })
+	end := readerFunc(func([]byte) (int, error) {
+		if err := wait(); err != nil {
+			return 0, fmt.Errorf("%w. If a newer pg_dump wrote the archive, dump with --format=plain", err)
+		}
+		if _, err := io.Copy(io.Discard, in); err != nil {
+			return 0, err
+		}
+		return 0, io.EOF
+	})
+	return io.MultiReader(output, end), func() {
+		cancel()
+		output.Close()
+		_ = wait() // it was killed, or end has reported the result
+	}, nil
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
