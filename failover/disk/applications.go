@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"kineshim/internal/timers"
 )
 
 const (
@@ -45,20 +47,16 @@ func (s State) StopsApplications(stopped bool) string {
 	return ""
 }
 
-// followUsage waits for the next check, and returns false if ctx is done first. Meanwhile it keeps the
-// free space current, because the primary stops applications for this disk too.
-func (w *Watch) followUsage(ctx context.Context, check <-chan time.Time) bool {
+// followUsage keeps the free space current between two checks, until ctx is done, because the primary
+// stops applications for this disk too.
+func (w *Watch) followUsage(ctx context.Context) {
 	for {
-		var soon <-chan time.Time
+		every := checkEvery
 		if w.State().NearStop() {
-			soon = time.After(NearEvery)
+			every = NearEvery
 		}
-		select {
-		case <-check:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-soon:
+		if !timers.Sleep(ctx, timers.Align(every)) {
+			return
 		}
 		if usage, err := w.space(); err == nil { // as in take
 			w.mu.Lock()

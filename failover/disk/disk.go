@@ -164,6 +164,9 @@ func (w *Watch) State() State {
 // problem has changed, and must not block.
 func (w *Watch) Run(ctx context.Context, changed func(State)) {
 	w.changed = changed
+	var following sync.WaitGroup
+	defer following.Wait()
+	following.Go(func() { w.followUsage(ctx) })
 	t := time.NewTicker(checkEvery)
 	defer t.Stop()
 	wrote := make(chan error, 1)
@@ -176,16 +179,20 @@ func (w *Watch) Run(ctx context.Context, changed func(State)) {
 				wrote <- write(filepath.Join(w.Dir, probeName))
 			}()
 		}
-		r, err := w.space()
+		// The space is read last: a shortage that has passed must not cause a switchover.
 		select {
 		case e := <-wrote:
+			r, err := w.space()
 			w.take(e, true, r, err)
 		case <-time.After(checkEvery / 2):
+			r, err := w.space()
 			w.take(nil, false, r, err)
 		case <-ctx.Done():
 			return
 		}
-		if !w.followUsage(ctx, t.C) {
+		select {
+		case <-t.C:
+		case <-ctx.Done():
 			return
 		}
 	}

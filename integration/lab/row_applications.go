@@ -118,7 +118,7 @@ func spillsWithoutEnd(t *Trial) {
 	chat.gets(limitExceeded, "SET max_parallel_workers_per_gather = 0; "+sort)
 
 	t.leaveForApplications(t.A, 200<<20) // less than one process may use
-	for range 3 {
+	for range 10 {
 		var sessions sync.WaitGroup
 		for range 3 {
 			sessions.Go(func() {
@@ -129,6 +129,10 @@ func spillsWithoutEnd(t *Trial) {
 		t.Must(pgsession.Execute(t.ctx, other, "INSERT INTO t VALUES (1)"))
 	}
 	t.logs(t.A, "MB of temporary files")
+	if line := t.lastLine(t.A, "NOSPACE"); line != "" {
+		t.Failf("%s", line)
+	}
+	t.Logf("%s", t.lastLine(t.A, "MB of temporary files"))
 	t.sameEpoch(epoch)
 }
 

@@ -34,13 +34,14 @@ const (
 // the relay, so it stores nothing and interrupts no commit. It also runs on the standby, whose first
 // sessions after a promotion are therefore restricted too.
 type spaceGuard struct {
-	self     string
-	disks    func() map[string]disk.State
-	primary  func() bool
-	usages   func(context.Context) ([]admin.DatabaseUsage, error)
-	relay    *pgproxy.Relay
-	log      *slog.Logger
-	logLimit *loglimit.Limiter
+	self      string
+	disks     func() map[string]disk.State
+	primary   func() bool
+	usages    func(context.Context) ([]admin.DatabaseUsage, error)
+	tempFiles func() (map[int]int64, error)
+	relay     *pgproxy.Relay
+	log       *slog.Logger
+	logLimit  *loglimit.Limiter
 
 	// input is locked while applications' input is held back.
 	input sync.RWMutex
@@ -64,7 +65,7 @@ type spaceGuard struct {
 func (s *Server) newSpaceGuard(relay *pgproxy.Relay) *spaceGuard {
 	return &spaceGuard{
 		self: s.Config.Name, disks: s.Machines.Disks, primary: s.Gate.Admits, usages: s.Postgres.DatabaseUsages,
-		relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute),
+		tempFiles: s.Postgres.TempFiles, relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute),
 	}
 }
 
@@ -79,10 +80,8 @@ func (g *spaceGuard) run(ctx context.Context) {
 	for {
 		g.check(ctx)
 		every := watchEvery
-		for _, d := range g.disks() {
-			if d.NearStop() {
-				every = disk.NearEvery
-			}
+		if open, _ := g.relay.Count(); open > 0 || g.disks()[g.self].NearStop() {
+			every = disk.NearEvery
 		}
 		if !timers.Sleep(ctx, timers.Align(every)) {
 			return
@@ -108,6 +107,7 @@ func (g *spaceGuard) shortages(returning int64) (all []string) {
 
 // check takes the mildest step that leaves enough space.
 func (g *spaceGuard) check(ctx context.Context) {
+	g.abortSpilling(ctx)
 	short := g.shortages(0)
 	switch {
 	case len(short) > 0 && g.stopped():
@@ -116,7 +116,6 @@ func (g *spaceGuard) check(ctx context.Context) {
 			g.restrict(ctx, short)
 		}
 	case len(short) > 0:
-		g.abortSpilling(g.measure(ctx))
 		if time.Since(g.abortedAt) > abortWithin || len(g.shortages(g.abortedBytes)) > 0 {
 			g.stop(ctx)
 		}
@@ -132,21 +131,43 @@ func (g *spaceGuard) measure(ctx context.Context) []admin.DatabaseUsage {
 	if !g.primary() {
 		return nil
 	}
-	g.measuredAt = time.Now()
-	g.measuredFree = g.disks()[g.self].Free
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	all, err := g.usages(ctx)
-	if err != nil && g.logLimit.Allow(time.Now(), "measure", "").Due {
-		g.log.Warn("can't measure the applications' databases", "error", err)
-	}
+	g.warn(err)
 	return all
 }
 
-// abortSpilling aborts the statements with temporary files in the database that has most of them.
+func (g *spaceGuard) warn(err error) {
+	if err != nil && g.logLimit.Allow(time.Now(), "measure", "").Due {
+		g.log.Warn("can't measure the applications' databases", "error", err)
+	}
+}
+
+// spillsTooMuch reports whether temporary files have taken half of the space that applications had left.
+// They grow by a gigabyte a second, so the mark for other writes would be too late.
+func (g *spaceGuard) spillsTooMuch() bool {
+	own := g.disks()[g.self]
+	if !own.NearStop() {
+		return false
+	}
+	files, err := g.tempFiles()
+	g.warn(err)
+	var total int64
+	for _, bytes := range files {
+		total += bytes
+	}
+	return total > max(slackBytes, own.Free-own.StopMark())
+}
+
+// abortSpilling then aborts the statements with temporary files in the database that has most of them.
 // PostgreSQL's own limit applies to each process separately.
-func (g *spaceGuard) abortSpilling(all []admin.DatabaseUsage) {
-	if len(all) == 0 || g.disks()[g.self].StopsApplications(false) == "" {
+func (g *spaceGuard) abortSpilling(ctx context.Context) {
+	if !g.spillsTooMuch() {
+		return
+	}
+	all := g.measure(ctx)
+	if len(all) == 0 {
 		return
 	}
 	d := slices.MaxFunc(all, func(a, b admin.DatabaseUsage) int { return cmp.Compare(a.TempBytes, b.TempBytes) })
@@ -169,9 +190,8 @@ func (g *spaceGuard) stop(ctx context.Context) {
 	g.refused = nil
 	g.writers = nil
 	for end := time.Now().Add(abortWithin); time.Now().Before(end) && ctx.Err() == nil; {
-		all := g.measure(ctx)
-		g.abortSpilling(all)
-		for _, d := range all {
+		g.abortSpilling(ctx)
+		for _, d := range g.measure(ctx) {
 			if len(d.Writing) > 0 {
 				g.writers = append(g.writers, d.Name)
 				g.relay.CloseBackends(d.Writing, "disk space is low, and database "+d.Name+" is writing")
@@ -189,8 +209,11 @@ func (g *spaceGuard) stop(ctx context.Context) {
 // restrict makes sessions read-only. Clients can override that, and some drivers always do, so it
 // refuses those of a database that still grows.
 func (g *spaceGuard) restrict(ctx context.Context, short []string) {
+	if g.primary() {
+		g.measuredAt = time.Now()
+		g.measuredFree = g.disks()[g.self].Free
+	}
 	all := g.measure(ctx)
-	g.abortSpilling(all)
 	for _, d := range all {
 		g.smallest[d.Name] = min(d.Bytes, cmp.Or(g.smallest[d.Name], d.Bytes))
 		if d.Bytes > g.smallest[d.Name]+slackBytes && !slices.Contains(g.refused, d.Name) {

@@ -56,7 +56,7 @@ const usageQuery = `SELECT coalesce(json_agg(u ORDER BY bytes DESC NULLS LAST), 
 
 // DatabaseUsages measures the applications' databases. The largest comes first.
 func (ad *Admin) DatabaseUsages(ctx context.Context) (all []DatabaseUsage, err error) {
-	temp, err := ad.tempBytes()
+	temp, err := ad.TempFiles()
 	if err != nil {
 		return nil, fmt.Errorf("measure temporary files: %w", err)
 	}
@@ -75,9 +75,9 @@ func (ad *Admin) DatabaseUsages(ctx context.Context) (all []DatabaseUsage, err e
 	return all, err
 }
 
-// tempBytes returns the size of the temporary files by process ID. pg_ls_tmpdir would miss the
+// TempFiles returns the size of the temporary files by process ID. pg_ls_tmpdir would miss the
 // directories that parallel workers share.
-func (ad *Admin) tempBytes() (map[int]int64, error) {
+func (ad *Admin) TempFiles() (map[int]int64, error) {
 	bytes := map[int]int64{}
 	dir := os.DirFS(filepath.Join(ad.cfg.DataDir, "base", "pgsql_tmp"))
 	err := fs.WalkDir(dir, ".", func(path string, entry fs.DirEntry, err error) error {
