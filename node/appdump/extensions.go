@@ -31,7 +31,8 @@ func extensionSchemas(dump io.Reader) (schemas map[string]string, whole io.Reade
 	}
 	schemas = map[string]string{}
 	for _, m := range createExtension.FindAllSubmatch(head, -1) {
-		if at := bytes.Index(head, fmt.Appendf(nil, "CREATE SCHEMA %s;\n", m[2])); at >= 0 {
+		statement := "CREATE SCHEMA " + string(m[2]) + ";"
+		if at := max(bytes.Index(head, []byte(statement+"\n")), bytes.Index(head, []byte(statement+"\r\n"))); at >= 0 {
 			copy(edited[at:], "--")
 			schemas[string(m[1])] = strings.Trim(string(m[2]), `"`)
 		}
