@@ -67,7 +67,7 @@ func (r *rig) replace(t *testing.T, node string, alive bool) {
 
 // replaceWithToken runs a shimctl command on a node, joins the member with the token that it prints,
 // and restarts that member.
-func (r *rig) replaceWithToken(t *testing.T, via, node string, args ...string) {
+func (r *rig) replaceWithToken(t *testing.T, via, node string, args ...string) (output string) {
 	t.Helper()
 	var token string
 	r.eventually(t, "replace "+node, func(context.Context) error {
@@ -84,9 +84,11 @@ func (r *rig) replaceWithToken(t *testing.T, via, node string, args ...string) {
 		if cancel(); err != nil || !strings.Contains(out, want) {
 			t.Fatalf("want %q from join: %v\n%s", want, err, out)
 		}
+		output += out
 	}
 	must(t, r.KillNode(node))
 	r.start(t, node)
+	return output
 }
 
 // Lab rows 38 and 40: the witness comes back without its log, under its old identity.
