@@ -95,7 +95,8 @@ func TestExtensions_AreRestoredOnlyIfListed(t *testing.T) {
 		t.Errorf("verify: %v, %v", r, err)
 	}
 	Check(t, "restore", restore(ctx, listing(n, append(all, "citext")...), "shop", bytes.NewReader(saved)))
-	if got := Value(t, ctx, login(t, ctx, n, shop, ``), `SELECT name || nextval('maps_id_seq') FROM maps`); got != "Oslo2" {
+	session := login(t, ctx, n, shop, ``)
+	if got := Value(t, ctx, session, `SELECT name || nextval('maps_id_seq') FROM maps`); got != "Oslo2" {
 		t.Errorf("the configuration table has %s", got)
 	}
 	renamed := shopWith(all...)

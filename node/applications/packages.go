@@ -90,7 +90,8 @@ func (p *Packages) missing(ctx context.Context, a postgres.Application, has cont
 	a.Extensions = slices.Concat(a.Extensions, has.extensions)
 	all := installed.Missing(ctx, a)
 	if has.localeError != "" && len(all) == 0 {
-		all = append(all, fmt.Errorf("database %s: %s Install that locale, and restart kineshim", a.Database, has.localeError))
+		all = append(all, fmt.Errorf("database %s: %s Install that locale, and restart kineshim",
+			a.Database, has.localeError))
 	}
 	for _, library := range installed.Preloads(a) {
 		if p.Postgres.Conf.IsLeftOut(library) {
