@@ -144,10 +144,10 @@ func TestRestore_ReplacesEverything(t *testing.T) {
 	expectNoStaging(t, ctx, n)
 }
 
-// readerFunc calls a function when it is read, and has no data.
-type readerFunc func()
+// onRead calls a function when it is read, and has no data.
+type onRead func()
 
-func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
+func (f onRead) Read([]byte) (int, error) { f(); return 0, io.EOF }
 
 func TestRestore_FailureKeepsOldContent(t *testing.T) {
 	ctx := Context(t)
@@ -180,12 +180,12 @@ func TestRestore_FailureKeepsOldContent(t *testing.T) {
 		{"error after pg_restore has exited", then(bytes.NewReader(make([]byte, 1<<20)), damaged), "damaged"},
 		{"superuser", running(`RESET ROLE; RESET SESSION AUTHORIZATION; ALTER ROLE clerk SUPERUSER`), "superuser"},
 		{"psql command", running(`\! true`), "syntax error"},
-		{"concurrent", then(bytes.NewReader(make([]byte, 1<<20)), readerFunc(func() {
+		{"concurrent", then(bytes.NewReader(make([]byte, 1<<20)), onRead(func() {
 			if err := restore(ctx, d, "shop", then()); err == nil || !strings.Contains(err.Error(), "another database") {
 				t.Errorf("a second restore: %v", err)
 			}
 		}), damaged), "damaged"},
-		{"canceled", then(readerFunc(cancel)), "canceled"},
+		{"canceled", then(onRead(cancel)), "canceled"},
 	} {
 		if err := restore(canceled, d, "shop", c.dump); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
