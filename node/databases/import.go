@@ -38,7 +38,7 @@ func (p *Primary) Import(in pb.Databases_ImportServer) error {
 	notes, err := p.Data.Import(ctx, r, pb.ReceiveDump(r, in.Recv), server.PaceImport)
 	cancel()
 	if low := <-watched; low != nil && err != nil {
-		return fmt.Errorf("the import was stopped: %w (%w)", low, err)
+		return fmt.Errorf("the import was stopped: %w (%v)", low, err) // gRPC would report a wrapped cancellation
 	}
 	if err != nil {
 		return err
