@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/netip"
 	"syscall"
@@ -17,6 +18,14 @@ type route struct {
 	tunnel  bool
 	// detour means that it has a gateway, although the destination is in one of this machine's subnets.
 	detour bool
+}
+
+var errNoRoute = errors.New("there is no route")
+
+// isForbidden reports whether a sandbox, such as the unit of an older release, keeps lookUp from using netlink.
+func isForbidden(err error) bool {
+	return errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EPROTONOSUPPORT) ||
+		errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported)
 }
 
 // lookUp does what ip route get does, so policy routing counts. The witness is too small for a netlink library.
@@ -77,9 +86,18 @@ func askKernel(to netip.Addr) ([]syscall.NetlinkRouteAttr, error) {
 	case len(messages) == 0:
 		return nil, errors.New("the kernel's answer is empty")
 	case messages[0].Header.Type == syscall.NLMSG_ERROR:
-		return nil, syscall.Errno(-int32(binary.NativeEndian.Uint32(messages[0].Data)))
+		return nil, lookupError(syscall.Errno(-int32(binary.NativeEndian.Uint32(messages[0].Data))))
 	}
 	return syscall.ParseNetlinkRouteAttr(&messages[0])
+}
+
+// lookupError recognizes a missing route, and those of the types unreachable, blackhole and prohibit.
+func lookupError(answer syscall.Errno) error {
+	switch answer {
+	case syscall.ENETUNREACH, syscall.EHOSTUNREACH, syscall.EINVAL, syscall.EACCES:
+		return errNoRoute
+	}
+	return answer
 }
 
 func request(to netip.Addr) []byte {

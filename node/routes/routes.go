@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"kineshim/internal/health"
@@ -67,9 +66,9 @@ func check(self string, others map[string]netip.Addr) []health.Condition {
 		r, err := lookUp(others[name])
 		third := slices.IndexFunc(names, func(n string) bool { return others[n] == r.gateway && r.gateway != others[name] })
 		switch {
-		case errors.Is(err, syscall.EAFNOSUPPORT): // the unit of an older release forbids netlink
+		case isForbidden(err):
 			return []health.Condition{health.NotSupported(member.Code, self), health.NotSupported(tunnel.Code, self)}
-		case errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.EHOSTUNREACH): // there is no route
+		case errors.Is(err, errNoRoute):
 		case err != nil:
 			return []health.Condition{health.Unsure(member.Code, self, err.Error())}
 		case third >= 0:

@@ -18,6 +18,8 @@ func TestCheck_RealRoutes(t *testing.T) {
 	for name, c := range map[string]struct{ server, witness, script, want string }{
 		"one LAN":          {"10.0.0.2", "10.0.0.3", "", ""},
 		"no route":         {"10.0.0.2", "10.9.0.3", "", ""},
+		"a blackhole":      {"10.0.0.2", "10.9.0.3", "ip route add blackhole 10.9.0.0/24", ""},
+		"prohibited":       {"10.0.0.2", "10.9.0.3", "ip route add prohibit 10.9.0.0/24", ""},
 		"behind a router":  {"10.0.0.2", "10.9.0.3", "ip route add default via 10.0.0.254", ""},
 		"behind a server":  {"10.0.0.2", "10.9.0.3", "ip route add default via 10.0.0.2", "route_through_member (a)"},
 		"behind a witness": {"fd09::2", "fd00::3", "ip route add fd09::/64 via fd00::3", "route_through_member (a)"},
