@@ -42,33 +42,58 @@ func TestSolo_WhileTheWitnessIsUnwritable(t *testing.T) {
 	}
 }
 
-// Each node has a fault that would make it hand over to a healthy one.
-func TestSwitchover_NeverGoesBackAndForth(t *testing.T) {
-	type node struct {
-		vipsDown int
-		disk     Disk
-	}
-	switches := func(primary, standby node) bool {
-		in := pairedPrimary()
-		in.Local.VIPsDown, in.Local.Disk = primary.vipsDown, primary.disk
-		in.Peer.VIPsDown, in.Peer.Disk = standby.vipsDown, standby.disk
-		return Decide(in).Switch != ""
-	}
-	var all []node
+// fitness is what decides which node should be the primary.
+type fitness struct {
+	vipsDown int
+	disk     Disk
+}
+
+func allFitnesses() (all []fitness) {
 	for vipsDown := range 3 {
 		for _, d := range []Disk{{Roomy: true}, {}, {Low: true}, {Roomy: true, Damage: scope.Files},
 			{Roomy: true, Damage: scope.Applications}, {Low: true, Damage: scope.Applications}} {
-			all = append(all, node{vipsDown, d})
+			all = append(all, fitness{vipsDown, d})
 		}
 	}
-	for _, x := range all {
-		for _, y := range all {
+	return all
+}
+
+func withFitness(in *Input, local, peer fitness) *Input {
+	in.Local.VIPsDown, in.Local.Disk = local.vipsDown, local.disk
+	in.Peer.VIPsDown, in.Peer.Disk = peer.vipsDown, peer.disk
+	return in
+}
+
+// Each node has a fault that would make it hand over to a healthy one.
+func TestSwitchover_NeverGoesBackAndForth(t *testing.T) {
+	switches := func(primary, standby fitness) bool {
+		return Decide(withFitness(pairedPrimary(), primary, standby)).Switch != ""
+	}
+	for _, x := range allFitnesses() {
+		for _, y := range allFitnesses() {
 			if switches(x, y) && switches(y, x) {
 				t.Errorf("%+v and %+v hand over to each other", x, y)
 			}
 		}
 	}
-	if !switches(node{1, Disk{Roomy: true}}, node{0, Disk{Low: true}}) {
+	if !switches(fitness{1, Disk{Roomy: true}}, fitness{0, Disk{Low: true}}) {
 		t.Error("a primary without its virtual address keeps the role")
+	}
+}
+
+// A standby relies on this before it asks for the role.
+func TestPeerFitterBecause_PredictsHandingBack(t *testing.T) {
+	for _, own := range allFitnesses() {
+		if own.disk.unfitToServe() != "" { // it never gets the role
+			continue
+		}
+		for _, other := range allFitnesses() {
+			predicted := withFitness(pairedStandby(), own, other).PeerFitterBecause()
+			plan := Decide(withFitness(pairedPrimary(), own, other))
+			if handsBack := plan.Switch != "" || plan.Relief != ""; handsBack != (predicted != "") {
+				t.Errorf("%+v with the peer %+v: predicted %q, but as the primary: switch %q, relief %q",
+					own, other, predicted, plan.Switch, plan.Relief)
+			}
+		}
 	}
 }
