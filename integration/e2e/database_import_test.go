@@ -60,7 +60,26 @@ func TestDatabaseCommand_Import(t *testing.T) {
 	standby.create("shop --locale C")
 	standby.run("import shop", plain, 1, "nothing was changed", "earthdistance")
 	standby.create("shop --extension earthdistance")
+	for _, content := range [][2]string{
+		{"SELECT FROM lo_create(7)", "SELECT FROM lo_unlink(7)"},
+		{"CREATE FUNCTION one() RETURNS int RETURN 1", "DROP FUNCTION one"},
+	} {
+		must(t, prints(primary.command("psql shop -- -c", content[0]), 0))
+		standby.run("import shop", plain, 1, "isn't empty")
+		must(t, prints(primary.command("psql shop -- -c", content[1]), 0))
+	}
+	// A session in the old database loses its connection, but gets no signal.
+	busy := primary.command("psql shop -- -c", "SELECT pg_sleep(60)")
+	var complaint strings.Builder
+	busy.Stderr = &complaint
+	must(t, busy.Start())
+	r.eventually(t, "the session is busy", func(context.Context) error {
+		return prints(primary.command("psql shop -- -c", "SELECT wait_event FROM pg_stat_activity"), 0, "PgSleep")
+	})
 	standby.run("import shop "+secretFile(t, plain), "", 0, "Imported")
+	if err := busy.Wait(); err == nil || strings.Contains(complaint.String(), "administrator command") {
+		t.Errorf("the old session: %v: %s", err, &complaint)
+	}
 	standby.run("import shop", plain, 1, "--replace")
 	for name, content := range map[string]string{
 		"custom": custom, "tar.gz": gzipped(dump("pg_dump", "-Ft")), "clean": dump("pg_dump", "--clean"),

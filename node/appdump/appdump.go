@@ -32,6 +32,8 @@ type Databases struct {
 	// Upgrading reports whether the other node is copying all databases for a major upgrade. It may be nil.
 	Upgrading    func() bool
 	Applications func() []config.Application
+	// Disconnect closes the applications' connections to these PostgreSQL processes.
+	Disconnect func(pids []int)
 }
 
 func (d Databases) find(name string) (postgres.Application, error) {

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/iotest"
@@ -36,8 +38,19 @@ var (
 
 func withApplications(c *postgres.Config) { c.Applications = []postgres.Application{shop, order} }
 
+// sessions has the connections of login, by their PostgreSQL process, as the relay would.
+var sessions sync.Map
+
+func disconnect(pids []int) {
+	for _, pid := range pids {
+		if conn, ok := sessions.LoadAndDelete(pid); ok {
+			conn.(net.Conn).Close()
+		}
+	}
+}
+
 func databases(n *Node, primary bool) Databases {
-	return Databases{Postgres: n.Server, IsPrimary: func() bool { return primary },
+	return Databases{Postgres: n.Server, IsPrimary: func() bool { return primary }, Disconnect: disconnect,
 		Applications: func() (all []config.Application) {
 			for _, a := range n.Config.Applications {
 				all = append(all, config.Application{Name: a.Database, User: a.User, Connections: a.Connections})
@@ -51,6 +64,7 @@ func login(t *testing.T, ctx context.Context, n *Node, a postgres.Application, s
 	t.Helper()
 	conn, err := pgsession.Connect(ctx, n.Config.SocketDir, n.Config.Port, a.User, password, a.Database, nil)
 	Check(t, "login", err)
+	sessions.Store(int(conn.PID()), conn.Conn())
 	t.Cleanup(func() { pgsession.CloseSession(conn) })
 	Check(t, sql, pgsession.Execute(ctx, conn, sql))
 	return conn

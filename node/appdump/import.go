@@ -53,7 +53,7 @@ func (d Databases) Import(
 		}
 		return n, err
 	})
-	err = d.Postgres.ReplaceDatabase(ctx, a, nil, func(conninfo string) (err error) {
+	err = d.Postgres.ReplaceDatabase(ctx, a, nil, d.Disconnect, func(conninfo string) (err error) {
 		if notes, err = loadScript(ctx, conninfo+" role="+a.User, paced, r.Source); err != nil {
 			return fmt.Errorf("nothing was changed: %w", explainExtension(err))
 		}
@@ -63,15 +63,15 @@ func (d Databases) Import(
 }
 
 func (d Databases) mayImport(ctx context.Context, r *pb.ImportDatabaseRequest) error {
-	switch _, hasTables, err := d.Inspect(ctx, r.Name); {
+	switch _, hasContent, err := d.Inspect(ctx, r.Name); {
 	case err != nil:
 		return err
 	case !d.IsPrimary():
 		return errors.New("nothing was changed, because the primary has changed: run this again")
 	case d.Upgrading != nil && d.Upgrading():
 		return errors.New("nothing was changed: finish or cancel the PostgreSQL upgrade first")
-	case hasTables && !r.Replace:
-		return fmt.Errorf("nothing was changed, because %s has tables: to delete ALL its data, add --replace", r.Name)
+	case hasContent && !r.Replace:
+		return fmt.Errorf("nothing was changed, because %s isn't empty: to delete ALL its data, add --replace", r.Name)
 	}
 	return nil
 }

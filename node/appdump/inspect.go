@@ -21,7 +21,9 @@ const inspectTimeout = 10 * time.Second
 // schema too, because those are rows of the catalogs. They are lost in a crash.
 const inspectQuery = `SELECT d.oid, EXISTS (SELECT FROM pg_class
 			WHERE oid >= 16384 AND relpersistence <> 't' AND relkind NOT IN ('i', 'I', 't', 'c')
-			AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')),
+			AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'))
+		OR EXISTS (SELECT FROM pg_largeobject_metadata)
+		OR EXISTS (SELECT FROM pg_proc WHERE proowner = d.datdba AND NOT pg_is_other_temp_schema(pronamespace)),
 		shobj_description(d.oid, 'pg_database'), ` + admin.DatabaseSettings + `,
 		CASE WHEN current_setting('track_counts')::bool THEN concat_ws(' ', d.oid, pg_postmaster_start_time(),
 			stats_reset, tup_inserted, tup_updated, tup_deleted) END
@@ -34,7 +36,7 @@ const awaitsRestore = "kineshim: not restored from the backup yet"
 // state is the result of inspectQuery.
 type state struct {
 	id, comment, counters string
-	hasTables             bool
+	hasContent            bool
 	settings              []byte
 }
 
@@ -44,7 +46,7 @@ func (d Databases) inspect(ctx context.Context, name string) (s state, err error
 		if r.Err == nil {
 			row := r.Rows[0]
 			s = state{
-				id: string(row[0]), hasTables: string(row[1]) == "t", comment: string(row[2]), settings: row[3],
+				id: string(row[0]), hasContent: string(row[1]) == "t", comment: string(row[2]), settings: row[3],
 				counters: string(row[4]),
 			}
 		}
@@ -71,10 +73,11 @@ func (d Databases) withSession(ctx context.Context, name string, f func(context.
 	return nil
 }
 
-// Inspect returns a database's ID, which Restore changes, and whether it has tables besides its extensions'.
-func (d Databases) Inspect(ctx context.Context, name string) (id string, hasTables bool, _ error) {
+// Inspect returns a database's ID, which Restore changes, and whether it has tables, functions or large
+// objects besides its extensions'.
+func (d Databases) Inspect(ctx context.Context, name string) (id string, hasContent bool, _ error) {
 	s, err := d.inspect(ctx, name)
-	return s.id, s.hasTables, err
+	return s.id, s.hasContent, err
 }
 
 // Describe returns what a dump needs besides the content. It works on the primary only, and fails
@@ -88,7 +91,7 @@ func (d Databases) Describe(ctx context.Context, name string) (*pb.DatabaseDescr
 		return nil, err
 	}
 	description := &pb.DatabaseDescription{Settings: s.settings, Skip: strings.HasPrefix(s.comment, awaitsRestore)}
-	if description.Skip && s.hasTables {
+	if description.Skip && s.hasContent {
 		return nil, fmt.Errorf("the recovery has not restored it, and a dump would replace the good one. Restore it with "+
 			"shimctl backup restore --database %s --no-undo. To keep what it has now, run this in it: "+
 			`COMMENT ON DATABASE "%[1]s" IS NULL`, name)

@@ -33,7 +33,7 @@ func (d Databases) Restore(
 	var skipped []string
 	a, dump, err := d.prepare(r.GetName(), dump)
 	if err == nil {
-		err = d.Postgres.ReplaceDatabase(ctx, a, r.GetSettings(), func(conninfo string) (err error) {
+		err = d.Postgres.ReplaceDatabase(ctx, a, r.GetSettings(), d.Disconnect, func(conninfo string) (err error) {
 			if skipped, err = d.load(ctx, conninfo, a.User, dump, true); err != nil {
 				return err
 			}
@@ -55,7 +55,7 @@ func (d Databases) Restore(
 }
 
 func (d Databases) refusePartial(ctx context.Context, name string, skipped []string) error {
-	if _, hasTables, err := d.Inspect(ctx, name); err != nil || !hasTables {
+	if _, hasContent, err := d.Inspect(ctx, name); err != nil || !hasContent {
 		return err
 	}
 	return fmt.Errorf("nothing has changed, because these can't be created: %s. "+

@@ -30,3 +30,10 @@ func (s *Server) PaceImport(ctx context.Context) {
 		}
 	}
 }
+
+// Disconnect closes the connections to these PostgreSQL processes, whose database is being replaced. s may be nil.
+func (s *Server) Disconnect(pids []int) {
+	if s != nil && s.wanted.Load() != nil {
+		s.relay.CloseBackends(pids, "their database is being replaced")
+	}
+}

@@ -47,7 +47,7 @@ func (w *Worker) restoreDatabases(ctx context.Context, s stage) (left []error) {
 // examine reports whether a database is still to be restored. Until it is, it stays out of the backup,
 // where it would take the place of its good dump.
 func (w *Worker) examine(ctx context.Context, s stage, name string) (due bool, _ error) {
-	id, hasTables, err := w.Databases.Inspect(ctx, name)
+	id, hasContent, err := w.Databases.Inspect(ctx, name)
 	if err != nil {
 		return false, err
 	}
@@ -68,7 +68,7 @@ func (w *Worker) examine(ctx context.Context, s stage, name string) (due bool, _
 		}
 		w.held = append(w.held, name)
 	}
-	if hasTables {
+	if hasContent {
 		return false, errors.New("it is already in use")
 	}
 	return true, w.Databases.CheckPackages(ctx, name) // waiting for a package uses up no attempts

@@ -38,7 +38,7 @@ const (
 
 // Databases are the applications' databases; see package appdump.
 type Databases interface {
-	Inspect(ctx context.Context, name string) (id string, hasTables bool, err error)
+	Inspect(ctx context.Context, name string) (id string, hasContent bool, err error)
 	CheckPackages(ctx context.Context, name string) error
 	HoldBackups(ctx context.Context, name string, hold bool) error
 	Restore(ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader) (*pb.RestoreDatabaseResponse, error)

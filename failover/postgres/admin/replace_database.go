@@ -22,9 +22,9 @@ const (
 	stagingLock = `SELECT to_json(pg_try_advisory_lock(hashtext('%s')))`
 	// cleanupTimeout limits dropping the staging database, which needs a checkpoint.
 	cleanupTimeout = time.Minute
-	// terminatePoll is the interval at which sessions that block the exchange are terminated.
+	// disconnectPoll is the interval at which sessions that block the exchange are disconnected.
 	// PostgreSQL waits 5 s for them.
-	terminatePoll = 50 * time.Millisecond
+	disconnectPoll = 50 * time.Millisecond
 )
 
 // ReplaceDatabase replaces the content of an application's database, on a primary.
@@ -33,18 +33,19 @@ const (
 // Its sessions log in as a temporary role that
 // has the application's privileges and no others, so they may run untrusted SQL. They must run SET
 // ROLE to the application's user before they create anything. If fill succeeds, one transaction
-// exchanges the two databases, and the application's sessions are terminated. Until then, the
-// application uses the old content. settings, from DatabaseSettings, are restored with it, and may
+// exchanges the two databases, and disconnect must close the connections to the given processes. Until then,
+// the application uses the old content. settings, from DatabaseSettings, are restored with it, and may
 // be nil. Those that they don't name stay as they are.
 //
 // It returns nil once the exchange has been acknowledged like any other commit. After an error, the
 // old content is still there, unless the error says that the outcome is unknown. The next call
 // removes what a crash leaves behind.
 func (ad *Admin) ReplaceDatabase(
-	ctx context.Context, a postgres.Application, settings []byte, fill func(conninfo string) error,
+	ctx context.Context, a postgres.Application, settings []byte, disconnect func(pids []int),
+	fill func(conninfo string) error,
 ) error {
 	return ad.withStaging(ctx, a, fill, func(conn, control *pgconn.PgConn) error {
-		return ad.exchange(ctx, conn, control, a, settings)
+		return ad.exchange(ctx, conn, control, a, settings, disconnect)
 	})
 }
 
@@ -102,7 +103,7 @@ func (ad *Admin) fillStaging(
 }
 
 func (ad *Admin) exchange(
-	ctx context.Context, conn, control *pgconn.PgConn, a postgres.Application, settings []byte,
+	ctx context.Context, conn, control *pgconn.PgConn, a postgres.Application, settings []byte, disconnect func([]int),
 ) error {
 	// The copy of a major upgrade would continue to follow the old database.
 	switch copied, err := queryExists(ctx, conn,
@@ -112,7 +113,7 @@ func (ad *Admin) exchange(
 	case copied:
 		return errors.New("the database has a logical replication slot: finish or cancel the PostgreSQL upgrade first")
 	}
-	if err := prepareExchange(ctx, conn, control, a.Database); err != nil {
+	if err := prepareExchange(ctx, conn, control, a.Database, disconnect); err != nil {
 		return fmt.Errorf("exchange the databases: %w", err)
 	}
 	if len(settings) > 0 {
@@ -167,6 +168,7 @@ func (ad *Admin) createStaging(ctx context.Context, conn *pgconn.PgConn, a postg
 		ad.cfg.Port, postgres.Staging, pgconf.ConninfoQuote(ad.stagingPassfile())), err
 }
 
+// dropStaging may use force, because no client ever sees that database's commits.
 func (ad *Admin) dropStaging(ctx context.Context, conn *pgconn.PgConn) error {
 	return errors.Join(
 		statedir.RemoveDurably(ad.stagingPassfile()),
@@ -187,26 +189,32 @@ const exchangeNames = `BEGIN;
 	ALTER DATABASE "%[1]s" RENAME TO ` + staging + `;
 	ALTER DATABASE "` + postgres.Exchanged + `" RENAME TO "%[1]s"`
 
-// terminateBlockers takes the application's database and the process that renames it. It does
-// nothing until that process has locked the database, which keeps new sessions out. It spares
-// commits that wait for the standby, because they would become visible without being replicated.
-const terminateBlockers = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity a
-	WHERE datname = '%s' AND wait_event IS DISTINCT FROM 'SyncRep' AND EXISTS (SELECT FROM pg_locks l
-		WHERE l.pid = %d AND classid = 'pg_database'::regclass AND objid = a.datid AND mode = 'AccessExclusiveLock')`
+// findBlockers takes the application's database and the process that renames it. It finds nothing until
+// that process has locked the database, which keeps new sessions out. It terminates kineshim's own readers,
+// such as a dump. An application's session must only be disconnected: it may begin to commit at any time,
+// and a signal would make that commit visible before it is replicated.
+const findBlockers = `WITH blockers AS MATERIALIZED (
+		SELECT pid, rolsuper AND backend_xid IS NULL AS ours FROM pg_stat_activity a JOIN pg_roles r ON r.oid = usesysid
+		WHERE datname = '%s' AND EXISTS (SELECT FROM pg_locks l
+			WHERE l.pid = %d AND classid = 'pg_database'::regclass AND objid = a.datid AND mode = 'AccessExclusiveLock'))
+	SELECT to_json(ARRAY(SELECT pid FROM blockers WHERE CASE WHEN ours THEN NOT pg_terminate_backend(pid) ELSE true END))`
 
-// prepareExchange runs exchangeNames in conn, while control terminates the sessions that block it.
-func prepareExchange(ctx context.Context, conn, control *pgconn.PgConn, database string) error {
-	terminate := fmt.Sprintf(terminateBlockers, database, conn.PID())
+// prepareExchange runs exchangeNames in conn, while control finds the sessions that block it.
+func prepareExchange(ctx context.Context, conn, control *pgconn.PgConn, database string, disconnect func([]int)) error {
+	find := fmt.Sprintf(findBlockers, database, conn.PID())
 	renaming, renamed := context.WithCancel(ctx)
-	terminated := make(chan error, 1)
+	disconnected := make(chan error, 1)
 	go func() {
 		var err error
-		for err == nil && timers.Sleep(renaming, terminatePoll) {
-			err = pgsession.Execute(ctx, control, terminate)
+		for err == nil && timers.Sleep(renaming, disconnectPoll) {
+			var pids []int
+			if _, err = pgsession.QueryJSON(ctx, control, find, &pids); len(pids) > 0 {
+				disconnect(pids)
+			}
 		}
-		terminated <- err
+		disconnected <- err
 	}()
 	err := pgsession.Execute(ctx, conn, fmt.Sprintf(exchangeNames, database))
 	renamed()
-	return errors.Join(err, <-terminated)
+	return errors.Join(err, <-disconnected)
 }
