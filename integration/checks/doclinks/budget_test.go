@@ -2,6 +2,7 @@ package doclinks
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"regexp"
 	"strings"
@@ -9,10 +10,10 @@ import (
 )
 
 // The manual must stay short enough to read. Before you raise a limit, move reasons and internals to
-// a design document. Words are counted as wc -w does.
+// a design document. Reference pages are looked up, not read, and don't count. Words are counted as wc -w does.
 const (
-	maxPages        = 37
-	maxWords        = 36000
+	maxPages        = 29
+	maxWords        = 29500
 	maxWordsPerPage = 4000
 )
 
@@ -43,6 +44,7 @@ func manual(t *testing.T) map[string]string {
 
 func TestManual_StaysWithinBudget(t *testing.T) {
 	pages, total := manual(t), 0
+	maps.DeleteFunc(pages, func(name, _ string) bool { return strings.HasPrefix(name, "reference/") })
 	for name, text := range pages {
 		words := handWrittenWords(text)
 		if words > maxWordsPerPage {
