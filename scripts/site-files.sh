@@ -6,6 +6,7 @@
 #   runtime/     containerd, runc, CNI plugins and busybox, unpacked from Debian's packages
 #   kubernetes/  Kubernetes' programs, from conda-forge
 #   addons/      Traefik and CoreDNS, from conda-forge
+#   applications/  Gitea with git, and pgvector, from conda-forge; Miniflux, from Debian 13
 set -euo pipefail
 
 die() {
@@ -93,8 +94,21 @@ make_addons() {
 	rm -rf "$1/env" "$1/cache"
 }
 
+make_applications() {
+	from_conda "$1" gitea pgvector postgresql=15
+	rm -rf "$1/cache"
+	local apt=(-o Dir::Etc::SourceList=/tmp/trixie/sources.list -o Dir::State::Lists=/tmp/trixie -o Dir::Cache=/tmp/trixie)
+	mkdir -p "$dir/debian/tmp/trixie/partial"
+	echo "deb http://deb.debian.org/debian trixie main" >"$dir/debian/tmp/trixie/sources.list"
+	chroot "$dir/debian" apt-get "${apt[@]}" --no-list-cleanup update
+	chroot "$dir/debian" env -C /tmp/trixie apt-get "${apt[@]}" download miniflux
+	dpkg-deb --extract "$dir"/debian/tmp/trixie/miniflux_*.deb "$1"
+	rm -rf "$dir/debian/tmp/trixie"
+}
+
 once debian
 once postgres
 once runtime
 once kubernetes
 once addons
+once applications

@@ -60,7 +60,8 @@ func (s *Site) mountNAS() {
 }
 
 func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
-	page, applications := ReadPage(t, "docs/set-up/backup.md"), ReadPage(t, "docs/set-up/applications.md")
+	page := ReadPage(t, "docs/set-up/backup.md")
+	applications := ReadSection(t, "docs/set-up/applications.md", "Settings")
 	restore := ReadPage(t, "docs/recover/restore.md")
 	s := New(t, WithPostgres)
 	s.InstallPackages()

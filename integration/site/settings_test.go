@@ -44,7 +44,7 @@ func TestSettings(t *testing.T) {
 	standby.Until(strings.Replace(etcdOnVIP, VIP, "192.168.1.51", 1), "true")
 	primary.Run("! journalctl -u kineshim | grep 'address has left'")
 
-	applications := ReadPage(t, "docs/set-up/applications.md")
+	applications := ReadSection(t, "docs/set-up/applications.md", "Settings")
 	standby.Run(applications.Block("shop.password"), "Changed applications.")
 	psql := "PGPASSWORD=$(cat /etc/kineshim/shop.password) " + applications.Command("psql")
 	standby.Run(psql+" -c 'CREATE TABLE sold AS SELECT 4711'", "SELECT 1")
