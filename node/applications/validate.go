@@ -18,7 +18,7 @@ func Validate(cfg config.Node) (all configcheck.Problems) {
 	for i, d := range cfg.Applications.Databases {
 		key := fmt.Sprintf("applications.databases.%d", i)
 		all.Add(key, cmp.Or(postgres.ValidateApplicationName(d.Name), postgres.ValidateApplicationName(d.User),
-			postgres.ValidateExtensions(d.Extensions)))
+			postgres.ValidateExtensions(d.Extensions), checkSupported(d.Extensions)))
 		password, err := d.ReadPassword()
 		if err != nil { // the check of all files reports it
 			continue
@@ -31,6 +31,22 @@ func Validate(cfg config.Node) (all configcheck.Problems) {
 	}
 	all.Add("applications.databases", CheckConnections(cfg, 0))
 	return all
+}
+
+// unsupported has the reason for each extension that is refused.
+var unsupported = map[string]string{
+	"pg_cron":     "it can exist in only one database, so a restore would fail. Use a Kubernetes CronJob",
+	"timescaledb": "restoring its catalog needs a superuser's privileges. Run a separate PostgreSQL for it",
+}
+
+func checkSupported(extensions []string) error {
+	for _, entry := range extensions {
+		name, _ := postgres.SplitExtension(entry)
+		if why, refused := unsupported[name]; refused {
+			return fmt.Errorf("the extension %s is not supported: %s", name, why)
+		}
+	}
+	return nil
 }
 
 // CheckConnections returns an error if the databases need a max_connections that only the operator may set.

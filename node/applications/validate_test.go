@@ -32,3 +32,13 @@ func TestCheckLocaleChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestValidate_RefusesExtensionsThatCantBeRestored(t *testing.T) {
+	for entry, refused := range map[string]bool{"vector": false, "pg_cron": true, "timescaledb@2.19.3": true} {
+		var cfg config.Node
+		cfg.Applications.Databases = []config.Application{{Name: "shop", User: "shop", Extensions: []string{"cube", entry}}}
+		if got := Validate(cfg); got.Failed() != refused {
+			t.Errorf("%s: %v", entry, got)
+		}
+	}
+}

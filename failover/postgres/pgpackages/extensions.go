@@ -15,8 +15,8 @@ import (
 
 // preloaded are the extensions that work only if the library of the same name is in shared_preload_libraries.
 // Control files don't say so.
-var preloaded = strings.Fields(`pg_cron pg_qualstats pg_search pg_squeeze pg_stat_kcache pg_stat_monitor
-	pg_stat_statements pg_wait_sampling pgaudit timescaledb vchord vectors`)
+var preloaded = strings.Fields(`pg_qualstats pg_search pg_squeeze pg_stat_kcache pg_stat_monitor
+	pg_stat_statements pg_wait_sampling pgaudit vchord vectors`)
 
 // Installation has the directories of one PostgreSQL's extensions.
 type Installation struct{ scripts, libraries string }
