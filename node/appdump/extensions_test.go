@@ -28,6 +28,8 @@ var atlas = map[string]string{
 	"atlas--1--2.sql": `CREATE VIEW edition AS SELECT upper('two'::varchar);`,
 	"legend.control":  "default_version = '1'\nrequires = atlas\nschema = legend\n",
 	"legend--1.sql":   `CREATE VIEW symbols AS TABLE maps;`,
+	"vchord.control":  "default_version = '1'\n",
+	"vchord--1.sql":   `SELECT 1 / strpos(current_setting('shared_preload_libraries'), 'vchord');`,
 }
 
 // primaryWithAtlas returns a primary with its own installation.
@@ -154,4 +156,18 @@ func TestExtensions_StartWithoutABrokenLibrary(t *testing.T) {
 	restart(false, true)
 	Check(t, "reinstall", os.Rename(library+".saved", library))
 	restart(true, false)
+}
+
+// After init --from, the settings arrive when PostgreSQL is already running.
+func TestExtensions_RestoreAsksForARestartToPreload(t *testing.T) {
+	ctx := Context(t)
+	n, own := primaryWithAtlas(t, ctx)
+	Check(t, "install", os.Symlink("cube.so", filepath.Join(own.Modules, "vchord.so")))
+	Check(t, "create", n.EnsureApplication(ctx, shop, password))
+	saved := dump(t, ctx, listing(n))
+	Check(t, "configure", n.Reconfigure(ctx, nil, []postgres.Application{shopWith("vchord")}))
+	expectError(t, restore(ctx, listing(n, "vchord"), "shop", bytes.NewReader(saved)), "first restart kineshim")
+	Check(t, "stop", n.StopImmediate(ctx))
+	n.StartPrimary(ctx, 2)
+	Check(t, "restore", restore(ctx, listing(n, "vchord"), "shop", bytes.NewReader(saved)))
 }

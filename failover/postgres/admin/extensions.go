@@ -61,6 +61,10 @@ func (ad *Admin) ensureExtension(ctx context.Context, conn *pgconn.PgConn, a pos
 			[]byte("{" + strings.Join(visible, ",") + "}"),
 		}
 		r := conn.ExecParams(ctx, `CALL pg_temp.ensure_extension($1, $2, $3, $4, $5, $6)`, args, nil, nil, nil).Read()
+		if r.Err != nil && ad.conf.AwaitsPreload(e.Name) {
+			return fmt.Errorf("the extension %s isn't preloaded yet: first restart kineshim, as shimctl status shows (%w)",
+				e.Name, r.Err)
+		}
 		if r.Err != nil {
 			return fmt.Errorf("create or update the extension %s: %w", e.Name, r.Err)
 		}

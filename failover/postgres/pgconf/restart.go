@@ -34,6 +34,13 @@ func (w *Writer) MaxConnections() int {
 	return 0
 }
 
+// AwaitsPreload reports whether an extension's library is only loaded with the next start.
+func (w *Writer) AwaitsPreload(library string) bool {
+	started := w.started.Load()
+	return started != nil && !slices.Contains(started.libraries, library) &&
+		slices.Contains(w.extensionLibraries(), library)
+}
+
 // RestartReasons returns what the applications need, and PostgreSQL only gets with its next start.
 func (w *Writer) RestartReasons() (reasons []string) {
 	started := w.started.Load()
