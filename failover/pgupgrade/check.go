@@ -137,7 +137,7 @@ func (u *Successor) look(ctx context.Context) (source, error) {
 		)
 	case replicated > slots-postgres.OwnWALSenders:
 		refused = append(refused, fmt.Sprintf("the primary has started with too few replication slots for %d databases: "+
-			"restart kineshim on the standby, and then on the primary", replicated))
+			"after any pending shimctl upgrade-finish, restart kineshim on the standby, and then on the primary", replicated))
 	}
 	if len(refused) > 0 {
 		return s, refused

@@ -44,6 +44,7 @@ func (n *node) startEndpoint(context.Context) (stop func() error, err error) {
 		return nil, err
 	}
 	n.peer = peer
+	n.pg.Conf.KeepWALSenders = n.admitsFirstRelease
 	if err := n.buildEndpoint(peer); err != nil {
 		return nil, errors.Join(err, peer.Close())
 	}
@@ -176,4 +177,10 @@ func (n *node) dialPeer() (*grpc.ClientConn, error) {
 // peerCredentials returns credentials for connections to the other data node.
 func (n *node) peerCredentials() credentials.TransportCredentials {
 	return n.servers.peerConns.Credentials(n.certs.Credentials.Client(n.members.IsDataNode))
+}
+
+// admitsFirstRelease reports whether the record's level may still allow a member to run 0.1.0.
+func (n *node) admitsFirstRelease() bool {
+	rec, err := n.raft.LastRecord()
+	return err != nil || rec.Initialized() && rec.Level() == 1
 }

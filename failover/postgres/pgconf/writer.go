@@ -25,6 +25,10 @@ import (
 
 // Writer writes PostgreSQL's configuration files.
 type Writer struct {
+	// KeepWALSenders reports whether a member may run 0.1.0, which can't open data with a higher max_wal_senders.
+	// It may be nil, and must be set before the first start.
+	KeepWALSenders func() bool
+
 	cfg    *postgres.Config
 	log    *slog.Logger
 	dir    *statedir.Dir
@@ -92,7 +96,7 @@ func (w *Writer) ownSettings() [][2]string {
 		{"hot_standby", "on"},
 		{"hot_standby_feedback", "off"},
 		{"max_wal_senders", "10"},
-		{"max_replication_slots", fmt.Sprint(w.minimums.With(w.Applications()).MaxWALSenders)},
+		{"max_replication_slots", fmt.Sprint(w.needed().MaxWALSenders)},
 		{"max_slot_wal_keep_size", w.cfg.SlotKeep},
 		{"wal_sender_timeout", "10s"},
 		{"wal_receiver_timeout", "10s"},
@@ -172,7 +176,7 @@ func (w *Writer) renderConf(started bool) []byte {
 	for _, kv := range w.LockedSettings()[3:] {
 		put(kv[0], kv[1])
 	}
-	for _, r := range w.minimums.With(w.Applications()).Raise(w.settings()) {
+	for _, r := range w.needed().Raise(w.settings()) {
 		put(r.Name, fmt.Sprint(r.To))
 	}
 	fmt.Fprintf(&b, "include_if_exists %s\n", confQuote(w.WALLimitPath()))
