@@ -34,6 +34,8 @@ type Databases struct {
 	Applications func() []config.Application
 	// Disconnect closes the applications' connections to these PostgreSQL processes.
 	Disconnect func(pids []int)
+	// CheckSpace returns an error while a disk is too full for applications' writes.
+	CheckSpace func() error
 }
 
 func (d Databases) find(name string) (postgres.Application, error) {

@@ -28,7 +28,9 @@ var archiveStart = regexp.MustCompile(`^(PGDMP|toc\.dat\x00)`)
 // fatal, and the database keeps its locale. It returns notes for the operator. pace may delay the load.
 func (d Databases) Import(
 	ctx context.Context, r *pb.ImportDatabaseRequest, dump io.Reader, pace func(context.Context),
-) (notes []string, _ error) {
+) (notes []string, err error) {
+	ctx, finish := d.watchSpace(ctx)
+	defer finish(&err)
 	if err := d.mayImport(ctx, r); err != nil {
 		return nil, err
 	}

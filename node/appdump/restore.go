@@ -29,7 +29,9 @@ const maxStatement = 200
 // tables, that needs AllowPartial.
 func (d Databases) Restore(
 	ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader,
-) (*pb.RestoreDatabaseResponse, error) {
+) (_ *pb.RestoreDatabaseResponse, err error) {
+	ctx, finish := d.watchSpace(ctx)
+	defer finish(&err)
 	var skipped []string
 	a, dump, err := d.prepare(r.GetName(), dump)
 	if err == nil {
@@ -65,7 +67,12 @@ func (d Databases) refusePartial(ctx context.Context, name string, skipped []str
 // Try loads a dump as Restore does, and discards the result. An error says nothing about the dump.
 func (d Databases) Try(
 	ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader,
-) (*pb.RestoreDatabaseResponse, error) {
+) (_ *pb.RestoreDatabaseResponse, err error) {
+	if !r.GetSchemaOnly() {
+		var finish func(*error)
+		ctx, finish = d.watchSpace(ctx)
+		defer finish(&err)
+	}
 	if d.Upgrading != nil && d.Upgrading() { // it would copy the staging database too
 		return nil, errors.New("dumps aren't loaded during an upgrade of PostgreSQL: try again afterwards")
 	}
@@ -74,7 +81,8 @@ func (d Databases) Try(
 	if err == nil {
 		err = d.Postgres.TryDatabase(ctx, a, func(conninfo string) (err error) {
 			result.Skipped, err = d.load(ctx, conninfo, a.User, dump, !r.GetSchemaOnly())
-			if _, exited := errors.AsType[*exec.ExitError](err); exited && !interrupted.MatchString(err.Error()) {
+			_, exited := errors.AsType[*exec.ExitError](err)
+			if exited && ctx.Err() == nil && !interrupted.MatchString(err.Error()) {
 				result.Failure, err = err.Error(), nil
 			}
 			if err == nil && !d.IsPrimary() {

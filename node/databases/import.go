@@ -2,17 +2,11 @@ package databases
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
-	"time"
 
-	"kineshim/internal/timers"
 	pb "kineshim/proto"
 )
-
-// spacePoll is short, because a load can write hundreds of megabytes per second.
-const spacePoll = 100 * time.Millisecond
 
 // Import implements Databases.
 func (p *Primary) Import(in pb.Databases_ImportServer) error {
@@ -29,30 +23,11 @@ func (p *Primary) Import(in pb.Databases_ImportServer) error {
 	}
 	p.Log.Warn("importing a database", "database", r.Name, "replace", r.Replace, "operator", r.Operator)
 	r.Source = cmp.Or(r.Source, r.Name)
-	ctx, cancel := context.WithCancel(in.Context())
-	watched := make(chan error, 1)
-	go func() {
-		defer cancel()
-		watched <- p.watchSpace(ctx)
-	}()
-	notes, err := p.Data.Import(ctx, r, pb.ReceiveDump(r, in.Recv), server.PaceImport)
-	cancel()
-	if low := <-watched; low != nil && err != nil {
-		return fmt.Errorf("the import was stopped: %w (%v)", low, err) // gRPC would report a wrapped cancellation
-	}
+	notes, err := p.Data.Import(in.Context(), r, pb.ReceiveDump(r, in.Recv), server.PaceImport)
 	if err != nil {
 		return err
 	}
 	return in.SendAndClose(&pb.DatabaseNotes{Notes: notes})
-}
-
-// watchSpace returns an error as soon as applications must not write, or nil when ctx is done.
-func (p *Primary) watchSpace(ctx context.Context) error {
-	for {
-		if err := p.Server().CheckSpace(); err != nil || !timers.Sleep(ctx, spacePoll) {
-			return err
-		}
-	}
 }
 
 // Import implements Databases. An early return cancels the primary's stream, and with it the import.

@@ -40,6 +40,7 @@ func (n *node) databases() appdump.Databases {
 		Postgres: n.pg, IsPrimary: n.agent.Gate.Admits, Upgrading: n.agent.Copied,
 		Applications: func() []config.Application { return n.config.Current().Applications.Databases },
 		Disconnect:   func(pids []int) { n.applications.Load().Disconnect(pids) },
+		CheckSpace:   func() error { return n.applications.Load().CheckSpace() },
 	}
 }
 
