@@ -72,13 +72,14 @@ func (ad *Admin) ensureExtension(ctx context.Context, conn *pgconn.PgConn, a pos
 	return nil
 }
 
-// ExtensionsIn returns the extensions that exist in a database, on a primary or a standby.
+// ExtensionsIn returns the extensions that were added to a database, on a primary or a standby.
 func (ad *Admin) ExtensionsIn(ctx context.Context, database string) (names []string, _ error) {
 	conn, err := ad.process.ConnectToInspect(ctx, database)
 	if err != nil {
 		return nil, err
 	}
 	defer pgsession.CloseSession(conn)
-	_, err = pgsession.QueryJSON(ctx, conn, `SELECT to_json(ARRAY(SELECT extname FROM pg_extension ORDER BY 1))`, &names)
+	_, err = pgsession.QueryJSON(ctx, conn,
+		`SELECT to_json(ARRAY(SELECT extname FROM pg_extension WHERE extname <> 'plpgsql' ORDER BY 1))`, &names)
 	return names, err
 }
