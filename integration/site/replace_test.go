@@ -43,7 +43,8 @@ func TestReplace_EachMachine(t *testing.T) {
 		t.Helper()
 		named := func(fragment string) string { return strings.ReplaceAll(page.Command(fragment), "node2", name) }
 		Wait(machine.Install("kineshim"))
-		machine.Run(joinCommand(t, survivor.Run(named("node replace"))), "Automatic failover is armed", "k3s is configured")
+		replaced := survivor.Until(named("node replace")) // it refuses a server that was heard seconds ago
+		machine.Run(joinCommand(t, replaced), "Automatic failover is armed", "k3s is configured")
 		survivor.Until(named("delete node"))
 		machine.Run(page.Command("install-command"))
 		s.AwaitNodes(machine)
