@@ -29,7 +29,7 @@ func (s *Supervisor) connect(ctx context.Context, database string, more map[stri
 	}
 	more["application_name"] = "kineshim"
 	more["search_path"] = "pg_catalog"
-	if database != "postgres" { // an application may own it
+	if database != "postgres" && database != postgres.Database { // an application may own it
 		more = pgsession.GuardedSettings(s.runner.Major(), more)
 	}
 	return s.dialer.ConnectAs(ctx, false, postgres.Superuser, database, pgwire.SessionSettings(more))
