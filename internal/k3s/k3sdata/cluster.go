@@ -139,6 +139,38 @@ func Set(ctx context.Context, kv etcdserverpb.KVClient, key string, value []byte
 	return replace(ctx, kv, &mvccpb.KeyValue{Key: []byte(key)}, value)
 }
 
+// Values returns the values of the keys below a prefix, which ends with a slash.
+func Values(ctx context.Context, kv etcdserverpb.KVClient, prefix string) (values [][]byte, err error) {
+	found, err := get(ctx, kv, prefix)
+	for _, one := range found {
+		values = append(values, one.Value)
+	}
+	return values, err
+}
+
+// Update replaces a key's value with the result of change; nil stands for no key. It starts over if
+// the key was written meanwhile.
+func Update(ctx context.Context, kv etcdserverpb.KVClient, key string, change func([]byte) ([]byte, error)) error {
+	const attempts = 5
+	for attempt := 1; ; attempt++ {
+		found, err := get(ctx, kv, key)
+		if err != nil {
+			return err
+		}
+		old := &mvccpb.KeyValue{Key: []byte(key)}
+		if len(found) > 0 {
+			old = found[0]
+		}
+		value, err := change(old.Value)
+		if err != nil || string(value) == string(old.Value) {
+			return err
+		}
+		if err := replace(ctx, kv, old, value); !errors.Is(err, errChanged) || attempt == attempts {
+			return err
+		}
+	}
+}
+
 // Count returns the number of keys in a datastore, and its revision.
 func Count(ctx context.Context, kv etcdserverpb.KVClient) (keys, revision int64, err error) {
 	r, err := read(ctx, kv, &etcdserverpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true})

@@ -1,0 +1,72 @@
+package volumes
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/internal/k3s/k3sdata"
+)
+
+const (
+	// SettingKey exists while volumes are backed up. Older releases would reject it in a YAML file.
+	SettingKey = "/kineshim/volumes/enabled"
+	// CatalogPrefix is followed by a claim's UID. The value is an Entry, as JSON.
+	CatalogPrefix = "/kineshim/volumes/claims/"
+)
+
+// Enabled reports whether volumes are backed up.
+func Enabled(ctx context.Context, kv etcdserverpb.KVClient) (bool, error) {
+	value, err := k3sdata.Value(ctx, kv, SettingKey)
+	return value != nil, err
+}
+
+// SetEnabled changes the setting for both servers.
+func SetEnabled(ctx context.Context, kv etcdserverpb.KVClient, on bool) error {
+	if !on {
+		return k3sdata.Set(ctx, kv, SettingKey, nil)
+	}
+	return k3sdata.Set(ctx, kv, SettingKey, []byte("on"))
+}
+
+// LoadCatalog reads the datastore's catalog.
+func LoadCatalog(ctx context.Context, kv etcdserverpb.KVClient) (Catalog, error) {
+	values, err := k3sdata.Values(ctx, kv, CatalogPrefix)
+	if err != nil {
+		return nil, err
+	}
+	c := Catalog{}
+	for _, value := range values {
+		if err := c.AddJSON(value); err != nil {
+			return nil, fmt.Errorf("read a key below %s: %w", CatalogPrefix, err)
+		}
+	}
+	return c, nil
+}
+
+// AddJSON is Add for a stored entry.
+func (c Catalog) AddJSON(value []byte) error {
+	var e Entry
+	if err := json.Unmarshal(value, &e); err != nil {
+		return err
+	}
+	c.Add(e)
+	return nil
+}
+
+// Publish merges an entry into the datastore's catalog, and replaces the Problem there.
+func Publish(ctx context.Context, kv etcdserverpb.KVClient, e Entry) error {
+	return k3sdata.Update(ctx, kv, CatalogPrefix+e.UID, func(old []byte) ([]byte, error) {
+		c := Catalog{e.UID: e}
+		if old != nil {
+			if err := c.AddJSON(old); err != nil {
+				return nil, fmt.Errorf("read %s: %w", CatalogPrefix+e.UID, err)
+			}
+		}
+		merged := c[e.UID]
+		merged.Problem = e.Problem
+		return json.Marshal(merged)
+	})
+}

@@ -1,0 +1,85 @@
+package volumes
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Entry is what is known about a claim's backups. It is a stored format.
+type Entry struct {
+	Claim
+	// Source is ahead of Last.Source between a restore and the next backup.
+	Source Source `json:"source"`
+	// Last is nil before the first backup.
+	Last *Backup `json:"last,omitempty"`
+	// Problem is the error of the last attempt; "" if that succeeded.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Entry returns what the backup proves.
+func (b Backup) Entry() Entry { return Entry{Claim: b.Claim, Source: b.Source, Last: &b} }
+
+// Merge takes the later source and the later backup, so stale knowledge is harmless.
+func (e *Entry) Merge(other Entry) {
+	if e.UID == "" {
+		e.Claim = other.Claim
+	}
+	if other.Source.Generation > e.Source.Generation {
+		e.Source = other.Source
+		e.Problem = other.Problem
+	}
+	if other.Last != nil && (e.Last == nil || Compare(*other.Last, *e.Last) > 0) {
+		e.Last = other.Last
+	}
+	if e.Last != nil && e.Last.Generation == e.Source.Generation {
+		e.Source = e.Last.Source
+	}
+}
+
+// Catalog has entries by the UID of their claim. The claim may have been deleted.
+type Catalog map[string]Entry
+
+// Add merges an entry into the catalog.
+func (c Catalog) Add(e Entry) {
+	merged, found := c[e.UID]
+	if !found {
+		merged = e
+	}
+	merged.Merge(e)
+	c[e.UID] = merged
+}
+
+// NextGeneration returns the generation for a restore or release. The clock only orders two of them that
+// couldn't know of each other.
+func (e Entry) NextGeneration(now time.Time) int64 { return max(e.Source.Generation+1, now.Unix()) }
+
+// Is reports whether both are the same directory, which may have been renamed.
+func (s Source) Is(other Source) bool {
+	return s.Server == other.Server && s.Directory == other.Directory
+}
+
+// ErrUnused means that a volume has never had a file. It may be a mount point without its disk, so it
+// doesn't become the claim's source.
+var ErrUnused = errors.New("it has no files yet")
+
+// Admit decides whether a backup that is about to be made may supersede the last one, and numbers it.
+func (e Entry) Admit(b Backup) (Backup, error) {
+	const remedy = "Mount its disk, or run sudo shimctl volumes restore %[1]s. " +
+		"To back it up as it is, run sudo shimctl volumes release %[1]s"
+	switch {
+	case e.Source.Generation == 0 && b.Files == 0:
+		return b, ErrUnused
+	case e.Source.Generation > 0 && !e.Source.Is(b.Source):
+		return b, fmt.Errorf("%[2]s isn't the directory that had the claim's files on %[3]s. "+remedy,
+			b.Ref(), b.Path, e.Source.Server)
+	case b.Files == 0 && e.Last != nil && e.Last.Files > 0 && e.Last.Generation == e.Source.Generation:
+		return b, fmt.Errorf("%[2]s has lost all its files. "+remedy, b.Ref(), b.Path)
+	}
+	b.Generation = max(e.Source.Generation, 1)
+	b.Sequence = 1
+	if e.Last != nil {
+		b.Sequence += e.Last.Sequence
+	}
+	return b, nil
+}

@@ -1,0 +1,158 @@
+package volumes
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sys/unix"
+
+	"kineshim/internal/fsutil"
+	"kineshim/internal/k3s/k3sconfig"
+)
+
+// StateDir is outside the daemon's directories, so that only root can write it.
+const StateDir = "/var/lib/kineshim-volumes"
+
+// Host is this server, as root sees it. It keeps a copy of its own volumes' entries, which a restore of
+// the datastore doesn't roll back.
+type Host struct {
+	// Server is the name of its Node.
+	Server   string
+	StateDir string
+	// Allowed are the storage directories. The first one is k3s's.
+	Allowed []string
+}
+
+// LoadHost describes the machine below root, which is "/" except in tests. It writes nothing, and k3s
+// need not be installed.
+func LoadHost(root string) (Host, error) {
+	h := Host{StateDir: filepath.Join(root, StateDir)}
+	k, err := k3sconfig.Inspect(root)
+	if err != nil {
+		return h, fmt.Errorf("read k3s's configuration: %w", err)
+	}
+	if h.Server, err = k.NodeName(); err != nil {
+		return h, err
+	}
+	storage := filepath.Join(filepath.Dir(k.ServerDir), "storage")
+	if path := k.Setting("default-local-storage-path"); path != "" {
+		storage = filepath.Join(root, path)
+	}
+	more, err := readAllowed(filepath.Join(root, AllowedFile))
+	h.Allowed = append([]string{storage}, more...)
+	return h, err
+}
+
+// file returns the path of a claim's file in a subdirectory of the state, which it creates.
+func (h Host) file(dir, uid, suffix string) (string, error) {
+	dir = filepath.Join(h.StateDir, dir)
+	return filepath.Join(dir, url.PathEscape(uid)+suffix), fsutil.MkdirAll(dir, 0o700)
+}
+
+// Local returns the entries that this server has recorded.
+func (h Host) Local() (Catalog, error) {
+	dir := filepath.Join(h.StateDir, "claims")
+	files, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	c := Catalog{}
+	for _, f := range files {
+		path := filepath.Join(dir, f.Name())
+		if filepath.Ext(path) != ".json" {
+			continue
+		}
+		value, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		if err := c.AddJSON(value); err != nil {
+			return nil, fmt.Errorf("%s is damaged; delete it: %w", path, err)
+		}
+	}
+	return c, nil
+}
+
+// Known merges the datastore's catalog, this server's entries, and backups from the repositories.
+func (h Host) Known(ctx context.Context, kv etcdserverpb.KVClient, backups []Backup) (Catalog, error) {
+	c, err := LoadCatalog(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
+	local, err := h.Local()
+	for _, e := range local {
+		c.Add(e)
+	}
+	for _, b := range backups {
+		c.Add(b.Entry())
+	}
+	return c, err
+}
+
+// Record stores an entry on this server. The caller holds the claim's lock, and then calls Publish.
+func (h Host) Record(e Entry) error {
+	path, err := h.file("claims", e.UID, ".json")
+	if err != nil {
+		return err
+	}
+	value, err := json.Marshal(e)
+	if err != nil {
+		return err
+	}
+	return fsutil.WriteDurably(path, value, 0o600)
+}
+
+// Adopt makes a directory of this server the claim's source, in a new generation. known is from Known.
+// The caller holds the claim's lock.
+func (h Host) Adopt(ctx context.Context, kv etcdserverpb.KVClient, known Catalog, c Claim, path string) error {
+	dir, err := h.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	e := Entry{Claim: c, Last: known[c.UID].Last}
+	if e.Source, err = h.Identify(dir); err != nil {
+		return err
+	}
+	e.Source.Generation = known[c.UID].NextGeneration(time.Now())
+	if err := h.Record(e); err != nil {
+		return err
+	}
+	return Publish(ctx, kv, e)
+}
+
+// Lock excludes other backups and restores of a claim on this server, until the file is closed. It calls
+// waiting once if it has to wait.
+func (h Host) Lock(ctx context.Context, uid string, waiting func()) (*os.File, error) {
+	path, err := h.file("locks", uid, ".lock")
+	if err != nil {
+		return nil, err
+	}
+	f, err := fsutil.OpenLock(path)
+	if err != nil {
+		return nil, err
+	}
+	for first := true; ; first = false {
+		switch err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); {
+		case err == nil:
+			return f, nil
+		case !errors.Is(err, unix.EWOULDBLOCK):
+			return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), f.Close())
+		case first:
+			waiting()
+		}
+		select {
+		case <-ctx.Done():
+			return nil, errors.Join(ctx.Err(), f.Close())
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
