@@ -22,7 +22,7 @@ ln -sf k3s /usr/local/bin/kubectl
 stable=$(/lab/files/kubernetes/kubelet --version | cut -d' ' -f2)+k3s1
 echo "${INSTALL_K3S_VERSION:-$stable}" >/usr/local/lib/k3s.version
 # The lab has no registry.
-cp /lab/share/busybox.tar /var/lib/rancher/k3s/agent/images/
+cp /lab/share/*.tar /var/lib/rancher/k3s/agent/images/
 cat >/etc/rancher/k3s/config.yaml.d/00-lab.yaml <<END
 pause-image: lab.invalid/busybox:1
 snapshotter: native
@@ -57,6 +57,7 @@ cat >/usr/local/bin/k3s-uninstall.sh <<'END'
 #!/bin/sh
 systemctl disable --now k3s.service
 systemctl kill --signal=KILL k3s.service
+echo 1 >/sys/fs/cgroup/kubepods/cgroup.kill
 findmnt -rno TARGET | grep -E '^/(run/k3s|run/netns/cni-|var/lib/kubelet|var/lib/rancher)' | sort -r | xargs -r umount
 ip link delete cni0
 rm -rf /etc/rancher/k3s /run/k3s /var/lib/kubelet /var/lib/rancher/k3s /etc/systemd/system/k3s.service* \

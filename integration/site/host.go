@@ -179,7 +179,7 @@ func (h *Host) PowerOff() {
 	h.site.Logf("%s loses power", h.Name)
 	// The cable first, or the kernel would close every connection politely.
 	h.site.must(h.site.Net.SetPort(h.Name, false))
-	h.site.must(program.KillAll(func() []int { return h.site.Net.PIDs(h.Name) }, commandTimeout))
+	h.site.must(h.site.Net.Kill(h.Name, commandTimeout))
 	<-stopped
 }
 

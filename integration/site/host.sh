@@ -26,7 +26,7 @@ init() {
 	mount --bind "$dir/lib" var/lib
 	mount -t proc proc proc
 	mount -t tmpfs -o mode=755 dev dev
-	for device in null zero full random urandom tty; do cp -a "/dev/$device" dev/; done
+	for device in null zero full random urandom tty fuse; do cp -a "/dev/$device" dev/; done
 	cp -a /dev/null dev/kmsg
 	mkdir dev/pts
 	mount -t devpts -o newinstance,ptmxmode=666,gid=5,mode=620 devpts dev/pts

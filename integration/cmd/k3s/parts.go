@@ -123,16 +123,32 @@ state = "/run/k3s/containerd"
   restrict_oom_score_adj = true
 [plugins."io.containerd.grpc.v1.cri".containerd]
   snapshotter = "native"
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+  runtime_type = "io.containerd.runc.v2"
+  options = {BinaryName = "%s"}
 [plugins."io.containerd.grpc.v1.cri".cni]
   bin_dir = "` + runtimeDir + `/usr/lib/cni"
   conf_dir = "%s"
 `
 
+// runcWrapper puts each container into the cgroup that a kubelet would choose, which disable_cgroup
+// omits along with the limits.
+const runcWrapper = `#!/bin/bash -e
+if [[ $* =~ " create --bundle "([^ ]+) ]]; then
+	bundle=${BASH_REMATCH[1]}
+	pod=$(grep -oP '"io.kubernetes.cri.sandbox-uid":"\K[^"]+' "$bundle/config.json")
+	cgroup=/kubepods/besteffort/pod$pod/${bundle##*/}
+	sed -i 's|"linux":{|&"cgroupsPath":"'$cgroup'",|' "$bundle/config.json"
+fi
+exec runc "$@"
+`
+
 // startContainerd also imports the images in agent/images.
 func (s *server) startContainerd(ctx context.Context) error {
 	config, pause := s.agentPath("etc/containerd/config.toml"), cmp.Or(s.config.last("pause-image"), "pause")
-	text := fmt.Appendf(nil, containerdConfig, s.agentPath("containerd"), pause, s.agentPath("etc/cni/net.d"))
-	if err := writeFile(config, text); err != nil {
+	runc := s.agentPath("etc/containerd/runc")
+	text := fmt.Appendf(nil, containerdConfig, s.agentPath("containerd"), pause, runc, s.agentPath("etc/cni/net.d"))
+	if err := errors.Join(writeFile(config, text), writeFile(runc, []byte(runcWrapper)), os.Chmod(runc, 0o700)); err != nil {
 		return err
 	}
 	if _, err := s.start(ctx, "containerd", withCgroups("", []string{"containerd", "--config", config})...); err != nil {
@@ -186,11 +202,12 @@ func (s *server) startKubelet(ctx context.Context) error {
 }
 
 // mountCgroups replaces the cgroup2 mount with the host's own subtrees of three v1 controllers, and
-// read-only views of those in $1.
+// read-only views of those in $1. With cgroup2 at unified, runc puts containers into both versions.
 const mountCgroups = `mount --make-rprivate /sys
 mount -t tmpfs cgroups /sys/fs/cgroup
 cd /sys/fs/cgroup
-mkdir devices freezer pids cpu cpuacct cpuset memory
+mkdir devices freezer pids cpu cpuacct cpuset memory unified
+mount -t cgroup2 cgroup2 unified
 for c in devices freezer pids $1; do mount -t cgroup -o $c cgroup $c; done
 for c in $1; do mount -o remount,bind,ro $c; done
 cd /

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+
+	"kineshim/testkit/program"
 )
 
 // ownControllers are the cgroup v1 controllers that containers need. CPU and memory aren't among
@@ -39,6 +41,31 @@ func (s *Network) NewCgroups(host string) ([]string, error) {
 		err = errors.Join(err, os.Mkdir(dirs[i], 0o755))
 	}
 	return dirs, err
+}
+
+// Kill kills a host's processes, including frozen ones.
+func (s *Network) Kill(host string, within time.Duration) error {
+	return kill(s.namespace(host), func() []int { return s.PIDs(host) }, within)
+}
+
+// kill kills the listed processes, and thaws the top-level cgroups that match a pattern, because
+// cgroup v1's freezer delays even SIGKILL.
+func kill(pattern string, list func() []int, within time.Duration) error {
+	return program.KillAll(func() []int {
+		pids := list()
+		thaw(filepath.Join("/sys/fs/cgroup/freezer", pattern))
+		return pids
+	}, within)
+}
+
+func thaw(pattern string) {
+	states, _ := filepath.Glob(filepath.Join(pattern, "freezer.state")) // the pattern is well formed
+	for _, state := range states {
+		_ = os.WriteFile(state, []byte("THAWED"), 0o644) // the cgroup may be gone
+	}
+	if len(states) > 0 {
+		thaw(filepath.Join(pattern, "*"))
+	}
 }
 
 // removeCgroups removes the top-level cgroups that match a pattern. Their processes have been

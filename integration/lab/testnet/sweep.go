@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-
-	"kineshim/testkit/program"
 )
 
 // prefix starts the names of everything that a lab creates on the machine: namespaces, and
@@ -113,7 +111,7 @@ func mounted(name string) bool {
 
 // remove removes whatever is left of a network.
 func remove(name string) error {
-	if err := program.KillAll(func() []int { return processesOf(name) }, goneWithin); err != nil {
+	if err := kill(name+"-*", func() []int { return processesOf(name) }, goneWithin); err != nil {
 		return err
 	}
 	if err := removeCgroups(name + "-*"); err != nil {
