@@ -1,0 +1,117 @@
+package capture
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"kineshim/internal/fsutil"
+)
+
+const (
+	blockBytes = 128 << 10
+	// A reflink waits for the file's dirty pages to reach the disk, so it only pays for large files.
+	reflinkBytes = 256 << 20
+)
+
+// staging holds copies of files. They have no names, so the kernel frees them however we exit.
+type staging struct {
+	dir          string
+	copies       map[fileID]*os.File
+	live, staged [blockBytes]byte
+}
+
+func newStaging(dir string) *staging { return &staging{dir: dir, copies: map[fileID]*os.File{}} }
+
+// update makes the copy equal to the file from an offset on, and reports whether it may have
+// differed. It writes only the blocks that differ, which also keeps holes.
+func (s *staging) update(ctx context.Context, h handle, f *file, from int64) (differed bool, err error) {
+	source, err := h.open()
+	if err != nil {
+		return false, err
+	}
+	defer source.Close()
+	staged := s.copies[idOf(&f.stat)]
+	if staged == nil {
+		// Even a reflink needs the space, once the application rewrites the file.
+		if err := s.checkSpace(min(f.stat.Size, f.stat.Blocks*512)); err != nil {
+			return false, err
+		}
+		if staged, err = os.OpenFile(s.dir, os.O_RDWR|unix.O_TMPFILE, 0o600); err != nil {
+			return false, err
+		}
+		s.copies[idOf(&f.stat)] = staged
+		differed = true
+	}
+	if err := staged.Truncate(f.stat.Size); err != nil {
+		return false, err
+	}
+	if f.stat.Size-from >= reflinkBytes && unix.IoctlFileClone(int(staged.Fd()), int(source.Fd())) == nil {
+		return true, nil
+	}
+	err = s.compare(ctx, source, f, from, func(block []byte, offset int64) error {
+		differed = true
+		if err := s.checkSpace(blockBytes); err != nil {
+			return err
+		}
+		_, err := staged.WriteAt(block, offset)
+		return err
+	})
+	return differed, err
+}
+
+// compare calls differs with each block of source that differs from f's copy.
+func (s *staging) compare(ctx context.Context, source *os.File, f *file, from int64,
+	differs func(block []byte, offset int64) error) error {
+	for offset := from; offset < f.stat.Size && ctx.Err() == nil; offset += blockBytes {
+		size := min(blockBytes, f.stat.Size-offset)
+		n, err := source.ReadAt(s.live[:size], offset)
+		if err != nil && err != io.EOF { // it may have been truncated
+			return err
+		}
+		if _, err := s.copies[idOf(&f.stat)].ReadAt(s.staged[:size], offset); err != nil {
+			return err
+		}
+		if !bytes.Equal(s.live[:n], s.staged[:size]) {
+			if err := differs(s.live[:n], offset); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// checkSpace keeps the disk above the levels at which application databases become read-only (11%,
+// at most 2.3 GB), and at which k3s's kubelet evicts pods (5%).
+func (s *staging) checkSpace(size int64) error {
+	space, err := fsutil.SpaceOf(s.dir)
+	if err != nil {
+		return err
+	}
+	reserve := max(min(space.Total/100*15, 4<<30), space.Total/100*7)
+	if missing := size + reserve - space.Free; missing > 0 {
+		return fmt.Errorf("%w: free at least %d MiB more in %s, or mount another disk there",
+			ErrNoSpace, missing>>20+1, s.dir)
+	}
+	if space.FreeInodes < 2*space.LowInodes() {
+		return fmt.Errorf("%w: %s has only %d free inodes; delete some files", ErrNoSpace, s.dir, space.FreeInodes)
+	}
+	return nil
+}
+
+func (s *staging) drop(id fileID) {
+	s.copies[id].Close()
+	delete(s.copies, id)
+}
+
+func (s *staging) keepOnly(files map[fileID]*file) {
+	for id := range s.copies {
+		if f := files[id]; f == nil || !f.is(unix.S_IFREG) {
+			s.drop(id)
+		}
+	}
+}
