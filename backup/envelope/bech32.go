@@ -2,10 +2,27 @@ package envelope
 
 import "strings"
 
+const (
+	prefix         = "age-secret-key-"
+	alphabet       = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
+	checksumDigits = 6
+	secretBytes    = 32
+)
+
+// decodeIdentity returns the secret of a valid identity.
+func decodeIdentity(identity string) []byte {
+	digits := strings.TrimPrefix(strings.ToLower(identity), prefix+"1")
+	secret := make([]byte, secretBytes)
+	for bit := range 8 * len(secret) {
+		digit := byte(strings.IndexByte(alphabet, digits[bit/5]))
+		secret[bit/8] |= digit >> (4 - bit%5) & 1 << (7 - bit%8)
+	}
+	return secret
+}
+
 // encodeIdentity returns an X25519 secret as an age identity, in Bech32 (BIP 173). The age package
 // only accepts secrets in that form, and verifies the checksum.
 func encodeIdentity(secret []byte) string {
-	const prefix, alphabet, checksumDigits = "age-secret-key-", "qpzry9x8gf2tvdw0s3jn54khce6mua7l", 6
 	digits := make([]byte, (8*len(secret)+4)/5)
 	for bit := range 8 * len(secret) {
 		digits[bit/5] |= secret[bit/8] >> (7 - bit%8) & 1 << (4 - bit%5)

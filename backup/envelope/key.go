@@ -3,6 +3,7 @@ package envelope
 import (
 	"crypto/hmac"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"regexp"
@@ -17,6 +18,7 @@ import (
 const (
 	serverLabel         = "kineshim backup server key"
 	authenticationLabel = "kineshim backup authentication"
+	volumesLabel        = "kineshim volume backups"
 )
 
 // recipientComment precedes the recovery key's public half in a key file.
@@ -70,6 +72,12 @@ func ParseKey(file []byte) (*Key, error) {
 func (k *Key) Encode() []byte {
 	return fmt.Appendf(nil, "# The servers' key for kineshim's backups.\n%s%s\n%s\n",
 		recipientComment, k.recovery, k.server)
+}
+
+// VolumesPassword returns the password of the restic repositories. It is derived from the secret and
+// not from its text, so that the manual's recipe needs no Bech32.
+func (k *Key) VolumesPassword() string {
+	return hex.EncodeToString(mac(decodeIdentity(k.server.String()), []byte(volumesLabel)))
 }
 
 func derive(recovery *age.X25519Identity) (*Key, error) {
