@@ -56,7 +56,10 @@ func ReadWith(c config.Backup, readFile func(path string) ([]byte, error)) (Opti
 
 // Open returns the store, without accessing the destination. Its calls fail if they make no progress
 // for a while.
-func Open(_ context.Context, o Options) (store.Store, error) {
+func Open(_ context.Context, o Options) (store.Tree, error) { return OpenAsOwner(o, "") }
+
+// OpenAsOwner is Open, but accesses a directory as dirstore.NewAsOwner does.
+func OpenAsOwner(o Options, dataDir string) (store.Tree, error) {
 	u, err := config.BackupURL(o.To)
 	if err != nil {
 		return nil, fmt.Errorf("the destination %w", err)
@@ -64,10 +67,10 @@ func Open(_ context.Context, o Options) (store.Store, error) {
 	if o.Versions && u.Scheme != config.SchemeS3 {
 		return nil, errors.New("only s3:// destinations have versions")
 	}
-	var s store.Store
+	var s store.Tree
 	switch u.Scheme {
 	case config.SchemeDirectory:
-		s = dirstore.New(u.Path)
+		s = dirstore.NewAsOwner(u.Path, dataDir)
 	case config.SchemeSFTP:
 		s, err = sftpstore.New(u, o.HostKey, o.Credentials)
 	default:

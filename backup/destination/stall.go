@@ -17,7 +17,7 @@ var errStalled = fmt.Errorf("timeout: the destination has not responded for %.0f
 
 // stallGuard fails calls that make no progress. It doesn't limit their duration, which depends on
 // the size of the object and the speed of the link.
-type stallGuard struct{ store.Store }
+type stallGuard struct{ store.Tree }
 
 // watchdog cancels a call's context when its timer expires.
 type watchdog struct {
@@ -43,12 +43,12 @@ func (g stallGuard) Put(ctx context.Context, name string, content io.ReaderAt, s
 	defer w.stop()
 	src := &source{content: content, progress: w.reset}
 	defer src.detach()
-	return g.Store.Put(ctx, name, src, size)
+	return g.Tree.Put(ctx, name, src, size)
 }
 
 func (g stallGuard) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	ctx, w := watch(ctx)
-	r, err := g.Store.Get(ctx, name)
+	r, err := g.Tree.Get(ctx, name)
 	if err != nil {
 		w.stop()
 		return nil, err
@@ -60,19 +60,31 @@ func (g stallGuard) Get(ctx context.Context, name string) (io.ReadCloser, error)
 func (g stallGuard) List(ctx context.Context) ([]store.Object, error) {
 	ctx, w := watch(ctx)
 	defer w.stop()
-	return g.Store.List(ctx)
+	return g.Tree.List(ctx)
 }
 
 func (g stallGuard) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
 	ctx, w := watch(ctx)
 	defer w.stop()
-	return g.Store.ListAfter(ctx, name)
+	return g.Tree.ListAfter(ctx, name)
+}
+
+func (g stallGuard) GetRange(ctx context.Context, name string, offset int64, length int) ([]byte, error) {
+	ctx, w := watch(ctx)
+	defer w.stop()
+	return g.Tree.GetRange(ctx, name, offset, length)
+}
+
+func (g stallGuard) ListFolder(ctx context.Context, folder string) ([]store.Object, error) {
+	ctx, w := watch(ctx)
+	defer w.stop()
+	return g.Tree.ListFolder(ctx, folder)
 }
 
 func (g stallGuard) Delete(ctx context.Context, name string) error {
 	ctx, w := watch(ctx)
 	defer w.stop()
-	return g.Store.Delete(ctx, name)
+	return g.Tree.Delete(ctx, name)
 }
 
 // source counts each read of an upload as progress.

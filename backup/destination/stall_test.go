@@ -14,7 +14,7 @@ import (
 
 // slow makes progress in some steps, each just in time, and then hangs.
 type slow struct {
-	store.Store
+	store.Tree
 	steps int
 }
 

@@ -1,6 +1,9 @@
 package store
 
-import "context"
+import (
+	"context"
+	"io"
+)
 
 type progressKey struct{}
 
@@ -14,4 +17,14 @@ func Progress(ctx context.Context) {
 	if report, ok := ctx.Value(progressKey{}).(func()); ok {
 		report()
 	}
+}
+
+// ProgressWriter counts each write as progress, and fails once the context is done.
+func ProgressWriter(ctx context.Context) io.Writer { return progressWriter{ctx} }
+
+type progressWriter struct{ ctx context.Context }
+
+func (w progressWriter) Write(p []byte) (int, error) {
+	Progress(w.ctx)
+	return len(p), context.Cause(w.ctx)
 }

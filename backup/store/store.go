@@ -6,11 +6,16 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 )
 
 // Marker is the object that setup creates at the top of a destination. A directory without it is
 // probably an empty mount point, so stores with directories refuse to put any other object there.
 const Marker = "kineshim-backup.json"
+
+// Volumes is the folder with the repositories of volume backups. Names below it may have any depth,
+// and List leaves them out: there can be far more of them than of all others.
+const Volumes = "volumes"
 
 var (
 	// ErrNotFound is wrapped by Get's error for an object that doesn't exist.
@@ -24,6 +29,9 @@ type Object struct {
 	Name string
 	Size int64
 }
+
+// IsFolder reports whether the entry stands for a folder.
+func (o Object) IsFolder() bool { return strings.HasSuffix(o.Name, "/") }
 
 // Store holds objects that are written once. A name is "FILE" or "FOLDER/FILE".
 //
@@ -45,4 +53,14 @@ type Store interface {
 	Delete(ctx context.Context, name string) error
 	// Close releases connections.
 	Close() error
+}
+
+// Tree is a Store that can also hold the repositories below Volumes.
+type Tree interface {
+	Store
+	// GetRange returns exactly that part of an object, or an error. The length must be positive.
+	GetRange(ctx context.Context, name string, offset int64, length int) ([]byte, error)
+	// ListFolder returns the objects directly in a folder, and its subfolders as "FOLDER/SUBFOLDER/".
+	// A folder that doesn't exist is empty, and one that can't be read is an error.
+	ListFolder(ctx context.Context, folder string) ([]Object, error)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/backup/store/dirstore"
 	"kineshim/cmd/shimctl/backupcmd"
 	"kineshim/cmd/shimctl/configcmd"
 	"kineshim/cmd/shimctl/databasecmd"
@@ -33,6 +34,7 @@ import (
 )
 
 func main() {
+	dirstore.Isolate(os.Args[1:])
 	pgenv.Clear("PGPASSWORD") // import takes the password of another server from it
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)
 	context.AfterFunc(ctx, stop) // a second signal kills the process, which may be blocked on a disk

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 
@@ -17,12 +16,16 @@ import (
 )
 
 // New returns the store in a directory, without accessing it.
-func New(dir string) store.Store { return filestore.New(backend{dir}, dir) }
+func New(dir string) store.Tree { return NewAsOwner(dir, "") }
 
-type backend struct{ dir string }
+// NewAsOwner is New for root, which then has the rights of the data directory's owner. That user may
+// have chosen dir, and NFS gives root no rights. It requires Isolate, unless dataDir is empty.
+func NewAsOwner(dir, dataDir string) store.Tree { return filestore.New(backend{dir, dataDir}, dir) }
+
+type backend struct{ dir, dataDir string }
 
 func (b backend) Use(_ context.Context, f func(filestore.FS) error) error {
-	fsys, err := fileSystem()
+	fsys, err := fileSystem(b.dataDir)
 	if err == nil {
 		err = f(fsys)
 	}
@@ -45,12 +48,12 @@ func (backend) Close() error { return nil }
 
 type local struct{}
 
-func (local) Stat(path string) (fs.FileInfo, error)     { return os.Stat(path) }
-func (local) Open(path string) (io.ReadCloser, error)   { return os.Open(path) }
-func (local) Mkdir(path string) error                   { return os.Mkdir(path, 0o755) }
-func (local) Chmod(path string, mode fs.FileMode) error { return os.Chmod(path, mode) }
-func (local) Remove(path string) error                  { return os.Remove(path) }
-func (local) RemoveDirectory(path string) error         { return unix.Rmdir(path) }
+func (local) Stat(path string) (fs.FileInfo, error)      { return os.Stat(path) }
+func (local) Open(path string) (filestore.Reader, error) { return os.Open(path) }
+func (local) Mkdir(path string) error                    { return os.Mkdir(path, 0o755) }
+func (local) Chmod(path string, mode fs.FileMode) error  { return os.Chmod(path, mode) }
+func (local) Remove(path string) error                   { return os.Remove(path) }
+func (local) RemoveDirectory(path string) error          { return unix.Rmdir(path) }
 
 func (local) Create(path string) (filestore.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)

@@ -20,6 +20,7 @@ type request struct {
 	Mode     fs.FileMode
 	// File identifies an open file. Size limits a read.
 	File, Size int
+	Offset     int64
 	Data       []byte
 }
 
@@ -104,6 +105,8 @@ func (h *helper) call(in request, out *response) (err error) {
 		err = fsys.SyncDirectory(in.Path)
 	case "read":
 		out.Data, err = io.ReadAll(io.LimitReader(f, int64(in.Size)))
+	case "readat":
+		out.Data, err = io.ReadAll(io.NewSectionReader(f, in.Offset, int64(in.Size)))
 	case "write":
 		_, err = f.Write(in.Data)
 	case "sync":

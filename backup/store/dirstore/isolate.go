@@ -1,6 +1,7 @@
 package dirstore
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -11,17 +12,18 @@ import (
 	"syscall"
 
 	"kineshim/backup/store/filestore"
+	"kineshim/internal/process/service"
 )
 
 // helperVerb is the helper process's only argument.
 const helperVerb = "directory-helper"
 
-// isolation is the process-wide helper. It is never replaced while it exists, so a dead mount can't pile
+// isolation has the process-wide helpers. One is never replaced while it exists, so a dead mount can't pile
 // them up.
 var isolation struct {
 	mu      sync.Mutex // guards the fields below
 	enabled bool
-	client  *rpc.Client // nil if no helper is running
+	clients map[string]*rpc.Client // those that are running, by the argument of NewAsOwner
 }
 
 // Isolate makes all stores do their I/O in a helper process. Call it first in main, with the arguments: in
@@ -39,24 +41,28 @@ func Isolate(args []string) {
 	isolation.mu.Lock()
 	defer isolation.mu.Unlock()
 	isolation.enabled = true
+	isolation.clients = map[string]*rpc.Client{}
 }
 
 // fileSystem starts the helper if it is needed.
-func fileSystem() (_ filestore.FS, err error) {
+func fileSystem(dataDir string) (_ filestore.FS, err error) {
 	isolation.mu.Lock()
 	defer isolation.mu.Unlock()
 	if !isolation.enabled {
+		if dataDir != "" {
+			return nil, errors.New("this program can't access a directory as another user")
+		}
 		return local{}, nil
 	}
-	if isolation.client == nil {
-		if isolation.client, err = startHelper(); err != nil {
+	if isolation.clients[dataDir] == nil {
+		if isolation.clients[dataDir], err = startHelper(dataDir); err != nil {
 			return nil, fmt.Errorf("start the process for the directory: %w", err)
 		}
 	}
-	return remote{isolation.client}, nil
+	return remote{isolation.clients[dataDir]}, nil
 }
 
-func startHelper() (*rpc.Client, error) {
+func startHelper(dataDir string) (*rpc.Client, error) {
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -65,7 +71,14 @@ func startHelper() (*rpc.Client, error) {
 	defer theirs.Close()
 	// Not the program's path, which may be a newer version by now. It shares no output, for which others wait.
 	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{os.Args[0], helperVerb}, Dir: "/", Stdin: theirs}
-	if err := cmd.Start(); err != nil {
+	if dataDir != "" {
+		cmd.Env = []string{} // that user could read root's
+		err = service.AsOwner(cmd, dataDir)
+	}
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
 		ours.Close()
 		return nil, err
 	}
@@ -74,7 +87,7 @@ func startHelper() (*rpc.Client, error) {
 		_ = cmd.Wait() // calls report that it is gone
 		isolation.mu.Lock()
 		defer isolation.mu.Unlock()
-		isolation.client = nil
+		delete(isolation.clients, dataDir)
 		client.Close()
 	}()
 	return client, nil
@@ -134,7 +147,7 @@ func (r remote) ReadDir(path string) (all []fs.FileInfo, err error) {
 	return all, err
 }
 
-func (r remote) Open(path string) (io.ReadCloser, error) {
+func (r remote) Open(path string) (filestore.Reader, error) {
 	out, err := r.call(request{Op: "open", Path: path})
 	return remoteFile{r, out.File}, err
 }
@@ -159,8 +172,11 @@ func (f remoteFile) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (f remoteFile) Read(b []byte) (int, error) {
-	out, err := f.fs.call(request{Op: "read", File: f.id, Size: len(b)})
+func (f remoteFile) Read(b []byte) (int, error)                 { return f.read("read", b, 0) }
+func (f remoteFile) ReadAt(b []byte, offset int64) (int, error) { return f.read("readat", b, offset) }
+
+func (f remoteFile) read(op string, b []byte, offset int64) (int, error) {
+	out, err := f.fs.call(request{Op: op, File: f.id, Size: len(b), Offset: offset})
 	if err == nil && len(out.Data) < len(b) {
 		err = io.EOF
 	}

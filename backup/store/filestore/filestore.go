@@ -22,7 +22,7 @@ import (
 type FS interface {
 	Stat(path string) (fs.FileInfo, error)
 	ReadDir(path string) ([]fs.FileInfo, error)
-	Open(path string) (io.ReadCloser, error)
+	Open(path string) (Reader, error)
 	// Create fails if the file exists.
 	Create(path string) (File, error)
 	Mkdir(path string) error
@@ -33,6 +33,12 @@ type FS interface {
 	// RemoveDirectory fails unless it is empty.
 	RemoveDirectory(path string) error
 	SyncDirectory(path string) error
+}
+
+// Reader is an existing file.
+type Reader interface {
+	io.ReadCloser
+	io.ReaderAt
 }
 
 // File is a new file.
@@ -56,7 +62,7 @@ const (
 	stuckPoll = 50 * time.Millisecond
 )
 
-// Store implements store.Store.
+// Store implements store.Tree.
 //
 // Put never replaces a file. It succeeds if the file has the same content, so that a call with an
 // unknown outcome can be repeated. Otherwise its error wraps fs.ErrExist.
@@ -175,6 +181,34 @@ func (s *Store) ListAfter(ctx context.Context, name string) ([]store.Object, err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list objects: %w", err)
+	}
+	return objects, nil
+}
+
+// GetRange implements store.Tree.
+func (s *Store) GetRange(ctx context.Context, name string, offset int64, length int) ([]byte, error) {
+	if err := store.CheckName(name); err != nil {
+		return nil, err
+	}
+	part := make([]byte, length)
+	if err := s.run(ctx, func(t tree) error { return t.readAt(ctx, name, part, offset) }); err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return part, nil
+}
+
+// ListFolder implements store.Tree.
+func (s *Store) ListFolder(ctx context.Context, folder string) ([]store.Object, error) {
+	if err := store.CheckName(folder); err != nil {
+		return nil, err
+	}
+	var objects []store.Object
+	err := s.run(ctx, func(t tree) (err error) {
+		objects, err = t.children(folder)
+		return cmp.Or(err, t.checkMarker())
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", folder, err)
 	}
 	return objects, nil
 }

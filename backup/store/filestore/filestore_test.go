@@ -33,7 +33,13 @@ func newFaulty() *faulty {
 
 func (f *faulty) Use(_ context.Context, use func(FS) error) error { return use(f) }
 func (f *faulty) Close() error                                    { return nil }
-func (f *faulty) Open(string) (io.ReadCloser, error)              { return f.content, nil }
+
+func (f *faulty) Open(string) (Reader, error) {
+	return struct {
+		io.ReadCloser
+		io.ReaderAt
+	}{ReadCloser: f.content}, nil
+}
 
 func (f *faulty) Stat(path string) (fs.FileInfo, error) {
 	if err := f.before(path); err != nil {

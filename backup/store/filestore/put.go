@@ -89,7 +89,9 @@ func (t tree) publish(ctx context.Context, temp, name string) (err error) {
 		if err := t.mkdirAll(path.Dir(t.path(name))); err != nil {
 			return err
 		}
-		t.share(path.Dir(name))
+		for folder := path.Dir(name); folder != "."; folder = path.Dir(folder) {
+			t.share(folder)
+		}
 		if _, err := t.Stat(t.path(name)); err == nil {
 			return fs.ErrExist
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -108,7 +110,7 @@ func (t tree) publish(ctx context.Context, temp, name string) (err error) {
 // compare fails unless the object has this content.
 func (t tree) compare(ctx context.Context, name string, content io.Reader) error {
 	stored, wanted := sha256.New(), sha256.New()
-	if err := t.get(name, io.MultiWriter(stored, progressWriter{ctx}), func() {}); err != nil {
+	if err := t.get(name, io.MultiWriter(stored, store.ProgressWriter(ctx)), func() {}); err != nil {
 		return err
 	}
 	if _, err := io.Copy(wanted, content); err != nil {
@@ -118,13 +120,6 @@ func (t tree) compare(ctx context.Context, name string, content io.Reader) error
 		return fmt.Errorf("%w with other content", fs.ErrExist)
 	}
 	return nil
-}
-
-type progressWriter struct{ ctx context.Context }
-
-func (w progressWriter) Write(p []byte) (int, error) {
-	store.Progress(w.ctx)
-	return len(p), context.Cause(w.ctx)
 }
 
 func (t tree) mkdirAll(dir string) error {
@@ -150,7 +145,7 @@ func (t tree) mkdirAll(dir string) error {
 func (t tree) share(folder string) {
 	const shared = 0o022 | fs.ModeSetgid
 	top, err := t.Stat(t.root)
-	if err != nil || folder == "." || top.Mode()&shared == 0 {
+	if err != nil || top.Mode()&shared == 0 {
 		return
 	}
 	if own, err := t.Stat(t.path(folder)); err == nil && top.Mode()&shared&^own.Mode() != 0 {

@@ -1,12 +1,14 @@
 package filestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +20,8 @@ const (
 	tempPrefix = ".kineshim-tmp-"
 	// tempLifetime is far longer than any writer pauses, and than clocks usually differ.
 	tempLifetime = 24 * time.Hour
+	// readChunk lets SFTP send many requests at once, and still shows progress on a slow link.
+	readChunk = 512 << 10
 )
 
 // tree has the blocking operations on a destination.
@@ -44,16 +48,8 @@ func (t tree) get(name string, w io.Writer, opened func()) error {
 	if err == nil {
 		f, err = t.Open(t.path(name))
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		if err := t.checkMarker(); errors.Is(err, store.ErrNoMarker) {
-			return fmt.Errorf("%w: %w", store.ErrNotFound, err)
-		} else if err != nil {
-			return err
-		}
-		return store.ErrNotFound
-	}
 	if err != nil {
-		return err
+		return t.openError(err)
 	}
 	defer f.Close()
 	opened()
@@ -63,6 +59,37 @@ func (t tree) get(name string, w io.Writer, opened func()) error {
 		return io.ErrUnexpectedEOF
 	}
 	return err
+}
+
+// openError distinguishes a missing object from a missing mount.
+func (t tree) openError(err error) error {
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	err = t.checkMarker()
+	if errors.Is(err, store.ErrNoMarker) {
+		return fmt.Errorf("%w: %w", store.ErrNotFound, err)
+	}
+	return cmp.Or(err, store.ErrNotFound)
+}
+
+func (t tree) readAt(ctx context.Context, name string, part []byte, offset int64) error {
+	f, err := t.Open(t.path(name))
+	if err != nil {
+		return t.openError(err)
+	}
+	defer f.Close()
+	section := io.NewSectionReader(f, offset, int64(len(part)))
+	for chunk := range slices.Chunk(part, readChunk) {
+		_, err := io.ReadFull(io.TeeReader(section, store.ProgressWriter(ctx)), chunk)
+		if errors.Is(err, io.EOF) { // would count as a lost connection
+			return io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (t tree) list(ctx context.Context) ([]store.Object, error) {
@@ -80,6 +107,7 @@ func (t tree) list(ctx context.Context) ([]store.Object, error) {
 		}
 		store.Progress(ctx)
 		switch {
+		case entry.IsDir() && entry.Name() == store.Volumes:
 		case entry.IsDir():
 			files, err := t.listFolder(entry.Name())
 			if err != nil {
@@ -98,15 +126,24 @@ func (t tree) list(ctx context.Context) ([]store.Object, error) {
 	return objects, t.checkMarker()
 }
 
-func (t tree) listFolder(folder string) (objects []store.Object, _ error) {
-	files, err := t.ReadDir(t.path(folder))
+// listFolder returns a folder's files, or the folder itself if it is forbidden.
+func (t tree) listFolder(folder string) ([]store.Object, error) {
+	objects, err := t.children(folder)
 	if errors.Is(err, fs.ErrPermission) { // usually lost+found, or a NAS's recycle bin
-		objects = append(objects, store.Object{Name: folder + "/"})
-	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return []store.Object{{Name: folder + "/"}}, nil
+	}
+	return slices.DeleteFunc(objects, store.Object.IsFolder), err
+}
+
+func (t tree) children(folder string) (objects []store.Object, _ error) {
+	files, err := t.ReadDir(t.path(folder))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, f := range files {
-		if f.Mode().IsRegular() {
+		if f.IsDir() {
+			objects = append(objects, store.Object{Name: folder + "/" + f.Name() + "/"})
+		} else if f.Mode().IsRegular() {
 			objects = append(objects, store.Object{Name: folder + "/" + f.Name(), Size: f.Size()})
 		}
 	}

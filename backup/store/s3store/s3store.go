@@ -39,7 +39,7 @@ type Options struct {
 	CA, Credentials                    []byte
 }
 
-// Store implements store.Store. Put replaces an object that exists: many services ignore or reject
+// Store implements store.Tree. Put replaces an object that exists: many services ignore or reject
 // conditional writes.
 type Store struct {
 	client    *minio.Core
@@ -102,10 +102,29 @@ func newTransport(secure bool, ca []byte) (*http.Transport, error) {
 
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	return s.get(ctx, name, minio.GetObjectOptions{})
+}
+
+// GetRange implements store.Tree.
+func (s *Store) GetRange(ctx context.Context, name string, offset int64, length int) ([]byte, error) {
+	var options minio.GetObjectOptions
+	if err := options.SetRange(offset, offset+int64(length)-1); err != nil {
+		return nil, err
+	}
+	body, err := s.get(ctx, name, options)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	part := make([]byte, length)
+	_, err = io.ReadFull(io.TeeReader(body, store.ProgressWriter(ctx)), part)
+	return part, s.explain(ctx, "read "+name, err)
+}
+
+func (s *Store) get(ctx context.Context, name string, options minio.GetObjectOptions) (io.ReadCloser, error) {
 	if err := store.CheckName(name); err != nil {
 		return nil, err
 	}
-	var options minio.GetObjectOptions
 	var err error
 	if s.versions {
 		if options.VersionID, err = s.oldestVersion(ctx, name); err != nil {
@@ -122,7 +141,7 @@ func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 
 func (s *Store) oldestVersion(ctx context.Context, name string) (string, error) {
 	if _, known := s.oldest.Load(name); !known {
-		if _, err := s.list(ctx, name, ""); err != nil {
+		if _, err := s.list(ctx, name, "", recursive); err != nil {
 			return "", err
 		}
 	}
@@ -135,18 +154,55 @@ func (s *Store) oldestVersion(ctx context.Context, name string) (string, error) 
 
 // List implements store.Store.
 func (s *Store) List(ctx context.Context) ([]store.Object, error) {
-	objects, err := s.list(ctx, "", "")
+	objects, err := s.list(ctx, "", "", recursive)
+	if errors.Is(err, errVolumes) {
+		objects, err = s.listByFolder(ctx)
+	}
 	return objects, s.explain(ctx, "list objects", err)
+}
+
+// listByFolder skips store.Volumes. Stopping there wouldn't do: not every service sorts its listings.
+func (s *Store) listByFolder(ctx context.Context) (objects []store.Object, _ error) {
+	top, err := s.list(ctx, "", "", oneLevel)
+	for _, entry := range top {
+		if !entry.IsFolder() {
+			objects = append(objects, entry)
+		} else if !store.InVolumes(entry.Name) {
+			below, err := s.list(ctx, entry.Name, "", recursive)
+			if err != nil {
+				return nil, err
+			}
+			objects = append(objects, below...)
+		}
+	}
+	return objects, err
+}
+
+// ListFolder implements store.Tree.
+func (s *Store) ListFolder(ctx context.Context, folder string) ([]store.Object, error) {
+	objects, err := s.list(ctx, folder+"/", "", oneLevel)
+	return objects, s.explain(ctx, "list "+folder, err)
 }
 
 // ListAfter implements store.Store.
 func (s *Store) ListAfter(ctx context.Context, name string) ([]store.Object, error) {
-	objects, err := s.list(ctx, path.Dir(name)+"/", s.prefix+name)
+	objects, err := s.list(ctx, path.Dir(name)+"/", s.prefix+name, recursive)
 	return objects, s.explain(ctx, "list objects", err)
 }
 
+// depth is how far a listing descends.
+type depth int
+
+const (
+	recursive depth = iota
+	oneLevel
+)
+
+// errVolumes stops a listing of the whole destination.
+var errVolumes = errors.New("the listing has reached the volumes' repositories")
+
 // list returns the objects whose names begin with start, and whose keys sort after afterKey.
-func (s *Store) list(ctx context.Context, start, afterKey string) ([]store.Object, error) {
+func (s *Store) list(ctx context.Context, start, afterKey string, d depth) ([]store.Object, error) {
 	type version struct {
 		id       string
 		size     int64
@@ -154,7 +210,8 @@ func (s *Store) list(ctx context.Context, start, afterKey string) ([]store.Objec
 	}
 	found := map[string]version{}
 	options := minio.ListObjectsOptions{
-		Prefix: s.prefix + start, StartAfter: afterKey, Recursive: true, WithVersions: s.versions, FetchOwner: new(false),
+		Prefix: s.prefix + start, StartAfter: afterKey, Recursive: d == recursive,
+		WithVersions: s.versions, FetchOwner: new(false),
 	}
 	for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 		if o.Err != nil {
@@ -162,8 +219,12 @@ func (s *Store) list(ctx context.Context, start, afterKey string) ([]store.Objec
 		}
 		store.Progress(ctx)
 		name, ours := strings.CutPrefix(o.Key, s.prefix)
+		if start == "" && d == recursive && store.InVolumes(name) {
+			return nil, errVolumes
+		}
 		// Web consoles represent folders as empty objects.
-		if !ours || name == "" || strings.HasSuffix(name, "/") || o.IsDeleteMarker {
+		placeholder := strings.HasSuffix(name, "/") && (d == recursive || name == start)
+		if !ours || name == "" || placeholder || o.IsDeleteMarker {
 			continue
 		}
 		// Versions come newest first, which decides between those with the same time.

@@ -2,7 +2,6 @@ package sftpstore
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 
@@ -14,7 +13,7 @@ import (
 // remote implements filestore.FS. SFTP's plain rename doesn't replace files.
 type remote struct{ *sftp.Client }
 
-func (r remote) Open(path string) (io.ReadCloser, error) { return r.Client.Open(path) }
+func (r remote) Open(path string) (filestore.Reader, error) { return r.Client.Open(path) }
 
 func (r remote) Create(path string) (filestore.File, error) {
 	f, err := r.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL)

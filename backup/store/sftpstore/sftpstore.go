@@ -28,7 +28,7 @@ const cancelGrace = 5 * time.Second
 
 // New returns the store at sftp://USER@HOST[:PORT]/PATH, without connecting. A path that starts
 // with /~/ is relative to the user's home directory.
-func New(u *url.URL, hostKey string, credentials []byte) (store.Store, error) {
+func New(u *url.URL, hostKey string, credentials []byte) (store.Tree, error) {
 	if u.Path == "" {
 		return nil, errors.New("the destination has no path: add /PATH, or /~/PATH for one in the home directory")
 	}

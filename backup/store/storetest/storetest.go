@@ -35,6 +35,7 @@ func Run(t *testing.T, open func(t *testing.T, name string) store.Store) {
 	for name, test := range map[string]func(*testing.T, store.Store){
 		"RoundTrip": roundTrip, "Large": large, "Delete": deletion, "FailedPut": failedPut,
 		"InvalidNames": invalidNames, "Canceled": canceled, "Concurrent": concurrent, "ListAfter": listAfter,
+		"Volumes": volumes,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, start(t, name)) })
 	}
@@ -156,6 +157,38 @@ func listAfter(t *testing.T, s store.Store) {
 	Check(t, err)
 }
 
+func volumes(t *testing.T, s store.Store) {
+	tree := s.(store.Tree)
+	for _, name := range []string{"a/1", "volumes/c/config", "volumes/c/data/00/1", "volumes2/1", "z"} {
+		Put(t, s, name, "01234")
+	}
+	WantList(t, s, map[string]int64{"a/1": 5, "volumes2/1": 5, "z": 5})
+	for folder, want := range map[string][]store.Object{
+		"volumes":   {{Name: "volumes/c/"}},
+		"volumes/c": {{Name: "volumes/c/config", Size: 5}, {Name: "volumes/c/data/"}},
+		"volumes/d": nil,
+	} {
+		got, err := tree.ListFolder(t.Context(), folder)
+		Check(t, err)
+		slices.SortFunc(got, func(a, b store.Object) int { return strings.Compare(a.Name, b.Name) })
+		if !slices.Equal(got, want) {
+			t.Errorf("%s has %v, want %v", folder, got, want)
+		}
+	}
+	for offset := range 7 {
+		for length := 1; length < 7; length++ {
+			got, err := tree.GetRange(t.Context(), "volumes/c/data/00/1", int64(offset), length)
+			fits := offset+length <= 5
+			if fits != (err == nil) || fits && string(got) != "01234"[offset:offset+length] {
+				t.Errorf("%d bytes at %d: got %q, %v", length, offset, got, err)
+			}
+		}
+	}
+	if _, err := tree.GetRange(t.Context(), "volumes/c/none", 0, 1); !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("a missing object: got %v", err)
+	}
+}
+
 func deletion(t *testing.T, s store.Store) {
 	Put(t, s, "a/1", "x")
 	Put(t, s, "a/2", "x")
@@ -183,7 +216,7 @@ func calls(ctx context.Context, s store.Store, name string) []error {
 }
 
 func invalidNames(t *testing.T, s store.Store) {
-	for _, name := range []string{"", ".", "../x", "/x", "a/", "a/b/c"} {
+	for _, name := range []string{"", ".", "../x", "/x", "a/", "a/b/c", "volumes/../../x"} {
 		for _, err := range calls(t.Context(), s, name) {
 			WantError(t, err, "not a valid object name")
 		}
