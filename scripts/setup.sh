@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Prepares this machine for `make run` and `make test`: Go of go.mod's version or later, and the
 # server binaries of PostgreSQL 14 to 18. PostgreSQL is installed from Debian's packages if it is
-# missing; nothing else is changed, and the network is not used if everything is present.
+# missing, and as root so are the programs for the tests of volume backups. Nothing else is changed,
+# and the network is not used if everything is present.
 #
 # setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
 # runs as root; only root can create them. setup.sh all adds the rest for `make test-all`, and
@@ -84,6 +85,15 @@ install_for() {
 	fi
 }
 
+# install_volumes installs what the tests of volume backups need.
+install_volumes() {
+	local program missing=()
+	for program in restic sqlite3 python3; do
+		command -v "$program" >/dev/null || missing+=("$program")
+	done
+	install_for "the tests of volume backups" "${missing[@]}"
+}
+
 # install_lab installs what hosts made of network namespaces need, which only root can create.
 install_lab() {
 	local missing=()
@@ -136,6 +146,7 @@ if ! dir=$(find_postgres); then
 		"Supported are PostgreSQL $oldest to $newest; found: $(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | tr '\n' ' ')"
 fi
 echo "setup: Go $go_version, PostgreSQL $(major "$dir") in $dir"
+install_volumes
 case ${1:-} in
 lab) install_lab ;;
 all) install_lab && install_rest ;;
