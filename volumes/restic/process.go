@@ -1,0 +1,149 @@
+package restic
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	oldestMinor    = 14
+	exitIncomplete = 3
+	// lockedText is needed because only restic 0.17 and newer have an exit code for it.
+	lockedText = "unable to create lock in backend: repository is already locked"
+	// maxMessageBytes limits restic's errors, of which there can be one for each file.
+	maxMessageBytes = 1000
+	headerTimeout   = time.Minute
+)
+
+// Installed returns an error that wraps ErrMissing unless a suitable restic is in PATH.
+func Installed(ctx context.Context) error {
+	out, err := exec.CommandContext(ctx, "restic", "version").Output()
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), fmt.Errorf("%w (%w)", ErrMissing, err))
+	}
+	var major, minor int
+	_, err = fmt.Sscanf(string(out), "restic %d.%d", &major, &minor)
+	if err != nil || major == 0 && minor < oldestMinor {
+		return fmt.Errorf("%w (found %.40q)", ErrMissing, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// job is a command of restic. All but args are optional.
+type job struct {
+	args     []string
+	dir      string
+	writes   bool
+	progress func(bytes int64)
+	// parent is a snapshot that only this process sees.
+	parent *file
+	// accept decides whether the process's snapshot is stored, given the error of the process.
+	accept func(snapshot *file, failure error) error
+}
+
+// write runs a job that locks the repository, and removes stale locks if they are in its way.
+func (r *Repository) write(ctx context.Context, j job) error {
+	if r.options.ReadOnly {
+		return errReadOnly
+	}
+	j.writes = true
+	if _, err := r.run(ctx, j); !errors.Is(err, ErrLocked) {
+		return err
+	}
+	if _, err := r.run(ctx, job{args: []string{"unlock"}, writes: true}); err != nil {
+		return err
+	}
+	_, err := r.run(ctx, j)
+	return err
+}
+
+// run serves the repository to one process, and returns its output.
+func (r *Repository) run(ctx context.Context, j job) ([]byte, error) {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, fmt.Errorf("listen for restic: %w", err)
+	}
+	s := &server{repository: r, job: j, password: rand.Text(), abort: abort}
+	web := http.Server{Handler: s, ReadHeaderTimeout: headerTimeout}
+	go func() { _ = web.Serve(listener) }() // If it fails, so does restic.
+	out, err := r.execute(ctx, fmt.Sprintf("rest:http://kineshim:%s@%s/", s.password, listener.Addr()), j)
+	// The process's connections are closed, which cancels their requests.
+	err = cmp.Or(err, web.Shutdown(ctx), web.Close())
+	if snapshot := s.snapshot(); snapshot != nil {
+		if err = j.accept(snapshot, err); err == nil {
+			err = s.commit(ctx)
+		}
+	}
+	return out, cmp.Or(err, s.release(ctx))
+}
+
+func (r *Repository) execute(ctx context.Context, location string, j job) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, "restic", append([]string{"--quiet"}, j.args...)...)
+	cmd.Dir = j.dir
+	// Other users can read arguments, but not the environment. The caller's RESTIC_* must not apply.
+	cmd.Env = []string{
+		"RESTIC_REPOSITORY=" + location, "RESTIC_PASSWORD=" + r.options.Key.VolumesPassword(),
+		"TMPDIR=" + cmp.Or(r.options.CacheDir, os.TempDir()), "PATH=" + os.Getenv("PATH"), "TZ=UTC",
+	}
+	if j.writes {
+		cmd.Args = append(cmd.Args, "--option=rest.connections=2") // each holds a pack in memory
+	} else {
+		cmd.Args = append(cmd.Args, "--no-lock")
+	}
+	if r.options.CacheDir == "" {
+		cmd.Args = append(cmd.Args, "--no-cache")
+	} else if err := os.MkdirAll(r.options.CacheDir, 0o700); err != nil {
+		return nil, fmt.Errorf("create restic's cache: %w", err)
+	} else {
+		cmd.Args = append(cmd.Args, "--cache-dir="+r.options.CacheDir, "--cleanup-cache")
+	}
+	// The signal is sent when the thread that started the process exits.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("restic %s: %w", j.args[0], cmp.Or(context.Cause(ctx), explain(err)))
+	}
+	return out, nil
+}
+
+// explain adds restic's message to its exit status.
+func explain(err error) error {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok || len(exit.Stderr) == 0 {
+		return err
+	}
+	message := strings.Join(strings.Fields(string(exit.Stderr)), " ")
+	if exit.ExitCode() == exitIncomplete {
+		err = ErrIncomplete
+	} else if strings.Contains(message, lockedText) {
+		err = ErrLocked
+	}
+	if len(message) > maxMessageBytes {
+		message = message[:maxMessageBytes/2] + " ... " + message[len(message)-maxMessageBytes/2:]
+	}
+	return fmt.Errorf("%w: %s", err, strings.ToValidUTF8(message, "?"))
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return context.Cause(ctx)
+}
