@@ -22,8 +22,6 @@ import (
 
 const (
 	maxAttempts = 5
-	// retryDelay lets the pods catch up between two pauses.
-	retryDelay = 500 * time.Millisecond
 	// After a scan that took longer than slowScan, another one leaves less work for the pause.
 	slowScan = 2 * time.Second
 
@@ -48,7 +46,7 @@ type Source struct {
 	WorkDir string
 }
 
-// Result describes what was uploaded.
+// Result describes a capture.
 type Result struct {
 	At                 time.Time
 	Pause              time.Duration // the longest one
@@ -61,6 +59,10 @@ type Result struct {
 	Torn string
 }
 
+// Upload saves dir. What it has read is valid unless a read failed. It must read from another
+// process: one that is killed while it waits for its own FUSE server never exits.
+type Upload func(ctx context.Context, dir string, captured Result) error
+
 // run is what the attempts of one Run share.
 type run struct {
 	Source
@@ -70,11 +72,8 @@ type run struct {
 }
 
 // Run calls upload with a directory that shows the volume at one point in time, and does so again if
-// a file changed before it was read. Only the last upload counts, and only if Run returns no error.
-//
-// upload must read the directory from another process: one that is killed while it waits for its own
-// FUSE server never exits.
-func Run(ctx context.Context, source Source, upload func(ctx context.Context, dir string) error) (Result, error) {
+// a file changed before it was read.
+func Run(ctx context.Context, source Source, upload Upload) (Result, error) {
 	if err := Cleanup(source.WorkDir); err != nil {
 		return Result{}, err
 	}
@@ -92,7 +91,7 @@ func Run(ctx context.Context, source Source, upload func(ctx context.Context, di
 		if !errors.Is(err, ErrInconsistent) || r.attempts == maxAttempts {
 			return result, err
 		}
-		time.Sleep(retryDelay)
+		time.Sleep(freezer.Gap)
 	}
 }
 
@@ -101,7 +100,7 @@ func Cleanup(workDir string) error {
 	return errors.Join(freezer.Recover(filepath.Join(workDir, journalName)), unmount(filepath.Join(workDir, viewName)))
 }
 
-func (r *run) attempt(ctx context.Context, upload func(context.Context, string) error) (Result, error) {
+func (r *run) attempt(ctx context.Context, upload Upload) (Result, error) {
 	staging := newStaging(r.WorkDir)
 	defer staging.keepOnly(nil)
 	s, err := r.capture(ctx, staging)
@@ -112,15 +111,6 @@ func (r *run) attempt(ctx context.Context, upload func(context.Context, string) 
 		return Result{}, fmt.Errorf("%w: %q is written by a process outside the claim's pods; "+
 			"stop that process, or turn the pause off for this claim", ErrInconsistent, s.changed)
 	}
-	dir := filepath.Join(r.WorkDir, viewName)
-	missed, err := serve(ctx, s, dir, func() error { return upload(ctx, dir) })
-	if len(missed) > 0 {
-		for _, path := range missed {
-			r.missed[path] = true
-		}
-		return Result{}, fmt.Errorf("%w: %q changed before it was uploaded; check the free space in %s, "+
-			"or back up when the application is less busy", ErrInconsistent, missed[0], r.WorkDir)
-	}
 	result := Result{At: s.start, Pause: r.pause, Attempts: r.attempts, Mounts: s.mounts, Torn: s.changed}
 	for id, f := range s.files {
 		if f.is(unix.S_IFREG) {
@@ -130,6 +120,15 @@ func (r *run) attempt(ctx context.Context, upload func(context.Context, string) 
 		if staging.copies[id] != nil {
 			result.StagedBytes += f.stat.Size
 		}
+	}
+	dir := filepath.Join(r.WorkDir, viewName)
+	missed, err := serve(ctx, s, dir, func() error { return upload(ctx, dir, result) })
+	if len(missed) > 0 {
+		for _, path := range missed {
+			r.missed[path] = true
+		}
+		return Result{}, fmt.Errorf("%w: %q changed before it was uploaded; check the free space in %s, "+
+			"or back up when the application is less busy", ErrInconsistent, missed[0], r.WorkDir)
 	}
 	return result, err
 }

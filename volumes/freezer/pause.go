@@ -15,6 +15,10 @@ import (
 const (
 	// Limit leaves a loaded machine one second to keep the promised 10 s.
 	Limit = 9 * time.Second
+	// Gap lets a pod catch up between two pauses.
+	Gap = 500 * time.Millisecond
+	// lockTimeout is enough for several other pauses.
+	lockTimeout = time.Minute
 	// startTimeout is for systemd to create the timer's scope. Nothing is frozen meanwhile.
 	startTimeout = 30 * time.Second
 	pollInterval = 2 * time.Millisecond
@@ -42,6 +46,16 @@ exit
 // and Recover with the same journal. A cgroup that someone else has frozen stays frozen.
 func Pause(ctx context.Context, cgroups []Cgroup, journal string, limit time.Duration,
 	work func(context.Context) error) (time.Duration, error) {
+	for _, c := range cgroups {
+		dir, err := os.Open(string(c))
+		if err == nil {
+			defer dir.Close()
+			err = lock(ctx, dir)
+		}
+		if unlessRemoved(err) != nil {
+			return 0, fmt.Errorf("lock %s: %w", c, err)
+		}
+	}
 	ours, err := running(cgroups)
 	if err != nil {
 		return 0, err
@@ -76,6 +90,22 @@ func Pause(ctx context.Context, cgroups []Cgroup, journal string, limit time.Dur
 		err = errors.Join(err, timerErr)
 	}
 	return time.Since(start), errors.Join(err, thawErr)
+}
+
+// lock makes the backups of one pod's volumes take turns. Find's order prevents a deadlock.
+func lock(ctx context.Context, dir *os.File) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, lockTimeout, errors.New("another backup of this pod hangs; stop it"))
+	defer cancel()
+	for waited := false; ctx.Err() == nil; waited = true {
+		err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if waited {
+			time.Sleep(Gap)
+		}
+		if err != syscall.EWOULDBLOCK {
+			return err
+		}
+	}
+	return context.Cause(ctx)
 }
 
 // startTimer returns when the timer starts to freeze. stop kills it, and returns its error output.
