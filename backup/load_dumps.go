@@ -25,7 +25,7 @@ func (s *session) loadDumpsIfDue(ctx context.Context) error {
 		tried := stored.LastLoaded(name, catalog.FailsToLoad)
 		outcome, at := stored.OutcomeOf(tried)
 		now := time.Now()
-		if tonight := !at.Before(lastNight(s.settings.VerifyAt, now)) && !at.After(now); d.dump.Kind == "" ||
+		if tonight := !at.Before(s.settings.LastNight(now)) && !at.After(now); d.dump.Kind == "" ||
 			tonight && (!outcome.IsProblem() || tried == d.dump) {
 			return nil
 		}

@@ -11,7 +11,6 @@ import (
 
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
-	"kineshim/internal/config"
 	"kineshim/internal/timers"
 )
 
@@ -93,17 +92,6 @@ func (s *session) storeConfig(ctx context.Context, always bool) error {
 	return s.succeeded(nil)
 }
 
-// lastNight returns the last time of day that verify_at names.
-func lastNight(verifyAt string, now time.Time) time.Time {
-	at, _ := time.Parse(config.VerifyAtLayout, verifyAt) // the configuration has been validated
-	for days := 0; ; days++ {
-		t := time.Date(now.Year(), now.Month(), now.Day()-days, at.Hour(), at.Minute(), 0, 0, now.Location())
-		if !t.After(now) {
-			return t
-		}
-	}
-}
-
 func (s *session) verifyIfDue(ctx context.Context) error {
 	now := time.Now()
 	stored, _ := s.known()
@@ -111,7 +99,7 @@ func (s *session) verifyIfDue(ctx context.Context) error {
 	damaged, found := s.m.health.damage != "", s.m.health.damageFound
 	s.m.mu.Unlock()
 	last := stored.In(s.history).Of(catalog.Verified).Until(now).Newest().Time
-	if damaged && now.Sub(found) < reverifyAfter || !damaged && !last.Before(lastNight(s.settings.VerifyAt, now)) {
+	if damaged && now.Sub(found) < reverifyAfter || !damaged && !last.Before(s.settings.LastNight(now)) {
 		return nil
 	}
 	if err := s.verify(ctx, quiet{}); !errors.Is(err, errBroken) { // that is a problem, and no reason to retry
@@ -129,7 +117,7 @@ func (s *session) maintain(ctx context.Context) error {
 	base, later := chain[0], chain[1:]
 	now := time.Now()
 	misdated := base.Time.Sub(now) > time.Hour // it would prevent snapshots until its date
-	nightly := len(later) > 0 && (misdated || base.Time.Before(lastNight(s.settings.VerifyAt, now)))
+	nightly := len(later) > 0 && (misdated || base.Time.Before(s.settings.LastNight(now)))
 	if nightly || later.Size() > max(base.Size, minReplayBytes) {
 		_, err := s.snapshot(ctx)
 		return err

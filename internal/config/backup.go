@@ -92,6 +92,23 @@ func BackupURL(to string) (*url.URL, error) {
 	return u, nil
 }
 
+// LastNight returns the last time of day that verify_at names.
+func (b Backup) LastNight(now time.Time) time.Time {
+	at, _ := time.Parse(VerifyAtLayout, b.VerifyAt) // the configuration has been validated
+	for days := 0; ; days++ {
+		t := time.Date(now.Year(), now.Month(), now.Day()-days, at.Hour(), at.Minute(), 0, 0, now.Location())
+		if !t.After(now) {
+			return t
+		}
+	}
+}
+
+// WithDefaults fills in what isn't set.
+func (b Backup) WithDefaults() Backup {
+	b.setDefaults()
+	return b
+}
+
 func (b *Backup) setDefaults() {
 	if b.To == "" {
 		return

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -16,11 +15,9 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
-	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/node/hostreport"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/images"
-	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
 )
 
@@ -68,7 +65,7 @@ func newCommand(a *command.App, use, short string, run func(session, context.Con
 }
 
 func (s session) enable(ctx context.Context) error {
-	if _, err := k3sAdmin("/"); err != nil {
+	if _, err := kubeconfig.K3sClient("/"); err != nil {
 		return fmt.Errorf("pulling images needs k3s on this server: %w", err)
 	}
 	switch id, err := identity.Load(ctx, s.kv); {
@@ -121,24 +118,11 @@ func (s session) pullIfEnabled(ctx context.Context, backOff bool) (missing []str
 	case !enabled:
 		return nil, errDisabled
 	}
-	admin, err := k3sAdmin("/")
+	admin, err := kubeconfig.K3sClient("/")
 	if err != nil {
 		return nil, err
 	}
 	return images.Pull(ctx, admin, s.node.Status.GetNode(), backOff)
-}
-
-// k3sAdmin returns a client with the kubeconfig of the k3s below root.
-func k3sAdmin(root string) (*kube.Client, error) {
-	k, err := k3sconfig.Inspect(root)
-	if err != nil {
-		return nil, fmt.Errorf("read k3s's configuration: %w", err)
-	}
-	config, err := kubeconfig.LoadConfig(filepath.Join(root, k.Kubeconfig))
-	if err != nil {
-		return nil, err
-	}
-	return kube.New(config)
 }
 
 const credentialsHint = "If the registry needs credentials, put them in /etc/rancher/k3s/registries.yaml, " +
