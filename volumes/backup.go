@@ -29,7 +29,7 @@ type Backup struct {
 	Sequence int64     `json:"sequence"`
 	Time     time.Time `json:"time"`
 	Bytes    int64     `json:"bytes"`
-	// Files counts everything but directories.
+	// Files counts regular files and mount points.
 	Files int64 `json:"files"`
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -28,7 +29,21 @@ func SetEnabled(ctx context.Context, kv etcdserverpb.KVClient, on bool) error {
 	if !on {
 		return k3sdata.Set(ctx, kv, SettingKey, nil)
 	}
-	return k3sdata.Set(ctx, kv, SettingKey, []byte("on"))
+	return k3sdata.Update(ctx, kv, SettingKey, func(old []byte) ([]byte, error) {
+		if old != nil {
+			return old, nil
+		}
+		return time.Now().UTC().MarshalText()
+	})
+}
+
+// EnabledSince returns when the setting was turned on; the zero time if it is off.
+func EnabledSince(ctx context.Context, kv etcdserverpb.KVClient) (since time.Time, err error) {
+	value, err := k3sdata.Value(ctx, kv, SettingKey)
+	if value != nil {
+		err = since.UnmarshalText(value)
+	}
+	return since, err
 }
 
 // LoadCatalog reads the datastore's catalog.
@@ -56,7 +71,7 @@ func (c Catalog) AddJSON(value []byte) error {
 	return nil
 }
 
-// Publish merges an entry into the datastore's catalog, and replaces the Problem there.
+// Publish merges an entry into the datastore's catalog, and replaces the Outcome there.
 func Publish(ctx context.Context, kv etcdserverpb.KVClient, e Entry) error {
 	return k3sdata.Update(ctx, kv, CatalogPrefix+e.UID, func(old []byte) ([]byte, error) {
 		c := Catalog{e.UID: e}
@@ -66,7 +81,7 @@ func Publish(ctx context.Context, kv etcdserverpb.KVClient, e Entry) error {
 			}
 		}
 		merged := c[e.UID]
-		merged.Problem = e.Problem
+		merged.Outcome = e.Outcome
 		return json.Marshal(merged)
 	})
 }

@@ -13,8 +13,16 @@ type Entry struct {
 	Source Source `json:"source"`
 	// Last is nil before the first backup.
 	Last *Backup `json:"last,omitempty"`
-	// Problem is the error of the last attempt; "" if that succeeded.
+	Outcome
+}
+
+// Outcome is that of the last attempt to back up a volume.
+type Outcome struct {
+	// Problem is its error. Warning says what a successful backup lacks.
 	Problem string `json:"problem,omitempty"`
+	Warning string `json:"warning,omitempty"`
+	// UnusedAt is its time, if it ended with ErrUnused.
+	UnusedAt time.Time `json:"unusedAt,omitzero"`
 }
 
 // Entry returns what the backup proves.
@@ -27,7 +35,7 @@ func (e *Entry) Merge(other Entry) {
 	}
 	if other.Source.Generation > e.Source.Generation {
 		e.Source = other.Source
-		e.Problem = other.Problem
+		e.Outcome = other.Outcome
 	}
 	if other.Last != nil && (e.Last == nil || Compare(*other.Last, *e.Last) > 0) {
 		e.Last = other.Last
@@ -63,18 +71,22 @@ func (s Source) Is(other Source) bool {
 // doesn't become the claim's source.
 var ErrUnused = errors.New("it has no files yet")
 
+// Remedy says what to do if the claim's directory doesn't have its files.
+func (c Claim) Remedy() string {
+	return fmt.Sprintf("Mount its disk, or run sudo shimctl volumes restore %s. "+
+		"To use it as it is, run sudo shimctl volumes release %[1]s", c.Ref())
+}
+
 // Admit decides whether a backup that is about to be made may supersede the last one, and numbers it.
 func (e Entry) Admit(b Backup) (Backup, error) {
-	const remedy = "Mount its disk, or run sudo shimctl volumes restore %[1]s. " +
-		"To back it up as it is, run sudo shimctl volumes release %[1]s"
 	switch {
 	case e.Source.Generation == 0 && b.Files == 0:
 		return b, ErrUnused
 	case e.Source.Generation > 0 && !e.Source.Is(b.Source):
-		return b, fmt.Errorf("%[2]s isn't the directory that had the claim's files on %[3]s. "+remedy,
-			b.Ref(), b.Path, e.Source.Server)
+		return b, fmt.Errorf("%s isn't the directory that had the claim's files on %s. %s",
+			b.Path, e.Source.Server, b.Remedy())
 	case b.Files == 0 && e.Last != nil && e.Last.Files > 0 && e.Last.Generation == e.Source.Generation:
-		return b, fmt.Errorf("%[2]s has lost all its files. "+remedy, b.Ref(), b.Path)
+		return b, fmt.Errorf("%s has lost all its files. %s", b.Path, b.Remedy())
 	}
 	b.Generation = max(e.Source.Generation, 1)
 	b.Sequence = 1

@@ -110,6 +110,15 @@ func (h Host) Record(e Entry) error {
 	return fsutil.WriteDurably(path, value, 0o600)
 }
 
+// Forget undoes Record.
+func (h Host) Forget(uid string) error {
+	path, err := h.file("claims", uid, ".json")
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(path)
+}
+
 // Adopt makes a directory of this server the claim's source, in a new generation. known is from Known.
 // The caller holds the claim's lock.
 func (h Host) Adopt(ctx context.Context, kv etcdserverpb.KVClient, known Catalog, c Claim, path string) error {

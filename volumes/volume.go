@@ -48,6 +48,9 @@ type Volume struct {
 	Uncovered string
 }
 
+// Excluded reports whether the operator wants no backups of it.
+func (v Volume) Excluded() bool { return v.PVC.Annotations[BackupAnnotation] == "false" }
+
 // Pauses reports whether its pods may be frozen.
 func (v Volume) Pauses() bool { return v.PVC.Annotations[PauseAnnotation] != "false" }
 
@@ -87,7 +90,7 @@ func From(claims []core.PersistentVolumeClaim, pvs []core.PersistentVolume, node
 
 func (v Volume) uncovered(nodes []core.Node) string {
 	switch {
-	case v.PVC.Annotations[BackupAnnotation] == "false":
+	case v.Excluded():
 		return "excluded by " + BackupAnnotation
 	case v.PV == nil:
 		return "not bound"

@@ -24,7 +24,7 @@ import (
 	pb "kineshim/proto"
 )
 
-// Submit hands conditions about this server to the daemon behind a control socket. The daemon sets their
+// Submit hands conditions to the daemon behind a control socket. The daemon sets their
 // subject. An older release has no use for them, which is no error.
 func Submit(ctx context.Context, conn grpc.ClientConnInterface, validFor time.Duration, all ...health.Condition) error {
 	request := &pb.SubmitConditionsRequest{
@@ -90,10 +90,17 @@ func (s *Store) keep(all health.Report, validFor time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range all {
-		c.Subject = s.self
+		c.Subject = s.subject(c.Code)
 		s.results[c.Code] = result{c, time.Now().Add(validFor)}
 		s.installed[c.Code.Check().Unit] = true
 	}
+}
+
+func (s *Store) subject(code health.Code) string {
+	if code.Check().Scope == health.Cluster {
+		return ""
+	}
+	return s.self
 }
 
 // Conditions returns a condition for each check that a unit runs. It doesn't block.
@@ -106,10 +113,10 @@ func (s *Store) Conditions() (all []health.Condition) {
 		case time.Now().Before(r.expires):
 			all = append(all, r.condition)
 		case s.installed[check.Unit]:
-			all = append(all, health.Unsure(check.Code, s.self,
+			all = append(all, health.Unsure(check.Code, s.subject(check.Code),
 				fmt.Sprintf("%s has not run lately. On %s: sudo systemctl start %[1]s.timer %[1]s", check.Unit, s.self)))
 		default:
-			all = append(all, health.NotSupported(check.Code, s.self))
+			all = append(all, health.NotSupported(check.Code, s.subject(check.Code)))
 		}
 	}
 	return all
