@@ -148,7 +148,7 @@ func (o *Overview) Write(to io.Writer) error {
 		}
 		fmt.Fprintln(w)
 	}
-	fmt.Fprintf(w, "%d objects, %s. The files in volumes are not in the backup.\n", o.Objects, catalog.FormatSize(o.Bytes))
+	fmt.Fprintf(w, "%d objects, %s. For volumes, see shimctl volumes.\n", o.Objects, catalog.FormatSize(o.Bytes))
 	return w.Flush()
 }
 

@@ -28,6 +28,7 @@ import (
 	"kineshim/cmd/shimctl/statuscmd"
 	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/cmd/shimctl/upgradecmd"
+	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/cmd/shimctl/workloadscmd"
 	"kineshim/internal/process/pgenv"
 	"kineshim/internal/process/service"
@@ -89,6 +90,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		membercmd.NewCertificates(a))
 	addGroup(root, "data", "Data Commands:",
 		backupcmd.NewBackup(a),
+		volumescmd.NewVolumes(a),
 		databasecmd.NewDatabase(a),
 		transfercmd.NewSnapshot(a),
 		transfercmd.NewImport(a),

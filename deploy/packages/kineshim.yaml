@@ -8,6 +8,7 @@ description: |
   lost, the other one takes over about a second later.
 recommends:
   - curl # downloads k3s's installer
+  - restic # backs up volumes
 overrides:
   deb:
     depends:

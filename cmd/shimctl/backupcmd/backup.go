@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"kineshim/backup/backupflags"
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
+	"kineshim/cmd/shimctl/configcmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -56,7 +56,7 @@ it fails, the exit code is 1 too.`,
 		newExport(a), verify, now)
 	cmd.Long = `backup manages continuous, encrypted backups in S3, on an SFTP server or in a directory. They contain
 all Kubernetes objects, k3s's token and version, kineshim's configuration and the application
-databases. They don't contain the files in volumes.`
+databases. For the files in volumes, see shimctl volumes.`
 	return cmd
 }
 
@@ -108,24 +108,6 @@ func updateBackup(ctx context.Context, a *command.App, n *client.Node, job proto
 		return nil
 	}
 	return runBackup(ctx, a, n, &proto.RunBackupRequest{Job: job})
-}
-
-// backupSettings returns the node's backup sections, and gives d the content of their files.
-func backupSettings(ctx context.Context, a *command.App, n *client.Node,
-	d *backupflags.Destination) (config.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	r, err := proto.NewSettingsControlClient(n.Conn).Get(ctx, &proto.GetSettingsRequest{BackupFiles: true})
-	if err != nil {
-		return config.Node{}, client.ExplainCallError(n.Address, err)
-	}
-	d.NodeFiles = r.GetFiles()
-	text := string(r.GetYaml()) + string(r.GetFileYaml())
-	if strings.TrimSpace(text) == "" {
-		return config.Node{}, nil
-	}
-	sections, err := config.ParseSections("the node's settings", []byte(text))
-	return sections.Override(config.Node{}), err
 }
 
 // backupSource has the flags of the commands that read a backup.
@@ -224,7 +206,7 @@ func clusterBackup(ctx context.Context, a *command.App, b *openedBackup,
 			return cfg, err
 		}
 	}
-	cfg, err = backupSettings(ctx, a, b.node, d)
+	cfg, err = configcmd.BackupSettings(ctx, a, b.node, d)
 	if err == nil && (cfg.Backup.To == "" || cfg.BackupKeyFile == "") {
 		err = errors.New("this cluster has no backup: run shimctl backup setup DESTINATION")
 	}

@@ -18,6 +18,7 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/proto"
@@ -33,11 +34,14 @@ type backupSetupOptions struct {
 
 func newSetup(a *command.App) *cobra.Command {
 	var o backupSetupOptions
+	var volumes volumescmd.Setup
 	cmd := &cobra.Command{
 		Use: "setup [DESTINATION]", Short: "start continuous backups on both servers", Args: cobra.MaximumNArgs(1),
 		Long: `setup tests the destination from both servers, stores the settings on both, and makes and verifies
 the first backup. The first time, it prints the recovery key. Store that away from the cluster:
-nobody can read the backups without it, and it is never shown again. setup asks no questions.
+nobody can read the backups without it, and it is never shown again.
+
+In a terminal, it asks whether to back up the files in volumes too. Scripts use --volumes.
 
 DESTINATION is s3://BUCKET/PREFIX, sftp://USER@HOST/PATH, or a directory that both servers have
 mounted. Without it, setup uses the configured one. Run it again to change the destination or the
@@ -53,15 +57,19 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 			if err := configureBackup(ctx, a, n, o); err != nil {
 				return err
 			}
+			if err := volumes.Apply(ctx, a, n); err != nil {
+				return err
+			}
 			first := &proto.RunBackupRequest{Job: proto.RunBackupRequest_VERIFY, DumpsOnlyWarn: true}
 			if err := runBackup(ctx, a, n, first); err != nil {
 				return fmt.Errorf("the first backup failed, and the cluster keeps trying: %w", err)
 			}
-			fmt.Fprintln(a.Stdout, "Backups now run by themselves. They don't contain the files in volumes.")
-			return nil
+			fmt.Fprintln(a.Stdout, "Backups now run by themselves.")
+			return volumes.Ask(ctx, a, n)
 		}),
 	}
 	o.Add(cmd.Flags())
+	volumes.Add(cmd.Flags())
 	cmd.Flags().DurationVar(&o.Interval, "interval", 0,
 		"the most of Kubernetes' changes that losing both servers loses, from 1s (default 1m)")
 	cmd.Flags().BoolVar(&o.newKey, "new-key", false, "generate a new recovery key; needs a destination without backups")
@@ -71,7 +79,7 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 }
 
 func configureBackup(ctx context.Context, a *command.App, n *client.Node, o backupSetupOptions) error {
-	cfg, err := backupSettings(ctx, a, n, &o.Destination)
+	cfg, err := configcmd.BackupSettings(ctx, a, n, &o.Destination)
 	if err != nil {
 		return err
 	}

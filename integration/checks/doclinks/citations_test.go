@@ -15,7 +15,7 @@ var citation = regexp.MustCompile(`\bdocs/[a-z0-9/-]+\.md\b`)
 // citing are the directories whose files may cite pages. Markdown files have links instead.
 var citing = []string{
 	"backup", "cmd", "deploy", "failover", "integration", "internal", "kineshim", "node", "raftwitness", "scripts",
-	"testkit", "workloads",
+	"testkit", "volumes", "workloads",
 	"proto",
 }
 

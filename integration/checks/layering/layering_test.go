@@ -34,8 +34,8 @@ func TestDependencies_PointOneWay(t *testing.T) {
 			"github.com/k3s-io/", "github.com/vishvananda/", "github.com/prometheus/", "kineshim/proto",
 			"kineshim/internal/health/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
 		"workloads/rules": {"kineshim/", "k8s.io/client-go/"},
-		// Only shimctl reads other databases.
-		"cmd/kineshim":         {"modernc.org/", "github.com/go-sql-driver/"},
+		// Only shimctl reads other databases, and volumes.
+		"cmd/kineshim":         {"modernc.org/", "github.com/go-sql-driver/", "kineshim/volumes/"},
 		"raftwitness":          {"kineshim/proto", "kineshim/internal/config"},
 		"failover":             {"go.etcd.io/etcd/", "github.com/k3s-io/", "github.com/hashicorp/raft"},
 		"kineshim":             {"github.com/hashicorp/raft"},
@@ -100,7 +100,7 @@ func TestEngines_DoNotImportEndpoint(t *testing.T) {
 // share is below internal/, which imports none of them. Tests may import anything.
 func TestParts_DoNotImportEachOther(t *testing.T) {
 	parts := []string{"kineshim/kineshim", "kineshim/failover", "kineshim/raftwitness", "kineshim/node",
-		"kineshim/workloads"}
+		"kineshim/workloads", "kineshim/volumes"}
 	within := func(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg, part+"/") }
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false",
 		"-f", `{{.ImportPath}} {{join .Imports " "}}`,

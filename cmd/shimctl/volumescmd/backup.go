@@ -1,0 +1,157 @@
+package volumescmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/health"
+	"kineshim/node/hostreport"
+	"kineshim/proto"
+	"kineshim/volumes"
+	"kineshim/volumes/backups"
+	"kineshim/volumes/restic"
+)
+
+// validFor covers several runs of the timer.
+const validFor = 5 * time.Minute
+
+func newBackup(a *command.App) *cobra.Command {
+	var scheduled bool
+	cmd := &cobra.Command{
+		Use: "backup [NAMESPACE/CLAIM]...", Short: "back up this server's volumes now",
+		Long:    "backup does now what happens every hour, for the named volumes or all of this server's.",
+		Example: "  sudo shimctl volumes backup shop/data",
+		RunE: withNode(a, func(ctx context.Context, s *session, args []string) error {
+			if scheduled {
+				return s.scheduled(ctx)
+			}
+			if err := s.findK3s(); err != nil {
+				return err
+			}
+			defer s.refresh(ctx)
+			return s.backUpAll(ctx, args)
+		}),
+	}
+	cmd.Flags().BoolVar(&scheduled, "scheduled", false, "for the timer: do what is due, and report to shimctl status")
+	return cmd
+}
+
+func newCheck(a *command.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "check", Short: "read part of the volumes' backups back, and delete expired ones", Args: command.NoArgs,
+		Long:    fmt.Sprintf("check does now what happens every night. Each run reads another 1/%d of the data.", backups.Parts),
+		Example: "  sudo shimctl volumes check",
+		RunE: withSession(a, func(ctx context.Context, s *session, _ []string) error {
+			defer s.refresh(ctx)
+			switch err := s.server().Maintain(ctx, true); {
+			case errors.Is(err, restic.ErrLocked):
+				fmt.Fprintln(a.Stdout, "The check found no damage. Expired backups stay while the repository is in use.")
+			case err != nil:
+				return err
+			default:
+				fmt.Fprintln(a.Stdout, "The check found no damage, and expired backups are deleted.")
+			}
+			return nil
+		}),
+	}
+}
+
+func (s *session) scheduled(ctx context.Context) error {
+	on, err := s.enabled(ctx)
+	if !on && !s.hasReported() {
+		return nil // a cluster that has never had the setting doesn't depend on this unit
+	}
+	if !on && err == nil {
+		s.report(ctx, backups.Unobserved(backups.ErrOff))
+		return nil
+	}
+	if missing := s.findK3s(); missing != nil {
+		s.report(ctx, backups.Unobserved(cmp.Or(err, missing)))
+		return nil
+	}
+	s.server().Run(ctx, func(all []health.Condition) { s.report(ctx, all) }, s.warn)
+	return nil
+}
+
+// hasReported reports whether the daemon expects this unit's conditions.
+func (s *session) hasReported() bool {
+	return slices.ContainsFunc(proto.ReportOf(s.node.Status.GetConditions()), func(c health.Condition) bool {
+		return c.Code == health.VolumeBackupFailed && c.Subject == s.node.Status.GetNode() && !c.Unsupported
+	})
+}
+
+func (s *session) warn(err error) { fmt.Fprintln(s.app.Stderr, "shimctl: warning:", err) }
+
+func (s *session) report(ctx context.Context, all []health.Condition) {
+	limited, cancel := context.WithTimeout(ctx, s.app.Timeout)
+	defer cancel()
+	if err := hostreport.Submit(limited, s.node.Conn, validFor, all...); err != nil && ctx.Err() == nil {
+		s.warn(err)
+	}
+}
+
+// refresh updates the conditions after a command. If it can't, the timer does.
+func (s *session) refresh(ctx context.Context) {
+	if st, err := s.server().Observe(ctx); err == nil {
+		s.report(ctx, s.server().Conditions(ctx, st))
+	}
+}
+
+func (s *session) backUpAll(ctx context.Context, refs []string) error {
+	st, err := s.server().Observe(ctx)
+	if err != nil {
+		return err
+	}
+	for _, ref := range refs {
+		v, err := volumes.Find(st.Volumes, ref)
+		if err := cmp.Or(err, s.server().Covers(v)); err != nil {
+			return err
+		}
+	}
+	chosen := slices.DeleteFunc(st.Volumes, func(v volumes.Volume) bool {
+		return s.server().Covers(v) != nil || len(refs) > 0 && !slices.Contains(refs, v.Ref())
+	})
+	if len(chosen) == 0 {
+		fmt.Fprintf(s.app.Stdout, "%s has no volumes to back up.\n", s.host.Server)
+	}
+	var failed error
+	for _, v := range chosen {
+		if err := s.backUp(ctx, v.Claim); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("back up %s: %w", v.Ref(), err))
+		}
+	}
+	return cmp.Or(ctx.Err(), failed)
+}
+
+func (s *session) backUp(ctx context.Context, c volumes.Claim) error {
+	lock, err := s.host.Lock(ctx, c.UID, func() {
+		fmt.Fprintf(s.app.Stdout, "Waiting for another backup or restore of %s.\n", c.Ref())
+	})
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	show := s.app.NewProgress(c.Ref())
+	r, err := s.server().BackUp(ctx, c, show.BytesSoFar)
+	show.Clear()
+	switch {
+	case errors.Is(err, volumes.ErrUnused):
+		fmt.Fprintf(s.app.Stdout, "Skipped %s: %v.\n", c.Ref(), err)
+		return nil
+	case err != nil:
+		return err
+	case r.Warning != "":
+		s.warn(fmt.Errorf("the backup of %s is %s", c.Ref(), r.Warning))
+	}
+	fmt.Fprintf(s.app.Stdout, "Backed up %s: %s, paused for %s.\n",
+		c.Ref(), render.Bytes(uint64(r.Last.Bytes)), render.Millis(r.Pause.Milliseconds()))
+	return nil
+}
