@@ -74,6 +74,7 @@ type WorkloadsReport struct {
 	Notes         []string               `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`          // what is happening now, and what needs attention
 	Servers       []*ServerForecast      `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
 	MoveAfterMs   int64                  `protobuf:"varint,5,opt,name=move_after_ms,json=moveAfterMs,proto3" json:"move_after_ms,omitempty"`
+	Off           string                 `protobuf:"bytes,6,opt,name=off,proto3" json:"off,omitempty"` // the other server, while there is proof that it is off
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +142,13 @@ func (x *WorkloadsReport) GetMoveAfterMs() int64 {
 		return x.MoveAfterMs
 	}
 	return 0
+}
+
+func (x *WorkloadsReport) GetOff() string {
+	if x != nil {
+		return x.Off
+	}
+	return ""
 }
 
 type ServerForecast struct {
@@ -830,13 +838,14 @@ const file_workloads_proto_rawDesc = "" +
 	"\n" +
 	"\x0fworkloads.proto\x12\vkineshim.v1\"9\n" +
 	"\x10WorkloadsRequest\x12%\n" +
-	"\x0eonly_requested\x18\x01 \x01(\bR\ronlyRequested\"\xba\x01\n" +
+	"\x0eonly_requested\x18\x01 \x01(\bR\ronlyRequested\"\xcc\x01\n" +
 	"\x0fWorkloadsReport\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1c\n" +
 	"\trequested\x18\x02 \x01(\bR\trequested\x12\x14\n" +
 	"\x05notes\x18\x03 \x03(\tR\x05notes\x125\n" +
 	"\aservers\x18\x04 \x03(\v2\x1b.kineshim.v1.ServerForecastR\aservers\x12\"\n" +
-	"\rmove_after_ms\x18\x05 \x01(\x03R\vmoveAfterMs\"\x8f\x01\n" +
+	"\rmove_after_ms\x18\x05 \x01(\x03R\vmoveAfterMs\x12\x10\n" +
+	"\x03off\x18\x06 \x01(\tR\x03off\"\x8f\x01\n" +
 	"\x0eServerForecast\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +

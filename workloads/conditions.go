@@ -261,7 +261,8 @@ func (s standpoint) pending(c health.Condition, down string) health.Condition {
 
 func pinned(c health.Condition, down string) health.Condition {
 	c.Summary += fmt.Sprintf(": they can only run on %s, which is down.", down)
-	return c.Do(fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down))
+	return c.Do(fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down),
+		"if it is lost, and its volumes are backed up, run on the other server: sudo shimctl volumes restore --server "+down)
 }
 
 func named[T any](all []T) string {

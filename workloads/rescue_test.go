@@ -86,7 +86,9 @@ func TestManager_ExclusivePodWaitsForOperator(t *testing.T) {
 				w.require("the outage is reported", w.node1.reports(health.PodsWaiting))
 
 				w.node2.powerOff()
+				w.require("silence is no proof", !w.node1.reportsOtherOff())
 				w.require("node off succeeds", w.node1.confirmOtherOff() == nil)
+				w.require("the proof is reported", w.node1.reportsOtherOff())
 				w.awaitRescue(w.node1, 3*time.Second)
 				w.await("the report ends", idleEvery, func() bool { return !w.node1.reports(health.PodsWaiting) })
 			})

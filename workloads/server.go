@@ -63,6 +63,9 @@ func (s Server) Report(ctx context.Context, in *pb.WorkloadsRequest) (*pb.Worklo
 		r.Notes = []string{"can't read Kubernetes' objects: " + err.Error()}
 	}
 	r.Notes = append(r.Notes, s.notes()...)
+	if now := s.situation(); now.act && now.off {
+		r.Off = s.cfg.Other
+	}
 	return r, nil
 }
 

@@ -56,6 +56,16 @@ func (m *machine) confirmOtherOff() error {
 	})
 }
 
+// reportsOtherOff is what shimctl volumes restore asks.
+func (m *machine) reportsOtherOff() (off bool) {
+	err := m.call(func(ctx context.Context, s Server) error {
+		r, err := s.Report(ctx, &pb.WorkloadsRequest{})
+		off = r.GetOff() == m.other().name
+		return err
+	})
+	return err == nil && off
+}
+
 // reports returns whether the manager has a failing condition about the whole cluster.
 func (m *machine) reports(code health.Code) bool { return m.condition(code, "").Fails() }
 
