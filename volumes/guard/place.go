@@ -1,0 +1,115 @@
+package guard
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"kineshim/volumes"
+)
+
+// Content is what is at a volume's path. The zero value stands for nothing.
+type Content struct {
+	// Source is zero unless it is a directory.
+	volumes.Source
+	// Blocked means that it is a file or a link.
+	Blocked, Empty bool
+}
+
+// Inspect returns what is at a volume's path.
+func Inspect(h volumes.Host, path string) (Content, error) {
+	dir, err := h.Open(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return Content{}, nil
+	case errors.Is(err, unix.ENOTDIR):
+		return Content{Blocked: true}, nil
+	case err != nil:
+		return Content{}, err
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(2)
+	if err != nil && err != io.EOF {
+		return Content{}, err
+	}
+	source, err := h.Identify(dir)
+	return Content{Source: source, Empty: len(names) == 0 || slices.Equal(names, []string{"lost+found"})}, err
+}
+
+// CreateParent is Host.OpenParent, but creates missing directories.
+func CreateParent(h volumes.Host, path string) (*os.File, error) {
+	parent, err := h.OpenParent(path)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return parent, err
+	}
+	dir := filepath.Dir(path)
+	if slices.Contains(h.Allowed, dir) { // it is private, as k3s's provisioner leaves it
+		err = errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Mkdir(dir, 0o700))
+	} else {
+		err = change(h, "create", dir, func(parent int, name string) error { return unix.Mkdirat(parent, name, 0o755) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	return h.OpenParent(path)
+}
+
+// change durably changes the directory entry at a volume's path.
+func change(h volumes.Host, op, path string, do func(parent int, name string) error) error {
+	parent, err := CreateParent(h, path)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	if err := do(int(parent.Fd()), filepath.Base(path)); err != nil {
+		return &fs.PathError{Op: op, Path: path, Err: err}
+	}
+	return parent.Sync()
+}
+
+// SetAside frees a volume's path, and says where its files are now. No PV has that name, so the
+// provisioner never deletes them.
+func SetAside(h volumes.Host, path string, out io.Writer) error {
+	return change(h, "set aside", path, func(parent int, name string) error {
+		var s unix.Stat_t
+		switch err := unix.Fstatat(parent, name, &s, unix.AT_SYMLINK_NOFOLLOW); {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return err
+		case s.Mode == unix.S_IFREG && s.Size == 0: // from block
+			return unix.Unlinkat(parent, name, 0)
+		}
+		aside := fmt.Sprintf("%.200s.replaced-%s", name, time.Now().UTC().Format("20060102T150405.000000Z"))
+		if err := unix.Renameat(parent, name, parent, aside); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "The replaced files are kept in %s\n", filepath.Join(filepath.Dir(path), aside))
+		return nil
+	})
+}
+
+// Install moves a directory to a volume's path, which must be free.
+func Install(h volumes.Host, from, path string) error {
+	return change(h, "install", path, func(parent int, name string) error {
+		return unix.Renameat(unix.AT_FDCWD, from, parent, name)
+	})
+}
+
+// block puts an empty file without permissions at a volume's path. The kubelet can neither mount that
+// as a directory nor create one there.
+func block(h volumes.Host, path string, out io.Writer) error {
+	if err := SetAside(h, path, out); err != nil {
+		return err
+	}
+	return change(h, "block", path, func(parent int, name string) error {
+		return unix.Mknodat(parent, name, unix.S_IFREG, 0)
+	})
+}
