@@ -1,0 +1,118 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	core "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"kineshim/internal/timers"
+	"kineshim/volumes"
+	"kineshim/workloads/kube"
+)
+
+const (
+	// replacesAnnotation on a PV has the UID of the one that a restore has replaced.
+	replacesAnnotation = "kineshim/replaces"
+	// provisionerNodeAnnotation tells local-path-provisioner where to delete the directory.
+	provisionerNodeAnnotation = "local.path.provisioner/selected-node"
+
+	// reactTimeout covers the election of a new controller manager, and a kubelet's cleanup.
+	reactTimeout = 90 * time.Second
+	pollEvery    = 200 * time.Millisecond
+)
+
+type fields = map[string]any
+
+func ignoreNotFound(err error) error {
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	return err
+}
+
+// unbind deletes the PV. Without it, no pod that uses the claim is scheduled or mounted, whoever creates it.
+func (r Restorer) unbind(ctx context.Context, it *Item) error {
+	name, uid := it.PV.Name, it.PV.UID
+	err := r.Kube.Patch(ctx, volumes.PersistentVolumes, name, types.MergePatchType, fields{
+		"metadata": fields{"uid": uid}, "spec": fields{"persistentVolumeReclaimPolicy": core.PersistentVolumeReclaimRetain},
+	})
+	if err == nil {
+		err = r.Kube.Delete(ctx, volumes.PersistentVolumes, name, *metav1.NewPreconditionDeleteOptions(string(uid)))
+	}
+	if err == nil { // last, or Kubernetes would add its finalizer again
+		err = r.Kube.Patch(ctx, volumes.PersistentVolumes, name, types.MergePatchType,
+			fields{"metadata": fields{"uid": uid, "finalizers": nil}})
+	}
+	if ignoreNotFound(err) != nil {
+		return err
+	}
+	return r.awaitPhase(ctx, it, core.ClaimLost)
+}
+
+// bind creates the PV again, on this server. Its claimRef still has the claim's UID, so Kubernetes binds it.
+func (r Restorer) bind(ctx context.Context, it *Item, node core.Node) error {
+	old := it.PV.DeepCopy()
+	pv := core.PersistentVolume{TypeMeta: old.TypeMeta, Spec: old.Spec,
+		ObjectMeta: metav1.ObjectMeta{Name: old.Name, Labels: old.Labels, Annotations: old.Annotations}}
+	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, replacesAnnotation, string(old.UID))
+	if pv.Annotations[provisionerNodeAnnotation] != "" {
+		pv.Annotations[provisionerNodeAnnotation] = node.Name
+	}
+	if it.Server != node.Name {
+		pv.Spec.NodeAffinity.Required.NodeSelectorTerms = []core.NodeSelectorTerm{{
+			MatchExpressions: []core.NodeSelectorRequirement{{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn,
+				Values: []string{cmp.Or(node.Labels[core.LabelHostname], node.Name)}}},
+		}}
+	}
+	return r.Kube.Create(ctx, volumes.PersistentVolumes, "", pv)
+}
+
+func (r Restorer) claim(ctx context.Context, it *Item) (*core.PersistentVolumeClaim, error) {
+	c, err := kube.Get[core.PersistentVolumeClaim](ctx, r.Kube, volumes.Claims.In(it.Namespace), it.Name)
+	if apierrors.IsNotFound(err) || err == nil && (c.UID != it.PVC.UID || c.DeletionTimestamp != nil) {
+		return nil, errors.New("the claim has been deleted meanwhile")
+	}
+	return c, err
+}
+
+// requireUnchanged checks that the claim still exists, and that its PV is absent or has this UID.
+func (r Restorer) requireUnchanged(ctx context.Context, it *Item, uid types.UID) error {
+	if _, err := r.claim(ctx, it); err != nil {
+		return err
+	}
+	pv, err := kube.Get[core.PersistentVolume](ctx, r.Kube, volumes.PersistentVolumes, it.PV.Name)
+	if err == nil && pv.UID != uid {
+		return fmt.Errorf("its pods can't be kept stopped, because something has recreated the PersistentVolume %s. "+
+			"If a tool such as Flux or Argo CD manages it, suspend that", pv.Name)
+	}
+	return ignoreNotFound(err)
+}
+
+func (r Restorer) awaitPhase(ctx context.Context, it *Item, phase core.PersistentVolumeClaimPhase) error {
+	return await(ctx, reactTimeout, "Kubernetes to mark the claim as "+string(phase), func() (bool, error) {
+		c, err := r.claim(ctx, it)
+		if err == nil && phase == core.ClaimLost {
+			err = r.requireUnchanged(ctx, it, it.PV.UID)
+		}
+		return err == nil && c.Status.Phase == phase, err
+	})
+}
+
+func await(ctx context.Context, timeout time.Duration, what string, check func() (done bool, err error)) error {
+	for began := time.Now(); time.Since(began) < timeout; {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+		if !timers.Sleep(ctx, pollEvery) {
+			return ctx.Err()
+		}
+	}
+	return fmt.Errorf("timed out after %v waiting for %s: check systemctl status k3s on both servers", timeout, what)
+}

@@ -1,0 +1,261 @@
+package restore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
+
+	"kineshim/internal/k3s/k3sdata"
+	"kineshim/testkit/k3stest"
+	"kineshim/volumes"
+	"kineshim/workloads/kube"
+)
+
+var (
+	must       = k3stest.Must
+	claims     = []string{"data", "media"}
+	both       = Request{Claims: []string{"shop/data", "shop/media"}}
+	errKilled  = errors.New("killed")
+	errNoProof = errors.New("no proof")
+)
+
+// world has node2's real files and a real datastore. It simulates Kubernetes, with one pod that uses two
+// claims, and that a controller replaces at once.
+type world struct {
+	etcdserverpb.KVClient
+	Restorer
+	t      *testing.T
+	nodes  map[string]*core.Node
+	pvcs   map[string]*core.PersistentVolumeClaim
+	pvs    map[string]*core.PersistentVolume
+	pod    core.Pod
+	uids   int
+	proof  bool
+	output strings.Builder
+	// started has what each new pod found in its volumes.
+	started []string
+	// afterEffect is called after each change, and each line of output.
+	afterEffect func()
+}
+
+func newWorld(t *testing.T, kv etcdserverpb.KVClient, server string) *world {
+	k3stest.Store(t, kv, nil)
+	w := &world{KVClient: kv, t: t, afterEffect: func() {}, nodes: map[string]*core.Node{},
+		pvcs: map[string]*core.PersistentVolumeClaim{}, pvs: map[string]*core.PersistentVolume{}}
+	client, err := kube.New(&rest.Config{Host: "http://kubernetes.invalid", Transport: w})
+	must(t, err)
+	w.Restorer = Restorer{Kube: client, KV: w, Out: w, Extract: w.extractBackup, RequireOff: w.requireProof,
+		Host: volumes.Host{Server: "node2", StateDir: t.TempDir(), Allowed: []string{t.TempDir() + "/k3s/storage"}}}
+	for _, name := range []string{"node1", "node2"} {
+		w.nodes[name] = &core.Node{ObjectMeta: w.meta(name), Status: core.NodeStatus{
+			Conditions: []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}}}
+	}
+	w.pod = core.Pod{ObjectMeta: w.meta("web-0"), Spec: core.PodSpec{NodeName: server}}
+	w.pod.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}
+	for _, name := range claims {
+		w.addVolume(name, server)
+	}
+	return w
+}
+
+func (w *world) meta(name string) metav1.ObjectMeta {
+	w.uids++
+	return metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(fmt.Sprint("uid", w.uids))}
+}
+
+func (w *world) path(name string) string { return filepath.Join(w.Host.Allowed[0], name) }
+
+func (w *world) addVolume(name, server string) {
+	pvc := &core.PersistentVolumeClaim{ObjectMeta: w.meta(name), Spec: core.PersistentVolumeClaimSpec{VolumeName: name}}
+	w.pvcs[name] = pvc
+	w.pvs[name] = &core.PersistentVolume{ObjectMeta: w.meta(name), Spec: core.PersistentVolumeSpec{
+		ClaimRef: &core.ObjectReference{UID: pvc.UID}, PersistentVolumeReclaimPolicy: core.PersistentVolumeReclaimDelete,
+		PersistentVolumeSource: core.PersistentVolumeSource{Local: &core.LocalVolumeSource{Path: w.path(name)}},
+		NodeAffinity: &core.VolumeNodeAffinity{Required: &core.NodeSelector{NodeSelectorTerms: []core.NodeSelectorTerm{{
+			MatchExpressions: []core.NodeSelectorRequirement{{Key: core.LabelHostname, Operator: "In", Values: []string{server}}},
+		}}}},
+	}}
+	w.pvs[name].Annotations = map[string]string{provisionerNodeAnnotation: server}
+	w.pod.Spec.Volumes = append(w.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
+		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: name}}})
+	b := volumes.Backup{ID: name, Claim: volumes.Claim{Namespace: "shop", Name: name, UID: string(pvc.UID)}, Files: 1,
+		Source: volumes.Source{Server: server, Path: w.path(name), Directory: "lost", Generation: 1}, Time: time.Now()}
+	w.Backups = append(w.Backups, b)
+	must(w.t, volumes.Publish(w.t.Context(), w, b.Entry()))
+}
+
+// writeFiles gives the volumes files on node2, and makes them the claims' sources.
+func (w *world) writeFiles() {
+	for _, b := range w.Backups {
+		k3stest.WriteFiles(w.t, b.Path, map[string]string{"file": "present"})
+		must(w.t, w.Host.Adopt(w.t.Context(), w, volumes.Catalog{b.UID: b.Entry()}, b.Claim, b.Path))
+	}
+}
+
+func (w *world) silenceNode1() { w.nodes["node1"].Status.Conditions = nil }
+
+// read returns the content of the directories that match a pattern.
+func (w *world) read(pattern string) string {
+	files, err := filepath.Glob(w.path(pattern) + "/file")
+	must(w.t, err)
+	var all []string
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		must(w.t, err)
+		all = append(all, string(content))
+	}
+	return strings.Join(all, " ")
+}
+
+func (w *world) want(what string, got, want any) {
+	w.t.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		w.t.Fatalf("%s: got %v, want %v\n%s", what, got, want, &w.output)
+	}
+}
+
+func (w *world) restore(q Request) (err error) {
+	defer func() {
+		if p := recover(); p == errKilled {
+			err = errKilled
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	p, err := w.Plan(w.t.Context(), q)
+	if err != nil {
+		return err
+	}
+	return errors.Join(w.Run(w.t.Context(), p), p.Failed)
+}
+
+func (w *world) extractBackup(_ context.Context, _ volumes.Backup, dir string) error {
+	k3stest.WriteFiles(w.t, dir+".partial", map[string]string{"file": "backup"})
+	w.afterEffect()
+	defer w.afterEffect()
+	return os.Rename(dir+".partial", dir)
+}
+
+func (w *world) requireProof(context.Context, string) error {
+	if !w.proof {
+		return errNoProof
+	}
+	return nil
+}
+
+func (w *world) Write(line []byte) (int, error) {
+	defer w.afterEffect()
+	return w.output.Write(line)
+}
+
+func (w *world) Txn(ctx context.Context, r *etcdserverpb.TxnRequest, o ...grpc.CallOption) (
+	*etcdserverpb.TxnResponse, error) {
+	w.afterEffect() // of the files
+	defer w.afterEffect()
+	return w.KVClient.Txn(ctx, r, o...)
+}
+
+// storeObjects writes the claims and PVs as the API server does.
+func (w *world) storeObjects() {
+	for _, name := range claims {
+		for prefix, object := range map[string]interface{ Marshal() ([]byte, error) }{
+			"/registry/persistentvolumes/": w.pvs[name], "/registry/persistentvolumeclaims/shop/": w.pvcs[name],
+		} {
+			encoded, err := object.Marshal()
+			must(w.t, err)
+			must(w.t, k3sdata.Set(w.t.Context(), w, prefix+name, append([]byte("k8s\x00"), k3stest.Field(2, encoded)...)))
+		}
+	}
+}
+
+func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
+	plural, name, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(r.URL.Path, "/api/v1/"), "namespaces/shop/"), "/")
+	w.reconcile()
+	result := map[string]any{"nodes": get(w.nodes, name), "persistentvolumeclaims": get(w.pvcs, name),
+		"persistentvolumes": get(w.pvs, name), "pods": get(map[string]*core.Pod{w.pod.Name: &w.pod}, name)}[plural]
+	response := httptest.NewRecorder()
+	response.Header().Set("Content-Type", "application/json")
+	if result == nil {
+		response.WriteHeader(http.StatusNotFound)
+		return response.Result(), nil
+	}
+	if r.Method != http.MethodGet {
+		w.change(r, plural)
+		w.reconcile()
+		w.afterEffect()
+	}
+	must(w.t, json.NewEncoder(response).Encode(result))
+	return response.Result(), nil
+}
+
+func get[T any](objects map[string]*T, name string) any {
+	if name == "" {
+		return fields{"items": slices.Collect(maps.Values(objects))}
+	}
+	if object, found := objects[name]; found {
+		return object
+	}
+	return nil
+}
+
+func (w *world) change(r *http.Request, plural string) {
+	decode := func(into any) { must(w.t, json.NewDecoder(r.Body).Decode(into)) }
+	switch pv := w.pvs[path.Base(r.URL.Path)]; {
+	case plural == "pods":
+		var o metav1.DeleteOptions
+		decode(&o)
+		w.want("the deletion is forced", o.GracePeriodSeconds != nil, w.proof || w.nodes[w.pod.Spec.NodeName] == nil)
+		w.pod.UID = w.meta("").UID
+		w.pod.Spec.NodeName = ""
+	case r.Method == http.MethodPost:
+		decode(&pv)
+		w.want("the PV exists", w.pvs[pv.Name] != nil, false)
+		pv.UID = w.meta("").UID
+		w.pvs[pv.Name] = pv
+	case r.Method == http.MethodDelete:
+		w.want("the deleted PV's policy", pv.Spec.PersistentVolumeReclaimPolicy, "Retain")
+		_, err := os.Stat(filepath.Join(w.Host.StateDir, "replaced", string(pv.UID)+".json"))
+		must(w.t, err)
+		pv.DeletionTimestamp = new(metav1.Now())
+	default:
+		decode(pv)
+	}
+}
+
+func (w *world) reconcile() {
+	var servers []string
+	for name, pvc := range w.pvcs {
+		pv := w.pvs[name]
+		if pv == nil || pv.DeletionTimestamp != nil && pv.Finalizers == nil {
+			delete(w.pvs, name)
+			pvc.Status.Phase = core.ClaimLost
+			continue
+		}
+		pv.Finalizers = []string{"kubernetes.io/pv-protection"}
+		pvc.Status.Phase = core.ClaimBound
+		server, _ := volumes.Locate(pv, nil)
+		servers = append(servers, server)
+	}
+	if w.pod.Spec.NodeName == "" && len(servers) == 2 && servers[0] == servers[1] {
+		w.pod.Spec.NodeName = servers[0]
+		w.started = append(w.started, servers[0]+":"+w.read("data")+","+w.read("media"))
+	}
+}
