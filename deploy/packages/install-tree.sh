@@ -58,7 +58,8 @@ install_one() {
 	fi
 	! needs_links || systemctl --quiet link "$units/$name"*.*
 	if needs_links && [[ $name == kineshim ]]; then
-		mkdir -p /etc/systemd/system/cri-containerd-.scope.d
+		mkdir -p /etc/systemd/system/{cri-containerd-.scope,k3s.service}.d
+		ln -sf "$units/k3s.service.d/kineshim-volumes.conf" /etc/systemd/system/k3s.service.d/
 		ln -sf "$units/cri-containerd-.scope.d/kineshim.conf" /etc/systemd/system/cri-containerd-.scope.d/
 	fi
 	run_script "$name" postinst "$versions"
@@ -81,7 +82,7 @@ uninstall_one() {
 	rm "$manifest"
 	find "${manifest%/*}" -type d -empty -delete
 	[[ ! -d $destdir$prefix/share/$name ]] || rmdir --ignore-fail-on-non-empty "$destdir$prefix/share/$name"
-	rmdir "$destdir"{"$prefix/lib",/etc}/systemd/system/cri-containerd-.scope.d 2>/dev/null || true # if empty
+	rmdir "$destdir"{"$prefix/lib",/etc}/systemd/system/{cri-containerd-.scope,k3s.service}.d 2>/dev/null || true # if empty
 	run_script "$name" postrm 0
 	echo "removed $name from $destdir$prefix"
 	! on_system || echo "kept: its user, its data in /var/lib/$name, and its configuration in /etc/$name"

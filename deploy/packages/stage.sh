@@ -50,5 +50,6 @@ if [[ $name == kineshim ]]; then
 	done
 	put "$prefix/share/kineshim/fence_plug" 0755 <deploy/fence/fence_plug
 	put "$prefix/lib/systemd/system/cri-containerd-.scope.d/kineshim.conf" <deploy/systemd/containers.conf
+	relocate deploy/systemd/k3s.conf | put "$prefix/lib/systemd/system/k3s.service.d/kineshim-volumes.conf"
 	relocate deploy/packages/needrestart.conf | put /etc/needrestart/conf.d/kineshim.conf
 fi

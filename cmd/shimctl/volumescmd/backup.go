@@ -65,6 +65,9 @@ func newCheck(a *command.App) *cobra.Command {
 }
 
 func (s *session) scheduled(ctx context.Context) error {
+	if err := s.retire(ctx); err != nil {
+		s.warn(err)
+	}
 	on, err := s.enabled(ctx)
 	if !on && !s.hasReported() {
 		return nil // a cluster that has never had the setting doesn't depend on this unit
