@@ -21,14 +21,12 @@ type Source struct {
 	// Time is stored in whole seconds. The default is now.
 	Time time.Time
 	Tags []string
-	// Verify, if set, is called after the upload. If it fails, there is no snapshot.
-	Verify func() error
 	// Progress, if set, gets the bytes transferred so far.
 	Progress func(bytes int64)
 }
 
 // Backup stores a directory, and creates the repository if necessary. Whatever fails or dies, the
-// snapshot only exists if restic has read every file and Verify has passed.
+// snapshot only exists if restic has read every file.
 func (r *Repository) Backup(ctx context.Context, s Source) (Snapshot, error) {
 	if r.options.ReadOnly {
 		return Snapshot{}, errReadOnly
@@ -49,15 +47,11 @@ func (r *Repository) Backup(ctx context.Context, s Source) (Snapshot, error) {
 		j.parent = rejected.(*file)
 		j.args = append(j.args, "--parent="+j.parent.id)
 	}
-	j.accept = func(snapshot *file, err error) error {
-		if err == nil && s.Verify != nil {
-			err = s.Verify()
-		}
+	j.created = func(snapshot *file, err error) {
 		if err != nil {
 			r.rejected.Store(s.Dir, snapshot)
 		}
 		result.ID = snapshot.id
-		return err
 	}
 	if err := r.create(ctx); err != nil {
 		return Snapshot{}, fmt.Errorf("open the repository: %w", err)

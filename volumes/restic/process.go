@@ -49,8 +49,8 @@ type job struct {
 	progress func(bytes int64)
 	// parent is a snapshot that only this process sees.
 	parent *file
-	// accept decides whether the process's snapshot is stored, given the error of the process.
-	accept func(snapshot *file, failure error) error
+	// created gets the process's snapshot, which is only stored if the process hasn't failed.
+	created func(snapshot *file, failure error)
 }
 
 // write runs a job that locks the repository, and removes stale locks if they are in its way.
@@ -84,7 +84,8 @@ func (r *Repository) run(ctx context.Context, j job) ([]byte, error) {
 	// The process's connections are closed, which cancels their requests.
 	err = cmp.Or(err, web.Shutdown(ctx), web.Close())
 	if snapshot := s.snapshot(); snapshot != nil {
-		if err = j.accept(snapshot, err); err == nil {
+		j.created(snapshot, err)
+		if err == nil {
 			err = s.commit(ctx)
 		}
 	}

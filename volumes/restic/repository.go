@@ -2,7 +2,7 @@
 //
 // restic never accesses the destination. Each of its processes gets a REST server on loopback, which
 // uses the same store as the other backups, with its mount check, host keys and timeouts. That server
-// also enforces read-only access, and withholds a snapshot until it is known to be good.
+// also enforces read-only access, and withholds a snapshot until restic has succeeded.
 package restic
 
 import (
@@ -55,7 +55,7 @@ type Repository struct {
 	rejected sync.Map
 }
 
-// Snapshot is a complete and verified backup.
+// Snapshot is a complete backup.
 type Snapshot struct {
 	ID      string    `json:"id"`
 	Time    time.Time `json:"time"`
