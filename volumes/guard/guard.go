@@ -88,7 +88,7 @@ func BeforeStart(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, 
 		if v.Server == h.Server && known[v.UID].Last != nil {
 			errs = append(errs, blockIfLost(h, v, known[v.UID], recorded, out))
 		}
-		if recorded { // the datastore may have been rolled back
+		if recorded || known[v.UID].Last != nil { // a restored datastore may know less
 			errs = append(errs, volumes.Publish(ctx, kv, known[v.UID]))
 		}
 	}

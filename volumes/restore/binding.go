@@ -89,8 +89,8 @@ func (r Restorer) requireUnchanged(ctx context.Context, it *Item, uid types.UID)
 	}
 	pv, err := kube.Get[core.PersistentVolume](ctx, r.Kube, volumes.PersistentVolumes, it.PV.Name)
 	if err == nil && pv.UID != uid {
-		return fmt.Errorf("its pods can't be kept stopped, because something has recreated the PersistentVolume %s. "+
-			"If a tool such as Flux or Argo CD manages it, suspend that", pv.Name)
+		return fmt.Errorf("its pods can't be kept stopped, because the PersistentVolume %s has been recreated, "+
+			"by another restore or by a tool such as Flux or Argo CD: suspend that tool", pv.Name)
 	}
 	return ignoreNotFound(err)
 }

@@ -113,7 +113,8 @@ func (r Restorer) Plan(ctx context.Context, q Request) (*Plan, error) {
 		return nil, err
 	}
 	for _, it := range p.all {
-		if slices.Contains(q.Claims, it.Ref()) || q.Server != "" && (it.Server == q.Server || it.unfinished.From == q.Server) {
+		onServer := q.Server != "" && (it.Server == q.Server || it.unfinished.From == q.Server)
+		if onServer || slices.Contains(q.Claims, it.Ref()) {
 			if err := r.add(p, it, q); err != nil {
 				return nil, err
 			}
@@ -232,6 +233,8 @@ func (r Restorer) checkClaim(p *Plan, it *Item) error {
 	switch owner := metav1.GetControllerOf(it.PVC); {
 	case it.PVC.DeletionTimestamp != nil || owner != nil && owner.Kind == "Pod":
 		return fmt.Errorf("%s would be deleted when its pods stop: extract its files with --to", it.Ref())
+	case it.PV == nil && it.PVC.Status.Phase == core.ClaimLost:
+		return fmt.Errorf("the PersistentVolume of %s was deleted: recreate the claim, and run this again", it.Ref())
 	case it.PV == nil:
 		return fmt.Errorf("%s has no volume: start a pod that uses it, and run this again", it.Ref())
 	case it.Path == "":

@@ -146,6 +146,13 @@ func TestRestore_Scenarios(t *testing.T) {
 		w.want("pods started with", w.started, "[node2:present,present]")
 		w.requireFinished()
 	})
+	run("the claim moves while a release is being confirmed", "node2", func(w *world) {
+		w.writeFiles()
+		p, err := w.Plan(w.t.Context(), release)
+		must(w.t, err)
+		w.pvs["data"].UID = "moved"
+		w.want("refused", w.Run(w.t.Context(), p) != nil, true)
+	})
 	run("a new machine", "node2", func(w *world) {
 		must(w.t, os.MkdirAll(w.path("media"), 0o755))
 		startK3s(w)
@@ -210,7 +217,10 @@ func TestChoose(t *testing.T) {
 		uid  string
 		at   time.Time
 		want string
-	}{{"b", time.Time{}, "last"}, {"b", time.Unix(10, 0), "deleted"}, {"a", time.Time{}, "deleted"}, {"c", time.Time{}, "last"}} {
+	}{
+		{"b", time.Time{}, "last"}, {"b", time.Unix(10, 0), "deleted"},
+		{"a", time.Time{}, "deleted"}, {"c", time.Time{}, "last"},
+	} {
 		if got, err := Choose(all, "shop/data", c.uid, c.at); err != nil || got.ID != c.want {
 			t.Errorf("%+v: got %q, %v", c, got.ID, err)
 		}

@@ -120,6 +120,9 @@ func (r Restorer) install(ctx context.Context, it *Item) error {
 }
 
 func (r Restorer) adopt(ctx context.Context, it *Item) error {
+	if err := r.requireUnchanged(ctx, it, it.PV.UID); err != nil { // it may have moved during the confirmation
+		return err
+	}
 	known, err := r.Host.Known(ctx, r.KV, r.Backups)
 	if err != nil {
 		return err

@@ -90,7 +90,9 @@ func (w *world) addVolume(name, server string) {
 		ClaimRef: &core.ObjectReference{UID: pvc.UID}, PersistentVolumeReclaimPolicy: core.PersistentVolumeReclaimDelete,
 		PersistentVolumeSource: core.PersistentVolumeSource{Local: &core.LocalVolumeSource{Path: w.path(name)}},
 		NodeAffinity: &core.VolumeNodeAffinity{Required: &core.NodeSelector{NodeSelectorTerms: []core.NodeSelectorTerm{{
-			MatchExpressions: []core.NodeSelectorRequirement{{Key: core.LabelHostname, Operator: "In", Values: []string{server}}},
+			MatchExpressions: []core.NodeSelectorRequirement{
+				{Key: core.LabelHostname, Operator: "In", Values: []string{server}},
+			},
 		}}}},
 	}}
 	w.pvs[name].Annotations = map[string]string{provisionerNodeAnnotation: server}
