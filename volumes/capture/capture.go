@@ -66,9 +66,10 @@ type Upload func(ctx context.Context, dir string, captured Result) error
 // run is what the attempts of one Run share.
 type run struct {
 	Source
-	attempts int
-	pause    time.Duration
-	missed   map[string]bool // the paths that changed before their upload
+	attempts  int
+	pause     time.Duration
+	missed    map[string]bool // the paths that changed before their upload
+	rewritten map[string]bool // the paths that were mistaken for logs
 }
 
 // Run calls upload with a directory that shows the volume at one point in time, and does so again if
@@ -80,7 +81,7 @@ func Run(ctx context.Context, source Source, upload Upload) (Result, error) {
 	if err := os.MkdirAll(filepath.Join(source.WorkDir, viewName), 0o700); err != nil {
 		return Result{}, err
 	}
-	r := &run{Source: source, missed: map[string]bool{}}
+	r := &run{Source: source, missed: map[string]bool{}, rewritten: map[string]bool{}}
 	for {
 		r.attempts++
 		result, err := r.attempt(ctx, upload)

@@ -24,9 +24,7 @@ const (
 	recently        = time.Hour
 	precautionBytes = 64 << 20
 	minFileBytes    = 32 << 10
-	// Of a log with at least largeLogBytes, only the new end is copied in the pause.
-	largeLogBytes = 16 << 20
-	maxXattrBytes = 64 << 10
+	maxXattrBytes   = 64 << 10
 )
 
 // scan is one pass over the volume. It examines each inode again after reading it. If none has
@@ -217,8 +215,7 @@ func (s *scan) stage(ctx context.Context, h handle, f *file) error {
 		s.budget -= cost
 	}
 	var from int64
-	if s.frozen && staged && s.writers[id.inode] == appended && !s.missed[f.path] &&
-		previous.stat.Size >= largeLogBytes && previous.stat.Size <= f.stat.Size {
+	if s.frozen && staged && s.isLargeLog(f, previous) {
 		from = previous.stat.Size
 		f.settled = false
 		s.logs = append(s.logs, f)
@@ -232,38 +229,4 @@ func (s *scan) stage(ctx context.Context, h handle, f *file) error {
 		s.noteChange(f)
 	}
 	return err
-}
-
-// verifyLogs checks after the pause that the logs have only grown: what is the same before and
-// after the pause was the same during it. Otherwise the next attempt copies all of the file.
-func (s *scan) verifyLogs(ctx context.Context) error {
-	for _, f := range s.logs {
-		err := s.verifyLog(ctx, f)
-		if errors.Is(err, errChanged) {
-			s.missed[f.path] = true
-			return fmt.Errorf("%w: %q was rewritten or rotated during the copy", ErrInconsistent, f.path)
-		}
-		if err != nil {
-			return fmt.Errorf("read %q: %w", f.path, err)
-		}
-	}
-	return nil
-}
-
-func (s *scan) verifyLog(ctx context.Context, f *file) error {
-	h, err := handle(s.Dir.Fd()).pin(f.path)
-	if err != nil {
-		return err
-	}
-	defer h.close()
-	var stat unix.Stat_t
-	if unix.Fstat(int(h), &stat) != nil || stat.Mode != f.stat.Mode {
-		return errChanged
-	}
-	source, err := h.open()
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	return s.staging.compare(ctx, source, f, 0, func([]byte, int64) error { return errChanged })
 }
