@@ -123,7 +123,8 @@ install_long() {
 	[[ -x /usr/sbin/fence_ipmilan ]] || missing+=(fence-agents)
 	command -v ipmitool >/dev/null || missing+=(ipmitool)
 	command -v ipmi_sim >/dev/null || missing+=(openipmi)
-	install_for "the status page and the fencing recipes" "${missing[@]}"
+	command -v mkfs.xfs >/dev/null || missing+=(xfsprogs)
+	install_for "the status page, the fencing recipes and reflinks" "${missing[@]}"
 }
 
 check_go() {

@@ -97,7 +97,7 @@ postgres-upgrade-test: setup ## move databases, and as root whole clusters under
 .PHONY: backup-test
 backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (or in BACKUP_SERVERS=prefix), and OpenSSH; ROUNDS=n of random faults, from SEED=n; COST=1 measures instead
 ifneq ($(filter-out 0,$(COST)),)
-	@KINESHIM_COST=1 go test -p 1 ./backup ./integration/e2e -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+	@KINESHIM_COST=1 go test -p 1 ./backup ./volumes/capture ./integration/e2e -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
 	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/backup-test.sh $(TESTFLAGS)
 endif

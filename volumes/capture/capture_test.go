@@ -5,8 +5,10 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -161,14 +163,27 @@ func TestRun_PausesPodThatStartsMeanwhile(t *testing.T) {
 	}
 }
 
+// runTicking writes every millisecond, even on a loaded machine.
+func runTicking([]string) {
+	runtime.LockOSThread()
+	check(unix.Setpriority(unix.PRIO_PROCESS, 0, -20))
+	f := value(os.Create("busy"))
+	fmt.Println()
+	for {
+		value(f.WriteString("."))
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: 1e6}, nil)
+	}
+}
+
 func TestRun_ReportsWriterOutsidePods(t *testing.T) {
-	testenv.Slow(t, "waits for all attempts")
+	testenv.RootWith(t, testenv.SysNice)
+	testenv.Long(t, "long-test")
 	r := newRig(t, 0)
 	r.pod.Start(exec.Command("sleep", "600"))
 	r.mountTmpfs(r.WorkDir, "10m")
-	value(shell(r.dir, "touch $(seq 1000)")) // so that the writer runs during each scan
+	value(shell(r.dir, "touch $(seq 3000)")) // so that the writer runs during each scan
 	stranger := testpod.New(t, testpod.Hierarchies(t)[0], testpod.Cgroupfs)
-	r.start(stranger, exec.Command("nice", "-n", "-20", "sh", "-c", "echo; while :; do echo 1<>busy; done"))
+	r.start(stranger, program("ticking"))
 	if _, _, err := r.try(""); !errors.Is(err, ErrInconsistent) || !strings.Contains(err.Error(), `"busy"`) {
 		t.Errorf("with the pause: %v", err)
 	}
@@ -230,7 +245,7 @@ func TestRun_SharesBlocksOfLargeFile(t *testing.T) {
 	testenv.Program(t, "mkfs.xfs")
 	r := newRig(t, 0)
 	disk := t.TempDir()
-	value(shell(t.TempDir(), `truncate -s 1G image; mkfs.xfs -q image; mount -o loop image "$1"; mkdir "$1/v"`, disk))
+	value(shell(t.TempDir(), `truncate -s 3G image; mkfs.xfs -q image; mount -o loop image "$1"; mkdir "$1/v"`, disk))
 	t.Cleanup(func() { check(unix.Unmount(disk, unix.MNT_DETACH)) })
 	check(r.Dir.Close())
 	r.dir = disk + "/v"

@@ -16,9 +16,10 @@ import (
 	"kineshim/testkit/testpod"
 )
 
-// programs are what the test binary can run instead of the tests. Each prints a line when it is ready.
+// programs are what the test binary can run instead of the tests. Writers print a line when ready.
 var programs = map[string]func(args []string){
-	"sqlite": runSQLite, "random": runRandom, "mapped": runMapped, "killed": runKilled,
+	"sqlite": runSQLite, "random": runRandom, "mapped": runMapped, "killed": runKilled, "ticking": runTicking,
+	"backup": runBackup,
 }
 
 func TestMain(m *testing.M) {

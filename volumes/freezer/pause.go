@@ -35,6 +35,7 @@ trap : HUP INT TERM PIPE
 freeze() { while [ $# -gt 0 ]; do echo "$2" >"$1" || [ ! -d "${1%/*}" ] || return; shift 3; done; }
 thaw() { while [ $# -gt 0 ]; do echo "$3" >"$1"; shift 3; done; }
 seconds=$1; shift
+echo -1000 2>/dev/null >/proc/$$/oom_score_adj || echo 0 2>/dev/null >/proc/$$/oom_score_adj
 echo && freeze "$@" && timeout "$seconds" cat
 thaw "$@"
 exit
