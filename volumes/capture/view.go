@@ -39,7 +39,12 @@ type view struct {
 func serve(ctx context.Context, s *scan, dir string, use func() error) (missed []string, err error) {
 	v := &view{RawFileSystem: fuse.NewDefaultRawFileSystem(), scan: s, missed: map[string]bool{}}
 	v.nodes = []*file{fuse.FUSE_ROOT_ID: s.root}
+	// Without extended attributes, restic needs no request for a file that it skips.
+	options := &fuse.MountOptions{DisableXAttrs: true, DisableSplice: true}
 	for _, f := range s.files {
+		if len(f.xattrs) > 0 {
+			options.DisableXAttrs = false
+		}
 		f.node = uint64(len(v.nodes))
 		v.nodes = append(v.nodes, f)
 	}
@@ -54,7 +59,6 @@ func serve(ctx context.Context, s *scan, dir string, use func() error) (missed [
 		unix.Close(device)
 		return nil, fmt.Errorf("mount %s: %w", dir, err)
 	}
-	options := &fuse.MountOptions{DisableReadDirPlus: true, DisableSplice: true}
 	server, err := fuse.NewServer(v, fmt.Sprint("/dev/fd/", device), options)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("serve %s: %w", dir, err), unmount(dir))
@@ -113,11 +117,14 @@ func (v *view) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fu
 	if !found {
 		return fuse.ENOENT
 	}
-	out.NodeId = entries[i].file.node
-	out.Attr = v.attributes(entries[i].file)
+	v.describe(entries[i].file, out)
+	return fuse.OK
+}
+
+func (v *view) describe(f *file, out *fuse.EntryOut) {
+	*out = fuse.EntryOut{NodeId: f.node, Attr: v.attributes(f)}
 	out.SetEntryTimeout(cacheTimeout)
 	out.SetAttrTimeout(cacheTimeout)
-	return fuse.OK
 }
 
 func (v *view) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
@@ -126,13 +133,15 @@ func (v *view) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut)
 	return fuse.OK
 }
 
-func (v *view) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+func (v *view) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	entries := v.nodes[in.NodeId].entries
 	for i := in.Offset; i < uint64(len(entries)); i++ {
 		attr := v.attributes(entries[i].file)
-		if !out.AddDirEntry(fuse.DirEntry{Name: entries[i].name, Mode: attr.Mode, Ino: attr.Ino, Off: i + 1}) {
+		added := out.AddDirLookupEntry(fuse.DirEntry{Name: entries[i].name, Mode: attr.Mode, Ino: attr.Ino, Off: i + 1})
+		if added == nil {
 			break
 		}
+		v.describe(entries[i].file, added)
 	}
 	return fuse.OK
 }
