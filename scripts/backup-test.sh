@@ -30,5 +30,5 @@ fi
 sshd=$(PATH=$PATH:/usr/sbin command -v sshd) || die "sshd is missing: apt-get install openssh-server"
 
 export KINESHIM_WEED=$prefix/bin/weed KINESHIM_RCLONE=$prefix/bin/rclone KINESHIM_SSHD=$sshd KINESHIM_LONG=1
-go test -count=1 -timeout 20m "$@" ./integration/harness/backupservers ./volumes/restic
+go test -count=1 -timeout 20m "$@" ./integration/harness/backupservers ./volumes/restic ./volumes ./volumes/backups
 go test -count=1 -timeout 3h -run '^TestBackup(_|Servers_)' "$@" ./integration/e2e

@@ -67,9 +67,9 @@ func (s Source) Is(other Source) bool {
 	return s.Server == other.Server && s.Directory == other.Directory
 }
 
-// ErrUnused means that a volume has never had a file. It may be a mount point without its disk, so it
-// doesn't become the claim's source.
-var ErrUnused = errors.New("it has no files yet")
+// ErrUnused means that a volume has no files, which is no failure: it may be new, or a drained queue. But
+// it may also lack its disk, so it neither becomes the claim's source nor supersedes a backup.
+var ErrUnused = errors.New("it has no files")
 
 // Remedy says what to do if the claim's directory doesn't have its files.
 func (c Claim) Remedy() string {
@@ -86,7 +86,7 @@ func (e Entry) Admit(b Backup) (Backup, error) {
 		return b, fmt.Errorf("%s isn't the directory that had the claim's files on %s. %s",
 			b.Path, e.Source.Server, b.Remedy())
 	case b.Files == 0 && e.Last != nil && e.Last.Files > 0 && e.Last.Generation == e.Source.Generation:
-		return b, fmt.Errorf("%s has lost all its files. %s", b.Path, b.Remedy())
+		return b, fmt.Errorf("%w, so its last backup is kept", ErrUnused)
 	}
 	b.Generation = max(e.Source.Generation, 1)
 	b.Sequence = 1

@@ -23,8 +23,8 @@ var volumeChecks = []Check{
 	{Code: VolumeBackupOld, Scope: Cluster, Impact: Attention, Alarm: "backup", Grace: volumeRetry, Unit: VolumesUnit,
 		Meaning: "A volume has had no backup for three hours. A first upload can take that long.",
 		Remedy:  "Run `sudo shimctl volumes backup` on its server. If that is lost, restore the volume."},
-	{Code: VolumeCheckFailed, Scope: Cluster, Impact: Attention, Alarm: "backup", Unit: VolumesUnit,
+	{Code: VolumeCheckFailed, Scope: Cluster, Impact: Attention, Alarm: "backup", Grace: time.Hour, Unit: VolumesUnit,
 		Meaning: "The nightly check or pruning of the volumes' backups has failed, or is overdue.",
-		Remedy: "Fix the error that is named, and run `sudo shimctl volumes check`. If data is damaged, " +
+		Remedy: "Fix the error that is named, and run `sudo shimctl volumes check` on the primary. If data is damaged, " +
 			"[repair or replace the repository](../reference/backup-format.md#volumes)."},
 }

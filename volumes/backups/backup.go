@@ -77,6 +77,9 @@ type job struct {
 
 func (j *job) run(ctx context.Context, o restic.Options) error {
 	dir, err := j.Host.Open(j.volume.Path)
+	if errors.Is(err, fs.ErrNotExist) && j.result.Source.Generation == 0 && j.volume.PV.Spec.HostPath != nil {
+		return volumes.ErrUnused // the kubelet may create it for the first pod
+	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("%w. %s", err, j.volume.Remedy())
 	}

@@ -60,7 +60,7 @@ func (s Server) Conditions(ctx context.Context, st State) []health.Condition {
 			Do("On the volume's server: sudo shimctl volumes backup",
 				"If that server is lost, on the other one: sudo shimctl volumes restore NAMESPACE/CLAIM").PassIfEmpty(),
 		health.Fail(health.VolumeCheckFailed, "", "The volumes' backups can't be checked and pruned.").
-			Because(u.Problem).Do("Fix the cause, and retry: sudo shimctl volumes check").PassIfEmpty(),
+			Because(u.Problem).Do("Fix the cause, and retry on the primary: sudo shimctl volumes check").PassIfEmpty(),
 	}
 }
 
@@ -82,7 +82,7 @@ func (st State) whyOld(v volumes.Volume) string {
 func (st State) isFresh(v volumes.Volume) bool {
 	e := st.Known[v.UID]
 	if e.Last != nil {
-		return st.within(oldAfter, e.Last.Time)
+		return st.within(oldAfter, e.Last.Time) || st.within(oldAfter, e.UnusedAt)
 	}
 	return st.within(oldAfter, e.UnusedAt) || st.within(oldAfter, st.EnabledAt) ||
 		st.within(oldAfter, v.PV.CreationTimestamp.Time) || st.within(oldAfter, v.PVC.CreationTimestamp.Time)

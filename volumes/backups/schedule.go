@@ -50,9 +50,6 @@ func (s Server) Run(ctx context.Context, report func([]health.Condition), log fu
 	for i := range r.queues {
 		r.queues[i] = make(chan struct{}, 1)
 	}
-	if err := s.cleanUp(ctx); err != nil {
-		log(err)
-	}
 	r.loop(ctx, report)
 	cancel()
 	for range r.running {
@@ -193,8 +190,9 @@ func (s Server) unlessLocked(ctx context.Context, uid string, f func() error) er
 	return f()
 }
 
-// cleanUp undoes what killed backups have left.
-func (s Server) cleanUp(ctx context.Context) error {
+// CleanUp thaws the pods of backups that were killed. It needs neither the daemon nor Kubernetes.
+func CleanUp(ctx context.Context, stateDir string) error {
+	s := Server{Host: volumes.Host{StateDir: stateDir}}
 	entries, err := os.ReadDir(s.workDir(""))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

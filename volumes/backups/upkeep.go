@@ -33,6 +33,7 @@ type upkeep struct {
 	Pruned     time.Time `json:"pruned,omitzero"`
 	// Checks counts those that have passed, so a damaged part is read until it is intact.
 	Checks       int            `json:"checks"`
+	CheckFailed  bool           `json:"checkFailed,omitempty"`
 	Problem      string         `json:"problem,omitempty"`
 	AbsentNights map[string]int `json:"absentNights,omitempty"`
 }
@@ -68,10 +69,10 @@ func (st State) tonight(t time.Time) bool {
 
 func (st State) upkeepIsDue() bool {
 	u := st.upkeep
-	if u.Problem != "" {
+	if u.CheckFailed {
 		return st.Primary && !st.within(retryCheck, u.Attempted)
 	}
-	return st.Primary && !st.tonight(u.Pruned) && !st.within(retryPrune, u.Attempted)
+	return st.Primary && (u.Problem != "" || !st.tonight(u.Pruned)) && !st.within(retryPrune, u.Attempted)
 }
 
 // Maintain checks the repository, and deletes the expired backups if it is intact. With again, it reads
@@ -85,6 +86,9 @@ func (s Server) Maintain(ctx context.Context, again bool) error {
 	st, err := s.Observe(ctx)
 	if err != nil {
 		return err
+	}
+	if !st.Primary {
+		return errors.New("only the primary checks and prunes: run the command on the other server")
 	}
 	st.upkeep.Attempted = st.Now
 	if err := s.saveUpkeep(ctx, st.upkeep); err != nil {
@@ -112,13 +116,15 @@ func (s Server) checkAndPrune(ctx context.Context, st *State, again bool) error 
 		return err
 	}
 	u := &st.upkeep
-	if len(stored) > 0 && (again || u.Problem != "" || !st.tonight(u.Checked)) {
+	if len(stored) > 0 && (again || u.CheckFailed || !st.tonight(u.Checked)) {
 		if err := repo.Check(ctx, u.Checks%Parts+1, Parts); err != nil {
+			u.CheckFailed = true
 			return err
 		}
 		u.Checks++
 		u.Checked = st.Now
 	}
+	u.CheckFailed = false
 	return s.prune(ctx, st, repo, stored)
 }
 

@@ -25,29 +25,46 @@ const validFor = 5 * time.Minute
 
 func newBackup(a *command.App) *cobra.Command {
 	var scheduled bool
+	timer := command.Run(func(ctx context.Context, _ []string) error {
+		n, err := a.Open(ctx)
+		if err != nil {
+			return nil // kineshim is starting or stopping, and reports missing results itself
+		}
+		defer n.Close()
+		return newSession(a, n).scheduled(ctx)
+	})
+	now := withSession(a, func(ctx context.Context, s *session, args []string) error {
+		defer s.refresh(ctx)
+		return s.backUpAll(ctx, args)
+	})
 	cmd := &cobra.Command{
 		Use: "backup [NAMESPACE/CLAIM]...", Short: "back up this server's volumes now",
 		Long:    "backup does now what happens every hour, for the named volumes or all of this server's.",
 		Example: "  sudo shimctl volumes backup shop/data",
-		RunE: withNode(a, func(ctx context.Context, s *session, args []string) error {
-			if scheduled {
-				return s.scheduled(ctx)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if scheduled && !a.IsRemote() {
+				return timer(cmd, args)
 			}
-			if err := s.findK3s(); err != nil {
-				return err
-			}
-			defer s.refresh(ctx)
-			return s.backUpAll(ctx, args)
-		}),
+			return now(cmd, args)
+		},
 	}
 	cmd.Flags().BoolVar(&scheduled, "scheduled", false, "for the timer: do what is due, and report to shimctl status")
 	return cmd
 }
 
+func newThaw() *cobra.Command {
+	return &cobra.Command{
+		Use: "thaw", Short: "for kineshim-volumes.service: thaw the pods of a backup that was killed", Args: command.NoArgs,
+		Example: "  sudo shimctl volumes thaw",
+		RunE:    command.Run(func(ctx context.Context, _ []string) error { return backups.CleanUp(ctx, volumes.StateDir) }),
+	}
+}
+
 func newCheck(a *command.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "check", Short: "read part of the volumes' backups back, and delete expired ones", Args: command.NoArgs,
-		Long:    fmt.Sprintf("check does now what happens every night. Each run reads another 1/%d of the data.", backups.Parts),
+		Long: fmt.Sprintf("check does now what the primary does every night. Each run reads another 1/%d of the data.",
+			backups.Parts),
 		Example: "  sudo shimctl volumes check",
 		RunE: withSession(a, func(ctx context.Context, s *session, _ []string) error {
 			defer s.refresh(ctx)

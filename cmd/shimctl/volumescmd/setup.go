@@ -67,7 +67,7 @@ func (s *session) wanted(ctx context.Context) bool {
 	if err != nil {
 		s.warn(err)
 	}
-	fmt.Fprintln(s.app.Stdout, "\nBack up the files in volumes too, every hour? That briefly pauses pods that are writing.\n"+
+	fmt.Fprintln(s.app.Stdout, "\nBack up the files in volumes too, every hour? That briefly pauses busy pods.\n"+
 		"For the sizes on the other server, run sudo shimctl volumes there. To skip this, press Enter.")
 	return s.app.Confirm(ctx, "yes") == nil
 }

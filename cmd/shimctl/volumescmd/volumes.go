@@ -48,7 +48,7 @@ the last backup. Before the first one, only the volume's own server knows it.`,
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
-	cmd.AddCommand(newBackup(a), newRestore(a), newRelease(a), newGuard(a), newCheck(a), newDisable(a))
+	cmd.AddCommand(newBackup(a), newRestore(a), newRelease(a), newGuard(a), newCheck(a), newDisable(a), newThaw())
 	return cmd
 }
 
