@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	core "k8s.io/api/core/v1"
@@ -33,13 +34,13 @@ func Retire(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, out i
 	catalog, err := volumes.LoadCatalog(ctx, kv)
 	for uid, own := range local {
 		if e := catalog[uid]; own.Source.Server == h.Server && e.Source.Generation > own.Source.Generation {
-			err = errors.Join(err, retire(ctx, h, e, out))
+			err = errors.Join(err, retire(ctx, h, kv, e, out))
 		}
 	}
 	return err
 }
 
-func retire(ctx context.Context, h volumes.Host, e volumes.Entry, out io.Writer) error {
+func retire(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, e volumes.Entry, out io.Writer) error {
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	lock, err := h.Lock(ctx, e.UID, giveUp)
@@ -59,13 +60,26 @@ func retire(ctx context.Context, h volumes.Host, e volumes.Entry, out io.Writer)
 	if err != nil {
 		return err
 	}
-	if found.Is(own) && found.Directory != e.Source.Directory {
+	all, err := Stored(ctx, kv)
+	if err != nil {
+		return err
+	}
+	if found.Is(own) && superseded(found, e, all) {
 		fmt.Fprintf(out, "%s has moved to %s.\n", e.Ref(), e.Source.Server)
 		if err := block(h, own.Path, out); err != nil {
 			return err
 		}
 	}
 	return h.Record(e) // so an operator can move the directory back, and release it
+}
+
+// superseded reports whether a restore or release on another server has replaced a directory, and no other
+// claim uses it. A renamed server still has the source's directory.
+func superseded(found Content, e volumes.Entry, all []volumes.Volume) bool {
+	return found.Directory != "" && found.Directory != e.Source.Directory && found.Server != e.Source.Server &&
+		e.Source.Generation > 1 && !slices.ContainsFunc(all, func(v volumes.Volume) bool {
+		return v.UID != e.UID && v.Server == found.Server && Overlap(v.Path, found.Path)
+	})
 }
 
 // BeforeStart blocks this server's volumes that have a backup, but not their files. backups may add to
@@ -86,7 +100,7 @@ func BeforeStart(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, 
 	for _, v := range all {
 		_, recorded := local[v.UID]
 		if v.Server == h.Server && known[v.UID].Last != nil {
-			errs = append(errs, blockIfLost(h, v, known[v.UID], recorded, out))
+			errs = append(errs, blockIfLost(h, v.Path, known[v.UID], recorded, all, out))
 		}
 		if recorded || known[v.UID].Last != nil { // a restored datastore may know less
 			errs = append(errs, volumes.Publish(ctx, kv, known[v.UID]))
@@ -95,18 +109,31 @@ func BeforeStart(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, 
 	return errors.Join(errs...)
 }
 
-func blockIfLost(h volumes.Host, v volumes.Volume, e volumes.Entry, recorded bool, out io.Writer) error {
-	found, err := Inspect(h, v.Path)
+// WithoutDatastore is BeforeStart for the volumes that this server has recorded as its own.
+func WithoutDatastore(h volumes.Host, out io.Writer) error {
+	local, err := h.Local()
+	for _, e := range local {
+		if e.Source.Server == h.Server && e.Last != nil {
+			err = errors.Join(err, blockIfLost(h, e.Source.Path, e, true, nil, out))
+		}
+	}
+	return err
+}
+
+func blockIfLost(h volumes.Host, path string, e volumes.Entry, recorded bool, all []volumes.Volume,
+	out io.Writer) error {
+	found, err := Inspect(h, path)
 	if err != nil {
-		return fmt.Errorf("check %s: %w", v.Ref(), err)
+		return fmt.Errorf("check %s: %w", e.Ref(), err)
 	}
 	// On a machine that has had the volume, an empty directory may be the mount point of a disk that is late.
-	if found != (Content{}) && (!found.Empty || recorded || found.Is(e.Source)) {
+	missing := found == Content{} || found.Empty && !recorded && !found.Is(e.Source)
+	if !missing && !superseded(found, e, all) {
 		return nil
 	}
-	if err := block(h, v.Path, out); err != nil {
-		return fmt.Errorf("%s has a backup, but no files: %w. If that is a mount point, unmount it", v.Ref(), err)
+	if err := block(h, path, out); err != nil {
+		return fmt.Errorf("%s lacks its current files: %w. If that is a mount point, unmount it", e.Ref(), err)
 	}
-	fmt.Fprintf(out, "%s is blocked, because its files are missing: run sudo shimctl volumes restore %[1]s\n", v.Ref())
+	fmt.Fprintf(out, "%s is blocked, because it lacks its current files. %s\n", e.Ref(), e.Remedy())
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,7 +20,7 @@ import (
 type Content struct {
 	// Source is zero unless it is a directory.
 	volumes.Source
-	// Blocked means that it is a file or a link.
+	// Blocked means that it is a file.
 	Blocked, Empty bool
 }
 
@@ -30,7 +31,10 @@ func Inspect(h volumes.Host, path string) (Content, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return Content{}, nil
 	case errors.Is(err, unix.ENOTDIR):
-		return Content{Blocked: true}, nil
+		if info, err := os.Lstat(path); errors.Is(err, unix.ENOTDIR) || err == nil && info.Mode().IsRegular() {
+			return Content{Blocked: true}, nil
+		}
+		return Content{}, fmt.Errorf("%w. Links aren't followed: move the directory there", err)
 	case err != nil:
 		return Content{}, err
 	}
@@ -74,6 +78,26 @@ func change(h volumes.Host, op, path string, do func(parent int, name string) er
 	return parent.Sync()
 }
 
+// asidePrefix leaves space for a time, within the 255 bytes of a name.
+const asidePrefix = "%.200s.replaced-"
+
+// LastAside returns the last directory with files that was set aside from a path; "" if none is readable.
+func LastAside(h volumes.Host, path string) string {
+	dir, name := filepath.Split(path)
+	entries, _ := os.ReadDir(dir)
+	for _, e := range slices.Backward(entries) {
+		if strings.HasPrefix(e.Name(), fmt.Sprintf(asidePrefix, name)) {
+			if found, err := Inspect(h, dir+e.Name()); err == nil && !found.Empty {
+				return found.Path
+			}
+		}
+	}
+	return ""
+}
+
+// Overlap reports whether two volumes' paths are the same, or one is below the other.
+func Overlap(a, b string) bool { return strings.HasPrefix(a+"/", b+"/") || strings.HasPrefix(b, a+"/") }
+
 // SetAside frees a volume's path, and says where its files are now. No PV has that name, so the
 // provisioner never deletes them.
 func SetAside(h volumes.Host, path string, out io.Writer) error {
@@ -87,7 +111,7 @@ func SetAside(h volumes.Host, path string, out io.Writer) error {
 		case s.Mode == unix.S_IFREG && s.Size == 0: // from block
 			return unix.Unlinkat(parent, name, 0)
 		}
-		aside := fmt.Sprintf("%.200s.replaced-%s", name, time.Now().UTC().Format("20060102T150405.000000Z"))
+		aside := fmt.Sprintf(asidePrefix, name) + time.Now().UTC().Format("20060102T150405.000000Z")
 		if err := unix.Renameat(parent, name, parent, aside); err != nil {
 			return err
 		}

@@ -40,7 +40,8 @@ func (k Kept) PutBack(ctx context.Context, kv etcdserverpb.KVClient, out io.Writ
 	all, err := Stored(ctx, kv)
 	for _, v := range all {
 		if now := k.catalog[v.UID].Source.Server; now != "" && v.Server != "" && now != v.Server {
-			fmt.Fprintf(out, "Warning: %s is bound to %s again, but its files have moved to %s, so its pods won't start.\n"+
+			fmt.Fprintf(out, "Warning: %s is bound to %s again, but its files have moved to %s.\n"+
+				"  %[2]s blocks the old directory, unless that is a mount point or another claim uses it.\n"+
 				"  When k3s is running, run on %[3]s: sudo shimctl volumes release %[1]s\n", v.Ref(), v.Server, now)
 		}
 	}

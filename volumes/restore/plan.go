@@ -2,13 +2,11 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -82,27 +80,6 @@ func (p *Plan) note(format string, args ...any) {
 	}
 }
 
-// Choose returns the last backup of NAMESPACE/CLAIM, up to a time unless that is zero. If the claim with
-// this UID has none, it takes that of the latest claim of the same name.
-func Choose(backups []volumes.Backup, ref, uid string, at time.Time) (volumes.Backup, error) {
-	found := slices.DeleteFunc(slices.Clone(backups), func(b volumes.Backup) bool { return b.Ref() != ref })
-	if len(found) == 0 {
-		return volumes.Backup{}, fmt.Errorf("%s has no backup. To do without: sudo shimctl volumes release %[1]s", ref)
-	}
-	slices.SortFunc(found, func(a, b volumes.Backup) int { return b.Time.Compare(a.Time) })
-	oldest := found[len(found)-1].Time
-	found = slices.DeleteFunc(found, func(b volumes.Backup) bool { return !at.IsZero() && b.Time.After(at) })
-	if len(found) == 0 {
-		return volumes.Backup{}, fmt.Errorf("the oldest backup of %s is from %s: use a later --at", ref,
-			catalog.Format(oldest))
-	}
-	if !slices.ContainsFunc(found, func(b volumes.Backup) bool { return b.UID == uid }) {
-		uid = found[0].UID
-	}
-	found = slices.DeleteFunc(found, func(b volumes.Backup) bool { return b.UID != uid })
-	return slices.MaxFunc(found, volumes.Compare), nil
-}
-
 // Plan changes nothing. It refuses what can't be done safely.
 func (r Restorer) Plan(ctx context.Context, q Request) (*Plan, error) {
 	p, err := r.load(ctx, q)
@@ -114,9 +91,15 @@ func (r Restorer) Plan(ctx context.Context, q Request) (*Plan, error) {
 	}
 	for _, it := range p.all {
 		onServer := q.Server != "" && (it.Server == q.Server || it.unfinished.From == q.Server)
-		if onServer || slices.Contains(q.Claims, it.Ref()) {
-			if err := r.add(p, it, q); err != nil {
-				return nil, err
+		if !onServer && !slices.Contains(q.Claims, it.Ref()) {
+			continue
+		}
+		if err := r.add(p, it, q); err != nil && !onServer {
+			return nil, err
+		} else if err != nil {
+			p.note("NOT RESTORED: %v", err)
+			if p.known[it.UID].Last != nil {
+				p.Failed = errors.Join(p.Failed, err)
 			}
 		}
 	}
@@ -184,49 +167,55 @@ func (r Restorer) load(ctx context.Context, q Request) (*Plan, error) {
 	return p, err
 }
 
-// add adds a claim to the plan, or notes why a server's restore skips it.
+// add adds a claim to the plan, unless a server's restore has nothing to do for it.
 func (r Restorer) add(p *Plan, it *Item, q Request) (err error) {
-	if !q.Release {
-		it.Backup, err = Choose(r.Backups, it.Ref(), it.UID, q.At)
-	}
-	if err = cmp.Or(err, r.checkClaim(p, it)); err != nil {
-		if q.Server == "" {
-			return err
-		}
-		p.note("NOT RESTORED: %v", err)
-		if p.known[it.UID].Last != nil {
-			p.Failed = errors.Join(p.Failed, err)
-		}
-		return nil
+	if err := r.checkClaim(p, it); err != nil {
+		return err
 	}
 	if it.Here, err = guard.Inspect(r.Host, it.Path); err != nil {
 		return err
 	}
 	j := it.unfinished
-	if q.Server != "" && q.At.IsZero() && j.PV == nil && it.Here.Directory != "" && it.Here.Is(p.known[it.UID].Source) {
+	present := it.Here.Directory != ""
+	boundHere := it.Server == r.Host.Server && (j.PV == nil || it.PV.Annotations[replacesAnnotation] == string(j.PV.UID))
+	intact := q.Server != "" && q.At.IsZero() && j.PV == nil && present && it.Here.Is(p.known[it.UID].Source)
+	begun := slices.IndexFunc(r.Backups, func(b volumes.Backup) bool { return b.ID == j.Backup })
+	switch aside := guard.LastAside(r.Host, it.Path); {
+	case q.Release && !present && aside != "":
+		return fmt.Errorf("%s would be empty, but it has files in %s. Delete any file at %s, and move them there, "+
+			"or create an empty directory there. Then run this again", it.Ref(), aside, it.Path)
+	case q.Release:
+	case intact && boundHere:
 		p.note("%s is skipped, because its files are on this server. To replace them, name the claim", it.Ref())
 		return nil
+	case intact:
+		return fmt.Errorf("the current files of %s are here already: run sudo shimctl volumes release %[1]s", it.Ref())
+	case q.At.IsZero() && begun >= 0 && boundHere && it.Here.Is(j.Target): // its pods may have written since
+		it.Backup = r.Backups[begun]
+		p.note("this only finishes an interrupted restore of %s: its files and pods stay as they are", it.Ref())
+	default:
+		if err := r.chooseBackup(p, it, q); err != nil {
+			return err
+		}
 	}
-	it.installed = it.Here.Directory != "" && (q.Release || j.Backup == it.Backup.ID && it.Here.Is(j.Target))
-	it.bound = it.installed && it.Server == r.Host.Server &&
-		(j.PV == nil || it.PV.Annotations[replacesAnnotation] == string(j.PV.UID))
+	it.installed = present && (q.Release || j.Backup == it.Backup.ID && it.Here.Is(j.Target))
+	it.bound = it.installed && boundHere
 	p.Items = append(p.Items, it)
-	if !q.Release && q.At.IsZero() {
-		p.noteOtherBackups(it)
-	}
 	return nil
 }
 
-func (p *Plan) noteOtherBackups(it *Item) {
-	for _, e := range p.known {
-		switch {
-		case e.Ref() != it.Ref() || e.Last == nil || e.Last.ID == it.Backup.ID:
-		case e.UID == it.Backup.UID:
-			p.note("a later backup of %s, from %s, is missing from the destination", it.Ref(), catalog.Format(e.Last.Time))
-		default:
-			p.note("%s has been recreated. For the other claim's files, add --at %q", it.Ref(), catalog.Format(e.Last.Time))
-		}
+func (r Restorer) chooseBackup(p *Plan, it *Item, q Request) (err error) {
+	if it.Backup, err = Choose(r.Backups, it.Ref(), it.UID, q.At); err != nil || !q.At.IsZero() {
+		return err
 	}
+	if last := p.known[it.UID].Last; last != nil && last.ID != it.Backup.ID {
+		p.note("a later backup of %s, from %s, is missing from the destination", it.Ref(), catalog.Format(last.Time))
+	}
+	if err = Ambiguous(r.Backups, it.Backup); err != nil && q.Server != "" { // the server's last state is wanted
+		p.note("%v", err)
+		return nil
+	}
+	return err
 }
 
 func (r Restorer) checkClaim(p *Plan, it *Item) error {
@@ -242,7 +231,7 @@ func (r Restorer) checkClaim(p *Plan, it *Item) error {
 	}
 	for _, other := range p.all {
 		if other != it && (other.Server == r.Host.Server || slices.Contains(p.Items, other)) &&
-			(strings.HasPrefix(other.Path+"/", it.Path+"/") || strings.HasPrefix(it.Path, other.Path+"/")) {
+			guard.Overlap(other.Path, it.Path) {
 			return fmt.Errorf("%s would share %s with %s: extract its files with --to", it.Ref(), it.Path, other.Ref())
 		}
 	}

@@ -96,6 +96,14 @@ func TestRestore_RefusesBeforeStoppingAnything(t *testing.T) {
 		"a storage directory": func(w *world, _ *Request) { w.pvs["media"].Spec.Local.Path += "/../../outside" },
 		"would share":         func(w *world, _ *Request) { w.pvs["media"].Spec.Local.Path = w.path("data/inner") },
 		"deleted meanwhile":   func(w *world, _ *Request) { w.afterEffect = func() { w.pvcs["data"].UID = "new" } },
+		"has been recreated": func(w *world, _ *Request) {
+			w.Backups = append(w.Backups, volumes.Backup{Claim: volumes.Claim{Namespace: "shop", Name: "data", UID: "old"}})
+		},
+		"Links aren't followed": func(w *world, q *Request) {
+			must(w.t, os.MkdirAll(w.path(""), 0o700))
+			must(w.t, os.Symlink(w.t.TempDir(), w.path("data")))
+			q.Release = true
+		},
 		"not a directory": func(w *world, _ *Request) {
 			must(w.t, os.MkdirAll(w.path(""), 0o700))
 			must(w.t, os.Symlink(w.t.TempDir(), w.path("link")))
@@ -117,6 +125,10 @@ func TestRestore_Scenarios(t *testing.T) {
 	startK3s := func(w *world) {
 		w.storeObjects()
 		must(w.t, guard.BeforeStart(w.t.Context(), w.Host, w, nil, w))
+	}
+	moveData := func(w *world) {
+		must(w.t, volumes.Publish(w.t.Context(), w, volumes.Entry{Claim: w.Backups[0].Claim,
+			Source: volumes.Source{Server: "node1", Path: w.path("data"), Directory: "new", Generation: 1 << 40}}))
 	}
 	run := func(name, server string, test func(*world)) {
 		t.Run(name, func(t *testing.T) { test(newWorld(t, kv, server)) })
@@ -153,6 +165,50 @@ func TestRestore_Scenarios(t *testing.T) {
 		w.pvs["data"].UID = "moved"
 		w.want("refused", w.Run(w.t.Context(), p) != nil, true)
 	})
+	run("a repeat keeps what the restored pods have written", "node1", func(w *world) {
+		w.afterEffect = func() {
+			if len(w.started) > 0 {
+				panic(errKilled)
+			}
+		}
+		w.refuses(both, "killed")
+		w.afterEffect = func() {}
+		later := w.Backups[0]
+		later.ID = "later"
+		later.Sequence++
+		w.Backups = append(w.Backups, later)
+		must(w.t, w.restore(both))
+		w.want("starts", len(w.started), 1)
+		w.requireFinished()
+	})
+	run("an old copy without a record is blocked, and taken back", "node2", func(w *world) {
+		k3stest.WriteFiles(w.t, w.path("data"), map[string]string{"file": "old"})
+		moveData(w)
+		startK3s(w)
+		w.refuses(release, "move them there")
+		must(w.t, os.Remove(w.path("data")))
+		must(w.t, os.Rename(guard.LastAside(w.Host, w.path("data")), w.path("data")))
+		must(w.t, w.restore(release))
+		startK3s(w)
+		w.want("files", w.read("data"), "old")
+	})
+	run("a directory is retired, unless another claim uses it", "node2", func(w *world) {
+		for inner, blocked := range map[string]bool{"data/inner": false, "media": true} {
+			w := newWorld(w.t, kv, "node2")
+			w.writeFiles()
+			w.pvs["media"].Spec.Local.Path = w.path(inner)
+			w.storeObjects()
+			moveData(w)
+			must(w.t, guard.Retire(w.t.Context(), w.Host, w, w))
+			w.want("blocked", w.inspect("data").Blocked, blocked)
+		}
+	})
+	run("a disk is lost while the daemon is down", "node2", func(w *world) {
+		w.writeFiles()
+		must(w.t, os.RemoveAll(w.path("data")))
+		must(w.t, guard.WithoutDatastore(w.Host, w))
+		w.want("blocked", []bool{w.inspect("data").Blocked, w.inspect("media").Blocked}, "[true false]")
+	})
 	run("a new machine", "node2", func(w *world) {
 		must(w.t, os.MkdirAll(w.path("media"), 0o755))
 		startK3s(w)
@@ -183,8 +239,7 @@ func TestRestore_Scenarios(t *testing.T) {
 		w.writeFiles()
 		w.storeObjects()
 		before := k3stest.Keys(w.t, kv)
-		must(w.t, volumes.Publish(ctx, w, volumes.Entry{Claim: w.Backups[0].Claim,
-			Source: volumes.Source{Server: "node1", Path: w.path("data"), Directory: "new", Generation: 1 << 40}}))
+		moveData(w)
 		kept, err := guard.Keep(ctx, w)
 		must(w.t, err)
 		k3stest.Store(w.t, kv, before)
@@ -201,6 +256,7 @@ func TestRestore_Scenarios(t *testing.T) {
 		catalog, err := volumes.LoadCatalog(w.t.Context(), w)
 		must(w.t, err)
 		w.want("the source", catalog[w.Backups[0].UID].Source.Server, "node2")
+		w.refuses(Request{Server: "node1"}, "volumes release shop/data")
 		must(w.t, w.restore(release))
 		w.want("pods started with", w.started, "[node2:present,present]")
 		w.requireFinished()

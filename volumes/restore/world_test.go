@@ -208,6 +208,9 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response.Result(), nil
 }
 
+// CancelRequest is called when a killed request times out.
+func (*world) CancelRequest(*http.Request) {}
+
 func get[T any](objects map[string]*T, name string) any {
 	if name == "" {
 		return fields{"items": slices.Collect(maps.Values(objects))}

@@ -20,8 +20,12 @@ import (
 	"kineshim/volumes/guard"
 )
 
-// listTimeout limits how long a hanging destination delays k3s's first start.
-const listTimeout = 30 * time.Second
+const (
+	// listTimeout limits how long a hanging destination delays k3s's first start.
+	listTimeout = 30 * time.Second
+	// daemonAttempts, a second apart, let the first start outlast a restart of the daemon.
+	daemonAttempts = 120
+)
 
 func newGuard(a *command.App) *cobra.Command {
 	return &cobra.Command{
@@ -53,15 +57,15 @@ func hasVolumeState() bool {
 }
 
 func guardStart(ctx context.Context, a *command.App, first bool) error {
-	s, enabled, err := awaitDatastore(ctx, a)
-	if err != nil {
-		return err
-	}
-	defer s.node.Close()
 	host, err := volumes.LoadHost("/")
 	if err != nil {
 		return err
 	}
+	s, enabled, err := awaitDatastore(ctx, a, first)
+	if err != nil {
+		return errors.Join(err, guard.WithoutDatastore(host, a.Stdout))
+	}
+	defer s.node.Close()
 	var stored storedBackups
 	if first && enabled { // the recovered catalog may be older than a volume's first backup
 		limited, cancel := context.WithTimeout(ctx, listTimeout)
@@ -72,23 +76,30 @@ func guardStart(ctx context.Context, a *command.App, first bool) error {
 			defer stored.Close()
 		}
 	}
-	return guard.BeforeStart(ctx, host, s.kv, stored.all, a.Stdout)
+	switch err := guard.BeforeStart(ctx, host, s.kv, stored.all, a.Stdout); {
+	case err != nil && first && enabled:
+		return fmt.Errorf("%w\nTo start k3s anyway: sudo shimctl volumes disable", err)
+	case err != nil:
+		s.warn(err)
+	}
+	return nil
 }
 
 // awaitDatastore waits for as long as the daemon answers, since k3s would have to wait too.
-func awaitDatastore(ctx context.Context, a *command.App) (s *session, enabled bool, _ error) {
+func awaitDatastore(ctx context.Context, a *command.App, first bool) (s *session, enabled bool, _ error) {
 	for attempt := 0; ; attempt++ {
 		n, err := a.Open(ctx)
-		if err != nil {
+		if err == nil {
+			s = newSession(a, n)
+			if enabled, err = volumes.Enabled(ctx, s.kv); err == nil {
+				return s, enabled, nil
+			}
+			n.Close()
+		} else if !first || attempt >= daemonAttempts {
 			return nil, false, err
 		}
-		s = newSession(a, n)
-		if enabled, err = volumes.Enabled(ctx, s.kv); err == nil {
-			return s, enabled, nil
-		}
-		n.Close()
 		if attempt == 0 {
-			s.warn(fmt.Errorf("k3s waits for the datastore: %w", err))
+			fmt.Fprintln(a.Stdout, "k3s waits for the datastore:", err)
 		}
 		if !timers.Sleep(ctx, time.Second) {
 			return nil, false, ctx.Err()

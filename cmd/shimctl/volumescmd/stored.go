@@ -73,6 +73,9 @@ func (s storedBackups) extractTo(ctx context.Context, q restore.Request, dir str
 	if err != nil {
 		return err
 	}
+	if err := restore.Ambiguous(s.all, b); err != nil && q.At.IsZero() {
+		return err
+	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return err
 	}
