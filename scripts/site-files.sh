@@ -4,6 +4,7 @@
 #   debian/      Debian 12 with systemd, which is the lower layer of every host's disk
 #   postgres/    a second layer, with PostgreSQL installed but no cluster
 #   runtime/     containerd, runc, CNI plugins and busybox, unpacked from Debian's packages
+#   sqlite/      an image layer with busybox and sqlite3, from the same
 #   kubernetes/  Kubernetes' programs, from conda-forge
 #   addons/      Traefik and CoreDNS, from conda-forge
 #   applications/  Gitea with git, and pgvector, from conda-forge; Miniflux, from Debian 13
@@ -67,13 +68,24 @@ make_postgres() {
 	rm -rf "$dir/work"
 }
 
-make_runtime() {
+# from_debian DIR PACKAGE... unpacks them into DIR.
+from_debian() {
 	local deb
-	chroot "$dir/debian" sh -c 'cd /tmp && apt-get download containerd runc containernetworking-plugins busybox-static'
+	chroot "$dir/debian" env -C /tmp apt-get download "${@:2}"
 	for deb in "$dir"/debian/tmp/*.deb; do
 		dpkg-deb --extract "$deb" "$1"
 		rm "$deb"
 	done
+}
+
+make_runtime() {
+	from_debian "$1" containerd runc containernetworking-plugins busybox-static
+}
+
+make_sqlite() {
+	from_debian "$1/root" busybox-static sqlite3 libsqlite3-0 libreadline8 libtinfo6 zlib1g libc6
+	tar -C "$1/root" --exclude=gconv --exclude=share -cf "$1/layer.tar" .
+	rm -r "$1/root"
 }
 
 # from_conda DIR PACKAGE... installs them into DIR/env.
@@ -109,6 +121,7 @@ make_applications() {
 once debian
 once postgres
 once runtime
+once sqlite
 once kubernetes
 once addons
 once applications

@@ -152,6 +152,6 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 		t.Error("want the first history, the restored one, and the new cluster's")
 	}
 	s.Node1.Run("sha256sum --quiet -c /root/before; shimctl status")
-	restore.RequireAllUsed()
-	page.RequireAllUsed("s3://", "sftp://") // make backup-test has those servers
+	restore.RequireAllUsed("shimctl volumes") // TestVolumeBackup runs those
+	page.RequireAllUsed("s3://", "sftp://")   // make backup-test has those servers
 }

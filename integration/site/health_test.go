@@ -46,8 +46,8 @@ func (b *inbox) last(kind alarm.Kind) (m alarm.Message) {
 	return m
 }
 
-// watchApplications adds alarms, and the applications as the standing check's client.
-func (s *shop) watchApplications() {
+// receiveAlarms has the cluster send its alarms to the inbox.
+func (s *shop) receiveAlarms() {
 	var ln net.Listener
 	s.must(s.Net.In(testnet.Switch, func() (err error) {
 		ln, err = net.Listen("tcp", router+":8081")
@@ -65,6 +65,11 @@ func (s *shop) watchApplications() {
 		s.inbox.all = append(s.inbox.all, m)
 	})
 	s.Node1.Run("echo 'alarms: {webhooks: [{url: \"http://" + router + ":8081\"}]}' | shimctl config set")
+}
+
+// watchApplications adds alarms, and the applications as the standing check's client.
+func (s *shop) watchApplications() {
+	s.receiveAlarms()
 	s.WatchHealth(healthcheck.Source{Messages: s.inbox.unchecked, Clients: map[alarm.Kind]func(context.Context) error{
 		alarm.Workloads: func(context.Context) error { return errors.Join(s.request(tillPort), s.request(dbPort)) },
 	}})

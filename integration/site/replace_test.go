@@ -65,8 +65,8 @@ func TestReplace_EachMachine(t *testing.T) {
 	s.Spare.Until("shimctl status || true", "node2 is the primary")
 	replaceServer("node1", s.Spare, s.Node1)
 	s.Node1.Run("shimctl promote node1 && shimctl wait && test ! -e node1.json")
-	// TestReplace_KeepsMachinesAndData runs the commands with files.
-	page.RequireAllUsed(".json")
+	// TestReplace_KeepsMachinesAndData runs the commands with files, and TestVolumeBackup those for volumes.
+	page.RequireAllUsed(".json", "shimctl volumes")
 }
 
 // Members are replaced without new disks: after a restart and a renewal of the CA, at a new address,

@@ -104,7 +104,7 @@ func (s *Site) createLabDir() error {
 	} {
 		err = errors.Join(err, os.Symlink(target, filepath.Join(s.Net.Dir(), "lab", name)))
 	}
-	return errors.Join(err, writeImage(filepath.Join(s.Share(), "busybox.tar"), s.files+"/runtime/bin/busybox"))
+	return errors.Join(err, writeBusyboxImage(filepath.Join(s.Share(), "busybox.tar"), s.files+"/runtime/bin/busybox"))
 }
 
 // Servers returns Node1 and Node2.

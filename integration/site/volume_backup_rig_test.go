@@ -1,0 +1,265 @@
+package site
+
+import (
+	_ "embed"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+//go:embed teller.sh
+var tellerScript string
+
+const (
+	tellerImage = "lab.invalid/sqlite:1"
+	storageDir  = "/var/lib/rancher/k3s/storage"
+)
+
+const localPathClass = `apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: local-path, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
+provisioner: rancher.io/local-path
+volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Delete
+`
+
+const tellerFormat = `apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: $name, annotations: {volume.kubernetes.io/selected-node: $node}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: $name}
+spec: {type: NodePort, selector: {app: $name}, ports: [{port: 80, nodePort: $port}]}
+---
+apiVersion: apps/v1
+kind: $kind
+metadata: {name: $name}
+spec:
+  selector: {matchLabels: {app: $name}}
+  template:
+    metadata: {labels: {app: $name}}
+    spec:
+      volumes:
+      - {name: data, persistentVolumeClaim: {claimName: $name}}
+      - {name: script, configMap: {name: teller}}
+      containers:
+      - name: main
+        image: ` + tellerImage + `
+        args: [sh, /script/teller.sh, $journal]
+        volumeMounts: [{name: data, mountPath: /data}, {name: script, mountPath: /script}]
+`
+
+// provision does what local-path-provisioner and k3s's setup script do for a claim.
+const provision = `uid=$(kubectl get pvc $name -o jsonpath={.metadata.uid})
+dir=` + storageDir + `/pvc-${uid}_default_$name
+mkdir -m 0777 -p $dir; chmod 700 $dir/..
+kubectl create -f - <<END
+apiVersion: v1
+kind: PersistentVolume
+metadata:
+  name: pvc-$uid
+  annotations: {local.path.provisioner/selected-node: $node, pv.kubernetes.io/provisioned-by: rancher.io/local-path}
+spec:
+  $source
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Gi}
+  claimRef: {apiVersion: v1, kind: PersistentVolumeClaim, namespace: default, name: $name, uid: $uid}
+  persistentVolumeReclaimPolicy: Delete
+  storageClassName: local-path
+  volumeMode: Filesystem
+  nodeAffinity:
+    required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [$node]}]}]}
+END`
+
+// teller is a pod that runs teller.sh, with a claim of the same name.
+type teller struct {
+	name, kind, journal, source, port string
+	// created is the file with which it marked its first, empty volume.
+	created string
+}
+
+func (l *teller) claim() string { return "default/" + l.name }
+
+// dir returns the directory that Kubernetes has for the claim now.
+func (l *teller) dir(h *Host) string {
+	return h.until("kubectl get pv -o jsonpath={.spec..path} $(kubectl get pvc " + l.name + " -o jsonpath={..volumeName})")
+}
+
+// bank is a site with k3s, a NAS, and a teller on each type of volume that local-path-provisioner has.
+type bank struct {
+	*shop
+	vault, books *teller
+	recoveryKey  string
+}
+
+// newBank starts both tellers on node1.
+func newBank(t *testing.T) *bank {
+	s := &bank{
+		shop:  &shop{Site: New(t, WithPostgres)},
+		vault: &teller{name: "vault", kind: "Deployment", journal: "wal", port: "30091", source: "local: {path: $dir}"},
+		books: &teller{name: "books", kind: "StatefulSet", journal: "delete", port: "30092",
+			source: "hostPath: {path: $dir, type: DirectoryOrCreate}"},
+	}
+	layer, err := os.ReadFile(filepath.Join(s.files, "sqlite/layer.tar"))
+	s.must(err)
+	s.must(writeImage(filepath.Join(s.Share(), "sqlite.tar"), tellerImage, layer))
+	s.InstallPackages()
+	s.CreateCluster("--k3s --vip " + VIP)
+	s.InstallK3s(s.Servers()...)
+	s.receiveAlarms()
+	h := s.Node1
+	h.Write("/root/teller.sh", tellerScript)
+	h.Write("/root/class.yaml", localPathClass)
+	h.Run("kubectl create configmap teller --from-file teller.sh; kubectl create -f class.yaml")
+	for _, l := range s.tellers() {
+		fill := strings.NewReplacer("$name", l.name, "$kind", l.kind, "$journal", l.journal, "$port", l.port,
+			"$source", l.source, "$node", h.Name).Replace
+		h.Write("/root/teller.yaml", fill(tellerFormat))
+		h.Write("/root/provision", fill(provision))
+		h.Run("kubectl create -f teller.yaml; . provision")
+	}
+	Wait(s.Node1.equip(), s.Node2.equip())
+	for _, l := range s.tellers() {
+		l.created, _ = s.ask(h, l)
+	}
+	return s
+}
+
+// equip mounts the NAS, also after a reboot, and installs the programs that judge a volume.
+func (h *Host) equip() (result func() string) {
+	return h.Start(`mkdir /mnt/nas; echo '/lab/nas /mnt/nas none bind,nofail' >>/etc/fstab; mount /mnt/nas
+		chown kineshim /mnt/nas; apt-get install -y -qq sqlite3 attr &>/dev/null`)
+}
+
+func (s *bank) tellers() []*teller { return []*teller{s.vault, s.books} }
+
+// ask waits for a teller's answer through a server's node port.
+func (s *bank) ask(h *Host, l *teller) (created string, transfers int) {
+	s.t.Helper()
+	out := h.until(fmt.Sprintf("curl -sSf -m 2 http://%s:%s | grep -E ' [0-9]+$'", h.Address, l.port))
+	_, err := fmt.Sscan(out, &created, &transfers)
+	s.must(err)
+	return created, transfers
+}
+
+// awaitTellers waits until both tellers write to their original databases, on the given server.
+func (s *bank) awaitTellers(h *Host) {
+	s.t.Helper()
+	for _, l := range s.tellers() {
+		_, first := s.ask(h, l)
+		s.await(l.name+" writes", func() string {
+			created, transfers := s.ask(h, l)
+			if created != l.created {
+				s.t.Fatalf("%s has started on an empty volume", l.name)
+			}
+			if transfers == first {
+				time.Sleep(100 * time.Millisecond)
+				return "it doesn't"
+			}
+			return ""
+		})
+		h.until("test $(kubectl get pod -l app=" + l.name + " -o jsonpath={..nodeName}) = " + h.Name)
+	}
+}
+
+const (
+	volumesPage  = "docs/set-up/volumes.md"
+	setUpVolumes = "shimctl backup setup /mnt/nas/kineshim --volumes"
+	backUpNow    = "shimctl volumes backup"
+	// hourPasses makes every volume due, by spoiling the record of its last attempt.
+	hourPasses = `systemctl stop --quiet kineshim-volumes
+		for uid in $(kubectl get pvc -o jsonpath={..uid}); do
+			install -D /dev/null /var/lib/kineshim-volumes/work/$uid.attempt
+		done; `
+	runUnit = "systemctl start --wait kineshim-volumes"
+)
+
+// setUp turns backups on, and waits for the unit's first ones.
+func (s *bank) setUp() {
+	s.t.Helper()
+	s.recoveryKey = regexp.MustCompile(`AGE-SECRET-KEY-\S+`).FindString(s.Node1.Run(setUpVolumes, "Verified"))
+	s.Node1.Run(runUnit + "; journalctl -u kineshim-volumes")
+	s.Node2.Until("shimctl volumes && ! shimctl volumes | grep never")
+}
+
+// audit returns a command that prints the number of transfers in a copy of a volume, if that is intact.
+func audit(dir string) string {
+	return `sqlite3 ` + dir + `/bank.db 'PRAGMA integrity_check(1); SELECT sum(balance), count(*) FROM accounts;
+		SELECT n FROM transfers' | xargs | awk '/^ok 0[|]10000 /{print $3; exit} {print; exit 1}'`
+}
+
+// auditBackup requires that the last backup is intact, and returns its number of transfers.
+func (s *bank) auditBackup(h *Host, l *teller) int {
+	s.t.Helper()
+	h.Run("rm -rf /root/copy; shimctl volumes restore " + l.claim() + " --to /root/copy; test -e copy/" + l.created)
+	transfers, err := strconv.Atoi(h.Run(audit("/root/copy")))
+	s.must(err)
+	return transfers
+}
+
+// backUp requires that a command creates a new, intact backup of both volumes.
+func (s *bank) backUp(h *Host, command string) {
+	s.t.Helper()
+	before := map[*teller]int{}
+	for _, l := range s.tellers() {
+		_, before[l] = s.ask(h, l)
+	}
+	h.Run(command)
+	for _, l := range s.tellers() {
+		if got := s.auditBackup(h, l); got < before[l] {
+			h.Try("shimctl volumes")
+			s.t.Errorf("the last backup of %s has %d transfers, but it had made %d before", l.name, got, before[l])
+		}
+	}
+}
+
+// requireNoEmptyStart looks for the mark of such a start, also in directories that were set aside.
+func (s *bank) requireNoEmptyStart(h *Host) {
+	s.t.Helper()
+	if marks := h.Run(fmt.Sprintf("find /var/lib/rancher -name 'created-*' ! -name %s ! -name %s",
+		s.vault.created, s.books.created)); marks != "" {
+		s.t.Fatalf("an application has started on an empty volume: %s", marks)
+	}
+}
+
+// requireBlocked waits until the kubelet has failed to start both tellers.
+func (s *bank) requireBlocked(h *Host) {
+	s.t.Helper()
+	for _, l := range s.tellers() {
+		h.Until(`journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value -p InvocationID k3s) -o cat |
+			grep 'MountVolume.* failed.* pod "` + l.name + `-.*directory' | tail -1`)
+	}
+	h.Run("! pgrep sqlite3")
+	s.requireNoEmptyStart(h)
+}
+
+// restore requires that both tellers work on a server within a minute of a command.
+func (s *bank) restore(h *Host, command string) {
+	s.t.Helper()
+	began := time.Now()
+	h.Run(answer("replace files", command), "Restored")
+	s.awaitTellers(h)
+	took := time.Since(began)
+	s.Logf("the applications answer %.1f s after the command", took.Seconds())
+	if took > time.Minute {
+		s.t.Error("the limit is a minute")
+	}
+	s.requireNoEmptyStart(h)
+}
+
+// printed returns the commands in a text that match a pattern, as a script.
+func (s *bank) printed(text, pattern string) string {
+	s.t.Helper()
+	commands := regexp.MustCompile(pattern).FindAllString(text, -1)
+	if len(commands) == 0 {
+		s.t.Fatalf("there is no %q in: %s", pattern, text)
+	}
+	return strings.Join(commands, "\n")
+}
