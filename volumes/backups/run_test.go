@@ -163,7 +163,11 @@ func TestServer_BacksUpOnlyTheRealDirectory(t *testing.T) {
 	}
 	r.requireFailing(0)
 	for i, fault := range []func(){
-		func() { check(t, os.Remove(r.path("data"))) },
+		func() { // the timer notices, although no backup is due
+			check(t, os.Remove(r.path("data")))
+			r.Run(t.Context(), func([]health.Condition) {}, func(error) {})
+			r.requireFailing(0, health.VolumeBackupFailed)
+		},
 		func() { r.fill("data") },
 		func() { // only the repository knows
 			rollBack()

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/volumes"
 	"kineshim/volumes/capture"
@@ -94,7 +95,7 @@ func (r *scheduler) startDue(ctx context.Context, st State) {
 	}
 	before := len(r.running)
 	for _, v := range st.Volumes {
-		if r.Covers(v) == nil && r.isDue(st, v) {
+		if r.Covers(v) == nil && (r.isDue(st, v) || r.hasUnreportedLoss(st.Known[v.UID], v.Path)) {
 			r.start(ctx, v.UID, "back up "+v.Ref(), func() error { return r.backUpInTurn(ctx, st, v) })
 		}
 	}
@@ -151,6 +152,23 @@ func (s Server) isDue(st State, v volumes.Volume) bool {
 		return !st.within(interval, info.ModTime())
 	}
 	return !current && !st.within(retryBackup, info.ModTime())
+}
+
+// hasUnreportedLoss reports whether a volume looks fine, although its source isn't at its path, as after a
+// recovery. An attempt then reports that, with the remedy.
+func (s Server) hasUnreportedLoss(e volumes.Entry, path string) bool {
+	if e.Last == nil || e.Problem != "" {
+		return false
+	}
+	found, err := fsutil.Within(pollEvery, "open", path, func(path string) (volumes.Source, error) {
+		dir, err := s.Host.Open(path)
+		if err != nil {
+			return volumes.Source{}, err
+		}
+		defer dir.Close()
+		return s.Host.Identify(dir)
+	})
+	return !errors.Is(err, fsutil.ErrStalled) && !found.Is(e.Source)
 }
 
 func (r *scheduler) backUpInTurn(ctx context.Context, st State, v volumes.Volume) error {
