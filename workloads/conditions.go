@@ -199,7 +199,7 @@ func (s standpoint) pods() (all []health.Condition) {
 		explain   func(c health.Condition, down string) health.Condition
 	}{
 		{health.PodsWaiting, o.Waiting, s.waiting}, {health.PodsPending, o.Pending, s.pending},
-		{health.PodsPinned, o.Pinned, pinned},
+		{health.PodsPinned, o.Pinned, s.pinned},
 	} {
 		switch {
 		case len(one.workloads) > 0:
@@ -259,10 +259,14 @@ func (s standpoint) pending(c health.Condition, down string) health.Condition {
 	return c.Do("kubectl describe pod shows why they don't start")
 }
 
-func pinned(c health.Condition, down string) health.Condition {
+func (s standpoint) pinned(c health.Condition, down string) health.Condition {
 	c.Summary += fmt.Sprintf(": they can only run on %s, which is down.", down)
-	return c.Do(fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down),
-		"if it is lost, and its volumes are backed up, run on the other server: sudo shimctl volumes restore --server "+down)
+	remedy := []string{fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down)}
+	if len(s.outage.Down) == 1 {
+		remedy = append(remedy, "if it is lost, and its volumes are backed up, run on the other server: "+
+			"sudo shimctl volumes restore --server "+down)
+	}
+	return c.Do(remedy...)
 }
 
 func named[T any](all []T) string {
