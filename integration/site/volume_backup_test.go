@@ -56,7 +56,7 @@ func (s *bank) requireQuiet() {
 		s.awaitCondition(health.VolumeBackupFailed, h, health.OK)
 		h.Run("shimctl status; ! shimctl status | grep 'code: volume'")
 		h.Run("journalctl -u kineshim-volumes", "No entries")
-		h.Run("systemctl --failed 'kineshim*' 'run-*'", "0 loaded units")
+		h.Run("systemctl list-units --failed 'kineshim*' 'run-*'", "0 loaded units")
 	}
 	s.Node1.Run("kubectl get pods -o jsonpath='[{..restartCount}]'", "[0 0]")
 	s.inbox.mu.Lock()

@@ -105,6 +105,7 @@ func (s *bank) replaceNode2() {
 
 func TestVolumeBackup_SurvivesTheLossOfAllMachines(t *testing.T) {
 	const list = ` -printf '%p %s %C@\n' | sort | sha256sum`
+	page := ReadSection(t, "docs/recover/restore.md", "Recover on new machines")
 	s := newBank(t)
 	h := s.Node1
 	s.setUp()
@@ -114,14 +115,17 @@ func TestVolumeBackup_SurvivesTheLossOfAllMachines(t *testing.T) {
 	s.loseAllMachines()
 	everything := h.Run("find /lab/nas/kineshim" + list)
 	old := h.Run("find " + repository + list)
-	s.recoverFromKey(" --rehearsal", " --from /mnt/nas/kineshim --recovery-key-file /root/recovery-key")
+	s.recoverFromKey(page, " --rehearsal")
+	s.restore(h, page.Command("volumes restore")+" --from /mnt/nas/kineshim --recovery-key-file /root/recovery-key")
 	h.Run(hourPasses + runUnit)
 	h.Try(backUpNow)
 	h.Try("shimctl volumes check")
 	h.Run("find /lab/nas/kineshim"+list, everything)
 
 	s.loseAllMachines()
-	s.recoverFromKey("", "")
+	s.recoverFromKey(page, "")
+	h.Run(runUnit+"; shimctl volumes", "shimctl volumes restore")
+	s.restore(h, page.Command("volumes restore"))
 	s.backUp(h, hourPasses+runUnit)
 	s.makePrimary(h)
 	h.Run("shimctl volumes check", "no damage")
@@ -137,8 +141,7 @@ func (s *bank) loseAllMachines() {
 	Wait(s.Node1.equip(), s.Node2.equip())
 }
 
-func (s *bank) recoverFromKey(initFlags, restoreFlags string) {
-	page := ReadSection(s.t, "docs/recover/restore.md", "Recover on new machines")
+func (s *bank) recoverFromKey(page *Page, initFlags string) {
 	s.Node1.Write("/root/recovery-key", s.recoveryKey+"\n")
 	s.Join(s.Node1.Run(page.Command("init --from") + initFlags))
 	for _, h := range s.Servers() {
@@ -146,6 +149,4 @@ func (s *bank) recoverFromKey(initFlags, restoreFlags string) {
 	}
 	s.AwaitNodes(s.Servers()...)
 	s.requireBlocked(s.Node1)
-	s.Node1.Run(runUnit+"; shimctl volumes", "shimctl volumes restore")
-	s.restore(s.Node1, page.Command("volumes restore")+restoreFlags)
 }
