@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-//go:embed teller.sh
-var tellerScript string
+//go:embed cashier.sh
+var cashierScript string
 
 const (
-	tellerImage = "lab.invalid/sqlite:1"
-	storageDir  = "/var/lib/rancher/k3s/storage"
+	cashierImage = "lab.invalid/sqlite:1"
+	storageDir   = "/var/lib/rancher/k3s/storage"
 )
 
 const localPathClass = `apiVersion: storage.k8s.io/v1
@@ -28,7 +28,7 @@ volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
 `
 
-const tellerFormat = `apiVersion: v1
+const cashierFormat = `apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: $name, annotations: {volume.kubernetes.io/selected-node: $node}}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
@@ -48,11 +48,11 @@ spec:
     spec:
       volumes:
       - {name: data, persistentVolumeClaim: {claimName: $name}}
-      - {name: script, configMap: {name: teller}}
+      - {name: script, configMap: {name: cashier}}
       containers:
       - name: main
-        image: ` + tellerImage + `
-        args: [sh, /script/teller.sh, $journal]
+        image: ` + cashierImage + `
+        args: [sh, /script/cashier.sh, $journal]
         volumeMounts: [{name: data, mountPath: /data}, {name: script, mountPath: /script}]
 `
 
@@ -78,56 +78,56 @@ spec:
     required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [$node]}]}]}
 END`
 
-// teller is a pod that runs teller.sh, with a claim of the same name.
-type teller struct {
+// cashier is a pod that runs cashier.sh, with a claim of the same name.
+type cashier struct {
 	name, kind, journal, source, port string
 	// created is the file with which it marked its first, empty volume.
 	created string
 }
 
-func (l *teller) claim() string { return "default/" + l.name }
+func (c *cashier) claim() string { return "default/" + c.name }
 
 // dir returns the directory that Kubernetes has for the claim now.
-func (l *teller) dir(h *Host) string {
-	return h.until("kubectl get pv -o jsonpath={.spec..path} $(kubectl get pvc " + l.name + " -o jsonpath={..volumeName})")
+func (c *cashier) dir(h *Host) string {
+	return h.until("kubectl get pv -o jsonpath={.spec..path} $(kubectl get pvc " + c.name + " -o jsonpath={..volumeName})")
 }
 
-// bank is a site with k3s, a NAS, and a teller on each type of volume that local-path-provisioner has.
+// bank is a site with k3s, a NAS, and a cashier on each type of volume that local-path-provisioner has.
 type bank struct {
 	*shop
-	vault, books *teller
+	vault, books *cashier
 	recoveryKey  string
 }
 
-// newBank starts both tellers on node1.
+// newBank starts both cashiers on node1.
 func newBank(t *testing.T) *bank {
 	s := &bank{
 		shop:  &shop{Site: New(t, WithPostgres)},
-		vault: &teller{name: "vault", kind: "Deployment", journal: "wal", port: "30091", source: "local: {path: $dir}"},
-		books: &teller{name: "books", kind: "StatefulSet", journal: "delete", port: "30092",
+		vault: &cashier{name: "vault", kind: "Deployment", journal: "wal", port: "30091", source: "local: {path: $dir}"},
+		books: &cashier{name: "books", kind: "StatefulSet", journal: "delete", port: "30092",
 			source: "hostPath: {path: $dir, type: DirectoryOrCreate}"},
 	}
 	layer, err := os.ReadFile(filepath.Join(s.files, "sqlite/layer.tar"))
 	s.must(err)
-	s.must(writeImage(filepath.Join(s.Share(), "sqlite.tar"), tellerImage, layer))
+	s.must(writeImage(filepath.Join(s.Share(), "sqlite.tar"), cashierImage, layer))
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
 	s.receiveAlarms()
 	h := s.Node1
-	h.Write("/root/teller.sh", tellerScript)
+	h.Write("/root/cashier.sh", cashierScript)
 	h.Write("/root/class.yaml", localPathClass)
-	h.Run("kubectl create configmap teller --from-file teller.sh; kubectl create -f class.yaml")
-	for _, l := range s.tellers() {
-		fill := strings.NewReplacer("$name", l.name, "$kind", l.kind, "$journal", l.journal, "$port", l.port,
-			"$source", l.source, "$node", h.Name).Replace
-		h.Write("/root/teller.yaml", fill(tellerFormat))
+	h.Run("kubectl create configmap cashier --from-file cashier.sh; kubectl create -f class.yaml")
+	for _, c := range s.cashiers() {
+		fill := strings.NewReplacer("$name", c.name, "$kind", c.kind, "$journal", c.journal, "$port", c.port,
+			"$source", c.source, "$node", h.Name).Replace
+		h.Write("/root/cashier.yaml", fill(cashierFormat))
 		h.Write("/root/provision", fill(provision))
-		h.Run("kubectl create -f teller.yaml; . provision")
+		h.Run("kubectl create -f cashier.yaml; . provision")
 	}
 	Wait(s.Node1.equip(), s.Node2.equip())
-	for _, l := range s.tellers() {
-		l.created, _ = s.ask(h, l)
+	for _, c := range s.cashiers() {
+		c.created, _ = s.ask(h, c)
 	}
 	return s
 }
@@ -138,26 +138,26 @@ func (h *Host) equip() (result func() string) {
 		chown kineshim /mnt/nas; apt-get install -y -qq sqlite3 attr &>/dev/null`)
 }
 
-func (s *bank) tellers() []*teller { return []*teller{s.vault, s.books} }
+func (s *bank) cashiers() []*cashier { return []*cashier{s.vault, s.books} }
 
-// ask waits for a teller's answer through a server's node port.
-func (s *bank) ask(h *Host, l *teller) (created string, transfers int) {
+// ask waits for a cashier's answer through a server's node port.
+func (s *bank) ask(h *Host, c *cashier) (created string, transfers int) {
 	s.t.Helper()
-	out := h.until(fmt.Sprintf("curl -sSf -m 2 http://%s:%s | grep -E ' [0-9]+$'", h.Address, l.port))
+	out := h.until(fmt.Sprintf("curl -sSf -m 2 http://%s:%s | grep -E ' [0-9]+$'", h.Address, c.port))
 	_, err := fmt.Sscan(out, &created, &transfers)
 	s.must(err)
 	return created, transfers
 }
 
-// awaitTellers waits until both tellers write to their original databases, on the given server.
-func (s *bank) awaitTellers(h *Host) {
+// awaitCashiers waits until both cashiers write to their original databases, on the given server.
+func (s *bank) awaitCashiers(h *Host) {
 	s.t.Helper()
-	for _, l := range s.tellers() {
-		_, first := s.ask(h, l)
-		s.await(l.name+" writes", func() string {
-			created, transfers := s.ask(h, l)
-			if created != l.created {
-				s.t.Fatalf("%s has started on an empty volume", l.name)
+	for _, c := range s.cashiers() {
+		_, first := s.ask(h, c)
+		s.await(c.name+" writes", func() string {
+			created, transfers := s.ask(h, c)
+			if created != c.created {
+				s.t.Fatalf("%s has started on an empty volume", c.name)
 			}
 			if transfers == first {
 				time.Sleep(100 * time.Millisecond)
@@ -165,7 +165,7 @@ func (s *bank) awaitTellers(h *Host) {
 			}
 			return ""
 		})
-		h.until("test $(kubectl get pod -l app=" + l.name + " -o jsonpath={..nodeName}) = " + h.Name)
+		h.until("test $(kubectl get pod -l app=" + c.name + " -o jsonpath={..nodeName}) = " + h.Name)
 	}
 }
 
@@ -196,9 +196,9 @@ func audit(dir string) string {
 }
 
 // auditBackup requires that the last backup is intact, and returns its number of transfers.
-func (s *bank) auditBackup(h *Host, l *teller) int {
+func (s *bank) auditBackup(h *Host, c *cashier) int {
 	s.t.Helper()
-	h.Run("rm -rf /root/copy; shimctl volumes restore " + l.claim() + " --to /root/copy; test -e copy/" + l.created)
+	h.Run("rm -rf /root/copy; shimctl volumes restore " + c.claim() + " --to /root/copy; test -e copy/" + c.created)
 	transfers, err := strconv.Atoi(h.Run(audit("/root/copy")))
 	s.must(err)
 	return transfers
@@ -207,15 +207,15 @@ func (s *bank) auditBackup(h *Host, l *teller) int {
 // backUp requires that a command creates a new, intact backup of both volumes.
 func (s *bank) backUp(h *Host, command string) {
 	s.t.Helper()
-	before := map[*teller]int{}
-	for _, l := range s.tellers() {
-		_, before[l] = s.ask(h, l)
+	before := map[*cashier]int{}
+	for _, c := range s.cashiers() {
+		_, before[c] = s.ask(h, c)
 	}
 	h.Run(command)
-	for _, l := range s.tellers() {
-		if got := s.auditBackup(h, l); got < before[l] {
+	for _, c := range s.cashiers() {
+		if got := s.auditBackup(h, c); got < before[c] {
 			h.Try("shimctl volumes")
-			s.t.Errorf("the last backup of %s has %d transfers, but it had made %d before", l.name, got, before[l])
+			s.t.Errorf("the last backup of %s has %d transfers, but it had made %d before", c.name, got, before[c])
 		}
 	}
 }
@@ -229,23 +229,23 @@ func (s *bank) requireNoEmptyStart(h *Host) {
 	}
 }
 
-// requireBlocked waits until the kubelet has failed to start both tellers.
+// requireBlocked waits until the kubelet has failed to start both cashiers.
 func (s *bank) requireBlocked(h *Host) {
 	s.t.Helper()
-	for _, l := range s.tellers() {
+	for _, c := range s.cashiers() {
 		h.Until(`journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value -p InvocationID k3s) -o cat |
-			grep 'MountVolume.* failed.* pod "` + l.name + `-.*directory' | tail -1`)
+			grep 'MountVolume.* failed.* pod "` + c.name + `-.*directory' | tail -1`)
 	}
 	h.Run("! pgrep sqlite3")
 	s.requireNoEmptyStart(h)
 }
 
-// restore requires that both tellers work on a server within a minute of a command.
+// restore requires that both cashiers work on a server within a minute of a command.
 func (s *bank) restore(h *Host, command string) {
 	s.t.Helper()
 	began := time.Now()
 	h.Run(answer("replace files", command), "Restored")
-	s.awaitTellers(h)
+	s.awaitCashiers(h)
 	took := time.Since(began)
 	s.Logf("the applications answer %.1f s after the command", took.Seconds())
 	if took > time.Minute {

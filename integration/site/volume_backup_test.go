@@ -30,8 +30,8 @@ func TestVolumeBackup_IsOnePointInTime(t *testing.T) {
 	s.Logf("the audit detects what plain restic does to both databases")
 	const plain = "RESTIC_PASSWORD=plain restic -q -r /root/plain "
 	h.Run(plain + "init")
-	for _, l := range s.tellers() {
-		h.Until("cd " + l.dir(h) + "; rm -rf /root/copy; " + plain + "backup .; " + plain + "restore latest -t /root/copy\n" +
+	for _, c := range s.cashiers() {
+		h.Until("cd " + c.dir(h) + "; rm -rf /root/copy; " + plain + "backup .; " + plain + "restore latest -t /root/copy\n" +
 			"test -s /root/copy/bank.db; ! " + audit("/root/copy"))
 	}
 

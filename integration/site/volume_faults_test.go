@@ -50,7 +50,7 @@ func (s *bank) killBackups(random *rand.Rand) {
 	for _, signal := range []string{"KILL", "STOP"} {
 		h.Until(fmt.Sprintf(signalInPause, signal))
 		h.Run(thawsInTime)
-		s.awaitTellers(h)
+		s.awaitCashiers(h)
 	}
 	h.Run("systemctl kill -s CONT kineshim-volumes; "+runUnit+"; shimctl volumes", "the pause ended")
 	s.auditBackup(h, s.vault)
@@ -65,7 +65,7 @@ func (s *bank) killBackups(random *rand.Rand) {
 		h.Run(hourPasses + fmt.Sprintf("systemctl start kineshim-volumes; sleep %.2f", random.Float64()*whole))
 		h.Try(kills[i%len(kills)]) // it may have finished
 		h.Run(thawsInTime)
-		s.awaitTellers(h)
+		s.awaitCashiers(h)
 		s.auditBackup(h, s.vault)
 		s.auditBackup(h, s.books)
 	}
@@ -96,8 +96,8 @@ func (s *bank) killRestores(random *rand.Rand) {
 		}
 		s.restore(to, restore)
 		s.other(to).Run(runUnit + "; ! pgrep sqlite3")
-		for _, l := range s.tellers() {
-			from.Run("ls " + storageDir + "/*_" + l.name + ".replaced-*/" + mark)
+		for _, c := range s.cashiers() {
+			from.Run("ls " + storageDir + "/*_" + c.name + ".replaced-*/" + mark)
 		}
 		from = to
 	}
@@ -139,7 +139,7 @@ func (s *bank) awaitFailure(cause string) {
 	s.t.Helper()
 	s.Node1.Run(hourPasses + "systemctl start kineshim-volumes")
 	s.Node2.Until("shimctl status || true", string(health.VolumeBackupFailed), cause)
-	s.awaitTellers(s.Node1)
+	s.awaitCashiers(s.Node1)
 	s.Node1.Put("still", "writable")
 }
 

@@ -37,7 +37,7 @@ func TestVolumeBackup_SurvivesTheLossOfAServer(t *testing.T) {
 	s.PowerOn(s.Node1)
 	s.AwaitNodes(s.Node1)
 	s.requireOldCopyIsInert()
-	s.awaitTellers(s.Node2)
+	s.awaitCashiers(s.Node2)
 	s.awaitHealthy()
 
 	s.goBack(beforeTheLoss)
@@ -48,7 +48,7 @@ func TestVolumeBackup_SurvivesTheLossOfAServer(t *testing.T) {
 	s.restore(s.Node2, beforeTheLoss(ofVault(page.Command("--at"))))
 	s.Node2.Run("test ! -e " + s.vault.dir(s.Node2) + "/moved")
 	s.Node2.Run(answer("skip the backup", ofVault(page.Command("volumes release"))), "Released")
-	s.awaitTellers(s.Node2)
+	s.awaitCashiers(s.Node2)
 	page.RequireAllUsed()
 }
 
@@ -57,9 +57,9 @@ func (s *bank) requireOldCopyIsInert() {
 	s.t.Helper()
 	s.Node1.Run(hourPasses + runUnit + "; ! pgrep sqlite3")
 	s.Node1.Try(backUpNow)
-	for _, l := range s.tellers() {
-		s.Node1.Run("ls " + storageDir + "/*_" + l.name + ".replaced-*/{bank.db,not-backed-up}")
-		s.auditBackup(s.Node1, l)
+	for _, c := range s.cashiers() {
+		s.Node1.Run("ls " + storageDir + "/*_" + c.name + ".replaced-*/{bank.db,not-backed-up}")
+		s.auditBackup(s.Node1, c)
 		s.Node1.Run("test -e copy/moved")
 	}
 }
@@ -79,7 +79,7 @@ func (s *bank) goBack(then func(string) string) {
 	for release := range strings.Lines(s.printed(warnings, `sudo shimctl volumes release.*`)) {
 		s.Node2.Run(answer("skip the backup", release), "Released")
 	}
-	s.awaitTellers(s.Node2)
+	s.awaitCashiers(s.Node2)
 	s.Node2.Run("ls " + s.vault.dir(s.Node2) + "/latest " + s.books.dir(s.Node2) + "/latest")
 	s.backUp(s.Node2, hourPasses+runUnit)
 }

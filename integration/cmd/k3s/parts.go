@@ -148,7 +148,8 @@ func (s *server) startContainerd(ctx context.Context) error {
 	config, pause := s.agentPath("etc/containerd/config.toml"), cmp.Or(s.config.last("pause-image"), "pause")
 	runc := s.agentPath("etc/containerd/runc")
 	text := fmt.Appendf(nil, containerdConfig, s.agentPath("containerd"), pause, runc, s.agentPath("etc/cni/net.d"))
-	if err := errors.Join(writeFile(config, text), writeFile(runc, []byte(runcWrapper)), os.Chmod(runc, 0o700)); err != nil {
+	err := errors.Join(writeFile(config, text), writeFile(runc, []byte(runcWrapper)), os.Chmod(runc, 0o700))
+	if err != nil {
 		return err
 	}
 	if _, err := s.start(ctx, "containerd", withCgroups("", []string{"containerd", "--config", config})...); err != nil {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# teller.sh JOURNAL_MODE: an application that keeps moving money between accounts in SQLite, so that
+# cashier.sh JOURNAL_MODE: an application that keeps moving money between accounts in SQLite, so that
 # their sum is always 0. Like a real one, it initializes an empty volume without complaint.
 set -eu
 cd /data
