@@ -12,7 +12,7 @@ func Conditions(r health.Report) (all []*Condition) {
 		m := &Condition{
 			Code: string(c.Code), Subject: c.Subject, Status: string(c.Status), Impact: string(c.Impact),
 			AgeMs: c.Age.Milliseconds(), Summary: c.Summary, Details: c.Details, Remedy: c.Remedy, Waiting: c.Waiting,
-			Observer: c.Observer, ImpliedBy: string(c.ImpliedBy), Unsupported: c.Unsupported,
+			Observer: c.Observer, ImpliedBy: string(c.ImpliedBy), Unsupported: c.Unsupported, Applications: c.Applications,
 		}
 		if !c.At.IsZero() {
 			m.AtUnixMilli = c.At.UnixMilli()
@@ -29,6 +29,7 @@ func ReportOf(all []*Condition) (r health.Report) {
 			Code: health.Code(m.Code), Subject: m.Subject, Status: health.Status(m.Status), Impact: health.Impact(m.Impact),
 			Age: time.Duration(m.AgeMs) * time.Millisecond, Summary: m.Summary, Details: m.Details, Remedy: m.Remedy,
 			Waiting: m.Waiting, Observer: m.Observer, ImpliedBy: health.Code(m.ImpliedBy), Unsupported: m.Unsupported,
+			Applications: m.Applications,
 		}
 		if m.AtUnixMilli != 0 {
 			c.At = time.UnixMilli(m.AtUnixMilli)

@@ -3535,6 +3535,7 @@ type Condition struct {
 	ImpliedBy     string                 `protobuf:"bytes,11,opt,name=implied_by,json=impliedBy,proto3" json:"implied_by,omitempty"`          // the code of the failing check that it follows from
 	Unsupported   bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // an older release can't report it
 	AtUnixMilli   int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
+	Applications  []string               `protobuf:"bytes,14,rep,name=applications,proto3" json:"applications,omitempty"`                     // those that it keeps down, as namespace/name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3660,6 +3661,258 @@ func (x *Condition) GetAtUnixMilli() int64 {
 	return 0
 }
 
+func (x *Condition) GetApplications() []string {
+	if x != nil {
+		return x.Applications
+	}
+	return nil
+}
+
+// ApplicationList is what a server last saw of the user's applications.
+type ApplicationList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unknown       string                 `protobuf:"bytes,1,opt,name=unknown,proto3" json:"unknown,omitempty"` // why no row can be called up; empty: the rows are current
+	Rows          []*Application         `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	PowerSwitches []string               `protobuf:"bytes,3,rep,name=power_switches,json=powerSwitches,proto3" json:"power_switches,omitempty"` // the servers that have one configured
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplicationList) Reset() {
+	*x = ApplicationList{}
+	mi := &file_kineshim_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplicationList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplicationList) ProtoMessage() {}
+
+func (x *ApplicationList) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplicationList.ProtoReflect.Descriptor instead.
+func (*ApplicationList) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ApplicationList) GetUnknown() string {
+	if x != nil {
+		return x.Unknown
+	}
+	return ""
+}
+
+func (x *ApplicationList) GetRows() []*Application {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *ApplicationList) GetPowerSwitches() []string {
+	if x != nil {
+		return x.PowerSwitches
+	}
+	return nil
+}
+
+type Application struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`    // namespace/name
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`    // such as Deployment
+	State         string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`  // "up", "down", "starting", "not ready" or "unknown"
+	Ready         uint32                 `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"` // pods
+	Wanted        uint32                 `protobuf:"varint,5,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	On            []string               `protobuf:"bytes,6,rep,name=on,proto3" json:"on,omitempty"`                          // the machines that its pods are on
+	IfFails       string                 `protobuf:"bytes,7,opt,name=if_fails,json=ifFails,proto3" json:"if_fails,omitempty"` // what happens if such a machine fails; empty unless it is up
+	Why           []string               `protobuf:"bytes,8,rep,name=why,proto3" json:"why,omitempty"`
+	Needs         []string               `protobuf:"bytes,9,rep,name=needs,proto3" json:"needs,omitempty"` // the machines after whose loss it would stay down until an operator acts
+	Volumes       []*ApplicationVolume   `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Application) Reset() {
+	*x = Application{}
+	mi := &file_kineshim_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Application) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Application) ProtoMessage() {}
+
+func (x *Application) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Application.ProtoReflect.Descriptor instead.
+func (*Application) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Application) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Application) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Application) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Application) GetReady() uint32 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *Application) GetWanted() uint32 {
+	if x != nil {
+		return x.Wanted
+	}
+	return 0
+}
+
+func (x *Application) GetOn() []string {
+	if x != nil {
+		return x.On
+	}
+	return nil
+}
+
+func (x *Application) GetIfFails() string {
+	if x != nil {
+		return x.IfFails
+	}
+	return ""
+}
+
+func (x *Application) GetWhy() []string {
+	if x != nil {
+		return x.Why
+	}
+	return nil
+}
+
+func (x *Application) GetNeeds() []string {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+func (x *Application) GetVolumes() []*ApplicationVolume {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+type ApplicationVolume struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	On              []string               `protobuf:"bytes,2,rep,name=on,proto3" json:"on,omitempty"`                                                     // the machines with its data, or the storage
+	BackupUnixMilli int64                  `protobuf:"varint,3,opt,name=backup_unix_milli,json=backupUnixMilli,proto3" json:"backup_unix_milli,omitempty"` // 0: it has no backup, or that is unknown
+	BackupUnknown   bool                   `protobuf:"varint,4,opt,name=backup_unknown,json=backupUnknown,proto3" json:"backup_unknown,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ApplicationVolume) Reset() {
+	*x = ApplicationVolume{}
+	mi := &file_kineshim_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplicationVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplicationVolume) ProtoMessage() {}
+
+func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplicationVolume.ProtoReflect.Descriptor instead.
+func (*ApplicationVolume) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ApplicationVolume) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ApplicationVolume) GetOn() []string {
+	if x != nil {
+		return x.On
+	}
+	return nil
+}
+
+func (x *ApplicationVolume) GetBackupUnixMilli() int64 {
+	if x != nil {
+		return x.BackupUnixMilli
+	}
+	return 0
+}
+
+func (x *ApplicationVolume) GetBackupUnknown() bool {
+	if x != nil {
+		return x.BackupUnknown
+	}
+	return false
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -3686,13 +3939,14 @@ type StatusResponse struct {
 	AlarmFailures []*AlarmFailure        `protobuf:"bytes,22,rep,name=alarm_failures,json=alarmFailures,proto3" json:"alarm_failures,omitempty"` // of all reachable members; each is also in warnings
 	Backup        *BackupStatus          `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`                                    // absent if no backup is configured
 	Conditions    []*Condition           `protobuf:"bytes,24,rep,name=conditions,proto3" json:"conditions,omitempty"`                            // the health report, worst impact first; empty before 0.4.0
+	Applications  *ApplicationList       `protobuf:"bytes,25,opt,name=applications,proto3" json:"applications,omitempty"`                        // absent unless moving pods is enabled
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3958,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3971,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -3888,6 +4142,13 @@ func (x *StatusResponse) GetConditions() []*Condition {
 	return nil
 }
 
+func (x *StatusResponse) GetApplications() *ApplicationList {
+	if x != nil {
+		return x.Applications
+	}
+	return nil
+}
+
 // BackupStatus is the same on both data nodes while they reach each other. Times are RFC 3339; "": never.
 type BackupStatus struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -3911,7 +4172,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3923,7 +4184,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3936,7 +4197,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -4050,7 +4311,7 @@ type DatabaseBackup struct {
 
 func (x *DatabaseBackup) Reset() {
 	*x = DatabaseBackup{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4062,7 +4323,7 @@ func (x *DatabaseBackup) String() string {
 func (*DatabaseBackup) ProtoMessage() {}
 
 func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4075,7 +4336,7 @@ func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseBackup.ProtoReflect.Descriptor instead.
 func (*DatabaseBackup) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DatabaseBackup) GetName() string {
@@ -4121,7 +4382,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4133,7 +4394,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4146,7 +4407,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -4199,7 +4460,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4211,7 +4472,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4224,7 +4485,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 type ReadIndexResponse struct {
@@ -4242,7 +4503,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4254,7 +4515,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4267,7 +4528,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -4315,7 +4576,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4588,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4601,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -4402,7 +4663,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4675,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4688,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -4496,7 +4757,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4769,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4782,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -4549,7 +4810,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4822,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4835,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -4600,7 +4861,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4873,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4886,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -4643,7 +4904,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4916,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4929,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 type TakeAuthorityRequest struct {
@@ -4680,7 +4941,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +4953,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +4966,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -4723,7 +4984,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4735,7 +4996,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4748,7 +5009,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{59}
 }
 
 type RenewAuthorityRequest struct {
@@ -4761,7 +5022,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +5034,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +5047,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{57}
+	return file_kineshim_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -4812,7 +5073,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4824,7 +5085,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4837,7 +5098,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{58}
+	return file_kineshim_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -5161,7 +5422,7 @@ const file_kineshim_proto_rawDesc = "" +
 	" \x01(\bR\x06inSync\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12\x1c\n" +
-	"\texclusion\x18\r \x01(\tR\texclusion\"\xe7\x02\n" +
+	"\texclusion\x18\r \x01(\tR\texclusion\"\x8b\x03\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -5177,7 +5438,29 @@ const file_kineshim_proto_rawDesc = "" +
 	"\n" +
 	"implied_by\x18\v \x01(\tR\timpliedBy\x12 \n" +
 	"\vunsupported\x18\f \x01(\bR\vunsupported\x12\"\n" +
-	"\rat_unix_milli\x18\r \x01(\x03R\vatUnixMilli\"\xec\x05\n" +
+	"\rat_unix_milli\x18\r \x01(\x03R\vatUnixMilli\x12\"\n" +
+	"\fapplications\x18\x0e \x03(\tR\fapplications\"\x80\x01\n" +
+	"\x0fApplicationList\x12\x18\n" +
+	"\aunknown\x18\x01 \x01(\tR\aunknown\x12,\n" +
+	"\x04rows\x18\x02 \x03(\v2\x18.kineshim.v1.ApplicationR\x04rows\x12%\n" +
+	"\x0epower_switches\x18\x03 \x03(\tR\rpowerSwitches\"\x86\x02\n" +
+	"\vApplication\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12\x14\n" +
+	"\x05ready\x18\x04 \x01(\rR\x05ready\x12\x16\n" +
+	"\x06wanted\x18\x05 \x01(\rR\x06wanted\x12\x0e\n" +
+	"\x02on\x18\x06 \x03(\tR\x02on\x12\x19\n" +
+	"\bif_fails\x18\a \x01(\tR\aifFails\x12\x10\n" +
+	"\x03why\x18\b \x03(\tR\x03why\x12\x14\n" +
+	"\x05needs\x18\t \x03(\tR\x05needs\x128\n" +
+	"\avolumes\x18\n" +
+	" \x03(\v2\x1e.kineshim.v1.ApplicationVolumeR\avolumes\"\x8a\x01\n" +
+	"\x11ApplicationVolume\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02on\x18\x02 \x03(\tR\x02on\x12*\n" +
+	"\x11backup_unix_milli\x18\x03 \x01(\x03R\x0fbackupUnixMilli\x12%\n" +
+	"\x0ebackup_unknown\x18\x04 \x01(\bR\rbackupUnknown\"\xae\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5206,7 +5489,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\x126\n" +
 	"\n" +
 	"conditions\x18\x18 \x03(\v2\x16.kineshim.v1.ConditionR\n" +
-	"conditions\"\xec\x03\n" +
+	"conditions\x12@\n" +
+	"\fapplications\x18\x19 \x01(\v2\x1c.kineshim.v1.ApplicationListR\fapplications\"\xec\x03\n" +
 	"\fBackupStatus\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
 	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
@@ -5331,7 +5615,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -5376,22 +5660,25 @@ var file_kineshim_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 40: kineshim.v1.StatusRequest
 	(*NodeStatus)(nil),              // 41: kineshim.v1.NodeStatus
 	(*Condition)(nil),               // 42: kineshim.v1.Condition
-	(*StatusResponse)(nil),          // 43: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 44: kineshim.v1.BackupStatus
-	(*DatabaseBackup)(nil),          // 45: kineshim.v1.DatabaseBackup
-	(*AlarmFailure)(nil),            // 46: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 47: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 48: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 49: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 50: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 51: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 52: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 53: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 54: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 55: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 56: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 57: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 58: kineshim.v1.RenewAuthorityResponse
+	(*ApplicationList)(nil),         // 43: kineshim.v1.ApplicationList
+	(*Application)(nil),             // 44: kineshim.v1.Application
+	(*ApplicationVolume)(nil),       // 45: kineshim.v1.ApplicationVolume
+	(*StatusResponse)(nil),          // 46: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 47: kineshim.v1.BackupStatus
+	(*DatabaseBackup)(nil),          // 48: kineshim.v1.DatabaseBackup
+	(*AlarmFailure)(nil),            // 49: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 50: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 51: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 52: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 53: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 54: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 55: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 56: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 57: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 58: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 59: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 60: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 61: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -5408,75 +5695,78 @@ var file_kineshim_proto_depIdxs = []int32{
 	2,  // 11: kineshim.v1.VerifyResponse.integrity:type_name -> kineshim.v1.Integrity
 	36, // 12: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
 	1,  // 13: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	41, // 14: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	46, // 15: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	44, // 16: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	42, // 17: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
-	42, // 18: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	45, // 19: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
-	51, // 20: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	52, // 21: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 22: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	7,  // 23: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	9,  // 24: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	13, // 25: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 26: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 27: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	23, // 28: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	19, // 29: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	31, // 30: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	47, // 31: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	49, // 32: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	40, // 33: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	9,  // 34: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	11, // 35: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	13, // 36: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 37: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 38: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 39: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	23, // 40: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	25, // 41: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	29, // 42: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	35, // 43: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	38, // 44: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	31, // 45: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	33, // 46: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	55, // 47: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	53, // 48: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	57, // 49: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 50: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	8,  // 51: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	10, // 52: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	14, // 53: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 54: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 55: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	24, // 56: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	20, // 57: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	32, // 58: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	48, // 59: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	50, // 60: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	43, // 61: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	10, // 62: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	12, // 63: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	14, // 64: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 65: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 66: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 67: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	24, // 68: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	26, // 69: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	30, // 70: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	37, // 71: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	39, // 72: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	32, // 73: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	34, // 74: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	56, // 75: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	54, // 76: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	58, // 77: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	50, // [50:78] is the sub-list for method output_type
-	22, // [22:50] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	44, // 14: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
+	45, // 15: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
+	41, // 16: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	49, // 17: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	47, // 18: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	42, // 19: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
+	43, // 20: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
+	42, // 21: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	48, // 22: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	54, // 23: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	55, // 24: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 25: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	7,  // 26: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	9,  // 27: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	13, // 28: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 29: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 30: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	23, // 31: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	19, // 32: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	31, // 33: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	50, // 34: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	52, // 35: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	40, // 36: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	9,  // 37: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	11, // 38: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	13, // 39: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 40: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 41: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 42: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	23, // 43: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	25, // 44: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	29, // 45: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	35, // 46: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	38, // 47: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	31, // 48: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	33, // 49: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	58, // 50: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	56, // 51: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	60, // 52: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 53: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 54: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 55: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 56: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 57: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 58: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 59: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 60: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 61: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	51, // 62: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	53, // 63: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	46, // 64: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 65: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 66: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 67: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 68: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 69: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 70: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 71: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 72: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 73: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	37, // 74: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	39, // 75: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 76: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 77: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	59, // 78: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	57, // 79: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	61, // 80: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	53, // [53:81] is the sub-list for method output_type
+	25, // [25:53] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -5484,14 +5774,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[49].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   59,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

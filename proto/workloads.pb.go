@@ -75,6 +75,7 @@ type WorkloadsReport struct {
 	Servers       []*ServerForecast      `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
 	MoveAfterMs   int64                  `protobuf:"varint,5,opt,name=move_after_ms,json=moveAfterMs,proto3" json:"move_after_ms,omitempty"`
 	Off           string                 `protobuf:"bytes,6,opt,name=off,proto3" json:"off,omitempty"` // the other server, while there is proof that it is off
+	Applications  *ApplicationList       `protobuf:"bytes,7,opt,name=applications,proto3" json:"applications,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +150,13 @@ func (x *WorkloadsReport) GetOff() string {
 		return x.Off
 	}
 	return ""
+}
+
+func (x *WorkloadsReport) GetApplications() *ApplicationList {
+	if x != nil {
+		return x.Applications
+	}
+	return nil
 }
 
 type ServerForecast struct {
@@ -836,16 +844,17 @@ var File_workloads_proto protoreflect.FileDescriptor
 
 const file_workloads_proto_rawDesc = "" +
 	"\n" +
-	"\x0fworkloads.proto\x12\vkineshim.v1\"9\n" +
+	"\x0fworkloads.proto\x12\vkineshim.v1\x1a\x0ekineshim.proto\"9\n" +
 	"\x10WorkloadsRequest\x12%\n" +
-	"\x0eonly_requested\x18\x01 \x01(\bR\ronlyRequested\"\xcc\x01\n" +
+	"\x0eonly_requested\x18\x01 \x01(\bR\ronlyRequested\"\x8e\x02\n" +
 	"\x0fWorkloadsReport\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1c\n" +
 	"\trequested\x18\x02 \x01(\bR\trequested\x12\x14\n" +
 	"\x05notes\x18\x03 \x03(\tR\x05notes\x125\n" +
 	"\aservers\x18\x04 \x03(\v2\x1b.kineshim.v1.ServerForecastR\aservers\x12\"\n" +
 	"\rmove_after_ms\x18\x05 \x01(\x03R\vmoveAfterMs\x12\x10\n" +
-	"\x03off\x18\x06 \x01(\tR\x03off\"\x8f\x01\n" +
+	"\x03off\x18\x06 \x01(\tR\x03off\x12@\n" +
+	"\fapplications\x18\a \x01(\v2\x1c.kineshim.v1.ApplicationListR\fapplications\"\x8f\x01\n" +
 	"\x0eServerForecast\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
@@ -928,27 +937,29 @@ var file_workloads_proto_goTypes = []any{
 	(*ConfirmOffResponse)(nil),  // 11: kineshim.v1.ConfirmOffResponse
 	(*SwitchOnRequest)(nil),     // 12: kineshim.v1.SwitchOnRequest
 	(*SwitchOnResponse)(nil),    // 13: kineshim.v1.SwitchOnResponse
+	(*ApplicationList)(nil),     // 14: kineshim.v1.ApplicationList
 }
 var file_workloads_proto_depIdxs = []int32{
 	2,  // 0: kineshim.v1.WorkloadsReport.servers:type_name -> kineshim.v1.ServerForecast
-	3,  // 1: kineshim.v1.ServerForecast.workloads:type_name -> kineshim.v1.WorkloadForecast
-	0,  // 2: kineshim.v1.WorkloadsControl.Report:input_type -> kineshim.v1.WorkloadsRequest
-	4,  // 3: kineshim.v1.WorkloadsControl.SetIdentity:input_type -> kineshim.v1.SetIdentityRequest
-	6,  // 4: kineshim.v1.WorkloadsControl.Drain:input_type -> kineshim.v1.DrainRequest
-	8,  // 5: kineshim.v1.WorkloadsControl.Uncordon:input_type -> kineshim.v1.UncordonRequest
-	10, // 6: kineshim.v1.WorkloadsControl.ConfirmOff:input_type -> kineshim.v1.ConfirmOffRequest
-	12, // 7: kineshim.v1.WorkloadsControl.SwitchOn:input_type -> kineshim.v1.SwitchOnRequest
-	1,  // 8: kineshim.v1.WorkloadsControl.Report:output_type -> kineshim.v1.WorkloadsReport
-	5,  // 9: kineshim.v1.WorkloadsControl.SetIdentity:output_type -> kineshim.v1.SetIdentityResponse
-	7,  // 10: kineshim.v1.WorkloadsControl.Drain:output_type -> kineshim.v1.DrainProgress
-	9,  // 11: kineshim.v1.WorkloadsControl.Uncordon:output_type -> kineshim.v1.UncordonResponse
-	11, // 12: kineshim.v1.WorkloadsControl.ConfirmOff:output_type -> kineshim.v1.ConfirmOffResponse
-	13, // 13: kineshim.v1.WorkloadsControl.SwitchOn:output_type -> kineshim.v1.SwitchOnResponse
-	8,  // [8:14] is the sub-list for method output_type
-	2,  // [2:8] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	14, // 1: kineshim.v1.WorkloadsReport.applications:type_name -> kineshim.v1.ApplicationList
+	3,  // 2: kineshim.v1.ServerForecast.workloads:type_name -> kineshim.v1.WorkloadForecast
+	0,  // 3: kineshim.v1.WorkloadsControl.Report:input_type -> kineshim.v1.WorkloadsRequest
+	4,  // 4: kineshim.v1.WorkloadsControl.SetIdentity:input_type -> kineshim.v1.SetIdentityRequest
+	6,  // 5: kineshim.v1.WorkloadsControl.Drain:input_type -> kineshim.v1.DrainRequest
+	8,  // 6: kineshim.v1.WorkloadsControl.Uncordon:input_type -> kineshim.v1.UncordonRequest
+	10, // 7: kineshim.v1.WorkloadsControl.ConfirmOff:input_type -> kineshim.v1.ConfirmOffRequest
+	12, // 8: kineshim.v1.WorkloadsControl.SwitchOn:input_type -> kineshim.v1.SwitchOnRequest
+	1,  // 9: kineshim.v1.WorkloadsControl.Report:output_type -> kineshim.v1.WorkloadsReport
+	5,  // 10: kineshim.v1.WorkloadsControl.SetIdentity:output_type -> kineshim.v1.SetIdentityResponse
+	7,  // 11: kineshim.v1.WorkloadsControl.Drain:output_type -> kineshim.v1.DrainProgress
+	9,  // 12: kineshim.v1.WorkloadsControl.Uncordon:output_type -> kineshim.v1.UncordonResponse
+	11, // 13: kineshim.v1.WorkloadsControl.ConfirmOff:output_type -> kineshim.v1.ConfirmOffResponse
+	13, // 14: kineshim.v1.WorkloadsControl.SwitchOn:output_type -> kineshim.v1.SwitchOnResponse
+	9,  // [9:15] is the sub-list for method output_type
+	3,  // [3:9] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_workloads_proto_init() }
@@ -956,6 +967,7 @@ func file_workloads_proto_init() {
 	if File_workloads_proto != nil {
 		return
 	}
+	file_kineshim_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

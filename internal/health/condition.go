@@ -65,6 +65,8 @@ type Condition struct {
 	Summary string   `json:"summary,omitempty"`
 	Details []string `json:"details,omitempty"`
 	Remedy  []string `json:"remedy,omitempty"`
+	// Applications are those that it keeps down, as namespace/name.
+	Applications []string `json:"applications,omitempty"`
 	// Waiting means that the remedy is to wait.
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.

@@ -8,13 +8,14 @@ import (
 )
 
 // These limit what another member can add to a report.
-const maxConditions, maxLines, maxLineBytes = 200, 10, 1000
+const maxConditions, maxLines, maxLineBytes, maxApplications = 200, 10, 1000, 100
 
 // Encode returns what a member tells the others: its own observations. What it has from them counts as
 // unknown, so that no result can circulate.
 func (r Report) Encode(self string) []byte {
 	own := make(Report, len(r))
 	for i, c := range r {
+		c.Applications = c.Applications[:min(len(c.Applications), maxApplications)]
 		if own[i] = c; c.Observer != self {
 			own[i] = Condition{Code: c.Code, Subject: c.Subject, Status: Unknown, Impact: c.Impact}
 		}
@@ -36,14 +37,16 @@ func (r Report) Sanitized() Report {
 	r = slices.Clone(r[:min(len(r), maxConditions)])
 	for i, c := range r {
 		c.Code, c.Subject, c.Impact = Code(oneLine(string(c.Code))), oneLine(c.Subject), Impact(oneLine(string(c.Impact)))
-		c.Summary, c.Details, c.Remedy = oneLine(c.Summary), oneLineEach(c.Details), oneLineEach(c.Remedy)
+		c.Summary = oneLine(c.Summary)
+		c.Details, c.Remedy = oneLineEach(c.Details, maxLines), oneLineEach(c.Remedy, maxLines)
+		c.Applications = oneLineEach(c.Applications, maxApplications)
 		r[i] = c
 	}
 	return r
 }
 
-func oneLineEach(lines []string) (clean []string) {
-	for _, line := range lines[:min(len(lines), maxLines)] {
+func oneLineEach(lines []string, limit int) (clean []string) {
+	for _, line := range lines[:min(len(lines), limit)] {
 		clean = append(clean, oneLine(line))
 	}
 	return clean

@@ -1,0 +1,152 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Applications is what a server knows about the user's applications. The zero value means that they aren't watched.
+type Applications struct {
+	// Watched means that moving pods is enabled, or may be.
+	Watched bool `json:"watched"`
+	// Unknown says why no row can be called up; "": the rows are current.
+	Unknown string `json:"unknown,omitempty"`
+	// Rows are sorted by name.
+	Rows []Application `json:"rows"`
+	// PowerSwitches are the servers that have one configured.
+	PowerSwitches []string `json:"powerSwitches"`
+}
+
+// ApplicationState says whether an application has a ready pod on a working server.
+type ApplicationState string
+
+const (
+	AppUp ApplicationState = "up"
+	// AppDown means that a server is the cause. A failing condition then names the application.
+	AppDown ApplicationState = "down"
+	// AppStarting means that its server has just returned.
+	AppStarting ApplicationState = "starting"
+	// AppNotReady means that the application has a problem of its own, which leaves the cluster healthy.
+	AppNotReady ApplicationState = "not ready"
+	AppUnknown  ApplicationState = "unknown"
+)
+
+// Application is a Deployment, a StatefulSet or another owner of pods.
+type Application struct {
+	// Name is namespace/name.
+	Name  string           `json:"name"`
+	Kind  string           `json:"kind"`
+	State ApplicationState `json:"state"`
+	// Ready and Wanted count pods, and On has the machines that they are on.
+	Ready  int      `json:"ready"`
+	Wanted int      `json:"wanted"`
+	On     []string `json:"on"`
+	// IfFails is a few words about the loss of such a machine; "" unless it is up. Why has the reasons.
+	IfFails string   `json:"ifFails"`
+	Why     []string `json:"why"`
+	// Needs has the machines after whose loss it would stay down until an operator acts.
+	Needs   []string `json:"needs"`
+	Volumes []Volume `json:"volumes"`
+}
+
+// Volume is an application's claim or directory.
+type Volume struct {
+	Name string `json:"name"`
+	// On has the machines with its data, or names the storage.
+	On []string `json:"on"`
+	// BackupAt is the time of its last backup; zero: there is none, or BackupUnknown.
+	BackupAt      time.Time `json:"backupAt,omitzero"`
+	BackupUnknown bool      `json:"backupUnknown,omitempty"`
+}
+
+// Backup describes the last backup in a few words.
+func (v Volume) Backup(now time.Time) string {
+	switch age := max(0, now.Sub(v.BackupAt)); {
+	case v.BackupUnknown:
+		return "backup unknown"
+	case v.BackupAt.IsZero():
+		return "no backup"
+	case age < 2*time.Hour:
+		return fmt.Sprintf("backed up %d min ago", age/time.Minute)
+	case age < 48*time.Hour:
+		return fmt.Sprintf("backed up %d h ago", age/time.Hour)
+	default:
+		return fmt.Sprintf("backed up %d days ago", age/(24*time.Hour))
+	}
+}
+
+// Problems returns the applications that are known not to be up.
+func (a Applications) Problems() []Application {
+	return slices.DeleteFunc(slices.Clone(a.Rows), func(row Application) bool {
+		return row.State == AppUp || row.State == AppUnknown
+	})
+}
+
+// Summary counts the applications in a few words, such as "3 up, 1 down".
+func (a Applications) Summary() string {
+	var parts []string
+	for _, state := range []ApplicationState{AppUp, AppDown, AppStarting, AppNotReady} {
+		rows := slices.DeleteFunc(slices.Clone(a.Rows), func(row Application) bool { return row.State != state })
+		if len(rows) > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", len(rows), state))
+		}
+	}
+	switch {
+	case !a.Watched:
+		return "not watched"
+	case a.Unknown != "" && len(parts) > 0:
+		parts = append(parts, "any others unknown: "+a.Unknown)
+	case a.Unknown != "":
+		return "unknown: " + a.Unknown
+	case len(parts) == 0:
+		return "none"
+	}
+	return strings.Join(parts, ", ")
+}
+
+// DownApplications returns the names of those that a server's failure keeps down, or that are still starting after
+// it. Unless complete, others may be down too.
+func (r Report) DownApplications() (names []string, complete bool) {
+	complete = true
+	for _, code := range []Code{AddressWithoutNode, PodsWaiting, PodsPending, PodsPinned} {
+		c := r.Get(code, "")
+		names = union(names, c.Applications)
+		named := len(c.Applications) > 0 && len(c.Applications) < maxApplications // older releases name none
+		complete = complete && (c.Status == OK || named)
+	}
+	slices.Sort(names)
+	return names, complete
+}
+
+// Under returns the rows as the report has it, which may be newer, or come from the other server.
+func (a Applications) Under(r Report) Applications {
+	a.Rows = slices.Clone(a.Rows)
+	down, _ := r.Where(Condition.Fails).DownApplications()
+	for _, name := range down {
+		if !slices.ContainsFunc(a.Rows, func(row Application) bool { return row.Name == name }) {
+			a.Rows = append(a.Rows, Application{Name: name})
+		}
+	}
+	for i := range a.Rows {
+		row := &a.Rows[i]
+		switch {
+		case slices.Contains(down, row.Name):
+			row.State = AppDown
+		case a.Unknown != "":
+			row.State = AppUnknown
+		case row.State == AppDown:
+			row.State = AppStarting
+		}
+		if a.Unknown != "" {
+			row.Ready = 0
+			row.On = nil
+		}
+		if row.State != AppUp {
+			row.IfFails, row.Why, row.Needs = "", nil, nil
+		}
+	}
+	slices.SortStableFunc(a.Rows, func(x, y Application) int { return strings.Compare(x.Name, y.Name) })
+	return a
+}

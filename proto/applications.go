@@ -1,0 +1,43 @@
+package proto
+
+import (
+	"time"
+
+	"kineshim/internal/health"
+)
+
+// Applications converts the rows; nil if they aren't watched.
+func Applications(a health.Applications) *ApplicationList {
+	if !a.Watched {
+		return nil
+	}
+	list := &ApplicationList{Unknown: a.Unknown, PowerSwitches: a.PowerSwitches}
+	for _, r := range a.Rows {
+		row := &Application{Name: r.Name, Kind: r.Kind, State: string(r.State), Ready: uint32(r.Ready),
+			Wanted: uint32(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs}
+		for _, v := range r.Volumes {
+			row.Volumes = append(row.Volumes, &ApplicationVolume{Name: v.Name, On: v.On,
+				BackupUnixMilli: max(0, v.BackupAt.UnixMilli()), BackupUnknown: v.BackupUnknown})
+		}
+		list.Rows = append(list.Rows, row)
+	}
+	return list
+}
+
+// ApplicationsOf reverses Applications.
+func ApplicationsOf(list *ApplicationList) health.Applications {
+	a := health.Applications{Watched: list != nil, Unknown: list.GetUnknown(), PowerSwitches: list.GetPowerSwitches()}
+	for _, r := range list.GetRows() {
+		row := health.Application{Name: r.Name, Kind: r.Kind, State: health.ApplicationState(r.State), Ready: int(r.Ready),
+			Wanted: int(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs}
+		for _, v := range r.Volumes {
+			volume := health.Volume{Name: v.Name, On: v.On, BackupUnknown: v.BackupUnknown}
+			if v.BackupUnixMilli != 0 {
+				volume.BackupAt = time.UnixMilli(v.BackupUnixMilli)
+			}
+			row.Volumes = append(row.Volumes, volume)
+		}
+		a.Rows = append(a.Rows, row)
+	}
+	return a
+}
