@@ -42,6 +42,8 @@ type aging struct {
 	doubtful        bool
 	since, advanced time.Time
 	progress        string
+	lateStep        string
+	lateSince       time.Time
 }
 
 // Collect returns a report with a condition for each check and subject. own are this member's
@@ -175,6 +177,9 @@ func (col *Collector) age(c *Condition, now time.Time) {
 	if a.progress != c.progress {
 		a.progress, a.advanced = c.progress, now
 	}
+	if a.lateStep != c.lateStep {
+		a.lateStep, a.lateSince = c.lateStep, now
+	}
 	if col.since == nil {
 		col.since = map[[2]string]aging{}
 	}
@@ -185,6 +190,9 @@ func (col *Collector) age(c *Condition, now time.Time) {
 	}
 	if c.Waiting && c.ifStuck != "" && (now.Sub(a.advanced) > limit || c.Age > maxPatience) {
 		c.Waiting, c.Remedy = false, []string{c.ifStuck}
+	}
+	if c.lateStep != "" && now.Sub(a.lateSince) >= c.lateAfter {
+		*c = c.Do(c.lateStep)
 	}
 }
 

@@ -86,6 +86,9 @@ type Condition struct {
 
 	// ifStuck replaces the advice to wait, unless progress keeps changing.
 	ifStuck, progress string
+	// lateStep is added to Remedy once it has applied for lateAfter.
+	lateStep  string
+	lateAfter time.Duration
 }
 
 // Pass returns a condition that was observed to be fine, or that doesn't apply.
@@ -132,6 +135,13 @@ func (c Condition) Do(steps ...string) Condition {
 // changing gets more time.
 func (c Condition) Wait(advice, ifStuck, progress string) Condition {
 	c.Remedy, c.Waiting, c.ifStuck, c.progress = []string{advice}, true, ifStuck, progress
+	return c
+}
+
+// IfLasting adds a last step that would be a false alarm during a restart. It appears once the check has
+// returned it for that long without a break.
+func (c Condition) IfLasting(after time.Duration, step string) Condition {
+	c.lateAfter, c.lateStep = after, step
 	return c
 }
 
