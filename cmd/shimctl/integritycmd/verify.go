@@ -17,7 +17,6 @@ import (
 
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/health"
@@ -111,7 +110,7 @@ func AwaitScrubs(ctx context.Context, a *command.App, n *client.Node) (results [
 		}
 		steps[r.GetNode()] = r.GetNode() + ": " + render.Step(r.GetProgress())
 		line := strings.Join(slices.Sorted(maps.Values(steps)), "; ")
-		if columns, _ := console.TerminalSize(a.Stderr); columns > 0 { // a wrapped line can't be overwritten
+		if columns, _ := termsafe.Size(a.Stderr); columns > 0 { // a wrapped line can't be overwritten
 			line = fmt.Sprintf("%.*s", columns-1, line)
 		}
 		if show.Say(line); !show.Visible() && time.Since(logged) >= logProgressEvery {

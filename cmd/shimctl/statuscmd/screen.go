@@ -10,7 +10,6 @@ import (
 	"unicode/utf8"
 
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/proto"
@@ -30,7 +29,7 @@ func (s *screen) show(text string) error {
 	var b bytes.Buffer
 	out := s.out
 	if s.redraw {
-		columns, rows := console.TerminalSize(out)
+		columns, rows := termsafe.Size(out)
 		out = termsafe.Raw(out)
 		if !s.drawn {
 			b.WriteString("\x1b[2J") // clear once
