@@ -21,6 +21,7 @@ import (
 	"kineshim/internal/health/healthtest"
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/health/monitor/nodemetrics"
+	"kineshim/internal/health/overview"
 	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
 	"kineshim/node/checks"
@@ -35,7 +36,7 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 			checks.Publish(st, report)
 			node := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
 			var page statuspage.Cluster
-			page.Show(report)
+			page.Show(report, overview.Facts{})
 			gauge := fmt.Sprintf(`code="%s"`, code)
 			type surface struct {
 				text string

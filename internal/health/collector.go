@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -244,6 +245,14 @@ func (r Report) lastingUnknowns(result Condition) Condition {
 	return result
 }
 
+const causePrefix = " Cause: "
+
+// Effect returns the summary without the root cause that a collector has appended.
+func (c Condition) Effect() string {
+	effect, _, _ := strings.Cut(c.Summary, causePrefix)
+	return effect
+}
+
 // explain adds the root causes of an outage, or of failover not being armed. Their remedies come first,
 // and replace general advice to wait.
 func (r Report) explain(c Condition) Condition {
@@ -251,7 +260,7 @@ func (r Report) explain(c Condition) Condition {
 	if len(causes) == 0 {
 		return c
 	}
-	c.Summary += " Cause: " + causes[0].Summary
+	c.Summary += causePrefix + causes[0].Summary
 	var first []string
 	waiting := true
 	for _, cause := range causes {

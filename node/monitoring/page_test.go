@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/health/statuspage"
-	"kineshim/internal/record"
 	"kineshim/kineshim/native"
+	"kineshim/node/checks"
+	"kineshim/node/statustext"
 	pb "kineshim/proto"
 )
 
@@ -23,7 +25,8 @@ func TestClusterView_HidesStaleState(t *testing.T) {
 			{Name: "w", Role: "witness", Reachable: true, Health: "ok"},
 		},
 	}
-	c := clusterView(st, &record.Record{Primary: "b", InSync: []string{"b"}})
+	c := clusterView(st)
+	c.Show(checks.Report(st), statustext.Facts(st, nil, health.Applications{}))
 	if a := c.Machines[0]; a.State != statuspage.Bad || a.Role != "no contact" || len(a.Facts) != 1 {
 		t.Errorf("%+v", a)
 	}
@@ -62,7 +65,7 @@ func TestClusterView_ShowsBothDisks(t *testing.T) {
 			{Name: "node2", Reachable: true, State: c.other},
 		}}
 		var got []string
-		for _, m := range clusterView(st, &record.Record{}).Machines {
+		for _, m := range clusterView(st).Machines {
 			for _, f := range m.Facts {
 				if f.Name == "disk" {
 					got = append(got, f.Value)

@@ -3,14 +3,12 @@ package monitoring
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"kineshim/failover/report"
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/health/statuspage"
-	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/node/checks"
 	"kineshim/node/statustext"
@@ -23,13 +21,13 @@ func (n *Node) view() statuspage.View {
 	v := n.Agent.Metrics()
 	if v == nil || n.sinceDecided(v) > monitor.MaxDecisionAge {
 		out.Clusters = []statuspage.Cluster{{ID: n.ClusterID}}
-		out.Clusters[0].Show(n.Report())
+		out.Clusters[0].Show(n.Report(), statustext.Facts(nil, n.Backup.Status(), pb.ApplicationsOf(nil)))
 		return out
 	}
-	rec, _ := n.Voter.Record()
-	c, certificates := clusterView(v.Status, rec), n.Voter.Certificates()
+	c := clusterView(v.Status)
+	certificates := n.Voter.Certificates()
 	backup := n.Backup.Status()
-	c.Show(n.report(v.Status, backup))
+	c.Show(n.report(v.Status, backup), statustext.Facts(v.Status, backup, pb.ApplicationsOf(nil)))
 	c.Applications = applicationsView(n.Workloads.Forecast())
 	addBackupView(&c, backup)
 	for i := range c.Machines {
@@ -60,10 +58,9 @@ func (n *Node) pageHistory() map[string][]statuspage.Entry {
 }
 
 // clusterView describes the members and their links.
-func clusterView(st *pb.StatusResponse, rec *record.Record) statuspage.Cluster {
+func clusterView(st *pb.StatusResponse) statuspage.Cluster {
 	c := statuspage.Cluster{
-		ID: st.ClusterId, Busy: st.Busy,
-		Since: statuspage.Since(rec, st.Serving && st.Armed), Links: links(st), Addresses: addresses(st),
+		ID: st.ClusterId, Busy: st.Busy, Links: links(st), Addresses: addresses(st),
 		Facts: []statuspage.Fact{
 			{Name: "cluster", Value: st.ClusterId}, {Name: "mode", Value: st.Mode}, {Name: "epoch", Value: fmt.Sprint(st.Epoch)},
 			{Name: "timeline", Value: fmt.Sprint(st.Timeline)}, {Name: "level", Value: fmt.Sprint(st.Level)},
@@ -73,19 +70,11 @@ func clusterView(st *pb.StatusResponse, rec *record.Record) statuspage.Cluster {
 	for _, m := range st.Nodes {
 		c.Machines = append(c.Machines, machineView(st, m))
 	}
-	if st.Primary != "" {
-		c.IfLost = situation(st).IfLost()
-	}
 	return c
 }
 
-// situation extracts what determines the effect of losing a member.
 func situation(st *pb.StatusResponse) statuspage.Situation {
-	s := statuspage.Situation{
-		Primary: st.Primary, Standby: st.OtherData(st.Primary), Serving: st.Serving, Armed: st.Armed, Paused: st.Paused,
-		Solo: st.Mode == "solo", Unreachable: map[string]bool{},
-	}
-	s.MayLack = !slices.Contains(st.InSync, s.Standby) && !st.Synchronous
+	s := statuspage.Situation{Primary: st.Primary, Standby: st.OtherData(st.Primary), Unreachable: map[string]bool{}}
 	for _, m := range st.Nodes {
 		s.Unreachable[m.Name] = !m.Reachable && !m.Self
 		if m.Role == pb.WitnessRole {
@@ -96,22 +85,14 @@ func situation(st *pb.StatusResponse) statuspage.Situation {
 }
 
 func machineView(st *pb.StatusResponse, m *pb.NodeStatus) statuspage.Machine {
-	out := statuspage.Machine{
-		Name: m.Name, Witness: m.Role == pb.WitnessRole, State: statuspage.Good, Role: m.State.GetRole(), Health: m.Health,
-	}
-	switch {
-	case !m.Reachable && !m.Self:
-		out.State = statuspage.Bad
-	case m.Health != "ok":
-		out.State = statuspage.Warn
-	}
+	out := statuspage.Machine{Name: m.Name, Witness: m.Role == pb.WitnessRole, Role: m.State.GetRole(), Health: m.Health}
 	if out.Witness {
 		out.Role = "witness"
 		out.Add("version", version.Name(m.Version))
 		return out
 	}
 	s := m.State
-	if out.State == statuspage.Bad || s == nil { // its last report is out of date
+	if !m.Reachable && !m.Self || s == nil { // its last report is out of date
 		out.Add("last role", s.GetRole())
 		out.Role = "no contact"
 		return out

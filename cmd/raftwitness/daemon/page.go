@@ -10,6 +10,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/monitor"
+	"kineshim/internal/health/overview"
 	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
@@ -27,7 +28,7 @@ func (w *witness) pages(ctx context.Context) (http.Handler, *tls.Config) {
 func (w *witness) view() statuspage.View {
 	v := statuspage.View{Node: w.cfg.Name, Version: version.Version}
 	for _, one := range w.voters {
-		v.Clusters = append(v.Clusters, one.view(w.report(one)))
+		v.Clusters = append(v.Clusters, one.view(w.report(one), w.cfg.Name))
 	}
 	return v
 }
@@ -48,13 +49,25 @@ func (w *witness) history() map[string][]statuspage.Entry {
 const leaderSilent = 5 * time.Second
 
 // view describes the cluster.
-func (v voter) view(report health.Report) statuspage.Cluster {
+func (v voter) view(report health.Report, self string) statuspage.Cluster {
 	c := statuspage.Cluster{ID: v.cluster}
-	if c.Show(report); v.err != nil {
+	if v.err != nil {
+		c.Show(report, facts(&record.Record{}, self))
 		return c
 	}
 	r, _ := v.node.Record()
-	return withMembers(c, report, r, v.node.Status(), v.node.Identity().Name)
+	self = v.node.Identity().Name
+	c = withMembers(c, report, r, v.node.Status(), self)
+	c.Show(report, facts(r, self))
+	return c
+}
+
+func facts(r *record.Record, self string) overview.Facts {
+	f := overview.Facts{Now: time.Now(), Witness: self, Primary: r.Primary, Solo: r.Solo(), MayLack: r.Solo()}
+	for _, m := range r.Members {
+		f.Members = append(f.Members, overview.Member{Name: m.Name, Witness: m.Role == record.Witness})
+	}
+	return f
 }
 
 // withMembers adds the members and their links, from the record and the witness's view of Raft.
@@ -64,16 +77,14 @@ func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s
 		return c
 	}
 	sit := situation(r, s, self)
-	sit.Serving, sit.Armed = report.Serving(), report.Armed()
+	sit.Serving = report.Serving()
 	for name := range sit.Unreachable {
 		if reachable := report.Get(health.MemberUnreachable, name); reachable.Status != health.Unknown {
 			sit.Unreachable[name] = reachable.Fails()
 		}
 	}
-	if sit.Serving {
-		c.Since = statuspage.Since(r, sit.Armed)
-	}
-	c.IfLost, c.Machines, c.Links = sit.IfLost(), machines(r, s, sit), links(s, sit)
+	c.Machines = machines(r, s, sit)
+	c.Links = links(s, sit)
 	c.Facts = []statuspage.Fact{
 		{Name: "cluster", Value: c.ID}, {Name: "mode", Value: r.Mode()}, {Name: "epoch", Value: fmt.Sprint(r.Epoch)},
 		{Name: "Raft leader", Value: cmp.Or(s.LeaderName, "none")}, {Name: "Raft term", Value: fmt.Sprint(s.Term)},
@@ -84,10 +95,7 @@ func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s
 // situation is what the witness can tell by itself. It exchanges messages with the server that leads,
 // and learns from the cluster record whether the other one could take over.
 func situation(r *record.Record, s raftwitness.Status, self string) statuspage.Situation {
-	sit := statuspage.Situation{
-		Primary: r.Primary, Witness: self, Paused: r.Paused, Solo: r.Solo(),
-		MayLack: r.Solo(), Unreachable: map[string]bool{},
-	}
+	sit := statuspage.Situation{Primary: r.Primary, Witness: self, Solo: r.Solo(), Unreachable: map[string]bool{}}
 	for _, m := range r.Members {
 		if m.Role == record.Data && m.Name != r.Primary {
 			sit.Standby = m.Name
@@ -107,21 +115,21 @@ func situation(r *record.Record, s raftwitness.Status, self string) statuspage.S
 func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) []statuspage.Machine {
 	var all []statuspage.Machine
 	for _, member := range r.Members {
-		m := statuspage.Machine{Name: member.Name, State: statuspage.Good, Health: "ok"}
+		m := statuspage.Machine{Name: member.Name, Health: "ok"}
 		switch {
 		case member.Role == record.Witness:
 			m.Role, m.Witness = "witness", true
 			if problem := s.Probes[member.Name].Problem; problem != "" {
-				m.State, m.Health = statuspage.Bad, problem
+				m.Health = problem
 			}
 		case !sit.Serving && sit.Unreachable[member.Name]:
-			m.State, m.Role = statuspage.Bad, "no contact"
+			m.Role = "no contact"
 		case member.Name == r.Primary:
 			m.Role = "primary"
 		case r.InSyncHas(member.Name):
 			m.Role = "standby, in sync"
 		default:
-			m.State, m.Role, m.Health = statuspage.Warn, "can't take over", "it may lack the latest writes"
+			m.Role, m.Health = "can't take over", "it may lack the latest writes"
 		}
 		m.Add("version", version.Name(s.Programs[member.Name].Version))
 		all = append(all, m)

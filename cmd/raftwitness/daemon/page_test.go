@@ -25,9 +25,9 @@ func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage
 		})
 	}
 	report := (&health.Collector{Self: "w"}).Collect(time.Now(), inferred(r, s, "w", servers, reports), members)
-	var c statuspage.Cluster
-	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }))
-	return withMembers(c, report, r, s, "w")
+	c := withMembers(statuspage.Cluster{}, report, r, s, "w")
+	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w"))
+	return c
 }
 
 // mute is the report of version 0.1.0.
@@ -66,7 +66,7 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 		headline string
 		do, b    string // what to do, and the role of b
 	}{
-		"armed": {&paired, "a", 0, statuspage.Good, "a is the primary", "", "standby, in sync"},
+		"armed, but unconfirmed": {&paired, "a", 0, statuspage.Unknown, "a is the primary", "", "standby, in sync"},
 		"solo": {solo, "a", 0, statuspage.Warn, "a is the primary",
 			"on a: shimctl status", "can't take over"},
 		"both are silent": {solo, "a", time.Minute, statuspage.Bad,

@@ -102,19 +102,3 @@ func titleOf(e record.Event, before string) (title string, epoch bool) {
 	}
 	return "", false
 }
-
-// Since returns when the cluster became armed, or stopped being so, in Unix milliseconds. It is 0
-// if the record doesn't say: whether failover is armed doesn't depend on the record alone.
-func Since(r *record.Record, armed bool) int64 {
-	if armed != (r.Paired() && !r.Paused) {
-		return 0
-	}
-	for _, e := range slices.Backward(r.History) {
-		switch e.Kind {
-		case record.Timeline, record.Replace, record.Revoke, record.Raise:
-		default:
-			return e.AtUnixMilli
-		}
-	}
-	return 0
-}

@@ -22,43 +22,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestSituation_IfLost(t *testing.T) {
-	armed := Situation{Primary: "a", Standby: "b", Witness: "w", Serving: true, Armed: true}
-	without := func(change func(*Situation), away ...string) Situation {
-		s := armed
-		s.Unreachable = map[string]bool{}
-		for _, name := range away {
-			s.Unreachable[name] = true
-		}
-		change(&s)
-		return s
-	}
-	solo := func(s *Situation) { s.Armed, s.Solo, s.MayLack = false, true, true }
-	for name, c := range map[string]struct {
-		s    Situation
-		want map[string]string // by machine: the state, and a part of the text
-	}{
-		"armed": {armed, map[string]string{"a": "good b takes over",
-			"b": "good a keeps serving", "w": "good a keeps serving"}},
-		"paused": {without(func(s *Situation) { s.Armed, s.Paused = false, true }),
-			map[string]string{"a": "bad until a is back, because automatic failover is paused", "b": "good a keeps serving"}},
-		"the standby away": {without(solo, "b"), map[string]string{"a": "bad Only a is sure to have the latest writes",
-			"b": "warn already unreachable. a keeps serving without it", "w": "good a keeps serving"}},
-		"both others away": {without(solo, "b", "w"),
-			map[string]string{"a": "bad until a is back", "b": "warn", "w": "warn"}},
-		// The record still relies on both, so a needs one more vote to continue.
-		"the witness away for a moment": {without(func(s *Situation) { s.Armed = false }, "w"),
-			map[string]string{"b": "bad until b or w is back", "w": "warn a keeps serving without it"}},
-	} {
-		for _, o := range c.s.IfLost() {
-			state, text, _ := strings.Cut(c.want[o.Machine], " ")
-			if state != "" && string(o.State) != state || !strings.Contains(o.Text, text) {
-				t.Errorf("%s, %s lost: %s, %s; want %q", name, o.Machine, o.State, o.Text, c.want[o.Machine])
-			}
-		}
-	}
-}
-
 func TestHistory_GroupsFailoverPhases(t *testing.T) {
 	at := func(ms int64, kind record.Kind, node, why string) record.Event {
 		return record.Event{AtUnixMilli: ms, Kind: kind, Node: node, Why: why}
@@ -81,13 +44,6 @@ func TestHistory_GroupsFailoverPhases(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, History(events)); diff != "" {
 		t.Error(diff)
-	}
-	r := &record.Record{InSync: []string{"a", "b"}, History: events[:6]}
-	if got := Since(r, true); got != 190_000 {
-		t.Errorf("armed since %d", got)
-	}
-	if got := Since(r, false); got != 0 {
-		t.Errorf("not armed since %d, which the record doesn't know", got)
 	}
 }
 

@@ -11,20 +11,17 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/overview"
 )
 
-// State is a health level. It selects a color and a symbol.
-type State string
+// State selects a color and a symbol.
+type State = overview.State
 
 const (
-	// Good: nothing needs to be done.
-	Good State = "good"
-	// Warn: it works, but is degraded.
-	Warn State = "warn"
-	// Bad: it doesn't work.
-	Bad State = "bad"
-	// Unknown: it isn't known on this machine, or doesn't matter.
-	Unknown State = "unknown"
+	Good    = overview.Good
+	Warn    = overview.Warn
+	Bad     = overview.Bad
+	Unknown = overview.Unknown
 )
 
 // View is what the page shows. All texts are plain text.
@@ -43,6 +40,8 @@ type Cluster struct {
 	ID       string `json:"id"`
 	State    State  `json:"state"`
 	Headline string `json:"headline"`
+	// Overview is all that the page shows in color; nil from an older release.
+	Overview *overview.Overview `json:"overview"`
 	// Since is when the cluster entered the headline's state, in Unix milliseconds; 0: not known.
 	Since int64 `json:"since,omitempty"`
 	// Busy is the operation in progress; "": there is none.
@@ -60,7 +59,7 @@ type Cluster struct {
 	// Addresses are the virtual ones.
 	Addresses []Fact `json:"addresses"`
 	// IfLost has, for each machine, what happens if it is lost now.
-	IfLost []Outcome `json:"ifLost"`
+	IfLost []overview.Outcome `json:"ifLost"`
 	// Applications has the same for each server's pods, if kineshim moves them.
 	Applications []Forecast `json:"applications,omitempty"`
 	// Backup describes the backup, if one is configured.
@@ -69,8 +68,8 @@ type Cluster struct {
 	Facts []Fact `json:"facts"`
 }
 
-// Show sets the state and the texts from a report.
-func (c *Cluster) Show(r health.Report) {
+// Show sets all states and texts from a report. Machines must be set before.
+func (c *Cluster) Show(r health.Report, f overview.Facts) {
 	c.Headline, c.Why, c.Do = r.Headline(), slices.Concat(r.Why(), r.Warnings()), r.Do()
 	c.Codes, c.Conditions = slices.Concat(r.Problems().Keys(), r.Notices().Keys()), slices.Clone(r)
 	for i := range c.Conditions {
@@ -79,15 +78,20 @@ func (c *Cluster) Show(r health.Report) {
 	for _, notice := range r.Notices() {
 		c.Why, c.Do = slices.Concat(c.Why, []string{notice.Summary}, notice.Details), append(c.Do, notice.Remedy...)
 	}
-	switch worst := r.Worst(); {
-	case worst.IsOutage() || worst != "" && !r.Serving():
-		c.State = Bad
-	case worst != "":
-		c.State = Warn
-	case len(r.Doubts()) > 0:
-		c.State, c.Why = Unknown, append(c.Why, r.Doubts()...)
-	default:
-		c.State = Good
+	o := overview.New(r, f)
+	c.Overview = &o
+	c.State = o.State
+	c.IfLost = o.IfLost
+	if o.State == Unknown {
+		c.Why = append(c.Why, r.Doubts()...)
+	}
+	if o.Age > 0 { // rounded, so that the view doesn't change all the time
+		c.Since = f.Now.Add(-o.Age).Truncate(time.Second).UnixMilli()
+	}
+	for _, row := range o.Machines {
+		if i := slices.IndexFunc(c.Machines, func(m Machine) bool { return m.Name == row.Name }); i >= 0 {
+			c.Machines[i].State = row.Health.State
+		}
 	}
 }
 

@@ -1,0 +1,139 @@
+package overview
+
+import (
+	"slices"
+	"strings"
+
+	"kineshim/internal/health"
+)
+
+// causes groups the failing conditions by root cause. The report's order puts the worst first.
+func (v view) causes() (problems, notices []Cause) {
+	var roots health.Report
+	groups := map[string]health.Report{}
+	for _, c := range v.Where(health.Condition.Fails) {
+		root := v.root(c)
+		if groups[root.Key()] == nil {
+			roots = append(roots, root)
+		}
+		groups[root.Key()] = append(groups[root.Key()], c)
+	}
+	said := lines{}
+	for _, root := range roots {
+		group := groups[root.Key()]
+		cause := describe(root, group, said)
+		cause.Do = said.fresh(v.steps(root, group)...)
+		if group[0].Impact == health.Notice {
+			notices = append(notices, cause)
+		} else {
+			problems = append(problems, cause)
+		}
+	}
+	if doubts := v.Doubts(); len(doubts) > 0 && len(problems) == 0 {
+		problems = append(problems, Cause{State: Unknown, Summary: "Some checks have no result yet.", Details: doubts})
+	}
+	return problems, notices
+}
+
+// root follows a failing condition to its first cause.
+func (v view) root(c health.Condition) health.Condition {
+	for range v.Report { // a later release's report could have a cycle
+		parents := v.parents(c).Where(health.Condition.Fails)
+		if len(parents) == 0 {
+			break
+		}
+		c = parents[0]
+	}
+	return c
+}
+
+// parents returns the conditions whose failure would explain c, the most likely first.
+func (v view) parents(c health.Condition) (all health.Report) {
+	if c.ImpliedBy != "" {
+		others := v.Where(func(o health.Condition) bool { return o.Code == c.ImpliedBy })
+		return append(health.Report{v.Get(c.ImpliedBy, c.Subject)}, others...)
+	}
+	switch c.Code {
+	case health.DatastoreUnavailable, health.FailoverNotArmed:
+		return v.Problems().Where(func(o health.Condition) bool { return o.Code.Check().Explains })
+	case health.NodeNotReady:
+		return health.Report{v.Get(health.KubernetesUnreachable, c.Subject)}
+	case health.TakeoverBlocked:
+		return health.Report{v.Get(health.MemberUnreachable, v.witness())}
+	case health.AddressWithoutNode, health.PodsWaiting, health.PodsPending, health.PodsPinned, health.VolumeSingleCopy:
+		for _, code := range []health.Code{health.NodeNotReady, health.MemberUnreachable} {
+			for _, server := range v.servers() {
+				all = append(all, v.Get(code, server))
+			}
+		}
+	}
+	return all
+}
+
+// describe returns a cause without its steps.
+func describe(root health.Condition, group health.Report, said lines) Cause {
+	cause := Cause{State: Warn, Summary: sentence(root), Details: said.fresh(root.Details...), Codes: group.Keys()}
+	switch worst := group[0].Impact; {
+	case worst.IsOutage():
+		cause.State = Bad
+	case worst == health.Notice:
+		cause.State = Unused
+	}
+	said.fresh(cause.Summary)
+	for _, c := range group {
+		switch {
+		case c.Code == health.FailoverNotArmed: // Overview.Failover says it
+		case c.ImpliedBy != "" || c.Code == health.DatastoreUnavailable:
+			cause.Details = append(cause.Details, said.fresh(sentence(c))...)
+		default:
+			cause.Consequences = append(cause.Consequences, said.fresh(sentence(c))...)
+		}
+		cause.Details = append(cause.Details, said.fresh(c.Details...)...)
+	}
+	return cause
+}
+
+// quiet leaves capital letters to the headline.
+var quiet = strings.NewReplacer("APPLICATIONS ARE DOWN", "Applications are down",
+	"DATASTORE UNAVAILABLE", "The datastore is unavailable", "WRITES ARE STALLED", "Writes are stalled")
+
+func sentence(c health.Condition) string {
+	if c.Code == health.FailoverNotArmed {
+		return "The standby can't take over."
+	}
+	return quiet.Replace(c.Effect())
+}
+
+// steps returns first what brings applications back without a repair, and then the repair.
+func (v view) steps(root health.Condition, group health.Report) []string {
+	var first, last []string
+	for _, c := range group.Problems() {
+		switch c.Code {
+		case health.AddressWithoutNode, health.PodsWaiting:
+			first = append(first, c.Remedy...)
+		case health.NodeNotReady, health.TakeoverBlocked: // the root's remedy covers them
+		default:
+			last = append(last, c.Remedy...)
+		}
+	}
+	for _, c := range v.Problems() { // an outage repeats the steps of all its causes
+		if c.Code.Check().Explains {
+			last = slices.DeleteFunc(last, func(step string) bool { return slices.Contains(c.Remedy, step) })
+		}
+	}
+	return slices.Concat(first, root.Remedy, last)
+}
+
+// lines are those that the overview already has.
+type lines map[string]bool
+
+// fresh adds the lines, and returns those that are new.
+func (l lines) fresh(all ...string) (added []string) {
+	for _, line := range all {
+		if !l[line] {
+			l[line] = true
+			added = append(added, line)
+		}
+	}
+	return added
+}

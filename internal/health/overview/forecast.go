@@ -1,0 +1,76 @@
+package overview
+
+import (
+	"fmt"
+	"slices"
+
+	"kineshim/internal/health"
+)
+
+// ifLost is for a machine that is up, while the datastore works.
+func (v view) ifLost(m Member) Outcome {
+	c := v.datastoreWithout(m.Name)
+	if c.State == Good {
+		c = v.applicationsWithout(m, c.Text)
+	}
+	return Outcome{Machine: m.Name, State: c.State, Text: c.Text}
+}
+
+func (v view) datastoreWithout(lost string) Cell {
+	standby := v.otherServer(v.Primary)
+	third := standby
+	if lost == standby {
+		third = v.witness()
+	}
+	const outage = "The datastore is unavailable until %s is back."
+	switch {
+	case lost != v.Primary && (v.Solo || !v.isAway(third)):
+		return Cell{Good, v.Primary + " keeps serving."}
+	case lost != v.Primary: // it needs the vote of one of them
+		return Cell{Bad, fmt.Sprintf(outage, lost+" or "+third)}
+	case v.Armed() && !v.isAway(standby):
+		return Cell{Good, standby + " takes over."}
+	case v.MayLack:
+		return Cell{Bad, fmt.Sprintf(outage+" Only %[1]s is sure to have the latest writes.", lost)}
+	}
+	return Cell{Bad, fmt.Sprintf(outage, lost)}
+}
+
+func (v view) cannotRunPods(server string) bool {
+	return v.fails(server, health.NodeNotReady, health.KubernetesUnreachable, health.K3sCertificateExpired) ||
+		v.fails(server, health.NodeUnschedulable) && !v.fails(server, health.MaintenanceOn) // that would be lifted
+}
+
+// isUnprepared reports whether some applications may not work if only this server is left.
+func (v view) isUnprepared(server string) bool {
+	return v.fails("", health.VolumeDegraded) || v.fails(server, health.APIServerUnreachable, health.PortBlocked,
+		health.AddressTrouble, health.PackageMissing, health.SecretsKeyUnshared, health.K3sOptionsDiffer,
+		health.AddonsNotSpread, health.PowerSwitchTrouble, health.RouteThroughMember)
+}
+
+// applicationsWithout qualifies the text about a loss that the datastore survives.
+func (v view) applicationsWithout(m Member, text string) Cell {
+	survivor := v.otherServer(m.Name)
+	stranded := slices.DeleteFunc(slices.Clone(v.Applications.Rows), func(a health.Application) bool {
+		return !slices.Contains(a.Needs, m.Name)
+	})
+	switch {
+	case !m.Witness && v.cannotRunPods(survivor):
+		return Cell{Bad, "Its applications go down: " + survivor + " can't run them."}
+	case v.Worst().IsOutage():
+		return Cell{Warn, "The datastore survives. Applications are already down."}
+	case m.Witness:
+		return Cell{Good, text}
+	case len(stranded) == 1:
+		return Cell{Warn, fmt.Sprintf("%s %s stays down until you act.", text, stranded[0].Name)}
+	case len(stranded) > 1:
+		return Cell{Warn, fmt.Sprintf("%s %d applications stay down until you act.", text, len(stranded))}
+	case v.isUnprepared(survivor):
+		return Cell{Warn, text + " Some applications may not recover."}
+	case !v.Applications.Watched:
+		return Cell{Good, text}
+	case v.Applications.Unknown != "" || v.Get(health.NodeNotReady, survivor).Status != health.OK:
+		return Cell{Unknown, text + " The effect on applications is unknown."}
+	}
+	return Cell{Good, text + " Applications recover."}
+}

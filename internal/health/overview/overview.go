@@ -1,0 +1,144 @@
+package overview
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kineshim/internal/health"
+)
+
+// Facts are what a report doesn't say. None of them can make a problem look fine.
+type Facts struct {
+	Now     time.Time
+	Members []Member
+	Primary string
+	// Solo means that the primary needs no other voter, and MayLack that the standby may lack writes.
+	Solo, MayLack bool
+	// Witness is set on a witness, to its name. It knows none of the fields below.
+	Witness      string
+	Applications health.Applications
+	// Backup is nil if none is set up.
+	Backup *Backup
+}
+
+// Member is a machine of the cluster.
+type Member struct {
+	Name    string
+	Witness bool
+	// TotalBytes is 0 if the size of its disk isn't known.
+	FreeBytes, TotalBytes uint64
+}
+
+// view is the input of all parts of an overview.
+type view struct {
+	health.Report
+	Facts
+}
+
+// New returns the overview of a report.
+func New(r health.Report, f Facts) Overview {
+	f.Applications = f.Applications.Under(r)
+	v := view{r, f}
+	o := Overview{
+		State: v.state(), Headline: v.headline(), Age: v.age(),
+		Running: v.running(), Failover: v.failover(), Backup: v.backup(),
+	}
+	o.Causes, o.Notices = v.causes()
+	for _, m := range f.Members {
+		o.Machines = append(o.Machines, v.machine(m))
+		if v.works() && f.Primary != "" && !v.isAway(m.Name) {
+			o.IfLost = append(o.IfLost, v.ifLost(m))
+		}
+	}
+	for _, a := range f.Applications.Rows {
+		o.Applications = append(o.Applications, v.application(a))
+	}
+	return o
+}
+
+// fails reports whether any of the checks fails for the subject.
+func (v view) fails(subject string, codes ...health.Code) bool {
+	return slices.ContainsFunc(codes, func(code health.Code) bool { return v.Get(code, subject).Fails() })
+}
+
+// works reports whether the datastore is usable, even if that is only a witness's guess.
+func (v view) works() bool { return v.Serving() && v.Worst() != health.Unavailable }
+
+func (v view) state() State {
+	switch worst := v.Worst(); {
+	case worst.IsOutage() || worst != "" && !v.Serving():
+		return Bad
+	case worst != "":
+		return Warn
+	case !v.Healthy():
+		return Unknown
+	}
+	return Good
+}
+
+// headline has the keywords that the manual documents.
+func (v view) headline() string {
+	datastore := v.Get(health.DatastoreUnavailable, "")
+	switch worst := v.Worst(); {
+	case datastore.Fails() && v.Witness != "" && datastore.Observer == v.Witness:
+		return "DATASTORE UNAVAILABLE, as far as this witness can tell."
+	case datastore.Fails():
+		return "DATASTORE UNAVAILABLE: clients get errors."
+	case !v.Serving():
+		return "The state of the datastore is unknown here."
+	case worst == health.Unavailable:
+		return "WRITES ARE STALLED."
+	case worst == health.ApplicationsDown:
+		return "APPLICATIONS ARE DOWN."
+	case v.fails("", health.FailoverNotArmed):
+		return "Automatic failover is NOT ARMED."
+	case !v.Armed() || !v.Available():
+		return "The state of the cluster is unconfirmed."
+	case worst != "":
+		return "Needs attention, although failover is armed."
+	case v.Healthy() && v.running().State == Good:
+		return "Everything is up, and failover is armed."
+	}
+	return "The datastore is up, and failover is armed."
+}
+
+// age is that of the oldest of the worst problems or, without one, of the latest recovery.
+func (v view) age() time.Duration {
+	byAge := func(a, b health.Condition) int { return cmp.Compare(a.Age, b.Age) }
+	if worst := v.Worst(); worst != "" {
+		return slices.MaxFunc(v.Problems().Where(func(c health.Condition) bool { return c.Impact == worst }), byAge).Age
+	}
+	if !v.Healthy() {
+		return 0
+	}
+	passed := v.Where(func(c health.Condition) bool { return c.Status == health.OK && c.Impact != health.Notice })
+	if len(passed) == 0 {
+		return 0
+	}
+	return slices.MinFunc(passed, byAge).Age
+}
+
+func (v view) failover() Cell {
+	primary := ""
+	if v.Primary != "" {
+		primary = v.Primary + " is the primary. "
+	}
+	switch c := v.Get(health.FailoverNotArmed, ""); {
+	case v.fails("", health.DatastoreUnavailable) && v.Primary != "":
+		return Cell{Bad, "No server is serving. " + v.Primary + " was the last primary."}
+	case v.fails("", health.DatastoreUnavailable):
+		return Cell{Bad, "No server is serving."}
+	case !v.Serving():
+		return Cell{Unknown, cmp.Or(v.Get(health.DatastoreUnavailable, "").Summary, "Unknown.")}
+	case !v.works():
+		return Cell{Bad, primary + "Writes don't complete."}
+	case c.Fails():
+		return Cell{Warn, primary + "Automatic failover is NOT ARMED."}
+	case !v.Armed() || c.Unsupported:
+		return Cell{Unknown, cmp.Or(c.Summary, primary+"It is unknown whether failover is armed.")}
+	case slices.ContainsFunc(v.servers(), v.cannotRunPods):
+		return Cell{Warn, primary + "Automatic failover is armed, but only for the datastore."}
+	}
+	return Cell{Good, primary + "Automatic failover is armed."}
+}
