@@ -19,6 +19,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/node/checks"
+	"kineshim/node/statustext"
 	"kineshim/testkit/testenv"
 )
 
@@ -156,11 +157,11 @@ func TestPage_MatchesStatusThroughFailover(t *testing.T) {
 	c := start(t)
 	a, b, w := open(c.HTTPURL(cluster.A), 1100), open(c.HTTPURL(cluster.B), 390), open(c.HTTPURL(cluster.Witness), 390)
 	for _, p := range []*tab{a, b} {
-		p.shows("a is the primary. Automatic failover is armed: b takes over if a fails.", "If a fails: b takes over",
+		p.shows("a is the primary. Automatic failover is armed.", "If a fails: b takes over",
 			"If w fails: a keeps serving", "a created the cluster")
 	}
 	w.shows("a is the primary. Automatic failover is armed")
-	a.shows("kineshim", "as seen by a", "GiB free")
+	a.shows("kineshim", "as seen by a", "% free")
 	b.usable()
 	a.picture("armed")
 	b.picture("phone")
@@ -202,13 +203,13 @@ func compare(ctx context.Context, c *cluster.Cluster, page *tab) (late time.Dura
 		if err != nil {
 			return 0, err
 		}
-		if now := checks.Report(st).Headline(); now != headline {
+		if now := statustext.Overview(st, checks.Report(st)).Headline; now != headline {
 			headline, since, shown = now, time.Now(), false
 		}
 		if !shown && strings.Contains(page.text(), headline) {
 			shown, late = true, max(late, time.Since(since))
 		}
-		if shown && strings.HasPrefix(headline, "b is the primary") {
+		if shown && st.Serving && st.Primary == cluster.B {
 			return late, nil
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -225,9 +226,9 @@ func (p *tab) usable() {
 	must(p.t, chromedp.Run(p,
 		chromedp.Focus("input[name=span]"), chromedp.KeyEvent(kb.ArrowRight),
 		chromedp.Value("input[name=span]:checked", &chosen),
-		chromedp.AttributeValue("svg[role=img]", "aria-label", &spoken, nil),
+		chromedp.TextContent("table[aria-label=Machines] th[scope=row]", &spoken),
 		chromedp.Evaluate("document.documentElement.scrollWidth", &wide)))
-	if chosen != "day" || !strings.Contains(spoken, "a: primary, ok") {
+	if chosen != "day" || !strings.Contains(spoken, "a: healthy") {
 		p.t.Errorf("chosen: %q; a screen reader says: %q", chosen, spoken)
 	}
 	if wide > 390 {

@@ -3,7 +3,7 @@
 // Everything that comes from the server is set as text, never as HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
-const words = { good: "✓ healthy", warn: "! attention", bad: "✕ failed", unknown: "? unknown" };
+const symbols = { good: "✓", warn: "!", bad: "✕", unknown: "?", unused: "–" };
 const byId = (id) => document.getElementById(id);
 
 // make returns an element with attributes and children. A child may be a string.
@@ -14,100 +14,105 @@ function make(name, attributes = {}, ...children) {
   return e;
 }
 
-function draw(name, attributes, text) {
+function draw(name, attributes) {
   const e = document.createElementNS(SVG, name);
   for (const [key, value] of Object.entries(attributes)) e.setAttribute(key, value);
-  if (text !== undefined) e.textContent = text;
   return e;
 }
 
 const time = (millis) => new Date(millis).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium" });
 const when = (millis) => make("time", { datetime: new Date(millis).toISOString() }, time(millis));
-const state = (of) => make("span", { class: "state " + of }, words[of]);
 // The server sends null for an empty list.
 const some = (all) => all || [];
 const list = (kind, items) => make("ul", { class: kind }, some(items).map((item) => make("li", {}, item)));
 const facts = (all) => make("dl", {}, some(all).flatMap((f) => [make("dt", {}, f.name), make("dd", {}, f.value)]));
 
+const faint = (...children) => make("p", { class: "faint" }, ...children);
+const icon = (state) => make("span", { class: "icon " + state, "aria-hidden": "true" }, symbols[state]);
+const marked = (state, ...text) => make("div", { class: "cell " + state }, icon(state), make("span", {}, ...text));
+const cell = (c) => (c.text === "-" ? faint("–") : marked(c.state, commands(c.text)));
+const fold = (id, title, ...children) => make("details", { id }, make("summary", {}, title), ...children);
+const card = (title, ...children) => make("section", { class: "card" }, make("h3", {}, title), ...children);
+
+// commands sets what follows a colon in a code font, if that is a command.
+function commands(text) {
+  const parts = text.split(/(: )((?:sudo|shimctl|systemctl|journalctl|kubectl) [\w =\/&-]*\w)(?=$|[.,;] | \()/);
+  return parts.map((part, i) => (i % 3 === 2 ? make("code", {}, part) : part));
+}
+
+function cause(cluster, c) {
+  return make("section", { class: "cause" }, make("h3", {}, c.summary),
+    list("steps", some(c.do).map(commands)), list("faint", c.consequences),
+    fold(`cause-${cluster.id}-${c.summary}`, "Details", list("raw", c.details),
+      c.codes ? faint("Look up in the troubleshooting guide: " + c.codes.join(", ")) : null));
+}
+
 function banner(cluster, title) {
-  return make("section", { class: "banner " + cluster.state },
-    make(title, {}, cluster.headline),
-    cluster.since ? make("p", { class: "faint" }, "since ", when(cluster.since)) : null,
-    cluster.busy ? make("p", {}, "In progress: " + cluster.busy) : null,
-    some(cluster.why).length ? [make("h3", {}, "Why"), list("", cluster.why)] : [],
-    some(cluster.do).length ? [make("h3", {}, "What to do"), list("", cluster.do)] : [],
-    some(cluster.codes).length ? make("p", { class: "faint" }, "Look up in the troubleshooting guide: " + cluster.codes.join(", ")) : null);
+  const o = cluster.overview;
+  return make("section", { class: "banner " + o.state },
+    make("div", { class: "headline" }, icon(o.state), make("div", {}, make(title, {}, o.headline),
+      cluster.since ? faint("since ", when(cluster.since)) : null,
+      cluster.busy ? faint("In progress: " + cluster.busy) : null)),
+    [...some(o.causes), ...some(o.notices)].map((c) => cause(cluster, c)));
 }
 
-// picture draws the two servers above the witness, with the links between them.
-function picture(cluster) {
-  const places = [[85, 55], [315, 55], [200, 195]];
-  const at = {};
-  for (const m of some(cluster.machines)) at[m.name] = m.witness ? places.pop() : places.shift();
-  const spoken = some(cluster.machines).map((m) => `${m.name}: ${m.role}, ${m.health}`)
-    .concat(some(cluster.links).map((l) => `${l.from} to ${l.to}: ${l.text}`)).join(". ");
-  const svg = draw("svg", { viewBox: "0 0 400 250", class: "picture", role: "img", "aria-label": spoken });
-  for (const l of some(cluster.links)) {
-    const [[x1, y1], [x2, y2]] = [at[l.from], at[l.to]];
-    svg.append(draw("line", { x1, y1, x2, y2, class: l.state }));
-    const level = y1 === y2;
-    svg.append(draw("text", { x: level ? 200 : (x1 + x2) / 2 + (x1 < x2 ? -42 : 42), y: level ? 46 : (y1 + y2) / 2 + 8, class: "small" }, short(l.text, 14)));
-  }
-  for (const m of some(cluster.machines)) {
-    const [x, y] = at[m.name];
-    svg.append(draw("rect", { x: x - 70, y: y - 35, width: 140, height: 70, rx: 9, class: m.state }),
-      draw("text", { x, y: y - 12, class: "name" }, short(m.name, 15)),
-      draw("text", { x, y: y + 7 }, short(m.role, 21)),
-      draw("text", { x, y: y + 25, class: "small" }, words[m.state]));
-  }
-  return svg;
-}
-
-const short = (text, most) => (text.length > most ? text.slice(0, most - 1) + "…" : text);
-
-const outcomes = { good: "✓ stays available", warn: "! already down", bad: "✕ the API is down" };
-
-function outcome(o) {
-  return [make("strong", {}, `If ${o.machine} fails: `), o.text, " ", make("span", { class: "state " + o.state }, outcomes[o.state])];
-}
-
-function forecast(f) {
-  return make("details", { id: "applications-" + f.machine },
-    make("summary", {}, make("strong", {}, `If ${f.machine} fails: `), f.summary),
-    list("", some(f.workloads).map((w) => `${w.name}: ${w.value}`)));
+// table returns a heading and a table, or nothing without rows. On a phone, each cell has its column's name.
+function table(title, columns, rows) {
+  if (!rows.length) return [];
+  const row = ([name, ...cells]) => make("tr", {}, make("th", { scope: "row" }, name),
+    cells.map((c, i) => make("td", { "data-label": columns[i + 1] }, c)));
+  return [make("h2", {}, title), make("table", { "aria-label": title },
+    make("thead", {}, make("tr", {}, columns.map((c) => make("th", { scope: "col" }, c)))),
+    make("tbody", {}, rows.map(row)))];
 }
 
 function machine(m) {
-  return make("section", { class: "card" }, make("h3", {}, m.name, " ", state(m.state)),
-    make("p", {}, m.role + (m.health && m.health !== "ok" ? ": " + m.health : "")), facts(m.facts));
+  const name = marked(m.health.state, m.name, make("span", { class: "spoken" }, ": " + m.health.text));
+  return [name, m.role, ...[m.datastore, m.k3s, m.disk, m.power].map(cell)];
+}
+
+function application(a) {
+  const volumes = some(a.volumes).map((v) => make("div", {}, v.name + (v.where ? " on " + v.where : ""), cell(v.backup)));
+  return [a.name, cell(a.health), some(a.on).join(", ") || faint("–"), cell(a.ifLost), volumes.length ? volumes : faint("–")];
+}
+
+function internals(cluster) {
+  const links = some(cluster.links).map((l) => ({ name: `${l.from} to ${l.to}`, value: l.text }));
+  const groups = [["Cluster", cluster.facts], ["Links", links], ["Backup", cluster.backup],
+    ...some(cluster.machines).map((m) => [m.name, m.facts])];
+  return fold("internals-" + cluster.id, "Replication, backup and versions", make("div", { class: "cards" },
+    groups.filter(([, all]) => some(all).length).map(([title, all]) => card(title, facts(all)))));
 }
 
 function details(cluster) {
+  const o = cluster.overview;
+  const outcomes = some(o.ifLost).map((f) => marked(f.state, make("strong", {}, `If ${f.machine} fails: `), f.text));
   return [
-    picture(cluster),
-    cluster.ifLost ? [make("h2", {}, "If a machine fails now"), list("card-list", cluster.ifLost.map(outcome))] : [],
-    cluster.applications ? [make("h2", {}, "Applications"), list("card-list", cluster.applications.map(forecast))] : [],
-    make("h2", {}, "Machines"), make("div", { class: "cards" }, some(cluster.machines).map(machine)),
-    some(cluster.addresses).length ? [make("h2", {}, "Virtual addresses"), facts(cluster.addresses)] : [],
-    cluster.backup ? [make("h2", {}, "Backup"), facts(cluster.backup)] : [],
+    make("dl", { class: "answers" },
+      make("dt", {}, "Applications"), make("dd", {}, cell(o.running)),
+      make("dt", {}, "Failover"), make("dd", {}, cell(o.failover), outcomes),
+      make("dt", {}, "Backup"), make("dd", {}, cell(o.backup))),
+    table("Machines", ["Machine", "Role", "Datastore", "k3s", "Disk", "Power switch"], some(o.machines).map(machine)),
+    some(cluster.addresses).map((a) => faint(`Virtual address ${a.name}: ${a.value}`)),
+    table("Applications", ["Application", "State", "Runs on", "If that server fails", "Volumes"], some(o.applications).map(application)),
     make("h2", {}, "History"), make("ol", { class: "history", id: "history-" + cluster.id }),
-    make("h2", {}, "Details"), facts(cluster.facts),
-  ].flat(2);
+    internals(cluster),
+  ].flat();
 }
 
+const recentEvents = 5;
 let history = {};
 
 function showHistory() {
   for (const [id, entries] of Object.entries(history)) {
     const at = byId("history-" + id);
     if (!at) continue;
-    const items = entries.map((e) => make("li", { class: e.failover ? "failover" : "" },
-      make("p", { class: "faint" }, when(e.at)), make("strong", {}, e.title),
-      e.why ? make("p", {}, "Reason: " + e.why) : null, list("faint", e.phases || [])));
-    at.replaceChildren(...items.slice(0, 10));
-    if (items.length > 10) {
-      at.append(make("li", {}, make("details", { id: "more-" + id }, make("summary", {}, `${items.length - 10} earlier events`), make("ol", {}, items.slice(10)))));
-    }
+    const items = entries.map((e) => make("li", {}, faint(when(e.at)),
+      make("div", {}, e.failover ? make("strong", {}, e.title) : e.title,
+        e.why ? faint("Reason: " + e.why) : null, faint(some(e.phases).join("; ")))));
+    const earlier = items.splice(recentEvents);
+    at.replaceChildren(...items);
+    if (earlier.length) at.append(make("li", {}, fold("more-" + id, "Earlier events", make("ol", {}, earlier))));
   }
 }
 
@@ -130,7 +135,7 @@ function showView(view) {
   const worst = ["bad", "warn", "unknown", "good"].find((s) => some(view.clusters).some((c) => c.state === s)) || "unknown";
   const subject = one ? "cluster " + view.clusters[0].id : some(view.clusters).length + " clusters";
   byId("cluster").textContent = `${subject}, as seen by ${view.node}`;
-  document.title = `${words[worst][0]} ${view.node} – kineshim`;
+  document.title = `${symbols[worst]} ${view.node} – kineshim`;
   byId("footer").textContent = `${view.node} runs version ${view.version}. This page updates automatically and is read-only: use shimctl to make changes.`;
   byId("plots").hidden = !view.plots;
 }
