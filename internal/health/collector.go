@@ -175,6 +175,10 @@ func (col *Collector) age(c *Condition, now time.Time) {
 	if a.status != c.Status || a.doubtful != c.IsDoubtful() || now.Before(a.since) {
 		a = aging{status: c.Status, doubtful: c.IsDoubtful(), since: now, advanced: now}
 	}
+	// A symptom outlasts its cause, as a Node isn't Ready when its server returns. Its grace begins then.
+	if c.Fails() && c.ImpliedBy != "" && c.Impact == Attention {
+		a.since, a.advanced = now, now
+	}
 	if a.progress != c.progress {
 		a.progress, a.advanced = c.progress, now
 	}
