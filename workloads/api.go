@@ -30,13 +30,13 @@ const (
 )
 
 var (
-	claims       = kube.Resource{API: "/api/v1", Plural: "persistentvolumeclaims"}
-	volumes      = kube.Resource{API: "/api/v1", Plural: "persistentvolumes"}
-	events       = kube.Resource{API: "/api/v1", Plural: "events"}
-	statefulSets = kube.Resource{API: "/apis/apps/v1", Plural: "statefulsets"}
-	leases       = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases", Namespace: metav1.NamespaceSystem}
-	replicas     = kube.Resource{API: "/apis/longhorn.io/v1beta2", Plural: "replicas"}
-	endpoints    = kube.Resource{API: "/apis/discovery.k8s.io/v1", Plural: "endpointslices"}
+	claims            = kube.Resource{API: "/api/v1", Plural: "persistentvolumeclaims"}
+	persistentVolumes = kube.Resource{API: "/api/v1", Plural: "persistentvolumes"}
+	events            = kube.Resource{API: "/api/v1", Plural: "events"}
+	statefulSets      = kube.Resource{API: "/apis/apps/v1", Plural: "statefulsets"}
+	leases            = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases", Namespace: metav1.NamespaceSystem}
+	replicas          = kube.Resource{API: "/apis/longhorn.io/v1beta2", Plural: "replicas"}
+	endpoints         = kube.Resource{API: "/apis/discovery.k8s.io/v1", Plural: "endpointslices"}
 )
 
 // fields is a part of a patch.
@@ -78,7 +78,7 @@ func (a *api) snapshot(ctx context.Context, s scope) (*rules.Cluster, error) {
 	if s >= withPods {
 		g.Go(list(ctx, a, kube.Pods, &c.Pods))
 		g.Go(list(ctx, a, claims, &c.Claims))
-		g.Go(list(ctx, a, volumes, &c.Volumes))
+		g.Go(list(ctx, a, persistentVolumes, &c.Volumes))
 		g.Go(list(ctx, a, kube.Deployments, &c.Deployments))
 		g.Go(list(ctx, a, statefulSets, &c.StatefulSets))
 	}
@@ -86,7 +86,11 @@ func (a *api) snapshot(ctx context.Context, s scope) (*rules.Cluster, error) {
 		g.Go(list(ctx, a, leases, &c.Leases))
 		g.Go(list(ctx, a, endpoints, &c.Slices))
 	}
-	return &c, g.Wait()
+	err := g.Wait()
+	if s >= withPods && c.Pods == nil { // nil means that they weren't listed
+		c.Pods = []core.Pod{}
+	}
+	return &c, err
 }
 
 // addReplicas adds Longhorn's replicas to a snapshot, if it needs them. They aren't part of every snapshot,
@@ -96,7 +100,7 @@ func (a *api) addReplicas(ctx context.Context, c *rules.Cluster) (err error) {
 		return nil
 	}
 	if c.Volumes == nil {
-		err = list(ctx, a, volumes, &c.Volumes)()
+		err = list(ctx, a, persistentVolumes, &c.Volumes)()
 	}
 	if err == nil {
 		err = list(ctx, a, replicas, &c.Replicas)()

@@ -2,6 +2,8 @@ package workloads
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/workloads/liveness"
 	"kineshim/workloads/rules"
@@ -19,6 +22,8 @@ const (
 	maxObservationAge = 3 * idleEvery
 	// suspectAfter is the silence after which an earlier observation says nothing about the other server's pods.
 	suspectAfter = 3 * observeEvery
+	// k3sStartsWithin is how long the advice is to wait for the k3s of a server that has returned.
+	k3sStartsWithin = 2 * time.Minute
 	// maxNamed limits the workloads or volumes that a message names.
 	maxNamed = 5
 )
@@ -29,6 +34,8 @@ type observation struct {
 	// silent means that the other machine was known to be silent.
 	silent bool
 	outage rules.Outage
+	// survey may be from an earlier observation.
+	survey survey
 	// schedulable is about this server.
 	schedulable health.Condition
 	// switchedOff means that kineshim has cut the other server's power, and rebooting that it has announced its
@@ -36,20 +43,23 @@ type observation struct {
 	switchedOff, rebooting bool
 	// booting means that this server is returning from a shutdown.
 	booting bool
-	// notReady, maintenance and lifted are names of servers.
-	notReady, maintenance, lifted []string
+	// These are names of servers. absent are marked as lost, shut down or drained.
+	notReady, absent, maintenance, lifted []string
 	// rebuilding and single describe the Longhorn volumes that have one good copy, unless copiesUnknown.
 	rebuilding, single []string
 	copiesUnknown      error
 }
 
-// observe records the state of the servers' Nodes, of Longhorn's replicas, which it adds to c, and, if a server
-// is in trouble, of the pods.
-func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err error) {
+// observe records the state of the servers' Nodes, of Longhorn's replicas, which it adds to a snapshot with pods,
+// and of the pods, which it lists if a server is in trouble.
+func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	v, in := m.current()
 	o, silent := observation{at: time.Now(), silent: v.Silent}, ""
 	if v.Silent {
 		silent = m.cfg.Other
+	}
+	if c.Pods == nil && (c.Troubled(silent, o.at) || m.taintsMatter(c)) {
+		return m.observePods(ctx, a)
 	}
 	o.copiesUnknown = a.addReplicas(ctx, c)
 	canRebuild := rules.AcceptsPods(c.Server(m.cfg.Self)) && rules.AcceptsPods(c.Server(m.cfg.Other))
@@ -60,12 +70,14 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 		}
 		o.rebuilding, o.single = appendCopies(o.rebuilding, n.Name, rebuilding), appendCopies(o.single, n.Name, single)
 	}
-	if c.Pods == nil && (c.Troubled(silent, o.at) || m.taintsMatter(c)) {
-		if c, err = a.snapshot(ctx, withPods); err != nil {
-			return err
-		}
+	earlier := m.standpoint()
+	o.survey = earlier.survey
+	if c.Pods != nil {
+		o.survey = m.surveyOf(c, silent)
 	}
-	o.outage = c.Outage(silent, o.at)
+	if c.Troubled(silent, o.at) {
+		o.outage = c.Outage(silent, o.at).Continue(earlier.outage, o.survey.applications)
+	}
 	o.schedulable = m.schedulable(c)
 	o.booting = rules.Booting(c.Server(m.cfg.Self), o.at)
 	if n := c.Server(m.cfg.Other); n != nil {
@@ -77,6 +89,9 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 		if n != nil && !rules.Ready(n) {
 			o.notReady = append(o.notReady, name)
 		}
+		if n != nil && (rules.Expected(n) || n.Annotations[rules.LostAnnotation] != "") {
+			o.absent = append(o.absent, name)
+		}
 		if n != nil && n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance {
 			o.maintenance = append(o.maintenance, name)
 		}
@@ -87,6 +102,7 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) (err er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.seen = o
+	m.blind = false
 	return nil
 }
 
@@ -99,54 +115,84 @@ func appendCopies(lines []string, node string, volumes []string) []string {
 
 // Conditions returns what is known about the Nodes and pods. It doesn't block.
 func (m *Manager) Conditions() []health.Condition {
-	v, in := m.current()
-	standing := m.cfg.Standing()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := standpoint{observation: m.seen, self: m.cfg.Self, other: m.cfg.Other, verdict: v, incident: in,
-		Standing: standing}
-	switch {
-	case !m.identityLoaded:
-		return nil
-	case m.api.Load() == nil: // an operator has switched it off
-		s.observation = observation{schedulable: health.Pass(health.NodeUnschedulable, s.self)}
-		return append(slices.Concat(s.nodes(), s.volumes(), s.pods()), s.access(nil))
+	s := m.standpoint()
+	if s.disabled {
+		s = standpoint{self: s.self, other: s.other}
+		s.schedulable = health.Pass(health.NodeUnschedulable, s.self)
+		return append(slices.Concat(s.nodes(), s.volumes(), s.pods()), s.access())
 	}
 	var all []health.Condition
-	current := time.Since(s.at) <= maxObservationAge
-	if current || m.failure != nil {
-		all = append(all, s.access(m.failure))
+	if s.current() || s.failure != nil {
+		all = append(all, s.access())
 	}
-	if current {
+	if s.current() {
 		all = slices.Concat(all, s.nodes(), s.volumes())
 	}
-	// A failover is quicker than suspectAfter, and its alarm must not say that the pods are fine.
-	alive := time.Since(v.Heard) < suspectAfter && (!s.PeerHeard.IsZero() || m.onlyMachineHeard)
-	if current && (s.silent || alive) {
+	switch {
+	case s.current() && s.knowsOther:
 		all = append(all, s.pods()...)
+	case !s.current() && time.Since(s.unchangedAt) <= unchangedFor:
+		all = append(all, health.Report(append(s.pods(), s.address())).Where(health.Condition.Fails)...)
 	}
 	return all
 }
 
-// standpoint is an observation with what explains it.
+// standpoint is an observation with what explains it. Manager documents the fields that it shares.
 type standpoint struct {
 	observation
-	self, other string
-	verdict     liveness.Verdict
-	incident    incident
 	Standing
+	self, other     string
+	settings        config.Workloads
+	verdict         liveness.Verdict
+	incident        incident
+	failure         error
+	disabled, blind bool
+	// knowsOther means that the other machine hasn't fallen silent since the observation.
+	knowsOther                      bool
+	started, peerSince, unchangedAt time.Time
 }
 
-func (s standpoint) access(failure error) health.Condition {
-	if failure == nil {
+func (m *Manager) standpoint() standpoint {
+	v, in := m.current()
+	standing := m.cfg.Standing()
+	settings := m.cfg.Settings()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	// A failover is quicker than suspectAfter, and its alarm must not say that the pods are fine.
+	alive := time.Since(v.Heard) < suspectAfter && (!standing.PeerHeard.IsZero() || m.onlyMachineHeard)
+	return standpoint{
+		observation: m.seen, Standing: standing, self: m.cfg.Self, other: m.cfg.Other, settings: settings, verdict: v,
+		incident: in, failure: m.failure, disabled: m.identityLoaded && !m.Enabled(), blind: m.blind,
+		knowsOther: m.seen.silent || alive, started: m.started, peerSince: m.peerSince, unchangedAt: m.unchangedAt,
+	}
+}
+
+func (o observation) current() bool { return time.Since(o.at) <= maxObservationAge }
+
+// returning reports whether a server was absent, and its k3s may still be starting.
+func (s standpoint) returning(server string) bool {
+	return slices.Contains(s.absent, server) && time.Since(s.peerSince) < k3sStartsWithin
+}
+
+func (s standpoint) access() health.Condition {
+	if s.failure == nil {
 		return health.Pass(health.KubernetesUnreachable, s.self)
 	}
-	do := "check k3s on %s: systemctl status k3s. If its CA has changed: sudo shimctl workloads enable"
-	if apierrors.IsUnauthorized(failure) || apierrors.IsForbidden(failure) {
-		do = "on %s: sudo shimctl workloads enable"
+	fail := func(summary string) health.Condition {
+		return health.Fail(health.KubernetesUnreachable, s.self, summary, s.self).
+			Because(fmt.Sprintf("%s can't move pods: %v", s.self, s.failure))
 	}
-	return health.Fail(health.KubernetesUnreachable, s.self, "%s can't use Kubernetes, so it can't move pods.", s.self).
-		Because(fmt.Sprintf("%s can't move pods: %v", s.self, failure)).Do(fmt.Sprintf(do, s.self))
+	_, otherCA := errors.AsType[*tls.CertificateVerificationError](s.failure)
+	switch {
+	case otherCA || apierrors.IsUnauthorized(s.failure) || apierrors.IsForbidden(s.failure):
+		return fail("%s has no access to Kubernetes, so it can't move pods.").
+			Do("on "+s.self+": sudo shimctl workloads enable", checkK3s(s.self))
+	case !s.blind:
+		return fail("Requests to k3s fail on %s.").Do(checkK3s(s.self))
+	case s.at.IsZero() && time.Since(s.started) < k3sStartsWithin:
+		return fail("k3s hasn't started yet on %s.").Wait(awaitK3s(s.self), "", "")
+	}
+	return fail("k3s is down on %s.").Do(checkK3s(s.self))
 }
 
 func (s standpoint) nodes() (all []health.Condition) {
@@ -154,6 +200,9 @@ func (s standpoint) nodes() (all []health.Condition) {
 		ready, inService := health.Pass(health.NodeNotReady, name), health.Pass(health.MaintenanceOn, name)
 		if slices.Contains(s.notReady, name) {
 			ready = health.Fail(health.NodeNotReady, name, "The Node of %s is not Ready.", name).Do(checkK3s(name))
+		}
+		if ready.Fails() && s.returning(name) {
+			ready = ready.Wait(awaitK3s(name), "", "")
 		}
 		lifted := health.Pass(health.MaintenanceLifted, name)
 		if slices.Contains(s.lifted, name) {
@@ -188,86 +237,11 @@ func (s standpoint) volumes() []health.Condition {
 
 func checkK3s(server string) string { return "check k3s on " + server + ": systemctl status k3s" }
 
+func awaitK3s(server string) string {
+	return "wait until k3s on " + server + " has started: systemctl status k3s"
+}
+
 func endMaintenance(server string) string { return "on " + server + ": sudo shimctl maintenance end" }
-
-func (s standpoint) pods() (all []health.Condition) {
-	o := s.outage
-	down := strings.Join(o.Down, " and ")
-	for _, one := range []struct {
-		code      health.Code
-		workloads []rules.Workload
-		explain   func(c health.Condition, down string) health.Condition
-	}{
-		{health.PodsWaiting, o.Waiting, s.waiting}, {health.PodsPending, o.Pending, s.pending},
-		{health.PodsPinned, o.Pinned, s.pinned},
-	} {
-		switch {
-		case len(one.workloads) > 0:
-			c := health.Fail(one.code, "", "APPLICATIONS ARE DOWN").Because("no pod is ready of " + named(one.workloads))
-			all = append(all, one.explain(c, down))
-		case len(o.Starting) > 0:
-			all = append(all, health.Unsure(one.code, "", "A server has returned, and is starting "+named(o.Starting)+"."))
-		default:
-			all = append(all, health.Pass(one.code, ""))
-		}
-	}
-	return all
-}
-
-func (s standpoint) waiting(c health.Condition, down string) health.Condition {
-	if s.rebooting && down == s.other {
-		c.Summary += fmt.Sprintf(" until %s is back from its planned shutdown.", down)
-		return c.Wait(fmt.Sprintf("wait for %s. Only if it stays off, on %s: sudo shimctl node off %[1]s", down, s.self),
-			"", "")
-	}
-	if down == s.self && s.booting {
-		c.Summary += fmt.Sprintf(" until k3s on %s has started.", down)
-		return c.Wait("wait for "+down, "", "")
-	}
-	if !s.silent {
-		c.Summary += fmt.Sprintf(": their pods are on %s, whose Node is not Ready.", down)
-		return c.Do(checkK3s(down), fmt.Sprintf("if k3s can't be fixed: switch %s off, and then on the other server: "+
-			"sudo shimctl node off %[1]s", down))
-	}
-	c.Summary += fmt.Sprintf(" until %s is back, or is known to be off.", s.other)
-	switch {
-	case s.Paused:
-		c = c.Because("failover is paused, so no pods move")
-	case s.verdict.Doubt != "":
-		c = c.Because("no pods move yet: " + s.verdict.Doubt)
-	default:
-		c = c.Because("pods that must not run twice need proof that " + s.other + " is off")
-	}
-	if s.incident.spared != "" {
-		c = c.Because("its power is left on: " + s.incident.spared)
-	}
-	if problem := s.incident.switchProblem; problem != nil {
-		c = c.Because("its power switch gives no proof: " + problem.Error())
-	}
-	return c.Do(fmt.Sprintf("unplug %s, or check that it has no power. Then, on %s: sudo shimctl node off %[1]s",
-		s.other, s.self))
-}
-
-func (s standpoint) pending(c health.Condition, down string) health.Condition {
-	for _, name := range s.maintenance {
-		if !slices.Contains(s.outage.Down, name) {
-			c.Summary += fmt.Sprintf(": %s is down, and %s is in maintenance.", down, name)
-			return c.Do(endMaintenance(name))
-		}
-	}
-	c.Summary += fmt.Sprintf(": %s is down, and their replacement pods are not ready.", down)
-	return c.Do("kubectl describe pod shows why they don't start")
-}
-
-func (s standpoint) pinned(c health.Condition, down string) health.Condition {
-	c.Summary += fmt.Sprintf(": they can only run on %s, which is down.", down)
-	remedy := []string{fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down)}
-	if len(s.outage.Down) == 1 {
-		remedy = append(remedy, "if it is lost, and its volumes are backed up, run on the other server: "+
-			"sudo shimctl volumes restore --server "+down)
-	}
-	return c.Do(remedy...)
-}
 
 func named[T any](all []T) string {
 	var names []string

@@ -12,12 +12,25 @@ import (
 	"kineshim/workloads/rules"
 )
 
-// otherAPIServerIsDown is an early sign that the other server's Node will turn NotReady.
-func (m *Manager) otherAPIServerIsDown(ctx context.Context) bool {
+// unchangedFor allows for a request's timeout, and the 15 s for which a dead API server stays announced.
+const unchangedFor = 45 * time.Second
+
+// countAPIServers returns how many announce themselves in the datastore; 0 if that can't be read. It maintains
+// unchangedAt: their absence counts only if it follows an observation during which one did.
+func (m *Manager) countAPIServers(ctx context.Context) int {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	running, err := k3sdata.APIServers(ctx, m.cfg.Datastore)
-	return err == nil && len(running) == 1
+	if err != nil {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	frozen := m.blind && len(running) == 0 && time.Since(m.unchangedAt) <= unchangedFor
+	if frozen || !m.blind && len(running) > 0 {
+		m.unchangedAt = time.Now()
+	}
+	return len(running)
 }
 
 // relieve takes the virtual address and the stateless pods from the other server, if only its k3s has failed.
@@ -66,13 +79,6 @@ func (m *Manager) takeOver(ctx context.Context, a *api, c *rules.Cluster, why st
 		m.cfg.Log.Warn("can't take over from a server without k3s", "error", err)
 	}
 	return nil
-}
-
-func (m *Manager) addressIsStranded() bool {
-	on := m.cfg.Standing().AddressOn
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Contains(m.seen.notReady, on)
 }
 
 // address returns whether the virtual address leads to a working k3s.

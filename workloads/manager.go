@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +15,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/timers"
-	pb "kineshim/proto"
+	"kineshim/volumes"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/liveness"
 )
@@ -79,6 +80,8 @@ type Manager struct {
 	started time.Time
 	// api is nil while moving pods is disabled.
 	api atomic.Pointer[api]
+	// catalog is nil until it has been read.
+	catalog atomic.Pointer[volumes.Catalog]
 	// shuttingDown means that this process has drained its Node for a shutdown.
 	shuttingDown atomic.Bool
 	// rescuing is held during a pass over an incident.
@@ -107,9 +110,10 @@ type Manager struct {
 	// failure is the error of the last pass, and seen what the last successful one saw.
 	failure error
 	seen    observation
-	// forecast is kept up to date for the status page, if that has asked since forecastAt.
-	forecast            []*pb.ServerForecast
-	forecastAt, askedAt time.Time
+	// blind means that the last pass saw nothing, and no request has since.
+	blind bool
+	// unchangedAt is when it was last known that no API server could have ended the outage in seen.
+	unchangedAt time.Time
 }
 
 // New creates a Manager and starts nothing.
@@ -166,37 +170,42 @@ func (m *Manager) pass(ctx context.Context, a *api, s situation) time.Duration {
 		busy bool
 		err  error
 	)
+	began := time.Now()
 	if s.act {
-		m.actedAt = time.Now()
+		m.actedAt = began
 		busy, err = m.rescue(ctx, a)
 	}
 	if !busy && err == nil {
 		busy, err = m.upkeep(ctx, a, s.primary && !s.act)
 	}
 	if ctx.Err() == nil {
-		m.noteResult(err)
+		m.noteResult(err, began)
 	}
-	if busy || err != nil && s.act {
+	if busy {
 		return busyEvery
 	}
-	if !s.silent && (m.addressIsStranded() || m.otherAPIServerIsDown(ctx)) {
+	apiServers := m.countAPIServers(ctx)
+	switch now := m.standpoint(); {
+	case err != nil && s.act:
+		return busyEvery
+	// A missing API server is an early sign that its Node will turn NotReady.
+	case !s.silent && (slices.Contains(now.notReady, now.AddressOn) || apiServers == 1):
 		return suspectEvery
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if len(m.seen.outage.Pending)+len(m.seen.outage.Starting) > 0 || m.seen.schedulable.Waiting {
+	case now.blind, now.schedulable.Waiting, len(now.outage.Pending) > 0, !s.silent && len(now.outage.All()) > 0,
+		len(now.outage.Starting) > 0:
 		return startingEvery
 	}
 	return idleEvery
 }
 
-func (m *Manager) noteResult(err error) {
+func (m *Manager) noteResult(err error, began time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil && m.failure == nil {
 		m.cfg.Log.Info("can't manage pods at the moment; retrying", "error", err)
 	}
 	m.failure = err
+	m.blind = err != nil && m.seen.at.Before(began)
 }
 
 // followIdentity picks up changes from the other server or from a restore. While the datastore is
@@ -207,6 +216,8 @@ func (m *Manager) followIdentity(ctx context.Context) {
 		if err := m.loadIdentity(ctx); err != nil {
 			m.cfg.Log.Debug("can't load the identity for Kubernetes", "error", err)
 			every = busyEvery
+		} else if m.Enabled() {
+			m.loadCatalog(ctx)
 		}
 		if !timers.Sleep(ctx, timers.Align(every)) {
 			return
@@ -234,7 +245,7 @@ func (m *Manager) loadIdentity(ctx context.Context) error {
 		}
 	}
 	m.api.Store(a)
-	m.identity, m.identityLoaded, m.failure, m.seen, m.forecast = stored, true, nil, observation{}, nil
+	m.identity, m.identityLoaded, m.failure, m.seen = stored, true, nil, observation{}
 	m.cfg.Log.Info("moving pods between the servers", "enabled", a != nil)
 	return nil
 }

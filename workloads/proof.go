@@ -3,13 +3,13 @@ package workloads
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	core "k8s.io/api/core/v1"
 
 	"kineshim/workloads/fence"
 	"kineshim/workloads/kube"
+	"kineshim/workloads/liveness"
 	"kineshim/workloads/rules"
 )
 
@@ -28,7 +28,7 @@ func (m *Manager) seekProof(ctx context.Context, a *api, c *rules.Cluster, node 
 	case len(volumes) > 0: // nothing would switch it on again
 		spared = "it has the only good copy of volume " + named(volumes)
 	case rules.Expected(node) && !m.overdue(in):
-		spared = fmt.Sprintf("it was shut down or drained, and gets %v to return", m.cfg.Settings().HoldOff)
+		spared = "it was shut down or drained, and " + liveness.Deadline(in.heard.Add(m.cfg.Settings().HoldOff))
 	}
 	m.workers.Go(func() {
 		defer m.switching.Store(false)

@@ -1,7 +1,6 @@
 package workloads
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,9 +9,6 @@ import (
 	pb "kineshim/proto"
 	"kineshim/workloads/rules"
 )
-
-// forecastEvery is how often the status page's forecast is renewed, while the page is open.
-const forecastEvery = 30 * time.Second
 
 // outcomes are the values of WorkloadForecast.Outcome.
 var outcomes = map[rules.Kind]string{rules.Stateless: "moves", rules.Exclusive: "needs proof", rules.Pinned: "pinned"}
@@ -38,44 +34,12 @@ func (m *Manager) notes() []string {
 	return lines
 }
 
-// Forecast returns the last forecast, without waiting; nil if there is none. It is renewed for as
-// long as someone asks.
+// Forecast returns the last forecast, without waiting; nil if there is no recent one.
 func (m *Manager) Forecast() []*pb.ServerForecast {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.askedAt = time.Now(); time.Since(m.forecastAt) > 2*forecastEvery {
-		return nil
+	if s := m.standpoint().survey; time.Since(s.at) <= 2*surveyEvery {
+		return s.forecast
 	}
-	return m.forecast
-}
-
-func (m *Manager) refreshForecast(ctx context.Context, a *api) error {
-	m.mu.Lock()
-	due := m.askedAt.After(m.forecastAt) && time.Since(m.forecastAt) >= forecastEvery
-	m.mu.Unlock()
-	if !due {
-		return nil
-	}
-	_, err := m.newForecast(ctx, a)
-	return err
-}
-
-func (m *Manager) newForecast(ctx context.Context, a *api) ([]*pb.ServerForecast, error) {
-	c, err := a.snapshot(ctx, withPods)
-	if err != nil {
-		return nil, err
-	}
-	if err := m.observe(ctx, a, c); err != nil {
-		return nil, err
-	}
-	var all []*pb.ServerForecast
-	for _, name := range slices.Sorted(slices.Values([]string{m.cfg.Self, m.cfg.Other})) {
-		all = append(all, forecastOf(c, name))
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.forecast, m.forecastAt = all, time.Now()
-	return all, nil
+	return nil
 }
 
 func forecastOf(c *rules.Cluster, server string) *pb.ServerForecast {

@@ -22,16 +22,16 @@ func (m *Manager) schedulable(c *rules.Cluster) health.Condition {
 		return health.Fail(health.NodeUnschedulable, self, "%s can't take pods: %s.", self, why)
 	}
 	returning := func(why string) health.Condition {
-		return fail(why).Wait("wait until k3s on "+self+" has started", checkK3s(self), why)
+		return fail(why).Wait(awaitK3s(self), checkK3s(self), why)
 	}
 	switch n := c.Server(self); {
 	case n == nil && c.HasOpenAgent():
 	case n == nil:
 		return fail("it has no Node").Do("on " + self + ": sudo systemctl restart k3s, without the option disable-agent")
+	case rules.Ready(n) && rules.FromEarlierBoot(n, m.cfg.BootID):
+		return returning("its kubelet hasn't reported since the boot")
 	case !rules.Ready(n), n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance: // other checks fail
 		return health.Unsure(health.NodeUnschedulable, self, "Its Node is not Ready, or in maintenance.")
-	case rules.FromEarlierBoot(n, m.cfg.BootID):
-		return returning("its kubelet hasn't reported since the boot")
 	case n.Annotations[rules.CordonedAnnotation] == rules.ForShutdown:
 		return returning("it is cordoned for a shutdown")
 	case rules.Returned(n):

@@ -59,8 +59,10 @@ func (s Server) Report(ctx context.Context, in *pb.WorkloadsRequest) (*pb.Worklo
 	if r.Enabled = a != nil; !r.Enabled {
 		return r, nil
 	}
-	if r.Servers, err = s.newForecast(ctx, a); err != nil {
+	if err := s.observePods(ctx, a); err != nil {
 		r.Notes = []string{"can't read Kubernetes' objects: " + err.Error()}
+	} else {
+		r.Servers = s.Forecast()
 	}
 	r.Notes = append(r.Notes, s.notes()...)
 	if now := s.situation(); now.act && now.off {

@@ -33,6 +33,17 @@ const (
 	AppUnknown  ApplicationState = "unknown"
 )
 
+// The values of Application.IfFails.
+const (
+	StaysUp          = "stays up"
+	Moves            = "moves"
+	MovesAfterCut    = "moves (power switch)"
+	NeedsNodeOff     = "needs shimctl node off"
+	LeftToKubernetes = "left to Kubernetes"
+	MayStayDown      = "may stay down"
+	StaysDown        = "stays down"
+)
+
 // Application is a Deployment, a StatefulSet or another owner of pods.
 type Application struct {
 	// Name is namespace/name.
@@ -87,9 +98,9 @@ func (a Applications) Problems() []Application {
 // Summary counts the applications in a few words, such as "3 up, 1 down".
 func (a Applications) Summary() string {
 	var parts []string
-	for _, state := range []ApplicationState{AppUp, AppDown, AppStarting, AppNotReady} {
+	for _, state := range []ApplicationState{AppUp, AppDown, AppStarting, AppNotReady, AppUnknown} {
 		rows := slices.DeleteFunc(slices.Clone(a.Rows), func(row Application) bool { return row.State != state })
-		if len(rows) > 0 {
+		if len(rows) > 0 && (state != AppUnknown || a.Unknown == "") {
 			parts = append(parts, fmt.Sprintf("%d %s", len(rows), state))
 		}
 	}
@@ -129,6 +140,15 @@ func (a Applications) Under(r Report) Applications {
 			a.Rows = append(a.Rows, Application{Name: name})
 		}
 	}
+	switch {
+	case !a.Watched:
+		return Applications{}
+	case r.Get(DatastoreUnavailable, "").Fails():
+		a.Unknown = "Kubernetes has no datastore"
+	case r.Get(AddressWithoutNode, "").Fails():
+		a.Unknown = "the virtual address doesn't reach them"
+	}
+	affected, _ := r.DownApplications()
 	for i := range a.Rows {
 		row := &a.Rows[i]
 		switch {
@@ -136,17 +156,48 @@ func (a Applications) Under(r Report) Applications {
 			row.State = AppDown
 		case a.Unknown != "":
 			row.State = AppUnknown
-		case row.State == AppDown:
+		case row.State == AppDown && slices.Contains(affected, row.Name):
 			row.State = AppStarting
+		case row.State == AppDown, row.State == AppUp && !slices.ContainsFunc(row.On, r.reportsItsPods):
+			row.State = AppUnknown
+		}
+		if row.State == AppUp {
+			row.qualify(r)
+		} else {
+			*row = Application{Name: row.Name, Kind: row.Kind, State: row.State, Wanted: row.Wanted, On: row.On,
+				Volumes: row.Volumes}
 		}
 		if a.Unknown != "" {
-			row.Ready = 0
 			row.On = nil
-		}
-		if row.State != AppUp {
-			row.IfFails, row.Why, row.Needs = "", nil, nil
 		}
 	}
 	slices.SortStableFunc(a.Rows, func(x, y Application) int { return strings.Compare(x.Name, y.Name) })
 	return a
+}
+
+// reportsItsPods reports whether Kubernetes' word about a machine's pods counts. They stay Ready for a minute
+// after its k3s has stopped, and through a quick reboot, which only that server can tell.
+func (r Report) reportsItsPods(machine string) bool {
+	k3s := r.Get(KubernetesUnreachable, machine)
+	agent := k3s.Impact == ""
+	return agent || k3s.Unsupported || k3s.Status == OK && !r.Get(NodeUnschedulable, machine).Waiting &&
+		!r.Get(NodeNotReady, machine).Fails()
+}
+
+// qualify withdraws a forecast that depends on something that fails.
+func (a *Application) qualify(r Report) {
+	a.On = slices.DeleteFunc(slices.Clone(a.On), func(machine string) bool { return !r.reportsItsPods(machine) })
+	failsElsewhere := func(code Code) bool {
+		return slices.ContainsFunc(r, func(c Condition) bool { return c.Code == code && c.Fails() && c.Subject != a.On[0] })
+	}
+	switch {
+	case a.IfFails == StaysDown || a.IfFails == LeftToKubernetes:
+	case !r.Armed(), failsElsewhere(KubernetesUnreachable), a.IfFails == StaysUp && len(a.On) == 1:
+		a.IfFails = MayStayDown
+	case a.IfFails == MovesAfterCut && failsElsewhere(PowerSwitchTrouble):
+		a.IfFails = NeedsNodeOff
+	}
+	if len(a.On) == 1 && slices.Contains([]string{NeedsNodeOff, MayStayDown, StaysDown}, a.IfFails) {
+		a.Needs = a.On
+	}
 }

@@ -37,7 +37,9 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 		})
 	}
 	st.Backup = n.Backup.Status()
-	checks.Publish(st, n.report(st, st.Backup))
+	report := n.report(st, st.Backup)
+	st.Applications = pb.Applications(n.Workloads.Applications().Under(report))
+	checks.Publish(st, report)
 }
 
 // report collects the conditions of all parts. st is nil before the agent's first decision.

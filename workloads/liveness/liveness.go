@@ -2,10 +2,7 @@
 // the witness hear of it. It does no I/O and has no clock.
 package liveness
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
 
 const (
 	// maxGap is the longest time between two observations. After a longer one, this process was
@@ -90,6 +87,8 @@ type Verdict struct {
 	// Doubt has the reason.
 	Lost  bool
 	Doubt string
+	// HeldOff means that the doubt ends with the hold-off.
+	HeldOff bool
 }
 
 // Verdict judges the machine. after is how long it must be silent, and holdOff how long that lasts.
@@ -100,9 +99,15 @@ func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
 	case t.silentSince.IsZero() || now.Sub(t.silentSince) < after || now.Sub(t.observed) > maxGap:
 		v.Doubt = "the witness hasn't confirmed it: it is unreachable, or older than version 0.3.0"
 	case !t.Settled(holdOff, now):
-		v.Doubt = fmt.Sprintf("%s, so the other one gets %v to return", t.holdOffCause, holdOff)
+		v.Doubt = t.holdOffCause + ", so the other one " + Deadline(t.holdOffSince.Add(holdOff))
+		v.HeldOff = true
 	default:
 		v.Lost = true
 	}
 	return v
+}
+
+// Deadline words the end of a hold-off.
+func Deadline(end time.Time) string {
+	return "has until " + end.UTC().Format(time.TimeOnly) + " UTC to return"
 }

@@ -20,8 +20,9 @@ type Outcome struct {
 	Reason   string
 	// Pods is how many are on the node, and Elsewhere how many keep serving on others.
 	Pods, Elsewhere int
-	// Obstacles would prevent or delay their start on another node.
+	// Obstacles would prevent or delay their start on another node. Blocked means that one prevents it.
 	Obstacles []string
+	Blocked   bool
 	// Data is the worst of their volumes, and Warnings has risks to it.
 	Data     Data
 	Warnings []string
@@ -58,7 +59,9 @@ func (c *Cluster) Forecast(node string) (all []Outcome) {
 		if data.Availability == Unavailable {
 			o.Obstacles = union(o.Obstacles, data.Why)
 		}
-		o.Obstacles = union(o.Obstacles, c.obstacles(p, free)...)
+		destination, obstacle := c.place(p, free)
+		o.Blocked = o.Blocked || obstacle != "" || data.Availability == Unavailable
+		o.Obstacles = union(union(o.Obstacles, obstacle), pulls(p, destination)...)
 		o.Warnings = union(o.Warnings, c.secondWriter(p))
 	}
 	slices.SortFunc(all, func(a, b Outcome) int {
@@ -77,10 +80,8 @@ func union(lines []string, more ...string) []string {
 	return lines
 }
 
-// obstacles places the pod, and returns what would prevent or delay its start.
-func (c *Cluster) obstacles(p *core.Pod, free map[string]int64) []string {
-	n, obstacle := c.place(p, free)
-	all := []string{obstacle}
+// pulls returns why the pod would need a registry on the node, which may be nil.
+func pulls(p *core.Pod, n *core.Node) (all []string) {
 	for _, container := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
 		if n != nil && lacksImage(n, container.Image) {
 			all = append(all, fmt.Sprintf("%s lacks the image %s", n.Name, container.Image))

@@ -164,14 +164,17 @@ func reachableFrom(v *core.PersistentVolume, nodes []*core.Node) bool {
 	if v.Spec.HostPath != nil || v.Spec.Local != nil {
 		return false
 	}
-	if v.Spec.NodeAffinity == nil || v.Spec.NodeAffinity.Required == nil {
-		return true
-	}
-	selector := nodeaffinity.NewLazyErrorNodeSelector(v.Spec.NodeAffinity.Required)
-	return slices.ContainsFunc(nodes, func(n *core.Node) bool {
-		ok, _ := selector.Match(n) // an invalid selector matches nothing
-		return ok
-	})
+	return !hasAffinity(v) || slices.ContainsFunc(nodes, func(n *core.Node) bool { return admits(v, n) })
+}
+
+func hasAffinity(v *core.PersistentVolume) bool {
+	return v.Spec.NodeAffinity != nil && v.Spec.NodeAffinity.Required != nil
+}
+
+// admits needs a volume that has an affinity. An invalid one matches nothing.
+func admits(v *core.PersistentVolume, n *core.Node) bool {
+	ok, _ := nodeaffinity.NewLazyErrorNodeSelector(v.Spec.NodeAffinity.Required).Match(n)
+	return ok
 }
 
 // pluginSockets matches the directories in which a CSI driver and its sidecars meet.

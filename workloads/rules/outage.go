@@ -48,7 +48,7 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 			})
 		}
 		switch {
-		case w.Kind == "Job" || c.specOf(w).replicas == 0,
+		case !c.shouldRun(w),
 			has(func(p *core.Pod) bool { return PodReady(p) && p.DeletionTimestamp == nil && !down[p.Spec.NodeName] }):
 		case len(down) > 0 && has(func(p *core.Pod) bool {
 			return !down[p.Spec.NodeName] && p.CreationTimestamp.After(since.Add(-drainLead)) && p.DeletionTimestamp == nil
@@ -64,6 +64,23 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 	}
 	for _, all := range [][]Workload{o.Waiting, o.Pinned, o.Pending, o.Starting} {
 		slices.SortFunc(all, func(a, b Workload) int { return cmp.Compare(a.String(), b.String()) })
+	}
+	return o
+}
+
+// All returns the applications, whatever they wait for.
+func (o Outage) All() []Workload { return slices.Concat(o.Waiting, o.Pinned, o.Pending, o.Starting) }
+
+// Continue keeps the applications of an earlier outage until they are ready. They may have no pod at all.
+func (o Outage) Continue(earlier Outage, applications []Application) Outage {
+	for _, a := range applications {
+		switch {
+		case a.Ready > 0 || !slices.Contains(earlier.All(), a.Workload) || slices.Contains(o.All(), a.Workload):
+		case len(o.Down) > 0:
+			o.Pending = append(o.Pending, a.Workload)
+		default:
+			o.Starting = append(o.Starting, a.Workload)
+		}
 	}
 	return o
 }

@@ -1,0 +1,138 @@
+package workloads
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+	"kineshim/volumes"
+	"kineshim/workloads/rules"
+)
+
+// surveyEvery is how often the pods are listed while all servers and applications are up.
+const surveyEvery = 30 * time.Second
+
+// survey is what the last observation that included the pods has found.
+type survey struct {
+	at           time.Time
+	applications []rules.Application
+	// outcomes are by machine.
+	outcomes map[string][]rules.Outcome
+	forecast []*pb.ServerForecast
+}
+
+func (m *Manager) surveyOf(c *rules.Cluster, silent string) survey {
+	s := survey{at: time.Now(), applications: c.Applications(silent), outcomes: map[string][]rules.Outcome{}}
+	for _, n := range c.Nodes {
+		machine := rules.Machine(&n) // a replaced machine's Node may have the same name
+		s.outcomes[machine] = append(s.outcomes[machine], c.Forecast(n.Name)...)
+	}
+	for _, name := range slices.Sorted(slices.Values([]string{m.cfg.Self, m.cfg.Other})) {
+		s.forecast = append(s.forecast, forecastOf(c, name))
+	}
+	return s
+}
+
+func (m *Manager) refreshSurvey(ctx context.Context, a *api) error {
+	s := m.standpoint().survey
+	every := surveyEvery
+	if slices.ContainsFunc(s.applications, func(a rules.Application) bool { return a.Ready == 0 }) {
+		every = busyEvery
+	}
+	if time.Since(s.at) < every {
+		return nil
+	}
+	return m.observePods(ctx, a)
+}
+
+func (m *Manager) observePods(ctx context.Context, a *api) error {
+	c, err := a.snapshot(ctx, withPods)
+	if err != nil {
+		return err
+	}
+	return m.observe(ctx, a, c)
+}
+
+// loadCatalog keeps the last catalog after an error: the backups in it still exist.
+func (m *Manager) loadCatalog(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	catalog, err := volumes.LoadCatalog(ctx, m.cfg.Datastore)
+	if err != nil {
+		m.cfg.Log.Debug("can't load the catalog of the volumes' backups", "error", err)
+		return
+	}
+	m.catalog.Store(&catalog)
+}
+
+// Applications returns this server's view, without waiting. Show it only Under the health report.
+func (m *Manager) Applications() health.Applications {
+	s := m.standpoint()
+	if s.disabled {
+		return health.Applications{}
+	}
+	all := health.Applications{Watched: true, PowerSwitches: slices.Sorted(maps.Keys(s.settings.Fence))}
+	switch {
+	case s.blind || !s.current() || time.Since(s.survey.at) > 2*surveyEvery:
+		all.Unknown = s.self + " has no current answer from Kubernetes"
+	case !s.knowsOther:
+		all.Unknown = s.other + " has stopped answering"
+	}
+	for _, a := range s.survey.applications {
+		row := s.row(a)
+		for _, v := range a.Volumes {
+			row.Volumes = append(row.Volumes, withBackup(v, m.catalog.Load()))
+		}
+		all.Rows = append(all.Rows, row)
+	}
+	return all
+}
+
+func withBackup(v rules.Volume, catalog *volumes.Catalog) health.Volume {
+	row := health.Volume{Name: v.Name, On: v.On, BackupUnknown: catalog == nil}
+	if catalog != nil && (*catalog)[v.ClaimUID].Last != nil {
+		row.BackupAt = (*catalog)[v.ClaimUID].Last.Time
+	}
+	return row
+}
+
+func (s standpoint) row(a rules.Application) health.Application {
+	row := health.Application{Name: a.Ref(), Kind: a.Kind, State: health.AppUp, Ready: a.Ready, Wanted: a.Wanted, On: a.On}
+	switch {
+	case slices.Contains(s.outage.All(), a.Workload):
+		row.State = health.AppDown
+	case a.Ready == 0:
+		row.State = health.AppNotReady
+	case len(a.On) > 1:
+		row.IfFails = health.StaysUp
+	default:
+		outcomes := s.survey.outcomes[a.On[0]]
+		o := outcomes[slices.IndexFunc(outcomes, func(o rules.Outcome) bool { return o.Workload == a.Workload })]
+		row.IfFails = s.fate(o, a.On[0])
+		row.Why = slices.Concat(o.Obstacles, o.Warnings)
+		if o.Reason != "" {
+			row.Why = slices.Insert(row.Why, 0, string(o.Kind)+": "+o.Reason)
+		}
+	}
+	return row
+}
+
+// fate returns what happens to an application if its only machine fails.
+func (s standpoint) fate(o rules.Outcome, machine string) string {
+	_, hasSwitch := s.settings.Fence[machine]
+	agent := machine != s.self && machine != s.other
+	switch {
+	case o.Kind == rules.Pinned || o.Blocked:
+		return health.StaysDown
+	case agent:
+		return health.LeftToKubernetes
+	case o.Kind == rules.Stateless:
+		return health.Moves
+	case hasSwitch:
+		return health.MovesAfterCut
+	}
+	return health.NeedsNodeOff
+}
