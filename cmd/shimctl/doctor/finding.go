@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"kineshim/internal/health"
@@ -36,6 +37,8 @@ type Finding struct {
 	Code health.Code `json:"code,omitempty"`
 	// inconclusive means that the check could not be completed.
 	inconclusive bool
+	// submittedBy is the server on which Feed found it earlier; "" for any other finding.
+	submittedBy string
 }
 
 // Report has the findings of all checks, in order.
@@ -48,6 +51,16 @@ type Report struct {
 	// Failed means that there is a finding with the level Fail.
 	Failed   bool      `json:"failed"`
 	Findings []Finding `json:"findings"`
+}
+
+// add appends findings, except for Feed's earlier results that this run has found again.
+func (r *Report) add(found []Finding) {
+	for _, f := range found {
+		foundAgain := func(o Finding) bool { return o.Code == f.Code && o.submittedBy == "" }
+		if f.submittedBy != r.Node || !slices.ContainsFunc(r.Findings, foundAgain) {
+			r.Findings = append(r.Findings, f)
+		}
+	}
 }
 
 // Count returns the number of findings with the level.

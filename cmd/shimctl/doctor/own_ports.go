@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"kineshim/internal/config"
@@ -20,17 +21,19 @@ type Ports interface {
 	// TryListen opens the port and closes it again. anywhere allows an address that this machine
 	// doesn't have.
 	TryListen(address string, anywhere bool) error
-	// Holders returns the programs that listen on the port, at any address, such as "etcd[123]", as
-	// far as they are known.
-	Holders(address string) []string
+	// Holders returns the programs that listen on each port, at any address, such as "etcd[123]", as
+	// far as they are known. That is slow, because it looks at every open file of the machine.
+	Holders() map[int][]string
 }
 
 // listener is a port that kineshim opens on this machine.
 type listener struct{ config.Listener }
 
-// port returns 0 for an invalid address, which the configuration's validation refuses anyway.
-func (l listener) port() int {
-	_, p, _ := net.SplitHostPort(l.Address)
+func (l listener) port() int { return portNumber(l.Address) }
+
+// portNumber returns 0 for an invalid address, which the configuration's validation refuses anyway.
+func portNumber(address string) int {
+	_, p, _ := net.SplitHostPort(address)
 	n, _ := strconv.Atoi(p)
 	return n
 }
@@ -54,6 +57,7 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 	if n.running {
 		return n.checkHeldPorts(ports, all)
 	}
+	holders := sync.OnceValue(ports.Holders)
 	free := 0
 	for _, l := range all {
 		err := ports.TryListen(l.Address, l.Virtual)
@@ -61,7 +65,7 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 		case err == nil:
 			free++
 		case errors.Is(err, syscall.EADDRINUSE):
-			evaluatePortInUse(&f, l, ports.Holders(l.Address), "kineshim is not running")
+			evaluatePortInUse(&f, l, holders()[l.port()], "kineshim is not running")
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
 			f.fail("fix it, or assign the address to this machine: ip -brief address\n"+config.AddressChangeRemedy,
 				"%s: this machine has no address %s", l.Key, l.Address)
@@ -81,13 +85,14 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 // the datastore doesn't need. Its process is the one that holds the Raft port.
 func (n *node) checkHeldPorts(ports Ports, all []listener) []Finding {
 	f := findings{check: bindCheck}
-	own := ports.Holders(n.self.raft)
+	byPort := ports.Holders()
+	own := byPort[portNumber(n.self.raft)]
 	if len(own) == 0 {
 		f.ok("kineshim is running; only root can see which program is using its %d ports", len(all))
 		return f.all
 	}
 	for _, l := range all {
-		holders := ports.Holders(l.Address)
+		holders := byPort[l.port()]
 		foreign := len(holders) > 0 && !slices.ContainsFunc(holders, func(h string) bool { return slices.Contains(own, h) })
 		if foreign && errors.Is(ports.TryListen(l.Address, l.Virtual), syscall.EADDRINUSE) {
 			evaluatePortInUse(&f, l, holders, "kineshim is running without that port")

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"net"
@@ -21,17 +20,17 @@ func (p fakePorts) TryListen(address string, anywhere bool) error {
 	return p[address]
 }
 
-func (fakePorts) Holders(address string) []string {
-	return map[string][]string{"127.0.0.1:2379": {"etcd[42]"}, "192.168.1.10:5433": {"postgres[43]"}}[address]
+func (fakePorts) Holders() map[int][]string {
+	return map[int][]string{2379: {"etcd[42]"}, 5433: {"postgres[43]"}}
 }
 
-// heldPorts also has the programs at each address's port.
+// heldPorts also has the programs at each port.
 type heldPorts struct {
 	fakePorts
-	by map[string][]string
+	by map[int][]string
 }
 
-func (p heldPorts) Holders(address string) []string { return p.by[address] }
+func (p heldPorts) Holders() map[int][]string { return p.by }
 
 func TestOwnPorts_WhileRunning(t *testing.T) {
 	const health = "127.0.0.1:8008"
@@ -52,7 +51,7 @@ func TestOwnPorts_WhileRunning(t *testing.T) {
 			n := newNode(t, "http_listen: "+health)
 			n.running = true
 			expect(t, n.checkOwnPorts(heldPorts{tc.ports,
-				map[string][]string{"192.168.1.10:2384": {"kineshim[7]"}, health: tc.holders}}), tc.want)
+				map[int][]string{2384: {"kineshim[7]"}, 8008: tc.holders}}), tc.want)
 		})
 	}
 }
@@ -77,7 +76,7 @@ func TestOwnPorts_MustBeFreeWhileStopped(t *testing.T) {
 			want: []string{"FAIL members.a.peer: another program is already listening // ss -ltnp 'sport = :2383'",
 				"ok 8 of the 9"}},
 		"on a virtual one": {ports: fakePorts{"192.168.1.50:2379": taken},
-			want: []string{"FAIL vip_etcd.port: another program // vip_etcd.port", "ok 8 of the 9"}},
+			want: []string{"FAIL vip_etcd.port: etcd[42] // vip_etcd.port", "ok 8 of the 9"}},
 		"a foreign address": {ports: fakePorts{"192.168.1.10:2384": os.NewSyscallError("bind", syscall.EADDRNOTAVAIL)},
 			want: []string{"FAIL members.a.raft: this machine has no address 192.168.1.10:2384 // ip -brief address",
 				"ok 8 of the 9"}},
@@ -106,7 +105,7 @@ func TestHolders_FindsProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := strings.Join((localPorts{}).Holders(at), ","),
+	if got, want := strings.Join((localPorts{}).Holders()[portNumber(at)], ","),
 		fmt.Sprintf("%s[%d]", strings.TrimSpace(string(comm)), os.Getpid()); got != want {
 		t.Errorf("the holder is %q, want %q", got, want)
 	}
@@ -114,7 +113,7 @@ func TestHolders_FindsProcess(t *testing.T) {
 	if err := (localPorts{}).TryListen(at, false); err != nil {
 		t.Errorf("free: %v", err)
 	}
-	if got := (localPorts{}).Holders(at); got != nil {
+	if got := (localPorts{}).Holders()[portNumber(at)]; got != nil {
 		t.Errorf("%q holds an unused port", got)
 	}
 	if err := (localPorts{}).TryListen("192.0.2.254:1", false); !errors.Is(err, syscall.EADDRNOTAVAIL) {
@@ -129,10 +128,9 @@ func TestHolders_OnlyListeners(t *testing.T) {
 	const table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n" +
 		"   0: 0100007F:094B 0100007F:C000 01 00000000:00000000 00:00000000 00000000     0        0 11 1\n" +
 		"   1: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 22 1\n"
-	if got := listenersOf(bufio.NewScanner(strings.NewReader(table)), 2379); len(got) != 1 || got[0] != "22" {
-		t.Errorf("inode %q, want that of the listener", got)
-	}
-	if got := listenersOf(bufio.NewScanner(strings.NewReader(table)), 2380); got != nil {
-		t.Errorf("inode %q of an unused port", got)
+	got := map[string]int{}
+	addListeners(got, table)
+	if len(got) != 1 || got["socket:[22]"] != 2379 {
+		t.Errorf("%v, want only the listener", got)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -120,7 +119,7 @@ func Run(ctx context.Context, path string, p Probes) Report {
 		{backupCheck, func(context.Context) []Finding { return n.checkBackup() }},
 		{daemonCheck, func(context.Context) []Finding { return n.checkDaemon(n.statusErr, p.Version) }},
 	}) {
-		r.Findings = append(r.Findings, found...)
+		r.add(found)
 	}
 	r.Failed = r.Count(Fail) > 0
 	return r
@@ -223,10 +222,19 @@ func wait(ctx context.Context, c check, result <-chan []Finding) []Finding {
 	case found := <-result:
 		return found
 	case <-t.C:
-		f := findings{check: c.name}
-		f.fail("dmesg; is a disk broken, or a network file system unavailable?", "%s",
-			fmt.Sprintf("timeout after %v: a system call is hung", checkTimeout))
-		f.all[0].inconclusive = true
+		return c.timedOut()
+	}
+}
+
+func (c check) timedOut() []Finding {
+	const retry = "uptime shows the load; if it is high, run this again later"
+	f := findings{check: c.name}
+	if c.name == bindCheck { // it uses no disk
+		f.unsure(retry, "not checked within %v: the machine is busy", checkTimeout)
 		return f.all
 	}
+	f.fail(retry+"\notherwise: dmesg; is a disk broken, or a network file system unavailable?",
+		"timeout after %v: the machine is overloaded, or a system call is hung", checkTimeout)
+	f.all[0].inconclusive = true
+	return f.all
 }

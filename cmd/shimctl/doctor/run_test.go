@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"kineshim/failover/postgres/pgexec"
+	"kineshim/internal/health"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -74,8 +76,10 @@ func TestRun_AbandonsHungCheck(t *testing.T) {
 			{"quick", func(context.Context) []Finding { return []Finding{{Found: "quick"}} }},
 			{"hanging", func(context.Context) []Finding { <-hang; return nil }},
 			{"slow", func(ctx context.Context) []Finding { <-ctx.Done(); return []Finding{{Found: "slow"}} }},
+			{bindCheck, func(context.Context) []Finding { <-hang; return nil }},
 		})
-		expect(t, slices.Concat(all...), "ok quick", "FAIL a system call is hung // dmesg", "ok slow")
+		expect(t, slices.Concat(all...), "ok quick", "FAIL a system call is hung // dmesg", "ok slow",
+			"warn the machine is busy // uptime")
 		if took := time.Since(began); took > 15*time.Second-askTimeout {
 			t.Errorf("took %v", took)
 		}
@@ -98,5 +102,30 @@ func TestRun_InitialQueriesTimeOut(t *testing.T) {
 	}
 	if total := askTimeout + checkTimeout + hungCheckGrace; total > 15*time.Second {
 		t.Errorf("%v in all", total)
+	}
+}
+
+func TestRun_ShowsASubmittedProblemOnceForEachServer(t *testing.T) {
+	for state, want := range map[string][]string{
+		"disabled": {systemdCheck, daemonCheck},
+		"enabled":  {daemonCheck, daemonCheck}, // the status still has it
+	} {
+		n := newNode(t)
+		p := fakeProbes(n)
+		p.Systemd.(fakeSystemd)[ourUnit]["UnitFileState"] = state
+		st := runningStatus()
+		checks.Publish(st, health.Report{
+			health.Fail(health.UnitDisabled, "a", "Disabled."), health.Fail(health.UnitDisabled, "b", "Disabled."),
+		})
+		p.StatusOf = func(context.Context, string) (*proto.StatusResponse, error) { return st, nil }
+		var got []string
+		for _, f := range Run(t.Context(), n.path, p).Findings {
+			if f.Code == health.UnitDisabled {
+				got = append(got, f.Check)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: shown under %q, want %q", state, got, want)
+		}
 	}
 }

@@ -59,6 +59,9 @@ func (f *findings) addConditions(r health.Report) {
 		lines := append([]string{c.Summary + " [" + string(c.Code) + "]"}, c.Details...)
 		f.add(level, do, "%s", strings.Join(lines, "\n"))
 		f.violates(c.Code)
+		if c.Code.Check().Unit == health.ChecksUnit {
+			f.all[len(f.all)-1].submittedBy = c.Subject
+		}
 	}
 }
 
