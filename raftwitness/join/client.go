@@ -22,6 +22,8 @@ const (
 	retryInterval = time.Second
 	// progressInterval is how often it prints what it is waiting for.
 	progressInterval = 30 * time.Second
+	// founderStart is how long a busy founder may take to start, or to restart after the last join.
+	founderStart = 2 * requestTimeout
 )
 
 // ErrRefused wraps the founder's reason for a refusal. Retrying doesn't help.
@@ -68,6 +70,7 @@ func (cl Client) Join(ctx context.Context) (member.Enrolment, Answer, error) {
 		return e, Answer{}, err
 	}
 	said, at := "", time.Time{}
+	unknownSince := time.Now()
 	for {
 		a, _, err := cl.request(ctx, key)
 		switch {
@@ -79,6 +82,10 @@ func (cl Client) Join(ctx context.Context) (member.Enrolment, Answer, error) {
 				err = errors.Join(e.Check(), cl.checkEnrollment(e))
 			}
 			return e, a, err
+		case !errors.Is(err, errUnknownCluster):
+			unknownSince = time.Now()
+		case time.Since(unknownSince) > founderStart:
+			err = fmt.Errorf("%w. If the cluster was re-created, use its new token", err)
 		}
 		if now := cl.waitReason(a, err); now != said || time.Since(at) > progressInterval {
 			said, at = now, time.Now()
@@ -197,8 +204,7 @@ func (cl Client) dial(ctx context.Context) (*tls.Conn, error) {
 		if err := c.HandshakeContext(ctx); err != nil {
 			raw.Close()
 			if !errors.Is(err, ErrRefused) && cl.Token.Replaces == "" {
-				err = fmt.Errorf("the program that listens there does not know cluster %s yet: "+
-					"was the cluster re-created after the token was generated? (%w)", cl.Token.Cluster, err)
+				err = fmt.Errorf("%w %s yet (%w)", errUnknownCluster, cl.Token.Cluster, err)
 			}
 			errs = append(errs, fmt.Errorf("%s: %w", address, err))
 			continue
@@ -216,6 +222,9 @@ func (t Token) tls() *tls.Config {
 		VerifyConnection:   t.verify,
 	}
 }
+
+// errUnknownCluster: the handshake has failed, as it also does while the founder starts.
+var errUnknownCluster = errors.New("the program that listens there does not know cluster")
 
 // errWrongCluster: another machine answers at the founder's address.
 var errWrongCluster = fmt.Errorf("%w: the program that answers there does not belong to the cluster of this token",
