@@ -53,6 +53,8 @@ const (
 	probeGrace = 7500 * time.Millisecond
 	// hearsWithin spans one probeEvery and a slow answer.
 	hearsWithin = 3 * time.Second
+	// oneWayGrace is how long a voter that calls this one may be out of reach before its address is suspected.
+	oneWayGrace = 3 * probeGrace
 )
 
 // probeState is what the probes of one voter have found.
@@ -60,6 +62,8 @@ type probeState struct {
 	// answered is when the voter last replied, even with a refusal, and succeeded when it last
 	// accepted a probe. Both begin at the time of the first attempt.
 	answered, succeeded time.Time
+	// plausible is when the voter last either accepted a probe, or was silent itself.
+	plausible time.Time
 	// health is the reply to the last successful probe; nil before the first.
 	health *transport.Health
 	// err is the error of the last probe.
@@ -157,7 +161,7 @@ func (n *Node) answersHeartbeats(server string) bool {
 
 func (n *Node) probeOnce(p member.Peer, s probeState) probeState {
 	if s.succeeded.IsZero() {
-		s.answered, s.succeeded = time.Now(), time.Now()
+		s = probeState{answered: time.Now(), succeeded: time.Now(), plausible: time.Now()}
 	}
 	r, err := n.send(p.Member, transport.Probe{})
 	if r.Server == p.ServerID {
@@ -165,6 +169,9 @@ func (n *Node) probeOnce(p member.Peer, s probeState) probeState {
 	}
 	if s.err = err; err == nil {
 		s.succeeded, s.health = time.Now(), &r.Health
+	}
+	if err == nil || time.Since(n.lastCall(p.ServerID)) > probeGrace {
+		s.plausible = time.Now()
 	}
 	return s
 }
@@ -221,20 +228,26 @@ func (n *Node) health(caller string) transport.Health {
 		h.Problem = fmt.Sprintf("its Raft configuration doesn't include both it and %s yet: "+
 			"if this persists, check its connection to the primary", name)
 	case err != nil && n.cfg.Identity.Role == record.Witness:
-		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v): check the address of %s, "+
-			"and the network and firewall between the two. If the address has changed, run: "+
-			"shimctl witness replace --yes", name, err, name)
+		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v)", name, err)
+		if time.Since(n.probes.of(caller).plausible) > oneWayGrace {
+			h.Problem += ": check the address of " + name + ", and the network and firewall between the two. " +
+				"If the address has changed, run: shimctl witness replace --yes"
+		}
 	}
 	return h
+}
+
+func (n *Node) lastCall(server string) time.Time {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.called[server]
 }
 
 // hears returns the names of the data nodes that have recently called this voter or led it.
 func (n *Node) hears() (names []string) {
 	_, leader := n.raft.LeaderWithID()
 	for _, p := range n.peers() {
-		n.mu.Lock()
-		last := n.called[p.ServerID]
-		n.mu.Unlock()
+		last := n.lastCall(p.ServerID)
 		if p.ServerID == string(leader) {
 			last = n.raft.LastContact()
 		}

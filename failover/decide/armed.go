@@ -5,9 +5,58 @@ import (
 	"time"
 )
 
-// longStall is how long a standby may store nothing before that can't be a burst of writes or a
-// slow checkpoint.
-const longStall = 5 * time.Second
+// DiagnoseAfter is how long a running member may be late before its disk or the network is suspected.
+// After a restart, Raft alone may take ten seconds to retry.
+const DiagnoseAfter = 20 * time.Second
+
+// Delay is a way in which a running member is late. Each is normal for a moment after it has started.
+type Delay int
+
+const (
+	// StandbyWAL: the standby has connected, and doesn't keep up.
+	StandbyWAL Delay = iota
+	// standbyVoter: the standby responds, but not on its Raft port.
+	standbyVoter
+	// witnessRecord and standbyRecord: the voter responds, but lacks the end of the Raft log.
+	witnessRecord
+	standbyRecord
+	NumDelays
+)
+
+// Delays returns which delays a primary sees at this moment.
+func (in *Input) Delays() [NumDelays]bool {
+	r := &in.Raft
+	connected := in.Peer.Streaming || in.Delayed[StandbyWAL] > 0 // a stalled connection times out and is reopened
+	return [NumDelays]bool{
+		StandbyWAL:    in.peerFresh() && in.Peer.Role == Standby && connected && in.Local.StandbyStalled > 0,
+		standbyVoter:  r.Leader && in.peerFresh() && r.OtherHeard > voterLate && in.Peer.Disk.unfitToServe() == "",
+		witnessRecord: r.answersButLags(r.WitnessHeard, r.WitnessFollowed),
+		standbyRecord: r.answersButLags(r.OtherHeard, r.OtherFollowed),
+	}
+}
+
+// lateVoters describes the delays in Raft, with a diagnosis for those that have lasted.
+func (in *Input) lateVoters() (why []string) {
+	delays := in.Delays()
+	add := func(d Delay, who, early, lasting string) {
+		switch {
+		case !delays[d]:
+		case in.Delayed[d] > DiagnoseAfter:
+			why = append(why, who+lasting)
+		default:
+			why = append(why, who+early)
+		}
+	}
+	const (
+		behind = " has not received the latest cluster record yet"
+		stuck  = " responds, but doesn't store the cluster record: check its disk and its log"
+	)
+	add(standbyVoter, "the standby "+in.Other, " does not respond on its Raft port yet",
+		" does not respond on its Raft port: run shimctl doctor, and check its firewall and its disk (dmesg)")
+	add(witnessRecord, in.TheWitness(), behind, stuck)
+	add(standbyRecord, "the standby "+in.Other, behind, stuck)
+	return why
+}
 
 // NotArmed returns why a failover would not succeed at this moment, as the primary sees it; nil if
 // it would.
@@ -47,21 +96,15 @@ func NotArmed(in *Input) []string {
 			add(p.Leaving, "the standby "+in.Other+" is being stopped")
 			add(in.standbyUnfitForSync() != "", "commits can't wait for the standby "+in.Other+": "+in.standbyUnfitForSync())
 			add(p.Role == Standby && !p.Streaming, "the standby "+in.Other+" is not streaming from the primary yet")
-			stalled := p.Role == Standby && p.Streaming && in.Local.StandbyStalled > longStall
+			stalled := p.Streaming && in.Delays()[StandbyWAL] && in.Delayed[StandbyWAL] > DiagnoseAfter
 			add(stalled, "the standby "+in.Other+" is connected, but has stored nothing for "+
-				in.Local.StandbyStalled.Round(time.Second).String()+
+				in.Delayed[StandbyWAL].Round(time.Second).String()+
 				": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both data nodes")
 			add(p.Role == Standby && p.Streaming && !stalled && in.Local.LagBytes > joinLagBytes,
 				"the standby "+in.Other+" is still catching up")
 		}
 		add(in.Raft.Leader && in.Raft.WitnessHeard > voterLate, in.TheWitness()+" is not reachable")
-		add(in.Raft.Leader && in.peerFresh() && in.Raft.OtherHeard > voterLate && in.Peer.Disk.unfitToServe() == "",
-			"the standby "+in.Other+" does not respond on its Raft port: "+
-				"check its firewall, its disk (dmesg) and its log, or run shimctl doctor")
-		add(in.Raft.answersButLags(in.Raft.WitnessHeard, in.Raft.WitnessFollowed),
-			in.TheWitness()+" responds, but doesn't store the cluster record: check its disk and its log")
-		add(in.Raft.answersButLags(in.Raft.OtherHeard, in.Raft.OtherFollowed),
-			"the standby "+in.Other+" responds, but doesn't store the cluster record: check its disk and its log")
+		why = append(why, in.lateVoters()...)
 		add(!in.Raft.Leader, "this primary has no contact with a majority")
 	}
 	if len(why) == n {

@@ -163,17 +163,23 @@ func TestNotArmed_ListsAllReasons(t *testing.T) {
 		}, []string{"catching up"}},
 		{"a standby that stores nothing", joiningPrimary, func(in *Input) {
 			streaming(in)
-			in.Local.StandbyStalled = longStall + 1
+			in.Local.StandbyStalled, in.Delayed[StandbyWAL] = DiagnoseAfter+1, DiagnoseAfter+1
 		}, []string{"drops large packets"}},
 		{"no witness", joiningPrimary, func(in *Input) {
 			in.Raft.WitnessHeard = Never
 		}, []string{"witness w is not reachable"}},
 		{"no voter of the standby's", joiningPrimary, func(in *Input) { in.Raft.OtherHeard = Never },
 			[]string{"standby b does not respond on its Raft port"}},
-		{"a witness that doesn't follow", joiningPrimary, func(in *Input) { in.Raft.WitnessFollowed = Never },
-			[]string{"witness w responds, but doesn't store"}},
-		{"a standby whose voter doesn't follow", joiningPrimary, func(in *Input) { in.Raft.OtherFollowed = Never },
-			[]string{"standby b responds, but doesn't store"}},
+		{"a witness that doesn't follow", joiningPrimary, func(in *Input) {
+			in.Raft.WitnessFollowed, in.Delayed[witnessRecord] = Never, DiagnoseAfter+1
+		}, []string{"witness w responds, but doesn't store"}},
+		{"a standby whose voter doesn't follow", joiningPrimary, func(in *Input) {
+			in.Raft.OtherFollowed, in.Delayed[standbyRecord] = Never, DiagnoseAfter+1
+		}, []string{"standby b responds, but doesn't store"}},
+		{"a standby that has just returned", joiningPrimary, func(in *Input) {
+			streaming(in)
+			in.Local.StandbyStalled, in.Raft.OtherFollowed = Never, Never
+		}, []string{"standby b has not received the latest cluster record yet"}},
 		{"no majority", soloPrimary, func(in *Input) { in.Raft = Raft{WitnessHeard: Never, OtherHeard: Never} },
 			[]string{"standby b is not reachable", "no contact with a majority"}},
 		{"nearly there", joiningPrimary, streaming, []string{"verifying"}},

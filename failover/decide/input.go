@@ -54,6 +54,8 @@ type Input struct {
 	Peer    Peer
 	Request OperatorRequest
 	Timing  Timing
+	// Delayed is how long each of Delays has lasted without progress. It affects only what is reported.
+	Delayed [NumDelays]time.Duration
 }
 
 // Raft is Raft as this voter sees it.

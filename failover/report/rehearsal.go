@@ -56,8 +56,12 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 	check(rs.Probes[self].Problem != "", NeedOwnVote, "the standby %s could not be elected: %s", self,
 		rs.Probes[self].Problem)
 	if in.Local.Role == decide.Standby {
-		check(state.Since(view.Now, view.Postgres.ObsAt) > unreadyAfter, NeedPostgres,
-			"PostgreSQL on the standby %s doesn't respond: check its disk and its log", self)
+		silent := state.Since(view.Now, view.Postgres.ObsAt)
+		advice := ""
+		if silent > decide.DiagnoseAfter {
+			advice = ": check its disk and its log"
+		}
+		check(silent > unreadyAfter, NeedPostgres, "PostgreSQL on the standby %s doesn't respond%s", self, advice)
 		check(state.Since(view.Now, view.Standby.Prepare.Since) > unreadyAfter, NeedPostgres,
 			"the standby %s can't open its database: check its log (%v)", self, view.Standby.Prepare.Last)
 		check(in.Local.Unverified, NeedWAL, "the standby %s has not caught up since its restart", self)

@@ -17,6 +17,7 @@ func (s *State) Input(env *Env) decide.Input {
 		Local:   s.localInput(env),
 		Peer:    s.Peer.input(env.Now, s.Started, s.Leadership.Since),
 		Request: s.Requests.input(env.Now),
+		Delayed: s.delays.input(env.Now),
 	}
 }
 

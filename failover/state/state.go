@@ -39,6 +39,7 @@ type State struct {
 	Scrubs     Scrubs
 	Repairs    Repairs
 	Reindexing Reindexing
+	delays     delays
 
 	// Plan is the last decision, and NotArmed why a failover would not have succeeded then.
 	Plan     decide.Plan
@@ -97,6 +98,7 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	plan := decide.Decide(in)
 	c.Relief = plan.Relief != s.Plan.Relief
 	s.Plan, s.NotArmed = plan, decide.NotArmed(in)
+	s.delays.note(in, now)
 	s.Primary.notePlan(&plan, in)
 	s.Failovers.countRecorded(in.Record, s.Self)
 

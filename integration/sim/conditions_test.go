@@ -1,8 +1,12 @@
 package sim
 
 import (
+	"time"
+
 	"kineshim/failover/report"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
+	"kineshim/node/checks"
 	pb "kineshim/proto"
 )
 
@@ -29,6 +33,13 @@ func (m *machine) status() *pb.StatusResponse {
 	}
 	node := m.process.agent.Node
 	return report.Status(node, node.View())
+}
+
+// report is the health report of a running data node. Its conditions age from one call to the next.
+func (m *machine) report() health.Report {
+	st := m.status()
+	m.process.health.Self = m.name
+	return m.process.health.Collect(time.Now(), checks.Datastore(st, time.Now()), checks.Members(st))
 }
 
 // serves reports whether the machine would answer a new request.

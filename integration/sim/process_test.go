@@ -20,6 +20,7 @@ import (
 	"kineshim/failover/disk"
 	"kineshim/failover/lostwrites"
 	"kineshim/failover/state"
+	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
@@ -36,6 +37,9 @@ var errDead = errors.New("the process is dead")
 
 // process is one life of kineshim or raftwitness, wired as their daemons do.
 type process struct {
+	// health is used only by the driver.
+	health health.Collector
+
 	m   *machine
 	dir string
 	log *slog.Logger

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/node/checks"
 	pb "kineshim/proto"
 )
 
@@ -41,8 +40,8 @@ var statusScenarios = []scenario{
 		w.sleep(4 * second)
 		for range 25 {
 			w.sleep(second)
-			w.a.shows("", "--alone", "is the machine up")
-			w.b.shows("", "--alone", "is the machine up")
+			w.a.shows("", "--alone", "systemctl status")
+			w.b.shows("", "--alone", "systemctl status")
 		}
 		w.b.shows("check the disks")
 	}},
@@ -70,7 +69,7 @@ var statusScenarios = []scenario{
 // shows requires that the headline, reasons and advice of the machine's status contain the first
 // text, and none of the others.
 func (m *machine) shows(want string, unwanted ...string) {
-	r := checks.Report(m.status())
+	r := m.report()
 	text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do()), "\n")
 	wrong := slices.ContainsFunc(unwanted, func(s string) bool { return strings.Contains(text, s) })
 	m.w.require(strings.Contains(text, want) && !wrong, "want %q without %q, but the status on %s is:\n%s",

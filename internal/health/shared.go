@@ -14,15 +14,20 @@ func Failover(primary, standby string, armed bool) Condition {
 		"%s is the primary. Automatic failover is NOT ARMED: if %[1]s fails, the datastore becomes unavailable.", primary)
 }
 
+// longGone is longer than a slow reboot with updates.
+const longGone = 3 * reboot
+
 // Unreachable returns the failing condition MemberUnreachable.
 func Unreachable(name string, server bool) Condition {
 	program, replace := "raftwitness", "shimctl witness replace"
 	if server {
 		program, replace = "kineshim", "shimctl node replace "+name
 	}
-	return Fail(MemberUnreachable, name, "%s is unreachable.", name).Do(fmt.Sprintf(
-		"check %s: is the machine up, is %s running there (systemctl status %[2]s), and does the network between the "+
-			"nodes work? If its log reports damaged state: %s", name, program, replace))
+	return Fail(MemberUnreachable, name, "%s is unreachable.", name).
+		Do(fmt.Sprintf("on %s: systemctl status %s. If the machine doesn't respond, check its power and network",
+			name, program)).
+		IfLasting(longGone,
+			fmt.Sprintf("only if %s is permanently lost, or its log reports damaged state: %s", name, replace))
 }
 
 // Disk returns the failing condition DiskTrouble.

@@ -3,6 +3,7 @@ package checks
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"kineshim/internal/health"
 	pb "kineshim/proto"
@@ -65,25 +66,37 @@ func (v view) available() health.Condition {
 	}
 	c := health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: %s.", what).
 		Because(v.reasons()...).Do(v.outageAdvice()...)
+	if v.isElecting() {
+		c = c.IfLasting(longElection, "check the disks of all members (dmesg, iostat): an election must write to them")
+	}
 	if len(c.Remedy) == 0 {
 		return waitBriefly(c)
 	}
 	return c
 }
 
+// longElection is longer than an election takes on the slowest supported disks.
+const longElection = 20 * time.Second
+
+// isElecting reports whether a majority is running without a leader.
+func (v view) isElecting() bool {
+	return v.GetLeader() == "" &&
+		slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool { return n.GetReachable() && !n.GetSelf() })
+}
+
 // outageAdvice is for a cluster without a serving primary: which nodes can take over, and what
 // remains if those are lost.
 func (v view) outageAdvice() (out []string) {
-	othersRun := slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool { return n.GetReachable() && !n.GetSelf() })
-	const noLeader = "a majority is running, but has no leader. If this persists, check the disks of all members " +
-		"(dmesg, iostat), because an election must write to them, and run shimctl doctor"
+	const noLeader = "a majority is running, but has no leader yet. If this persists: sudo shimctl doctor"
 	switch {
-	case v.GetPrimary() == "" && othersRun:
+	case v.GetPrimary() == "" && v.isElecting():
 		return []string{noLeader}
+	case v.GetPrimary() == "" && v.GetLeader() != "":
+		return nil // the first database is being created, or the record is on its way
 	case v.GetPrimary() == "":
 		return []string{"start kineshim on the node where kineshim init was run, and on at least one other member"}
 	case v.GetLeader() != "":
-	case othersRun:
+	case v.isElecting():
 		out = append(out, noLeader)
 	default:
 		out = append(out, "two of the three nodes must be running and able to reach each other; "+

@@ -12,7 +12,14 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 	if n.GetReachable() || n.GetSelf() || v.isArmed() {
 		return health.Pass(health.MemberUnreachable, n.GetName())
 	}
-	return health.Unreachable(n.GetName(), n.GetRole() != pb.WitnessRole)
+	c := health.Unreachable(n.GetName(), n.GetRole() != pb.WitnessRole)
+	if n.GetState().GetLeaving() && n.GetHeardMs() < c.Code.Check().Grace.Milliseconds() {
+		c.Summary = n.GetName() + " was shut down."
+		c.Remedy = []string{
+			fmt.Sprintf("if %s is restarting, wait. Otherwise, on %[1]s: systemctl start kineshim", n.GetName()),
+		}
+	}
+	return c
 }
 
 func (v view) included(n *pb.NodeStatus) health.Condition {
@@ -65,7 +72,10 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 		wait = fmt.Sprintf("%s is %s and will be paired again automatically", name, role)
 	}
 	stuck := strings.TrimSuffix(fmt.Sprintf("PostgreSQL on %s is still %s (%s)", name, role, s.GetRoleReason()), " ()") +
-		": " + readLog + ", and check its disks and mounts (dmesg)"
+		": " + readLog
+	if role != "absent" && role != "broken" { // those wait for a primary, not for the disk
+		stuck += ", and check its disks and mounts (dmesg)"
+	}
 	return c.Wait(health.PhraseWait+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
 }
 
@@ -75,7 +85,7 @@ func (v view) takeover(n *pb.NodeStatus) health.Condition {
 		return health.Pass(health.TakeoverBlocked, name)
 	}
 	return health.Fail(health.TakeoverBlocked, name, "%s could not take over.", name).
-		Do(fmt.Sprintf("if this persists, fix the cause above; shimctl doctor on %s helps to find it", name))
+		Do(fmt.Sprintf("if this persists, on %s: sudo shimctl doctor", name))
 }
 
 func (view) disk(n *pb.NodeStatus) health.Condition {

@@ -70,7 +70,7 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 		"solo": {solo, "a", 0, statuspage.Warn, "a is the primary",
 			"on a: shimctl status", "can't take over"},
 		"both are silent": {solo, "a", time.Minute, statuspage.Bad,
-			unavailable, "check a: is the machine up", "no contact"},
+			unavailable, "on a: systemctl status kineshim", "no contact"},
 		"a is lost, b lacks writes": {solo, "b", 0, statuspage.Bad, unavailable, "on b: shimctl status", "can't take over"},
 		"b is about to take over": {&paired, "b", 0, statuspage.Bad, unavailable,
 			"on b: shimctl status", "standby, in sync"},

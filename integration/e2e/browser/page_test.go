@@ -172,7 +172,7 @@ func TestPage_MatchesStatusThroughFailover(t *testing.T) {
 	must(t, err)
 	t.Logf("b's page showed each headline of its status within %v", delay)
 	b.shows("b is the primary. Automatic failover is NOT ARMED", "b took over",
-		"If b fails: The datastore is unavailable until b is back", "check a: is the machine up")
+		"If b fails: The datastore is unavailable until b is back", "on a: systemctl status kineshim")
 	w.shows("b is the primary. Automatic failover is NOT ARMED")
 	a.shows("This machine hasn't responded since")
 	b.picture("not-armed")
