@@ -19,6 +19,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
 	"kineshim/node/checks"
 	"kineshim/proto"
