@@ -39,7 +39,8 @@ func (m *Manager) surveyOf(c *rules.Cluster, silent string) survey {
 func (m *Manager) refreshSurvey(ctx context.Context, a *api) error {
 	s := m.standpoint().survey
 	every := surveyEvery
-	if slices.ContainsFunc(s.applications, func(a rules.Application) bool { return a.Ready == 0 }) {
+	unregistered := slices.ContainsFunc(s.forecast, func(f *pb.ServerForecast) bool { return f.Node == "" })
+	if unregistered || slices.ContainsFunc(s.applications, func(a rules.Application) bool { return a.Ready == 0 }) {
 		every = busyEvery
 	}
 	if time.Since(s.at) < every {
@@ -123,11 +124,13 @@ func (s standpoint) row(a rules.Application) health.Application {
 // fate returns what happens to an application if its only machine fails.
 func (s standpoint) fate(o rules.Outcome, machine string) string {
 	_, hasSwitch := s.settings.Fence[machine]
-	agent := machine != s.self && machine != s.other
+	registered := slices.ContainsFunc(s.survey.forecast, func(f *pb.ServerForecast) bool {
+		return f.Name == machine && f.Node != ""
+	})
 	switch {
 	case o.Kind == rules.Pinned || o.Blocked:
 		return health.StaysDown
-	case agent:
+	case !registered:
 		return health.LeftToKubernetes
 	case o.Kind == rules.Stateless:
 		return health.Moves

@@ -50,6 +50,7 @@ func TestManager_RandomFaults(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate(t, func(w *world) {
+				w.watchReports()
 				w.onStep = randomInterruptions(rand.New(rand.NewPCG(seed, 0)))
 				injectEvents(w, rand.New(rand.NewPCG(seed, 1)))
 				w.onStep = nil
@@ -99,6 +100,7 @@ func requireLiveness(w *world) {
 	}
 	w.awaitRecovery()
 	w.await("all conditions pass", 2*idleEvery, func() bool { return w.node1.healthy() && w.node2.healthy() })
+	w.await("the rows are true", surveyEvery+idleEvery, func() bool { return w.node1.showsTruth() && w.node2.showsTruth() })
 	victim := w.machine(w.pod("db-0").Spec.NodeName)
 	victim.unplugged = true
 	w.awaitRescue(victim.other(), 2*moveAfter)

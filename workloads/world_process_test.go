@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"kineshim/internal/config"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/workloads/fence"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/kube"
@@ -23,6 +24,7 @@ import (
 // process is one run of kineshim. It connects a Manager to the world.
 type process struct {
 	*machine
+	shown
 	manager   *Manager
 	startedAt time.Time
 	// ctx is done once it was killed. Its goroutines then have no more effects.
@@ -131,7 +133,7 @@ func (p *process) resetWatches(_ context.Context, server netip.AddrPort) (int, e
 	return 0, nil
 }
 
-// fakeDatastore has the identity, and no other key.
+// fakeDatastore has the identity, and the API servers' keys.
 type fakeDatastore struct {
 	etcdserverpb.KVClient
 	p *process
@@ -145,6 +147,11 @@ func (d fakeDatastore) Range(_ context.Context, q *etcdserverpb.RangeRequest,
 	r := &etcdserverpb.RangeResponse{}
 	if string(q.Key) == identity.Key {
 		r.Kvs = []*mvccpb.KeyValue{{Key: q.Key, Value: []byte(`{"server": "http://api.invalid", "token": "test"}`)}}
+	}
+	for _, m := range d.p.w.machines() {
+		if string(q.Key) == k3sdata.APIServerKey("") && locked(m.w, m.hasAPI) {
+			r.Kvs = append(r.Kvs, &mvccpb.KeyValue{Key: []byte(k3sdata.APIServerKey(m.address))})
+		}
 	}
 	return r, nil
 }

@@ -36,6 +36,8 @@ type world struct {
 	// delayedUntil is when the last slow request ends.
 	delayedUntil time.Time
 	history      []string
+	// afterTick may be nil.
+	afterTick func()
 }
 
 // simulate runs a scenario in a healthy world, and prints the history if it fails.
@@ -85,6 +87,9 @@ func (w *world) run(d time.Duration) {
 		time.Sleep(tickEvery)
 		synctest.Wait()
 		w.mu.Lock()
+		if w.afterTick != nil {
+			w.afterTick()
+		}
 		if w.t.Failed() {
 			w.t.FailNow()
 		}
