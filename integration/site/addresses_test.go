@@ -15,7 +15,7 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
 	s.Node1.Deploy()
-	s.Node2.Until("shimctl workloads", "If node1 fails", "If node2 fails")
+	s.Node2.Until("shimctl workloads --wide", "If node1 fails", "If node2 fails")
 
 	hosts := []*Host{s.Node1, s.Node2, s.Witness}
 	for i, h := range hosts {

@@ -145,7 +145,7 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	}
 	awaitShop()
 	s.Node1.Run(psql+" -c 'TABLE sold'", "4711", "815")
-	s.Node2.Until("shimctl workloads", "Pods move", "Deployment shop/prices")
+	s.Node2.Until("shimctl workloads", "Pods move", "shop/prices")
 	s.Node1.Run("test ! -e /var/lib/kineshim/recovery; test -s /etc/kineshim/kineshim.yaml.from-backup")
 	s.Node2.Run(page.Command("backup verify"), "Verified")
 	if list := s.Node1.Run(page.Command("backup list"), "current"); strings.Count(list, "History ") != 3 {

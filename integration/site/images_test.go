@@ -64,7 +64,7 @@ func TestImages_FailoverNeedsNoRegistry(t *testing.T) {
 
 	// A new cluster needs no command.
 	deployOnNode1("till", tillPort)
-	s.Node2.Until("shimctl workloads", "If node1 fails", "default/till")
+	s.Node2.Until("shimctl workloads --wide", "If node1 fails", "default/till")
 	s.Node2.Until(scheduledRun+"; k3s kubectl get node node2 -o jsonpath={.status.images}", "/till:1")
 
 	s.Node1.Run("sudo shimctl images disable")

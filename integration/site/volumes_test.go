@@ -104,7 +104,8 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 	for range 2 {
 		victim := holder()
 		s.promote(victim)
-		victim.Run("shimctl wait --for healthy && shimctl workloads", "data available (Longhorn has a good copy elsewhere)")
+		victim.Run("shimctl wait --for healthy && shimctl workloads --wide",
+			"data available (Longhorn has a good copy elsewhere)")
 		time.Sleep(steady)
 		victim.SetCable(false)
 		began := time.Now()
@@ -118,7 +119,8 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 	stale := s.other(good)
 	setCopy(stale, "2026-01-02T00:00:00Z")
 	good.Until("shimctl status", string(health.VolumeDegraded))
-	good.Run("shimctl wait && ! shimctl wait --for healthy --timeout 1s && shimctl workloads", "has no good copy")
+	good.Run("shimctl wait && ! shimctl wait --for healthy --timeout 1s && shimctl workloads --wide",
+		"has no good copy")
 	if out, code := good.Try("shimctl maintenance start"); code != 5 || !strings.Contains(out, "--ignore-volumes") {
 		t.Fatal("the only good copy may be switched off")
 	}

@@ -23,7 +23,8 @@ func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
 	s.Node1.Run("k3s kubectl run bare --image " + ContainerImage + ` --overrides '{"spec": {"nodeName": "node1"}}'`)
 	s.gather(s.Node1)
 	s.promote(s.Node1)
-	s.Node2.Run(page.Exactly("sudo shimctl workloads"), "StatefulSet default/db", "needs proof", "has no controller")
+	s.Node2.Until(page.Exactly("sudo shimctl workloads"), "default/db", "exclusive: StatefulSet", "stays up")
+	s.Node2.Run("shimctl workloads --wide", "StatefulSet default/db", "needs proof", "has no controller")
 	s.Node1.Run("! k3s kubectl auth can-i get secrets -A --as system:serviceaccount:kube-system:kineshim")
 	if out, code := s.Node2.Try("echo node1 is off | shimctl node off node1"); code != 5 {
 		t.Fatalf("a running server was accepted as off: %s", out)

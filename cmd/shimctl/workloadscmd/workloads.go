@@ -26,26 +26,34 @@ const kubernetesGrace = 30 * time.Second
 // NewWorkloads returns the command workloads.
 func NewWorkloads(a *command.App) *cobra.Command {
 	format := command.Table
-	cmd := command.Group("workloads", "show what happens to applications if a server fails",
+	var wide bool
+	cmd := command.Group("workloads", "show the applications, and what happens if a server fails",
 		newEnable(a), newDisable(a))
-	cmd.Long = `workloads lists, for each server, what would happen to its pods if it failed now: which move to the
-other server, which need proof that it is off, and which are pinned to it. It also names what would
-keep a pod from starting elsewhere, such as too little memory or a missing image.`
+	cmd.Long = `workloads lists the applications: whether each is up, where it runs, what happens if that server
+fails, where its volumes are, and their last backup. It also names what would keep a pod from starting
+elsewhere, such as too little memory or a missing image.`
 	cmd.RunE = command.Run(func(ctx context.Context, _ []string) error {
 		return withWorkloads(ctx, a, func(ctx context.Context, n *client.Node, c proto.WorkloadsControlClient) error {
 			r, err := c.Report(ctx, &proto.WorkloadsRequest{})
 			if err != nil {
 				return client.ExplainRefusal(n, err)
 			}
+			// Report has refreshed the rows, and the status has checked them against the other server's view.
+			st, err := n.Control.Status(ctx, &proto.StatusRequest{})
+			if err != nil {
+				return client.ExplainRefusal(n, err)
+			}
+			r.Applications = st.GetApplications()
 			if format == command.JSON {
 				_, err = fmt.Fprintln(a.Stdout,
 					protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitUnpopulated: true}.Format(r))
 				return err
 			}
-			return renderWorkloads(a.Stdout, r)
+			return renderWorkloads(a.Stdout, r, wide)
 		})
 	})
 	cmd.Flags().VarP(&format, "output", "o", "output format")
+	cmd.Flags().BoolVar(&wide, "wide", false, "also list each server's pods, including those of Jobs")
 	return cmd
 }
 
@@ -74,7 +82,7 @@ func withWorkloads(ctx context.Context, a *command.App,
 	return f(ctx, n, c)
 }
 
-func renderWorkloads(out io.Writer, r *proto.WorkloadsReport) error {
+func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, wide bool) error {
 	switch {
 	case r.GetEnabled():
 		fmt.Fprintf(out, "Pods move when a server's machine has been silent for %s.\n", render.Millis(r.GetMoveAfterMs()))
@@ -86,6 +94,12 @@ func renderWorkloads(out io.Writer, r *proto.WorkloadsReport) error {
 	}
 	for _, note := range r.GetNotes() {
 		fmt.Fprintln(out, "note:", note)
+	}
+	if r.GetApplications() != nil { // an older daemon has none
+		renderApplications(out, proto.ApplicationsOf(r.GetApplications()), time.Now())
+		if !wide {
+			return nil
+		}
 	}
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, s := range r.GetServers() {

@@ -1,0 +1,35 @@
+package workloadscmd
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/internal/health"
+	"kineshim/proto"
+)
+
+func TestRenderApplications(t *testing.T) {
+	now, node1 := time.Now(), []string{"node1"}
+	sent := proto.Applications(health.Applications{Watched: true, Rows: []health.Application{
+		{Name: "shop/db", State: health.AppUp, Ready: 1, Wanted: 2, On: node1, IfFails: health.StaysDown,
+			Why:     []string{"pinned: local volume data"},
+			Volumes: []health.Volume{{Name: "data", On: node1, BackupAt: now.Add(-time.Hour)}}},
+		{Name: "shop/till", State: health.AppDown, Volumes: []health.Volume{{Name: "a"}, {Name: "b", BackupUnknown: true}}},
+	}})
+	var out strings.Builder
+	renderApplications(&out, proto.ApplicationsOf(sent), now)
+	const want = `Applications: 1 up, 1 down
+
+APPLICATION  STATE   ON     IF THAT FAILS
+shop/db      up 1/2  node1  stays down
+  pinned: local volume data
+  volume data on node1: backed up 60 min ago
+shop/till    down    -      -
+  volume a on unknown storage: no backup
+  volume b on unknown storage: backup unknown
+`
+	if out.String() != want {
+		t.Error(out.String())
+	}
+}
