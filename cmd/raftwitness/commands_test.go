@@ -32,7 +32,8 @@ func TestCommandLine_ExitCodesAndValidation(t *testing.T) {
 		want string
 	}{
 		{"-config good -check", 0, "is valid"},
-		{"status -config=good -check", 0, "is valid"},
+		{"reload -config=good -check", 0, "is valid"},
+		{"status -config=good -check", 1, "set http_listen"},
 		{"join w.json --config good --check", 0, "is valid"},
 		{"--config good --check join", 0, "is valid"},
 		{"--config good --check --name x", 0, "--name is ignored"},

@@ -100,7 +100,7 @@ func (o *options) status(cmd *cobra.Command) error {
 		return service.ExplainRoot(err, cmd.CommandPath())
 	}
 	misread.Print(o.Warn)
-	code, err := status(cmd.Context(), cfg, cmd.OutOrStdout())
+	code, err := status(cmd.Context(), cfg, o.Check, cmd.OutOrStdout())
 	switch {
 	case err != nil:
 		return o.explainService(cmd.Context(), err)

@@ -11,7 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
+	"kineshim/internal/health/overview"
+	"kineshim/internal/health/overview/terminal"
 	"kineshim/internal/health/statuspage"
 	"kineshim/internal/process/unitstatus"
 )
@@ -28,32 +31,54 @@ const (
 	exitNotServing = 4
 )
 
-// status prints the state of each of the running witness's clusters, and returns the exit code.
-func status(ctx context.Context, cfg config.Witness, stdout io.Writer) (int, error) {
+// status prints the state of each of the running witness's clusters, and returns the exit code. With
+// check, that is 0 only if all of them are healthy.
+func status(ctx context.Context, cfg config.Witness, check bool, stdout io.Writer) (int, error) {
 	v, err := askWitness(ctx, cfg)
 	if err != nil {
 		return 1, fmt.Errorf("query the witness on this machine: %w", err)
 	}
+	if check && len(v.Clusters) == 0 {
+		return 1, errors.New("this witness is in no cluster: see raftwitness join --help")
+	}
+	var t terminal.Text
+	t.Columns, _ = termsafe.Size(stdout)
+	now := time.Now()
 	code := 0
 	for i, c := range v.Clusters {
 		if i > 0 {
-			fmt.Fprintln(stdout)
+			t.WriteString("\n")
 		}
-		fmt.Fprint(stdout, c.Text())
-		code = max(code, exitCodeFor(c))
+		t.Lines("cluster ", c.ID)
+		t.Overview(overviewOf(c, now), now)
+		code = max(code, exitCodeFor(c, check))
 	}
-	return code, nil
+	_, err = io.WriteString(stdout, t.String())
+	return code, err
 }
 
-func exitCodeFor(c statuspage.Cluster) int {
+// overviewOf also accepts the view of an older witness that is still running.
+func overviewOf(c statuspage.Cluster, now time.Time) overview.Overview {
+	o := overview.Overview{Headline: c.Headline, Causes: []overview.Cause{{Do: c.Do, Details: c.Why, Codes: c.Codes}}}
+	if c.Overview != nil {
+		o = *c.Overview
+	}
+	if c.Since != 0 {
+		o.Age = now.Sub(time.UnixMilli(c.Since))
+	}
+	return o
+}
+
+func exitCodeFor(c statuspage.Cluster, check bool) int {
 	serving, armed := c.Conditions.Serving(), c.Conditions.Armed()
 	if c.Conditions == nil { // an older witness is still running
 		serving, armed = c.State == statuspage.Good || c.State == statuspage.Warn, c.State == statuspage.Good
 	}
+	healthy := c.State == statuspage.Good && (c.Conditions == nil || c.Conditions.Healthy())
 	switch {
 	case !serving:
 		return exitNotServing
-	case !armed:
+	case !armed, check && !healthy:
 		return exitNotArmed
 	}
 	return 0
