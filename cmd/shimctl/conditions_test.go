@@ -44,11 +44,14 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 			}
 			all := []string{code, healthtest.Detail, healthtest.Remedy}
 			surfaces := map[string]surface{
-				"shimctl status":                {shimctl.Invoke(t, node, "", "status").Stdout, all},
-				"its JSON":                      {shimctl.Invoke(t, node, "", "status", "-o", "json").Stdout, all},
-				"the pages, raftwitness status": {page.Text(), all},
-				"a server's metrics":            {failingGauges(serverMetrics(report)), []string{gauge}},
-				"a witness's metrics":           {failingGauges(witnessMetrics(report)), []string{gauge}},
+				"shimctl status":      {shimctl.Invoke(t, node, "", "status").Stdout, all},
+				"its JSON":            {shimctl.Invoke(t, node, "", "status", "-o", "json").Stdout, all},
+				"the pages":           {fmt.Sprint(page.Overview), all},
+				"a server's metrics":  {failingGauges(serverMetrics(report)), []string{gauge}},
+				"a witness's metrics": {failingGauges(witnessMetrics(report)), []string{gauge}},
+			}
+			if exit := shimctl.Invoke(t, node, "", "status", "--check").Code; (exit != 0) != problem {
+				t.Errorf("status --check exits with %d", exit)
 			}
 			if problem {
 				surfaces["shimctl wait"] = surface{shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--timeout",

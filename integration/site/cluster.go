@@ -54,7 +54,7 @@ func (s *Site) Join(initOutput string) {
 // Primary returns the server that is the primary, and the other one, once failover is armed.
 func (s *Site) Primary() (primary, standby *Host) {
 	s.t.Helper()
-	if out := s.Node1.until("shimctl status"); strings.HasPrefix(out, s.Node1.Name) {
+	if out := s.Node1.until("shimctl status"); strings.Contains(out, " "+s.Node1.Name+" is the primary. Automatic") {
 		return s.Node1, s.Node2
 	}
 	return s.Node2, s.Node1

@@ -91,7 +91,7 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 		k3s kubectl wait --for=condition=Available deployment/recreated && k3s kubectl uncordon node2
 		k3s kubectl cordon node1`)
 	s.BIOS = bios
-	advice := s.Node2.Start(`until { shimctl status || true; } | grep -A20 'DOWN until node1 is back'; do sleep 1; done`)
+	advice := s.Node2.Start(`until { shimctl status || true; } | grep -C40 'down until node1 is back'; do sleep 1; done`)
 	s.Node1.Reboot("reboot")
 	if text := advice(); strings.Contains(text, "unplug") || !strings.Contains(text, "wait for node1") {
 		t.Errorf("during a planned reboot: %s", text)

@@ -95,7 +95,7 @@ func (s *shop) requireAlarmStays(on *Host, code health.Code) {
 	if m := s.inbox.last(alarm.Workloads); m.State != "wrong" {
 		s.t.Fatalf("applications are down, but the last alarm is: %s", m.Text)
 	}
-	on.Run("shimctl status || true", "APPLICATIONS ARE DOWN", string(code))
+	on.Run("! shimctl status --check", "APPLICATIONS ARE DOWN", string(code))
 	on.Run("! shimctl wait --for healthy --timeout 1s && curl -s localhost:8008/status/view.json", `"state":"bad"`)
 }
 
@@ -120,7 +120,7 @@ func TestHealth_AlarmStaysOpenWhileApplicationsAreDown(t *testing.T) {
 	s.PowerOn(s.Node1)
 	s.Node2.Until("shimctl status", "systemctl status k3s")
 	s.requireAlarmStays(s.Node1, health.PodsWaiting)
-	s.Witness.Run("raftwitness status", "APPLICATIONS ARE DOWN", "StatefulSet default/db")
+	s.Witness.Run("raftwitness status && ! raftwitness status --check", "APPLICATIONS ARE DOWN", "StatefulSet default/db")
 	s.Node1.Run("rm " + broken + " && systemctl restart k3s")
 	s.readmit(s.Node1)
 	s.awaitAlarm("well", health.PodsWaiting, "Resolved")

@@ -38,7 +38,7 @@ func (s *Site) restartWithoutWaiting() {
 	// A standby whose PostgreSQL hangs never catches up.
 	primary, standby = standby, primary
 	standby.Run("kill -STOP $(pgrep -u kineshim postgres)")
-	primary.Until("! shimctl status", "solo")
+	primary.Until("! shimctl status --wide", "solo")
 	primary.Run("systemctl stop --no-block kineshim")
 	primary.Until("systemctl show -p StatusText kineshim", "still serving, and waiting for the standby")
 	primary.Put("while stopping", "yes")
@@ -72,7 +72,7 @@ func (s *Site) followMaintenancePage() {
 
 	s.Node2.Run(page.Command("systemctl stop kineshim"))
 	s.Node1.SetCable(false)
-	s.Node1.Until("! shimctl status", "silent")
+	s.Node1.Until("! shimctl status --wide", "silent")
 	s.Node1.Put("without a network", "yes")
 	s.Node1.SetCable(true)
 	s.Node2.Run(page.Block("systemctl start kineshim"), "armed")

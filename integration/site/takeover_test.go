@@ -183,7 +183,7 @@ func TestHealthy_QuietThroughARebootOfEachMember(t *testing.T) {
 		watcher := s.other(h)
 		watcher.Run("shimctl wait --for healthy --timeout 5m")
 		watcher.Run("k3s kubectl wait --for=condition=Ready nodes --all --timeout 0")
-		watcher.Run("! shimctl status | grep -E '^  (note|warn|code):'")
+		watcher.Run("shimctl status --check && ! shimctl status | grep -E '^(note|  code):'")
 	}
 	s.awaitCondition(health.RenewalDue, s.Node2, health.OK) // so the timer is installed
 	s.inbox.mu.Lock()

@@ -54,7 +54,7 @@ func (s *bank) requireQuiet() {
 	s.awaitHealthy()
 	for _, h := range s.Servers() {
 		s.awaitCondition(health.VolumeBackupFailed, h, health.OK)
-		h.Run("shimctl status; ! shimctl status | grep 'code: volume'")
+		h.Run("shimctl status; ! shimctl status | grep 'code: .*volume'")
 		h.Run("journalctl -u kineshim-volumes", "No entries")
 		h.Run("systemctl list-units --failed 'kineshim*' 'run-*'", "0 loaded units")
 	}

@@ -19,14 +19,14 @@ func (n *node) checkBackup() []Finding {
 	switch b := n.status.GetBackup(); {
 	case len(b.GetProblems()) > 0:
 	case b.GetUnlisted():
-		f.warn("shimctl status shows any error", "it is not known here what is stored in %s", b.GetDestination())
+		f.warn("shimctl status --wide shows any error", "it is not known here what is stored in %s", b.GetDestination())
 	case b.GetStoredRevision() > 0 && b.GetError() != "":
 		f.warn("fix the cause, and then: sudo shimctl backup verify",
 			"%s\nretrying after an error: %s", describeBackup(b, n.now), b.GetError())
 	case b.GetStoredRevision() > 0:
 		f.ok("%s", describeBackup(b, n.now))
 	case b != nil:
-		f.warn("shimctl status shows when the first backup is stored, or the error",
+		f.warn("shimctl status --wide shows when the first backup is stored, or the error",
 			"nothing is stored in %s yet", b.GetDestination())
 	case n.cfg.Engine == config.EngineKine: // backups need the native engine
 	case n.cfg.Backup.To == "":

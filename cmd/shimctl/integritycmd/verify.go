@@ -100,9 +100,9 @@ func AwaitScrubs(ctx context.Context, a *command.App, n *client.Node) (results [
 		r, err := stream.Recv()
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return nil, errors.New("interrupted: the scrubs continue, and shimctl status shows their results")
+			return nil, errors.New("interrupted: the scrubs continue, and shimctl status --wide shows their results")
 		case errors.Is(err, io.EOF):
-			return nil, errors.New("the node didn't report both results: see shimctl status")
+			return nil, errors.New("the node didn't report both results: see shimctl status --wide")
 		case err != nil:
 			return nil, client.ExplainCallError(n.Address, err)
 		case r.GetResult() != "":

@@ -8,53 +8,60 @@ import (
 	"time"
 
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/overview"
+	"kineshim/internal/health/overview/terminal"
 	"kineshim/internal/record"
 	"kineshim/node/checks"
 	"kineshim/node/statustext"
 	"kineshim/proto"
 )
 
-// renderStatus returns the status as text: which node is the primary and whether failover is armed,
-// what to do if not, and then each node.
-func renderStatus(st *proto.StatusResponse) string {
-	var b strings.Builder
+// renderStatus returns the status as text, for a terminal with that many columns; 0: it isn't one. wide
+// adds the internals of replication.
+func renderStatus(st *proto.StatusResponse, columns int, wide bool) string {
+	t := &terminal.Text{Columns: columns}
 	report := checks.Report(st)
-	b.WriteString(report.Headline() + "\n")
-	facts := func(label string, lines []string) {
-		for _, l := range lines {
-			fmt.Fprintf(&b, "  %-5s %s\n", label, l)
-			label = ""
-		}
+	o := statustext.Overview(st, report)
+	if o.Running.State == overview.Unused && !canListApplications(st) {
+		o.Running.Text = "not listed by this server's older kineshim"
 	}
-	if busy := st.GetBusy(); busy != "" {
-		facts("now:", []string{busy})
+	t.Overview(o, time.Now())
+	shown := strings.Join(slices.Concat(report.Why(), report.Warnings(), report.Do()), "\n")
+	t.WriteString(vipTable(st))
+	t.WriteString("\n")
+	if wide {
+		t.WriteString(nodeTable(st) + "\n")
 	}
-	facts("why:", report.Why())
-	facts("warn:", report.Warnings())
-	facts("do:", report.Do())
-	for _, c := range report.Notices() {
-		facts("note:", slices.Concat([]string{c.Summary}, c.Details, c.Remedy))
-	}
-	if report.Worst() == "" {
-		facts("open:", report.Doubts())
-	}
-	if keys := slices.Concat(report.Problems(), report.Notices()).Keys(); len(keys) > 0 {
-		facts("code:", []string{strings.Join(keys, ", ")})
-	}
-	fmt.Fprintf(&b, "  %s\n", recordLine(st))
-	if st.GetBackup() != nil {
-		fmt.Fprintf(&b, "  %s\n", backupLine(st.GetBackup()))
-	}
-	b.WriteString("\n")
-	b.WriteString(nodeTable(st))
-	b.WriteString(vipTable(st))
+	t.Lines("now: ", st.GetBusy())
 	for _, n := range st.GetNodes() {
-		for _, note := range nodeNotes(n) {
-			fmt.Fprintf(&b, "\n%s: %s", n.GetName(), note)
+		notes := nodeNotes(n)
+		if wide {
+			notes = append(notes, nodeStatistics(n)...)
+		}
+		for _, note := range notes {
+			if wide || !strings.Contains(shown, note) {
+				t.Lines("", n.GetName()+": "+note)
+			}
 		}
 	}
-	return strings.TrimRight(b.String(), "\n") + "\n"
+	if !wide {
+		t.Lines("", "As seen by "+render.OrDash(st.GetNode())+". For replication details, add --wide.")
+		return t.String()
+	}
+	t.Lines("", recordLine(st))
+	if st.GetBackup() != nil {
+		t.Lines("", backupLine(st.GetBackup()))
+	}
+	return t.String()
+}
+
+// canListApplications recognizes 0.5.0 and later by one of their checks. Older releases send no
+// applications, even if they move pods.
+func canListApplications(st *proto.StatusResponse) bool {
+	return slices.ContainsFunc(st.GetConditions(), func(c *proto.Condition) bool {
+		return c.GetCode() == string(health.NodeUnschedulable) && c.GetObserver() == st.GetNode()
+	})
 }
 
 // recordLine summarizes the cluster record.
@@ -109,7 +116,7 @@ func backupLine(b *proto.BackupStatus) string {
 	if b.GetError() != "" {
 		line += "; retrying after an error: " + b.GetError()
 	}
-	return termsafe.Line(line)
+	return line
 }
 
 func nodeTable(st *proto.StatusResponse) string {
@@ -130,8 +137,7 @@ func nodeRow(st *proto.StatusResponse, n *proto.NodeStatus) []string {
 		health = "unreachable"
 	}
 	if n.GetRole() == proto.WitnessRole {
-		return []string{n.GetName(), proto.WitnessRole, render.OrDash(health), "-", "-", "-", "-",
-			render.OrDash(render.HeardAgo(n))}
+		return []string{n.GetName(), proto.WitnessRole, render.OrDash(health), "-", "-", "-", "-", "-"}
 	}
 	s := n.GetState()
 	if s == nil {
@@ -231,16 +237,21 @@ func nodeNotes(n *proto.NodeStatus) []string {
 	if health := n.GetHealth(); shortHealth(health) != health && !slices.Contains(notes, health) {
 		notes = append(notes, health)
 	}
+	if advice := n.GetState().GetClientAdvice(); advice != "" {
+		notes = append(notes, strings.Split(advice, "\n")...)
+	}
+	return append(notes, vipNotes(n)...)
+}
+
+// nodeStatistics returns what needs no action.
+func nodeStatistics(n *proto.NodeStatus) (notes []string) {
 	if text := checks.Verification(n.GetState().GetIntegrity()); text != "" && n.GetReachable() {
 		notes = append(notes, "data "+text)
 	}
 	if unknown := n.GetState().GetUnknownOutcomes(); unknown > 0 {
 		notes = append(notes, fmt.Sprintf("writes with an outcome unknown to the client since startup: %d", unknown))
 	}
-	if advice := n.GetState().GetClientAdvice(); advice != "" {
-		notes = append(notes, strings.Split(advice, "\n")...)
-	}
-	return append(notes, vipNotes(n)...)
+	return notes
 }
 
 // showLSN formats a WAL position as PostgreSQL does; "-" if it isn't known.

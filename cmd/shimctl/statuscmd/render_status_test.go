@@ -7,6 +7,7 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 	"kineshim/proto"
 )
 
@@ -16,6 +17,13 @@ func TestRenderStatus_Golden(t *testing.T) {
 		"armed":    Paired(),
 		"cloning":  Cloning(),
 		"orphaned": Orphaned(),
+		"applications": Variant(Paired, func(st *proto.StatusResponse) {
+			st.Conditions = proto.Conditions(healthtest.Passed("a", "b", "w"))
+			st.Applications = proto.Applications(health.Applications{Watched: true, Rows: []health.Application{
+				{Name: "shop/db", State: health.AppUp, On: []string{"a"}, Needs: []string{"a"}},
+				{Name: "shop/web", State: health.AppNotReady, On: []string{"b"}},
+			}})
+		}),
 		"backup": Variant(Paired, func(st *proto.StatusResponse) {
 			st.Backup = &proto.BackupStatus{Destination: "s3://shop/c7", StoredRevision: 9,
 				Verified: "2026-01-02T03:00:05+01:00"}
@@ -76,7 +84,16 @@ func TestRenderStatus_Golden(t *testing.T) {
 			b.State.Role, b.State.RoleReason, b.State.GateReason, b.State.Progress = "stopped", why, "a is the primary", nil
 		}),
 	} {
-		t.Run(name, func(t *testing.T) { CompareFile(t, filepath.Join("testdata", name+".txt"), renderStatus(st)) })
+		t.Run(name, func(t *testing.T) {
+			text := renderStatus(st, 80, false)
+			for line := range strings.SplitSeq(text, "\n") {
+				if len(line) > 80 {
+					t.Errorf("too long: %s", line)
+				}
+			}
+			_, wide, _ := strings.Cut(renderStatus(st, 0, true), "\nNODE")
+			CompareFile(t, filepath.Join("testdata", name+".txt"), text+"\n--- with --wide:\nNODE"+wide)
+		})
 	}
 }
 
@@ -99,10 +116,14 @@ func TestRenderStatus_SynchronousInSoloMode(t *testing.T) {
 
 func TestRenderStatus_UnknownOutcomes(t *testing.T) {
 	const words = "outcome unknown to the client"
-	if text := renderStatus(Paired()); strings.Contains(text, words) {
+	if text := renderStatus(Paired(), 0, true); strings.Contains(text, words) {
 		t.Errorf("without any:\n%s", text)
 	}
-	text := renderStatus(Variant(Paired, func(st *proto.StatusResponse) { st.Nodes[1].State.UnknownOutcomes = 3 }))
+	st := Variant(Paired, func(st *proto.StatusResponse) { st.Nodes[1].State.UnknownOutcomes = 3 })
+	if text := renderStatus(st, 0, false); strings.Contains(text, words) {
+		t.Errorf("without --wide:\n%s", text)
+	}
+	text := renderStatus(st, 0, true)
 	if !strings.Contains(text, "b: writes with an "+words+" since startup: 3") {
 		t.Errorf("with 3:\n%s", text)
 	}

@@ -18,7 +18,9 @@ func vipTable(st *proto.StatusResponse) string {
 			if _, seen := on[v.GetAddress()]; !seen {
 				order, on[v.GetAddress()] = append(order, v.GetAddress()), nil
 			}
-			if where := vipOn(n, v); where != "" {
+			// An unreachable node's last state is obsolete once the other one has taken over.
+			current := n.GetReachable() || n.GetName() == st.GetPrimary()
+			if where := vipOn(n, v); where != "" && current {
 				on[v.GetAddress()] = append(on[v.GetAddress()], where)
 			}
 		}

@@ -11,7 +11,7 @@ func TestRenderStatus_VIPs(t *testing.T) {
 	node := func(name string, reachable bool, vips ...*proto.VipState) *proto.NodeStatus {
 		return &proto.NodeStatus{Name: name, Role: "data", Reachable: reachable, State: &proto.NodeState{Vips: vips}}
 	}
-	st := &proto.StatusResponse{Nodes: []*proto.NodeStatus{
+	st := &proto.StatusResponse{Primary: "b", Nodes: []*proto.NodeStatus{
 		node("a", true, &proto.VipState{Address: "192.0.2.50", Interface: "eth0", Held: true},
 			&proto.VipState{Address: "2001:db8::50", Interface: "eth0",
 				Problem: "another host, 02:00:00:00:00:66, has the address"},
@@ -21,7 +21,7 @@ func TestRenderStatus_VIPs(t *testing.T) {
 		node("b", false, &proto.VipState{Address: "192.0.2.50", Interface: "eth1", Held: true},
 			&proto.VipState{Address: "203.0.113.5", HookOnly: true, Hook: "release: done"}),
 	}}
-	text := renderStatus(st)
+	text := renderStatus(st, 0, false)
 	for _, want := range []string{
 		"VIP           ON\n", "192.0.2.50    a (eth0), b? (eth1)\n",
 		"2001:db8::50  no node; not in b's configuration, so it does not move there\n",
@@ -33,8 +33,12 @@ func TestRenderStatus_VIPs(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if text := renderStatus(&proto.StatusResponse{Nodes: []*proto.NodeStatus{node("a", true)}}); strings.Contains(text,
-		"VIP") {
+	st.Primary = "a"
+	if text := vipTable(st); strings.Contains(text, "b?") {
+		t.Errorf("after a has taken over:\n%s", text)
+	}
+	st.Nodes = []*proto.NodeStatus{node("a", true)}
+	if text := renderStatus(st, 0, false); strings.Contains(text, "VIP") {
 		t.Errorf("there are none:\n%s", text)
 	}
 }

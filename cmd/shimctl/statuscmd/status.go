@@ -14,6 +14,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
+	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
@@ -25,23 +26,30 @@ const (
 	minWatch = 100 * time.Millisecond
 )
 
+// statusFlags select the output and the exit code.
+type statusFlags struct {
+	format      command.Format
+	wide, check bool
+}
+
 // NewStatus returns the command status.
 func NewStatus(a *command.App) *cobra.Command {
 	var watch time.Duration
-	format := command.Table
+	f := statusFlags{format: command.Table}
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "show the nodes, and whether an automatic failover would succeed",
-		Long: `status shows which node is the primary, whether automatic failover is armed (and if not, why and
-what to do), and each node's role, health, WAL position, lag, timeline, leader lease and gate.
+		Short: "show what is up, what to do, and whether it survives a failure",
+		Long: `status shows whether everything is up, what to do if not, what happens if a machine fails, the
+backup, and a row for each machine. Lines are wrapped only on a terminal.
 
 Exit codes: 0 available and armed, 3 available but not armed, 4 datastore unavailable,
-1 no node is reachable.`,
+1 no node is reachable. For monitoring, use --check, which also exits with 3 if applications are
+down, something needs attention, or a check has no result.`,
 		Example: `  shimctl status
   shimctl status --watch           refresh every second until Ctrl-C
-  shimctl status --watch=5s
+  shimctl status --watch=5s --wide
   shimctl status -o json | jq -r '.nodes[] | .name + " " + .health'
-  shimctl status >/dev/null || echo "check the cluster"`,
+  shimctl status --check >/dev/null || echo "check the cluster"`,
 		Args: func(_ *cobra.Command, args []string) error {
 			switch {
 			case len(args) > 0:
@@ -53,25 +61,27 @@ Exit codes: 0 available and armed, 3 available but not armed, 4 datastore unavai
 		},
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
 			if watch > 0 {
-				return watchStatus(ctx, a, watch, format)
+				return watchStatus(ctx, a, watch, f)
 			}
-			return showStatus(ctx, a, format)
+			return showStatus(ctx, a, f)
 		}),
 	}
-	cmd.Flags().VarP(&format, "output", "o", "output format")
+	cmd.Flags().BoolVar(&f.wide, "wide", false, "also show each node's WAL position, lag, timeline, leader lease and gate")
+	cmd.Flags().BoolVar(&f.check, "check", false, "fail unless the cluster is healthy")
+	cmd.Flags().VarP(&f.format, "output", "o", "output format")
 	cmd.Flags().DurationVarP(&watch, "watch", "w", 0, "update the output every second, or at the given interval")
 	cmd.Flags().Lookup("watch").NoOptDefVal = defaultWatch
 	return cmd
 }
 
-func showStatus(ctx context.Context, a *command.App, format command.Format) error {
+func showStatus(ctx context.Context, a *command.App, f statusFlags) error {
 	n, err := a.Open(ctx)
 	if err != nil {
 		return err
 	}
 	defer n.Close()
-	text := renderStatus(n.Status)
-	if format == command.JSON {
+	text := f.text(n.Status, a.Stdout)
+	if f.format == command.JSON {
 		if text, err = render.JSON(n.Status); err != nil {
 			return err
 		}
@@ -79,15 +89,20 @@ func showStatus(ctx context.Context, a *command.App, format command.Format) erro
 	if _, err := io.WriteString(a.Stdout, text); err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
-	return statusExit(n.Status)
+	return f.exit(n.Status)
 }
 
-// statusExit returns the error with the exit code; nil if the cluster is healthy.
-func statusExit(st *proto.StatusResponse) error {
+func (f statusFlags) text(st *proto.StatusResponse, out io.Writer) string {
+	columns, _ := termsafe.Size(out)
+	return renderStatus(st, columns, f.wide)
+}
+
+// exit returns the error with the exit code; nil for 0.
+func (f statusFlags) exit(st *proto.StatusResponse) error {
 	switch {
 	case !st.GetServing():
 		return &exitcode.Error{Code: exitcode.NotServing}
-	case !st.GetArmed():
+	case !st.GetArmed(), f.check && !checks.Report(st).Healthy():
 		return &exitcode.Error{Code: exitcode.NotArmed}
 	default:
 		return nil
@@ -96,8 +111,8 @@ func statusExit(st *proto.StatusResponse) error {
 
 // watchStatus prints the status repeatedly until ctx is canceled. The exit code is that of the last
 // status.
-func watchStatus(ctx context.Context, a *command.App, every time.Duration, format command.Format) error {
-	s := &screen{out: a.Stdout, redraw: termsafe.IsTerminal(a.Stdout) && format == command.Table, every: every}
+func watchStatus(ctx context.Context, a *command.App, every time.Duration, f statusFlags) error {
+	s := &screen{out: a.Stdout, redraw: termsafe.IsTerminal(a.Stdout) && f.format == command.Table, every: every}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	var n *client.Node
@@ -115,13 +130,13 @@ func watchStatus(ctx context.Context, a *command.App, every time.Duration, forma
 		switch {
 		case err != nil:
 			last = &exitcode.Error{Code: exitcode.Failed}
-			err = s.showError(err, format, a.Stderr)
-		case format == command.JSON:
-			last = statusExit(st)
+			err = s.showError(err, f.format, a.Stderr)
+		case f.format == command.JSON:
+			last = f.exit(st)
 			err = s.showJSON(st)
 		default:
-			last = statusExit(st)
-			err = s.show(renderStatus(st))
+			last = f.exit(st)
+			err = s.show(f.text(st, a.Stdout))
 		}
 		if err != nil {
 			return err

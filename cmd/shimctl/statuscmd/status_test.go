@@ -11,11 +11,14 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
@@ -45,6 +48,45 @@ func TestStatus_ExitCodes(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestStatus_CheckFailsUnlessHealthy(t *testing.T) {
+	with := func(r health.Report) *proto.StatusResponse {
+		return Variant(Paired, func(st *proto.StatusResponse) { st.Conditions = proto.Conditions(r) })
+	}
+	unknown := append(healthtest.Passed("b"), health.Unsure(health.DiskTrouble, "a", ""))
+	warned := Variant(Paired, func(st *proto.StatusResponse) { st.Warnings = []string{"the backup is old"} })
+	for name, c := range map[string]struct {
+		st           *proto.StatusResponse
+		plain, check int
+	}{
+		"healthy":           {with(healthtest.Passed("a", "b", "w")), exitcode.OK, exitcode.OK},
+		"applications down": {with(healthtest.Report(*health.PodsWaiting.Check())), exitcode.OK, exitcode.NotArmed},
+		"no result":         {with(unknown), exitcode.OK, exitcode.NotArmed},
+		"older release":     {Paired(), exitcode.OK, exitcode.OK},
+		"it has a warning":  {warned, exitcode.OK, exitcode.NotArmed},
+		"unavailable":       {Orphaned(), exitcode.NotServing, exitcode.NotServing},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sockets := []string{Serve(t, &FakeNode{OnStatus: Always(c.st)})}
+			shimctl.Invoke(t, sockets, "", "status").Expect(t, c.plain)
+			shimctl.Invoke(t, sockets, "", "status", "--check").Expect(t, c.check)
+			shimctl.Invoke(t, sockets, "", "status", "--check", "-o", "json").Expect(t, c.check)
+		})
+	}
+}
+
+func TestStatus_WrapsOnlyOnTerminal(t *testing.T) {
+	st := Cloning()
+	st.NotArmed = []string{strings.Repeat("very ", 20) + "long"}
+	sockets := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
+	shimctl.Invoke(t, sockets, "", "status").Expect(t, exitcode.NotArmed, st.NotArmed[0])
+	term := OpenTerminal(t)
+	if err := unix.IoctlSetWinsize(int(term.TTY.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: 80, Row: 24}); err != nil {
+		t.Fatal(err)
+	}
+	defer watching(t, term.TTY, sockets, "--watch")()
+	testenv.Until(t, "wrapped", func() bool { return strings.Contains(term.Shown(), "very\x1b[K\r\n") })
 }
 
 // Scripts rely on this: every field is present even if it is empty, and the same response produces
@@ -130,7 +172,7 @@ func TestWatch_PlainWithoutTerminal(t *testing.T) {
 	}})
 	var out SyncBuffer
 	stop := watching(t, &out, []string{s}, "--watch=100ms")
-	testenv.Until(t, "two statuses shown", func() bool { return strings.Count(out.String(), "NODE  ROLE") >= 3 })
+	testenv.Until(t, "two statuses shown", func() bool { return strings.Count(out.String(), "MACHINE  ROLE") >= 3 })
 	if code := stop(); code != exitcode.NotArmed {
 		t.Errorf("exit code %d, want the last status's, %d", code, exitcode.NotArmed)
 	}
@@ -209,7 +251,7 @@ func TestStatus_ShowsVerificationAndRepair(t *testing.T) {
 	st := Paired()
 	st.Member("a").State.Integrity = &proto.Integrity{VerifiedUnixMilli: 1_800_000_000_000, KeysVerified: true}
 	st.Member("b").State.Integrity = &proto.Integrity{RepairedUnixMilli: time.Now().UnixMilli(), Disk: "/dev/sdb1"}
-	shimctl.Invoke(t, []string{Serve(t, &FakeNode{OnStatus: Always(st)})}, "", "status").Expect(t, exitcode.OK,
+	shimctl.Invoke(t, []string{Serve(t, &FakeNode{OnStatus: Always(st)})}, "", "status", "--wide").Expect(t, exitcode.OK,
 		"a: data last verified 2027-01-15 08:00 UTC", "b: data not verified yet",
 		"Damaged data on b was replaced", "/dev/sdb1")
 }

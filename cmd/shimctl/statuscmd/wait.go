@@ -14,9 +14,12 @@ import (
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/health"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health/overview/terminal"
 	"kineshim/internal/timers"
 	"kineshim/node/checks"
+	"kineshim/node/statustext"
+	"kineshim/proto"
 )
 
 const (
@@ -104,7 +107,7 @@ func waitUntil(ctx context.Context, a *command.App, until condition, timeout tim
 				return err
 			}
 			if why = watch.observe(st, asked, time.Now()); why == "" {
-				printProblems(progress, checks.Report(st))
+				printProblems(progress, st)
 				return nil
 			}
 			if code = exitcode.NotArmed; !st.GetServing() {
@@ -126,11 +129,19 @@ func waitUntil(ctx context.Context, a *command.App, until condition, timeout tim
 }
 
 // printProblems shows what is wrong although the condition holds.
-func printProblems(out io.Writer, r health.Report) {
-	for _, c := range r.Problems() {
-		fmt.Fprintf(out, "warning: %s: %s\n", c.Key(), c.Summary)
+func printProblems(out io.Writer, st *proto.StatusResponse) {
+	report := checks.Report(st)
+	if len(report.Problems()) == 0 {
+		return
 	}
-	for _, step := range r.Do() {
-		fmt.Fprintln(out, "  do: "+step)
+	o := statustext.Overview(st, report)
+	var t terminal.Text
+	t.Columns, _ = termsafe.Size(out)
+	if report.Worst().IsOutage() {
+		t.Lines("warning: ", o.Headline)
 	}
+	for _, c := range o.Causes {
+		t.Cause("warning: ", c)
+	}
+	fmt.Fprint(out, t.String())
 }

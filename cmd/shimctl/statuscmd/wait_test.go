@@ -101,7 +101,7 @@ func TestWait_PrintsOpenProblemsUnlessQuiet(t *testing.T) {
 	st.Conditions = proto.Conditions(healthtest.Report(*health.NodeUnschedulable.Check()))
 	sockets := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
 	shimctl.Invoke(t, sockets, "", "wait").Expect(t, exitcode.OK, "Automatic failover is armed.",
-		"stderr: warning: node_unschedulable (a): "+healthtest.Summary+"\n  do: "+healthtest.Remedy)
+		"stderr: warning: "+healthtest.Summary+"\n  do:   "+healthtest.Remedy, "stderr: node_unschedulable (a)")
 	if r := shimctl.Invoke(t, sockets, "", "wait", "--quiet"); r.Stdout+r.Stderr != "" {
 		t.Errorf("%+v", r)
 	}

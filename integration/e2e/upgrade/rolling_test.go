@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"kineshim/integration/harness/cluster"
@@ -27,6 +28,7 @@ func TestRollingUpgrade_AndDowngrade(t *testing.T) {
 func rollForwardAndBack(t *testing.T, release Release) {
 	r := createdBy(t, release)
 	r.runsOn(t, release, true)
+	r.showsStatus(t)
 	s := r.store(t)
 	l := r.startLoad(t)
 	l.roll(t, r.now)
@@ -56,6 +58,7 @@ func (l *load) roll(t *testing.T, to cluster.Binaries) {
 	r.setPaused(t, standby, false)
 	r.waitArmed(t)
 	l.change(t, standby, to)
+	r.showsStatus(t)
 	if to == r.now {
 		r.advised(t, standby, "promote", standby)
 	}
@@ -71,6 +74,21 @@ func (l *load) roll(t *testing.T, to cluster.Binaries) {
 			last = "none"
 		}
 		r.advised(t, primary, last, "")
+	}
+}
+
+// showsStatus checks that the current shimctl understands both servers, whatever they run.
+func (r *rig) showsStatus(t *testing.T) {
+	t.Helper()
+	want := r.primary(t) + " is the primary. Automatic failover is armed"
+	for _, node := range cluster.DataNodes {
+		testenv.Within(t, askWithin, "the status on "+node, func() error {
+			out, err := output(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(node), "status", "--wide")
+			if err == nil && !strings.Contains(out, want) {
+				return fmt.Errorf("it printed %s", out)
+			}
+			return err
+		})
 	}
 }
 

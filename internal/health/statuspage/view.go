@@ -5,9 +5,7 @@
 package statuspage
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kineshim/internal/health"
@@ -93,25 +91,6 @@ func (c *Cluster) Show(r health.Report, f overview.Facts) {
 			c.Machines[i].State = row.Health.State
 		}
 	}
-}
-
-// Text returns the state for a terminal.
-func (c *Cluster) Text() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "cluster %s\n  %s\n", c.ID, c.Headline)
-	if c.Since != 0 {
-		fmt.Fprintf(&b, "  since %s\n", time.UnixMilli(c.Since).Format(time.DateTime))
-	}
-	for _, why := range c.Why {
-		fmt.Fprintf(&b, "  why: %s\n", why)
-	}
-	for _, do := range c.Do {
-		fmt.Fprintf(&b, "  do:  %s\n", do)
-	}
-	if len(c.Codes) > 0 {
-		fmt.Fprintf(&b, "  code: %s\n", strings.Join(c.Codes, ", "))
-	}
-	return b.String()
 }
 
 // Forecast is what happens to a server's pods if it is lost now.

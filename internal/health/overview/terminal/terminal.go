@@ -46,14 +46,14 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 		t.Lines("  since ", now.Add(-o.Age).Format("2006-01-02 15:04 MST"))
 	}
 	for _, c := range o.Causes {
-		if strings.HasSuffix(o.Headline, c.Summary) && len(o.Causes) == 1 {
-			c.Summary = ""
-		} else {
-			t.WriteString("\n")
-		}
+		t.WriteString("\n")
 		t.Cause("", c)
 	}
-	if len(o.Machines) == 0 {
+	for _, c := range o.Notices {
+		t.WriteString("\n")
+		t.Cause("note: ", c)
+	}
+	if len(o.Machines) == 0 { // an older witness has nothing else
 		return
 	}
 	t.WriteString("\n")
@@ -65,10 +65,6 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 	t.Lines("Failover      ", failover...)
 	t.Lines("Backup        ", o.Backup.Text)
 	t.machines(o.Machines)
-	for _, c := range o.Notices {
-		t.WriteString("\n")
-		t.Cause("note: ", c)
-	}
 }
 
 // Cause writes a problem, with the remedy first.
