@@ -34,9 +34,10 @@ var (
 	persistentVolumes = kube.Resource{API: "/api/v1", Plural: "persistentvolumes"}
 	events            = kube.Resource{API: "/api/v1", Plural: "events"}
 	statefulSets      = kube.Resource{API: "/apis/apps/v1", Plural: "statefulsets"}
-	leases            = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases", Namespace: metav1.NamespaceSystem}
-	replicas          = kube.Resource{API: "/apis/longhorn.io/v1beta2", Plural: "replicas"}
-	endpoints         = kube.Resource{API: "/apis/discovery.k8s.io/v1", Plural: "endpointslices"}
+	leases            = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases",
+		Namespace: metav1.NamespaceSystem}
+	replicas  = kube.Resource{API: "/apis/longhorn.io/v1beta2", Plural: "replicas"}
+	endpoints = kube.Resource{API: "/apis/discovery.k8s.io/v1", Plural: "endpointslices"}
 )
 
 // fields is a part of a patch.

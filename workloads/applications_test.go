@@ -121,7 +121,7 @@ func TestManager_OutageLastsWhileNoK3sRuns(t *testing.T) {
 		w.run(2 * unchangedFor)
 		w.require("db stays down", w.node1.row(db).State == health.AppDown && w.node1.row(web).State == health.AppUnknown)
 		w.node2.k3sDown = false
-		w.await("node1 defers to node2", unchangedFor+startingEvery, func() bool { return !w.node1.reports(health.PodsWaiting) })
+		w.await("node1 defers", unchangedFor+startingEvery, func() bool { return !w.node1.reports(health.PodsWaiting) })
 		w.node2.k3sDown = true
 		w.run(idleEvery)
 		w.require("the old outage doesn't return", !w.node1.reports(health.PodsWaiting))

@@ -100,7 +100,7 @@ func requireLiveness(w *world) {
 	}
 	w.awaitRecovery()
 	w.await("all conditions pass", 2*idleEvery, func() bool { return w.node1.healthy() && w.node2.healthy() })
-	w.await("the rows are true", surveyEvery+idleEvery, func() bool { return w.node1.showsTruth() && w.node2.showsTruth() })
+	w.await("rows are true", surveyEvery+idleEvery, func() bool { return w.node1.showsTruth() && w.node2.showsTruth() })
 	victim := w.machine(w.pod("db-0").Spec.NodeName)
 	victim.unplugged = true
 	w.awaitRescue(victim.other(), 2*moveAfter)

@@ -34,6 +34,7 @@ func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
 	s.Node1.PowerOff()
 	s.await("till moves", func() string { return problem(s.request(tillPort)) })
 	s.Node2.Until("shimctl status || true", "shimctl node off node1")
+	s.Node2.Run("shimctl workloads | tr -s ' '", "default/db down node1", "default/till up node2")
 	s.Node2.Run("k3s kubectl get pods -o wide db-0 bare | grep -c 'Running.*node1'", "2")
 	s.Node2.Type("node1 is off", page.Command("node off"), "StatefulSet default/db")
 	s.await("db moves", func() string { return problem(s.request(dbPort)) })

@@ -186,7 +186,9 @@ func (r Report) reportsItsPods(machine string) bool {
 
 // qualify withdraws a forecast that depends on something that fails.
 func (a *Application) qualify(r Report) {
-	a.On = slices.DeleteFunc(slices.Clone(a.On), func(machine string) bool { return !r.reportsItsPods(machine) })
+	on := slices.DeleteFunc(slices.Clone(a.On), func(machine string) bool { return !r.reportsItsPods(machine) })
+	a.Ready -= len(a.On) - len(on) // each has at least one
+	a.On = on
 	failsElsewhere := func(code Code) bool {
 		return slices.ContainsFunc(r, func(c Condition) bool { return c.Code == code && c.Fails() && c.Subject != a.On[0] })
 	}

@@ -15,16 +15,16 @@ func TestApplications_CountOnlyPodsOnWorkingMachines(t *testing.T) {
 	c.add("Deployment", "web", "node1", "node2")
 	volume := c.mount(c.add("StatefulSet", "db", "node2"), core.ReadWriteOnce)
 	volume.Local = &core.LocalVolumeSource{}
-	volume.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{NodeSelectorTerms: []core.NodeSelectorTerm{{
-		MatchExpressions: []core.NodeSelectorRequirement{
-			{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{"node2"}},
-		},
-	}}}}
+	terms := []core.NodeSelectorTerm{{MatchExpressions: []core.NodeSelectorRequirement{
+		{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{"node2"}},
+	}}}
+	volume.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{NodeSelectorTerms: terms}}
 	c.Claims[0].UID = "claim"
 	c.Nodes[1].Annotations[ServerAnnotation] = "second"
 	second, podless := []string{"second"}, Workload{"Deployment", "shop", "podless"}
 	want := []Application{
-		{Workload: Workload{"StatefulSet", "shop", "db"}, Wanted: 1, On: second, Volumes: []Volume{{"data", "claim", second}}},
+		{Workload: Workload{"StatefulSet", "shop", "db"}, Wanted: 1, On: second,
+			Volumes: []Volume{{"data", "claim", second}}},
 		{Workload: podless, Wanted: 1},
 		{Workload: Workload{"Deployment", "shop", "web"}, Ready: 1, Wanted: 2, On: []string{"node1"}},
 	}
