@@ -59,6 +59,8 @@ type Config struct {
 	Alarms func() []byte
 	// Report returns this member's encoded health report, for the other voters. It may be nil.
 	Report func() []byte
+	// Journal returns its encoded incidents, likewise.
+	Journal func() []byte
 	// Settings answers a data node's request about the cluster settings. It may be nil.
 	Settings func(caller string, request []byte) []byte
 	Log      *slog.Logger

@@ -1,6 +1,7 @@
 package raftwitness
 
 import (
+	"fmt"
 	"sync"
 
 	"kineshim/internal/record"
@@ -25,27 +26,41 @@ func (n *Node) AskAlarms(withReports bool) []AlarmAnswer {
 	}
 	var wg sync.WaitGroup
 	for i := range all {
-		wg.Go(func() { all[i].ask(n, withReports) })
+		wg.Go(func() { all[i].ask(n, transport.AskAlarms{Report: withReports}) })
 	}
 	wg.Wait()
 	return all
 }
 
-func (a *AlarmAnswer) ask(n *Node, withReport bool) {
+// FetchJournal returns the result of another member's Config.Journal.
+func (n *Node) FetchJournal(m record.Member) ([]byte, error) {
+	a := AlarmAnswer{Member: m}
+	a.ask(n, transport.AskAlarms{Journal: true})
+	if a.Report == nil {
+		return nil, fmt.Errorf("%s sent no journal", m.Name)
+	}
+	return a.Report, nil
+}
+
+func (a *AlarmAnswer) ask(n *Node, query transport.AskAlarms) {
 	address, ok := n.addressOf(a.Member)
 	if !ok {
 		return
 	}
-	r, err := n.question(survivorTimeout, address, a.ServerID, transport.AskAlarms{Report: withReport})
+	r, err := n.question(survivorTimeout, address, a.ServerID, query)
 	if err == nil && r.Server == a.ServerID && r.Error == "" {
 		a.Answered, a.Answer, a.Report = true, r.Alarms, r.Report
 	}
 }
 
 // reportFor withholds the report from a replaced member, whose certificate may still be valid.
-func (n *Node) reportFor(caller string) []byte {
-	if _, votes := n.voterOf(caller); !votes || n.cfg.Report == nil {
+func (n *Node) reportFor(caller string, journal bool) []byte {
+	source := n.cfg.Report
+	if journal {
+		source = n.cfg.Journal
+	}
+	if _, votes := n.voterOf(caller); !votes || source == nil {
 		return nil
 	}
-	return n.cfg.Report()
+	return source()
 }

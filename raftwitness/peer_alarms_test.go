@@ -44,7 +44,7 @@ func TestReportIsWithheldFromReplacedMember(t *testing.T) {
 	c := newTestCluster(t, votertest.Promise)
 	c.nodes["a"].cfg.Report = func() []byte { return []byte("[]") }
 	c.start("a")
-	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID) == nil || a.reportFor("w-replaced") != nil {
+	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID, false) == nil || a.reportFor("w-replaced", false) != nil {
 		t.Error("only voters may get the report")
 	}
 }

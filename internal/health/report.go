@@ -137,14 +137,3 @@ func (r Report) Keys() (keys []string) {
 	}
 	return keys
 }
-
-// Unsettled returns what keeps the report from saying that no action is required: problems that need
-// an operator by now, outages, and checks of an outage that have no result.
-func (r Report) Unsettled() Report {
-	return r.Where(func(c Condition) bool {
-		if !c.Fails() {
-			return c.IsDoubtful() && c.Impact.IsOutage()
-		}
-		return c.ImpliedBy == "" && (c.Impact.IsOutage() || c.Impact != Notice && c.IsDue() && c.NeedsAction())
-	})
-}

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health/alarm"
+	"kineshim/internal/record"
 	"kineshim/node/members"
 	"kineshim/raftwitness/member"
 )
@@ -29,6 +30,7 @@ func NewAlarms(cfg config.Node, id member.Identity, all *members.List, log *slog
 	a.Service = alarm.NewService(alarm.Config{
 		Settings: cfg.Alarms, Self: id.Self().Member, Cluster: id.ClusterID,
 		File: filepath.Join(cfg.DataDir, "alarms.json"), See: a.view, Ask: a.askOthers, Log: log,
+		Fetch:     func(from record.Member) ([]byte, error) { return a.node.Load().Voter.FetchJournal(from) },
 		Heartbeat: alarm.NewHeartbeat(cfg.Alarms, a.datastoreAvailable, log),
 	})
 	return a
@@ -68,7 +70,8 @@ func (a *Alarms) view() (alarm.View, bool) {
 		return alarm.View{}, false
 	}
 	rec, _ := n.Voter.Record()
-	return alarm.View{Report: n.Report(), Record: rec}, true
+	others, _, _ := a.Health.Others()
+	return alarm.View{Report: n.Report(), Record: rec, Others: others}, true
 }
 
 // EncodedReport returns the health report for the other members.

@@ -53,8 +53,8 @@ type Config struct {
 	Trust func(authority []byte) error
 	// Alarms answers AskAlarms, as JSON; nil: there is no answer.
 	Alarms func() []byte
-	// Report returns the health report for a caller; nil: it gets none.
-	Report func(caller string) []byte
+	// Report returns the health report or the journal for a caller; nil: it gets none.
+	Report func(caller string, journal bool) []byte
 	// Settings answers the request of an ExchangeSettings by a data node; nil: there is no answer.
 	Settings func(caller string, request []byte) []byte
 	// Health answers a Probe by the given server; nil: there is no answer.
@@ -226,7 +226,7 @@ func (g *Group) Send(c net.Conn, to string, claim incarnation.Claim, m Message) 
 	if err == nil && r.Server != "" {
 		r.Role, err = g.authenticate(c, r.Server)
 	}
-	if err == nil && r.HasReport && h.Report {
+	if err == nil && r.HasReport && (h.Report || h.Journal) {
 		r.Report, err = readPayload(c, maxReport, reportTimeout)
 	}
 	if err != nil {
@@ -274,8 +274,8 @@ func (g *Group) act(c net.Conn, call Call) (r Reply, err error) {
 		if g.cfg.Alarms != nil {
 			r.Alarms = g.cfg.Alarms()
 		}
-		if m.Report && g.cfg.Report != nil {
-			r.Report = g.cfg.Report(call.From)
+		if (m.Report || m.Journal) && g.cfg.Report != nil {
+			r.Report = g.cfg.Report(call.From, m.Journal)
 			r.HasReport = r.Report != nil
 		}
 	case Probe:

@@ -34,7 +34,8 @@ type (
 	Ask struct{ Rival string }
 	// AskAlarms asks the called voter about alarms; see package alarm. Older versions treat it as
 	// Ask. Report asks for its health report too, which versions before 0.4.0 leave out.
-	AskAlarms struct{ Report bool }
+	// Journal asks for its incidents instead of the report.
+	AskAlarms struct{ Report, Journal bool }
 	// Departed announces that the caller's process has exited, and that it led in no term beyond
 	// Term.
 	Departed struct{ Term uint64 }
@@ -63,11 +64,14 @@ const (
 	Unknown Sighting = ""
 )
 
-func (Connect) put(*hello)              {}
-func (Introduce) put(h *hello)          { h.Meet = true }
-func (Probe) put(h *hello)              { h.Meet, h.Probe = true, true }
-func (m Ask) put(h *hello)              { h.Ask, h.Rival = true, m.Rival }
-func (m AskAlarms) put(h *hello)        { h.Ask, h.Alarms, h.Report = true, true, m.Report }
+func (Connect) put(*hello)     {}
+func (Introduce) put(h *hello) { h.Meet = true }
+func (Probe) put(h *hello)     { h.Meet, h.Probe = true, true }
+func (m Ask) put(h *hello)     { h.Ask, h.Rival = true, m.Rival }
+func (m AskAlarms) put(h *hello) {
+	h.Ask, h.Alarms = true, true
+	h.Report, h.Journal = m.Report, m.Journal
+}
 func (m Departed) put(h *hello)         { h.Departed = m.Term }
 func (m GiveUp) put(h *hello)           { h.Void = m.Why }
 func (m RenewCertificate) put(h *hello) { h.Renew = m.Request }
@@ -108,6 +112,7 @@ type hello struct {
 	Settings  bool              `json:"settings,omitempty"`
 	Ping      bool              `json:"ping,omitempty"`
 	Report    bool              `json:"report,omitempty"`
+	Journal   bool              `json:"journal,omitempty"`
 }
 
 // message is the message in the hello. No version sends several in one. If a caller does, the one
@@ -123,7 +128,7 @@ func (h hello) message() Message {
 	case h.Void != "":
 		return GiveUp{h.Void}
 	case h.Ask && h.Alarms:
-		return AskAlarms{h.Report}
+		return AskAlarms{h.Report, h.Journal}
 	case h.Ask:
 		return Ask{h.Rival}
 	case h.Meet && h.Settings:

@@ -12,8 +12,8 @@ import (
 const (
 	// payloadTimeout limits its transfer.
 	payloadTimeout = 5 * time.Second
-	// maxReport and reportTimeout limit a health report, which usually has about 8 KB.
-	maxReport, reportTimeout = 256 << 10, 2 * time.Second
+	// maxReport and reportTimeout limit a health report, which usually has about 8 KB, and a journal.
+	maxReport, reportTimeout = 512 << 10, 2 * time.Second
 )
 
 func writePayload(c net.Conn, b []byte) error {

@@ -156,7 +156,8 @@ func (n *node) startVoter(context.Context) (stop func() error, err error) {
 		Identity: n.id, Credentials: n.certs.Credentials,
 		Certify: n.certs.SignMemberRequest, Listener: n.listener, Log: n.log,
 		Address: func(name string) string { return n.cfg.Members[name].Raft }, OnLead: n.deathwatch.Leads,
-		Alarms: n.alarms.Answer, Report: n.alarms.EncodedReport, Settings: n.settings.Answer, Dial: n.hosts.DialTimeout,
+		Alarms: n.alarms.Answer, Report: n.alarms.EncodedReport, Journal: n.alarms.Journal,
+		Settings: n.settings.Answer, Dial: n.hosts.DialTimeout,
 	})
 	if err != nil {
 		return nil, err

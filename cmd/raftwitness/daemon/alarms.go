@@ -45,8 +45,9 @@ func (w *witness) newNotifier(m membership, v *voter) *alarm.Service {
 	return alarm.NewService(alarm.Config{
 		Self: m.id.Self().Member, Cluster: m.cluster,
 		File: filepath.Join(m.dir, "alarms.json"), Log: w.log.With("cluster", m.cluster),
-		Ask: func() []alarm.Other { return members.AskAlarms(v.node) },
-		See: func() (alarm.View, bool) { return w.alarmView(*v) },
+		Ask:   func() []alarm.Other { return members.AskAlarms(v.node) },
+		Fetch: func(from record.Member) ([]byte, error) { return v.node.FetchJournal(from) },
+		See:   func() (alarm.View, bool) { return w.alarmView(*v) },
 	})
 }
 
@@ -57,7 +58,8 @@ func (w *witness) alarmView(v voter) (alarm.View, bool) {
 	if v.cluster != w.running()[0].cluster { // one alarm for the disk, however many clusters there are
 		r = r.Where(func(c health.Condition) bool { return c.Code != health.DiskTrouble })
 	}
-	return alarm.View{Report: r, Record: rec}, v.node.Void() == nil
+	others, _, _ := v.health.Others()
+	return alarm.View{Report: r, Record: rec, Others: others}, v.node.Void() == nil
 }
 
 // TryAlarms sends a test message over each channel that one of the clusters uses. It also sends

@@ -6,8 +6,10 @@
 // Answer). It skips an incident that one of them has reported, and waits while a member with higher
 // priority is able to send. The data nodes come first, by name, and then the witness. This works
 // whether one, two or all members have alarms configured; if the first one is down or offline, the
-// next one takes over. The member that reported an incident also reports its resolution. Each
-// member reports on its own disk and certificates without asking.
+// next one takes over. Each member reports on its own disk and certificates without asking.
+//
+// The member that sent an alarm also closes it. If it can't, another one does: each has a copy of the
+// journal, with the open announcements, and the faults that closing messages describe.
 //
 // There is no queue. For each kind of alarm, alarmState records whether it is firing and what each
 // target was last sent. The messages follow from the difference at the time of sending. So memory

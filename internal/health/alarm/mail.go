@@ -50,7 +50,7 @@ func (m mailer) senders() (all []sender) {
 	for i, to := range m.To {
 		if !slices.Contains(m.To[:i], to) {
 			send := func(ctx context.Context, msg Message) error { return m.send(ctx, to, msg) }
-			all = append(all, sender{fmt.Sprintf("mail.%d", i), "mail to " + to, send})
+			all = append(all, sender{fmt.Sprintf("mail.%d", i), "mail to " + to, nil, send})
 		}
 	}
 	return all

@@ -8,6 +8,8 @@ import (
 	"unicode"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/incident"
+	"kineshim/internal/record"
 )
 
 // Message is what an operator gets. Its JSON is what plain webhooks and commands get.
@@ -20,6 +22,8 @@ type Message struct {
 	Act bool     `json:"act"`
 	Why []string `json:"why,omitempty"`
 	Do  []string `json:"do,omitempty"`
+	// Story tells what failed, what was done and what was down, once a problem or an outage is over.
+	Story []string `json:"story,omitempty"`
 	// Codes are the health checks that it is about; docs/recover/troubleshooting.md explains them.
 	Codes []health.Code `json:"codes,omitempty"`
 	// Since and Until are the incident's start and end.
@@ -66,23 +70,55 @@ func compose(k Kind, m condition, now health.Report) Message {
 		msg.State, msg.Until = stateInfo, time.Time{}
 	case !m.Open:
 		msg.State, f = stateResolved, resolved(k, f, now)
+		if m.Impact == health.ApplicationsDown {
+			f.Headline = "Resolved: the applications are up again."
+		}
+	case m.OutageOver:
+		f.Headline = "The applications are up again. " + f.Headline
 	}
-	if k == FailedOver && slices.ContainsFunc(now, isSwitchedOff) {
-		f.Do = nil // waiting won't bring it back
+	if k == FailedOver && (now.Armed() || slices.ContainsFunc(now, isSwitchedOff)) {
+		f.Do = nil // it is back, or waiting won't bring it back
+	}
+	if k == FailedOver && now.Worst() == health.Unavailable {
+		f.Headline = "There was a failover, but the datastore is unavailable now."
 	}
 	if !f.Act { // only the whole report can say that no action is required
-		for _, c := range now.Unsettled() {
-			msg.unsure = true
-			if c.Fails() && !(m.Open && slices.Contains(f.Codes, c.Code)) {
-				f.Why = append(f.Why, "still open: "+c.Summary)
-				if c.IsDue() {
-					f.add(c)
-				}
+		for _, c := range now.Problems() {
+			if m.Open && slices.Contains(f.Codes, c.Code) {
+				continue
+			}
+			f.Why = append(f.Why, "still open: "+c.Summary)
+			if c.IsDue() {
+				f.add(c)
 			}
 		}
+		msg.unsure = now.Worst() != "" || slices.ContainsFunc(now, mayBeOutage)
 	}
 	msg.Headline, msg.Why, msg.Do, msg.Codes, msg.Act = f.Headline, f.Why, append(f.Do, statusCommand), f.Codes, f.Act
 	return msg
+}
+
+func mayBeOutage(c health.Condition) bool { return c.IsDoubtful() && c.Impact.IsOutage() }
+
+// addStory adds the last incident that the message covers, and takes the times from its faults. Some kinds
+// are about one member.
+func (m *Message) addStory(faults incident.Log, member string, r *record.Record, now time.Time) {
+	var own incident.Incident
+	for _, in := range faults.Incidents() {
+		before := len(own)
+		for _, f := range in {
+			during := (f.IsOpen() || f.Until.After(m.Since)) && (m.Until.IsZero() || !f.IsOpen() && f.From.Before(m.Until))
+			if during && Kind(f.Code.Check().Alarm) == m.Kind && (m.Kind.isShared() || f.Subject == member) {
+				own = append(own, f)
+			}
+		}
+		if len(own) > before {
+			m.Story = in.Story(r, now)
+		}
+	}
+	if len(own) > 0 && !m.Until.IsZero() {
+		m.Since, m.Until = own.Period()
+	}
 }
 
 func isSwitchedOff(c health.Condition) bool {
@@ -96,9 +132,8 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 	switch k {
 	case NobodyServes:
 		f.Headline = strings.TrimSpace("The datastore is available again. " + failover.Summary)
-		if failover.Fails() {
-			f.Why = slices.Clone(failover.Details)
-			f.add(failover)
+		if failover.Fails() { // it is listed as still open
+			f.Headline = "The datastore is available again."
 		}
 	case NotArmed:
 		f.Headline = strings.TrimSpace("Resolved: " + failover.Summary)
@@ -110,8 +145,6 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		f.Do = problem.Do[max(0, len(problem.Do)-1):] // the last step names the disk
 	case LostWrites:
 		f.Headline = "An operator has discarded the saved lost writes."
-	case Workloads:
-		f.Headline = "Resolved: the applications no longer need attention."
 	case Backup:
 		f.Headline = "Resolved: the backup no longer needs attention."
 	case Disk:
@@ -152,12 +185,16 @@ func (m *Message) finish() {
 	for _, do := range m.Do {
 		b.WriteString("do: " + do + "\n")
 	}
+	for i := range m.Story {
+		m.Story[i] = line(m.Story[i])
+		b.WriteString(m.Story[i] + "\n")
+	}
 	for _, code := range m.Codes {
 		b.WriteString("code: " + line(string(code)) + "\n")
 	}
 	b.WriteString("\n")
 	switch {
-	case m.State == stateInfo && !m.Since.IsZero():
+	case m.State == stateInfo && !m.Since.IsZero() && m.Until.IsZero():
 		b.WriteString("At " + clock(m.Since) + ". ")
 	case !m.Until.IsZero():
 		fmt.Fprintf(&b, "It lasted from %s to %s. ", clock(m.Since), clock(m.Until))

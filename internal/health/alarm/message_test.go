@@ -22,19 +22,23 @@ func TestAnswer_TruncatesLongTexts(t *testing.T) {
 		{"many lines", "a serves", strings.Repeat("why ", 50), strings.Repeat("do ", 50), 20, true, true, true},
 		{"one endless line", strings.Repeat("<ü>", 5000), "", "", 0, false, false, false},
 	} {
-		a := Answer{Able: true, Handling: kinds, Cluster: &health.Brief{Serving: true, Headline: c.headline}}
+		a := Answer{Able: true, Journal: "0123456789abcdef",
+			Handling: kinds, Cluster: &health.Brief{Serving: true, Headline: c.headline}}
 		for range c.lines {
 			a.Cluster.Why, a.Cluster.Do = append(a.Cluster.Why, c.why), append(a.Cluster.Do, c.do)
 		}
 		for _, k := range kinds {
-			a.Reported = append(a.Reported, span{k, anyTime, anyTime})
+			if k.isShared() {
+				a.Reported = append(a.Reported, span{k, anyTime, anyTime, health.ApplicationsDown})
+			}
 		}
 		var got Answer
 		b := a.encode()
 		if err := json.Unmarshal(b, &got); err != nil || len(b) > maxAnswer {
 			t.Errorf("%s: %d bytes, %v", c.name, len(b), err)
 		}
-		if got.Cluster == nil || !got.Cluster.Serving || len(got.Reported) != len(kinds) || len(a.Cluster.Why) != c.lines ||
+		if got.Cluster == nil || !got.Cluster.Serving || len(got.Reported) != len(a.Reported) ||
+			len(a.Cluster.Why) != c.lines ||
 			(len(got.Cluster.Why) > 0) != c.wantWhy || (len(got.Cluster.Do) > 0) != c.wantDo ||
 			(got.Cluster.Headline != "") != c.wantHeadline {
 			t.Errorf("%s: %s", c.name, b)

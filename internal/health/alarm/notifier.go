@@ -5,11 +5,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"math/rand/v2"
-	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -18,6 +16,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/internal/record"
+	"kineshim/internal/timers"
 )
 
 const (
@@ -35,12 +34,14 @@ type Config struct {
 	// Self is this member, and Cluster the cluster's ID.
 	Self    record.Member
 	Cluster string
-	// File records across restarts which alarms were sent.
+	// File records across restarts which alarms were sent. The journal is stored beside it.
 	File string
 	// See returns this member's view, without blocking; false while the member starts or stops.
 	See func() (View, bool)
 	// Ask queries the other members. The result includes those that don't answer.
 	Ask func() []Other
+	// Fetch returns the result of Service.Journal on another member.
+	Fetch func(record.Member) ([]byte, error)
 	// Heartbeat is this member's; nil: none. Service runs it.
 	Heartbeat *Heartbeat
 	Log       *slog.Logger
@@ -51,6 +52,7 @@ type Notifier struct {
 	cfg     Config
 	after   map[Kind]time.Duration
 	targets []*target
+	journal *journal
 
 	mu sync.Mutex // guards the fields below, and the state of the targets
 	// state changes only within step.
@@ -58,6 +60,10 @@ type Notifier struct {
 	// sending are the shared kinds that are being sent now; later are those that the rate limit
 	// delays. See Answer.Handling.
 	sending, later []Kind
+	// blind means that the last check had no view.
+	blind bool
+	// recovered is since when the problem of each open announcement has been observed to be over.
+	recovered map[[3]string]time.Time
 	// stored is the significant part of File's content.
 	stored []byte
 }
@@ -69,16 +75,27 @@ func New(cfg Config) *Notifier {
 		NotArmed:     cmp.Or(cfg.Settings.NotArmedAfter, config.DefaultNotArmedAfter),
 		Disk:         health.DiskTrouble.Check().Grace, Certificate: health.CertificateExpiring.Check().Grace,
 	}}
+	n.journal = &journal{file: filepath.Join(filepath.Dir(cfg.File), "incidents.json"), log: cfg.Log,
+		merged: map[string]string{}}
 	for _, s := range senders(cfg.Settings) {
 		n.targets = append(n.targets, &target{sender: s})
 	}
 	return n
 }
 
-// Run sends alarms until ctx is canceled.
+// Run records incidents and sends alarms until ctx is canceled.
 func (n *Notifier) Run(ctx context.Context) {
+	n.journal.load(n.cfg.Cluster, time.Now())
+	defer n.journal.save()
+	var recording sync.WaitGroup
+	defer recording.Wait()
+	recording.Go(func() { // on its own, so that a slow delivery and a slow disk don't delay each other
+		for timers.Sleep(ctx, timers.Align(recordEvery)) {
+			n.record(time.Now())
+			n.journal.save()
+		}
+	})
 	if len(n.targets) == 0 {
-		<-ctx.Done()
 		return
 	}
 	for _, problem := range Problems(n.cfg.Settings) {
@@ -99,6 +116,18 @@ func (n *Notifier) Run(ctx context.Context) {
 	}
 }
 
+// record updates the journal, and returns the view with the faults' real ages.
+func (n *Notifier) record(now time.Time) (View, bool) {
+	v, ok := n.cfg.See()
+	if !ok {
+		return v, false
+	}
+	n.journal.observe(n.cfg.Self.Name, v, now)
+	n.journal.copyFrom(v.Others, n.cfg.Fetch, now)
+	v.Report = n.journal.read().Faults.Backdate(v.Report, now)
+	return v, true
+}
+
 // jitter returns a randomized time until the next check. Two members that always checked at the
 // same moment would each find the other about to send, and wait forever.
 func jitter(most time.Duration) time.Duration { return most - rand.N(most/5) }
@@ -113,21 +142,39 @@ func (n *Notifier) Answer() []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	a.Handling = slices.Concat(n.sending, n.later)
-	a.Able = slices.ContainsFunc(n.targets, func(x *target) bool { return !x.deliveries.failing() })
+	a.Able = !n.blind && slices.ContainsFunc(n.targets, func(x *target) bool { return !x.deliveries.failing() })
 	a.Reported = n.state.spans()
+	_, a.Journal = n.journal.export()
 	return a.encode()
 }
 
 // step runs one check, and sends what is due.
 func (n *Notifier) step(ctx context.Context, now time.Time) {
-	v, ok := n.cfg.See()
+	v, ok := n.record(now)
 	n.mu.Lock()
+	n.blind = !ok
 	if !ok { // other members must not wait for this one
 		n.later = nil
 		n.mu.Unlock()
 		return
 	}
 	n.state.observe(n.cfg.Self.Name, v, n.after, now)
+	closing := len(n.orphans(v, now)) > 0 || slices.ContainsFunc(n.targets, func(x *target) bool {
+		return !now.Before(x.retryAt) && n.state.owesClosing(x.name)
+	})
+	n.mu.Unlock()
+	if closing { // another member may just have done that
+		v.Others = n.cfg.Ask()
+		n.journal.copyFrom(v.Others, n.cfg.Fetch, now)
+	}
+	n.sendDue(ctx, v, now)
+	n.save()
+}
+
+func (n *Notifier) sendDue(ctx context.Context, v View, now time.Time) {
+	n.mu.Lock()
+	n.reconcile(now)
+	orphans := n.orphans(v, now)
 	due, later := map[*target][]Kind{}, map[*target][]Kind{}
 	for _, x := range n.targets {
 		if !now.Before(x.retryAt) {
@@ -142,8 +189,7 @@ func (n *Notifier) step(ctx context.Context, now time.Time) {
 	for x, all := range due {
 		all = slices.DeleteFunc(all, func(k Kind) bool { return held[k] })
 		wg.Go(func() {
-			n.notify(ctx, x, all, v, now)
-			if len(all) == 0 {
+			if n.notify(ctx, x, all, orphans, v, now) && len(all) == 0 {
 				n.probe(ctx, x, now)
 			}
 		})
@@ -152,7 +198,6 @@ func (n *Notifier) step(ctx context.Context, now time.Time) {
 	n.mu.Lock()
 	n.sending = nil
 	n.mu.Unlock()
-	n.save()
 }
 
 // takeTurns queries the other members, and returns the kinds that this member must not send now.
@@ -161,8 +206,8 @@ func (n *Notifier) takeTurns(all []Kind, now time.Time) (held map[Kind]bool) {
 		return nil
 	}
 	others := n.cfg.Ask()
-	answered := slices.ContainsFunc(others, Other.IsActive)
-	cut := !answered && len(others) > 0 // there are no others after serve --alone
+	n.journal.copyFrom(others, n.cfg.Fetch, now)
+	cut := isCutOff(others)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	held = map[Kind]bool{}
@@ -183,23 +228,34 @@ func (n *Notifier) takeTurns(all []Kind, now time.Time) (held map[Kind]bool) {
 	return held
 }
 
-// notify sends the due messages to the target, up to the first failure.
-func (n *Notifier) notify(ctx context.Context, x *target, all []Kind, v View, now time.Time) {
+// notify sends the due messages to the target, up to the first failure. It reports whether there was none.
+func (n *Notifier) notify(ctx context.Context, x *target, all []Kind, orphans announcements, v View,
+	now time.Time) bool {
 	for _, k := range all {
-		err := n.notifyOf(ctx, x, k, v, now)
-		if err == nil {
-			continue
+		if err := n.notifyOf(ctx, x, k, v, now); err != nil {
+			n.retryLater(x, k, err, now)
+			return false
 		}
-		n.mu.Lock()
-		shouldLog := now.Sub(x.lastLogged) >= logFailureEvery
-		if shouldLog {
-			x.lastLogged = now
+	}
+	for _, a := range orphans {
+		if err := n.closeOrphan(ctx, x, a, v, now); err != nil {
+			n.retryLater(x, a.Kind, err, now)
+			return false
 		}
-		n.mu.Unlock()
-		if shouldLog {
-			n.cfg.Log.Warn("alert delivery failed; retrying", "by", x.name, "kind", k, "error", err)
-		}
-		return
+	}
+	return true
+}
+
+func (n *Notifier) retryLater(x *target, k Kind, err error, now time.Time) {
+	n.mu.Lock()
+	x.backOff(now)
+	shouldLog := now.Sub(x.lastLogged) >= logFailureEvery
+	if shouldLog {
+		x.lastLogged = now
+	}
+	n.mu.Unlock()
+	if shouldLog {
+		n.cfg.Log.Warn("alert delivery failed; retrying", "by", x.name, "kind", k, "error", err)
 	}
 }
 
@@ -208,24 +264,41 @@ func (n *Notifier) notifyOf(ctx context.Context, x *target, k Kind, v View, now 
 	n.mu.Lock()
 	due, _ := n.state.due(x.name, now)
 	m, leftOut := *n.state.Conditions[k], n.state.omitted(x.name, k)
+	announced := n.state.Targets[x.name][k].Open
 	n.mu.Unlock()
 	if !slices.Contains(due, k) {
 		return nil
 	}
 	msg := compose(k, m, v.Report)
 	msg.LeftOut = leftOut
-	err := n.send(ctx, x, msg, now)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if err != nil {
-		x.backOff(now)
+	awaiting := n.awaiting(x, k, n.cfg.Self.Name)
+	if msg.State == stateResolved || m.OutageOver {
+		msg.addStory(n.journal.read().Faults, n.cfg.Self.Name, v.Record, now)
+	}
+	if msg.State == stateResolved && !announced && len(awaiting) == 0 {
+		msg.State = stateInfo
+		msg.Headline = "Already over: " + m.Facts.Headline
+	}
+	if err := n.deliver(ctx, x, msg, now); err != nil {
 		return err
 	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.state.markSent(x.name, k, m, now)
-	if k == NobodyServes && v.Report.Armed() {
-		n.state.markArmedSent(x.name, now)
+	if m.Open {
+		n.announce(x, k, m, now)
+	} else {
+		n.markClosed(x, awaiting)
 	}
-	n.cfg.Log.Info("alert sent", "by", x.name, "kind", k, "headline", msg.Headline)
+	return nil
+}
+
+// deliver sends an alarm, and logs its success.
+func (n *Notifier) deliver(ctx context.Context, x *target, msg Message, now time.Time) error {
+	if err := n.send(ctx, x, msg, now); err != nil {
+		return err
+	}
+	n.cfg.Log.Info("alert sent", "by", x.name, "kind", msg.Kind, "headline", msg.Headline)
 	return nil
 }
 
@@ -249,16 +322,13 @@ func (n *Notifier) send(ctx context.Context, x *target, msg Message, now time.Ti
 // load reads which alarms were sent before the process started.
 func (n *Notifier) load(now time.Time) {
 	var old alarmState
-	b, err := os.ReadFile(n.cfg.File)
-	if err == nil {
-		err = json.Unmarshal(b, &old)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := readJSON(n.cfg.File, &old); err != nil {
 		n.cfg.Log.Warn("can't read which alarms were sent: some may be repeated", "error", err)
 		old = alarmState{}
 	}
 	var names []string
 	for _, x := range n.targets {
+		x.id = x.identify()
 		names = append(names, x.name)
 	}
 	old.prepare(n.cfg.Cluster, names, now)

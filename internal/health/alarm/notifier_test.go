@@ -81,7 +81,7 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.pass(10 * time.Minute)
 			w.revive("a")
 			w.revive("b")
-		}, []string{"w not_armed wrong", "w nobody_serves wrong", "w nobody_serves well"}},
+		}, []string{"w not_armed wrong", "w nobody_serves wrong", "w nobody_serves well", "w not_armed well"}},
 		{"the witness dies", "abw", func(w *world) {
 			w.kill("w")
 			w.pass(time.Hour)
@@ -117,7 +117,7 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.armed = true
 			w.pass(time.Hour)
 			w.offline(false)
-		}, []string{"a not_armed well"}},
+		}, []string{"a not_armed news"}},
 		{"the switch dies, and with it every connection", "abw", func(w *world) {
 			w.offline(true)
 			w.isolate(true)
@@ -127,7 +127,7 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.members["a"].serves = true
 			w.pass(time.Minute)
 			w.offline(false)
-		}, []string{"a nobody_serves well"}},
+		}, []string{"a nobody_serves news"}},
 		{"the standby is cut off, with its way out", "abw", func(w *world) {
 			w.members["b"].isolated, w.members["b"].offline, w.armed = true, true, false
 			w.pass(time.Hour)
@@ -187,7 +187,7 @@ func TestNotifier_RestartRepeatsNothing(t *testing.T) {
 func TestNotifier_RateLimitsFlapping(t *testing.T) {
 	w := newWorld(t, "abw")
 	w.pass(time.Minute)
-	const hours, anHour = 4, 10
+	const hours, anHour = 4, 30
 	for i := range hours * anHour {
 		w.takeOver([]string{"b", "a"}[i%2], "the primary is silent")
 		w.members["w"].disk = i%2 == 0
@@ -208,7 +208,8 @@ func TestNotifier_RateLimitsFlapping(t *testing.T) {
 			t.Errorf("%s", m.Text)
 		}
 	}
-	if most := hours*perHour + perHour; takeovers > most || disk > most || takeovers < hours || disk < hours {
+	if most := hours*perHour + perHour; takeovers > hours*failoversPerHour || disk > most ||
+		takeovers < hours || disk < hours {
 		t.Errorf("%d messages about failovers, %d about a disk: at most %d are allowed", takeovers, disk, most)
 	}
 	if reported := takeovers + leftOut; reported < (hours-1)*anHour || reported > hours*anHour {
@@ -349,14 +350,13 @@ func TestNotifier_ResolvedDiskNeedsNoAction(t *testing.T) {
 // Two members that were started together check at the same moments, and each finds the other about
 // to send.
 func TestNotifier_SimultaneousChecksDoNotLivelock(t *testing.T) {
-	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var reported atomic.Int32
 		all := map[string]*Notifier{}
 		rec := record.Record{Epoch: 1, Primary: "a", History: []record.Event{{Epoch: 1, Kind: record.Init, Node: "a"}}}
 		for name, other := range map[string]string{"a": "b", "b": "a"} {
 			all[name] = New(Config{
-				Self: record.Member{Name: name, Role: record.Data}, File: filepath.Join(dir, name),
+				Self: record.Member{Name: name, Role: record.Data}, File: filepath.Join(t.TempDir(), name),
 				Log: slog.New(slog.DiscardHandler),
 				See: func() (View, bool) { return View{Record: &rec, Report: (&health.Brief{Serving: true}).Report()}, true },
 				Ask: func() []Other {
@@ -396,21 +396,21 @@ func TestNotifier_UnsentResolutionDoesNotHideNextIncident(t *testing.T) {
 	w.members["a"].offline = true // its token has expired
 	w.revive("w")
 	w.pass(3 * time.Hour)
-	w.expect()
+	w.expect("b not_armed well")
 	w.kill("w")
 	w.pass(3 * time.Hour)
 	w.expect("b not_armed wrong")
 }
 
-// A member has sent its four messages, and has postponed the next one. Then it hangs.
+// A member has sent all its messages, and has postponed the next one. Then it hangs.
 func TestNotifier_OthersTakeOverFromHungMember(t *testing.T) {
 	w := newWorld(t, "ab")
 	w.pass(time.Minute)
-	for i := range perHour + 1 {
+	for i := range failoversPerHour + 1 {
 		w.takeOver([]string{"b", "a"}[i%2], "the primary is silent")
 		w.pass(3 * time.Minute)
 	}
-	w.expect(slices.Repeat([]string{"a failed_over news"}, perHour)...)
+	w.expect(slices.Repeat([]string{"a failed_over news"}, failoversPerHour)...)
 	w.members["a"].cfg.See = func() (View, bool) { return View{}, false }
 	w.pass(10 * time.Minute)
 	w.expect("b failed_over news")

@@ -14,7 +14,7 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 	for _, k := range kinds {
 		switch {
 		case k == FailedOver:
-			a.updateTakeovers(takeoversIn(v.Record), now)
+			a.updateTakeovers(takeoversIn(v.Record), v.Report.Available(), now)
 		case k.isAboutFailover() && !v.Record.Initialized(): // a cluster that is being created has no clients yet
 		case k == Damage && a.noteRepair(v.Report.Get(health.DataRepaired, self)):
 		default:
@@ -40,6 +40,10 @@ func (a *alarmState) track(k Kind, all health.Report, after map[Kind]time.Durati
 		return x.Fails() && !x.Unsupported && x.ImpliedBy == "" && (after[k] > 0 || x.IsDue() || fired)
 	})
 	unresolved := all.Where(c.awaits)
+	if len(firing) == 0 && (c.Impact == health.ApplicationsDown || c.OutageOver) && c.Open {
+		firing = leftAfterOutage(unresolved)
+	}
+	c.failing = false
 	switch {
 	case len(firing) > 0:
 		before := *c
@@ -48,12 +52,28 @@ func (a *alarmState) track(k Kind, all health.Report, after map[Kind]time.Durati
 			c.noteFiring(firing, unresolved, before, now)
 		}
 	case len(unresolved) == 0:
-		if a.update(k, nil, after, now); !c.Open {
+		a.update(k, nil, after, now)
+		if !c.Open {
 			c.Fired = nil
 		}
 	case c.Open:
 		c.clearSince = time.Time{}
 	}
+}
+
+// leftAfterOutage returns the unresolved conditions, unless one may be an outage. The end of an outage must
+// not wait for the checks of a server that stays off.
+func leftAfterOutage(unresolved health.Report) (left health.Report) {
+	for _, x := range unresolved {
+		if x.Impact.IsOutage() {
+			return nil
+		}
+		if !x.Fails() {
+			x.Summary = x.Key() + " has no new result."
+		}
+		left = append(left, x)
+	}
+	return left
 }
 
 // awaits reports whether a condition keeps the alarm from being resolved. One that has fired must be
@@ -78,10 +98,14 @@ func (c *condition) noteFiring(firing, unresolved health.Report, before conditio
 		}
 		if c.Impact.IsOutage() && x.Impact.Rank() > impact.Rank() { // the outage isn't known to be over
 			impact, c.Facts = c.Impact, before.Facts
+			c.failing = x.Fails()
 		}
 	}
 	changed := impact != c.Impact || c.Facts.Act && !before.Facts.Act
 	for _, x := range firing {
+		if began := now.Add(-x.Age); !before.Open && began.Before(c.From) {
+			c.From = began
+		}
 		if _, ok := fired[x.Key()]; !ok {
 			fired[x.Key()] = now
 			changed = changed || !slices.Contains(before.Facts.Codes, x.Code)
@@ -91,6 +115,7 @@ func (c *condition) noteFiring(firing, unresolved health.Report, before conditio
 		c.Changes++
 		c.Elsewhere, c.waiting = false, time.Time{} // the member that sent it may be gone
 	}
+	c.OutageOver = !impact.IsOutage() && (c.OutageOver || c.Impact.IsOutage())
 	c.Fired, c.Impact = fired, impact
 }
 
@@ -123,15 +148,22 @@ func (a *alarmState) update(k Kind, f *Facts, after map[Kind]time.Duration, now 
 	}
 	if c.Open {
 		c.Facts = *f
+		c.failing = true
 	}
 }
 
+// takeoverTime is how long the message about a failover waits for the new primary to serve.
+const takeoverTime = time.Minute
+
 // updateTakeovers records new failovers. Each counts as an incident that was resolved immediately.
-func (a *alarmState) updateTakeovers(all []takeover, now time.Time) {
+func (a *alarmState) updateTakeovers(all []takeover, available bool, now time.Time) {
 	c := a.Conditions[FailedOver]
 	for _, t := range all {
 		if t.epoch <= c.Epoch || t.at.Before(a.Began) {
 			continue
+		}
+		if !available && now.Sub(t.at).Abs() < takeoverTime {
+			return
 		}
 		*c = condition{From: t.at, Until: t.at, Count: c.Count + 2, Epoch: t.epoch,
 			Facts: t.facts(), missed: t.at.Before(a.started)}

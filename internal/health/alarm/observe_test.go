@@ -63,12 +63,11 @@ func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
 func TestNotifier_DrillsDoNotSilenceAnOutage(t *testing.T) {
 	w := newWorld(t, "a")
 	for range 5 {
-		w.got = nil
 		w.observe(time.Minute, podsDown)
 		w.expect("a workloads wrong")
 		w.observe(time.Minute)
+		w.expect("a workloads well")
 	}
-	w.expect() // resolutions are still limited
 }
 
 func TestNotifier_AnnouncesWorseProblemOfOpenAlarm(t *testing.T) {
@@ -81,7 +80,7 @@ func TestNotifier_AnnouncesWorseProblemOfOpenAlarm(t *testing.T) {
 	w.observe(5*time.Minute, maintenance, podsUnknown)
 	w.expect()
 	w.observe(time.Minute, maintenance)
-	if w.expect("b workloads wrong"); w.last().Headline != "maintenance" {
+	if w.expect("b workloads wrong"); w.last().Headline != "The applications are up again. maintenance" {
 		t.Errorf("after the outage: %s", w.last().Text)
 	}
 }
@@ -152,7 +151,9 @@ func TestNotifier_DrillsDoNotSilenceAPowerCut(t *testing.T) {
 }
 
 func TestCompose_FailoverWithPowerCutNeedsAction(t *testing.T) {
-	m := compose(FailedOver, condition{Facts: takeover{from: "b", to: "a"}.facts()}, health.Report{poweredOff})
+	off := poweredOff
+	off.Impact = health.Attention
+	m := compose(FailedOver, condition{Facts: takeover{from: "b", to: "a"}.facts()}, health.Report{off})
 	if !m.Act || !slices.Equal(m.Do, []string{"node on", statusCommand}) {
 		t.Errorf("%+v", m)
 	}

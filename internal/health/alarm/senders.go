@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -22,7 +23,19 @@ type sender struct {
 	// name identifies it in the state file, the log and metrics. title is for people. Neither
 	// contains secrets.
 	name, title string
+	// destination returns what distinguishes it from others with its title, which may be secret; nil: nothing.
+	destination func() string
 	send        func(context.Context, Message) error
+}
+
+// identify returns an ID that is the same on all members with this channel. It is too short to confirm a guessed
+// secret.
+func (s sender) identify() string {
+	text := s.title
+	if s.destination != nil {
+		text += s.destination()
+	}
+	return fmt.Sprintf("%.2x", sha256.Sum256([]byte(text)))
 }
 
 // senders returns the configured channels.
@@ -35,10 +48,11 @@ func senders(a config.Alarms) (all []sender) {
 		if title == "" {
 			title = "webhook"
 		}
-		all = append(all, sender{fmt.Sprintf("webhooks.%d", i), title, webhook{w, a.CAFile}.send})
+		hook := webhook{w, a.CAFile}
+		all = append(all, sender{fmt.Sprintf("webhooks.%d", i), title, hook.destination, hook.send})
 	}
 	if len(a.Command) > 0 {
-		all = append(all, sender{"command", "command " + a.Command[0], command(a.Command).send})
+		all = append(all, sender{"command", "command " + a.Command[0], nil, command(a.Command).send})
 	}
 	return all
 }

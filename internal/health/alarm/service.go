@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health/incident"
 	"kineshim/internal/health/monitor"
 )
 
@@ -81,3 +82,20 @@ func (s *Service) Failures() []Failure { return s.current.Load().Failures() }
 
 // Try calls Notifier.Try.
 func (s *Service) Try(ctx context.Context) ([]Result, error) { return s.current.Load().Try(ctx) }
+
+// Journal returns this member's encoded journal, for the other members.
+func (s *Service) Journal() []byte {
+	encoded, _ := s.current.Load().journal.export()
+	return encoded
+}
+
+// Incidents returns the cluster's incidents, and the view to describe them with; none while the member starts
+// or stops.
+func (s *Service) Incidents() ([]incident.Incident, View) {
+	n := s.current.Load()
+	v, ok := n.cfg.See()
+	if !ok {
+		return nil, v
+	}
+	return n.journal.read().Faults.Incidents(), v
+}

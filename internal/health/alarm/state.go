@@ -13,8 +13,8 @@ const (
 	// keeps a flapping problem from sending a message each time.
 	clearAfter = time.Minute
 	// perHour limits the messages of one kind to one target, except for those that announce an outage
-	// or a power cut.
-	perHour = 4
+	// or a power cut, or end what was announced. failoversPerHour allows for an evening of drills.
+	perHour, failoversPerHour = 4, 12
 	// staleAfter is the age at which a failover is no longer reported, for example when alarms are
 	// re-enabled after months.
 	staleAfter = 24 * time.Hour
@@ -54,6 +54,8 @@ type condition struct {
 	// worst of those that fire. Older releases store neither.
 	Fired  map[string]time.Time `json:"fired,omitempty"`
 	Impact health.Impact        `json:"impact,omitempty"`
+	// OutageOver means that the incident included an outage, and that only lesser problems are left.
+	OutageOver bool `json:"outageOver,omitempty"`
 	// Changes counts the changes within the incident that are worth another message.
 	Changes int `json:"changes,omitempty"`
 	// Epoch is the cluster's epoch at the start of the incident, or after the last failover.
@@ -63,6 +65,8 @@ type condition struct {
 	// Cut means that no other member was reachable, so the datastore's availability is unknown.
 	Cut bool `json:"cut,omitempty"`
 
+	// failing means that the last check saw the problem. An open one may also be unknown.
+	failing bool
 	// firingSince and clearSince are when the problem appeared and disappeared; zero if it hasn't.
 	// Short gaps in the problem move firingSince forward.
 	firingSince, clearSince time.Time
@@ -82,6 +86,8 @@ type lastSent struct {
 	// Impact and Changes are the condition's too.
 	Impact  health.Impact `json:"impact,omitempty"`
 	Changes int           `json:"changes,omitempty"`
+	// Announced is the At of its announcement, while it is open.
+	Announced time.Time `json:"announced,omitzero"`
 	// Sent are the times of the messages within the last hour.
 	Sent []time.Time `json:"sent,omitempty"`
 
@@ -148,6 +154,7 @@ func (a *alarmState) significant() alarmState {
 func (a *alarmState) skip(k Kind) {
 	c := a.Conditions[k]
 	c.Elsewhere = true
+	c.waiting = time.Time{}
 	for _, all := range a.Targets {
 		if n := all[k]; !n.Open {
 			n.Count = c.Count
@@ -160,18 +167,20 @@ func (a *alarmState) due(target string, now time.Time) (soon, later []Kind) {
 	for _, k := range kinds {
 		c, n := a.Conditions[k], a.Targets[target][k]
 		n.forget(now)
-		firing := c.Open && c.clearSince.IsZero()
+		firing := c.Open && c.failing
 		began := firing && !n.Open && !c.Elsewhere
 		// The target was last told about an earlier incident, or an earlier stage of this one.
-		again, changed := firing && n.Open && c.Count != n.Count, firing && n.Open && c.Changes != n.Changes
+		again := firing && n.Open && c.Count != n.Count
+		changed := again || firing && n.Open && c.Changes != n.Changes
 		outage := c.Impact.IsOutage() && (began || again || changed && c.Impact.Rank() > n.Impact.Rank())
-		urgent := outage || c.switchedOff() && (began || again || changed && !n.switchedOff)
+		outageOver := began && c.OutageOver || changed && n.Impact.IsOutage() && !c.Impact.IsOutage()
+		urgent := outage || outageOver || c.switchedOff() && (began || again || changed && !n.switchedOff)
 		resolved := !c.Open && !a.firingAgain(k)
 		passed := resolved && !n.Open && c.Count >= n.Count+2
 		over := resolved && n.Open
 		switch {
 		case !began && !changed && !urgent && !passed && !over:
-		case len(n.Sent) < perHour || urgent:
+		case len(n.Sent) < perHour, k == FailedOver && len(n.Sent) < failoversPerHour, urgent, over:
 			soon = append(soon, k)
 		default:
 			later = append(later, k)
@@ -200,13 +209,11 @@ func (a *alarmState) markSent(target string, k Kind, c condition, now time.Time)
 	n.Sent = append(n.Sent, now)
 }
 
-// markArmedSent records that a message of another kind has already said that failover is armed,
-// even if NotArmed hasn't been resolved yet.
-func (a *alarmState) markArmedSent(target string, now time.Time) {
-	c, n := a.Conditions[NotArmed], a.Targets[target][NotArmed]
-	if n.Open {
-		n.Open, n.Count, n.Until = false, c.Count, now
-	}
+// owesClosing reports whether the target has an open alarm about a shared problem that is over.
+func (a *alarmState) owesClosing(target string) bool {
+	return slices.ContainsFunc(kinds, func(k Kind) bool {
+		return k.isShared() && a.Targets[target][k].Open && !a.Conditions[k].Open
+	})
 }
 
 // omitted returns how many incidents the next message to the target leaves out.
@@ -237,7 +244,7 @@ func (a *alarmState) spans() (all []span) {
 		s := span{Kind: k}
 		for _, sent := range a.Targets {
 			if n := sent[k]; n.From.After(s.From) {
-				s.From, s.Until = n.From, a.endOf(k, n)
+				s.From, s.Until, s.Impact = n.From, a.endOf(k, n), n.Impact
 			}
 		}
 		if k.isShared() && !s.From.IsZero() {

@@ -17,6 +17,8 @@ const (
 // target is one channel with its retry state. Each mail recipient is a target of its own.
 type target struct {
 	sender
+	// id is the result of identify.
+	id         string
 	deliveries deliveries
 	// retries counts the alarms that failed since the last success. Nothing is sent before retryAt.
 	retries int

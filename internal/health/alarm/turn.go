@@ -23,6 +23,8 @@ type Answer struct {
 	Handling []Kind `json:"handling,omitempty"`
 	// Reported is the last incident of each kind that it has reported.
 	Reported []span `json:"told,omitempty"`
+	// Journal is the digest of its journal; "" from releases that have none.
+	Journal string `json:"journal,omitempty"`
 	// Failures are its failing channels, as many as fit.
 	Failures []Failure `json:"failures,omitempty"`
 }
@@ -32,6 +34,8 @@ type span struct {
 	Kind  Kind      `json:"kind"`
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until,omitzero"`
+	// Impact is that of its last message; "" from older releases.
+	Impact health.Impact `json:"impact,omitempty"`
 }
 
 // Other is another member of the cluster, with its answer.
@@ -44,6 +48,11 @@ type Other struct {
 
 // IsActive reports whether the member is reachable and still in the cluster.
 func (o Other) IsActive() bool { return o.Answered && !o.Answer.Out }
+
+// isCutOff reports whether none of the others is reachable. There are no others after serve --alone.
+func isCutOff(others []Other) bool {
+	return len(others) > 0 && !slices.ContainsFunc(others, Other.IsActive)
+}
 
 // NewOther returns a member with its encoded answer, which is empty from older versions.
 func NewOther(m record.Member, answered bool, answer []byte) Other {
@@ -116,7 +125,7 @@ const (
 func turn(self record.Member, k Kind, m condition, others []Other, now time.Time) verdict {
 	for _, o := range others {
 		for _, s := range o.Answer.Reported {
-			if s.Kind == k && s.overlaps(m, now) {
+			if s.Kind == k && s.covers(m, now) {
 				return skip
 			}
 		}
@@ -127,20 +136,24 @@ func turn(self record.Member, k Kind, m condition, others []Other, now time.Time
 		}
 		first := o.Answer.Able && comesBefore(o.Member, self)
 		mayHaveTold := m.missed && !o.Answered
-		if (first || mayHaveTold) && (m.waiting.IsZero() || now.Sub(m.waiting) < maxTurnWait) {
+		// It has reported another stage of this incident, so one of the two views is about to change.
+		ahead := o.Answer.Able && m.Open && slices.ContainsFunc(o.Answer.Reported, func(s span) bool {
+			return s.Kind == k && (s.Until.IsZero() || s.Until.After(m.From))
+		})
+		if (first || mayHaveTold || ahead) && (m.waiting.IsZero() || now.Sub(m.waiting) < maxTurnWait) {
 			return wait
 		}
 	}
 	return notify
 }
 
-// overlaps reports whether the span describes the same incident.
-func (s span) overlaps(m condition, now time.Time) bool {
-	until := func(t time.Time) time.Time {
-		if t.IsZero() {
-			return now
-		}
-		return t
+// covers reports whether the span makes a message about the condition redundant.
+func (s span) covers(m condition, now time.Time) bool {
+	switch {
+	case s.Kind == FailedOver: // both times are from the record
+		return !s.From.Before(m.From)
+	case m.Open:
+		return s.Until.IsZero() && (s.Impact == "" || s.Impact == m.Impact)
 	}
-	return !s.From.After(until(m.Until).Add(clockSkew)) && !m.From.After(until(s.Until).Add(clockSkew))
+	return !s.From.After(m.Until.Add(clockSkew)) && !m.From.After(cmp.Or(s.Until, now).Add(clockSkew))
 }

@@ -80,15 +80,20 @@ func (f *Facts) add(c health.Condition) {
 type View struct {
 	Report health.Report
 	Record *record.Record
+	// Others are the other members' recent answers.
+	Others []Other
 }
 
 // conditions returns those that the member named self sends as this kind. A member that an operator has
 // abandoned has none.
 func (v View) conditions(k Kind, self string) health.Report {
 	return v.Report.Where(func(c health.Condition) bool {
-		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) &&
-			!slices.ContainsFunc(v.Record.Members, func(m record.Member) bool { return m.Lost && m.Name == c.Subject })
+		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) && !v.isAbandoned(c.Subject)
 	})
+}
+
+func (v View) isAbandoned(member string) bool {
+	return slices.ContainsFunc(v.Record.Members, func(m record.Member) bool { return m.Lost && m.Name == member })
 }
 
 // cutOff is the headline of a member that reaches no other one. It can't know whether they are

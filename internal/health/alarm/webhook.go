@@ -149,3 +149,11 @@ func tag(msg Message) string {
 	}
 	return "white_check_mark"
 }
+
+func (w webhook) destination() string {
+	u, credential, err := w.secrets()
+	if err != nil { // each delivery reports that
+		return w.URL + w.URLFile
+	}
+	return u.String() + w.Chat + credential
+}

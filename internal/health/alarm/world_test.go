@@ -44,6 +44,12 @@ type simulated struct {
 	serves    bool
 	data      []health.Condition // of its own copy
 	collector *health.Collector
+	others    []Other
+	// reported is its report at reportedAt.
+	reported   health.Report
+	reportedAt time.Time
+	// released makes its answers those of a release without a journal.
+	released bool
 }
 
 var anyTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -51,7 +57,8 @@ var anyTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // newWorld creates an armed cluster with a as the primary. alarms are the members that have some.
 func newWorld(t *testing.T, alarms string) *world {
 	w := &world{t: t, now: anyTime, armed: true, members: map[string]*simulated{}}
-	w.rec = record.Record{Epoch: 1, Primary: "a", History: []record.Event{{Epoch: 1, Kind: record.Init, Node: "a"}}}
+	w.rec = record.Record{Epoch: 1, Primary: "a", History: []record.Event{{Epoch: 1, Kind: record.Init, Node: "a"},
+		{Epoch: 1, Kind: record.Pair, Node: "b"}}}
 	for _, name := range []string{"a", "b", "w"} {
 		m := record.Member{Name: name, Role: record.Data}
 		if name == "w" {
@@ -67,12 +74,19 @@ func newWorld(t *testing.T, alarms string) *world {
 // start starts the member's process, with what it has on disk.
 func (s *simulated) start(file string) {
 	s.Notifier = New(Config{Self: s.self, Cluster: s.cluster, File: file, See: s.update, Ask: s.ask,
-		Log: slog.New(slog.DiscardHandler)})
+		Fetch: s.fetch, Log: slog.New(slog.DiscardHandler)})
 	s.collector = &health.Collector{Self: s.self.Name}
 	if s.alarms {
 		s.targets = []*target{{sender: sender{name: "mail", send: s.deliver}}}
 	}
+	s.others = nil
+	s.journal.load(s.cluster, s.world.now)
 	s.load(s.world.now)
+}
+
+func (s *simulated) fetch(from record.Member) ([]byte, error) {
+	encoded, _ := s.world.members[from.Name].journal.export()
+	return encoded, nil
 }
 
 func (s *simulated) deliver(_ context.Context, m Message) error {
@@ -95,7 +109,11 @@ func (s *simulated) ask() (all []Other) {
 			if s.reaches(o) {
 				answer = o.Answer()
 			}
-			all = append(all, NewOther(o.self, s.reaches(o), answer))
+			other := NewOther(o.self, s.reaches(o), answer)
+			if o.released {
+				other.Answer.Journal = ""
+			}
+			all = append(all, other)
 		}
 	}
 	return all
@@ -103,11 +121,18 @@ func (s *simulated) ask() (all []Other) {
 
 func (s *simulated) update() (View, bool) {
 	rec := s.world.rec.Clone()
-	return View{Record: &rec, Report: s.report()}, true
+	return View{Record: &rec, Report: s.report(), Others: s.others}, true
 }
 
 // report is what the member observes. The witness gets the rest from the servers.
 func (s *simulated) report() health.Report {
+	if !s.reportedAt.Equal(s.world.now) {
+		s.reported, s.reportedAt = s.collect(), s.world.now
+	}
+	return s.reported
+}
+
+func (s *simulated) collect() health.Report {
 	w, name := s.world, s.self.Name
 	own, members := slices.Clone(s.data), []health.Member{}
 	if s.disk {
@@ -122,6 +147,11 @@ func (s *simulated) report() health.Report {
 			m.Report, alone = o.report(), false
 		}
 		serving = serving || o.serves && !o.dead && (o == s || s.reaches(o))
+		if o != s && s.reaches(o) && o.disk {
+			own = append(own, health.Disk(other.Name, true))
+		} else if o != s && !s.reaches(o) {
+			own = append(own, health.Unsure(health.DiskTrouble, other.Name, ""))
+		}
 		if members = append(members, m); o != s && !m.Answered {
 			own = append(own, health.Unreachable(other.Name, m.Server).Wait("wait: it may return", "", ""))
 		}
@@ -144,11 +174,22 @@ var healthy = healthtest.Passed("a", "b", "w")
 
 // pass lets time pass, in which all members check every ten seconds, in turn.
 func (w *world) pass(d time.Duration) {
+	for _, s := range w.members {
+		s.reportedAt = time.Time{}
+	}
 	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(10 * time.Second) {
 		for i, name := range []string{"a", "w", "b"} {
-			if s := w.members[name]; !s.dead && len(s.targets) > 0 {
-				s.step(w.t.Context(), w.now.Add(time.Duration(i)*time.Second))
+			s := w.members[name]
+			if s.dead {
+				continue
 			}
+			s.others = s.ask()
+			if len(s.targets) > 0 {
+				s.step(w.t.Context(), w.now.Add(time.Duration(i)*time.Second))
+			} else {
+				s.record(w.now)
+			}
+			s.journal.save()
 		}
 	}
 }

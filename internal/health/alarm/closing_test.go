@@ -1,0 +1,171 @@
+package alarm
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/internal/health"
+)
+
+func down(code health.Code, applications ...string) health.Condition {
+	c := health.Fail(code, "", "APPLICATIONS ARE DOWN").Do("look")
+	c.Applications = applications
+	return c
+}
+
+// history is what shimctl history shows on the member.
+func (s *simulated) history() (lines []string) {
+	for _, in := range s.journal.read().Faults.Incidents() {
+		lines = append(lines, in.Story(&s.world.rec, s.world.now)...)
+	}
+	return lines
+}
+
+// replace starts a member with an empty disk.
+func (w *world) replace(name string) {
+	w.members[name].cfg.File = filepath.Join(w.t.TempDir(), name)
+	w.revive(name)
+}
+
+func TestClosing_TellsThePowerCut(t *testing.T) {
+	for _, alarms := range []string{"abw", ""} {
+		w := newWorld(t, alarms)
+		w.takeOver("b", "the primary is silent")
+		w.pass(time.Hour)
+		w.got = nil
+		cut := w.now
+		w.kill("b")
+		w.observe(10*time.Second, podsUnknown)
+		w.observe(10*time.Second, down(health.PodsWaiting, "shop/db", "shop/till"))
+		w.observe(10*time.Second, down(health.PodsPending, "shop/db", "shop/till"), poweredOff)
+		w.observe(30*time.Second, down(health.PodsPending, "shop/db"), poweredOff)
+		w.observe(time.Minute, poweredOff)
+		w.revive("b")
+		w.observe(time.Minute)
+		want := []string{
+			"fault: b was unreachable, for 2m0s", "action: a became the primary",
+			"action: applications were restarted without b", "action: kineshim switched b off",
+			"down: shop/db, for 1m0s", "down: shop/till, for 30s", "risk: no automatic failover, for 2m0s",
+		}
+		w.kill("a")
+		w.kill("w")
+		w.revive("b")
+		if got := w.members["b"].history(); !slices.Equal(got, want) {
+			t.Errorf("alarms on %q: the history of the server that was off: %q", alarms, got)
+		}
+		if alarms == "" {
+			continue
+		}
+		w.expect("a failed_over news", "a workloads wrong", "a workloads wrong", "a workloads well")
+		if m := w.messages[len(w.messages)-2]; !slices.Contains(m.Story, want[4]) || m.Do[0] != "node on" {
+			t.Errorf("the end of the outage:\n%s", m.Text)
+		}
+		if m := w.last(); !slices.Equal(m.Story, want) || !m.Since.Equal(cut) {
+			t.Errorf("the closing message:\n%s", m.Text)
+		}
+	}
+}
+
+func TestClosing_SenderIsGone(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		prepare func(a *simulated)
+		later   []string
+	}{
+		{"same channel", func(*simulated) {}, nil},
+		{"own channel", func(a *simulated) { a.targets[0].id = "other" }, []string{"a backup well"}},
+		{"older release", func(a *simulated) { a.released = true }, []string{"a backup well"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t, "abw")
+			c.prepare(w.members["a"])
+			w.observe(time.Minute, health.Fail(health.BackupBehind, "", "behind"))
+			w.kill("a")
+			w.revive("b")
+			w.observe(2*time.Minute, health.Unsure(health.BackupBehind, "", ""))
+			w.expect("a backup wrong", "b failed_over news")
+			w.observe(2 * time.Minute)
+			w.expect("b backup well")
+			w.revive("a")
+			c.prepare(w.members["a"])
+			w.pass(10 * time.Minute)
+			w.expect(c.later...)
+		})
+	}
+}
+
+func TestClosing_ReplacedDisk(t *testing.T) {
+	w := newWorld(t, "abw")
+	w.members["w"].disk = true
+	w.pass(2 * time.Minute)
+	w.kill("w")
+	w.pass(3 * time.Minute)
+	w.expect("w disk wrong")
+	w.members["w"].disk = false
+	w.replace("w")
+	w.pass(10 * time.Minute)
+	w.expect("w disk well")
+}
+
+func TestClosing_OutageEndsWhileServerStaysOff(t *testing.T) {
+	w := newWorld(t, "a")
+	notReady := health.Fail(health.NodeNotReady, "b", "not Ready")
+	w.observe(3*time.Minute, podsDown, notReady)
+	w.kill("b")
+	w.observe(time.Minute, notReady)
+	if m := w.last(); m.Headline != "The applications are up again. not Ready" {
+		t.Error(m.Text)
+	}
+}
+
+func TestClosing_NamesProblemWithinItsGrace(t *testing.T) {
+	w := newWorld(t, "a")
+	w.observe(time.Minute, podsDown)
+	w.observe(time.Minute, health.Fail(health.KubernetesUnreachable, "a", "k3s is down"))
+	if text := w.last().Text; strings.Contains(text, "No action") || !strings.Contains(text, "still open: k3s is down") {
+		t.Error(text)
+	}
+}
+
+func TestClosing_AlarmInReleasedStateFile(t *testing.T) {
+	w := newWorld(t, "a")
+	const open = `{"backup":{"open":true,"count":1,"from":"2026-01-02T02:00:00Z"}}`
+	state := `{"cluster":"","began":"2026-01-01T00:00:00Z","matters":` + open + `,"targets":{"mail":` + open + `}}`
+	if err := os.WriteFile(w.members["a"].cfg.File, []byte(state), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	w.revive("a")
+	w.pass(5 * time.Minute)
+	w.expect("a backup well")
+}
+
+func TestNotifier_FailoverWaitsForTheNewPrimary(t *testing.T) {
+	w := newWorld(t, "b")
+	w.kill("a")
+	w.members["b"].serves = false
+	w.pass(20 * time.Second)
+	w.expect()
+	w.members["b"].serves = true
+	w.pass(10 * time.Second)
+	w.expect("b failed_over news")
+}
+
+func TestJournal_IsolatedMemberInventsNoOutage(t *testing.T) {
+	for _, name := range []string{"b", "w"} {
+		w := newWorld(t, "")
+		w.pass(time.Minute)
+		w.members[name].isolated = true
+		w.pass(5 * time.Minute)
+		w.members[name].isolated = false
+		w.pass(time.Minute)
+		for _, s := range w.members {
+			if got := s.history(); !slices.Equal(got, []string{"fault: " + name + " was unreachable, for 5m0s"}) {
+				t.Errorf("on %s: %q", s.self.Name, got)
+			}
+		}
+	}
+}
