@@ -3170,16 +3170,85 @@ func (x *HistoryEvent) GetWhy() string {
 	return ""
 }
 
+type Incident struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	FromUnixMilli  int64                  `protobuf:"varint,1,opt,name=from_unix_milli,json=fromUnixMilli,proto3" json:"from_unix_milli,omitempty"`
+	UntilUnixMilli int64                  `protobuf:"varint,2,opt,name=until_unix_milli,json=untilUnixMilli,proto3" json:"until_unix_milli,omitempty"` // 0: it is still open
+	Story          []string               `protobuf:"bytes,3,rep,name=story,proto3" json:"story,omitempty"`                                            // as in the alarm that closes it
+	Do             []string               `protobuf:"bytes,4,rep,name=do,proto3" json:"do,omitempty"`                                                  // what is left to do
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Incident) Reset() {
+	*x = Incident{}
+	mi := &file_kineshim_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Incident) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Incident) ProtoMessage() {}
+
+func (x *Incident) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Incident.ProtoReflect.Descriptor instead.
+func (*Incident) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *Incident) GetFromUnixMilli() int64 {
+	if x != nil {
+		return x.FromUnixMilli
+	}
+	return 0
+}
+
+func (x *Incident) GetUntilUnixMilli() int64 {
+	if x != nil {
+		return x.UntilUnixMilli
+	}
+	return 0
+}
+
+func (x *Incident) GetStory() []string {
+	if x != nil {
+		return x.Story
+	}
+	return nil
+}
+
+func (x *Incident) GetDo() []string {
+	if x != nil {
+		return x.Do
+	}
+	return nil
+}
+
 type HistoryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*HistoryEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	Incidents     []*Incident            `protobuf:"bytes,2,rep,name=incidents,proto3" json:"incidents,omitempty"` // oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3260,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[37]
+	mi := &file_kineshim_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,12 +3273,19 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{37}
+	return file_kineshim_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
 	if x != nil {
 		return x.Events
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetIncidents() []*Incident {
+	if x != nil {
+		return x.Incidents
 	}
 	return nil
 }
@@ -3226,7 +3302,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3238,7 +3314,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[38]
+	mi := &file_kineshim_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3251,7 +3327,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{38}
+	return file_kineshim_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RestoreRequest) GetReplace() bool {
@@ -3293,7 +3369,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3381,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[39]
+	mi := &file_kineshim_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3394,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{39}
+	return file_kineshim_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RestoreResponse) GetKeys() int64 {
@@ -3350,7 +3426,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3438,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[40]
+	mi := &file_kineshim_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3451,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{40}
+	return file_kineshim_proto_rawDescGZIP(), []int{41}
 }
 
 type NodeStatus struct {
@@ -3400,7 +3476,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3488,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[41]
+	mi := &file_kineshim_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3501,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{41}
+	return file_kineshim_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -3542,7 +3618,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3554,7 +3630,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[42]
+	mi := &file_kineshim_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3567,7 +3643,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{42}
+	return file_kineshim_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Condition) GetCode() string {
@@ -3680,7 +3756,7 @@ type ApplicationList struct {
 
 func (x *ApplicationList) Reset() {
 	*x = ApplicationList{}
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +3768,7 @@ func (x *ApplicationList) String() string {
 func (*ApplicationList) ProtoMessage() {}
 
 func (x *ApplicationList) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[43]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +3781,7 @@ func (x *ApplicationList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationList.ProtoReflect.Descriptor instead.
 func (*ApplicationList) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{43}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ApplicationList) GetUnknown() string {
@@ -3747,7 +3823,7 @@ type Application struct {
 
 func (x *Application) Reset() {
 	*x = Application{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +3835,7 @@ func (x *Application) String() string {
 func (*Application) ProtoMessage() {}
 
 func (x *Application) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +3848,7 @@ func (x *Application) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Application.ProtoReflect.Descriptor instead.
 func (*Application) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Application) GetName() string {
@@ -3857,7 +3933,7 @@ type ApplicationVolume struct {
 
 func (x *ApplicationVolume) Reset() {
 	*x = ApplicationVolume{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3869,7 +3945,7 @@ func (x *ApplicationVolume) String() string {
 func (*ApplicationVolume) ProtoMessage() {}
 
 func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3882,7 +3958,7 @@ func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationVolume.ProtoReflect.Descriptor instead.
 func (*ApplicationVolume) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ApplicationVolume) GetName() string {
@@ -3946,7 +4022,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4034,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4047,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -4172,7 +4248,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4260,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4273,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -4311,7 +4387,7 @@ type DatabaseBackup struct {
 
 func (x *DatabaseBackup) Reset() {
 	*x = DatabaseBackup{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4323,7 +4399,7 @@ func (x *DatabaseBackup) String() string {
 func (*DatabaseBackup) ProtoMessage() {}
 
 func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4336,7 +4412,7 @@ func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseBackup.ProtoReflect.Descriptor instead.
 func (*DatabaseBackup) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DatabaseBackup) GetName() string {
@@ -4382,7 +4458,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4394,7 +4470,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4407,7 +4483,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -4460,7 +4536,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +4548,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +4561,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 type ReadIndexResponse struct {
@@ -4503,7 +4579,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4515,7 +4591,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4528,7 +4604,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -4576,7 +4652,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4664,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4677,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -4663,7 +4739,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4751,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4764,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -4757,7 +4833,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4769,7 +4845,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4782,7 +4858,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -4810,7 +4886,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4898,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4911,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -4861,7 +4937,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +4949,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +4962,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -4904,7 +4980,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4916,7 +4992,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4929,7 +5005,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{57}
+	return file_kineshim_proto_rawDescGZIP(), []int{58}
 }
 
 type TakeAuthorityRequest struct {
@@ -4941,7 +5017,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4953,7 +5029,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4966,7 +5042,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{58}
+	return file_kineshim_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -4984,7 +5060,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +5072,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +5085,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{59}
+	return file_kineshim_proto_rawDescGZIP(), []int{60}
 }
 
 type RenewAuthorityRequest struct {
@@ -5022,7 +5098,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5110,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5123,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{60}
+	return file_kineshim_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -5073,7 +5149,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +5161,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +5174,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{61}
+	return file_kineshim_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -5394,9 +5470,15 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x10\n" +
-	"\x03why\x18\x05 \x01(\tR\x03why\"D\n" +
+	"\x03why\x18\x05 \x01(\tR\x03why\"\x82\x01\n" +
+	"\bIncident\x12&\n" +
+	"\x0ffrom_unix_milli\x18\x01 \x01(\x03R\rfromUnixMilli\x12(\n" +
+	"\x10until_unix_milli\x18\x02 \x01(\x03R\x0euntilUnixMilli\x12\x14\n" +
+	"\x05story\x18\x03 \x03(\tR\x05story\x12\x0e\n" +
+	"\x02do\x18\x04 \x03(\tR\x02do\"y\n" +
 	"\x0fHistoryResponse\x121\n" +
-	"\x06events\x18\x01 \x03(\v2\x19.kineshim.v1.HistoryEventR\x06events\"\x7f\n" +
+	"\x06events\x18\x01 \x03(\v2\x19.kineshim.v1.HistoryEventR\x06events\x123\n" +
+	"\tincidents\x18\x02 \x03(\v2\x15.kineshim.v1.IncidentR\tincidents\"\x7f\n" +
 	"\x0eRestoreRequest\x12\x18\n" +
 	"\areplace\x18\x01 \x01(\bR\areplace\x12#\n" +
 	"\rkeep_revision\x18\x02 \x01(\bR\fkeepRevision\x12\x1a\n" +
@@ -5615,7 +5697,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -5654,31 +5736,32 @@ var file_kineshim_proto_goTypes = []any{
 	(*AcceptLossResponse)(nil),      // 34: kineshim.v1.AcceptLossResponse
 	(*HistoryRequest)(nil),          // 35: kineshim.v1.HistoryRequest
 	(*HistoryEvent)(nil),            // 36: kineshim.v1.HistoryEvent
-	(*HistoryResponse)(nil),         // 37: kineshim.v1.HistoryResponse
-	(*RestoreRequest)(nil),          // 38: kineshim.v1.RestoreRequest
-	(*RestoreResponse)(nil),         // 39: kineshim.v1.RestoreResponse
-	(*StatusRequest)(nil),           // 40: kineshim.v1.StatusRequest
-	(*NodeStatus)(nil),              // 41: kineshim.v1.NodeStatus
-	(*Condition)(nil),               // 42: kineshim.v1.Condition
-	(*ApplicationList)(nil),         // 43: kineshim.v1.ApplicationList
-	(*Application)(nil),             // 44: kineshim.v1.Application
-	(*ApplicationVolume)(nil),       // 45: kineshim.v1.ApplicationVolume
-	(*StatusResponse)(nil),          // 46: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 47: kineshim.v1.BackupStatus
-	(*DatabaseBackup)(nil),          // 48: kineshim.v1.DatabaseBackup
-	(*AlarmFailure)(nil),            // 49: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 50: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 51: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 52: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 53: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 54: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 55: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 56: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 57: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 58: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 59: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 60: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 61: kineshim.v1.RenewAuthorityResponse
+	(*Incident)(nil),                // 37: kineshim.v1.Incident
+	(*HistoryResponse)(nil),         // 38: kineshim.v1.HistoryResponse
+	(*RestoreRequest)(nil),          // 39: kineshim.v1.RestoreRequest
+	(*RestoreResponse)(nil),         // 40: kineshim.v1.RestoreResponse
+	(*StatusRequest)(nil),           // 41: kineshim.v1.StatusRequest
+	(*NodeStatus)(nil),              // 42: kineshim.v1.NodeStatus
+	(*Condition)(nil),               // 43: kineshim.v1.Condition
+	(*ApplicationList)(nil),         // 44: kineshim.v1.ApplicationList
+	(*Application)(nil),             // 45: kineshim.v1.Application
+	(*ApplicationVolume)(nil),       // 46: kineshim.v1.ApplicationVolume
+	(*StatusResponse)(nil),          // 47: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 48: kineshim.v1.BackupStatus
+	(*DatabaseBackup)(nil),          // 49: kineshim.v1.DatabaseBackup
+	(*AlarmFailure)(nil),            // 50: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 51: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 52: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 53: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 54: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 55: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 56: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 57: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 58: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 59: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 60: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 61: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 62: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -5694,79 +5777,80 @@ var file_kineshim_proto_depIdxs = []int32{
 	0,  // 10: kineshim.v1.VerifyResponse.progress:type_name -> kineshim.v1.Progress
 	2,  // 11: kineshim.v1.VerifyResponse.integrity:type_name -> kineshim.v1.Integrity
 	36, // 12: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
-	1,  // 13: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	44, // 14: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
-	45, // 15: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
-	41, // 16: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	49, // 17: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	47, // 18: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	42, // 19: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
-	43, // 20: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
-	42, // 21: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	48, // 22: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
-	54, // 23: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	55, // 24: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 25: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	7,  // 26: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	9,  // 27: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	13, // 28: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 29: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 30: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	23, // 31: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	19, // 32: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	31, // 33: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	50, // 34: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	52, // 35: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	40, // 36: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	9,  // 37: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	11, // 38: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	13, // 39: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 40: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 41: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 42: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	23, // 43: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	25, // 44: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	29, // 45: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	35, // 46: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	38, // 47: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	31, // 48: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	33, // 49: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	58, // 50: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	56, // 51: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	60, // 52: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 53: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	8,  // 54: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	10, // 55: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	14, // 56: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 57: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 58: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	24, // 59: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	20, // 60: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	32, // 61: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	51, // 62: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	53, // 63: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	46, // 64: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	10, // 65: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	12, // 66: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	14, // 67: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 68: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 69: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 70: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	24, // 71: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	26, // 72: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	30, // 73: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	37, // 74: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	39, // 75: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	32, // 76: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	34, // 77: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	59, // 78: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	57, // 79: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	61, // 80: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	53, // [53:81] is the sub-list for method output_type
-	25, // [25:53] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	37, // 13: kineshim.v1.HistoryResponse.incidents:type_name -> kineshim.v1.Incident
+	1,  // 14: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
+	45, // 15: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
+	46, // 16: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
+	42, // 17: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	50, // 18: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	48, // 19: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	43, // 20: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
+	44, // 21: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
+	43, // 22: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	49, // 23: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	55, // 24: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	56, // 25: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 26: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	7,  // 27: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	9,  // 28: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	13, // 29: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 30: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 31: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	23, // 32: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	19, // 33: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	31, // 34: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	51, // 35: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	53, // 36: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	41, // 37: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	9,  // 38: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	11, // 39: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	13, // 40: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 41: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 42: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 43: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	23, // 44: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	25, // 45: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	29, // 46: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	35, // 47: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	39, // 48: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	31, // 49: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	33, // 50: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	59, // 51: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	57, // 52: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	61, // 53: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 54: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 55: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 56: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 57: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 58: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 59: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 60: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 61: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 62: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	52, // 63: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	54, // 64: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	47, // 65: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 66: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 67: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 68: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 69: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 70: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 71: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 72: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 73: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 74: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	38, // 75: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	40, // 76: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 77: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 78: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	60, // 79: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	58, // 80: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	62, // 81: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	54, // [54:82] is the sub-list for method output_type
+	26, // [26:54] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -5774,14 +5858,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[52].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[53].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

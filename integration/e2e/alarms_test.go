@@ -112,6 +112,17 @@ func TestAlarms_AreSentOnce(t *testing.T) {
 	if out := witnessStatus(ctx, r.Cluster); strings.Contains(out, "alarm delivery") {
 		t.Errorf("the failure was not cleared:\n%s", out)
 	}
+	// It was off throughout, and only the witness saw the outage.
+	history, err := exec.CommandContext(ctx, shared.binaries.Shimctl, "--socket", r.SocketPath(dead), "history").Output()
+	must(t, err)
+	t.Logf("%s", history)
+	for _, want := range []string{
+		"fault: " + dead + " was unreachable", "action: " + left + " became the primary", "down: the datastore, for",
+	} {
+		if !strings.Contains(string(history), want) {
+			t.Errorf("the history lacks %q", want)
+		}
+	}
 }
 
 // deadMansSwitch receives the heartbeats of all members.

@@ -2,6 +2,7 @@ package controlapi
 
 import (
 	"context"
+	"time"
 
 	"kineshim/internal/health/alarm"
 	pb "kineshim/proto"
@@ -31,4 +32,22 @@ func (c alarmControl) Try(ctx context.Context, _ *pb.TryAlarmsRequest) (*pb.TryA
 		r.Trials = append(r.Trials, trial)
 	}
 	return r, nil
+}
+
+// History adds the incidents to the record's events.
+func (c controlWithHealth) History(ctx context.Context, req *pb.HistoryRequest) (*pb.HistoryResponse, error) {
+	h, err := c.Server.History(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	incidents, v := c.alarms.Incidents()
+	for _, in := range incidents {
+		from, until := in.Period()
+		one := &pb.Incident{FromUnixMilli: from.UnixMilli(), Story: in.Story(v.Record, time.Now()), Do: in.Remedies(v.Report)}
+		if !until.IsZero() {
+			one.UntilUnixMilli = until.UnixMilli()
+		}
+		h.Incidents = append(h.Incidents, one)
+	}
+	return h, nil
 }

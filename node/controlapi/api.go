@@ -82,7 +82,7 @@ func (a *API) RemoteServer(conns *grpctls.PeerConns) *grpc.Server {
 
 func (a *API) control() pb.ControlServer {
 	return controlWithHealth{
-		complete: a.Complete,
+		complete: a.Complete, alarms: a.Alarms,
 		Server: control.Server{
 			Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
 			ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
@@ -93,6 +93,7 @@ func (a *API) control() pb.ControlServer {
 type controlWithHealth struct {
 	control.Server
 	complete func(*pb.StatusResponse)
+	alarms   *alarm.Service
 }
 
 func (c controlWithHealth) Status(ctx context.Context, in *pb.StatusRequest) (*pb.StatusResponse, error) {

@@ -22,9 +22,11 @@ func NewHistory(a *command.App) *cobra.Command {
 	var last int
 	cmd := &cobra.Command{
 		Use:   "history",
-		Short: "show the cluster's failovers and other changes, with their reasons",
+		Short: "show the cluster's incidents, failovers and other changes, with their reasons",
 		Long: `history lists changes to the cluster record, oldest first: which node became the primary in which
-epoch, when the nodes were paired, and why. Timestamps come from the node that proposed the change.`,
+epoch, when the nodes were paired, and why. Timestamps come from the node that proposed the change.
+
+Incidents follow: what failed, what was done, what was down and for how long, and what is left to do.`,
 		Example: `  shimctl history
   shimctl history -n 5
   shimctl history -o json`,
@@ -32,7 +34,7 @@ epoch, when the nodes were paired, and why. Timestamps come from the node that p
 		RunE: command.Run(func(ctx context.Context, _ []string) error { return showHistory(ctx, a, format, last) }),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
-	cmd.Flags().IntVarP(&last, "last", "n", 0, "show only the last N events; 0 shows all")
+	cmd.Flags().IntVarP(&last, "last", "n", 0, "show only the last N events and incidents; 0 shows all")
 	return cmd
 }
 
@@ -48,10 +50,11 @@ func showHistory(ctx context.Context, a *command.App, format command.Format, las
 	if err != nil {
 		return client.ExplainCallError(n.Address, err)
 	}
-	if last > 0 && len(h.Events) > last {
-		h.Events = h.Events[len(h.Events)-last:]
+	if last > 0 {
+		h.Events = h.Events[max(0, len(h.Events)-last):]
+		h.Incidents = h.Incidents[max(0, len(h.Incidents)-last):]
 	}
-	text := renderHistory(h.GetEvents())
+	text := renderHistory(h.GetEvents()) + renderIncidents(h.GetIncidents())
 	if format == command.JSON {
 		if text, err = render.JSON(h); err != nil {
 			return err
@@ -76,5 +79,24 @@ func renderHistory(events []*proto.HistoryEvent) string {
 			render.OrDash(e.GetWhy()))
 	}
 	_ = w.Flush() // to a strings.Builder
+	return b.String()
+}
+
+func renderIncidents(incidents []*proto.Incident) string {
+	var b strings.Builder
+	for _, in := range incidents {
+		from := time.UnixMilli(in.GetFromUnixMilli())
+		end := "still open"
+		if until := in.GetUntilUnixMilli(); until != 0 {
+			end = "over after " + time.UnixMilli(until).Sub(from).String()
+		}
+		fmt.Fprintf(&b, "\nIncident at %s, %s\n", from.Format(time.DateTime), end)
+		for _, line := range in.GetStory() {
+			fmt.Fprintln(&b, render.Indent(line))
+		}
+		for _, do := range in.GetDo() {
+			fmt.Fprintln(&b, render.Indent("do: "+do))
+		}
+	}
 	return b.String()
 }
