@@ -21,13 +21,13 @@ func (n *Node) view() statuspage.View {
 	v := n.Agent.Metrics()
 	if v == nil || n.sinceDecided(v) > monitor.MaxDecisionAge {
 		out.Clusters = []statuspage.Cluster{{ID: n.ClusterID}}
-		out.Clusters[0].Show(n.Report(), statustext.Facts(nil, n.Backup.Status(), pb.ApplicationsOf(nil)))
+		out.Clusters[0].Show(n.Report(), statustext.Facts(nil, n.Backup.Status(), n.Workloads.Applications()))
 		return out
 	}
 	c := clusterView(v.Status)
 	certificates := n.Voter.Certificates()
 	backup := n.Backup.Status()
-	c.Show(n.report(v.Status, backup), statustext.Facts(v.Status, backup, pb.ApplicationsOf(nil)))
+	c.Show(n.report(v.Status, backup), statustext.Facts(v.Status, backup, n.Workloads.Applications()))
 	c.Applications = applicationsView(n.Workloads.Forecast())
 	addBackupView(&c, backup)
 	for i := range c.Machines {
