@@ -7,13 +7,16 @@ import (
 	"kineshim/internal/health"
 )
 
+func (v view) hasApplication(state health.ApplicationState) bool {
+	return slices.ContainsFunc(v.Applications.Rows, func(a health.Application) bool { return a.State == state })
+}
+
 func (v view) running() Cell {
 	a := v.Applications
-	isDown := func(row health.Application) bool { return row.State == health.AppDown }
-	switch down := slices.ContainsFunc(a.Rows, isDown); {
-	case down && a.Watched:
+	switch {
+	case v.hasApplication(health.AppDown):
 		return Cell{Bad, a.Summary()}
-	case down || v.Worst() == health.ApplicationsDown:
+	case v.Worst() == health.ApplicationsDown:
 		return Cell{Bad, "some are down"}
 	case !v.works():
 		return Cell{Unknown, "unknown without the datastore"}
@@ -21,7 +24,7 @@ func (v view) running() Cell {
 		return Cell{Unused, "listed on the servers"}
 	case !a.Watched:
 		return Cell{Unused, "not watched: sudo shimctl workloads enable"}
-	case a.Unknown != "":
+	case a.Unknown != "" || v.hasApplication(health.AppUnknown):
 		return Cell{Unknown, a.Summary()}
 	case len(a.Problems()) > 0:
 		return Cell{Warn, a.Summary()}

@@ -56,6 +56,11 @@ func (v view) parents(c health.Condition) (all health.Report) {
 	switch c.Code {
 	case health.DatastoreUnavailable, health.FailoverNotArmed:
 		return v.Problems().Where(func(o health.Condition) bool { return o.Code.Check().Explains })
+	case health.MemberUnreachable: // two of them are one cause: there is no majority
+		first := v.Problems().Where(func(o health.Condition) bool { return o.Code == c.Code })
+		if v.fails("", health.DatastoreUnavailable) && len(first) > 1 && first[0].Subject != c.Subject {
+			return first
+		}
 	case health.NodeNotReady:
 		return health.Report{v.Get(health.KubernetesUnreachable, c.Subject)}
 	case health.TakeoverBlocked:
@@ -85,6 +90,8 @@ func describe(root health.Condition, group health.Report, said lines) Cause {
 		case c.Code == health.FailoverNotArmed: // Overview.Failover says it
 		case c.ImpliedBy != "" || c.Code == health.DatastoreUnavailable:
 			cause.Details = append(cause.Details, said.fresh(sentence(c))...)
+		case c.Code == root.Code && c.Subject != root.Subject:
+			cause.Summary += " " + c.Summary
 		default:
 			cause.Consequences = append(cause.Consequences, said.fresh(sentence(c))...)
 		}
@@ -106,11 +113,13 @@ func sentence(c health.Condition) string {
 
 // steps returns first what brings applications back without a repair, and then the repair.
 func (v view) steps(root health.Condition, group health.Report) []string {
-	var first, last []string
+	var first, repairs, last []string
 	for _, c := range group.Problems() {
 		switch c.Code {
 		case health.AddressWithoutNode, health.PodsWaiting:
 			first = append(first, c.Remedy...)
+		case health.MemberUnreachable:
+			repairs = append(repairs, c.Remedy...)
 		case health.NodeNotReady, health.TakeoverBlocked: // the root's remedy covers them
 		default:
 			last = append(last, c.Remedy...)
@@ -121,7 +130,7 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 			last = slices.DeleteFunc(last, func(step string) bool { return slices.Contains(c.Remedy, step) })
 		}
 	}
-	return slices.Concat(first, root.Remedy, last)
+	return slices.Concat(first, root.Remedy, repairs, last)
 }
 
 // lines are those that the overview already has.

@@ -50,6 +50,7 @@ func (v view) isUnprepared(server string) bool {
 
 // applicationsWithout qualifies the text about a loss that the datastore survives.
 func (v view) applicationsWithout(m Member, text string) Cell {
+	const mayNotRecover = " Some applications may not recover."
 	survivor := v.otherServer(m.Name)
 	stranded := slices.DeleteFunc(slices.Clone(v.Applications.Rows), func(a health.Application) bool {
 		return !slices.Contains(a.Needs, m.Name)
@@ -61,15 +62,17 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 		return Cell{Warn, "The datastore survives. Applications are already down."}
 	case m.Witness:
 		return Cell{Good, text}
+	case len(stranded) > 0 && !v.Armed():
+		return Cell{Warn, text + mayNotRecover}
 	case len(stranded) == 1:
 		return Cell{Warn, fmt.Sprintf("%s %s stays down until you act.", text, stranded[0].Name)}
 	case len(stranded) > 1:
 		return Cell{Warn, fmt.Sprintf("%s %d applications stay down until you act.", text, len(stranded))}
 	case v.isUnprepared(survivor):
-		return Cell{Warn, text + " Some applications may not recover."}
+		return Cell{Warn, text + mayNotRecover}
 	case !v.Applications.Watched:
 		return Cell{Good, text}
-	case v.Applications.Unknown != "" || v.Get(health.NodeNotReady, survivor).Status != health.OK:
+	case v.running().State == Unknown || v.Get(health.NodeNotReady, survivor).Status != health.OK:
 		return Cell{Unknown, text + " The effect on applications is unknown."}
 	}
 	return Cell{Good, text + " Applications recover."}

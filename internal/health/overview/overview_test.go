@@ -198,6 +198,7 @@ func TestNew_ForecastsTheMajority(t *testing.T) {
 		{"w", false, "{b bad The datastore is unavailable until b or w is back.}]"},
 	} {
 		f := facts()
+		f.Applications = health.Applications{}
 		f.Solo = c.solo
 		f.MayLack = c.solo
 		o := New(collect(health.Failover("a", "b", false), fail(health.MemberUnreachable, c.away)), f)
