@@ -24,7 +24,7 @@ func (v view) backup() Cell {
 	case v.Witness != "":
 		return Cell{Unused, "shown on the servers"}
 	case b == nil:
-		return Cell{Unused, "not set up: sudo shimctl backup setup"}
+		return Cell{Unused, "not set up: sudo shimctl backup setup DESTINATION"}
 	case !v.works():
 		return Cell{Unknown, "unknown without the datastore"}
 	case b.Retrying:

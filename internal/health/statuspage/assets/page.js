@@ -34,10 +34,10 @@ const cell = (c) => (c.text === "-" ? faint("–") : marked(c.state, commands(c.
 const fold = (id, title, ...children) => make("details", { id }, make("summary", {}, title), ...children);
 const card = (title, ...children) => make("section", { class: "card" }, make("h3", {}, title), ...children);
 
-// commands sets what follows a colon in a code font, if that is a command.
+// commands sets what follows a colon in a code font, if that is a command and not a sentence about one.
 function commands(text) {
   const parts = text.split(/(: )((?:sudo|shimctl|systemctl|journalctl|kubectl) [\w =\/&-]*\w)(?=$|[.,;] | \()/);
-  return parts.map((part, i) => (i % 3 === 2 ? make("code", {}, part) : part));
+  return parts.map((part, i) => (i % 3 === 2 && !/ (the|shows|there)\b/.test(part) ? make("code", {}, part) : part));
 }
 
 function cause(cluster, c) {
