@@ -68,6 +68,7 @@ func (a *API) LocalServer() *grpc.Server {
 	pb.RegisterBackupControlServer(s, backup.ControlServer{Manager: a.Backup})
 	pb.RegisterDatabasesServer(s, a.Databases)
 	pb.RegisterHostChecksControlServer(s, a.HostReport)
+	pb.RegisterProfilesControlServer(s, profilesControl{})
 	pb.RegisterLostWritesControlServer(s, lostwrites.Server{Archive: a.Agent.LostWrites, Log: a.Log})
 	return s
 }
