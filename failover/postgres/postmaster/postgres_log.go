@@ -28,7 +28,10 @@ const (
 	tailBytes = 64 << 10
 )
 
-func (s *Supervisor) LogPath() string { return filepath.Join(s.cfg.StateDir, "postgres.log") }
+// LogFile is the name of PostgreSQL's log in the state directory.
+const LogFile = "postgres.log"
+
+func (s *Supervisor) LogPath() string { return filepath.Join(s.cfg.StateDir, LogFile) }
 
 // openLog opens PostgreSQL's log for appending.
 func (s *Supervisor) openLog() (*os.File, error) {
@@ -126,7 +129,9 @@ func failureIn(log string) string {
 	all, failure := &pgexec.Lines{}, &pgexec.Lines{}
 	keep := false
 	for line := range strings.Lines(log) {
-		all.Add(line)
+		if !strings.HasPrefix(line, "\t") { // a continuation is usually part of a statement
+			all.Add(line)
+		}
 		if !belongs.MatchString(line) {
 			keep = fatal.MatchString(line) && !refusal.MatchString(line)
 		}
