@@ -25,6 +25,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/k3scmd"
 	"kineshim/cmd/shimctl/membercmd"
+	"kineshim/cmd/shimctl/reportcmd"
 	"kineshim/cmd/shimctl/statuscmd"
 	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/cmd/shimctl/upgradecmd"
@@ -77,6 +78,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		statuscmd.NewHistory(a),
 		doctorcmd.NewDoctor(a),
 		workloadscmd.NewWorkloads(a),
+		reportcmd.NewReport(a),
 		upgradecmd.NewVersion(a))
 	addGroup(root, "maintenance", "Maintenance Commands:",
 		failovercmd.NewPromote(a),

@@ -9,8 +9,11 @@ type File struct {
 	Program bool
 }
 
+// IsSecret reports whether the file has a secret.
+func (f File) IsSecret() bool { return secret.of(f.Key) }
+
 // NeedsPrivacyCheck reports whether the file has a secret, whose mode no other check covers.
-func (f File) NeedsPrivacyCheck() bool { return secret.of(f.Key) && !ownCheck.of(f.Key) }
+func (f File) NeedsPrivacyCheck() bool { return f.IsSecret() && !ownCheck.of(f.Key) }
 
 // Files returns all files that the node reads or runs.
 func (n *Node) Files() []File { return filesIn("", *n) }

@@ -27,6 +27,8 @@ const (
 	program
 	// ownCheck means that another check reports it if everyone can read the secret.
 	ownCheck
+	// confidential keys may have a secret in the value itself.
+	confidential
 
 	anyFile = public | secret | program
 )
@@ -43,6 +45,7 @@ var keyTraits = []struct {
 	{"max_wait", joined},
 	{"timing", joined},
 	{"certificate_lifetime", joined},
+	{"postgres.settings.*", confidential},
 	{"client_tls.cert_file", public},
 	{"client_tls.key_file", secret | ownCheck},
 	{"client_tls.trusted_ca_file", public},
@@ -56,6 +59,9 @@ var keyTraits = []struct {
 	{"alarms.command", machine | program},
 	{"alarms.ca_file", public},
 	{"alarms.mail.password_file", secret},
+	{"alarms.heartbeat.url", confidential},
+	{"alarms.webhooks.*.url", confidential},
+	{"alarms.webhooks.*.user", confidential},
 	{"alarms.heartbeat.url_file", secret},
 	{"alarms.webhooks.*.url_file", secret},
 	{"alarms.webhooks.*.token_file", secret},

@@ -3,6 +3,7 @@ package alarm
 import (
 	"cmp"
 	"errors"
+	"log/slog"
 	"net/url"
 	"slices"
 	"strings"
@@ -25,6 +26,14 @@ func (e *deliveryError) Error() string {
 		return e.summary
 	}
 	return e.summary + ": " + e.detail
+}
+
+// LogValue labels the detail as output, which shimctl report leaves out.
+func (e *deliveryError) LogValue() slog.Value {
+	if e.detail == "" {
+		return slog.StringValue(e.summary)
+	}
+	return slog.StringValue(e.summary + "; output=" + e.detail)
 }
 
 // asDeliveryError returns the deliveryError in err, or one with err's text as its summary.

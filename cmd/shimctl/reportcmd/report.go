@@ -1,0 +1,88 @@
+// Package reportcmd has the command shimctl report.
+package reportcmd
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/internal/config"
+	"kineshim/internal/process/service"
+)
+
+// NewReport returns the command report.
+func NewReport(a *command.App) *cobra.Command {
+	configPath := config.DefaultNodeFile
+	cmd := &cobra.Command{
+		Use: "report [FILE]", Short: "write an archive for a bug report, without secrets", Args: cobra.MaximumNArgs(1),
+		Long: `report collects this server's versions, status, history, doctor's findings, settings, recent logs, and
+goroutine and heap profiles in a .tar.gz file. It also works while kineshim is down, and uploads nothing.
+
+It leaves out passwords, keys, tokens, stored values, and the arguments and output of your own
+scripts. It includes addresses, and the names of machines, users, applications and files.`,
+		Example:     "  sudo shimctl report",
+		Annotations: map[string]string{command.OnlyHere: ""},
+		RunE: command.Run(func(ctx context.Context, args []string) error {
+			m, err := readMachine(configPath)
+			if err != nil {
+				return service.ExplainRoot(err, "shimctl report")
+			}
+			path := m.reportName + ".tar.gz"
+			if len(args) > 0 {
+				path = args[0]
+			}
+			return save(ctx, a, m, path)
+		}),
+	}
+	cmd.Flags().StringVar(&configPath, "config", configPath, "`path` of the node's configuration file")
+	return cmd
+}
+
+func save(ctx context.Context, a *command.App, m *machine, path string) error {
+	out, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("%w: name a new file in a directory that you can write to", err)
+	}
+	err = writeArchive(out, m.reportName, m.collect(ctx, a.Stdout))
+	giveToSudoUser(out)
+	if err := errors.Join(err, ctx.Err(), out.Close()); err != nil {
+		return errors.Join(fmt.Errorf("write the report: %w", err), os.Remove(path))
+	}
+	fmt.Fprintf(a.Stdout, "Wrote %s.\nIt contains names and addresses, so read it before you publish it.\n"+
+		"Run this on the other server too.\n", path)
+	return nil
+}
+
+// giveToSudoUser lets the operator copy the file from the server.
+func giveToSudoUser(f *os.File) {
+	if uid, err := strconv.Atoi(os.Getenv("SUDO_UID")); err == nil {
+		_ = f.Chown(uid, -1) // some file systems have no owners
+	}
+}
+
+func writeArchive(out io.Writer, dir string, files map[string][]byte) error {
+	compressed := gzip.NewWriter(out)
+	archive := tar.NewWriter(compressed)
+	now := time.Now().Truncate(time.Second) // tar would round it into the future
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		header := &tar.Header{Name: dir + "/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		if _, err := archive.Write(files[name]); err != nil {
+			return err
+		}
+	}
+	return errors.Join(archive.Close(), compressed.Close())
+}
