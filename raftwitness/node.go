@@ -70,6 +70,8 @@ type Config struct {
 	logs func(raft.LogStore) raft.LogStore
 	// BeforeWrite, if not nil, delays or fails each transaction on the disk, in tests.
 	BeforeWrite func() error
+	// DiskFault, if not nil, returns a fault that shows without a write, in tests.
+	DiskFault func() error
 	// TuneRaft, if not nil, changes Raft's configuration, in tests.
 	TuneRaft func(*raft.Config)
 	// Older, if not nil, makes this a voter of an older version, in tests.
@@ -211,6 +213,7 @@ func (n *Node) openStore() (err error) {
 		return n.damaged(fmt.Errorf("open the Raft log in %s: %w", n.cfg.Dir, err))
 	}
 	n.store.BeforeWrite = n.cfg.BeforeWrite
+	n.store.DiskFault = n.cfg.DiskFault
 	return nil
 }
 

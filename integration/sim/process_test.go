@@ -113,6 +113,7 @@ func (p *process) openVoter() (err error) {
 			p.ledTerm.Store(max(p.ledTerm.Load(), term))
 			w.locked(func() { w.check.elected(p, term) })
 		},
+		DiskFault: p.inspectDisk,
 		BeforeWrite: func() error {
 			if !opened.Load() {
 				return nil
@@ -188,15 +189,23 @@ func (p *process) fsync(ctx context.Context, times time.Duration) error {
 			return ctx.Err()
 		}
 	}
-	return p.until(ctx, func() (bool, error) {
-		switch {
-		case m.readOnly > 0:
-			return true, syscall.EROFS
-		case m.fullDisk > 0:
-			return true, syscall.ENOSPC
-		}
-		return true, nil
-	})
+	return p.until(ctx, func() (bool, error) { return true, m.diskFault() })
+}
+
+// inspectDisk is what a voter finds by opening its log and reading the free space.
+func (p *process) inspectDisk() (err error) {
+	p.m.w.locked(func() { err = p.m.diskFault() })
+	return err
+}
+
+func (m *machine) diskFault() error {
+	switch {
+	case m.readOnly > 0:
+		return syscall.EROFS
+	case m.fullDisk > 0:
+		return syscall.ENOSPC
+	}
+	return nil
 }
 
 // until calls try under world.mu whenever the process executes and its machine has changed, until it

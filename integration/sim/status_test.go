@@ -18,6 +18,11 @@ var statusScenarios = []scenario{
 		w.sleep(5 * second)
 		w.b.shows("b may lack acknowledged writes (the witness has", "is armed")
 	}},
+	{"the status names an idle witness's read-only disk", func(w *world) {
+		w.w.suffer("read-only", forever)
+		w.sleep(noticeWithin)
+		w.a.shows("its disk is not writable", "is armed")
+	}},
 	{"a replaced server's status doesn't claim an outage", func(w *world) {
 		w.a.command(0, func(ctx context.Context, p *process) bool {
 			r, err := p.control.Replace(ctx, &pb.ReplaceRequest{Node: "b", Alive: true})

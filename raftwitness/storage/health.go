@@ -119,6 +119,11 @@ var (
 
 // inspect looks for faults that can be found without writing.
 func (s *Store) inspect() error {
+	if s.DiskFault != nil {
+		if err := s.DiskFault(); err != nil {
+			return notWritable(err)
+		}
+	}
 	if err := s.verifier.verify(0); errors.Is(err, unix.EIO) {
 		return errUnreadable
 	} else if err != nil {

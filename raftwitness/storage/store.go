@@ -42,6 +42,8 @@ type Store struct {
 	AfterWrite func()
 	// BeforeWrite, if not nil, delays or fails each transaction, in tests.
 	BeforeWrite func() error
+	// DiskFault, if not nil, returns a fault that shows without a write, in tests.
+	DiskFault func() error
 
 	db       *raftboltdb.BoltStore
 	verifier verifier
