@@ -23,7 +23,7 @@ func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
 	s.Node1.Run("k3s kubectl run bare --image " + ContainerImage + ` --overrides '{"spec": {"nodeName": "node1"}}'`)
 	s.gather(s.Node1)
 	s.promote(s.Node1)
-	s.Node2.Until(page.Exactly("sudo shimctl workloads"), "default/db", "exclusive: StatefulSet", "stays up")
+	s.Node2.Until(page.Exactly("sudo shimctl workloads"), "default/db", "needs shimctl node off", "stays up")
 	s.Node2.Run("shimctl workloads --wide", "StatefulSet default/db", "needs proof", "has no controller")
 	s.Node1.Run("! k3s kubectl auth can-i get secrets -A --as system:serviceaccount:kube-system:kineshim")
 	if out, code := s.Node2.Try("echo node1 is off | shimctl node off node1"); code != 5 {
@@ -34,7 +34,7 @@ func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
 	s.Node1.PowerOff()
 	s.await("till moves", func() string { return problem(s.request(tillPort)) })
 	s.Node2.Until("shimctl status || true", "shimctl node off node1")
-	s.Node2.Run("shimctl workloads | tr -s ' '", "default/db down node1", "default/till up node2")
+	s.Node2.Until("shimctl workloads | tr -s ' '", "default/db down node1", "default/till up node2")
 	s.Node2.Run("k3s kubectl get pods -o wide db-0 bare | grep -c 'Running.*node1'", "2")
 	s.Node2.Type("node1 is off", page.Command("node off"), "StatefulSet default/db")
 	s.await("db moves", func() string { return problem(s.request(dbPort)) })

@@ -84,6 +84,7 @@ func (c *Cluster) application(w Workload, silent string) Application {
 func (a *Application) addVolume(v Volume) {
 	if i := slices.IndexFunc(a.Volumes, func(have Volume) bool { return have.Name == v.Name }); i >= 0 {
 		a.Volumes[i].On = union(a.Volumes[i].On, v.On...)
+		slices.Sort(a.Volumes[i].On)
 	} else if v.Name != "" {
 		a.Volumes = append(a.Volumes, v)
 	}

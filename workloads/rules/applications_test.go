@@ -37,3 +37,19 @@ func TestApplications_CountOnlyPodsOnWorkingMachines(t *testing.T) {
 		t.Errorf("an application without a pod must stay in the outage: %+v", o)
 	}
 }
+
+func TestForecast_HostPathDoesNotBlockAnnotatedPod(t *testing.T) {
+	for blocked, source := range map[bool]core.VolumeSource{
+		false: {HostPath: &core.HostPathVolumeSource{Path: "/srv"}},
+		true:  {NFS: &core.NFSVolumeSource{Server: "10.0.0.1"}},
+	} {
+		c := newCluster()
+		p := c.add("Deployment", "till", "node1")
+		p.Annotations[KindAnnotation] = string(Stateless)
+		p.Spec.Volumes = []core.Volume{{Name: "data", VolumeSource: source}}
+		p.Spec.Containers[0].VolumeMounts = []core.VolumeMount{{Name: "data"}}
+		if o := c.Forecast("node1")[0]; o.Blocked != blocked || o.Data.Availability != Unavailable {
+			t.Errorf("%+v", o)
+		}
+	}
+}

@@ -40,6 +40,13 @@ func (c *Cluster) dataOf(p *core.Pod) (worst Data) {
 	return worst
 }
 
+// losesVolume reports whether a volume couldn't be mounted elsewhere. A hostPath can, with that node's files.
+func (c *Cluster) losesVolume(p *core.Pod) bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v core.Volume) bool {
+		return v.HostPath == nil && c.dataIn(p, v).Availability == Unavailable
+	})
+}
+
 func (c *Cluster) dataIn(p *core.Pod, v core.Volume) Data {
 	node := p.Spec.NodeName
 	data := func(a Availability, format string, args ...any) Data { return Data{a, fmt.Sprintf(format, args...)} }

@@ -60,7 +60,7 @@ func (c *Cluster) Forecast(node string) (all []Outcome) {
 			o.Obstacles = union(o.Obstacles, data.Why)
 		}
 		destination, obstacle := c.place(p, free)
-		o.Blocked = o.Blocked || obstacle != "" || data.Availability == Unavailable
+		o.Blocked = o.Blocked || obstacle != "" || c.losesVolume(p)
 		o.Obstacles = union(union(o.Obstacles, obstacle), pulls(p, destination)...)
 		o.Warnings = union(o.Warnings, c.secondWriter(p))
 	}
