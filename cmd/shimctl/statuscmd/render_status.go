@@ -26,6 +26,9 @@ func renderStatus(st *proto.StatusResponse, columns int, wide bool) string {
 	if o.Running.State == overview.Unused && !canListApplications(st) {
 		o.Running.Text = "not listed by this server's older kineshim"
 	}
+	if columns > 0 && !wide {
+		foldDetails(o.Causes)
+	}
 	t.Overview(o, time.Now())
 	shown := strings.Join(slices.Concat(report.Why(), report.Warnings(), report.Do()), "\n")
 	t.WriteString(vipTable(st))
@@ -54,6 +57,16 @@ func renderStatus(st *proto.StatusResponse, columns int, wide bool) string {
 		t.Lines("", backupLine(st.GetBackup()))
 	}
 	return t.String()
+}
+
+// foldDetails shortens the details of an outage, where the later ones are mostly its symptoms' errors.
+func foldDetails(causes []overview.Cause) {
+	const kept = 3
+	for i, c := range causes {
+		if more := len(c.Details) - kept; c.State == overview.Bad && more > 0 {
+			causes[i].Details = append(c.Details[:kept], fmt.Sprintf("and %d more: add --wide", more))
+		}
+	}
 }
 
 // canListApplications recognizes 0.5.0 and later by one of their checks. Older releases send no

@@ -137,6 +137,18 @@ func TestRenderStatus_NotesDoNotRepeatTable(t *testing.T) {
 	}
 }
 
+func TestRenderStatus_FoldsDetailsOnlyOnTerminal(t *testing.T) {
+	const last = "the last reason"
+	st := Orphaned()
+	st.NotArmed = []string{"first", "second", "third", last}
+	if text := renderStatus(st, 80, false); strings.Contains(text, last) || !strings.Contains(text, "more: add --wide") {
+		t.Error(text)
+	}
+	if text := renderStatus(st, 80, true) + renderStatus(st, 0, false); strings.Count(text, last) != 2 {
+		t.Error(text)
+	}
+}
+
 func TestShowLSN(t *testing.T) {
 	if got := showLSN(0x16_B374D848); got != "16/B374D848" {
 		t.Errorf("LSN: got %q", got)
