@@ -165,7 +165,8 @@ func TestStatus_AdvisesOnOutdatedMember(t *testing.T) {
 		st.Armed, st.NotArmed = false, []string{"w runs an older version"}
 		st.Nodes[2].Reachable = false
 	})
-	shimctl.Invoke(t, []string{Serve(t, &FakeNode{OnStatus: Always(st)})}, "", "status", "--wide").Expect(t, exitcode.NotArmed,
+	shimctl.Invoke(t, []string{Serve(t, &FakeNode{OnStatus: Always(st)})}, "", "status", "--wide").Expect(t,
+		exitcode.NotArmed,
 		"do:   install the other members' version on w", "timeline 4, level 2,")
 }
 
