@@ -32,7 +32,7 @@ func TestIdleWitness_WritesNothing(t *testing.T) {
 	must(t, r.KillNode(cluster.Witness)) // so that earlier tests don't affect its memory use
 	r.start(t, cluster.Witness)
 	r.waitArmed(t)
-	time.Sleep(settleFor) // what the last test left behind
+	time.Sleep(3 * settleFor) // what the last test left behind, and the incident of this restart
 	pid := r.PID(cluster.Witness)
 	// A stall can cause an election or make the primary go solo. The witness stores both, so the
 	// measurement then starts again.

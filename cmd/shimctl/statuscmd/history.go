@@ -13,6 +13,8 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health/overview/terminal"
 	"kineshim/proto"
 )
 
@@ -54,7 +56,8 @@ func showHistory(ctx context.Context, a *command.App, format command.Format, las
 		h.Events = h.Events[max(0, len(h.Events)-last):]
 		h.Incidents = h.Incidents[max(0, len(h.Incidents)-last):]
 	}
-	text := renderHistory(h.GetEvents()) + renderIncidents(h.GetIncidents())
+	columns, _ := termsafe.Size(a.Stdout)
+	text := renderHistory(h.GetEvents()) + renderIncidents(h.GetIncidents(), columns)
 	if format == command.JSON {
 		if text, err = render.JSON(h); err != nil {
 			return err
@@ -82,21 +85,17 @@ func renderHistory(events []*proto.HistoryEvent) string {
 	return b.String()
 }
 
-func renderIncidents(incidents []*proto.Incident) string {
-	var b strings.Builder
+func renderIncidents(incidents []*proto.Incident, columns int) string {
+	t := &terminal.Text{Columns: columns}
 	for _, in := range incidents {
 		from := time.UnixMilli(in.GetFromUnixMilli())
 		end := "still open"
 		if until := in.GetUntilUnixMilli(); until != 0 {
 			end = "over after " + time.UnixMilli(until).Sub(from).String()
 		}
-		fmt.Fprintf(&b, "\nIncident at %s, %s\n", from.Format(time.DateTime), end)
-		for _, line := range in.GetStory() {
-			fmt.Fprintln(&b, render.Indent(line))
-		}
-		for _, do := range in.GetDo() {
-			fmt.Fprintln(&b, render.Indent("do: "+do))
-		}
+		fmt.Fprintf(t, "\nIncident at %s, %s\n", from.Format(time.DateTime), end)
+		t.Lines("  ", in.GetStory()...)
+		t.Lines("  do: ", in.GetDo()...)
 	}
-	return b.String()
+	return t.String()
 }

@@ -150,8 +150,11 @@ func TestNotifier_FailoverWaitsForTheNewPrimary(t *testing.T) {
 	w.pass(20 * time.Second)
 	w.expect()
 	w.members["b"].serves = true
-	w.pass(10 * time.Second)
+	w.observe(10*time.Second, down(health.PodsPinned, "shop/db"))
 	w.expect("b failed_over news")
+	if text := w.last().Text; strings.Contains(text, "ARE DOWN") || !strings.Contains(text, "if that lasts: shop/db") {
+		t.Errorf("it announces an outage that may never be closed:\n%s", text)
+	}
 }
 
 func TestJournal_IsolatedMemberInventsNoOutage(t *testing.T) {
@@ -167,5 +170,19 @@ func TestJournal_IsolatedMemberInventsNoOutage(t *testing.T) {
 				t.Errorf("on %s: %q", s.self.Name, got)
 			}
 		}
+	}
+}
+
+func TestJournal_SetupIsNoIncident(t *testing.T) {
+	w := newWorld(t, "")
+	pair := w.rec.History[1]
+	w.rec.History = w.rec.History[:1]
+	w.armed = false
+	w.pass(time.Minute)
+	pair.AtUnixMilli = w.now.UnixMilli()
+	w.rec.History = append(w.rec.History, pair)
+	w.pass(10 * time.Second) // the report follows the record
+	if got := w.members["a"].history(); got != nil {
+		t.Error(got)
 	}
 }

@@ -124,8 +124,10 @@ func (j *journal) save() {
 
 // observe records the view of the member named self.
 func (j *journal) observe(self string, v View, now time.Time) {
-	paired := slices.ContainsFunc(v.Record.History, func(e record.Event) bool { return e.Kind == record.Pair })
-	if v.Record.Epoch <= 1 && !paired { // setting up a cluster is no incident
+	var setUp time.Time // setting up a cluster is no incident
+	if i := slices.IndexFunc(v.Record.History, func(e record.Event) bool { return e.Kind == record.Pair }); i >= 0 {
+		setUp = time.UnixMilli(v.Record.History[i].AtUnixMilli)
+	} else if v.Record.Epoch <= 1 {
 		return
 	}
 	o := incident.Observation{Now: now, Record: v.Record}
@@ -137,7 +139,8 @@ func (j *journal) observe(self string, v View, now time.Time) {
 	})
 	o.Report = v.Report.Where(func(c health.Condition) bool {
 		onlyHere := servedElsewhere && c.Code == health.DatastoreUnavailable && c.Fails()
-		return !onlyHere && !v.isAbandoned(c.Subject)
+		fromSetup := c.Fails() && c.Impact == health.NotArmed && now.Add(-c.Age).Before(setUp)
+		return !onlyHere && !fromSetup && !v.isAbandoned(c.Subject)
 	})
 	j.update(func(e *entries) {
 		o.Started = j.started

@@ -83,8 +83,12 @@ func compose(k Kind, m condition, now health.Report) Message {
 		f.Headline = "There was a failover, but the datastore is unavailable now."
 	}
 	if !f.Act { // only the whole report can say that no action is required
+		notDue := now.Problems().Where(func(c health.Condition) bool { return !c.IsDue() })
+		if names, _ := notDue.DownApplications(); len(names) > 0 {
+			f.Why = append(f.Why, "not back yet, and you get an alarm if that lasts: "+strings.Join(names, ", "))
+		}
 		for _, c := range now.Problems() {
-			if m.Open && slices.Contains(f.Codes, c.Code) {
+			if m.Open && slices.Contains(f.Codes, c.Code) || len(c.Applications) > 0 && !c.IsDue() {
 				continue
 			}
 			f.Why = append(f.Why, "still open: "+c.Summary)
@@ -153,6 +157,9 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		f.Headline = "The certificate has been renewed."
 	default:
 		f.Headline = "Resolved. This is no longer the case: " + problem.Headline
+		if slices.Contains(problem.Codes, health.ServerSwitchedOff) {
+			f.Headline = "Resolved: the server that was switched off is running again."
+		}
 	}
 	return f
 }

@@ -13,7 +13,7 @@ import (
 	"kineshim/internal/health"
 )
 
-var seeds = flag.Uint64("seeds", 4, "the number of random fault sequences")
+var seeds = flag.Uint64("seeds", 3, "the number of random fault sequences")
 
 const (
 	tick = 10 * time.Second

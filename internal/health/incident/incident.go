@@ -152,14 +152,16 @@ func (in Incident) changes(r *record.Record) (all []string) {
 			all = append(all, fmt.Sprintf(text, e.Node))
 		}
 	}
-	return all
+	return slices.Compact(all)
 }
 
-// Remedies returns what is left to do about its open faults.
+// Remedies returns what is left to do about its open faults, starting with the root causes.
 func (in Incident) Remedies(r health.Report) []string {
-	return r.Where(func(c health.Condition) bool {
+	open := r.Where(func(c health.Condition) bool {
 		return slices.ContainsFunc(faultsOf(c, time.Time{}), func(f Fault) bool { return Log(in).open(f) >= 0 })
-	}).Do()
+	})
+	causes := open.Where(func(c health.Condition) bool { return c.Code.Check().Explains })
+	return append(causes, open...).Do()
 }
 
 func labeled(label string, lines []string) (all []string) {
