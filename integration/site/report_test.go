@@ -15,7 +15,7 @@ sed -i 's,^,http://127.0.0.1:1/,' url heartbeat
 printf 'ip=127.0.0.1\npassword=PLANTED-fence\n' >fence
 printf 'PLANTED-access-key\nPLANTED-secret-key\n' >s3
 printf '#!/bin/sh\necho "$@" PLANTED-in-script; exit 1\n' >script
-printf '#!/bin/sh\ncat; exit 1\n' >agent
+printf '#!/bin/sh\ncat; echo PLANTED-in-agent; exit 1\n' >agent
 chmod +x script agent
 cat >>kineshim.yaml <<END
 # PLANTED-comment
@@ -50,6 +50,7 @@ func TestReport_HasNoSecretsOrValues(t *testing.T) {
 	h.Until(`psql postgres://wiki:PLANTED-database@127.0.0.1:5555/wiki -c "SELECT 'PLANTED-row'::int" 2>&1 || true`,
 		"invalid input syntax")
 	h.Until("journalctl -u kineshim", "PLANTED-hook", "PLANTED-argument PLANTED-in-script")
+	h.Run("shimctl doctor || true", "PLANTED-in-agent")
 	h.Run("grep PLANTED-row /var/lib/kineshim/postgres.log")
 
 	// The log gets the secrets too, as if a server had quoted them in an error.

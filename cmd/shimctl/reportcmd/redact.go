@@ -25,6 +25,8 @@ var (
 		regexp.MustCompile(`(://[^\s?"]*\?)[^\s"]+`),
 		// The output of an operator's script or alarm service, in both formats of the log.
 		regexp.MustCompile(`( output=|"output":).*`),
+		// That of a power switch's agent, which is also in the status.
+		regexp.MustCompile(`(\(exit code \d+\): ).*`),
 		// PostgreSQL's messages, where an error of ours quotes them, may contain statements and rows.
 		regexp.MustCompile(`(\b(?:ERROR|DETAIL|CONTEXT|STATEMENT|QUERY): |Command was: |\[\d+\] \S+@\S+ ).*`),
 	}
