@@ -176,6 +176,7 @@ func TestPage_MatchesStatusThroughFailover(t *testing.T) {
 	w.shows("b is the primary. Automatic failover is NOT ARMED")
 	a.shows("This machine hasn't responded since")
 	b.picture("not-armed")
+	b.keepsSelection("systemctl status kineshim")
 	must(t, c.KillNode(cluster.B))
 	w.shows("DATASTORE UNAVAILABLE", "b was the last primary")
 	w.picture("witness")
@@ -215,6 +216,24 @@ func compare(ctx context.Context, c *cluster.Cluster, page *tab) (late time.Dura
 		time.Sleep(20 * time.Millisecond)
 	}
 	return 0, fmt.Errorf("%w: the status is %q, shown: %t", errors.Join(ctx.Err()), headline, shown)
+}
+
+// keepsSelection selects the first command, as if to copy it, and updates another part of the page.
+func (p *tab) keepsSelection(want string) {
+	p.t.Helper()
+	const script = `fetch("?part=view.json").then((r) => r.json()).then((view) => {
+		showView(view);
+		getSelection().selectAllChildren(document.querySelector("code"));
+		view.clusters[0].facts.pop();
+		showView(view);
+		return getSelection().toString();
+	})`
+	await := func(e *runtime.EvaluateParams) *runtime.EvaluateParams { return e.WithAwaitPromise(true) }
+	var got string
+	must(p.t, chromedp.Run(p, chromedp.Evaluate(script, &got, await)))
+	if got != want {
+		p.t.Errorf("selected: %q, want %q", got, want)
+	}
 }
 
 // usable checks the page on a phone, with a keyboard and for a screen reader.

@@ -125,10 +125,21 @@ function keepingPlace(change) {
   if (focus && !focus.isConnected && byId(focus.id)) byId(focus.id).querySelector("summary").focus();
 }
 
+// update replaces only the children that have changed, so that a selected command stays selected.
+function update(parent, children) {
+  children.forEach((child, i) => {
+    const old = parent.children[i];
+    child.source = child.outerHTML;
+    if (!old) parent.append(child);
+    else if (old.source !== child.source) old.replaceWith(child);
+  });
+  while (parent.children.length > children.length) parent.lastChild.remove();
+}
+
 function showView(view) {
   const one = some(view.clusters).length === 1;
   keepingPlace(() => {
-    byId("clusters").replaceChildren(...some(view.clusters).flatMap((c) => (one ? [banner(c, "h1"), ...details(c)]
+    update(byId("clusters"), some(view.clusters).flatMap((c) => (one ? [banner(c, "h1"), ...details(c)]
       : [banner(c, "h2"), make("details", { class: "cluster", id: "cluster-" + c.id }, make("summary", {}, "Details of cluster " + c.id), details(c))])));
     showHistory();
   });
