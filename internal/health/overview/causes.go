@@ -88,7 +88,7 @@ func describe(root health.Condition, group health.Report, said lines) Cause {
 	for _, c := range group {
 		switch {
 		case c.Code == health.FailoverNotArmed: // Overview.Failover says it
-		case c.ImpliedBy != "" || c.Code == health.DatastoreUnavailable:
+		case c.ImpliedBy != "" || c.Code == health.DatastoreUnavailable || c.Code == health.NodeNotReady:
 			cause.Details = append(cause.Details, said.fresh(sentence(c))...)
 		case c.Code == root.Code && c.Subject != root.Subject:
 			cause.Summary += " " + c.Summary

@@ -55,14 +55,17 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 	stranded := slices.DeleteFunc(slices.Clone(v.Applications.Rows), func(a health.Application) bool {
 		return !slices.Contains(a.Needs, m.Name)
 	})
+	uncertain := slices.ContainsFunc(v.Applications.Rows, func(a health.Application) bool {
+		return a.IfFails == health.MayStayDown && slices.Contains(a.On, m.Name)
+	})
 	switch {
 	case !m.Witness && v.cannotRunPods(survivor):
 		return Cell{Bad, "Its applications go down: " + survivor + " can't run them."}
 	case v.Worst().IsOutage():
-		return Cell{Warn, "The datastore survives. Applications are already down."}
+		return Cell{Warn, "The datastore survives. The outage continues."}
 	case m.Witness:
 		return Cell{Good, text}
-	case len(stranded) > 0 && !v.Armed():
+	case uncertain:
 		return Cell{Warn, text + mayNotRecover}
 	case len(stranded) == 1:
 		return Cell{Warn, fmt.Sprintf("%s %s stays down until you act.", text, stranded[0].Name)}

@@ -126,9 +126,9 @@ func (v view) failover() Cell {
 	}
 	switch c := v.Get(health.FailoverNotArmed, ""); {
 	case v.fails("", health.DatastoreUnavailable) && v.Primary != "":
-		return Cell{Bad, "No server is serving. " + v.Primary + " was the last primary."}
+		return Cell{Bad, "No primary answers here. " + v.Primary + " was the last primary."}
 	case v.fails("", health.DatastoreUnavailable):
-		return Cell{Bad, "No server is serving."}
+		return Cell{Bad, "No primary answers here."}
 	case !v.Serving():
 		return Cell{Unknown, cmp.Or(v.Get(health.DatastoreUnavailable, "").Summary, "Unknown.")}
 	case !v.works():

@@ -71,6 +71,8 @@ func generate(seed uint64) (health.Report, Facts) {
 	case 2:
 		f.Applications.Unknown = "no answer"
 	case 3:
+		f.Applications.Rows[1].On = []string{"a", "b"}
+	case 4:
 		f = Facts{Witness: "w", Primary: "a", Members: f.Members}
 	}
 	return r, f
@@ -157,9 +159,10 @@ func checkRows(check implies, r health.Report, o Overview) {
 	for _, a := range o.Applications {
 		check("a lost application is an outage", a.Health.State == Bad, o.State == Bad && o.Running.State == Bad)
 		check("the summary covers each application", a.Health.State != Good, o.Running.State != Good)
+		check("a doubt isn't green", a.IfLost.Text == health.MayStayDown, a.IfLost.State != Good)
 		for _, server := range a.On {
 			check("an application shares its server's fate", outcomes[server] == Bad, a.IfLost.State != Good)
-			check("a good outcome covers applications", a.IfLost.State == Warn, outcomes[server] != Good)
+			check("a good outcome covers applications", a.IfLost.State == Warn && len(a.On) == 1, outcomes[server] != Good)
 		}
 	}
 }
