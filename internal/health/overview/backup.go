@@ -36,10 +36,23 @@ func (v view) backup() Cell {
 	case slices.ContainsFunc(checks, health.Condition.IsDoubtful):
 		return Cell{Unknown, "stored, but not all checks have run yet"}
 	}
+	return v.volumeBackups()
+}
+
+// volumeBackups is for a datastore whose backup is current.
+func (v view) volumeBackups() Cell {
+	var all []health.Volume
 	for _, a := range v.Applications.Rows {
-		if slices.ContainsFunc(a.Volumes, func(volume health.Volume) bool { return volume.BackupAt.IsZero() }) {
-			return Cell{Unused, "the datastore is backed up, but not every volume"}
-		}
+		all = append(all, a.Volumes...)
+	}
+	const datastore = "the datastore is backed up"
+	switch {
+	case !v.Applications.Watched:
+		return Cell{Good, datastore}
+	case v.Applications.Unknown != "", slices.ContainsFunc(all, func(o health.Volume) bool { return o.BackupUnknown }):
+		return Cell{Unknown, datastore + "; the volumes are unknown"}
+	case slices.ContainsFunc(all, func(o health.Volume) bool { return o.BackupAt.IsZero() }):
+		return Cell{Unused, datastore + ", but not every volume"}
 	}
 	return Cell{Good, "up to date"}
 }

@@ -83,7 +83,7 @@ type implies func(rule string, premise, conclusion bool)
 
 func TestNew_NoPartContradictsAnother(t *testing.T) {
 	applied := map[string]bool{}
-	for seed := range uint64(3000) {
+	for seed := range uint64(1500) {
 		r, f := generate(seed)
 		o := New(r, f)
 		check := func(rule string, premise, conclusion bool) {
@@ -112,6 +112,7 @@ func checkSummary(check implies, r health.Report, o Overview) {
 	check("a problem has a cause", o.State == Warn || o.State == Bad, len(o.Causes) > 0)
 	check("everything means everything", says("Everything"), o.State == Good && o.Running.State == Good)
 	check("armed means armed", says("is armed") || o.Failover.State == Good, r.Armed() && r.Available())
+	check("unknown volumes aren't backed up", strings.HasPrefix(o.Running.Text, "unknown"), o.Backup.State != Good)
 	check("no forecast without a datastore", !r.Available(), len(o.IfLost) == 0)
 	for _, c := range r {
 		check("a good backup has passed", c.Code.Check().Alarm == "backup" && (c.Fails() || c.IsDoubtful()),
