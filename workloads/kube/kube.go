@@ -5,6 +5,7 @@ package kube
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -138,6 +139,9 @@ func (c *Client) Delete(ctx context.Context, r Resource, name string, o metav1.D
 
 func send(ctx context.Context, verb string, r Resource, name string, request *rest.Request, in, out any) error {
 	if err := roundTrip(ctx, request.AbsPath(r.path(name)), in, out); err != nil {
+		if withURL, ok := errors.AsType[*url.Error](err); ok {
+			err = withURL.Err
+		}
 		return fmt.Errorf("%s %s: %w", verb, path.Join(r.Plural, r.Namespace, name), err)
 	}
 	return nil

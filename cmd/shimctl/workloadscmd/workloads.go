@@ -36,6 +36,9 @@ elsewhere, such as too little memory or a missing image.`
 		return withWorkloads(ctx, a, func(ctx context.Context, n *client.Node, c proto.WorkloadsControlClient) error {
 			r, err := c.Report(ctx, &proto.WorkloadsRequest{})
 			if err != nil {
+				if cached := n.Status.GetApplications(); cached != nil && format == command.Table {
+					renderApplications(a.Stdout, proto.ApplicationsOf(cached), time.Now())
+				}
 				return client.ExplainRefusal(n, err)
 			}
 			// Report has refreshed the rows, and the status has checked them against the other server's view.
