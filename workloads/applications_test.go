@@ -140,3 +140,17 @@ func TestManager_HoldOffNamesItsEnd(t *testing.T) {
 		w.awaitRescue(w.node1, time.Until(end)+moveAfter)
 	})
 }
+
+func TestManager_OutageLastsUntilTheApplicationIsReady(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.node2.powerOff()
+		w.run(warmUp)
+		w.podsCrash = true
+		w.node2.powerOn()
+		w.run(6 * time.Minute)
+		c := w.node1.condition(health.PodsPending, "")
+		w.require("printer is down", c.Fails() && slices.Contains(c.Applications, "default/printer"))
+		w.heal()
+		w.await("the outage ends", 2*statusEvery, w.node1.healthy)
+	})
+}

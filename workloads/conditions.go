@@ -75,9 +75,7 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	if c.Pods != nil {
 		o.survey = m.surveyOf(c, silent)
 	}
-	if c.Troubled(silent, o.at) {
-		o.outage = c.Outage(silent, o.at).Continue(earlier.outage, o.survey.applications)
-	}
+	o.outage = c.Outage(silent, o.at).Continue(earlier.outage, o.survey.applications, c.Troubled(silent, o.at))
 	o.schedulable = m.schedulable(c)
 	o.booting = rules.Booting(c.Server(m.cfg.Self), o.at)
 	if n := c.Server(m.cfg.Other); n != nil {

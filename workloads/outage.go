@@ -103,6 +103,11 @@ func (s standpoint) waiting(c health.Condition, down string) health.Condition {
 }
 
 func (s standpoint) pending(c health.Condition, down string) health.Condition {
+	const describe = "kubectl describe pod shows why they don't start"
+	if down == "" {
+		c.Summary += ": their server is back, but they haven't become ready."
+		return c.Do(describe)
+	}
 	for _, name := range s.maintenance {
 		if !slices.Contains(s.outage.Down, name) {
 			c.Summary += fmt.Sprintf(": %s is down, and %s is in maintenance.", down, name)
@@ -110,7 +115,7 @@ func (s standpoint) pending(c health.Condition, down string) health.Condition {
 		}
 	}
 	c.Summary += fmt.Sprintf(": %s is down, and their replacement pods are not ready.", down)
-	return c.Do("kubectl describe pod shows why they don't start")
+	return c.Do(describe)
 }
 
 func (s standpoint) pinned(c health.Condition, down string) health.Condition {

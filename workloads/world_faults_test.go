@@ -16,6 +16,8 @@ type faults struct {
 	budgetExhausted bool
 	// endpointsStuck stops the updates of the EndpointSlices of pods.
 	endpointsStuck bool
+	// podsCrash keeps pods from becoming ready.
+	podsCrash bool
 	// writeLatency delays each change of a Kubernetes object.
 	writeLatency time.Duration
 	// onStep is called before and after each effect, and may change the world. The manager gets its error.

@@ -73,7 +73,7 @@ func (m *machine) runKubelet() {
 		if starts {
 			m.w.logf("%s starts pod %s", m.name, p.UID)
 		}
-		if starts || statusDue {
+		if (starts || statusDue) && !m.w.podsCrash {
 			p.Status.Conditions = []core.PodCondition{{Type: core.PodReady, Status: core.ConditionTrue}}
 		}
 		containers[p.UID] = p.app

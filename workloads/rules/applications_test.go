@@ -32,7 +32,7 @@ func TestApplications_CountOnlyPodsOnWorkingMachines(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	o := c.Outage("second", now).Continue(Outage{Waiting: []Workload{podless, want[2].Workload}}, got)
+	o := c.Outage("second", now).Continue(Outage{Waiting: []Workload{podless, want[2].Workload}}, got, true)
 	if !cmp.Equal(o.Pending, []Workload{podless}) {
 		t.Errorf("an application without a pod must stay in the outage: %+v", o)
 	}

@@ -25,6 +25,8 @@ type Outage struct {
 	Waiting, Pinned, Pending []Workload
 	// Starting have pods on a server that has just returned.
 	Starting []Workload
+	// Unrecovered were down in an earlier outage, and haven't been ready since.
+	Unrecovered []Workload
 }
 
 // Outage needs the pods only if Troubled is true. silent is a server whose machine is known to be
@@ -72,14 +74,20 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 func (o Outage) All() []Workload { return slices.Concat(o.Waiting, o.Pinned, o.Pending, o.Starting) }
 
 // Continue keeps the applications of an earlier outage until they are ready. They may have no pod at all.
-func (o Outage) Continue(earlier Outage, applications []Application) Outage {
+// They count as starting only while a server has just returned.
+func (o Outage) Continue(earlier Outage, applications []Application, troubled bool) Outage {
+	wereDown := slices.Concat(earlier.Waiting, earlier.Pinned, earlier.Pending, earlier.Unrecovered)
 	for _, a := range applications {
+		if a.Ready > 0 || !slices.Contains(wereDown, a.Workload) {
+			continue
+		}
+		o.Unrecovered = append(o.Unrecovered, a.Workload)
 		switch {
-		case a.Ready > 0 || !slices.Contains(earlier.All(), a.Workload) || slices.Contains(o.All(), a.Workload):
-		case len(o.Down) > 0:
-			o.Pending = append(o.Pending, a.Workload)
-		default:
+		case slices.Contains(o.All(), a.Workload):
+		case troubled && len(o.Down) == 0:
 			o.Starting = append(o.Starting, a.Workload)
+		default:
+			o.Pending = append(o.Pending, a.Workload)
 		}
 	}
 	return o
