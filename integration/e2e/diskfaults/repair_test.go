@@ -189,10 +189,8 @@ func (c *trial) needsReplacement(s *proto.StatusResponse) bool {
 		command = "shimctl witness replace"
 	}
 	return slices.ContainsFunc(checks.Report(s).Do(), func(advice string) bool {
-		if !strings.Contains(advice, command) {
-			return false
-		} else if !strings.Contains(advice, "If its log") {
-			return true
+		if !strings.Contains(advice, "on "+c.victim+": systemctl ") { // which leads to its log
+			return strings.Contains(advice, command)
 		}
 		log, _ := os.ReadFile(c.LogPath(c.victim))
 		return strings.Contains(string(log[c.logOffset:]), command)
