@@ -148,6 +148,8 @@ func TestManager_OutageLastsUntilTheApplicationIsReady(t *testing.T) {
 		w.podsCrash = true
 		w.node2.powerOn()
 		w.run(6 * time.Minute)
+		w.node1.kill()
+		w.run(warmUp)
 		c := w.node1.condition(health.PodsPending, "")
 		w.require("printer is down", c.Fails() && slices.Contains(c.Applications, "default/printer"))
 		w.heal()

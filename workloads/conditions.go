@@ -58,7 +58,11 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	if v.Silent {
 		silent = m.cfg.Other
 	}
-	if c.Pods == nil && (c.Troubled(silent, o.at) || m.taintsMatter(c)) {
+	earlier := m.standpoint()
+	if earlier.at.IsZero() {
+		earlier.outage.Unrecovered = m.loadUnrecovered()
+	}
+	if c.Pods == nil && (c.Troubled(silent, o.at) || len(earlier.outage.Unrecovered) > 0 || m.taintsMatter(c)) {
 		return m.observePods(ctx, a)
 	}
 	o.copiesUnknown = a.addReplicas(ctx, c)
@@ -70,12 +74,14 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 		}
 		o.rebuilding, o.single = appendCopies(o.rebuilding, n.Name, rebuilding), appendCopies(o.single, n.Name, single)
 	}
-	earlier := m.standpoint()
 	o.survey = earlier.survey
 	if c.Pods != nil {
 		o.survey = m.surveyOf(c, silent)
 	}
 	o.outage = c.Outage(silent, o.at).Continue(earlier.outage, o.survey.applications, c.Troubled(silent, o.at))
+	if !slices.Equal(o.outage.Unrecovered, earlier.outage.Unrecovered) {
+		m.saveUnrecovered(o.outage.Unrecovered)
+	}
 	o.schedulable = m.schedulable(c)
 	o.booting = rules.Booting(c.Server(m.cfg.Self), o.at)
 	if n := c.Server(m.cfg.Other); n != nil {
@@ -117,7 +123,11 @@ func (m *Manager) Conditions() []health.Condition {
 	if s.disabled {
 		s = standpoint{self: s.self, other: s.other}
 		s.schedulable = health.Pass(health.NodeUnschedulable, s.self)
-		return append(slices.Concat(s.nodes(), s.volumes(), s.pods()), s.access())
+		pods := s.pods()
+		for i := range pods {
+			pods[i].Disabled = true
+		}
+		return append(slices.Concat(s.nodes(), s.volumes(), pods), s.access())
 	}
 	var all []health.Condition
 	if s.current() || s.failure != nil {

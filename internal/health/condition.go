@@ -74,6 +74,8 @@ type Condition struct {
 	// Unsupported means that an older release can't report it, or that the check isn't installed. The status is
 	// then unknown, or a guess.
 	Unsupported bool `json:"unsupported,omitempty"`
+	// Disabled means that it passes only because its feature is switched off.
+	Disabled bool `json:"disabled,omitempty"`
 
 	// The Collector sets the fields below.
 

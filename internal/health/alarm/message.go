@@ -76,6 +76,9 @@ func compose(k Kind, m condition, now health.Report) Message {
 	case m.OutageOver:
 		f.Headline = "The applications are up again. " + f.Headline
 	}
+	if !m.Open && m.Impact == health.ApplicationsDown && now.Get(health.PodsPending, "").Disabled {
+		f.Headline = "Resolved: kineshim no longer watches the applications, which may still be down."
+	}
 	if k == FailedOver && (now.Armed() || slices.ContainsFunc(now, isSwitchedOff)) {
 		f.Do = nil // it is back, or waiting won't bring it back
 	}
