@@ -31,10 +31,11 @@ func (n *Notifier) targetFor(a announcement) *target {
 	return n.targets[max(0, slices.IndexFunc(n.targets, func(x *target) bool { return x.id == a.Channel }))]
 }
 
-// awaiting returns the announcements that a closing message to the target closes.
-func (n *Notifier) awaiting(x *target, k Kind, member string) announcements {
+// awaiting returns the announcements that a closing message to the target closes. Another member's may be about
+// a different problem of that kind.
+func (n *Notifier) awaiting(x *target, k Kind, member string, v View) announcements {
 	return slices.DeleteFunc(slices.Clone(n.journal.read().Announced), func(a announcement) bool {
-		return !a.awaits(k, member) || n.targetFor(a) != x
+		return !a.awaits(k, member) || n.targetFor(a) != x || a.Sender != member && !a.isOver(v)
 	})
 }
 
@@ -106,17 +107,21 @@ func (n *Notifier) hasRecovered(a announcement, v View) bool {
 		(n.state.Conditions[k].Open || n.state.firingAgain(k) || n.state.Targets[n.targetFor(a).name][k].Open) {
 		return false
 	}
+	return a.isOver(v)
+}
+
+func (a announcement) isOver(v View) bool {
 	c := a.condition()
-	conditions := v.conditions(k, a.Sender)
+	conditions := v.conditions(a.Kind, a.Sender)
 	return len(conditions) > 0 && !slices.ContainsFunc(conditions, func(x health.Condition) bool {
-		aboutLostSender := a.Fired == nil && x.Subject == a.Sender && x.ImpliedBy != "" && k.isShared()
+		aboutLostSender := a.Fired == nil && x.Subject == a.Sender && x.ImpliedBy != "" && a.Kind.isShared()
 		return c.awaits(x) && !aboutLostSender
 	})
 }
 
 // closeOrphan sends the closing message for another member's alarm, unless the previous one covered it.
 func (n *Notifier) closeOrphan(ctx context.Context, x *target, a announcement, v View, now time.Time) error {
-	closed := n.awaiting(x, a.Kind, a.Sender)
+	closed := n.awaiting(x, a.Kind, a.Sender, v)
 	if closed.index(a) < 0 {
 		return nil
 	}

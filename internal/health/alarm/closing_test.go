@@ -186,3 +186,53 @@ func TestJournal_SetupIsNoIncident(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestJournal_WaitsForTheClock(t *testing.T) {
+	w := newWorld(t, "")
+	w.kill("a")
+	w.now = w.now.AddDate(0, -3, 0)
+	w.revive("b")
+	w.pass(time.Minute)
+	if got := w.members["b"].history(); got != nil {
+		t.Error(got)
+	}
+}
+
+func TestClosing_LaterFaultDoesNotReplaceTheStory(t *testing.T) {
+	w := newWorld(t, "a")
+	w.pass(time.Minute)
+	db := down(health.PodsWaiting, "shop/db")
+	w.observe(15*time.Minute, db)
+	w.observe(time.Minute, db, health.Fail(health.KubernetesUnreachable, "a", "k3s is down"))
+	w.observe(time.Minute, db)
+	w.observe(time.Minute)
+	if m := w.last(); !slices.Contains(m.Story, "down: shop/db, for 17m0s") {
+		t.Error(m.Text)
+	}
+}
+
+func TestClosing_LeavesOtherProblemOfItsKindOpen(t *testing.T) {
+	w := newWorld(t, "ab")
+	w.members["a"].data = []health.Condition{health.Fail(health.BackupDamaged, "", "damaged")}
+	w.pass(time.Minute)
+	w.kill("a")
+	unknown := health.Unsure(health.BackupDamaged, "", "")
+	w.observe(time.Minute, unknown, health.Fail(health.BackupBehind, "", "behind"))
+	w.observe(time.Minute, unknown)
+	w.observe(2 * time.Minute)
+	if m := w.last(); m.State != stateResolved || !slices.Contains(m.Codes, health.BackupDamaged) {
+		t.Error(m.Text)
+	}
+}
+
+func TestClosing_FlappingOutageIsMerged(t *testing.T) {
+	w := newWorld(t, "abw")
+	for range 20 {
+		w.observe(2*time.Minute, podsDown)
+		w.observe(20 * time.Second)
+	}
+	w.pass(stableAfter)
+	if m := w.last(); len(w.got) > flappingPerHour+2 || m.State != stateResolved || m.LeftOut == 0 {
+		t.Errorf("%q, and last:\n%s", w.got, m.Text)
+	}
+}

@@ -143,9 +143,20 @@ func (j *journal) observe(self string, v View, now time.Time) {
 		return !onlyHere && !fromSetup && !v.isAbandoned(c.Subject)
 	})
 	j.update(func(e *entries) {
+		if now.Sub(j.started) < clockSync && isBehind(now, v.Record) {
+			return
+		}
 		o.Started = j.started
 		e.Faults = e.Faults.Observe(o)
 	})
+}
+
+// clockSync is how long a machine that boots with an old date gets to set its clock.
+const clockSync = time.Hour
+
+// isBehind reports whether now is well before the record's last event. A fault with such a start would spread.
+func isBehind(now time.Time, r *record.Record) bool {
+	return len(r.History) > 0 && time.UnixMilli(r.History[len(r.History)-1].AtUnixMilli).Sub(now) > clockSkew
 }
 
 // copyFrom merges the other members' copies, if they have changed.

@@ -107,10 +107,10 @@ func compose(k Kind, m condition, now health.Report) Message {
 
 func mayBeOutage(c health.Condition) bool { return c.IsDoubtful() && c.Impact.IsOutage() }
 
-// addStory adds the last incident that the message covers, and takes the times from its faults. Some kinds
+// addStory adds the incidents that the message covers, and takes the times from its faults. Some kinds
 // are about one member.
 func (m *Message) addStory(faults incident.Log, member string, r *record.Record, now time.Time) {
-	var own incident.Incident
+	var own, whole incident.Incident
 	for _, in := range faults.Incidents() {
 		before := len(own)
 		for _, f := range in {
@@ -120,10 +120,14 @@ func (m *Message) addStory(faults incident.Log, member string, r *record.Record,
 			}
 		}
 		if len(own) > before {
-			m.Story = in.Story(r, now)
+			whole = append(whole, in...)
 		}
 	}
-	if len(own) > 0 && !m.Until.IsZero() {
+	if len(own) == 0 {
+		return
+	}
+	m.Story = whole.Story(r, now)
+	if !m.Until.IsZero() {
 		m.Since, m.Until = own.Period()
 	}
 }

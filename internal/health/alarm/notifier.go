@@ -271,7 +271,7 @@ func (n *Notifier) notifyOf(ctx context.Context, x *target, k Kind, v View, now 
 	}
 	msg := compose(k, m, v.Report)
 	msg.LeftOut = leftOut
-	awaiting := n.awaiting(x, k, n.cfg.Self.Name)
+	awaiting := n.awaiting(x, k, n.cfg.Self.Name, v)
 	if msg.State == stateResolved || m.OutageOver {
 		msg.addStory(n.journal.read().Faults, n.cfg.Self.Name, v.Record, now)
 	}

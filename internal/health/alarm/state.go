@@ -15,6 +15,8 @@ const (
 	// perHour limits the messages of one kind to one target, except for those that announce an outage
 	// or a power cut, or end what was announced. failoversPerHour allows for an evening of drills.
 	perHour, failoversPerHour = 4, 12
+	// After flappingPerHour messages, a recovery must last stableAfter before it is sent.
+	flappingPerHour, stableAfter = 12, 3 * time.Minute
 	// staleAfter is the age at which a failover is no longer reported, for example when alarms are
 	// re-enabled after months.
 	staleAfter = 24 * time.Hour
@@ -172,12 +174,12 @@ func (a *alarmState) due(target string, now time.Time) (soon, later []Kind) {
 		// The target was last told about an earlier incident, or an earlier stage of this one.
 		again := firing && n.Open && c.Count != n.Count
 		changed := again || firing && n.Open && c.Changes != n.Changes
-		outage := c.Impact.IsOutage() && (began || again || changed && c.Impact.Rank() > n.Impact.Rank())
+		outage := c.Impact.IsOutage() && (began || changed && c.Impact.Rank() > n.Impact.Rank())
 		outageOver := began && c.OutageOver || changed && n.Impact.IsOutage() && !c.Impact.IsOutage()
 		urgent := outage || outageOver || c.switchedOff() && (began || again || changed && !n.switchedOff)
 		resolved := !c.Open && !a.firingAgain(k)
 		passed := resolved && !n.Open && c.Count >= n.Count+2
-		over := resolved && n.Open
+		over := resolved && n.Open && (len(n.Sent) < flappingPerHour || now.Sub(c.Until).Abs() >= stableAfter)
 		switch {
 		case !began && !changed && !urgent && !passed && !over:
 		case len(n.Sent) < perHour, k == FailedOver && len(n.Sent) < failoversPerHour, urgent, over:
@@ -255,15 +257,12 @@ func (a *alarmState) spans() (all []span) {
 }
 
 // endOf returns when the incident last reported to the target was resolved; zero if it is still
-// open. The target may not know that yet. If another incident has started since, only the start is
-// known.
+// open. The target may not know that yet. If another incident has started since, the alarm stands
+// for that one.
 func (a *alarmState) endOf(k Kind, n *lastSent) time.Time {
-	switch c := a.Conditions[k]; {
-	case !n.Open || n.Count == c.Count:
+	c := a.Conditions[k]
+	if !n.Open || n.Count == c.Count {
 		return n.Until
-	case c.Open:
-		return n.From
-	default:
-		return c.Until
 	}
+	return c.Until
 }
