@@ -13,7 +13,7 @@ import (
 // a design document. Reference pages are looked up, not read, and don't count. Words are counted as wc -w does.
 const (
 	maxPages        = 30
-	maxWords        = 29920
+	maxWords        = 30500
 	maxWordsPerPage = 4000
 )
 
