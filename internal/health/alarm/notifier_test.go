@@ -15,6 +15,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/record"
+	"kineshim/testkit/testenv"
 )
 
 // Whichever members have alarms, each incident is reported once, and resolved once.
@@ -185,6 +186,7 @@ func TestNotifier_RestartRepeatsNothing(t *testing.T) {
 // A cluster that flaps for hours produces a limited number of messages, which count what they left
 // out.
 func TestNotifier_RateLimitsFlapping(t *testing.T) {
+	testenv.Slow(t, "simulates hours")
 	w := newWorld(t, "abw")
 	w.pass(time.Minute)
 	const hours, anHour = 4, 30
@@ -388,6 +390,7 @@ func TestNotifier_SimultaneousChecksDoNotLivelock(t *testing.T) {
 // A member that reported an incident but can't send its resolution must not suppress the next
 // incident.
 func TestNotifier_UnsentResolutionDoesNotHideNextIncident(t *testing.T) {
+	testenv.Slow(t, "simulates hours")
 	w := newWorld(t, "ab")
 	w.pass(time.Minute)
 	w.kill("w")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/testkit/testenv"
 )
 
 var (
@@ -26,6 +27,7 @@ func (w *world) last() Message { return w.messages[len(w.messages)-1] }
 // Conditions change at random, and members restart. A resolution is sent only while the conditions of its
 // kind that have fired are OK, and an outage that lasts is never left unannounced.
 func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
+	testenv.Slow(t, "simulates hours")
 	codes := []health.Code{health.PodsWaiting, health.PodsPending, health.BackupBehind, health.BackupDumpFailing}
 	for seed := range uint64(5) {
 		r, w := rand.New(rand.NewPCG(seed, 0)), newWorld(t, "abw")

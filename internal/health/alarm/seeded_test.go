@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/testkit/testenv"
 )
 
 var seeds = flag.Uint64("seeds", 3, "the number of random fault sequences")
@@ -168,6 +169,7 @@ func (j *judge) requireNoWrites() {
 }
 
 func TestNotifier_ReceiverLearnsTheTruth(t *testing.T) {
+	testenv.Slow(t, "simulates hours")
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
