@@ -12,7 +12,7 @@ import (
 const plantSecrets = `cd /etc/kineshim
 for name in mail url token webhook heartbeat page database; do echo "PLANTED-$name" >$name; done
 sed -i 's,^,http://127.0.0.1:1/,' url heartbeat
-printf 'ip=127.0.0.1\npassword=PLANTED-fence\n' >fence
+printf 'ip=127.0.0.1\npassword=PLANTEDfence\n' >fence
 printf 'PLANTED-access-key\nPLANTED-secret-key\n' >s3
 printf '#!/bin/sh\necho "$@" PLANTED-in-script; exit 1\n' >script
 printf '#!/bin/sh\ncat; echo PLANTED-in-agent; exit 1\n' >agent
