@@ -2,7 +2,6 @@ package lab
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -13,8 +12,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // A row can see everything about a node: its log, its metrics, its files and its database.
@@ -78,31 +75,11 @@ func (t *Trial) keptTail(node string, before []string) {
 // postgresPort is PostgreSQL's port on the lab's hosts.
 const postgresPort = 5433
 
-// SQL runs a statement in kine's database on the node, as the superuser and without waiting for the
-// standby. It returns the first column of the first row as text.
+// SQL is Query with a timeout.
 func (t *Trial) SQL(node, statement string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, time.Minute)
 	defer cancel()
-	b, err := os.ReadFile(filepath.Join(t.DataDir(node), "secrets.json"))
-	if err != nil {
-		return "", err
-	}
-	var secrets struct{ Superuser string }
-	if err := json.Unmarshal(b, &secrets); err != nil {
-		return "", err
-	}
-	conn, err := pgconn.Connect(ctx, fmt.Sprintf(
-		"host=%s/sock port=%d user=kineshim password=%s dbname=kubernetes sslmode=disable synchronous_commit=local",
-		t.DataDir(node), postgresPort, secrets.Superuser))
-	if err != nil {
-		return "", err
-	}
-	defer conn.Close(context.WithoutCancel(ctx))
-	results, err := conn.Exec(ctx, statement).ReadAll()
-	if err != nil || len(results) == 0 || len(results[0].Rows) == 0 {
-		return "", err
-	}
-	return string(results[0].Rows[0][0]), nil
+	return t.Query(ctx, node, statement)
 }
 
 func (t *Trial) query(node, statement string) string {

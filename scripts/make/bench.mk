@@ -7,9 +7,9 @@ bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be r
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) $(if $(FLUSH),--flush $(FLUSH)) $(if $(STEADY),--steady $(STEADY)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(BEFORE),--before "$(abspath $(BIN))/before") $(BENCHFLAGS)
 
 .PHONY: failover-bench
-failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-group,kill-node,kill-postgres,silent,switchover, KEYS=n keys in the store, BUSY=10m all cores busy first, results in OUT=failover.jsonl
+failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-group,kill-node,kill-postgres,silent,switchover, KEYS=n keys in the store, BUSY=10m all cores busy first, AGED=65 spare WAL files, FLUSH=5ms for each fsync, COUNT=1 counts flushes, results in OUT=failover.jsonl
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/failoverbench
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/failoverbench --rounds $(or $(ROUNDS),50) --out $(or $(OUT),failover.jsonl) $(if $(KINDS),--kinds $(KINDS)) $(if $(KEYS),--keys $(KEYS)) $(if $(BUSY),--busy $(BUSY))
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/failoverbench --rounds $(or $(ROUNDS),50) --out $(or $(OUT),failover.jsonl) $(if $(KINDS),--kinds $(KINDS)) $(if $(KEYS),--keys $(KEYS)) $(if $(BUSY),--busy $(BUSY)) $(if $(AGED),--aged $(AGED)) $(if $(FLUSH),--flush $(FLUSH)) $(if $(filter-out 0,$(COUNT)),--count-flushes)
 
 .PHONY: workloads-bench
 workloads-bench: setup-lab ## how long applications are down after a power cut in such a site, in ROUNDS=5 of three cases

@@ -34,6 +34,9 @@ func (s summary) goals(k kind) []benchmark.Goal {
 			out = append(out, benchmark.Goal{What: longestWait, Unit: " ms", Value: longest, Least: t.p99, Aim: t.p99})
 		}
 	}
+	if s.Flushes > 0 {
+		out = append(out, benchmark.Goal{What: "flushes of the new primary, p50", Value: s.Flushes, Least: 100, Aim: 65})
+	}
 	if k.planned {
 		out = append(out,
 			benchmark.Goal{What: longestWait, Unit: " ms", Value: longest, Least: 300, Aim: 100},

@@ -18,6 +18,7 @@ import (
 
 	"kineshim/integration/benchmark"
 	"kineshim/integration/harness/cluster"
+	"kineshim/integration/lab/testnet"
 	"kineshim/testkit/program"
 )
 
@@ -29,6 +30,9 @@ type options struct {
 	rounds, keys int
 	busy         time.Duration
 	out          string
+	spares       int
+	flush        time.Duration
+	count        bool
 }
 
 func parse(args []string) (options, error) {
@@ -39,8 +43,17 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&o.out, "out", "failover.jsonl", "file for the results, one JSON object per line")
 	flags.IntVar(&o.keys, "keys", 0, "load this many keys of 300 bytes first")
 	flags.DurationVar(&o.busy, "busy", 0, "first keep all cores busy for this long; no failover may happen")
+	flags.IntVar(&o.spares, "aged", 0, "before each round, recycle WAL until the standby has this many spare files")
+	flags.DurationVar(&o.flush, "flush", 0, "delay each fsync of all members and their PostgreSQL by this much")
+	flags.BoolVar(&o.count, "count-flushes", false, "count the flushes of the new primary's disk; needs root")
 	if err := flags.Parse(args); err != nil || *wanted == "none" {
 		return o, err
+	}
+	if o.spares < 0 || o.spares > maxSpares {
+		return o, fmt.Errorf("--aged is %d; choose from 0 to %d", o.spares, maxSpares)
+	}
+	if o.flush < 0 {
+		return o, fmt.Errorf("--flush is %v; use a delay such as 5ms", o.flush)
 	}
 	for name := range strings.SplitSeq(*wanted, ",") {
 		i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
@@ -74,8 +87,18 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 	if o.busy > 0 {
 		settings.Extra = map[string]string{cluster.A: busySettings, cluster.B: busySettings}
 	}
-	b := &bench{out: stdout, enc: json.NewEncoder(results)}
-	if b.c, err = cluster.NewTemp(ctx, settings); err != nil {
+	if o.flush > 0 {
+		if err := benchmark.DelayFlushes(o.flush); err != nil {
+			return err
+		}
+	}
+	b := &bench{out: stdout, enc: json.NewEncoder(results), spares: o.spares}
+	if o.count {
+		err = b.createOnDisks(ctx, settings)
+	} else {
+		b.c, err = cluster.NewTemp(ctx, settings)
+	}
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
@@ -90,6 +113,10 @@ type bench struct {
 	loads int // so far, so that each has keys of its own
 	keys  int // that were loaded
 	goals []benchmark.Goal
+	// spares is how many spare WAL files the standby must have before a round.
+	spares int
+	// disks is nil unless flushes are counted.
+	disks *testnet.Network
 	// broken sets the exit code to 1, and keeps the cluster's directory.
 	broken bool
 }
@@ -127,6 +154,9 @@ func (b *bench) close() error {
 	if b.broken {
 		fmt.Fprintf(b.out, "The cluster's logs and data are kept in %s\n", b.c.Dir())
 		return b.c.Abandon()
+	}
+	if b.disks != nil {
+		return errors.Join(b.c.Abandon(), b.disks.Close())
 	}
 	return b.c.Destroy()
 }

@@ -36,6 +36,9 @@ type roundResult struct {
 	// PhasesMS are those of the surviving node, as far as they happened there.
 	PhasesMS map[string]float64 `json:"phasesMs,omitempty"`
 	ArmedMS  float64            `json:"armedMs"`
+	// Spares are the standby's spare WAL files before the round, Flushes those of its disk in the failover.
+	Spares  int `json:"spares,omitempty"`
+	Flushes int `json:"flushes,omitempty"`
 	// Violations are all violated guarantees, including lost writes.
 	Violations []string `json:"violations,omitempty"`
 	// Clients are the measured quantities by kind of client, Watches by the kind of client whose
@@ -105,12 +108,22 @@ func (m *measurement) strike(do func() error) (fault time.Time, err error) {
 
 // runRound does one round: from armed to armed.
 func (b *bench) runRound(ctx context.Context, k kind, number int) (roundResult, error) {
+	spares, err := b.age(ctx)
+	if err != nil {
+		return roundResult{}, err
+	}
 	m, err := b.newMeasurement(ctx, k, 0)
 	if err != nil {
 		return roundResult{}, err
 	}
 	defer m.close()
 	m.result.Round = number
+	m.result.Spares = spares
+	var flushes *flushLog
+	if b.disks != nil {
+		flushes = logFlushes(ctx, b.disks.Disk(cluster.Other(m.result.Primary)))
+		defer flushes.stop()
+	}
 	wait.For(ctx, warmUp)
 	fault, err := m.strike(func() error { return k.strike(b.c, m.result.Primary) })
 	if err != nil {
@@ -133,7 +146,11 @@ func (b *bench) runRound(ctx context.Context, k kind, number int) (roundResult, 
 	}
 	m.result.ArmedMS = benchmark.Milliseconds(time.Since(fault))
 	wait.For(ctx, coolDown)
-	return m.result, m.check(ctx)
+	err = m.check(ctx)
+	if err == nil && flushes != nil {
+		m.result.Flushes, err = flushes.count(k, fault, m.result)
+	}
+	return m.result, err
 }
 
 // heal brings a node back, and waits until it can take over again.

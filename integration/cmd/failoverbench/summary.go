@@ -19,6 +19,8 @@ type summary struct {
 	Rounds     int    `json:"rounds"`
 	Keys       int    `json:"keys,omitempty"`
 	Violations int    `json:"violations"`
+	// Flushes is the median; 0 if they weren't counted.
+	Flushes float64 `json:"flushes,omitempty"`
 	// Clients are the measured quantities by kind of client.
 	Clients map[string]map[string]benchmark.Spread `json:"clients"`
 	Watches map[string]watchResult                 `json:"watches"`
@@ -39,6 +41,9 @@ func (b *bench) runKind(ctx context.Context, k kind, rounds int) error {
 		fmt.Fprintf(b.out,
 			"%-13s %3d  %s fails: next write after %.0f ms, armed after %.0f ms, errors: %.0f reads, %.0f writes\n",
 			r.Kind, r.Round, r.Primary, c[nextWrite], r.ArmedMS, c[readErrors], c[writeErrors])
+		if b.disks != nil {
+			fmt.Fprintf(b.out, "    %d flushes, with %d spare WAL files\n", r.Flushes, r.Spares)
+		}
 		for _, v := range r.Violations {
 			fmt.Fprintf(b.out, "    %s\n", v)
 		}
@@ -60,7 +65,9 @@ func summarize(results []roundResult) summary {
 	s := summary{Kind: results[0].Kind, Keys: results[0].Keys, Rounds: len(results),
 		Clients: map[string]map[string]benchmark.Spread{},
 		Watches: map[string]watchResult{}}
+	var flushes []float64
 	for _, r := range results {
+		flushes = append(flushes, float64(r.Flushes))
 		s.Violations += len(r.Violations)
 		for at, w := range r.Watches {
 			sum := s.Watches[at]
@@ -68,6 +75,7 @@ func summarize(results []roundResult) summary {
 			s.Watches[at] = sum
 		}
 	}
+	s.Flushes = benchmark.SpreadOf(flushes).P50
 	for _, name := range clientNames {
 		s.Clients[name] = map[string]benchmark.Spread{}
 		for _, quantity := range quantities {

@@ -112,6 +112,24 @@ func (d *Disk) device() (string, error) {
 	return strings.TrimSpace(out), err
 }
 
+// Flushes returns how often the device's write cache has been flushed. An fsync takes up to two.
+func (d *Disk) Flushes() (int, error) {
+	var s unix.Stat_t
+	if err := unix.Stat(d.Path, &s); err != nil {
+		return 0, fmt.Errorf("stat %s: %w", d.Path, err)
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(s.Dev), unix.Minor(s.Dev)))
+	if err != nil {
+		return 0, err
+	}
+	const flushesField = 15
+	fields := strings.Fields(string(stat))
+	if len(fields) <= flushesField {
+		return 0, errors.New("counting flushes needs Linux 5.5")
+	}
+	return strconv.Atoi(fields[flushesField])
+}
+
 // ReadOnly makes the kernel find an error on the file system and remount it read-only, even with
 // open files: writes fail with EROFS.
 func (d *Disk) ReadOnly() error {
