@@ -28,6 +28,8 @@ type Space struct {
 	disk.State
 	// InMemory means that its content is lost when the machine is powered off.
 	InMemory bool
+	// CopyOnWrite is the type of a file system that never overwrites in place; "" for others.
+	CopyOnWrite string
 }
 
 const (
@@ -81,6 +83,10 @@ func (f *findings) evaluateSpace(dir string, s Space, err error) {
 		f.ok("%s; nearly full below %s", room, size(s.LowMark()))
 	}
 	f.evaluateInodes(dir, s)
+	if s.CopyOnWrite != "" {
+		f.ok("%s is on %s: copy-on-write can multiply what each commit writes, so an SSD lasts longer with ext4",
+			dir, s.CopyOnWrite)
+	}
 	if s.InMemory {
 		f.warn("set data_dir to a directory on a disk",
 			"%s is in memory: its data is lost when the machine is powered off", dir)

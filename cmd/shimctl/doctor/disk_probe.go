@@ -15,6 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// zfsMagic is not in the kernel's headers.
+const zfsMagic = 0x2fc12fc1
+
+var copyOnWrite = map[uint32]string{
+	unix.BTRFS_SUPER_MAGIC: "btrfs", unix.BCACHEFS_SUPER_MAGIC: "bcachefs", zfsMagic: "ZFS",
+}
+
 // localDisk examines this machine's disks.
 type localDisk struct{}
 
@@ -28,7 +35,8 @@ func (localDisk) Space(dir string) (Space, error) {
 		return Space{}, fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	kind := uint32(fs.Type) // on 32-bit machines Type is signed, and too small for some constants
-	return Space{State: s, InMemory: kind == unix.TMPFS_MAGIC || kind == unix.RAMFS_MAGIC}, nil
+	inMemory := kind == unix.TMPFS_MAGIC || kind == unix.RAMFS_MAGIC
+	return Space{State: s, InMemory: inMemory, CopyOnWrite: copyOnWrite[kind]}, nil
 }
 
 // Sync overwrites the same block of a file, as PostgreSQL does with recycled WAL. So it measures

@@ -89,6 +89,8 @@ func TestDisk_ReportsSlowOrFull(t *testing.T) {
 		"no inodes": {func(d *fakeDisk) { d.space.State = inodes(0, 1e6) }, []string{roomy,
 			"FAIL 0 inodes free of 1000000, and each file takes one: PostgreSQL may stop // remove files", fast}},
 		"inodes that are not counted": {func(d *fakeDisk) { d.space.State = inodes(0, 0) }, []string{roomy, fast}},
+		"copy-on-write": {func(d *fakeDisk) { d.space.CopyOnWrite = "btrfs" },
+			[]string{roomy, "ok is on btrfs: copy-on-write", fast}},
 		"in memory": {func(d *fakeDisk) { d.space.InMemory = true },
 			[]string{roomy, "warn in memory // data_dir", fast}},
 		"PostgreSQL's data elsewhere": {func(d *fakeDisk) { d.other = map[string]Space{"pgdata": {State: state(50, 100)}} },
