@@ -90,6 +90,10 @@ endif
 postgres-test: ## the tests that use PostgreSQL, on VERSIONS="14 15 16 17 18", unpacked from Debian's and conda-forge's packages if they aren't installed (PACKAGES="./failover/postgres/..." for some)
 	@scripts/in-memory.sh scripts/postgres-test.sh "$(or $(VERSIONS),14 15 16 17 18)" $(TESTFLAGS)
 
+.PHONY: promotion-test
+promotion-test: ## as root, cut the power at each step of a promotion with recycled WAL, on VERSIONS="14 15 16 17 18"
+	@KINESHIM_LONG=1 PACKAGES=./integration/promotion scripts/in-memory.sh scripts/postgres-test.sh "$(or $(VERSIONS),14 15 16 17 18)" $(TESTFLAGS)
+
 .PHONY: postgres-upgrade-test
 postgres-upgrade-test: setup ## move databases, and as root whole clusters under load, from one major version of PostgreSQL to another: PAIRS="15:17 17:18 18:17 17:15"
 	@scripts/in-memory.sh scripts/postgres-upgrade-test.sh "$(or $(PAIRS),15:17 17:18 18:17 17:15)" $(TESTFLAGS)

@@ -74,6 +74,9 @@ func (s *Standby) promote(
 		return 0, 0, err
 	}
 	marker := postgres.Promotion{Epoch: epoch, FromTimeline: s.monitor.NoteTimeline(control)}
+	if err := s.retireSpares(ctx, conn, marker.FromTimeline); err != nil {
+		s.log.Warn("can't rename spare WAL files; the promotion may take longer", "error", err)
+	}
 	if err := s.dir.WriteMarker(s.dir.PromotionMarkerPath(), marker); err != nil {
 		return 0, 0, err
 	}
@@ -143,6 +146,9 @@ func (s *Standby) checkpointLater(ctx context.Context) {
 	case <-t.C:
 	case <-ctx.Done():
 		return
+	}
+	if err := s.history.PruneRetired(); err != nil {
+		s.log.Warn("can't delete spare WAL files; the checkpoint will recycle them", "error", err)
 	}
 	err := s.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
 		return errors.Join(s.leaveSharedSegment(ctx, conn), pgsession.Execute(ctx, conn, `CHECKPOINT`))

@@ -64,11 +64,13 @@ func (s *Standby) forgetUnfinishedPromotion() error {
 	if err != nil {
 		return err
 	}
-	if p.Epoch == 0 || p.Timeline != 0 {
+	if !unfinished(p) {
 		return nil
 	}
 	return statedir.RemoveDurably(s.dir.PromotionMarkerPath())
 }
+
+func unfinished(p postgres.Promotion) bool { return p.Epoch != 0 && p.Timeline == 0 }
 
 // Freeze stops replication and returns the end of the WAL on this disk, which doesn't move until
 // Follow. ErrNotStandby if the server is not in recovery.

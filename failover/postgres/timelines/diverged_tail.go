@@ -128,20 +128,25 @@ func parseWALName(name string, segment uint64) (timeline uint32, at uint64, ok b
 	return timeline, uint64(high)<<32 + uint64(low)*segment, true
 }
 
-// holdsWAL reports whether the file's first page belongs at the given address. The page header
-// (XLogPageHeaderData) has the address after a magic number, flags and the timeline, in the
-// machine's byte order.
+// holdsWAL reports whether the file's first page belongs at the given address.
 func holdsWAL(path string, address uint64) bool {
+	found, err := firstPageAddress(path)
+	return err == nil && found == address
+}
+
+// firstPageAddress reads a WAL file's first page header (XLogPageHeaderData). It has the address
+// after a magic number, flags and the timeline, in the machine's byte order.
+func firstPageAddress(path string) (uint64, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return 0, err
 	}
 	defer f.Close()
 	var header [16]byte
 	if _, err := io.ReadFull(f, header[:]); err != nil {
-		return false
+		return 0, fmt.Errorf("read %s: %w", path, err)
 	}
-	return binary.NativeEndian.Uint64(header[8:]) == address
+	return binary.NativeEndian.Uint64(header[8:]), nil
 }
 
 // PruneTails removes all but the newest tails. Their names sort by time, but the clock may have
