@@ -19,10 +19,12 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/net/http2"
 	"golang.org/x/sys/unix"
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/testkit/stalls"
+	"kineshim/testkit/testenv"
 )
 
 const (
@@ -36,6 +38,8 @@ const (
 	// crowdBytes is the memory that one idle client may cost the node, and watchBytes that of a
 	// watch, including garbage that Go hasn't collected yet.
 	crowdBytes, watchBytes = 25 << 10, 20 << 10
+	// servedBytes replaces crowdBytes once the gRPC server has the connection.
+	servedBytes = 50 << 10
 	// slackBytes is by how much a node's memory may grow meanwhile for other reasons; keptBytes is
 	// how much of that may remain after a garbage collection.
 	slackBytes, keptBytes = 150 << 20, 16 << 20
@@ -168,39 +172,72 @@ func TestTenThousandIdleClients_DoNotDisturbCluster(t *testing.T) {
 	n := affordable(t)
 	h := r.hold(t)
 	stop := r.writes(t)
+	conns := r.connectIdle(t, h.primary, n)
+	h.expect(t, r.rig, int64(n)*crowdBytes)
+	r.disconnect(t, h.primary, conns)
+	stop()
+}
+
+// connectIdle returns n connections, once the node has accepted them.
+func (r seen) connectIdle(t *testing.T, node string, n int) []net.Conn {
+	t.Helper()
 	var conns []net.Conn
-	defer func() {
-		for _, c := range conns {
-			c.Close()
-		}
-	}()
-	at := fmt.Sprintf("127.0.0.1:%d", r.ClientPort(h.primary))
-	for len(conns) < n {
+	at := fmt.Sprintf("127.0.0.1:%d", r.ClientPort(node))
+	for range n {
 		c, err := net.DialTimeout("tcp", at, maxWriteLatency)
 		must(t, err)
+		t.Cleanup(func() { c.Close() })
 		conns = append(conns, c)
 		_, err = io.WriteString(c, idleGreeting)
 		must(t, err)
 	}
-	open := func() int { return int(value(t, r.metrics(t, h.primary), "kineshim_connections", "client")) }
 	r.eventually(t, "all are connected", func(context.Context) error {
-		if got := open(); got < n {
+		if got := r.openClients(t, node); got < n {
 			return fmt.Errorf("%d of %d", got, n)
 		}
 		return nil
 	})
-	h.expect(t, r.rig, int64(n)*crowdBytes)
+	return conns
+}
+
+// disconnect closes the connections at once, and waits until the node has too.
+func (r seen) disconnect(t *testing.T, node string, conns []net.Conn) {
+	t.Helper()
 	for _, c := range conns {
 		c.Close()
 	}
-	conns = nil
 	r.eventually(t, "none is counted any more", func(context.Context) error {
-		if got := open(); got > 100 {
+		if got := r.openClients(t, node); got > 100 {
 			return fmt.Errorf("%d are", got)
 		}
 		return nil
 	})
-	stop()
+}
+
+func (r seen) openClients(t *testing.T, node string) int {
+	t.Helper()
+	return int(value(t, r.metrics(t, node), "kineshim_connections", "client"))
+}
+
+// After 10 to 20 s without a request, clients are passed to the gRPC server, which costs more than
+// their connecting did.
+func TestIdleClientsThatStay_DoNotDisturbCluster(t *testing.T) {
+	testenv.Long(t, "cluster-test")
+	r := armed(t)
+	h := r.hold(t)
+	defer r.writes(t)()
+	conns := seen{r}.connectIdle(t, h.primary, affordable(t))
+	for _, c := range conns {
+		must(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
+		frames := http2.NewFramer(nil, c)
+		for acknowledged := false; !acknowledged; { // only the gRPC server acknowledges settings
+			f, err := frames.ReadFrame()
+			must(t, err)
+			acknowledged = f.Header().Flags.Has(http2.FlagSettingsAck)
+		}
+	}
+	seen{r}.disconnect(t, h.primary, conns)
+	h.expect(t, r, int64(len(conns))*servedBytes)
 }
 
 func TestTenThousandWatches_DoNotDisturbCluster(t *testing.T) {

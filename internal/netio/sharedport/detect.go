@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"strconv"
@@ -27,6 +28,9 @@ const (
 	// treated as a gRPC client, as only those connect in advance. gRPC's C library gives up after a
 	// minute if its settings aren't acknowledged.
 	http2Silence = 10 * time.Second
+	// silenceJitter is added at random, so that a crowd does not time out at once. During a garbage
+	// collection, each goroutine that wakes up must assist it before it can reach a pacer.
+	silenceJitter = 10 * time.Second
 	// maxBuffered limits what is read and kept for the detection.
 	maxBuffered = 64 << 10
 	// maxFrame is the longest HTTP/2 frame that clients may send unless the server allows more.
@@ -45,6 +49,7 @@ func (s *Server) detect(raw net.Conn) {
 	_ = raw.SetDeadline(time.Now().Add(detectTimeout))           // if it fails, so does the next read
 	first, encrypted, err := accept.DetectTLS(raw)
 	if err != nil {
+		s.background.wait()
 		raw.Close()
 		return
 	}
@@ -56,17 +61,19 @@ func (s *Server) detect(raw net.Conn) {
 		s.explain(first, errPlain)
 		return
 	case !encrypted:
-		s.route(&routedConn{Conn: first})
+		s.route(&routedConn{Conn: pacedConn{first, &s.background}})
 		return
 	}
+	s.arrivals.wait() // clients that are already connected may all start their handshakes at once
 	secure := tls.Server(first, s.cfg.TLS)
 	if err := secure.HandshakeContext(s.stopped); err != nil { // the client has been sent the reason
+		s.background.wait()
 		s.refused(raw, err)
 		raw.Close()
 		return
 	}
 	state := secure.ConnectionState()
-	s.route(&routedConn{Conn: secure, tls: &state})
+	s.route(&routedConn{Conn: pacedConn{secure, &s.background}, tls: &state})
 }
 
 // route passes a connection, without its TLS layer, to the gRPC server or the http.Server.
@@ -110,11 +117,11 @@ func (s *Server) routeHTTP2(c *routedConn, read *recorder) (*accept.Queue, error
 	if err := frames.WriteSettings(s.cfg.Settings...); err != nil {
 		return nil, err
 	}
-	_ = c.SetDeadline(time.Now().Add(http2Silence)) // if it fails, so does the next read
+	_ = c.SetDeadline(time.Now().Add(http2Silence + rand.N(silenceJitter))) // if it fails, so does the next read
 	for read.read.Len() < maxBuffered {
 		switch f, err := frames.ReadFrame(); {
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return s.toGRPC, nil
+			return s.idleToGRPC, nil
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed):
 			return nil, err
 		case err != nil:

@@ -75,6 +75,9 @@ type Server struct {
 	logLimit       *loglimit.Limiter // of refused clients
 	http           *http.Server
 	toGRPC, toHTTP *accept.Queue
+	idleToGRPC     *accept.Queue // for clients that have sent no request within http2Silence
+	// New clients have their own pacer, so they don't wait for those that are silent or have left.
+	arrivals, background pacer
 
 	// stopped is canceled by Stop, which then closes all connections that no server has taken over.
 	stopped context.Context
@@ -93,6 +96,7 @@ func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, logLimit: loglimit.New(loglimit.EveryMinute)}
 	addr := &net.UnixAddr{Name: "handover", Net: "unix"} // a placeholder: each connection has its own
 	s.toGRPC, s.toHTTP = accept.NewQueue(addr), accept.NewQueue(addr)
+	s.idleToGRPC = accept.NewQueue(addr)
 	s.stopped, s.stop = context.WithCancel(context.Background())
 	s.accepting, s.close = context.WithCancel(s.stopped)
 	s.GRPC = grpc.NewServer(append([]grpc.ServerOption{
@@ -128,6 +132,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	defer context.AfterFunc(s.accepting, closing)()
 	s.start.Do(func() {
 		s.goTracked(func() { _ = s.GRPC.Serve(s.toGRPC) }) // it ends with Stop
+		s.goTracked(func() { _ = s.GRPC.Serve(pacedListener{s.idleToGRPC, &s.background}) })
 		s.goTracked(func() { _ = s.http.Serve(s.toHTTP) })
 	})
 	handle := func(c net.Conn) {
@@ -136,7 +141,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		}
 	}
 	loop := accept.Loop{Handle: handle, OnError: temporary, MinDelay: minAcceptDelay, MaxDelay: maxAcceptDelay}
-	return loop.Run(s.accepting, ln)
+	return loop.Run(s.accepting, pacedListener{ln, &s.arrivals})
 }
 
 // temporary reports whether it is worth accepting again. Package net has no other way to express
