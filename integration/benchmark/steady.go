@@ -14,27 +14,31 @@ import (
 	"kineshim/testkit/wait"
 )
 
-// The shape of a Steady load.
+// What all Steady loads share.
 const (
-	steadyObjects, steadyKinds = 10_000, 50
-	minObject, maxObject       = 1 << 10, 20 << 10
-	steadyLeases, leaseBytes   = 100, 500
-	eventBytes                 = 700
-	// Of the writes, these shares renew leases and create events. The rest update objects.
-	steadyPerSecond, leaseShare, eventShare = 50, 0.6, 0.3
+	steadyKinds              = 50
+	minObject, maxObject     = 1 << 10, 20 << 10
+	steadyLeases, leaseBytes = 100, 500
+	eventBytes               = 700
 	// kube-apiserver gives events an hour, and reuses their key lease for a minute.
 	eventTTL, leaseReuse = time.Hour + time.Minute, time.Minute
-	compactEvery         = 5 * time.Minute
+	CompactEvery         = 5 * time.Minute
 	listPage             = 500
 )
 
-// Steady is the load of a small, busy Kubernetes cluster. Each server has an API server beside it,
+// Steady is the load of a Kubernetes cluster. Each server has an API server beside it,
 // which lists and watches everything. Writes go to the first one, and arrive at random times,
 // whether or not earlier ones have been answered.
 type Steady struct {
+	Shape
 	Servers []*Server
 	// objects and leases have the keys that aren't being written.
 	objects, leases chan *Key
+	writes          int
+	// agedLeases are the key leases that Age has left, oldest first.
+	agedLeases []int64
+	// compactTo is the revision for the next compaction; 0 before the first round.
+	compactTo int64
 }
 
 func steadyPrefix(kind int) string { return fmt.Sprintf("/registry/kind-%02d/", kind) }
@@ -53,13 +57,13 @@ func anyObject() []byte { return objectValue(minObject + rand.IntN(maxObject-min
 
 // Prepare writes the objects, and lists them on each server.
 func (s *Steady) Prepare(ctx context.Context) error {
-	s.objects, s.leases = make(chan *Key, steadyObjects), make(chan *Key, steadyLeases)
+	s.objects, s.leases = make(chan *Key, s.Objects), make(chan *Key, steadyLeases)
 	for i := range steadyLeases {
 		s.leases <- &Key{Name: fmt.Sprintf("/registry/leases/kube-system/lease-%03d", i)}
 	}
 	writing, writeCtx := errgroup.WithContext(ctx)
 	writing.SetLimit(connections)
-	for _, i := range rand.Perm(steadyObjects) {
+	for _, i := range rand.Perm(s.Objects / s.Scale) {
 		writing.Go(func() error {
 			k := &Key{Name: fmt.Sprintf("%sns-%02d/object-%05d", steadyPrefix(i%steadyKinds), i%37, i)}
 			defer func() { s.objects <- k }()
@@ -106,7 +110,12 @@ func (s *Steady) Run(ctx context.Context, window time.Duration) Result {
 			}
 		})
 	}
-	background(s.compact)
+	background(func(ctx context.Context) error {
+		return Repeat(ctx, s.Period(CompactEvery), func() error { return s.compactOnce(ctx, false) })
+	})
+	background(func(ctx context.Context) error {
+		return Repeat(ctx, s.Period(leaseReuse), func() error { return s.expireAged(ctx) })
+	})
 	for _, server := range s.Servers {
 		prefixes := []string{"/registry/leases/", "/registry/events/"}
 		for kind := range steadyKinds {
@@ -117,21 +126,24 @@ func (s *Steady) Run(ctx context.Context, window time.Duration) Result {
 		}
 	}
 	var lease int64
-	for n, next, granted := 0, time.Now(), (time.Time{}); wait.For(until, time.Until(next)); n++ {
-		next = next.Add(time.Duration(rand.ExpFloat64() / steadyPerSecond * float64(time.Second)))
-		if time.Since(granted) > leaseReuse {
-			l, err := s.Servers[0].Leases().LeaseGrant(ctx, &etcdserverpb.LeaseGrantRequest{TTL: int64(eventTTL.Seconds())})
+	for next, granted := time.Now(), (time.Time{}); wait.For(until, time.Until(next)); {
+		next = next.Add(time.Duration(rand.ExpFloat64() / s.PerSecond * float64(time.Second)))
+		if time.Since(granted) > s.Period(leaseReuse) {
+			ttl := int64(s.Period(eventTTL).Seconds())
+			l, err := s.Servers[0].Leases().LeaseGrant(ctx, &etcdserverpb.LeaseGrantRequest{TTL: ttl})
 			record(time.Time{}, err)
 			lease, granted = l.GetID(), time.Now()
 		}
-		write := s.nextWrite(n, lease)
+		write := s.nextWrite(lease)
 		running.Go(func() { record(time.Now(), write(ctx)) })
 	}
 	running.Wait()
 	return r
 }
 
-func (s *Steady) nextWrite(n int, lease int64) func(context.Context) error {
+func (s *Steady) nextWrite(lease int64) func(context.Context) error {
+	s.writes++
+	n := s.writes
 	kv := s.Servers[0].KV(n)
 	update := func(keys chan *Key, value []byte) func(context.Context) error {
 		return func(ctx context.Context) error {
@@ -141,28 +153,36 @@ func (s *Steady) nextWrite(n int, lease int64) func(context.Context) error {
 		}
 	}
 	switch dice := rand.Float64(); {
-	case dice < leaseShare:
+	case dice < s.LeaseShare:
 		return update(s.leases, objectValue(leaseBytes))
-	case dice < leaseShare+eventShare:
-		name := fmt.Sprintf("/registry/events/ns-%02d/object-%05d.%x", n%37, rand.IntN(steadyObjects), n)
+	case dice < s.LeaseShare+s.EventShare:
+		name := fmt.Sprintf("/registry/events/ns-%02d/object-%05d.%x", n%37, rand.IntN(s.Objects), n)
 		k, value := &Key{Name: name, Lease: lease}, objectValue(eventBytes)
 		return func(ctx context.Context) error { return k.Put(ctx, kv, value) }
 	}
 	return update(s.objects, anyObject())
 }
 
-// compact compacts to the revision of the round before, as kube-apiserver does.
-func (s *Steady) compact(ctx context.Context) error {
+// compactOnce compacts to the revision of the round before, as kube-apiserver does.
+func (s *Steady) compactOnce(ctx context.Context, physical bool) error {
 	kv := s.Servers[0].KV(0)
-	for {
-		now, err := kv.Range(ctx, &etcdserverpb.RangeRequest{Key: []byte("compact_rev_key")})
-		if err != nil || !wait.For(ctx, compactEvery) {
-			return err
-		}
-		if _, err := kv.Compact(ctx, &etcdserverpb.CompactionRequest{Revision: now.Header.GetRevision()}); err != nil {
+	now, err := kv.Range(ctx, &etcdserverpb.RangeRequest{Key: []byte("compact_rev_key")})
+	if err == nil && s.compactTo != 0 {
+		_, err = kv.Compact(ctx, &etcdserverpb.CompactionRequest{Revision: s.compactTo, Physical: physical})
+	}
+	s.compactTo = now.GetHeader().GetRevision()
+	return err
+}
+
+// Repeat calls do in the middle of each period, until it fails or ctx is done. So a window of whole
+// periods has a fixed number of calls.
+func Repeat(ctx context.Context, period time.Duration, do func() error) error {
+	for next := time.Now().Add(period / 2); wait.For(ctx, time.Until(next)); next = next.Add(period) {
+		if err := do(); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // follow reads a watch with previous values until it fails.

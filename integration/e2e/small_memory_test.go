@@ -55,7 +55,7 @@ func TestSmallMemory_NodesKeepServing(t *testing.T) {
 	}
 	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Cgroups = cgroups })
 	p := r.primary(t)
-	var steady benchmark.Steady
+	steady := benchmark.Steady{Shape: benchmark.Busy}
 	for _, node := range []string{p, cluster.Other(p)} {
 		server, err := benchmark.Dial(strings.TrimPrefix(r.ClientURL(node), "http://"))
 		must(t, err)

@@ -27,8 +27,7 @@ type bench struct {
 	timing      timing
 	// deadline is when the last slice must be over; the zero time means no deadline.
 	deadline time.Time
-	// countsWrites gives each system a disk of its own.
-	countsWrites bool
+	scenario *scenario
 }
 
 // contestant is one of the compared systems, with its keys.
@@ -38,6 +37,8 @@ type contestant struct {
 	keys keys
 	// disk is nil unless the bench counts writes.
 	disk *disk
+	// cycle is the time between two checkpoints, if it is known.
+	cycle time.Duration
 }
 
 // start starts all systems. Call close even after an error.
@@ -54,13 +55,16 @@ func (b *bench) start(ctx context.Context, systems []string) error {
 	return b.each(func(c *contestant) error {
 		home := filepath.Join(b.dir, c.name)
 		err := os.Mkdir(home, 0o755)
-		if err == nil && b.countsWrites {
+		if err == nil && b.scenario.window > 0 {
 			c.disk, err = mountDisk(home)
 			home = filepath.Join(home, "data") // a cluster's directory must be empty
 			err = errors.Join(err, os.Mkdir(home, 0o755))
 		}
 		if err == nil {
 			c.system, err = starters[c.name](ctx, home)
+		}
+		if h, ok := c.system.(*shim); ok && err == nil && b.scenario.Scale > 1 {
+			err = h.scale(ctx, b.scenario.Scale)
 		}
 		return err
 	})

@@ -1,12 +1,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -14,6 +19,8 @@ const (
 	diskBytes = 32 << 30
 	// In a block device's stat file, this field counts the written sectors.
 	sectorsField, sectorBytes = 6, 512
+	// writeBackEvery is the kernel's default vm.dirty_expire_centisecs.
+	writeBackEvery = 30 * time.Second
 )
 
 // disk is a file system on a loop device, which counts all that one system writes, including the
@@ -49,6 +56,22 @@ func (d *disk) written() (float64, error) {
 	}
 	sectors, err := strconv.ParseFloat(strings.Fields(string(stat))[sectorsField], 64)
 	return sectors * sectorBytes, err
+}
+
+// writeBack writes out dirty pages as the kernel's timer does. A sync would add a journal commit.
+func (d *disk) writeBack() error {
+	return filepath.WalkDir(d.dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			var fd int
+			if fd, err = unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0); err == nil {
+				err = errors.Join(unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE), unix.Close(fd))
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
 }
 
 // unmount also releases the loop device, once the last process has exited.

@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		"only these operations, comma-separated, such as create,get:64 (workers),idle,start,expire")
 	chosen := flags.String("systems", "", "only these systems, comma-separated, such as kineshim,etcd-3")
 	flush := flags.Duration("flush", 0, "delay each fsync by this much, and measure few writers and the start")
-	steady := flags.Duration("steady", 0, "run a Kubernetes-shaped load for this long instead")
+	scenario := newScenario(flags)
 	keys := flags.Int("keys", 0, "first store this many more keys, for example to time a start with them")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -50,6 +50,15 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if os.Getenv(cluster.BinDirEnv) == "" {
 		return errors.New("run it with `make bench`, which builds the systems")
 	}
+	systems := chooseSystems(scenario, *before, *chosen)
+	if err := scenario.validate(systems); err != nil {
+		return err
+	}
+	undo, err := equalizePriority(out)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, undo()) }()
 	if *flush > 0 {
 		if err := benchmark.DelayFlushes(*flush); err != nil {
 			return err
@@ -66,7 +75,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	b := &bench{dir: dir, out: out, enc: json.NewEncoder(results), timing: longTiming, countsWrites: *steady > 0}
+	b := &bench{dir: dir, out: out, enc: json.NewEncoder(results), timing: longTiming, scenario: scenario}
 	lines := longLines()
 	if *quick {
 		lines, b.timing, b.deadline = quickLines(), quickTiming, begun.Add(quickBudget)
@@ -79,14 +88,6 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
-	systems := append([]string{kineshim}, peers...)
-	if *before != "" {
-		systems = []string{kineshim, former}
-		starters[former] = func(ctx context.Context, dir string) (system, error) { return startKineshim(ctx, dir, *before) }
-	}
-	if *chosen != "" {
-		systems = strings.Split(*chosen, ",")
-	}
 	if err := b.start(ctx, systems); err != nil {
 		return err
 	}
@@ -100,8 +101,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	fmt.Fprintf(out, "all systems are ready after %.0f s\n", time.Since(begun).Seconds())
 	defer func() { fmt.Fprintf(out, "results are in %s; %.0f s in total\n", *path, time.Since(begun).Seconds()) }()
-	if *steady > 0 {
-		return b.runSteady(ctx, *steady)
+	if scenario.window > 0 {
+		return b.runSteady(ctx)
 	}
 	ops := []string{opIdle}
 	if *flush > 0 {
@@ -124,8 +125,39 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	return err
 }
 
+// chooseSystems returns the systems of a run, and adds the starters that depend on flags.
+func chooseSystems(s *scenario, before, chosen string) []string {
+	systems := append([]string{kineshim}, peers...)
+	if s.excludesKine() {
+		systems = []string{kineshim, etcd3}
+	}
+	if before != "" {
+		systems = []string{kineshim, former}
+		starters[former] = func(ctx context.Context, dir string) (system, error) {
+			return startKineshim(ctx, dir, before, nil)
+		}
+	}
+	if chosen != "" {
+		systems = strings.Split(chosen, ",")
+	}
+	if len(s.settings) > 0 {
+		starters[tuned] = func(ctx context.Context, dir string) (system, error) {
+			return startKineshim(ctx, dir, os.Getenv(cluster.BinDirEnv), s.settings)
+		}
+		if !slices.Contains(systems, tuned) {
+			systems = append(systems, tuned)
+		}
+	}
+	return systems
+}
+
 // measure runs the lines, and those of the other operations that are in ops.
 func (b *bench) measure(ctx context.Context, lines []line, ops []string) error {
+	if b.scenario.age > 0 {
+		if err := b.ageAll(ctx); err != nil {
+			return err
+		}
+	}
 	err := b.each(func(c *contestant) error { return c.fillPool(ctx) })
 	if err == nil && slices.Contains(ops, opIdle) {
 		err = b.runIdle(ctx, b.timing.idle)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -39,7 +40,7 @@ func (m *measurement) result(ctx context.Context) result {
 	out := result{System: m.name, Op: m.l.op, Workers: m.l.workers, Keys: m.l.keys, Rate: m.l.rate,
 		OpsPerSec: m.sum.PerSecond(),
 		Latency:   benchmark.SpreadOf(m.sum.Latencies), Errors: m.sum.Errors, FirstError: m.sum.FirstError,
-		Amiss:  m.problem(ctx),
+		Amiss:  cmp.Or(m.problem(ctx), unequalPriority(m.processes())),
 		Memory: map[string]float64{}}
 	out.setCPU(m.cpu, m.sum.Total)
 	for process, pids := range m.processes() {

@@ -11,22 +11,21 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"kineshim/integration/benchmark"
-	"kineshim/testkit/wait"
 )
 
 const opSteady = "steady"
 
-// steadyWarm lets the systems write out the objects. PostgreSQL's first checkpoint may come later.
-const steadyWarm = 30 * time.Second
-
 // runSteady runs a Kubernetes-shaped load on all systems at once. It is light enough for that.
-func (b *bench) runSteady(ctx context.Context, window time.Duration) error {
+func (b *bench) runSteady(ctx context.Context) error {
+	s := b.scenario
 	var prepared sync.WaitGroup
 	prepared.Add(len(b.contestants))
 	results := make([]result, len(b.contestants))
 	err := b.each(func(c *contestant) error {
-		load, release, err := c.prepareSteady(ctx)
+		load, release, err := c.prepareSteady(ctx, s)
 		defer release()
 		prepared.Done()
 		if prepared.Wait(); err != nil {
@@ -34,20 +33,9 @@ func (b *bench) runSteady(ctx context.Context, window time.Duration) error {
 		}
 		if c == b.contestants[0] {
 			fmt.Fprintf(b.out, "the objects are written; the load ends at %s\n",
-				time.Now().Add(steadyWarm+window).Format(time.TimeOnly))
+				time.Now().Add(s.Period(s.warm+s.window)).Format(time.TimeOnly))
 		}
-		wait.For(ctx, steadyWarm)
-		before, err := c.disk.written()
-		if err != nil {
-			return err
-		}
-		used := c.used()
-		m := &measurement{contestant: c, l: line{op: opSteady, keys: listKeys}, sum: load.Run(ctx, window)}
-		m.cpu = since(used, c.used())
-		r := m.result(ctx)
-		after, err := c.disk.written()
-		r.Written = (after - before) / 1e9 * (24 * time.Hour).Seconds() / window.Seconds()
-		results[slices.Index(b.contestants, c)] = r
+		results[slices.Index(b.contestants, c)], err = c.measureSteady(ctx, load, s)
 		return cmp.Or(err, ctx.Err())
 	})
 	if err != nil {
@@ -69,9 +57,40 @@ func (b *bench) runSteady(ctx context.Context, window time.Duration) error {
 	return nil
 }
 
-// prepareSteady connects to two servers, as two API servers would. Call release even after an error.
-func (c *contestant) prepareSteady(ctx context.Context) (_ *benchmark.Steady, release func(), err error) {
-	load := &benchmark.Steady{}
+func (c *contestant) measureSteady(ctx context.Context, load *benchmark.Steady, s *scenario) (_ result, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var background errgroup.Group
+	defer func() {
+		cancel()
+		err = cmp.Or(err, background.Wait())
+	}()
+	if s.Scale > 1 {
+		background.Go(func() error { return benchmark.Repeat(ctx, s.Period(writeBackEvery), c.disk.writeBack) })
+	}
+	warm, window := s.Period(s.warm), s.Period(s.window)
+	warmed := load.Run(ctx, warm)
+	before, err := c.disk.written()
+	if err != nil {
+		return result{}, err
+	}
+	used := c.used()
+	m := &measurement{contestant: c, l: line{op: opSteady, keys: s.Objects / s.Scale, rate: int(s.PerSecond)},
+		sum: load.Run(ctx, window)}
+	m.sum.Add(benchmark.Result{Errors: warmed.Errors, FirstError: warmed.FirstError})
+	m.cpu = since(used, c.used())
+	after, err := c.disk.written()
+	r := m.result(ctx)
+	r.Written = (after - before) / 1e9 * (24 * time.Hour).Seconds() / window.Seconds()
+	if c.cycle > 0 && (warm < c.cycle || window%c.cycle != 0) {
+		r.Amiss = cmp.Or(r.Amiss, "bytes only count if --warm and --steady are multiples of checkpoint_timeout")
+	}
+	return r, err
+}
+
+// prepareSteady connects to two servers, as two API servers would, and ages the system.
+// Call release even after an error.
+func (c *contestant) prepareSteady(ctx context.Context, s *scenario) (_ *benchmark.Steady, release func(), err error) {
+	load := &benchmark.Steady{Shape: s.Shape}
 	other, stopOther, err := c.other(ctx)
 	release = func() {
 		for _, s := range load.Servers {
@@ -95,6 +114,9 @@ func (c *contestant) prepareSteady(ctx context.Context) (_ *benchmark.Steady, re
 	}
 	if err == nil {
 		err = load.Prepare(ctx)
+	}
+	if err == nil {
+		err = c.age(ctx, load, s.age)
 	}
 	return load, release, err
 }

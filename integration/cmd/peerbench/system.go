@@ -25,7 +25,7 @@ type system interface {
 // names in the results.
 var starters = map[string]func(ctx context.Context, dir string) (system, error){
 	kineshim: func(ctx context.Context, dir string) (system, error) {
-		return startKineshim(ctx, dir, os.Getenv(cluster.BinDirEnv))
+		return startKineshim(ctx, dir, os.Getenv(cluster.BinDirEnv), nil)
 	},
 	etcd1:      func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 1) },
 	etcd3:      func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 3) },
@@ -37,6 +37,8 @@ const (
 	kineshim = "kineshim"
 	// former is another version of kineshim.
 	former = "before"
+	// tuned is kineshim with other PostgreSQL settings.
+	tuned = "tuned"
 	// withBackup is kineshim with a continuous backup to a directory. It only runs on request.
 	withBackup = "with-backup"
 	etcd1      = "etcd-1"

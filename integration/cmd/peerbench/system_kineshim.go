@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,26 +17,48 @@ import (
 )
 
 // shim is a whole cluster of kineshim: two data nodes and a witness.
-type shim struct{ c *cluster.Cluster }
+type shim struct {
+	c        *cluster.Cluster
+	binaries cluster.Binaries
+	settings map[string]string // PostgreSQL's
+}
 
-func startKineshim(ctx context.Context, dir, binDir string) (system, error) {
+func startKineshim(ctx context.Context, dir, binDir string, settings map[string]string) (system, error) {
 	binaries, err := cluster.BinariesIn(binDir)
 	if err != nil {
 		return nil, err
 	}
-	c, err := cluster.New(ctx, dir, cluster.Options{Binaries: binaries})
-	if err != nil {
+	h := &shim{binaries: binaries, settings: map[string]string{}}
+	maps.Copy(h.settings, settings)
+	err = h.start(ctx, dir)
+	if h.c == nil {
 		return nil, err
 	}
-	if err = c.StartAll(ctx); err == nil {
-		err = c.WaitArmed(ctx)
+	return h, err
+}
+
+// start creates the cluster, or opens it again with the current settings.
+func (h *shim) start(ctx context.Context, dir string) error {
+	settings, err := json.Marshal(h.settings)
+	if err != nil {
+		return err
 	}
-	return &shim{c}, err
+	extra := fmt.Sprintf("postgres: {settings: %s}\n", settings)
+	c, err := cluster.New(ctx, dir, cluster.Options{Binaries: h.binaries,
+		Extra: map[string]string{cluster.A: extra, cluster.B: extra}})
+	if err != nil {
+		return err
+	}
+	h.c = c
+	if err := c.StartAll(ctx); err != nil {
+		return err
+	}
+	return c.WaitArmed(ctx)
 }
 
 func startWithBackup(ctx context.Context, dir string) (system, error) {
 	binDir := os.Getenv(cluster.BinDirEnv)
-	s, err := startKineshim(ctx, dir, binDir)
+	s, err := startKineshim(ctx, dir, binDir, nil)
 	if err != nil {
 		return s, err
 	}
