@@ -8,7 +8,6 @@ import (
 
 	"kineshim/internal/health"
 	pb "kineshim/proto"
-	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
 
@@ -57,11 +56,14 @@ func (m *Manager) observePods(ctx context.Context, a *api) error {
 	return m.observe(ctx, a, c)
 }
 
+// LastBackups has the time of each volume's last backup, by its claim's UID.
+type LastBackups map[string]time.Time
+
 // loadCatalog keeps the last catalog after an error: the backups in it still exist.
 func (m *Manager) loadCatalog(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	catalog, err := volumes.LoadCatalog(ctx, m.cfg.Datastore)
+	catalog, err := m.cfg.LastBackups(ctx)
 	if err != nil {
 		m.cfg.Log.Debug("can't load the catalog of the volumes' backups", "error", err)
 		return
@@ -92,10 +94,10 @@ func (m *Manager) Applications() health.Applications {
 	return all
 }
 
-func withBackup(v rules.Volume, catalog *volumes.Catalog) health.Volume {
+func withBackup(v rules.Volume, catalog *LastBackups) health.Volume {
 	row := health.Volume{Name: v.Name, On: v.On, BackupUnknown: catalog == nil}
-	if catalog != nil && (*catalog)[v.ClaimUID].Last != nil {
-		row.BackupAt = (*catalog)[v.ClaimUID].Last.Time
+	if catalog != nil {
+		row.BackupAt = (*catalog)[v.ClaimUID]
 	}
 	return row
 }

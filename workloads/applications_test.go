@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
 
@@ -72,7 +71,7 @@ func TestApplications_QuickRebootIsNotUp(t *testing.T) {
 
 func TestApplications_VolumeHasItsClaimsBackup(t *testing.T) {
 	at := time.Now()
-	catalog := &volumes.Catalog{"saved": {Last: &volumes.Backup{Time: at}}, "new": {}}
+	catalog := &LastBackups{"saved": at}
 	for uid, want := range map[string]string{"saved": "backed up 3 h ago", "new": "no backup", "": "no backup"} {
 		if got := withBackup(rules.Volume{ClaimUID: uid}, catalog).Backup(at.Add(3 * time.Hour)); got != want {
 			t.Errorf("%q: %s", uid, got)

@@ -15,7 +15,6 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/timers"
-	"kineshim/volumes"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/liveness"
 )
@@ -67,9 +66,10 @@ type Config struct {
 	Armed    func() bool
 	TakeOver func(ctx context.Context, why string) error
 	// Addresses returns this machine's own IP addresses.
-	Addresses func() ([]string, error)
-	Datastore etcdserverpb.KVClient
-	Log       *slog.Logger
+	Addresses   func() ([]string, error)
+	Datastore   etcdserverpb.KVClient
+	LastBackups func(context.Context) (LastBackups, error)
+	Log         *slog.Logger
 }
 
 // Manager runs on both data nodes. Each watches the other's machine and drains its own Node, and
@@ -81,7 +81,7 @@ type Manager struct {
 	// api is nil while moving pods is disabled.
 	api atomic.Pointer[api]
 	// catalog is nil until it has been read.
-	catalog atomic.Pointer[volumes.Catalog]
+	catalog atomic.Pointer[LastBackups]
 	// shuttingDown means that this process has drained its Node for a shutdown.
 	shuttingDown atomic.Bool
 	// rescuing is held during a pass over an incident.

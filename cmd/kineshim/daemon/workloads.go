@@ -15,6 +15,7 @@ import (
 	"kineshim/node/recovery"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
+	"kineshim/volumes"
 	"kineshim/workloads"
 )
 
@@ -26,9 +27,21 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
 		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.PingPeer), WitnessPing: asPing(n.raft.AskWitnessAboutPeer),
+		LastBackups: n.lastVolumeBackups,
 	})
 	n.observed.Workloads = n.workloads
 	return nil, nil
+}
+
+func (n *node) lastVolumeBackups(ctx context.Context) (workloads.LastBackups, error) {
+	catalog, err := volumes.LoadCatalog(ctx, etcdserverpb.NewKVClient(n.endpoint.OwnConn()))
+	last := workloads.LastBackups{}
+	for uid, entry := range catalog {
+		if entry.Last != nil {
+			last[uid] = entry.Last.Time
+		}
+	}
+	return last, err
 }
 
 func asPing(test func() transport.Sighting) workloads.Ping {
