@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -93,14 +90,9 @@ func execute(ctx context.Context, conn *pgx.Conn, statements ...string) error {
 
 // connect opens a superuser's session in kine's database.
 func (h *shim) connect(ctx context.Context, node string) (*pgx.Conn, error) {
-	text, err := os.ReadFile(filepath.Join(h.c.DataDir(node), "secrets.json"))
+	dsn, err := h.c.SuperuserDSN(node)
 	if err != nil {
 		return nil, err
 	}
-	var secrets struct{ Superuser string }
-	if err := json.Unmarshal(text, &secrets); err != nil {
-		return nil, err
-	}
-	return pgx.Connect(ctx, fmt.Sprintf("host=%s/sock port=%d user=kineshim password=%s dbname=%s search_path=public",
-		h.c.DataDir(node), h.c.Ports(node).Postgres, secrets.Superuser, kineDatabase))
+	return pgx.Connect(ctx, dsn+" search_path=public")
 }

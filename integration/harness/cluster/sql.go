@@ -10,9 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Query runs a statement in kine's database on the node, as the superuser and without waiting for
-// the standby. It returns the first column of the first row as text.
-func (c *Cluster) Query(ctx context.Context, node, statement string) (string, error) {
+// SuperuserDSN returns the connection string for kine's database on the node.
+func (c *Cluster) SuperuserDSN(node string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(c.DataDir(node), "secrets.json"))
 	if err != nil {
 		return "", err
@@ -21,9 +20,18 @@ func (c *Cluster) Query(ctx context.Context, node, statement string) (string, er
 	if err := json.Unmarshal(b, &secrets); err != nil {
 		return "", err
 	}
-	conn, err := pgconn.Connect(ctx, fmt.Sprintf(
-		"host=%s/sock port=%d user=kineshim password=%s dbname=kubernetes sslmode=disable synchronous_commit=local",
-		c.DataDir(node), c.Ports(node).Postgres, secrets.Superuser))
+	return fmt.Sprintf("host=%s/sock port=%d user=kineshim password=%s dbname=kubernetes sslmode=disable",
+		c.DataDir(node), c.Ports(node).Postgres, secrets.Superuser), nil
+}
+
+// Query runs a statement in kine's database on the node, as the superuser and without waiting for
+// the standby. It returns the first column of the first row as text.
+func (c *Cluster) Query(ctx context.Context, node, statement string) (string, error) {
+	dsn, err := c.SuperuserDSN(node)
+	if err != nil {
+		return "", err
+	}
+	conn, err := pgconn.Connect(ctx, dsn+" synchronous_commit=local")
 	if err != nil {
 		return "", err
 	}
