@@ -72,8 +72,10 @@ function machine(m) {
 }
 
 function application(a) {
-  const volumes = some(a.volumes).map((v) => make("div", {}, v.name + (v.where ? " on " + v.where : ""), cell(v.backup)));
-  return [a.name, cell(a.health), some(a.on).join(", ") || faint("–"), cell(a.ifLost), volumes.length ? volumes : faint("–")];
+  const volumes = some(a.volumes).map((v) =>
+    make("div", {}, v.name + (v.where ? " on " + v.where : ""), cell(v.backup)));
+  return [a.name, cell(a.health), some(a.on).join(", ") || faint("–"), cell(a.ifLost),
+    volumes.length ? volumes : faint("–")];
 }
 
 function internals(cluster) {
@@ -94,7 +96,8 @@ function details(cluster) {
       make("dt", {}, "Backup"), make("dd", {}, cell(o.backup))),
     table("Machines", ["Machine", "Role", "Datastore", "k3s", "Disk", "Power switch"], some(o.machines).map(machine)),
     some(cluster.addresses).map((a) => faint(`Virtual address ${a.name}: ${a.value}`)),
-    table("Applications", ["Application", "State", "Runs on", "If that server fails", "Volumes"], some(o.applications).map(application)),
+    table("Applications", ["Application", "State", "Runs on", "If that server fails", "Volumes"],
+      some(o.applications).map(application)),
     make("h2", {}, "History"), make("ol", { class: "history", id: "history-" + cluster.id }),
     internals(cluster),
   ].flat();
