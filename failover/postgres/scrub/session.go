@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -89,6 +90,14 @@ func (s *session) expect(ctx context.Context, sql, otherwise string) error {
 // of recovery conflict, and a terminated session.
 var conflicts = []string{"55P03", "40001", "40P01", "57P01"}
 
+// errDisconnected marks a statement that has lost its connection. If a recovery conflict terminates a
+// session between two statements, the next write fails, and the SQLSTATE is never read.
+var errDisconnected = errors.New("connection lost")
+
+func isConflict(err error) bool {
+	return errors.Is(err, errDisconnected) || slices.Contains(conflicts, pgsession.SQLState(err))
+}
+
 // query decodes a statement's JSON result, and then pauses. It retries after conflicts.
 func (s *session) query(ctx context.Context, sql string, out any) error {
 	for attempt := 1; ; attempt++ {
@@ -96,8 +105,7 @@ func (s *session) query(ctx context.Context, sql string, out any) error {
 		if err == nil {
 			return s.run.rest(ctx)
 		}
-		if !slices.Contains(conflicts, pgsession.SQLState(err)) || attempt == maxAttempts ||
-			!timers.Sleep(ctx, retryPause) {
+		if !isConflict(err) || attempt == maxAttempts || !timers.Sleep(ctx, retryPause) {
 			return s.db.classify(err)
 		}
 	}
@@ -115,6 +123,10 @@ func (s *session) attempt(scrub context.Context, sql string, out any) (err error
 	_, err = pgsession.QueryJSON(ctx, s.conn, sql, out)
 	if err != nil && ctx.Err() != nil && scrub.Err() == nil && s.db.own() && s.run.isStuck(scrub, pid) {
 		return damage.Finding{Scope: damage.Files, What: "a read never ends, and PostgreSQL can't terminate it"}
+	}
+	// A statement that crashes its backend isn't repeated: with restart_after_crash off, the scrub ends.
+	if err != nil && ctx.Err() == nil && s.conn.IsClosed() && pgsession.SQLState(err) == "" {
+		return fmt.Errorf("%w: %w", errDisconnected, err)
 	}
 	return err
 }
