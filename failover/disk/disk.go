@@ -256,5 +256,6 @@ func write(path string) (err error) {
 	if _, err := fmt.Fprintln(f, time.Now().UTC().Format(time.RFC3339)); err != nil {
 		return err
 	}
-	return f.Sync()
+	// An fsync would also commit the file system's journal, for the new modification time.
+	return os.NewSyscallError("fdatasync", unix.Fdatasync(int(f.Fd())))
 }
