@@ -22,6 +22,7 @@ type brokenSetting struct{ value, why string }
 // AcceptSettings is CheckSettings for a start. It leaves out the settings that PostgreSQL has accepted before
 // and refuses now. A system upgrade can remove a time zone or a locale on both servers.
 func (w *Writer) AcceptSettings(ctx context.Context) error {
+	w.detectLZ4(ctx)
 	w.broken.Store(nil)
 	refusal := w.CheckSettings(ctx)
 	if refusal == nil {

@@ -101,3 +101,14 @@ func TestSettings_FormerlyAcceptedAreIgnored(t *testing.T) {
 		t.Errorf("%s, %v", log.String(), given)
 	}
 }
+
+func TestWALCompression_IsLZ4IfAvailable(t *testing.T) {
+	ctx := Context(t)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+	Check(t, "start", a.Start(ctx, nil))
+	const query = `SELECT setting <> 'off' AND (setting = 'lz4') = coalesce('lz4' = ANY (enumvals), false)
+		FROM pg_settings WHERE name = 'wal_compression'`
+	if a.Value(ctx, query) != "t" {
+		t.Errorf("wal_compression is %s", a.Value(ctx, `SHOW wal_compression`))
+	}
+}

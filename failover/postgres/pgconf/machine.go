@@ -1,6 +1,7 @@
 package pgconf
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
 	"os"
@@ -20,6 +21,26 @@ func (w *Writer) machineSettings() [][2]string {
 	return [][2]string{
 		{"shared_buffers", fmt.Sprintf("%dMB", buffers>>20)},
 		{"recovery_init_sync_method", syncMethod(os.DirFS("/"))},
+		{"wal_compression", w.walCompression()},
+	}
+}
+
+// walCompression prefers lz4, which needs PostgreSQL 15. It is much faster than pglz, so a deletion of
+// compacted rows is more likely to end before the kernel writes its pages. The standby must have lz4
+// anyway, to read the values that this server compresses.
+func (w *Writer) walCompression() string {
+	if dir := w.lz4BinDir.Load(); dir != nil && *dir == w.runner.BinDir() {
+		return "lz4"
+	}
+	return "on"
+}
+
+// detectLZ4 takes any error for a no, because pglz always works.
+func (w *Writer) detectLZ4(ctx context.Context) {
+	w.lz4BinDir.Store(nil)
+	dir := w.runner.BinDir()
+	if trySettings(ctx, dir, map[string]string{"wal_compression": "lz4"}, w.dir.User.Apply) == nil {
+		w.lz4BinDir.Store(&dir)
 	}
 }
 

@@ -45,6 +45,8 @@ type Writer struct {
 	broken atomic.Pointer[map[string]brokenSetting]
 	// leftOut has the names of the extensions' libraries that can't be loaded.
 	leftOut sync.Map
+	// lz4BinDir has programs that can compress WAL with lz4; nil: none is known.
+	lz4BinDir atomic.Pointer[string]
 	// minimums are those of the data that was last started. The operation lock guards them.
 	minimums postgres.Minimums
 	// started is nil before the first start.
@@ -123,8 +125,11 @@ var defaultSettings = [][2]string{
 	{"max_connections", fmt.Sprint(postgres.DefaultMaxConnections)},
 	{"wal_keep_size", "64MB"},
 	{"jit", "off"},
-	// It saves 8% of all that a server writes. The standby may lack the other methods.
-	{"wal_compression", "on"},
+	// The hourly deletion of compacted rows is a burst of WAL. Without spare files, commits would wait
+	// while new ones are filled with zeros.
+	{"min_wal_size", "384MB"},
+	// The kernel then merges the writes of a page that changes several times in a row.
+	{"bgwriter_flush_after", "0"},
 	{"timezone", "UTC"},
 	{"log_timezone", "UTC"},
 	{LanguageSetting, "C"},
