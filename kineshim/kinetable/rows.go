@@ -101,8 +101,8 @@ type Batch struct {
 	// are removed first, so an ID in both lists stays.
 	Leases  []LeaseRow
 	Revoked []int64
-	// LeaseClock is stored with Leases and Revoked, in milliseconds, rounded down. The stored clock
-	// never decreases.
+	// LeaseClock is stored in milliseconds, rounded down, unless it is 0. The stored clock never
+	// decreases.
 	LeaseClock time.Duration
 	// Access replaces the stored access control; nil leaves it unchanged. This package doesn't
 	// interpret it.

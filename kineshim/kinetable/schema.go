@@ -46,7 +46,8 @@ var addedColumns = []attribute{
 }
 
 // storage makes autovacuum keep up with steady churn, whatever the table's size. The default
-// threshold is a share of the rows, which is a gigabyte of garbage in a large table. Truncation is
+// threshold is a share of the rows, which is a gigabyte of garbage in a large table. The thresholds
+// for inserts and ANALYZE are more than the changes between two calls of Vacuum. Truncation is
 // off because its exclusive lock would stall commits; new rows use the space. Rows of up to 4 kB
 // stay in one piece: an update holds two values, which PostgreSQL would otherwise move out of line,
 // at twice the cost of the write. Settings made by an operator aren't changed.
@@ -54,9 +55,9 @@ var storage = []struct{ name, value string }{
 	{"autovacuum_vacuum_scale_factor", "0"},
 	{"autovacuum_vacuum_threshold", "5000"},
 	{"autovacuum_vacuum_insert_scale_factor", "0"},
-	{"autovacuum_vacuum_insert_threshold", "50000"},
+	{"autovacuum_vacuum_insert_threshold", "500000"},
 	{"autovacuum_analyze_scale_factor", "0"},
-	{"autovacuum_analyze_threshold", "100000"},
+	{"autovacuum_analyze_threshold", "1000000"},
 	{"autovacuum_vacuum_cost_delay", "1"},
 	{"vacuum_truncate", "off"},
 	{"toast_tuple_target", "4080"},

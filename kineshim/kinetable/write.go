@@ -250,17 +250,12 @@ func (p *pipeline) leases(b Batch) {
 
 // state adds the statement for the lease clock, the access control and the digests, if it is needed.
 func (p *pipeline) state(b *Batch) {
-	leases := len(b.Revoked)+len(b.Leases) > 0
-	if !leases && b.Access == nil && b.Compact == 0 {
+	if len(b.Revoked)+len(b.Leases) == 0 && b.LeaseClock == 0 && b.Access == nil && b.Compact == 0 {
 		return
 	}
 	w := &p.out
 	at := w.bind(setState, 3)
-	if leases {
-		w.bigint(b.LeaseClock.Milliseconds())
-	} else {
-		w.null()
-	}
+	w.bigint(b.LeaseClock.Milliseconds())
 	if b.Access != nil {
 		w.bytes(b.Access)
 	} else {

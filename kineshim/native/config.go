@@ -42,6 +42,9 @@ type Config struct {
 	// itself. 0 leaves compaction to the clients, as etcd does by default and as Kubernetes
 	// expects.
 	Retention time.Duration
+	// CompactionBatch is how many compactions may wait, for up to an hour, before their rows are
+	// deleted together. 0 deletes them at once.
+	CompactionBatch int
 	// AskPrimary reads from the primary, on the node's own behalf, what the replica can't answer.
 	// Nil disables that.
 	AskPrimary func(context.Context, *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error)

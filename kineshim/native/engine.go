@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"kineshim/internal/damage"
+	"kineshim/internal/process/memory"
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
@@ -194,7 +195,8 @@ func (e *Engine) assemble(serves func() bool) {
 	e.Control = access.New(k, e.Seq, e.Failure)
 	e.Compactor = compaction.New(compaction.Config{
 		Keys: k, Store: e.store, Seq: e.Seq, Space: e.space, Failure: e.Failure, Log: e.log,
-		Retention: c.Retention, Defragmented: sizes.Forget,
+		Retention: c.Retention, Batch: c.CompactionBatch, MaxOldRows: memory.Here().OldRows,
+		Defragmented: sizes.Forget,
 	})
 	e.Service = maintenance.New(maintenance.Config{
 		Keys: k, Store: e.store, Space: e.space, Failure: e.Failure, Log: e.log, Cluster: c.Cluster, Sizes: sizes,

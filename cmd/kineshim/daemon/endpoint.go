@@ -21,6 +21,7 @@ import (
 	"kineshim/internal/version"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native"
+	"kineshim/kineshim/native/compaction"
 	"kineshim/kineshim/native/replica"
 	"kineshim/node/certs"
 	"kineshim/node/controlapi"
@@ -144,6 +145,7 @@ func (n *node) newReplica() *replica.Replica {
 		Engine: native.Config{
 			Cluster: cluster, CacheBytes: n.cfg.Native.CacheBytes, MaxRequestBytes: n.cfg.Native.MaxRequestBytes,
 			MaxTxnOps: n.cfg.Native.MaxTxnOps, Retention: n.cfg.Native.AutoCompactionRetention, DataDir: n.pc.DataDir,
+			CompactionBatch: compaction.DefaultBatch,
 			AskPrimary: func(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 				return n.endpoint.AskPrimary(ctx, r)
 			},

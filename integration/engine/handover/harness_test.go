@@ -16,6 +16,7 @@ import (
 	"kineshim/kineshim/kine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native"
+	"kineshim/kineshim/native/compaction"
 	"kineshim/testkit/enginehost"
 	"kineshim/testkit/pgtest"
 
@@ -151,7 +152,7 @@ func (p *place) start(kind string) *running {
 	p.t.Helper()
 	switch kind {
 	case nativeEngine:
-		return p.startHost(kind, native.Factory(native.Config{}))
+		return p.startHost(kind, native.Factory(native.Config{CompactionBatch: compaction.DefaultBatch}))
 	case kineEngine:
 		return p.startHost(kind, kine.Start)
 	}

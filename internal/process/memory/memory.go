@@ -17,6 +17,9 @@ import (
 type Sizes struct {
 	// Cache is for values, and RecentChanges for watches that fall behind.
 	Cache, RecentChanges int64
+	// OldRows is a count: the replaced and deleted rows that the index may hold while their deletion is
+	// delayed.
+	OldRows int
 	// SharedBuffers is PostgreSQL's.
 	SharedBuffers int64
 	// Responses limits ordinary responses together, and separately oversized ones. One of up to
@@ -26,6 +29,9 @@ type Sizes struct {
 	Heap int64
 }
 
+// oldRowBytes is about what the index needs for one of Sizes.OldRows.
+const oldRowBytes = 160
+
 // For returns the sizes for an amount of memory.
 func For(total int64) Sizes {
 	share := func(divisor, leastMiB, mostMiB int64) int64 {
@@ -33,6 +39,7 @@ func For(total int64) Sizes {
 	}
 	return Sizes{
 		Cache: share(64, 16, 32), RecentChanges: share(256, 4, 8), SharedBuffers: share(64, 16, 32),
+		OldRows:   int(share(32, 4, 48) / oldRowBytes),
 		Responses: share(8, 32, 512), LargestResponse: max(total/8*3, 32<<20), Heap: total / 2,
 	}
 }

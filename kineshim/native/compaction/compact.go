@@ -36,6 +36,9 @@ type Config struct {
 	Log     *slog.Logger
 	// Retention is that of native.Config.
 	Retention time.Duration
+	// Batch is native.Config.CompactionBatch. From MaxOldRows on, the index's history takes too much
+	// memory to wait for a batch.
+	Batch, MaxOldRows int
 	// Defragmented is called after each defragmentation, successful or not.
 	Defragmented func()
 }
@@ -52,23 +55,31 @@ type Compactor struct {
 	vacuum slot
 	// interrupt cancels the last defragmentation; nil if there was none.
 	interrupt atomic.Pointer[context.CancelFunc]
-	// reclaim has an element when a compaction has finished on a full disk; see RunTidy.
+	// reclaim has an element when the space of deleted rows should be freed; see RunTidy.
 	reclaim chan struct{}
+	// pressed has an element when the pressure has risen.
+	pressed chan struct{}
+	// compactions counts the successful calls of Compact.
+	compactions atomic.Int64
 	// standbyAbsent is when background work began to wait for the standby; see awaitStandby.
 	standbyAbsent atomic.Pointer[time.Time]
 
 	mu      sync.Mutex // guards the fields below
 	done    int64      // deletions are complete up to this revision
+	waiters int        // running calls of Wait
 	changed chan struct{}
 }
 
 // New returns a compactor. It starts no goroutines.
 func New(c Config) *Compactor {
-	return &Compactor{Config: c, logLimit: loglimit.New(loglimit.EveryMinute), reclaim: make(chan struct{}, 1)}
+	return &Compactor{
+		Config: c, logLimit: loglimit.New(loglimit.EveryMinute),
+		reclaim: make(chan struct{}, 1), pressed: make(chan struct{}, 1),
+	}
 }
 
 // Compact makes everything below the revision unreadable immediately. Rows that no read needs
-// anymore are deleted in the background; a physical compaction waits for that.
+// anymore are deleted later; see backlog. A physical compaction deletes them now, and waits for that.
 func (c *Compactor) Compact(
 	ctx context.Context, call *engine.Call, r *pb.CompactionRequest,
 ) (*pb.CompactionResponse, error) {
@@ -85,6 +96,8 @@ func (c *Compactor) Compact(
 	if err != nil {
 		return nil, err
 	}
+	c.compactions.Add(1)
+	notify(c.pressed)
 	if r.Physical {
 		if err := c.Wait(ctx, r.Revision); err != nil {
 			return nil, err
@@ -102,6 +115,8 @@ const (
 	// sweepAtOnce limits the rows that are sorted for deletion at a time. They take 20 MB, or 40 MB
 	// while they are being selected. Each round scans the index again.
 	sweepAtOnce = 250_000
+	// vacuumRows is how many deleted rows are worth a VACUUM.
+	vacuumRows = 1000
 	// deletePause lets other writes use the disk between two deletions.
 	deletePause = 5 * time.Millisecond
 	// readersWarn is how long a compaction waits for reads before it logs a warning, and the
@@ -121,8 +136,17 @@ func (c *Compactor) finished(revision int64) {
 	}
 }
 
-// Wait returns when every row that a compaction made unreadable is deleted.
+func (c *Compactor) addWaiters(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waiters += n
+}
+
+// Wait ends the delay of a compaction, and returns when every row that it made unreadable is deleted.
 func (c *Compactor) Wait(ctx context.Context, revision int64) error {
+	c.addWaiters(1)
+	defer c.addWaiters(-1)
+	notify(c.pressed)
 	for {
 		c.mu.Lock()
 		done := c.done
@@ -144,38 +168,78 @@ func (c *Compactor) Wait(ctx context.Context, revision int64) error {
 	}
 }
 
-// Run runs the compactor until the engine stops. It first finishes the work of earlier engines.
+// Run runs the compactor until the engine stops. It also finishes the work of earlier engines.
 func (c *Compactor) Run(ctx context.Context) {
 	c.Keys.Forget(ctx)
+	b := backlog{batch: c.Batch, maxRows: c.MaxOldRows}
+	b.inherit(c.Keys.Compacted(), time.Now())
 	pause := time.NewTimer(0)
 	defer pause.Stop()
-	inherited := c.Keys.Compacted()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.Seq.CompactionCommitted:
+		case <-c.pressed:
 		case <-pause.C:
 		}
-		revision := c.Keys.Compacted()
-		err := c.sweep(ctx, revision)
+		err := c.work(ctx, &b)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
 			c.Log.Warn("compaction failed and will be retried", "error", err, "after", compactRetryDelay)
 			pause.Reset(compactRetryDelay)
-		default:
-			c.finished(revision)
-			c.Keys.SweptRev.Store(revision)
-			c.Keys.Hub.Poke()
-			if revision > inherited && c.Space.DiskFull() {
-				select {
-				case c.reclaim <- struct{}{}:
-				default:
-				}
-			}
+		case b.waiting():
+			pause.Reset(timers.Align(backlogPoll))
 		}
+	}
+}
+
+// work deletes the rows of the backlog if that is due.
+func (c *Compactor) work(ctx context.Context, b *backlog) error {
+	p := c.pressure()
+	b.observe(c.Keys.Compacted(), time.Now()) // second, so that it includes all compactions in p
+	due := b.due(p, time.Now())
+	if due || !c.Keys.MissingVersions.Began {
+		if err := c.storeVersions(ctx, &c.Keys.MissingVersions, b.revision); err != nil {
+			return fmt.Errorf("store the versions of kine's rows: %w", err)
+		}
+	}
+	if !due {
+		return nil
+	}
+	rows, err := c.sweep(ctx, b.revision)
+	if err != nil {
+		return err
+	}
+	b.clear(p)
+	c.finished(b.revision)
+	c.Keys.SweptRev.Store(b.revision)
+	c.Keys.Hub.Poke()
+	if p.compactions > 0 && c.Space.DiskFull() || rows >= vacuumRows && !c.Space.Tight() {
+		notify(c.reclaim)
+	}
+	return nil
+}
+
+func (c *Compactor) pressure() pressure {
+	c.mu.Lock()
+	awaited := c.waiters > 0
+	c.mu.Unlock()
+	return pressure{
+		urgent:      awaited || c.Space.Tight() || c.Space.NoSpace(),
+		oldRows:     c.Keys.Index.Revisions() - c.Keys.Index.Keys(),
+		compactions: c.compactions.Load(),
+		bytes:       c.Seq.CommittedBytes.Load(),
+	}
+}
+
+// notify puts an element into a channel with a capacity of one, unless it has one.
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 
@@ -185,34 +249,29 @@ func (c *Compactor) Run(ctx context.Context) {
 // Rows are deleted in the order in which they became garbage. So a key's row is never missing while
 // an older one of that key exists, and plain kine can continue wherever this stops: the revision
 // that kine sees as compacted moves with each deletion. The index drops the rows after the table.
-func (c *Compactor) sweep(ctx context.Context, revision int64) error {
-	if err := c.storeVersions(ctx, &c.Keys.MissingVersions, revision); err != nil {
-		return fmt.Errorf("store the versions of kine's rows: %w", err)
-	}
+func (c *Compactor) sweep(ctx context.Context, revision int64) (rows int, err error) {
 	if revision < 0 {
-		return nil // nothing was ever compacted
+		return 0, nil // nothing was ever compacted
 	}
 	if err := c.awaitReaders(ctx); err != nil {
-		return err
+		return 0, err
 	}
-	began, rows := time.Now(), 0
+	began := time.Now()
 	for more := true; more; {
 		var dead []mvcc.Outdated
-		var err error
 		if dead, more, err = firstOutdated(ctx, c.Keys.Index, revision, sweepAtOnce); err != nil {
-			return err
+			return 0, err
 		}
 		if err := c.deleteInOrder(ctx, dead, more, revision); err != nil {
-			return err
+			return 0, err
 		}
 		rows += len(dead)
 	}
 	c.Keys.Index.Compacted(revision)
-	if rows == 0 {
-		return nil
+	if rows > 0 {
+		c.Log.Info("compacted", "revision", revision, "rows", rows, "took", time.Since(began).Round(time.Millisecond))
 	}
-	c.Log.Info("compacted", "revision", revision, "rows", rows, "took", time.Since(began).Round(time.Millisecond))
-	return nil
+	return rows, nil
 }
 
 // firstOutdated returns the oldest garbage at the revision, in the order in which it became

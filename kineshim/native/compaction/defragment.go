@@ -35,7 +35,7 @@ func (c *Compactor) Defragment(asked context.Context, _ *pb.DefragmentRequest) (
 		return nil, status.FromContextError(err).Err()
 	}
 	defer c.vacuum.leave()
-	if err := c.defragment(c.Failure.Context()); err != nil {
+	if err := c.maintain(c.Failure.Context(), c.defragment); err != nil {
 		if err := c.Failure.Err(); err != nil {
 			return nil, err
 		}
@@ -44,11 +44,15 @@ func (c *Compactor) Defragment(asked context.Context, _ *pb.DefragmentRequest) (
 	return &pb.DefragmentResponse{Header: c.Keys.Header()}, nil
 }
 
-// defragment must be called with vacuum held.
-func (c *Compactor) defragment(ctx context.Context) error {
+// maintain runs a job that SuspendDefragment can interrupt. It must be called with vacuum held.
+func (c *Compactor) maintain(ctx context.Context, job func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, vacuumTimeout)
 	defer cancel()
 	c.interrupt.Store(&cancel)
+	return job(ctx)
+}
+
+func (c *Compactor) defragment(ctx context.Context) error {
 	began := time.Now()
 	// etcdctl compact returns before the rows are deleted.
 	if err := c.Wait(ctx, c.Keys.Compacted()); err != nil {
@@ -75,39 +79,38 @@ func (c *Compactor) defragment(ctx context.Context) error {
 	return nil
 }
 
-// RunTidy keeps the table's index from growing until the engine stops. On a full disk it
-// defragments instead, also after each compaction, so that a Kubernetes cluster recovers without
-// etcdctl.
+// RunTidy vacuums the table after a deletion, and keeps its index from growing, until the engine
+// stops. On a full disk it defragments instead, also after each compaction, so that a Kubernetes
+// cluster recovers without etcdctl.
 func (c *Compactor) RunTidy(ctx context.Context) {
 	next := time.NewTimer(tidyDelay)
 	defer next.Stop()
 	for {
+		job := c.Store.Tidy
 		select {
 		case <-next.C:
+			next.Reset(tidyInterval)
 		case <-c.reclaim:
+			job = c.Store.Vacuum
 		case <-ctx.Done():
 			return
 		}
-		job := c.Store.Tidy
 		if c.Space.DiskFull() {
 			job = c.defragment
 		}
 		if c.vacuum.take(ctx, ctx) != nil {
 			return
 		}
-		bounded, cancel := context.WithTimeout(ctx, vacuumTimeout)
-		err := job(bounded)
-		cancel()
+		err := c.maintain(ctx, job)
 		c.vacuum.leave()
 		if err != nil && ctx.Err() == nil {
 			c.Log.Warn("table maintenance failed and will be retried", "error", err)
 		}
-		next.Reset(tidyInterval)
 	}
 }
 
-// SuspendDefragment cancels a running defragmentation and blocks further ones, and index rebuilds,
-// until resume is called.
+// SuspendDefragment cancels a running defragmentation, vacuum or index rebuild, and blocks further
+// ones until resume is called.
 func (c *Compactor) SuspendDefragment(ctx context.Context) (resume func(), err error) {
 	if interrupt := c.interrupt.Load(); interrupt != nil {
 		(*interrupt)()

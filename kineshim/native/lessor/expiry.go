@@ -21,8 +21,8 @@ const (
 	// confirmInterval is how often the lease clock is confirmed by a commit. An idle engine
 	// confirms it without I/O.
 	confirmInterval = 500 * time.Millisecond
-	// confirmationsPerSave saves the clock once a second. A lease gains at most that much from a
-	// failover.
+	// confirmationsPerSave saves the clock once a second. With saveUnlessSent, a lease gains at
+	// most 1.5 s from a failover.
 	confirmationsPerSave = 2
 	// saveTimeout limits an attempt to store the lease clock. Time that isn't stored extends leases
 	// by the same amount.
@@ -52,10 +52,18 @@ func (le *Lessor) Run(ctx context.Context) {
 		commits: func(ctx context.Context) error {
 			return le.Seq.Submit(ctx, nil, func(*sequencer.WriteTxn) error { return nil })
 		},
-		save:   le.Store.SaveLeaseClock,
+		save:   le.saveUnlessSent,
 		expire: le.expire,
 	}
 	k.run(ctx)
+}
+
+// saveUnlessSent stores the lease clock, unless a batch has just done so.
+func (le *Lessor) saveUnlessSent(ctx context.Context, now time.Duration) error {
+	if now-le.Seq.SentLeaseClock() < confirmInterval {
+		return nil
+	}
+	return le.Store.SaveLeaseClock(ctx, now)
 }
 
 // expire revokes a lease if it still exists and is expired when the operation's turn comes.

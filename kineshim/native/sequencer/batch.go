@@ -70,11 +70,27 @@ func (b *batch) table(q *Sequencer) kinetable.Batch {
 			t.Leases = append(t.Leases, *l)
 		}
 	}
-	if len(b.leases) > 0 {
-		t.LeaseClock = q.Clock.Now()
+	if now := q.Clock.Now(); len(b.leases) > 0 || q.leaseClockDue(now) {
+		t.LeaseClock = now
+		q.sentClock.Store(int64(now))
 	}
 	return t
 }
+
+// clockInterval is how often a batch of rows carries the lease clock. That costs a small WAL record,
+// where a commit of its own would rewrite a page of WAL on both disks.
+const clockInterval = 250 * time.Millisecond
+
+func (q *Sequencer) leaseClockDue(now time.Duration) bool {
+	if now-q.SentLeaseClock() < clockInterval {
+		return false
+	}
+	_, leased := q.Keys.Leases.Next()
+	return leased
+}
+
+// SentLeaseClock returns the newest lease clock that a batch has carried.
+func (q *Sequencer) SentLeaseClock() time.Duration { return time.Duration(q.sentClock.Load()) }
 
 // kv returns what the batch writes into a row; nil if the row isn't in the batch or is a tombstone.
 func (b *batch) kv(id int64) *mvccpb.KeyValue {

@@ -68,6 +68,7 @@ func (q *Sequencer) finishCommit() {
 	observe(q.CommitTime, took.Seconds())
 	q.Keys.Commit(b.lastID(q), b.revision)
 	q.Space.Committed(b.cost)
+	q.CommittedBytes.Add(int64(b.bytes))
 	if b.compactedID != 0 {
 		q.Keys.CompactedRev.Store(b.compacted) // after the committed one, so that it is never ahead
 	}

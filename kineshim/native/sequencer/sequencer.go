@@ -10,6 +10,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kineshim/internal/process/loglimit"
@@ -65,7 +66,11 @@ type Sequencer struct {
 	Config
 	// CompactionCommitted receives when a compaction has become durable.
 	CompactionCommitted chan struct{}
-	logLimit            *loglimit.Limiter
+	// CommittedBytes adds up keys and values, without the old values that PostgreSQL has copied itself.
+	CommittedBytes atomic.Int64
+	// sentClock is the duration for SentLeaseClock.
+	sentClock atomic.Int64
+	logLimit  *loglimit.Limiter
 
 	// These belong to the evaluating goroutine: the batch that is being filled, and the compacted
 	// revision and access control as the next operation sees them.

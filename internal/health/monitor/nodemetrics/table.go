@@ -166,7 +166,7 @@ var table = append([]sampled{
 		func(s *Store) float64 { return float64(s.Revision) }),
 	ofStore("kineshim_compacted_revision", monitor.Gauge, "revision below which reads are refused; -1: none",
 		func(s *Store) float64 { return float64(s.Compacted) }),
-	ofStore("kineshim_keys", monitor.Gauge, "keys in the index, with deleted ones that are not compacted yet",
+	ofStore("kineshim_keys", monitor.Gauge, "keys in the index, with deleted ones until their rows are removed",
 		func(s *Store) float64 { return float64(s.Keys) }),
 	ofStore("kineshim_key_revisions", monitor.Gauge, "versions of keys in the index",
 		func(s *Store) float64 { return float64(s.Revisions) }),

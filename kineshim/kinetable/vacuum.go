@@ -1,0 +1,55 @@
+package kinetable
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// formerStorage are the values that releases up to 0.4.0 have set. Between two calls of Vacuum, they
+// start runs of autovacuum that free nothing, and rewrite every new page to set its hint bits.
+var formerStorage = []string{"autovacuum_vacuum_insert_threshold=50000", "autovacuum_analyze_threshold=100000"}
+
+// formerStorageSQL returns the options that have a former value, with their prefix for ALTER TABLE.
+const formerStorageSQL = `SELECT CASE c.relkind WHEN 't' THEN 'toast.' ELSE '' END, split_part(option, '=', 1)
+	FROM pg_class k, pg_class c, unnest(c.reloptions) AS option
+	WHERE k.oid = 'kine'::regclass AND c.oid IN (k.oid, k.reltoastrelid) AND option = ANY ($1::text[])`
+
+// Vacuum frees the space of rows that Sweep has just deleted. Their pages are still dirty in the
+// kernel's page cache, so the disk gets both changes in one write. Autovacuum would come too late
+// for that.
+func (s *Store) Vacuum(ctx context.Context) error {
+	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		if _, err := conn.Exec(ctx, "VACUUM (ANALYZE) kine"); err != nil {
+			return err
+		}
+		return updateStorage(ctx, conn)
+	})
+	if err != nil {
+		return fmt.Errorf("vacuum: %w", err)
+	}
+	return nil
+}
+
+// updateStorage replaces formerStorage. A takeover doesn't, because it would have to wait for
+// autovacuum's lock.
+func updateStorage(ctx context.Context, conn *pgx.Conn) error {
+	var prefix, name string
+	var changes []string
+	rows, _ := conn.Query(ctx, formerStorageSQL, formerStorage) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&prefix, &name}, func() error {
+		for _, o := range storage {
+			if o.name == name {
+				changes = append(changes, prefix+name+" = "+o.value)
+			}
+		}
+		return nil
+	})
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	_, err = conn.Exec(ctx, "ALTER TABLE kine SET ("+strings.Join(changes, ", ")+")")
+	return err
+}
