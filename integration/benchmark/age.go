@@ -22,7 +22,7 @@ func (s *Steady) Age(ctx context.Context, age time.Duration, maintain func(elaps
 			err = s.expireAged(ctx)
 		}
 		if err == nil && elapsed%CompactEvery == 0 {
-			err = s.compactOnce(ctx, true)
+			err = s.compactOnce(ctx, elapsed%DeleteEvery == 0)
 		}
 		if err == nil {
 			err = maintain(elapsed)

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"kineshim/kineshim/native/compaction"
 	"kineshim/testkit/wait"
 )
 
@@ -23,7 +24,9 @@ const (
 	// kube-apiserver gives events an hour, and reuses their key lease for a minute.
 	eventTTL, leaseReuse = time.Hour + time.Minute, time.Minute
 	CompactEvery         = 5 * time.Minute
-	listPage             = 500
+	// DeleteEvery is how often kineshim deletes compacted rows.
+	DeleteEvery = compaction.DefaultBatch * CompactEvery
+	listPage    = 500
 )
 
 // Steady is the load of a Kubernetes cluster. Each server has an API server beside it,

@@ -39,11 +39,9 @@ func (c *contestant) age(ctx context.Context, load *benchmark.Steady, age time.D
 		return err
 	}
 	defer m.standby.Close(ctx)
-	err = m.primary.QueryRow(ctx, `SELECT current_setting('checkpoint_timeout')::interval, option_value::float8
-		FROM pg_class, pg_options_to_table(reloptions)
-		WHERE oid = 'kine'::regclass AND option_name = 'autovacuum_vacuum_threshold'`).Scan(&c.cycle, &m.vacuumRows)
+	err = m.primary.QueryRow(ctx, `SELECT current_setting('checkpoint_timeout')::interval`).Scan(&c.cycle)
 	if err != nil {
-		return fmt.Errorf("read the periods of maintenance: %w", err)
+		return fmt.Errorf("read checkpoint_timeout: %w", err)
 	}
 	m.checkpointEvery = c.cycle
 	return load.Age(ctx, age, func(elapsed time.Duration) error { return m.run(ctx, elapsed) })
@@ -53,9 +51,8 @@ func (c *contestant) age(ctx context.Context, load *benchmark.Steady, age time.D
 type maintenance struct {
 	primary, standby *pgx.Conn
 	shape            benchmark.Shape
-	vacuumRows       float64
 	// These are scaled times.
-	checkpointEvery, checkpointed, vacuumed time.Duration
+	checkpointEvery, checkpointed time.Duration
 }
 
 func (m *maintenance) run(ctx context.Context, elapsed time.Duration) error {
@@ -65,8 +62,7 @@ func (m *maintenance) run(ctx context.Context, elapsed time.Duration) error {
 	now := m.shape.Period(elapsed)
 	// A light load would take many hours to fill enough WAL files for recycling.
 	statements := []string{"SELECT pg_switch_wal()"}
-	if (now-m.vacuumed).Seconds()*m.shape.PerSecond >= m.vacuumRows {
-		m.vacuumed = now
+	if elapsed%benchmark.DeleteEvery == 0 {
 		statements = append(statements, "VACUUM kine")
 	}
 	if now-m.checkpointed >= m.checkpointEvery {

@@ -53,7 +53,7 @@ var targets = []struct {
 	{op: opUpdate, workers: manyWorkers, peer: etcd3, least: 1.7, aim: 2.5},
 	{op: opDelete, workers: manyWorkers, peer: etcd3, least: 1.7, aim: 2.5},
 	{op: opCreate, workers: []int{1}, peer: etcd3, least: 1.1, aim: 1.4},
-	{op: opGet, workers: allWorkers, peer: etcd3, least: 1.5, aim: 1.5},
+	{op: opGet, workers: allWorkers, peer: etcd3, least: 1.5, aim: 2},
 	{op: opGet, workers: allWorkers, peer: etcd1, least: 1, aim: 1.5},
 	{op: opList500, workers: allWorkers, peer: etcd1, least: 1.2, aim: 2},
 	{op: opListAll, workers: []int{1, 4, 16, 64, 256}, peer: etcd1, least: 1.2, aim: 2},

@@ -154,8 +154,14 @@ func chooseSystems(s *scenario, before, chosen string) []string {
 // measure runs the lines, and those of the other operations that are in ops.
 func (b *bench) measure(ctx context.Context, lines []line, ops []string) error {
 	if b.scenario.age > 0 {
+		began := time.Now()
 		if err := b.ageAll(ctx); err != nil {
 			return err
+		}
+		took := time.Since(began)
+		fmt.Fprintf(b.out, "all systems are aged after %.0f s\n", took.Seconds())
+		if !b.deadline.IsZero() {
+			b.deadline = b.deadline.Add(took)
 		}
 	}
 	err := b.each(func(c *contestant) error { return c.fillPool(ctx) })

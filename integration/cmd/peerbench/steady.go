@@ -64,9 +64,8 @@ func (c *contestant) measureSteady(ctx context.Context, load *benchmark.Steady, 
 		cancel()
 		err = cmp.Or(err, background.Wait())
 	}()
-	if s.Scale > 1 {
-		background.Go(func() error { return benchmark.Repeat(ctx, s.Period(writeBackEvery), c.disk.writeBack) })
-	}
+	// Also in real time, because the machine may not have the kernel's default.
+	background.Go(func() error { return benchmark.Repeat(ctx, s.Period(writeBackEvery), c.disk.writeBack) })
 	warm, window := s.Period(s.warm), s.Period(s.window)
 	warmed := load.Run(ctx, warm)
 	before, err := c.disk.written()
@@ -81,8 +80,9 @@ func (c *contestant) measureSteady(ctx context.Context, load *benchmark.Steady, 
 	after, err := c.disk.written()
 	r := m.result(ctx)
 	r.Written = (after - before) / 1e9 * (24 * time.Hour).Seconds() / window.Seconds()
-	if c.cycle > 0 && (warm < c.cycle || window%c.cycle != 0) {
-		r.Amiss = cmp.Or(r.Amiss, "bytes only count if --warm and --steady are multiples of checkpoint_timeout")
+	if c.cycle > 0 && (warm < c.cycle || window%c.cycle != 0 || s.window%benchmark.DeleteEvery != 0) {
+		r.Amiss = cmp.Or(r.Amiss,
+			"bytes only count if --steady is whole hours, and it and --warm are multiples of checkpoint_timeout")
 	}
 	return r, err
 }
