@@ -18,8 +18,8 @@ var errDryRun = errors.New("--dry-run is for join with a token only. Nothing was
 
 func (o *options) rootCommand() *cobra.Command {
 	root := o.configuredCommand("raftwitness", "", o.serve)
-	root.Long = `raftwitness is the third voter of kineshim clusters. It needs a few MB, holds no data, and rarely
-writes to disk. Without a command, it runs the witness in --config.`
+	root.Long = `raftwitness is the third voter of kineshim clusters. It needs little memory, holds no data, and
+rarely writes to disk. Without a command, it runs the witness in --config.`
 	root.Example = `  echo TOKEN | raftwitness join        join a cluster, as root, with the token from "kineshim init"
   raftwitness status                   show each cluster
   raftwitness --config FILE            run the witness
