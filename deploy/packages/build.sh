@@ -18,7 +18,7 @@ export SOURCE_DATE_EPOCH
 adapt_deb() {
 	local name=$1 share=$2/usr/share
 	mv "$share/zsh/site-functions" "$share/zsh/vendor-completions"
-	printf '%s (%s) stable; urgency=medium\n\n  * Version %s. See docs/operate/upgrade.md.\n\n -- %s  %s\n' "$name" "$version" \
+	printf '%s (%s) stable; urgency=medium\n\n  * Version %s. See CHANGELOG.md.\n\n -- %s  %s\n' "$name" "$version" \
 		"$VERSION" "$MAINTAINER" "$(date -Rud "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$share/doc/$name/changelog.gz"
 	mkdir -p "$share/lintian/overrides"
 	sed "s|@NAME@|$name|" deploy/packages/lintian-overrides >"$share/lintian/overrides/$name"

@@ -37,7 +37,7 @@ done
 echo "u $name - - /var/lib/$name" | put "$prefix/lib/sysusers.d/$name.conf"
 
 # The manual keeps its paths, which messages and the README cite.
-for page in docs/README.md docs/*/*; do
+for page in CHANGELOG.md docs/README.md docs/*/*; do
 	put "$doc/$page" <"$page"
 done
 put "$doc/copyright" <deploy/packages/copyright
