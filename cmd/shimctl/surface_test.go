@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"kineshim/cmd/shimctl/doctor"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctorcmd"
 	"kineshim/cmd/shimctl/internal/client"
 	. "kineshim/cmd/shimctl/internal/clitest"
@@ -89,8 +89,8 @@ func jsonOutput(t *testing.T) (items []string) {
 		items = append(items, surface.Document(t, name+" -o json",
 			shimctl.Invoke(t, s, "", append(args, "-o", "json")...).Stdout)...)
 	}
-	report := doctor.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true, Findings: []doctor.Finding{
-		{Check: "ports", Level: doctor.Fail, Found: "timeout", Do: []string{"open the port"}}}}
+	report := finding.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true, Findings: []finding.Finding{
+		{Check: "ports", Level: finding.Fail, Found: "timeout", Do: []string{"open the port"}}}}
 	var out bytes.Buffer
 	_ = doctorcmd.ShowReport(&out, report, command.JSON) // the error is the exit code
 	return append(items, surface.Document(t, "doctor -o json", out.String())...)

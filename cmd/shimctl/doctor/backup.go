@@ -3,6 +3,7 @@ package doctor
 import (
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/alarm"
@@ -13,30 +14,30 @@ import (
 const backupCheck = "backup"
 
 // checkBackup checks that there is a backup, and reports its problems.
-func (n *node) checkBackup() []Finding {
-	f := findings{check: backupCheck}
-	f.addConditions(checks.Report(n.status).Where(isAboutBackup))
+func (n *node) checkBackup() []finding.Finding {
+	f := finding.Group{Check: backupCheck}
+	addConditions(&f, checks.Report(n.status).Where(isAboutBackup))
 	switch b := n.status.GetBackup(); {
 	case len(b.GetProblems()) > 0:
 	case b.GetUnlisted():
-		f.warn("shimctl status --wide shows any error", "it is not known here what is stored in %s", b.GetDestination())
+		f.Warn("shimctl status --wide shows any error", "it is not known here what is stored in %s", b.GetDestination())
 	case b.GetStoredRevision() > 0 && b.GetError() != "":
-		f.warn("fix the cause, and then: sudo shimctl backup verify",
+		f.Warn("fix the cause, and then: sudo shimctl backup verify",
 			"%s\nretrying after an error: %s", describeBackup(b, n.now), b.GetError())
 	case b.GetStoredRevision() > 0:
-		f.ok("%s", describeBackup(b, n.now))
+		f.OK("%s", describeBackup(b, n.now))
 	case b != nil:
-		f.warn("shimctl status --wide shows when the first backup is stored, or the error",
+		f.Warn("shimctl status --wide shows when the first backup is stored, or the error",
 			"nothing is stored in %s yet", b.GetDestination())
 	case n.cfg.Engine == config.EngineKine: // backups need the native engine
 	case n.cfg.Backup.To == "":
-		f.warn("sudo shimctl backup setup DESTINATION",
+		f.Warn("sudo shimctl backup setup DESTINATION",
 			"no backup is configured: replication doesn't protect against a deletion, or the loss of both servers")
 	case n.status != nil: // checkDaemon reports a kineshim that doesn't respond
-		f.warn("systemctl reload kineshim; journalctl -u kineshim -n 50",
+		f.Warn("systemctl reload kineshim; journalctl -u kineshim -n 50",
 			"a backup is configured, but the running kineshim doesn't use it")
 	}
-	return f.all
+	return f.All
 }
 
 func isAboutBackup(c health.Condition) bool { return alarm.Kind(c.Code.Check().Alarm) == alarm.Backup }

@@ -3,6 +3,7 @@ package doctor
 import (
 	"testing"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/internal/config"
 	"kineshim/proto"
 )
@@ -30,7 +31,7 @@ func TestBackup_Findings(t *testing.T) {
 			n := newNode(t)
 			n.status = runningStatus()
 			tc.change(n)
-			expect(t, n.checkBackup(), tc.want...)
+			doctortest.Expect(t, n.checkBackup(), tc.want...)
 		})
 	}
 }

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/probe"
 )
 
 const clocksCheck = "clocks"
@@ -17,47 +18,40 @@ const maxApart = 5 * time.Second
 const whyClocks = "this matters for certificates, and for comparing logs; " +
 	"failover and the cluster's data don't depend on clocks"
 
-// Clock is the kernel's clock.
-type Clock interface {
-	// Synchronized reports whether the clock is synchronized, and its maximum error, as the kernel
-	// estimates it.
-	Synchronized() (yes bool, maxError time.Duration, err error)
-}
-
 // checkClocks checks this machine's clock, and compares it with those of the members that
 // responded.
-func (n *node) checkClocks(clock Clock, all []reached) []Finding {
-	f := findings{check: clocksCheck}
+func (n *node) checkClocks(clock probe.Clock, all []reached) []finding.Finding {
+	f := finding.Group{Check: clocksCheck}
 	switch yes, maxError, err := clock.Synchronized(); {
 	case err != nil:
-		f.warn("timedatectl", "the kernel doesn't report whether its clock is synchronized: %v", err)
+		f.Warn("timedatectl", "the kernel doesn't report whether its clock is synchronized: %v", err)
 	case !yes:
-		f.warn("timedatectl set-ntp true, or install chrony", "this machine's clock is not synchronized; %s", whyClocks)
+		f.Warn("timedatectl set-ntp true, or install chrony", "this machine's clock is not synchronized; %s", whyClocks)
 	default:
-		f.ok("this machine's clock is synchronized to within %s", formatDuration(maxError))
+		f.OK("this machine's clock is synchronized to within %s", formatDuration(maxError))
 	}
 	for _, r := range all {
 		if r.asked && r.askErr == nil {
 			n.evaluateClock(&f, r)
 		}
 	}
-	return f.all
+	return f.All
 }
 
-func (n *node) evaluateClock(f *findings, r reached) {
+func (n *node) evaluateClock(f *finding.Group, r reached) {
 	a := r.answer
 	if a.Clock.IsZero() {
-		f.ok("%s doesn't report its time, because its version is older than this one", r.member.name)
+		f.OK("%s doesn't report its time, because its version is older than this one", r.member.name)
 		return
 	}
 	within := a.Answered.Sub(a.Asked) / 2
 	ahead := a.Clock.Sub(a.Asked.Add(within))
 	text := fmt.Sprintf("the clock of %s is %s (within %s)", r.member.name, clockOffset(ahead), formatDuration(within))
 	if ahead.Abs() <= maxApart+within {
-		f.ok("%s", text)
+		f.OK("%s", text)
 		return
 	}
-	f.warn(fmt.Sprintf("find out which of the two is wrong: timedatectl, here and on %s", r.member.name),
+	f.Warn(fmt.Sprintf("find out which of the two is wrong: timedatectl, here and on %s", r.member.name),
 		"%s; %s", text, whyClocks)
 }
 
@@ -67,17 +61,4 @@ func clockOffset(ahead time.Duration) string {
 		return formatDuration(-ahead) + " behind this one"
 	}
 	return formatDuration(ahead) + " ahead of this one"
-}
-
-// kernelClock uses adjtimex(2), read-only.
-type kernelClock struct{}
-
-// Synchronized reads STA_UNSYNC, which the kernel sets if the clock hasn't been corrected for some
-// hours.
-func (kernelClock) Synchronized() (bool, time.Duration, error) {
-	var t unix.Timex
-	if _, err := unix.Adjtimex(&t); err != nil {
-		return false, 0, fmt.Errorf("adjtimex: %w", err)
-	}
-	return t.Status&unix.STA_UNSYNC == 0, time.Duration(t.Maxerror) * time.Microsecond, nil
 }

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/access"
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/pki"
 	"kineshim/testkit/pgtest/pgbin"
 )
@@ -19,65 +22,65 @@ func TestConfig_ReportsAllErrors(t *testing.T) {
 		content string
 		want    string
 	}{
-		"two mistakes": {strings.ReplaceAll(testConfig("relative"), "node: a", "node: A"),
+		"two mistakes": {strings.ReplaceAll(doctortest.Config("relative"), "node: a", "node: A"),
 			"FAIL 3 errors:\n  node: // kineshim --config " + path + " --check"},
-		"an unknown key": {testConfig(dir) + "colour: red\n", "FAIL unknown key \"colour\" // fix it"},
-		"PostgreSQL's": {testConfig(dir) + "postgres: {settings: {port: '1'}}\n",
+		"an unknown key": {doctortest.Config(dir) + "colour: red\n", "FAIL unknown key \"colour\" // fix it"},
+		"PostgreSQL's": {doctortest.Config(dir) + "postgres: {settings: {port: '1'}}\n",
 			"FAIL has an error:\n  postgres.settings: // fix it"},
-		"a misspelt one": {testConfig(dir) + "postgres: {settings: {shared_bufers: 1GB}}\n",
+		"a misspelt one": {doctortest.Config(dir) + "postgres: {settings: {shared_bufers: 1GB}}\n",
 			"FAIL has no setting shared_bufers: did you mean shared_buffers? // fix it"},
 		"no YAML":            {"\tnode: a", "FAIL line 1, character 1: the line is indented with a tab // fix it"},
-		"nothing is missing": {testConfig(dir), ""},
+		"nothing is missing": {doctortest.Config(dir), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, got := loadConfig(writeFile(t, path, tc.content))
+			_, got := loadConfig(doctortest.WriteFile(t, path, tc.content))
 			if tc.want == "" {
-				expect(t, got)
+				doctortest.Expect(t, got)
 				return
 			}
-			expect(t, got, tc.want)
+			doctortest.Expect(t, got, tc.want)
 		})
 	}
 	_, got := loadConfig(filepath.Join(dir, "none.yaml"))
-	expect(t, got, "FAIL there is no // shimctl doctor --config FILE")
+	doctortest.Expect(t, got, "FAIL there is no // shimctl doctor --config FILE")
 }
 
 func TestConfig_FilePermissions(t *testing.T) {
 	const path = "/etc/kineshim/kineshim.yaml"
 	const etc = fs.ModeDir | 0o750
 	for name, tc := range map[string]struct {
-		dir, file Stat
-		user      User
+		dir, file access.Stat
+		user      access.User
 		want      string
 	}{
-		"as the package has it": {Stat{0, 995, etc}, Stat{0, 995, 0o640}, kineshim,
+		"as the package has it": {stat(0, 995, etc), stat(0, 995, 0o640), kineshim,
 			"ok readable by the service user kineshim but not by others (mode 0640)"},
-		"its own": {Stat{0, 995, etc}, Stat{995, 995, 0o400}, kineshim, "ok readable"},
-		"root's alone": {Stat{0, 995, etc}, Stat{0, 0, 0o600}, kineshim,
+		"its own": {stat(0, 995, etc), stat(995, 995, 0o400), kineshim, "ok readable"},
+		"root's alone": {stat(0, 995, etc), stat(0, 0, 0o600), kineshim,
 			"FAIL kineshim cannot read " + path + " (mode 0600) // chgrp kineshim " + path + " && chmod 640 " + path},
-		"in a closed directory": {Stat{0, 0, etc}, Stat{0, 995, 0o640}, kineshim,
+		"in a closed directory": {stat(0, 0, etc), stat(0, 995, 0o640), kineshim,
 			"FAIL kineshim cannot enter /etc/kineshim (mode 0750) // chgrp kineshim /etc/kineshim && chmod 750 /etc/kineshim"},
-		"world-readable": {Stat{0, 995, etc}, Stat{0, 995, 0o644}, kineshim,
+		"world-readable": {stat(0, 995, etc), stat(0, 995, 0o644), kineshim,
 			"warn every user on this machine can read // chgrp kineshim " + path + " && chmod 640 " + path},
-		"world-writable": {Stat{0, 995, etc}, Stat{0, 995, 0o666}, kineshim,
+		"world-writable": {stat(0, 995, etc), stat(0, 995, 0o666), kineshim,
 			"FAIL every user on this machine can change // chmod 640"},
-		"the group's to change": {Stat{0, 995, etc}, Stat{0, 995, 0o660}, kineshim,
+		"the group's to change": {stat(0, 995, etc), stat(0, 995, 0o660), kineshim,
 			"warn the group of " + path + " can change it // chmod g-w"},
-		"another user's": {Stat{0, 995, etc}, Stat{1000, 995, 0o640}, kineshim,
+		"another user's": {stat(0, 995, etc), stat(1000, 995, 0o640), kineshim,
 			"warn is owned by user 1000 // chown root"},
-		"for a service of root": {Stat{0, 0, etc}, Stat{0, 0, 0o600}, rootUser,
+		"for a service of root": {stat(0, 0, etc), stat(0, 0, 0o600), rootUser,
 			"ok readable by the service user root"},
-		"another's, for root": {Stat{995, 995, fs.ModeDir | 0o700}, Stat{995, 995, 0o400},
+		"another's, for root": {stat(995, 995, fs.ModeDir|0o700), stat(995, 995, 0o400),
 			rootUser, "warn is owned by user 995 // chown root"},
-		"owned by root, world-readable": {Stat{0, 0, etc}, Stat{0, 0, 0o644}, rootUser,
+		"owned by root, world-readable": {stat(0, 0, etc), stat(0, 0, 0o644), rootUser,
 			"warn every user on this machine can read // chmod 600 " + path},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)
 			n.user.User = tc.user
-			f := findings{}
-			n.checkConfigFile(&f, path, fakeFiles{"/etc/kineshim": tc.dir, path: tc.file})
-			expect(t, f.all, tc.want)
+			f := finding.Group{}
+			n.checkConfigFile(&f, path, doctortest.Files{"/etc/kineshim": tc.dir, path: tc.file})
+			doctortest.Expect(t, f.All, tc.want)
 		})
 	}
 }
@@ -86,22 +89,23 @@ func TestConfig_DataDirectoryOwner(t *testing.T) {
 	n := newNode(t)
 	dir := n.cfg.DataDir
 	for name, tc := range map[string]struct {
-		files fakeFiles
+		files doctortest.Files
 		want  string
 	}{
-		"as it should be": {fakeFiles{dir: {995, 995, fs.ModeDir | 0o700}}, "ok is owned by the service user (mode 0700)"},
-		"missing": {fakeFiles{},
+		"as it should be": {doctortest.Files{dir: stat(995, 995, fs.ModeDir|0o700)},
+			"ok is owned by the service user (mode 0700)"},
+		"missing": {doctortest.Files{},
 			"FAIL there is no data directory // install -d -m 0700 -o kineshim -g kineshim " + dir},
-		"root's": {fakeFiles{dir: {0, 0, fs.ModeDir | 0o700}},
+		"root's": {doctortest.Files{dir: stat(0, 0, fs.ModeDir|0o700)},
 			"FAIL is owned by user 0, but the service runs as kineshim (995) // chown -R kineshim: " + dir},
-		"a file": {fakeFiles{dir: {995, 995, 0o700}}, "FAIL is not a directory // data_dir"},
-		"open to others": {fakeFiles{dir: {995, 995, fs.ModeDir | 0o777}},
+		"a file": {doctortest.Files{dir: stat(995, 995, 0o700)}, "FAIL is not a directory // data_dir"},
+		"open to others": {doctortest.Files{dir: stat(995, 995, fs.ModeDir|0o777)},
 			"FAIL users other than its owner can write // chmod go-w " + dir},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := findings{}
+			f := finding.Group{}
 			n.checkDataDir(&f, tc.files)
-			expect(t, f.all, tc.want)
+			doctortest.Expect(t, f.All, tc.want)
 		})
 	}
 }
@@ -110,10 +114,10 @@ func TestConfig_DataDirectoryOwner(t *testing.T) {
 func TestConfig_QuotesPathsWithSpaces(t *testing.T) {
 	n := newNode(t)
 	n.cfg.DataDir = "/srv/my data"
-	f := findings{}
-	n.checkDataDir(&f, fakeFiles{"/srv/my data": {0, 0, fs.ModeDir | 0o700}})
-	expect(t, f.all, "FAIL is owned by user 0 // chown -R kineshim: '/srv/my data'")
-	if got := remedyOf(checkAccess(fakeFiles{"/etc/my key": {0, 0, 0o600}}, kineshim, "/etc/my key",
+	f := finding.Group{}
+	n.checkDataDir(&f, doctortest.Files{"/srv/my data": stat(0, 0, fs.ModeDir|0o700)})
+	doctortest.Expect(t, f.All, "FAIL is owned by user 0 // chown -R kineshim: '/srv/my data'")
+	if got := access.Remedy(access.Check(doctortest.Files{"/etc/my key": stat(0, 0, 0o600)}, kineshim, "/etc/my key",
 		4)); got != "chgrp kineshim '/etc/my key' && chmod 640 '/etc/my key'" {
 		t.Error(got)
 	}
@@ -122,11 +126,11 @@ func TestConfig_QuotesPathsWithSpaces(t *testing.T) {
 func TestConfig_ReferencedFilesAreAccessible(t *testing.T) {
 	n := newNode(t, `vips: [{address: 192.168.1.50, hook: [/usr/local/bin/move]}]`,
 		`apiserver: {listen: ":7443", ca_file: /ca.crt}`)
-	f := findings{}
-	n.checkNamedFiles(&f, fakeFiles{"/usr/local/bin/move": {0, 0, 0o755}, "/ca.crt": {0, 0, 0o644}})
-	expect(t, f.all)
-	n.checkNamedFiles(&f, fakeFiles{"/usr/local/bin/move": {0, 0, 0o644}})
-	expect(t, f.all, "FAIL vips.0.hook: kineshim cannot run /usr/local/bin/move // chmod 750",
+	f := finding.Group{}
+	n.checkNamedFiles(&f, doctortest.Files{"/usr/local/bin/move": stat(0, 0, 0o755), "/ca.crt": stat(0, 0, 0o644)})
+	doctortest.Expect(t, f.All)
+	n.checkNamedFiles(&f, doctortest.Files{"/usr/local/bin/move": stat(0, 0, 0o644)})
+	doctortest.Expect(t, f.All, "FAIL vips.0.hook: kineshim cannot run /usr/local/bin/move // chmod 750",
 		"FAIL apiserver.ca_file: // fix its path")
 }
 
@@ -134,41 +138,10 @@ func TestConfig_ReferencedFilesAreAccessible(t *testing.T) {
 func TestConfig_HomeDirectoriesAreHidden(t *testing.T) {
 	n := newNode(t, `alarms: {command: [/home/pi/notify.sh]}`, `page: {password_file: /etc/page}`)
 	n.unit["ProtectHome"] = "yes"
-	f := findings{}
-	n.checkNamedFiles(&f, fakeFiles{"/home/pi/notify.sh": {1000, 1000, 0o755}})
-	expect(t, f.all, "FAIL page.password_file: // fix its path",
+	f := finding.Group{}
+	n.checkNamedFiles(&f, doctortest.Files{"/home/pi/notify.sh": stat(1000, 1000, 0o755)})
+	doctortest.Expect(t, f.All, "FAIL page.password_file: // fix its path",
 		"FAIL alarms.command: the service can't access /home/pi/notify.sh // /etc/kineshim")
-}
-
-func TestRemedy_KeepsOtherUsersAccess(t *testing.T) {
-	const key = "/etc/ssl/private/shim.key"
-	closed := fakeFiles{"/etc/ssl/private": {0, 110, fs.ModeDir | 0o710}, key: {0, 110, 0o640}}
-	for name, tc := range map[string]struct {
-		files fakeFiles
-		path  string
-		user  User
-		want  string
-	}{
-		"another group's directory": {closed, key, kineshim, "usermod -aG $(stat -c %G /etc/ssl/private) kineshim"},
-		"in the group":              {closed, key, User{Name: "kineshim", UID: 995, GIDs: []int{995, 110}}, ""},
-		"that reads all":            {closed, key, User{Name: "kineshim", UID: 995, ReadsAll: true}, ""},
-		"another group's file": {fakeFiles{"/etc/shim.key": {0, 110, 0o640}}, "/etc/shim.key",
-			kineshim, "usermod -aG $(stat -c %G /etc/shim.key) kineshim"},
-		"a file that no group may read": {fakeFiles{"/etc/shim.key": {0, 110, 0o600}}, "/etc/shim.key",
-			kineshim, "chgrp kineshim /etc/shim.key"},
-		"root's home": {fakeFiles{"/root": {0, 0, fs.ModeDir | 0o700}, "/root/key": {0, 0, 0o600}},
-			"/root/key", kineshim, "put a copy where kineshim can read it"},
-		"a directory of another's alone": {fakeFiles{"/home/x": {1000, 1000, fs.ModeDir | 0o700},
-			"/home/x/key": {0, 0, 0o600}}, "/home/x/key", kineshim, "put a copy where kineshim can read it"},
-	} {
-		if got := remedyOf(checkAccess(tc.files, tc.user, tc.path, 4)); (got == "") != (tc.want == "") ||
-			!strings.Contains(got, tc.want) {
-			t.Errorf("%s: %q, want %q", name, got, tc.want)
-		}
-	}
-	if err := checkAccess(closed, User{Name: "kineshim", UID: 995, ReadsAll: true}, key, 2); err == nil {
-		t.Error("who may read all may write")
-	}
 }
 
 func TestConfig_ServerCertificate(t *testing.T) {
@@ -201,11 +174,11 @@ func TestConfig_ServerCertificate(t *testing.T) {
 			if tc.broken {
 				p.Key = other.Key
 			}
-			writeFile(t, cert, string(p.Cert))
-			writeFile(t, key, string(p.Key))
-			f := findings{}
-			n.checkNamedFiles(&f, fakeFiles{})
-			expect(t, f.all, tc.want...)
+			doctortest.WriteFile(t, cert, string(p.Cert))
+			doctortest.WriteFile(t, key, string(p.Key))
+			f := finding.Group{}
+			n.checkNamedFiles(&f, doctortest.Files{})
+			doctortest.Expect(t, f.All, tc.want...)
 		})
 	}
 }
@@ -225,13 +198,13 @@ func TestClients_ReportsUnacceptedPlainText(t *testing.T) {
 			"warn k3s.crt: no such file // systemctl restart kineshim"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := findings{}
+			f := finding.Group{}
 			newNode(t, tc.more).checkClients(&f)
 			if tc.want == "" {
-				expect(t, f.all)
+				doctortest.Expect(t, f.All)
 				return
 			}
-			expect(t, f.all, tc.want)
+			doctortest.Expect(t, f.All, tc.want)
 		})
 	}
 }

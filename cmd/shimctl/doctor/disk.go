@@ -9,32 +9,14 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/failover/disk"
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/internal/process/service"
 )
 
 const diskCheck = "disk"
 
-// Disk examines the file system of a directory.
-type Disk interface {
-	// Sync writes syncBytes to a temporary file and waits until they are on the disk, syncTimes
-	// times or until ctx ends. It returns how long each write took.
-	Sync(ctx context.Context, dir string) ([]time.Duration, error)
-	Space(dir string) (Space, error)
-}
-
-// Space is the free space of a file system.
-type Space struct {
-	disk.State
-	// InMemory means that its content is lost when the machine is powered off.
-	InMemory bool
-	// CopyOnWrite is the type of a file system that never overwrites in place; "" for others.
-	CopyOnWrite string
-}
-
 const (
-	syncBytes = 8 << 10 // PostgreSQL's block
-	syncTimes = 100
 	// syncFor limits the total time for the writes. That is long enough to detect a slow disk.
 	syncFor = 3 * time.Second
 	// slowSync is the longest acceptable time. Each commit waits for this on both nodes, and k3s
@@ -44,85 +26,85 @@ const (
 
 // checkDisk checks the file system of the data directory, and that of PostgreSQL's data if it is a
 // different one.
-func (n *node) checkDisk(ctx context.Context, d Disk) []Finding {
-	f := findings{check: diskCheck}
+func (n *node) checkDisk(ctx context.Context, d probe.Disk) []finding.Finding {
+	f := finding.Group{Check: diskCheck}
 	dir := n.cfg.DataDir
 	space, err := d.Space(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.warn("create it, and run this again", "can't measure the disk: there is no %s yet", dir)
-		return f.all
+		f.Warn("create it, and run this again", "can't measure the disk: there is no %s yet", dir)
+		return f.All
 	}
-	f.evaluateSpace(dir, space, err)
+	evaluateSpace(&f, dir, space, err)
 	if data, derr := d.Space(filepath.Join(dir, "pgdata")); derr == nil && data.Total != space.Total {
-		f.evaluateSpace(filepath.Join(dir, "pgdata"), data, nil)
+		evaluateSpace(&f, filepath.Join(dir, "pgdata"), data, nil)
 	}
 	bounded, cancel := context.WithTimeout(ctx, syncFor)
 	defer cancel()
 	took, err := d.Sync(bounded, dir)
-	f.evaluateSync(dir, took, err)
-	return f.all
+	evaluateSync(&f, dir, took, err)
+	return f.All
 }
 
-func (f *findings) evaluateSpace(dir string, s Space, err error) {
+func evaluateSpace(f *finding.Group, dir string, s probe.Space, err error) {
 	if err != nil {
-		f.fail("dmesg; mount", "%v", err)
+		f.Fail("dmesg; mount", "%v", err)
 		return
 	}
 	room := fmt.Sprintf("%s: %s free of %s", dir, size(s.Free), size(s.Total))
 	find := "free up space: du -xhd 1 " + service.ShellQuote(dir) + " ; what else is on this disk?"
 	switch {
 	case s.InBytes.Full:
-		f.fail(find, "%s: full, so PostgreSQL may stop at any moment", room)
+		f.Fail(find, "%s: full, so PostgreSQL may stop at any moment", room)
 	case s.Free < s.RefusedMark():
-		f.fail(find, "%s: below %s writes are refused (NOSPACE)", room, size(s.RefusedMark()))
+		f.Fail(find, "%s: below %s writes are refused (NOSPACE)", room, size(s.RefusedMark()))
 	case s.InBytes.Low:
-		f.warn(find, "%s: nearly full. Below %s a primary hands over its role if the other node has enough space; "+
+		f.Warn(find, "%s: nearly full. Below %s a primary hands over its role if the other node has enough space; "+
 			"below %s writes are refused",
 			room, size(s.LowMark()), size(s.RefusedMark()))
 	default:
-		f.ok("%s; nearly full below %s", room, size(s.LowMark()))
+		f.OK("%s; nearly full below %s", room, size(s.LowMark()))
 	}
-	f.evaluateInodes(dir, s)
+	evaluateInodes(f, dir, s)
 	if s.CopyOnWrite != "" {
-		f.ok("%s is on %s: copy-on-write can multiply what each commit writes, so an SSD lasts longer with ext4",
+		f.OK("%s is on %s: copy-on-write can multiply what each commit writes, so an SSD lasts longer with ext4",
 			dir, s.CopyOnWrite)
 	}
 	if s.InMemory {
-		f.warn("set data_dir to a directory on a disk",
+		f.Warn("set data_dir to a directory on a disk",
 			"%s is in memory: its data is lost when the machine is powered off", dir)
 	}
 }
 
 // evaluateInodes reports a file system that can't store many more files, whatever df shows.
-func (f *findings) evaluateInodes(dir string, s Space) {
+func evaluateInodes(f *finding.Group, dir string, s probe.Space) {
 	left := fmt.Sprintf("%s: %d inodes free of %d, and each file takes one", dir, s.FreeInodes, s.Inodes)
 	find := "remove files; df -i " + service.ShellQuote(dir) +
 		" shows the file system, and du -x --inodes -d 3 MOUNTPOINT | sort -n | tail the directories with most files\n" +
 		"or recreate the file system with more inodes: mkfs.ext4 -i 16384"
 	switch {
 	case s.InInodes.Full:
-		f.fail(find, "%s: PostgreSQL may stop at any moment, even with free disk space", left)
+		f.Fail(find, "%s: PostgreSQL may stop at any moment, even with free disk space", left)
 	case s.FreeInodes < s.MinWriteInodes():
-		f.fail(find, "%s: below %d writes are refused (NOSPACE)", left, s.MinWriteInodes())
+		f.Fail(find, "%s: below %d writes are refused (NOSPACE)", left, s.MinWriteInodes())
 	case s.InInodes.Low:
-		f.warn(find, "%s: below %d a primary hands over its role if the other node has more; below %d writes are refused",
+		f.Warn(find, "%s: below %d a primary hands over its role if the other node has more; below %d writes are refused",
 			left, s.LowInodes(), s.MinWriteInodes())
 	}
 }
 
 // evaluateSync evaluates how long writes took to reach the disk.
-func (f *findings) evaluateSync(dir string, took []time.Duration, err error) {
+func evaluateSync(f *finding.Group, dir string, took []time.Duration, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		f.warn("run it as root: sudo shimctl doctor", "can't measure the latency of %s: %v", dir, err)
+		f.Warn("run it as root: sudo shimctl doctor", "can't measure the latency of %s: %v", dir, err)
 		return
 	}
 	if err != nil {
-		f.fail("dmesg; mount | grep ' / '; smartctl -a on the disk: a primary with such a disk hands over its role",
+		f.Fail("dmesg; mount | grep ' / '; smartctl -a on the disk: a primary with such a disk hands over its role",
 			"%s is not writable: %v", dir, err)
 		return
 	}
 	if len(took) == 0 {
-		f.fail("dmesg; what else writes to this disk? iostat -x 1",
+		f.Fail("dmesg; what else writes to this disk? iostat -x 1",
 			"%s: timeout: an 8 KiB write did not reach the disk within %v", dir, syncFor)
 		return
 	}
@@ -131,11 +113,11 @@ func (f *findings) evaluateSync(dir string, took []time.Duration, err error) {
 	text := fmt.Sprintf("%s: fdatasync of 8 KiB, %d samples: median %s, p99 %s", dir, len(took),
 		formatDuration(p50), formatDuration(p99))
 	if p99 > slowSync {
-		f.warn("what else writes to this disk (iostat -x 1)? SD cards and disks without power-loss protection are too slow",
+		f.Warn("what else writes to this disk (iostat -x 1)? SD cards and disks without power-loss protection are too slow",
 			"%s: more than %v, and every client write waits for this on both nodes", text, slowSync)
 		return
 	}
-	f.ok("%s", text)
+	f.OK("%s", text)
 }
 
 // percentile returns the smallest value that the given percentage of the sorted values doesn't

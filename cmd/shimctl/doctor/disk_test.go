@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/disk"
 	"kineshim/internal/fsutil"
-	"kineshim/testkit/testenv"
 )
 
 const mib = 1 << 20
@@ -20,14 +20,14 @@ const mib = 1 << 20
 type fakeDisk struct {
 	took  []time.Duration
 	err   error
-	space Space
-	other map[string]Space
+	space probe.Space
+	other map[string]probe.Space
 	none  error
 }
 
 func (d fakeDisk) Sync(context.Context, string) ([]time.Duration, error) { return d.took, d.err }
 
-func (d fakeDisk) Space(dir string) (Space, error) {
+func (d fakeDisk) Space(dir string) (probe.Space, error) {
 	if s, ok := d.other[filepath.Base(dir)]; ok {
 		return s, nil
 	}
@@ -59,7 +59,7 @@ func inodes(free, total int64) disk.State {
 func TestDisk_ReportsSlowOrFull(t *testing.T) {
 	const roomy, fast = "ok 10.0 GiB free of 20.0 GiB; nearly full below 1.5 GiB",
 		"ok fdatasync of 8 KiB, 100 samples: median 1.0 ms, p99 1.0 ms"
-	good := fakeDisk{took: syncs(100, 0, 0), space: Space{State: state(10240, 20480)}}
+	good := fakeDisk{took: syncs(100, 0, 0), space: probe.Space{State: state(10240, 20480)}}
 	for name, tc := range map[string]struct {
 		spoil func(*fakeDisk)
 		want  []string
@@ -93,7 +93,9 @@ func TestDisk_ReportsSlowOrFull(t *testing.T) {
 			[]string{roomy, "ok is on btrfs: copy-on-write", fast}},
 		"in memory": {func(d *fakeDisk) { d.space.InMemory = true },
 			[]string{roomy, "warn in memory // data_dir", fast}},
-		"PostgreSQL's data elsewhere": {func(d *fakeDisk) { d.other = map[string]Space{"pgdata": {State: state(50, 100)}} },
+		"PostgreSQL's data elsewhere": {func(d *fakeDisk) {
+			d.other = map[string]probe.Space{"pgdata": {State: state(50, 100)}}
+		},
 			[]string{roomy, "FAIL pgdata: 50 MiB free of 100 MiB: below 64 MiB writes are refused // du", fast}},
 		"no directory": {func(d *fakeDisk) { d.none = fs.ErrNotExist }, []string{"warn can't measure // create it"}},
 		"no answer": {func(d *fakeDisk) { d.none = errors.New("statfs: I/O error") },
@@ -102,49 +104,7 @@ func TestDisk_ReportsSlowOrFull(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := good
 			tc.spoil(&d)
-			expect(t, newNode(t).checkDisk(t.Context(), d), tc.want...)
+			doctortest.Expect(t, newNode(t).checkDisk(t.Context(), d), tc.want...)
 		})
-	}
-}
-
-// doctor runs as root, and the service's user can replace directories of its own.
-func TestDiskProbe_DoesNotFollowPlantedSymlink(t *testing.T) {
-	testenv.Root(t)
-	theirs, ours := t.TempDir(), t.TempDir()
-	link := filepath.Join(theirs, "data")
-	const nobody = 65534
-	if err := errors.Join(os.Symlink(ours, link), os.Lchown(link, nobody, nobody),
-		os.Chown(theirs, nobody, nobody)); err != nil {
-		t.Fatal(err)
-	}
-	if took, err := (localDisk{}).Sync(t.Context(), link); err == nil {
-		t.Errorf("it wrote %d times to root's directory", len(took))
-	}
-}
-
-// The real probe measures, stops when its context is canceled, and leaves no file.
-func TestDiskProbe_LeavesNoFile(t *testing.T) {
-	dir := t.TempDir()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	took, err := localDisk{}.Sync(ctx, dir)
-	if err != nil || len(took) != syncTimes {
-		t.Errorf("%d writes, %v", len(took), err)
-	}
-	cancel()
-	if took, err := (localDisk{}).Sync(ctx, dir); err != nil || len(took) != 0 {
-		t.Errorf("after cancellation: %d writes, %v", len(took), err)
-	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
-		t.Errorf("left: %v, %v", left, err)
-	}
-	if _, err := (localDisk{}).Sync(t.Context(), filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("without a directory: %v", err)
-	}
-	if s, err := (localDisk{}).Space(dir); err != nil || s.Total == 0 {
-		t.Errorf("%+v, %v", s, err)
-	}
-	if _, err := (localDisk{}).Space(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("space of a missing directory: %v", err)
 	}
 }

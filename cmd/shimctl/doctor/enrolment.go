@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/access"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/pki"
 	"kineshim/internal/process/service"
 	raftmember "kineshim/raftwitness/member"
@@ -37,34 +39,34 @@ func loadEnrollment(dataDir string) enrollment {
 }
 
 // checkEnrollment checks the identity, its files and its certificates.
-func (n *node) checkEnrollment(files Files) []Finding {
-	f := findings{check: enrollmentCheck}
+func (n *node) checkEnrollment(files access.Files) []finding.Finding {
+	f := finding.Group{Check: enrollmentCheck}
 	e := n.enrollment
 	switch {
 	case errors.Is(e.err, raftmember.ErrNotEnrolled):
-		f.fail("on the first data node, once, as root: kineshim init\non the other one, with the command that it prints: "+
+		f.Fail("on the first data node, once, as root: kineshim init\non the other one, with the command that it prints: "+
 			"echo TOKEN | kineshim join\n"+
 			"if you already did that: the cluster starts when all three have joined; kineshim token, on the first node, "+
 			"prints new commands",
 			"this node isn't in a cluster yet: there is no identity in %s", n.cfg.DataDir)
-		return f.all
+		return f.All
 	case errors.Is(e.err, fs.ErrPermission):
-		f.fail("run it as root: sudo shimctl doctor", "the identity cannot be read: %v", e.err)
-		return f.all
+		f.Fail("run it as root: sudo shimctl doctor", "the identity cannot be read: %v", e.err)
+		return f.All
 	case e.err != nil:
-		f.fail("move it aside; "+n.reenrollAdvice(), "%v", e.err)
-		return f.all
+		f.Fail("move it aside; "+n.reenrollAdvice(), "%v", e.err)
+		return f.All
 	}
 	if mismatches := n.identityMismatches(); len(mismatches) > 0 {
 		for _, m := range mismatches {
-			f.fail("fix the configuration: kineshim won't start with it", "%s", m)
+			f.Fail("fix the configuration: kineshim won't start with it", "%s", m)
 		}
 	} else {
-		f.ok("this is %s, a data node of cluster %s", e.id.ServerID, e.id.ClusterID)
+		f.OK("this is %s, a data node of cluster %s", e.id.ServerID, e.id.ClusterID)
 	}
 	n.checkCertificates(&f)
 	n.checkOwners(&f, files)
-	return f.all
+	return f.All
 }
 
 // reenrollAdvice returns the remedy for a lost identity.
@@ -96,14 +98,14 @@ func (n *node) identityMismatches() []string {
 	return out
 }
 
-func (n *node) checkCertificates(f *findings) {
+func (n *node) checkCertificates(f *finding.Group) {
 	e := n.enrollment
 	switch {
 	case errors.Is(e.credentialsErr, pki.ErrWrongMember):
-		f.warn("systemctl restart kineshim: it issues a new certificate, as after serve --alone; if that doesn't help, "+
+		f.Warn("systemctl restart kineshim: it issues a new certificate, as after serve --alone; if that doesn't help, "+
 			n.reenrollAdvice(), "%v", e.credentialsErr)
 	case e.credentialsErr != nil:
-		f.fail(n.reenrollAdvice(), "the certificates: %v", e.credentialsErr)
+		f.Fail(n.reenrollAdvice(), "the certificates: %v", e.credentialsErr)
 	default:
 		v := e.credentials.Validity()
 		n.evaluateValidity(f, "the certificate of "+e.id.ServerID, v,
@@ -111,19 +113,19 @@ func (n *node) checkCertificates(f *findings) {
 				"grep certificate")
 	}
 	if e.authorityErr != nil && e.credentialsErr == nil {
-		f.fail(n.reenrollAdvice(), "the key that this node uses to renew certificates: %v", e.authorityErr)
+		f.Fail(n.reenrollAdvice(), "the key that this node uses to renew certificates: %v", e.authorityErr)
 	}
 }
 
 // evaluateValidity evaluates a certificate's validity. do is what to do if it is expired or overdue.
-func (n *node) evaluateValidity(f *findings, whose string, v pki.Validity, do string) {
+func (n *node) evaluateValidity(f *finding.Group, whose string, v pki.Validity, do string) {
 	switch left := v.NotAfter.Sub(n.now); {
 	case left <= 0:
-		f.fail(do, "%s expired on %s, according to this machine's clock", whose, day(v.NotAfter))
+		f.Fail(do, "%s expired on %s, according to this machine's clock", whose, day(v.NotAfter))
 	case v.Overdue(n.now):
-		f.warn(do, "%s expires on %s, in %s, and its renewal is overdue", whose, day(v.NotAfter), days(left))
+		f.Warn(do, "%s expires on %s, in %s, and its renewal is overdue", whose, day(v.NotAfter), days(left))
 	default:
-		f.ok("%s is valid until %s, for %s", whose, day(v.NotAfter), days(left))
+		f.OK("%s is valid until %s, for %s", whose, day(v.NotAfter), days(left))
 	}
 }
 
@@ -145,21 +147,21 @@ var serviceFiles = []string{"identity.json", "secrets.json", "tls", "tls/member.
 const clientKey = "clients/k3s.key"
 
 // checkOwners finds files that root created and that the service doesn't own.
-func (n *node) checkOwners(f *findings, files Files) {
+func (n *node) checkOwners(f *finding.Group, files access.Files) {
 	for i, name := range serviceFiles {
 		path := filepath.Join(n.cfg.DataDir, name)
 		s, err := files.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && i < 2:
-			f.fail(n.reenrollAdvice(), "there is no %s", path)
-		case err != nil, !n.user.known, n.user.root():
+			f.Fail(n.reenrollAdvice(), "there is no %s", path)
+		case err != nil, !n.user.known, n.user.Root():
 		case s.UID != n.user.UID:
-			f.fail(fmt.Sprintf("chown -R %s: %s", n.user.Name, service.ShellQuote(n.cfg.DataDir)),
+			f.Fail(fmt.Sprintf("chown -R %s: %s", n.user.Name, service.ShellQuote(n.cfg.DataDir)),
 				"%s is owned by user %d, but the service runs as %s (%d)", path, s.UID, n.user.Name, n.user.UID)
 			return // one command fixes all files
-		case name == clientKey && s.Mode.Perm()&0o007 == 0 && hasACL(path): // for an API server that isn't root
+		case name == clientKey && s.Mode.Perm()&0o007 == 0 && access.HasACL(path): // for an API server that isn't root
 		case s.Mode.Perm()&0o077 != 0 && !s.Mode.IsDir():
-			f.warn("chmod 600 "+service.ShellQuote(path),
+			f.Warn("chmod 600 "+service.ShellQuote(path),
 				"%s is secret, but users other than its owner can access it (mode %04o)", path, s.Mode.Perm())
 		}
 	}

@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"strings"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/pki/clientcerts"
 )
 
 // checkClients checks who can use the etcd endpoint, as far as the cluster issues the certificates.
 // Other checks cover an operator's own certificates.
-func (n *node) checkClients(f *findings) {
+func (n *node) checkClients(f *finding.Group) {
 	dir := clientcerts.In(n.cfg.DataDir)
 	switch open := n.cfg.UnconfirmedPlainText(); {
 	case len(open) > 0:
@@ -22,13 +23,13 @@ func (n *node) checkClients(f *findings) {
 		case plain:
 			listen, k3s = ", and client_listen: https:"+url, dir.K3sYAML("https:"+url)
 		}
-		f.warn(fmt.Sprintf("in %s: accept_plain_text: false%s; then: systemctl restart kineshim\nin %s, and then: "+
+		f.Warn(fmt.Sprintf("in %s: accept_plain_text: false%s; then: systemctl restart kineshim\nin %s, and then: "+
 			"systemctl restart k3s\n  %s\nor, to leave it as it is, in %[1]s: accept_plain_text: true",
 			n.path, listen, clientcerts.K3sConfig, strings.Join(k3s, "\n  ")), "%s", clientcerts.PlainTextRisk(open))
 	case n.cfg.IssuesCertificates():
 		v, err := dir.Validity()
 		if err != nil {
-			f.warn("systemctl restart kineshim: it creates missing certificates and renews existing ones; "+
+			f.Warn("systemctl restart kineshim: it creates missing certificates and renews existing ones; "+
 				"then journalctl -u kineshim | grep certificate", "%v", err)
 			return
 		}

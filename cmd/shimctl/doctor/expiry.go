@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/k3smove"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
@@ -49,18 +50,18 @@ type manualCertificates struct {
 }
 
 // checkExpiry checks the certificates that a running cluster doesn't renew.
-func (n *node) checkExpiry(root string) []Finding {
-	f := findings{check: expiryCheck}
+func (n *node) checkExpiry(root string) []finding.Finding {
+	f := finding.Group{Check: expiryCheck}
 	all := n.ownManualCertificates()
 	if k, err := k3sconfig.Inspect(root); err != nil {
-		f.unsure("sudo shimctl doctor", "can't find k3s's certificates: %v", err)
+		f.Unsure("sudo shimctl doctor", "can't find k3s's certificates: %v", err)
 	} else if k3smove.UsesNode(k, n.cfg) {
 		all = append(k3sCertificates(k), all...)
 	}
 	for _, group := range all {
 		group.check(&f, n.now)
 	}
-	return f.all
+	return f.All
 }
 
 func k3sCertificates(k k3sconfig.Server) []manualCertificates {
@@ -100,16 +101,16 @@ func (n *node) ownManualCertificates() []manualCertificates {
 }
 
 // check reports the certificate that expires first.
-func (m manualCertificates) check(f *findings, now time.Time) {
+func (m manualCertificates) check(f *finding.Group, now time.Time) {
 	var first *x509.Certificate
 	var path string
 	for _, file := range m.files {
 		switch c, err := readCertificate(file); {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil && m.ofK3s:
-			f.unsure("sudo shimctl doctor", "can't check when a certificate expires: %v", err)
+			f.Unsure("sudo shimctl doctor", "can't check when a certificate expires: %v", err)
 		case err != nil:
-			f.warn("sudo shimctl doctor", "can't check when a certificate expires: %v", err)
+			f.Warn("sudo shimctl doctor", "can't check when a certificate expires: %v", err)
 		case first == nil || c.NotAfter.Before(first.NotAfter):
 			first, path = c, file
 		}
@@ -124,13 +125,13 @@ func (m manualCertificates) check(f *findings, now time.Time) {
 	}
 	switch left := first.NotAfter.Sub(now); {
 	case left <= 0 && m.ofK3s:
-		f.fail(m.remedy, "%s expired on %s", path, date)
-		f.violates(health.K3sCertificateExpired)
+		f.Fail(m.remedy, "%s expired on %s", path, date)
+		f.Violates(health.K3sCertificateExpired)
 	case left < notice:
-		f.warn(m.remedy, "%s is valid only until %s", path, date)
-		f.violates(health.RenewalDue)
+		f.Warn(m.remedy, "%s is valid only until %s", path, date)
+		f.Violates(health.RenewalDue)
 	case m.ofK3s:
-		f.ok("%s is valid until %s", path, date)
+		f.OK("%s is valid until %s", path, date)
 	}
 }
 

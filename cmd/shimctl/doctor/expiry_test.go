@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/testkit/k3stest"
@@ -48,9 +49,9 @@ func TestCheckExpiry(t *testing.T) {
 				k3sconfig.DefaultDropIn: "datastore-endpoint: " + strings.Join(k3ssetup.Endpoints(n.cfg), ","),
 			})
 			if found := n.checkExpiry(root); c.want == "" {
-				expect(t, found)
+				doctortest.Expect(t, found)
 			} else {
-				expect(t, found, c.want)
+				doctortest.Expect(t, found, c.want)
 			}
 		})
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"kineshim/cmd/shimctl/doctor/doctortest"
 )
 
 func TestCheckSwitches(t *testing.T) {
@@ -27,15 +29,15 @@ func TestCheckSwitches(t *testing.T) {
 		n := newNode(t, fmt.Sprintf("workloads: {fence: {%s: {command: [/bin/sh, -c, %q]}}}", c.server, agent))
 		n.user.User, n.status = user, runningStatus()
 		n.status.Nodes[1].Reachable = c.reachable
-		expect(t, n.checkSwitches(t.Context(), fakeFiles{}), c.want)
+		doctortest.Expect(t, n.checkSwitches(t.Context(), doctortest.Files{}), c.want)
 	}
 }
 
 func TestCheckSwitches_RunsNothingWithMoreRightsThanTheService(t *testing.T) {
 	n := newNode(t, "workloads: {fence: {b: {command: [/bin/false], options_file: /etc/private}}}")
 	n.user.UID = max(os.Geteuid(), 1)
-	expect(t, n.checkSwitches(t.Context(), fakeFiles{"/etc/private": {Mode: 0o600}}),
+	doctortest.Expect(t, n.checkSwitches(t.Context(), doctortest.Files{"/etc/private": {Mode: 0o600}}),
 		"FAIL the service can't read /etc/private")
 	n.user = serviceUser{}
-	expect(t, n.checkSwitches(t.Context(), fakeFiles{}), "warn was not checked // as root")
+	doctortest.Expect(t, n.checkSwitches(t.Context(), doctortest.Files{}), "warn was not checked // as root")
 }

@@ -3,12 +3,14 @@ package doctor
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/access"
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/internal/config"
 	"kineshim/internal/record"
 	"kineshim/proto"
@@ -20,95 +22,40 @@ var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
 // kineshim is the service's user, and stranger is an unrelated user.
 var (
-	kineshim = User{Name: "kineshim", UID: 995, GIDs: []int{995}}
-	stranger = User{Name: "jo", UID: 1000, GIDs: []int{1000}}
-	rootUser = User{Name: "root", GIDs: []int{0}}
+	kineshim = access.User{Name: "kineshim", UID: 995, GIDs: []int{995}}
+	stranger = access.User{Name: "jo", UID: 1000, GIDs: []int{1000}}
+	rootUser = access.User{Name: "root", GIDs: []int{0}}
 )
 
-// expect compares findings, in order, with patterns such as "FAIL part of the finding // part of
-// the remedy". The remedy may be omitted for an ok finding.
-func expect(t *testing.T, got []Finding, want ...string) {
-	t.Helper()
-	for i, w := range want {
-		if i >= len(got) {
-			t.Errorf("no finding for %q", w)
-			continue
-		}
-		level, rest, _ := strings.Cut(w, " ")
-		found, do, _ := strings.Cut(rest, " // ")
-		g := got[i]
-		if g.Level.String() != level || !strings.Contains(g.Found, found) || !strings.Contains(strings.Join(g.Do, "\n"), do) {
-			t.Errorf("got  %s %s // %s\nwant %s", g.Level, g.Found, strings.Join(g.Do, "\n"), w)
-		}
-		if (g.Level == OK) != (g.Do == nil) {
-			t.Errorf("%s %s: to do: %q", g.Level, g.Found, g.Do)
-		}
-	}
-	for _, g := range got[min(len(want), len(got)):] {
-		t.Errorf("unexpected: %s %s // %s", g.Level, g.Found, strings.Join(g.Do, "\n"))
-	}
+func stat(uid, gid int, mode fs.FileMode) access.Stat {
+	return access.Stat{UID: uid, GID: gid, Mode: mode}
 }
 
-// fakeFiles maps paths to owners and modes; unlisted files don't exist. Unlisted directories belong
-// to root and are world-accessible.
-type fakeFiles map[string]Stat
+type fakeUsers []access.User
 
-func (f fakeFiles) Stat(path string) (Stat, error) {
-	if s, ok := f[path]; ok {
-		return s, nil
-	}
-	for known := range f {
-		if strings.HasPrefix(known, strings.TrimSuffix(path, "/")+"/") {
-			return Stat{Mode: fs.ModeDir | 0o755}, nil
-		}
-	}
-	return Stat{}, &fs.PathError{Op: "stat", Path: path, Err: fs.ErrNotExist}
-}
-
-type fakeUsers []User
-
-func (f fakeUsers) ByName(name string) (User, error) {
+func (f fakeUsers) ByName(name string) (access.User, error) {
 	for _, u := range f {
 		if u.Name == name {
 			return u, nil
 		}
 	}
-	return User{}, errors.New("unknown user " + name)
+	return access.User{}, errors.New("unknown user " + name)
 }
 
-func (f fakeUsers) ByID(uid int) (User, error) {
+func (f fakeUsers) ByID(uid int) (access.User, error) {
 	for _, u := range f {
 		if u.UID == uid {
 			return u, nil
 		}
 	}
-	return User{}, errors.New("unknown user")
-}
-
-// testConfig is a valid configuration for node a, whose data directory is dir.
-func testConfig(dir string) string {
-	return `node: a
-data_dir: ` + dir + `
-members:
-  a: {raft: 192.168.1.10:2384, peer: 192.168.1.10:2383, postgres: 192.168.1.10:5433}
-  b: {raft: 192.168.1.11:2384, peer: 192.168.1.11:2383, postgres: 192.168.1.11:5433}
-  w: {raft: 192.168.1.12:2384}
-`
-}
-
-func writeFile(t *testing.T, path, content string) string {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return access.User{}, errors.New("unknown user")
 }
 
 // newNode returns node a with the test configuration plus extra YAML. Its service runs as kineshim.
 func newNode(t *testing.T, more ...string) *node {
 	t.Helper()
 	dir := t.TempDir()
-	path := writeFile(t, filepath.Join(dir, "kineshim.yaml"), testConfig(dir)+strings.Join(more, "\n"))
+	path := doctortest.WriteFile(t, filepath.Join(dir, "kineshim.yaml"), doctortest.Config(dir)+strings.Join(more, "\n"))
 	cfg, mistakes := loadConfig(path)
 	if mistakes != nil {
 		t.Fatal(mistakes)
@@ -131,8 +78,8 @@ func (n *node) member(t *testing.T, name string) member {
 }
 
 // installedUnit returns the packaged unit in the running state.
-func installedUnit() unit {
-	return unit{
+func installedUnit() probe.Unit {
+	return probe.Unit{
 		"LoadState": "loaded", "UnitFileState": "enabled", "ActiveState": "active", "SubState": "running",
 		"MainPID": "77", "User": "kineshim",
 		"AmbientCapabilities": "cap_net_raw cap_net_admin", "CapabilityBoundingSet": "cap_net_raw cap_net_admin",

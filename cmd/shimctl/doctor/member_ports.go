@@ -6,14 +6,16 @@ import (
 	"net"
 	"strings"
 	"syscall"
+
+	"kineshim/cmd/shimctl/doctor/finding"
 )
 
 const portsCheck = "ports"
 
 // checkPorts evaluates the connections to the other members. Ports of one member with the same
 // problem share a finding.
-func (n *node) checkPorts(all []reached) []Finding {
-	f := findings{check: portsCheck}
+func (n *node) checkPorts(all []reached) []finding.Finding {
+	f := finding.Group{Check: portsCheck}
 	for _, r := range all {
 		var order []trouble
 		troubled := map[trouble][]port{}
@@ -28,14 +30,14 @@ func (n *node) checkPorts(all []reached) []Finding {
 			case p.key == "raft" && r.asked:
 				n.evaluateAnswer(&f, r, p)
 			default:
-				f.ok("%s is reachable at %s (%s)", r.member.name, p.address, p.name)
+				f.OK("%s is reachable at %s (%s)", r.member.name, p.address, p.name)
 			}
 		}
 		for _, t := range order {
 			n.evaluateTrouble(&f, r, t, troubled[t])
 		}
 	}
-	return f.all
+	return f.All
 }
 
 // trouble is the reason why a connection failed.
@@ -67,7 +69,7 @@ func troubleOf(err error) trouble {
 }
 
 // evaluateTrouble explains why the ports can't be reached, and what to do.
-func (n *node) evaluateTrouble(f *findings, r reached, t trouble, ports []port) {
+func (n *node) evaluateTrouble(f *finding.Group, r reached, t trouble, ports []port) {
 	m, err := r.member, r.dials[ports[0].key]
 	host, _, _ := net.SplitHostPort(ports[0].address)
 	var where []string
@@ -80,19 +82,19 @@ func (n *node) evaluateTrouble(f *findings, r reached, t trouble, ports []port) 
 	case refused:
 		n.evaluateRefused(f, m, at, open)
 	case noRoute:
-		f.fail(fmt.Sprintf("is %s powered on, and is the address right? %s\na firewall can also cause this: %s",
+		f.Fail(fmt.Sprintf("is %s powered on, and is the address right? %s\na firewall can also cause this: %s",
 			m.name, routeTo(host), open),
 			"%s: unreachable: %v", at, innermost(err))
 	case timedOut:
-		f.fail(fmt.Sprintf("a firewall on either machine or between them drops the packets: %s\n"+
+		f.Fail(fmt.Sprintf("a firewall on either machine or between them drops the packets: %s\n"+
 			"or %s is powered off, is hung, or has a different address: ping %s", open, m.name, host),
 			"%s: timeout after %v", at, dialTimeout)
 	case noName:
-		f.fail(fmt.Sprintf("use its IP address in the configuration, or add its name to /etc/hosts: "+
+		f.Fail(fmt.Sprintf("use its IP address in the configuration, or add its name to /etc/hosts: "+
 			"%s must resolve even while name servers are down", host),
 			"%s: the name can't be resolved: %v", at, err)
 	default:
-		f.fail(routeTo(host), "%s: %v", at, err)
+		f.Fail(routeTo(host), "%s: %v", at, err)
 	}
 }
 
@@ -117,14 +119,14 @@ func innermost(err error) error {
 
 // evaluateRefused evaluates a refused connection: the machine is up, but nothing is listening. That is
 // normal before the cluster's first start.
-func (n *node) evaluateRefused(f *findings, m member, at, open string) {
+func (n *node) evaluateRefused(f *finding.Group, m member, at, open string) {
 	do := fmt.Sprintf("on %s: systemctl status %s; if it is running, check its listen address: ss -ltnp\n"+
 		"a firewall can also cause this: %s", m.name, programOf(m), open)
 	if n.running {
-		f.fail(do, "%s: connection refused: the machine is up, but nothing is listening on that port", at)
+		f.Fail(do, "%s: connection refused: the machine is up, but nothing is listening on that port", at)
 		return
 	}
-	f.warn("if the cluster has not been started yet: run this again afterwards\n"+do,
+	f.Warn("if the cluster has not been started yet: run this again afterwards\n"+do,
 		"%s: connection refused: the machine is up, but nothing is listening on that port", at)
 }
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 	raftmember "kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/testkit/testenv"
@@ -25,16 +27,16 @@ func TestPorts_RealCluster(t *testing.T) {
 	b.raft, w.raft = voter(t, a, ids["b"], time.Hour), voter(t, a, ids["w"], time.Hour)
 	b.peer, b.postgres = listen(t).Addr().String(), listen(t).Addr().String()
 	n.others = []member{b, w}
-	all := n.reachAll(t.Context(), localNetwork{})
-	expect(t, n.checkPorts(all),
+	all := n.reachAll(t.Context(), probe.LocalNetwork{})
+	doctortest.Expect(t, n.checkPorts(all),
 		"ok b is reachable at "+b.raft+" (Raft), as "+ids["b"].ServerID+" of cluster "+ids["b"].ClusterID,
 		"ok b is reachable at "+b.peer+" (peer)", "ok b is reachable at "+b.postgres+" (PostgreSQL)",
 		"ok w is reachable at "+w.raft+" (Raft), as "+ids["w"].ServerID)
-	expect(t, n.checkTrips(all), "ok b: ", "ok w: ")
+	doctortest.Expect(t, n.checkTrips(all), "ok b: ", "ok w: ")
 	if got := len(all[0].trips); got != connects-1 {
 		t.Errorf("%d round trips, want %d", got, connects-1)
 	}
-	expect(t, n.checkClocks(fakeClock{yes: true}, all), "ok this machine's clock is synchronized",
+	doctortest.Expect(t, n.checkClocks(fakeClock{yes: true}, all), "ok this machine's clock is synchronized",
 		"ok the clock of b is ", "ok the clock of w is ")
 }
 
@@ -112,7 +114,7 @@ func TestPorts_IdentifiesRaftPeer(t *testing.T) {
 			w := n.member(t, "w")
 			w.raft = tc.at(t, n, &w)
 			n.only(w)
-			expect(t, n.checkPorts(n.reachAll(t.Context(), localNetwork{})), tc.want...)
+			doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{})), tc.want...)
 		})
 	}
 }
@@ -132,7 +134,7 @@ func (d deaf) Dial(_ context.Context, address string) (net.Conn, error) {
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: d[address]}
 }
 
-func (deaf) Ask(context.Context, net.Conn, Caller) (transport.Answer, error) {
+func (deaf) Ask(context.Context, net.Conn, probe.Caller) (transport.Answer, error) {
 	return transport.Answer{}, errors.New("nobody is asked")
 }
 
@@ -160,7 +162,7 @@ func TestPorts_ClassifiesConnectionErrors(t *testing.T) {
 			b := n.member(t, "b")
 			n.only(b)
 			got := n.checkPorts(n.reachAll(t.Context(), deaf{b.raft: tc.err, b.peer: tc.err, b.postgres: tc.err}))
-			expect(t, got, tc.want)
+			doctortest.Expect(t, got, tc.want)
 			if all := "2384 (Raft), 192.168.1.11:2383 (peer), 192.168.1.11:5433 (PostgreSQL): "; !strings.Contains(got[0].Found,
 				all) {
 				t.Errorf("%s: not all three ports are named", got[0].Found)
@@ -174,10 +176,11 @@ func TestPorts_RemediesResolveHostNames(t *testing.T) {
 	b := n.member(t, "b")
 	n.self.raft, b.raft, b.peer, b.postgres = "a.test:2384", "127.0.0.1:2384", "", ""
 	n.only(b)
-	expect(t, n.checkPorts(n.reachAll(t.Context(), deaf{b.raft: os.ErrDeadlineExceeded})),
+	doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), deaf{b.raft: os.ErrDeadlineExceeded})),
 		"FAIL timeout // ufw allow proto tcp from 127.0.0.1 to any port 2384")
 	b.raft = "localhost:2384"
 	n.only(b)
-	expect(t, n.checkPorts(n.reachAll(t.Context(), deaf{b.raft: os.NewSyscallError("connect", syscall.EHOSTUNREACH)})),
+	doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(),
+		deaf{b.raft: os.NewSyscallError("connect", syscall.EHOSTUNREACH)})),
 		"FAIL no route // ip route get $(getent ahosts localhost |")
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/config"
 )
 
@@ -48,7 +50,7 @@ func TestMembers_ConfigOverridesEnrolledAddresses(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	path := writeFile(t, filepath.Join(dir, "kineshim.yaml"),
+	path := doctortest.WriteFile(t, filepath.Join(dir, "kineshim.yaml"),
 		"node: a\ndata_dir: "+dir+"\nmembers: {w: {raft: 10.0.0.9:1}}\n")
 	cfg, mistakes := loadConfig(path)
 	if mistakes != nil {
@@ -75,13 +77,13 @@ func TestMembers_ConfigOverridesEnrolledAddresses(t *testing.T) {
 		id.Peers[i].Peer, id.Peers[i].Postgres = "", ""
 	}
 	cfg, _ = loadConfig(path)
-	expect(t, evaluateConfig(path, complete(&cfg, &id)), "FAIL members: // fix it")
+	doctortest.Expect(t, evaluateConfig(path, complete(&cfg, &id)), "FAIL members: // fix it")
 }
 
 // Before the enrollment, and without members in the configuration, there is no peer to contact.
 func TestMembers_ChecksNodeWithoutPeers(t *testing.T) {
 	n := newNode(t)
-	writeFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\nvips: [{address: 192.168.1.50}]\n")
+	doctortest.WriteFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\nvips: [{address: 192.168.1.50}]\n")
 	p := fakeProbes(n)
 	p.Host = fakeHost{owner: strangerMAC}
 	r := Run(t.Context(), n.path, p)
@@ -89,13 +91,13 @@ func TestMembers_ChecksNodeWithoutPeers(t *testing.T) {
 		t.Errorf("the other data node is %q", r.Other)
 	}
 	for _, f := range r.Findings {
-		if f.Check == portsCheck || f.Check == vipCheck && f.Level == Warn &&
+		if f.Check == portsCheck || f.Check == vipCheck && f.Level == finding.Warn &&
 			!strings.Contains(f.Found, "this may be the other data node") {
 			t.Errorf("%+v", f)
 		}
 	}
-	if r.Count(OK) < 8 {
-		t.Errorf("%d are ok: %+v", r.Count(OK), r.Findings)
+	if r.Count(finding.OK) < 8 {
+		t.Errorf("%d are ok: %+v", r.Count(finding.OK), r.Findings)
 	}
 }
 
@@ -108,13 +110,13 @@ func TestMembers_AddressesFromEnrollment(t *testing.T) {
 	}
 	enrol(t, n.cfg.DataDir, newAuthority(t, id.ClusterID), id, time.Hour)
 	const alone = "vips: [{address: 192.168.1.11}]\n" // which is b's own
-	writeFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\n")
+	doctortest.WriteFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\n")
 	if r := Run(t.Context(), n.path, fakeProbes(n)); r.Other != "b" || r.Cluster != id.ClusterID {
 		t.Errorf("the other data node is %q, of cluster %q", r.Other, r.Cluster)
 	}
-	writeFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\n"+alone)
+	doctortest.WriteFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\n"+alone)
 	r := Run(t.Context(), n.path, fakeProbes(n))
-	expect(t, r.Findings, "FAIL 192.168.1.11 is b's own address // fix it",
+	doctortest.Expect(t, r.Findings, "FAIL 192.168.1.11 is b's own address // fix it",
 		"warn nothing else was checked // fix it first")
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/testkit/testenv"
 )
 
@@ -37,12 +39,12 @@ func TestMTU_ReportsDroppedLargePackets(t *testing.T) {
 	w := n.member(t, "w")
 	w.raft = voter(t, authorityOf(t, n), otherIdentity(n, "w"), 365*24*time.Hour)
 	n.only(w)
-	expect(t, n.checkPorts(n.reachAll(t.Context(), localNetwork{})), "ok w is reachable at")
+	doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{})), "ok w is reachable at")
 	port := w.raft[strings.LastIndexByte(w.raft, ':')+1:]
 	run("nft", "add table inet m; add chain inet m o { type filter hook output priority 0; }; "+
 		"add rule inet m o meta length > 1400 tcp dport "+port+" drop; add rule inet m o meta length > 1400 tcp sport "+
 		port+" drop")
-	expect(t, n.checkPorts(n.reachAll(t.Context(), localNetwork{})),
+	doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{})),
 		"FAIL small packets arrive, but large ones are dropped // ping -M do")
 }
 

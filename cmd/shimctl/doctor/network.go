@@ -10,22 +10,9 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/raftwitness/transport"
 )
-
-// Network connects to the other members.
-type Network interface {
-	// Dial opens a TCP connection.
-	Dial(ctx context.Context, address string) (net.Conn, error)
-	// Ask calls transport.Identify with this node's identity. It closes the connection.
-	Ask(ctx context.Context, c net.Conn, e Caller) (transport.Answer, error)
-}
-
-// Caller is this node's identity, and the server ID that the peer should have.
-type Caller struct {
-	enrollment
-	to string
-}
 
 const (
 	// dialTimeout is the connection timeout. Healthy machines and networks need milliseconds, and the
@@ -37,6 +24,8 @@ const (
 	// connects is the number of connections to a Raft port, to measure how much the latency varies.
 	// The first one isn't counted, because it includes resolving the name and the hardware address.
 	connects = 6
+	// hangUpTime is how soon a program closes a connection with a protocol that it doesn't support.
+	hangUpTime = 500 * time.Millisecond
 )
 
 // reached is the result of connecting to a member.
@@ -67,7 +56,7 @@ func (r *reached) silent() bool {
 }
 
 // reachAll tries all ports of the other members, concurrently.
-func (n *node) reachAll(ctx context.Context, network Network) []reached {
+func (n *node) reachAll(ctx context.Context, network probe.Network) []reached {
 	all := make([]reached, len(n.others))
 	var members sync.WaitGroup
 	for i, m := range n.others {
@@ -77,7 +66,7 @@ func (n *node) reachAll(ctx context.Context, network Network) []reached {
 	return all
 }
 
-func (n *node) reach(ctx context.Context, network Network, m member) reached {
+func (n *node) reach(ctx context.Context, network probe.Network, m member) reached {
 	r := reached{member: m, dials: map[string]error{}}
 	var mu sync.Mutex // guards r.dials
 	var ports sync.WaitGroup
@@ -103,7 +92,7 @@ func (n *node) reach(ctx context.Context, network Network, m member) reached {
 
 // reachRaft connects several times, and identifies itself each time, because a voter logs a warning
 // about connections without a certificate. A node without certificates connects only once.
-func (n *node) reachRaft(ctx context.Context, network Network, r *reached) error {
+func (n *node) reachRaft(ctx context.Context, network probe.Network, r *reached) error {
 	address := r.member.raft
 	for i := range connects {
 		c, took, err := dial(ctx, network, address)
@@ -124,7 +113,8 @@ func (n *node) reachRaft(ctx context.Context, network Network, r *reached) error
 		r.asked = true
 		bounded, cancel := context.WithTimeout(ctx, handshakeTimeout)
 		began := time.Now()
-		r.answer, r.askErr = network.Ask(bounded, c, Caller{n.enrollment, r.member.server})
+		r.answer, r.askErr = network.Ask(bounded, c,
+			probe.Caller{Credentials: n.enrollment.credentials, ID: *n.enrollment.id, To: r.member.server})
 		r.askTook = time.Since(began)
 		cancel()
 		if r.askErr != nil {
@@ -138,7 +128,7 @@ func (n *node) reachRaft(ctx context.Context, network Network, r *reached) error
 }
 
 // dial connects, and returns how long that took, which is one round trip.
-func dial(ctx context.Context, network Network, address string) (net.Conn, time.Duration, error) {
+func dial(ctx context.Context, network probe.Network, address string) (net.Conn, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	began := time.Now()

@@ -11,20 +11,12 @@ import (
 	"sync"
 	"syscall"
 
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/internal/config"
 )
 
 const bindCheck = "own ports"
-
-// Ports checks this machine's ports.
-type Ports interface {
-	// TryListen opens the port and closes it again. anywhere allows an address that this machine
-	// doesn't have.
-	TryListen(address string, anywhere bool) error
-	// Holders returns the programs that listen on each port, at any address, such as "etcd[123]", as
-	// far as they are known. That is slow, because it looks at every open file of the machine.
-	Holders() map[int][]string
-}
 
 // listener is a port that kineshim opens on this machine.
 type listener struct{ config.Listener }
@@ -51,8 +43,8 @@ func (n *node) listeners() []listener {
 }
 
 // checkOwnPorts checks whether kineshim holds its ports, or could open them.
-func (n *node) checkOwnPorts(ports Ports) []Finding {
-	f := findings{check: bindCheck}
+func (n *node) checkOwnPorts(ports probe.Ports) []finding.Finding {
+	f := finding.Group{Check: bindCheck}
 	all := n.listeners()
 	if n.running {
 		return n.checkHeldPorts(ports, all)
@@ -67,29 +59,29 @@ func (n *node) checkOwnPorts(ports Ports) []Finding {
 		case errors.Is(err, syscall.EADDRINUSE):
 			evaluatePortInUse(&f, l, holders()[l.port()], "kineshim is not running")
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			f.fail("fix it, or assign the address to this machine: ip -brief address\n"+config.AddressChangeRemedy,
+			f.Fail("fix it, or assign the address to this machine: ip -brief address\n"+config.AddressChangeRemedy,
 				"%s: this machine has no address %s", l.Key, l.Address)
 		case errors.Is(err, syscall.EACCES):
-			f.warn("run it as root: sudo shimctl doctor", "%s: can't check whether %s is free: %v", l.Key, l.Address, err)
+			f.Warn("run it as root: sudo shimctl doctor", "%s: can't check whether %s is free: %v", l.Key, l.Address, err)
 		default:
-			f.fail("fix it, or find the cause: dmesg", "%s: %s: %v", l.Key, l.Address, innermost(err))
+			f.Fail("fix it, or find the cause: dmesg", "%s: %s: %v", l.Key, l.Address, innermost(err))
 		}
 	}
 	if free > 0 {
-		f.ok("%d of the %d ports that kineshim will open on this machine are free", free, len(all))
+		f.OK("%d of the %d ports that kineshim will open on this machine are free", free, len(all))
 	}
-	return f.all
+	return f.All
 }
 
 // checkHeldPorts finds ports that a running kineshim waits for, since it starts without those that
 // the datastore doesn't need. Its process is the one that holds the Raft port.
-func (n *node) checkHeldPorts(ports Ports, all []listener) []Finding {
-	f := findings{check: bindCheck}
+func (n *node) checkHeldPorts(ports probe.Ports, all []listener) []finding.Finding {
+	f := finding.Group{Check: bindCheck}
 	byPort := ports.Holders()
 	own := byPort[portNumber(n.self.raft)]
 	if len(own) == 0 {
-		f.ok("kineshim is running; only root can see which program is using its %d ports", len(all))
-		return f.all
+		f.OK("kineshim is running; only root can see which program is using its %d ports", len(all))
+		return f.All
 	}
 	for _, l := range all {
 		holders := byPort[l.port()]
@@ -98,18 +90,18 @@ func (n *node) checkHeldPorts(ports Ports, all []listener) []Finding {
 			evaluatePortInUse(&f, l, holders, "kineshim is running without that port")
 		}
 	}
-	if len(f.all) == 0 {
-		f.ok("kineshim is running, and no other program is using any of its %d ports", len(all))
+	if len(f.All) == 0 {
+		f.OK("kineshim is running, and no other program is using any of its %d ports", len(all))
 	}
-	return f.all
+	return f.All
 }
 
-func evaluatePortInUse(f *findings, l listener, holders []string, consequence string) {
+func evaluatePortInUse(f *finding.Group, l listener, holders []string, consequence string) {
 	who := cmp.Or(strings.Join(holders, " or "), "another program")
 	do := fmt.Sprintf("stop it, or set %s to another port; ss -ltnp 'sport = :%d'", l.Key, l.port())
 	if l.Key == "client_listen" {
 		do = fmt.Sprintf("is it etcd or another datastore? Disable it (systemctl disable --now etcd), "+
 			"or set client_listen; ss -ltnp 'sport = :%d'", l.port())
 	}
-	f.fail(do, "%s: %s is already listening on %s, and %s", l.Key, who, l.Address, consequence)
+	f.Fail(do, "%s: %s is already listening on %s, and %s", l.Key, who, l.Address, consequence)
 }

@@ -2,12 +2,13 @@ package doctor
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
+
+	"kineshim/cmd/shimctl/doctor/doctortest"
 )
 
 // fakePorts has an error for some addresses.
@@ -50,7 +51,7 @@ func TestOwnPorts_WhileRunning(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, "http_listen: "+health)
 			n.running = true
-			expect(t, n.checkOwnPorts(heldPorts{tc.ports,
+			doctortest.Expect(t, n.checkOwnPorts(heldPorts{tc.ports,
 				map[int][]string{2384: {"kineshim[7]"}, 8008: tc.holders}}), tc.want)
 		})
 	}
@@ -90,47 +91,7 @@ func TestOwnPorts_MustBeFreeWhileStopped(t *testing.T) {
 				"vips: [{address: 192.168.1.50}]", "vip_etcd: {port: 2379, accept_plain_text: true}",
 				"applications: {listen: ['127.0.0.1:5432'], accept_plain_text: true, databases: [{name: shop, password_file: /x}]}")
 			n.running = tc.running
-			expect(t, n.checkOwnPorts(tc.ports), tc.want...)
+			doctortest.Expect(t, n.checkOwnPorts(tc.ports), tc.want...)
 		})
-	}
-}
-
-func TestHolders_FindsProcess(t *testing.T) {
-	ln := listen(t)
-	at := ln.Addr().String()
-	if err := (localPorts{}).TryListen(at, false); !errors.Is(err, syscall.EADDRINUSE) {
-		t.Errorf("taken: %v", err)
-	}
-	comm, err := os.ReadFile("/proc/self/comm")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, want := strings.Join((localPorts{}).Holders()[portNumber(at)], ","),
-		fmt.Sprintf("%s[%d]", strings.TrimSpace(string(comm)), os.Getpid()); got != want {
-		t.Errorf("the holder is %q, want %q", got, want)
-	}
-	ln.Close()
-	if err := (localPorts{}).TryListen(at, false); err != nil {
-		t.Errorf("free: %v", err)
-	}
-	if got := (localPorts{}).Holders()[portNumber(at)]; got != nil {
-		t.Errorf("%q holds an unused port", got)
-	}
-	if err := (localPorts{}).TryListen("192.0.2.254:1", false); !errors.Is(err, syscall.EADDRNOTAVAIL) {
-		t.Errorf("another machine's: %v", err)
-	}
-	if err := (localPorts{}).TryListen("192.0.2.254:45999", true); err != nil {
-		t.Errorf("another machine's, that may come: %v", err)
-	}
-}
-
-func TestHolders_OnlyListeners(t *testing.T) {
-	const table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n" +
-		"   0: 0100007F:094B 0100007F:C000 01 00000000:00000000 00:00000000 00000000     0        0 11 1\n" +
-		"   1: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 22 1\n"
-	got := map[string]int{}
-	addListeners(got, table)
-	if len(got) != 1 || got["socket:[22]"] != 2379 {
-		t.Errorf("%v, want only the listener", got)
 	}
 }

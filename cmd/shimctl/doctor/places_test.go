@@ -3,6 +3,7 @@ package doctor
 import (
 	"testing"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/internal/config"
 )
 
@@ -14,8 +15,8 @@ func TestMembers_ReportsSelfReferencingAddresses(t *testing.T) {
 		"b": {Raft: "192.0.2.11:2384", Peer: "192.0.2.11:2383", Postgres: "192.0.2.11:5433"},
 		"w": {Raft: "192.0.2.12:2384"},
 	}
-	expect(t, n.checkMemberAddresses(t.Context()),
+	doctortest.Expect(t, n.checkMemberAddresses(t.Context()),
 		"FAIL members.a.raft: 127.0.1.1 is a loopback address // getent hosts")
 	n.cfg.Members["a"] = config.Member{Raft: "192.0.2.10:2384", Peer: "192.0.2.10:2383", Postgres: "192.0.2.10:5433"}
-	expect(t, n.checkMemberAddresses(t.Context()))
+	doctortest.Expect(t, n.checkMemberAddresses(t.Context()))
 }

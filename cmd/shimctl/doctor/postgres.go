@@ -9,32 +9,19 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kineshim/cmd/shimctl/doctor/access"
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 )
 
 const postgresCheck = "postgresql"
 
-// Postgres examines this machine's PostgreSQL installations.
-type Postgres interface {
-	// Find calls pgexec.FindPrograms.
-	Find(ctx context.Context, binDir, dataDir string) (pgexec.Programs, error)
-	// Distribution returns the clusters that the distribution runs, as Debian's postgresql-common
-	// stores them; none on other systems.
-	Distribution() []DistributionCluster
-}
-
-// DistributionCluster is a PostgreSQL that doesn't belong to kineshim.
-type DistributionCluster struct {
-	// Name is VERSION/NAME, and Config its configuration file. Automatic means that it starts at
-	// boot.
-	Name, Config, Port string
-	Automatic          bool
-}
-
 // checkPostgres checks the programs, the version of the data, the user, and port conflicts.
-func (n *node) checkPostgres(ctx context.Context, p Postgres, files Files, users Users) []Finding {
-	f := findings{check: postgresCheck}
+func (n *node) checkPostgres(ctx context.Context, p probe.Postgres, files access.Files,
+	users access.Users) []finding.Finding {
+	f := finding.Group{Check: postgresCheck}
 	found, err := p.Find(ctx, n.cfg.Postgres.BinDir, filepath.Join(n.cfg.DataDir, "pgdata"))
 	n.evaluatePrograms(&f, found, err)
 	n.evaluateOSUser(&f, files, users)
@@ -48,7 +35,7 @@ func (n *node) checkPostgres(ctx context.Context, p Postgres, files Files, users
 		n.evaluateOtherMajor(&f, found.Major)
 	}
 	n.evaluateDistribution(&f, p.Distribution())
-	return f.all
+	return f.All
 }
 
 // raisedSettings finds settings with a higher value than configured.
@@ -57,58 +44,58 @@ type raisedSettings interface {
 	Raised(ctx context.Context, binDir, dataDir string, settings map[string]string) ([]postgres.Raised, error)
 }
 
-func (n *node) evaluateRaised(ctx context.Context, f *findings, r raisedSettings, binDir string) {
+func (n *node) evaluateRaised(ctx context.Context, f *finding.Group, r raisedSettings, binDir string) {
 	raised, err := r.Raised(ctx, binDir, filepath.Join(n.cfg.DataDir, "pgdata"), n.cfg.Postgres.Settings)
 	if err != nil {
 		return // another check reports an unreadable data directory
 	}
 	for _, x := range raised {
-		f.warn(fmt.Sprintf("set %s to %d, or remove it", x.Name, x.To),
+		f.Warn(fmt.Sprintf("set %s to %d, or remove it", x.Name, x.To),
 			"postgres.settings has %s: %s, but PostgreSQL uses %d: this setting can only be increased, "+
 				"because a standby doesn't start with a lower value than the primary had", x.Name, x.Set, x.To)
 	}
 }
 
-func (n *node) evaluatePrograms(f *findings, p pgexec.Programs, err error) {
+func (n *node) evaluatePrograms(f *finding.Group, p pgexec.Programs, err error) {
 	install := pgexec.InstallCommand(max(p.DataMajor, 0)) + ", or set postgres.bin_dir"
 	if p.DataMajor == 0 {
 		install = "install PostgreSQL " + pgexec.SupportedVersions() + ": " + install
 	}
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		f.warn("run it as root: sudo shimctl doctor", "can't check PostgreSQL: %v", err)
+		f.Warn("run it as root: sudo shimctl doctor", "can't check PostgreSQL: %v", err)
 	case err != nil:
-		f.fail(install, "%v", err)
+		f.Fail(install, "%v", err)
 	case len(p.Missing) > 0:
-		f.fail(install, "%s lacks %s", p.Dir, strings.Join(p.Missing, ", "))
+		f.Fail(install, "%s lacks %s", p.Dir, strings.Join(p.Missing, ", "))
 	case !pgexec.Supported(p.Major):
-		f.fail(install, "PostgreSQL %d in %s: versions %s are supported", p.Major, p.Dir, pgexec.SupportedVersions())
+		f.Fail(install, "PostgreSQL %d in %s: versions %s are supported", p.Major, p.Dir, pgexec.SupportedVersions())
 	case p.DataMajor != 0 && p.DataMajor != p.Major:
-		f.fail(install, "PostgreSQL %d in %s, but the data in %s is from version %d", p.Major, p.Dir,
+		f.Fail(install, "PostgreSQL %d in %s, but the data in %s is from version %d", p.Major, p.Dir,
 			filepath.Join(n.cfg.DataDir, "pgdata"), p.DataMajor)
 	case p.DataMajor != 0:
-		f.ok("PostgreSQL %d in %s, the same version as the data", p.Major, p.Dir)
+		f.OK("PostgreSQL %d in %s, the same version as the data", p.Major, p.Dir)
 	default:
-		f.ok("PostgreSQL %d in %s; there is no data yet", p.Major, p.Dir)
+		f.OK("PostgreSQL %d in %s; there is no data yet", p.Major, p.Dir)
 	}
 }
 
 // evaluateOSUser checks PostgreSQL's user. PostgreSQL refuses to run as root, and only root can start
 // it as another user.
-func (n *node) evaluateOSUser(f *findings, files Files, users Users) {
+func (n *node) evaluateOSUser(f *finding.Group, files access.Files, users access.Users) {
 	name := n.cfg.Postgres.OSUser
 	switch {
 	case !n.user.known:
-		f.warn("install kineshim's unit, or create its data directory",
+		f.Warn("install kineshim's unit, or create its data directory",
 			"PostgreSQL's user is unknown: there is neither a unit nor a data directory")
 		return
-	case !n.user.root() && name != "" && name != n.user.Name:
-		f.fail("remove postgres.os_user from the configuration",
+	case !n.user.Root() && name != "" && name != n.user.Name:
+		f.Fail("remove postgres.os_user from the configuration",
 			"postgres.os_user is %s, but kineshim runs as %s, and only root can run PostgreSQL as another user",
 			name, n.user.Name)
 		return
-	case !n.user.root():
-		f.ok("PostgreSQL runs as %s, kineshim's own user", n.user.Name)
+	case !n.user.Root():
+		f.OK("PostgreSQL runs as %s, kineshim's own user", n.user.Name)
 		return
 	case name == "":
 		name = "postgres"
@@ -116,44 +103,44 @@ func (n *node) evaluateOSUser(f *findings, files Files, users Users) {
 	u, err := users.ByName(name)
 	switch {
 	case err != nil:
-		f.fail("useradd --system "+name+", or set postgres.os_user",
+		f.Fail("useradd --system "+name+", or set postgres.os_user",
 			"kineshim runs as root, and there is no user %s to run PostgreSQL as: %v", name, err)
-	case u.root():
-		f.fail("set postgres.os_user to another user", "PostgreSQL refuses to run as root")
+	case u.Root():
+		f.Fail("set postgres.os_user to another user", "PostgreSQL refuses to run as root")
 	default:
-		if err := checkAccess(files, u, n.cfg.DataDir, 1); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			f.fail("chmod o+x on that directory, or use another data_dir", "kineshim runs PostgreSQL as %s: %v", name, err)
+		if err := access.Check(files, u, n.cfg.DataDir, 1); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			f.Fail("chmod o+x on that directory, or use another data_dir", "kineshim runs PostgreSQL as %s: %v", name, err)
 			return
 		}
-		f.ok("PostgreSQL runs as %s", name)
+		f.OK("PostgreSQL runs as %s", name)
 	}
 }
 
 // evaluateOtherMajor compares the major version with the other node's. If a standby streams, the
 // versions are equal, because physical replication requires that.
-func (n *node) evaluateOtherMajor(f *findings, major int) {
+func (n *node) evaluateOtherMajor(f *finding.Group, major int) {
 	other := n.other()
 	for _, s := range n.status.GetNodes() {
 		state := s.GetState()
 		if theirs := int(state.GetPostgresMajor()); !s.GetSelf() && theirs != 0 && theirs != major {
-			f.fail(fmt.Sprintf("install the same version on both: %s here, or PostgreSQL %d on %s; "+
+			f.Fail(fmt.Sprintf("install the same version on both: %s here, or PostgreSQL %d on %s; "+
 				"or set postgres.bin_dir", pgexec.InstallCommand(theirs), major, other),
 				"%s has PostgreSQL %d, but this node has %d: replication needs the same major version", other, theirs, major)
 			return
 		} else if !s.GetSelf() && theirs != 0 {
-			f.ok("%s has PostgreSQL %d too", other, major)
+			f.OK("%s has PostgreSQL %d too", other, major)
 			return
 		}
 		if state.GetStreaming() && s.GetReachable() {
-			f.ok("%s has PostgreSQL %d too, because replication between the two works", other, major)
+			f.OK("%s has PostgreSQL %d too, because replication between the two works", other, major)
 			return
 		}
 	}
-	f.ok("the PostgreSQL version of %s is unknown: it must be %d too; shimctl doctor there shows it", other, major)
+	f.OK("the PostgreSQL version of %s is unknown: it must be %d too; shimctl doctor there shows it", other, major)
 }
 
 // evaluateDistribution finds a distribution-managed PostgreSQL that uses the same port.
-func (n *node) evaluateDistribution(f *findings, clusters []DistributionCluster) {
+func (n *node) evaluateDistribution(f *finding.Group, clusters []probe.DistributionCluster) {
 	_, port, err := net.SplitHostPort(n.self.postgres)
 	if err != nil {
 		return
@@ -167,9 +154,9 @@ func (n *node) evaluateDistribution(f *findings, clusters []DistributionCluster)
 			"or, if it isn't needed, pg_dropcluster --stop %s %s, which deletes its data",
 			c.Config, version, name)
 		if c.Automatic {
-			f.fail(do, "the distribution's PostgreSQL %s also uses port %s and starts at boot", c.Name, port)
+			f.Fail(do, "the distribution's PostgreSQL %s also uses port %s and starts at boot", c.Name, port)
 		} else {
-			f.warn(do, "the distribution's PostgreSQL %s also uses port %s", c.Name, port)
+			f.Warn(do, "the distribution's PostgreSQL %s also uses port %s", c.Name, port)
 		}
 	}
 }

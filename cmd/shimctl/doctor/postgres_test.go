@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
 )
@@ -17,13 +15,13 @@ import (
 type fakePostgres struct {
 	found    pgexec.Programs
 	err      error
-	clusters []DistributionCluster
+	clusters []probe.DistributionCluster
 }
 
 func (p fakePostgres) Find(context.Context, string, string) (pgexec.Programs, error) {
 	return p.found, p.err
 }
-func (p fakePostgres) Distribution() []DistributionCluster { return p.clusters }
+func (p fakePostgres) Distribution() []probe.DistributionCluster { return p.clusters }
 
 func TestPostgres_Compatibility(t *testing.T) {
 	const user, unknown = "ok PostgreSQL runs as kineshim, kineshim's own user",
@@ -74,8 +72,11 @@ func TestPostgres_Compatibility(t *testing.T) {
 			want:  []string{"ok PostgreSQL 16", "FAIL PostgreSQL refuses to run as root // postgres.os_user", unknown}},
 		"a service that is not known": {pg: fakePostgres{found: p16}, spoil: func(n *node) { n.user.known = false },
 			want: []string{"ok PostgreSQL 16", "warn PostgreSQL's user is unknown // unit", unknown}},
-		"a cluster of the distribution's at the port": {pg: fakePostgres{found: p16, clusters: []DistributionCluster{
-			{"16/main", "/etc/m", "5432", true}, {"16/second", "/etc/s", "5433", true}, {"15/old", "/etc/o", "5433", false}}},
+		"a cluster of the distribution's at the port": {pg: fakePostgres{found: p16, clusters: []probe.DistributionCluster{
+			{Name: "16/main", Config: "/etc/m", Port: "5432", Automatic: true},
+			{Name: "16/second", Config: "/etc/s", Port: "5433", Automatic: true},
+			{Name: "15/old", Config: "/etc/o", Port: "5433", Automatic: false},
+		}},
 			want: []string{"ok PostgreSQL 16", user, unknown,
 				"FAIL the distribution's PostgreSQL 16/second also uses port 5433 and starts at boot // " +
 					"pg_dropcluster --stop 16 second", "warn 15/old also uses port 5433 // in /etc/o"}},
@@ -85,9 +86,9 @@ func TestPostgres_Compatibility(t *testing.T) {
 			if tc.spoil != nil {
 				tc.spoil(n)
 			}
-			files := fakeFiles{n.cfg.DataDir: {0, 0, fs.ModeDir | 0o755}, "/closed": {0, 0, fs.ModeDir | 0o700},
-				"/closed/data": {0, 0, fs.ModeDir | 0o755}}
-			expect(t, n.checkPostgres(t.Context(), tc.pg, files, fakeUsers{kineshim, stranger, rootUser}), tc.want...)
+			files := doctortest.Files{n.cfg.DataDir: stat(0, 0, fs.ModeDir|0o755), "/closed": stat(0, 0, fs.ModeDir|0o700),
+				"/closed/data": stat(0, 0, fs.ModeDir|0o755)}
+			doctortest.Expect(t, n.checkPostgres(t.Context(), tc.pg, files, fakeUsers{kineshim, stranger, rootUser}), tc.want...)
 		})
 	}
 }
@@ -102,33 +103,7 @@ func (raisingPostgres) Raised(_ context.Context, _, _ string, settings map[strin
 func TestPostgres_ReportsIneffectiveSettings(t *testing.T) {
 	n := newNode(t, "postgres: {settings: {max_connections: 250}}")
 	got := n.checkPostgres(t.Context(), raisingPostgres{fakePostgres{found: pgexec.Programs{Major: 16, DataMajor: 16}}},
-		fakeFiles{}, fakeUsers{kineshim})
-	expect(t, got, "ok the same version as the data", "ok PostgreSQL runs as kineshim",
+		doctortest.Files{}, fakeUsers{kineshim})
+	doctortest.Expect(t, got, "ok the same version as the data", "ok PostgreSQL runs as kineshim",
 		"warn max_connections: 250, but PostgreSQL uses 300 // set max_connections to 300", "ok it must be 16 too")
-}
-
-func TestPostgres_FindsDistributionClusters(t *testing.T) {
-	etc := t.TempDir()
-	for name, content := range map[string]string{
-		"16/main/postgresql.conf":   "#port = 1\nport = 5433\t\t# (change requires restart)\n",
-		"16/main/start.conf":        "# Automatic startup configuration\n#   auto: as the boot does\n\nauto\n",
-		"15/old/postgresql.conf":    "port = 5432\n  port 5434\nlisten_addresses = '*'\n",
-		"15/old/start.conf":         "manual # for now\n",
-		"14/plain/postgresql.conf":  "listen_addresses = '*'\n",
-		"17/quoted/postgresql.conf": "PORT='5435'\r\n",
-	} {
-		if err := os.MkdirAll(filepath.Dir(filepath.Join(etc, name)), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		writeFile(t, filepath.Join(etc, name), content)
-	}
-	want := []DistributionCluster{
-		{"14/plain", filepath.Join(etc, "14/plain/postgresql.conf"), "5432", true},
-		{"15/old", filepath.Join(etc, "15/old/postgresql.conf"), "5434", false},
-		{"16/main", filepath.Join(etc, "16/main/postgresql.conf"), "5433", true},
-		{"17/quoted", filepath.Join(etc, "17/quoted/postgresql.conf"), "5435", true},
-	}
-	if d := cmp.Diff(want, localPostgres{etc}.Distribution()); d != "" {
-		t.Error(d)
-	}
 }

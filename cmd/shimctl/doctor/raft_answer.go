@@ -10,13 +10,14 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/transport"
 )
 
 // evaluateAnswer evaluates the response from a member's Raft port.
-func (n *node) evaluateAnswer(f *findings, r reached, p port) {
+func (n *node) evaluateAnswer(f *finding.Group, r reached, p port) {
 	m, id := r.member, n.enrollment.id
 	at := fmt.Sprintf("%s at %s (%s)", m.name, p.address, p.name)
 	if r.askErr != nil {
@@ -29,7 +30,7 @@ func (n *node) evaluateAnswer(f *findings, r reached, p port) {
 		case r.silent():
 			found, do = n.explainSilence(m, r.askTook, do)
 		}
-		f.fail(do, "%s: %s", at, termsafe.Line(found)) // parts of it come from the untrusted peer
+		f.Fail(do, "%s: %s", at, termsafe.Line(found)) // parts of it come from the untrusted peer
 		return
 	}
 	a := r.answer
@@ -39,19 +40,19 @@ func (n *node) evaluateAnswer(f *findings, r reached, p port) {
 	}
 	switch {
 	case nameOf(a.Voter.Server) != m.name:
-		f.fail(fmt.Sprintf("correct members.%s.raft, or the address that %s listens on", m.name, m.name),
+		f.Fail(fmt.Sprintf("correct members.%s.raft, or the address that %s listens on", m.name, m.name),
 			"%s: %s responds at that address instead", at, a.Voter.Server)
 	case a.Voter.Role != role:
-		f.fail(fmt.Sprintf("correct members.%s: only the witness has just a raft address", m.name),
+		f.Fail(fmt.Sprintf("correct members.%s: only the witness has just a raft address", m.name),
 			"%s: the member there has the role %q in the cluster, but the configuration says %q", at, a.Voter.Role, role)
 	case a.Voter.Server != m.server:
-		f.ok("%s is reachable at %s (%s), as %s: it was replaced since this node was enrolled, and was %s then",
+		f.OK("%s is reachable at %s (%s), as %s: it was replaced since this node was enrolled, and was %s then",
 			m.name, p.address, p.name, a.Voter.Server, m.server)
 	default:
-		f.ok("%s is reachable at %s (%s), as %s of cluster %s", m.name, p.address, p.name, a.Voter.Server, id.ClusterID)
+		f.OK("%s is reachable at %s (%s), as %s of cluster %s", m.name, p.address, p.name, a.Voter.Server, id.ClusterID)
 	}
 	if a.Certificate.Overdue(n.now) {
-		f.warn(fmt.Sprintf("its log has the reason: on %s: journalctl -u %s\n"+
+		f.Warn(fmt.Sprintf("its log has the reason: on %s: journalctl -u %s\n"+
 			"once it has expired, on the primary's machine: sudo shimctl %s", m.name, programOf(m), replaceCommand(m)),
 			"the certificate of %s expires on %s, in %s, and its renewal is overdue",
 			a.Voter.Server, day(a.Certificate.NotAfter), days(a.Certificate.NotAfter.Sub(n.now)))

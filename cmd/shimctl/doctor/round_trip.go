@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"kineshim/cmd/shimctl/doctor/finding"
 )
 
 const tripsCheck = "round trips"
@@ -23,8 +25,8 @@ func maxRoundTrip(heartbeat time.Duration) time.Duration { return heartbeat / 4 
 const maxWitnessTrip = 350 * time.Millisecond
 
 // checkTrips evaluates how long connections took.
-func (n *node) checkTrips(all []reached) []Finding {
-	f := findings{check: tripsCheck}
+func (n *node) checkTrips(all []reached) []finding.Finding {
+	f := finding.Group{Check: tripsCheck}
 	heartbeat := n.cfg.Timing.HeartbeatTimeout
 	limit := maxRoundTrip(heartbeat)
 	for _, r := range all {
@@ -37,9 +39,9 @@ func (n *node) checkTrips(all []reached) []Finding {
 			text := fmt.Sprintf("%s: %s to %s, in %d connections",
 				r.member.name, formatDuration(low), formatDuration(high), len(r.trips))
 			if low <= maxWitnessTrip {
-				f.ok("%s", text)
+				f.OK("%s", text)
 			} else {
-				f.warn("find the cause of the latency, or move the witness closer",
+				f.Warn("find the cause of the latency, or move the witness closer",
 					"%s: with a witness this far away, a failover may take more than 15 s", text)
 			}
 			continue
@@ -47,14 +49,14 @@ func (n *node) checkTrips(all []reached) []Finding {
 		text := fmt.Sprintf("%s: %s to %s, in %d connections; timing.heartbeat_timeout %v allows %s",
 			r.member.name, formatDuration(low), formatDuration(high), len(r.trips), heartbeat, formatDuration(limit))
 		if high <= limit {
-			f.ok("%s", text)
+			f.OK("%s", text)
 			continue
 		}
-		f.warn(n.slower(high),
+		f.Warn(n.slower(high),
 			"%s: a primary may serve for 70 %% of the timeout after a heartbeat, the next one is sent up to 20 %% later, "+
 				"and two round trips must fit into the rest; otherwise it loses its role although nothing has failed", text)
 	}
-	return f.all
+	return f.All
 }
 
 // slower is what to do about round trips that are too long for the timeout.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/raftwitness/transport"
 )
 
@@ -24,21 +26,22 @@ func TestRoundTrips_MustFitHeartbeatTimeout(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, tc.more)
-			expect(t, n.checkTrips([]reached{{member: n.member(t, "b"), trips: tc.trips}, {member: n.member(t, "w")}}), tc.want)
+			doctortest.Expect(t,
+				n.checkTrips([]reached{{member: n.member(t, "b"), trips: tc.trips}, {member: n.member(t, "w")}}), tc.want)
 		})
 	}
 	n, _, _ := enrolledNode(t, time.Hour)
-	expect(t, n.checkTrips([]reached{{member: n.member(t, "b"), trips: []time.Duration{time.Second}}}),
+	doctortest.Expect(t, n.checkTrips([]reached{{member: n.member(t, "b"), trips: []time.Duration{time.Second}}}),
 		"warn two round trips // a new cluster would need 6s")
 }
 
 func TestRoundTrips_WitnessMayBeFarther(t *testing.T) {
 	n := newNode(t)
-	check := func(trips ...time.Duration) []Finding {
+	check := func(trips ...time.Duration) []finding.Finding {
 		return n.checkTrips([]reached{{member: n.member(t, "w"), trips: trips}})
 	}
-	expect(t, check(305*time.Millisecond, 1305*time.Millisecond), "ok w: ")
-	expect(t, check(600*time.Millisecond), "warn more than 15 s // closer")
+	doctortest.Expect(t, check(305*time.Millisecond, 1305*time.Millisecond), "ok w: ")
+	doctortest.Expect(t, check(600*time.Millisecond), "warn more than 15 s // closer")
 }
 
 type fakeClock struct {
@@ -79,12 +82,6 @@ func TestClocks_ReportsSkew(t *testing.T) {
 		"not known": {fakeClock{err: errors.New("no")}, nil,
 			[]string{"warn the kernel doesn't report // timedatectl"}},
 	} {
-		t.Run(name, func(t *testing.T) { expect(t, n.checkClocks(tc.clock, tc.all), tc.want...) })
-	}
-}
-
-func TestKernelClock_Synchronized(t *testing.T) {
-	if _, _, err := (kernelClock{}).Synchronized(); err != nil {
-		t.Error(err)
+		t.Run(name, func(t *testing.T) { doctortest.Expect(t, n.checkClocks(tc.clock, tc.all), tc.want...) })
 	}
 }

@@ -8,6 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/access"
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/kubecheck"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
 	"kineshim/internal/process/service"
@@ -15,12 +19,8 @@ import (
 	"kineshim/raftwitness/join"
 )
 
-var (
-	// ErrNoSystemd means that systemd isn't this machine's init system.
-	ErrNoSystemd = errors.New("systemd isn't running here")
-	// ErrNotRunning means that kineshim isn't listening on its socket.
-	ErrNotRunning = errors.New("kineshim is not running")
-)
+// ErrNotRunning means that kineshim isn't listening on its socket.
+var ErrNotRunning = errors.New("kineshim is not running")
 
 const (
 	// askTimeout limits the requests to systemd and kineshim, whose responses the checks need.
@@ -31,22 +31,33 @@ const (
 
 // Probes are the checks' access to the machine.
 type Probes struct {
-	Files    Files
-	Users    Users
-	Systemd  Systemd
-	Network  Network
-	Clock    Clock
-	Disk     Disk
-	Postgres Postgres
+	Files    access.Files
+	Users    access.Users
+	Systemd  probe.Systemd
+	Network  probe.Network
+	Clock    probe.Clock
+	Disk     probe.Disk
+	Postgres probe.Postgres
 	Host     vip.Host
-	Ports    Ports
+	Ports    probe.Ports
 	StatusOf StatusOf
-	KeysOf   KeysOf
+	KeysOf   kubecheck.KeysOf
 	// Root is the directory below which k3s's and k0s's files are; "" is /.
 	Root string
 	// Version is the version of the running program.
 	Version string
 	Now     func() time.Time
+}
+
+// Local returns the probes of this machine, without StatusOf and Version. close releases their
+// resources.
+func Local() (p Probes, close func()) {
+	kernel := &vip.Kernel{}
+	return Probes{
+		Files: access.LocalFiles{}, Users: access.LocalUsers{}, Systemd: probe.Systemctl{}, Network: probe.LocalNetwork{},
+		Clock: probe.KernelClock{}, Disk: probe.LocalDisk{},
+		Postgres: probe.LocalPostgres{Etc: probe.DebianClusters}, Host: kernel, Ports: probe.LocalPorts{}, Now: time.Now,
+	}, kernel.Close
 }
 
 func (p Probes) root() string { return cmp.Or(p.Root, "/") }
@@ -59,74 +70,80 @@ type node struct {
 	enrollment enrollment
 	self       member
 	others     []member
-	unit       unit
+	unit       probe.Unit
 	user       serviceUser
 	// running means that a kineshim with this configuration runs, or its unit does. status is its
 	// response; nil if there is none.
 	running bool
 	status  *proto.StatusResponse
 	// kubernetes has Kubernetes' units. unitErr and statusErr are why the units or the status aren't known.
-	kubernetes         map[string]unit
+	kubernetes         map[string]probe.Unit
 	unitErr, statusErr error
 	// storedSettings are the findings about the cluster settings.
-	storedSettings []Finding
+	storedSettings []finding.Finding
+}
+
+// kubeServer returns what the checks of k3s and k0s need.
+func (n *node) kubeServer(p Probes) kubecheck.Server {
+	return kubecheck.Server{Config: n.cfg, Root: p.root(), Serving: n.status.GetServing(), KeysOf: p.KeysOf}
 }
 
 // check is one group of checks, or several that use the same facts.
 type check struct {
 	name string
-	run  func(context.Context) []Finding
+	run  func(context.Context) []finding.Finding
 }
 
 // Run runs all checks for the node with the configuration at path. It takes little more than ten
 // seconds at most. An invalid configuration is reported without further checks.
-func Run(ctx context.Context, path string, p Probes) Report {
+func Run(ctx context.Context, path string, p Probes) finding.Report {
 	n, mistakes := inspect(ctx, path, p)
 	if mistakes != nil {
 		return unusable(n.cfg.Name, mistakes)
 	}
-	root := p.root()
-	r := Report{Node: n.cfg.Name, Other: otherData(n.others).name}
+	k, k3s := n.kubeServer(p), n.kubernetes[kubecheck.K3sUnit]
+	r := finding.Report{Node: n.cfg.Name, Other: otherData(n.others).name}
 	if n.enrollment.id != nil {
 		r.Cluster = n.enrollment.id.ClusterID
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, found := range runAll(ctx, []check{
-		{configCheck, func(context.Context) []Finding { return n.checkConfig(path, p.Files) }},
-		{configCheck, func(ctx context.Context) []Finding { return n.checkValues(ctx, p.Ports) }},
-		{configCheck, func(context.Context) []Finding { return n.storedSettings }},
-		{enrollmentCheck, func(context.Context) []Finding { return n.checkEnrollment(p.Files) }},
-		{portsCheck, func(ctx context.Context) []Finding { return n.checkNetwork(ctx, p) }},
-		{diskCheck, func(ctx context.Context) []Finding { return n.checkDisk(ctx, p.Disk) }},
-		{postgresCheck, func(ctx context.Context) []Finding { return n.checkPostgres(ctx, p.Postgres, p.Files, p.Users) }},
-		{vipCheck, func(ctx context.Context) []Finding { return n.checkVIPs(ctx, p.Host) }},
-		{vipCheck, func(context.Context) []Finding { return n.checkNodeIP(n.kubernetes[k3sUnit], k3sConfig) }},
-		{datastoreCheck, func(context.Context) []Finding {
-			return n.checkDatastore(n.kubernetes[k3sUnit],
-				k3sConfig, k3sEtcd)
+		{configCheck, func(context.Context) []finding.Finding { return n.checkConfig(path, p.Files) }},
+		{configCheck, func(ctx context.Context) []finding.Finding { return n.checkValues(ctx, p.Ports) }},
+		{configCheck, func(context.Context) []finding.Finding { return n.storedSettings }},
+		{enrollmentCheck, func(context.Context) []finding.Finding { return n.checkEnrollment(p.Files) }},
+		{portsCheck, func(ctx context.Context) []finding.Finding { return n.checkNetwork(ctx, p) }},
+		{diskCheck, func(ctx context.Context) []finding.Finding { return n.checkDisk(ctx, p.Disk) }},
+		{postgresCheck, func(ctx context.Context) []finding.Finding {
+			return n.checkPostgres(ctx, p.Postgres, p.Files, p.Users)
 		}},
-		{datastoreCheck, func(ctx context.Context) []Finding { return n.checkK3sData(ctx, root, p.KeysOf) }},
-		{datastoreCheck, func(context.Context) []Finding { return n.checkK3sEndpoints(root) }},
-		{datastoreCheck, func(context.Context) []Finding { return n.checkK3sSettings(root) }},
-		{datastoreCheck, func(context.Context) []Finding { return checkK3sHost(root) }},
-		{expiryCheck, func(context.Context) []Finding { return n.checkExpiry(root) }},
-		{k0sCheck, func(ctx context.Context) []Finding { return n.checkK0s(ctx, root, p.Users) }},
-		{addonsCheck, func(ctx context.Context) []Finding { return checkAddons(ctx, root) }},
-		{fenceCheck, func(ctx context.Context) []Finding { return n.checkSwitches(ctx, p.Files) }},
-		{bindCheck, func(context.Context) []Finding { return n.checkOwnPorts(p.Ports) }},
-		{systemdCheck, func(context.Context) []Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
-		{backupCheck, func(context.Context) []Finding { return n.checkBackup() }},
-		{daemonCheck, func(context.Context) []Finding { return n.checkDaemon(n.statusErr, p.Version) }},
+		{vipCheck, func(ctx context.Context) []finding.Finding { return n.checkVIPs(ctx, p.Host) }},
+		{vipCheck, func(context.Context) []finding.Finding { return k.CheckNodeIP(k3s, kubecheck.K3sConfig) }},
+		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding {
+			return k.CheckDatastore(k3s, kubecheck.K3sConfig, kubecheck.K3sEtcd)
+		}},
+		{kubecheck.DatastoreCheck, func(ctx context.Context) []finding.Finding { return k.CheckK3sData(ctx) }},
+		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding { return k.CheckK3sEndpoints() }},
+		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding { return k.CheckK3sSettings() }},
+		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding { return k.CheckK3sHost() }},
+		{expiryCheck, func(context.Context) []finding.Finding { return n.checkExpiry(p.root()) }},
+		{kubecheck.K0sCheck, func(ctx context.Context) []finding.Finding { return k.CheckK0s(ctx, p.Users) }},
+		{kubecheck.AddonsCheck, func(ctx context.Context) []finding.Finding { return k.CheckAddons(ctx) }},
+		{fenceCheck, func(ctx context.Context) []finding.Finding { return n.checkSwitches(ctx, p.Files) }},
+		{bindCheck, func(context.Context) []finding.Finding { return n.checkOwnPorts(p.Ports) }},
+		{systemdCheck, func(context.Context) []finding.Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
+		{backupCheck, func(context.Context) []finding.Finding { return n.checkBackup() }},
+		{daemonCheck, func(context.Context) []finding.Finding { return n.checkDaemon(n.statusErr, p.Version) }},
 	}) {
-		r.add(found)
+		r.Add(found)
 	}
-	r.Failed = r.Count(Fail) > 0
+	r.Failed = r.Count(finding.Fail) > 0
 	return r
 }
 
 // inspect gathers what the checks need. If the configuration has mistakes, it stops there.
-func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes []Finding) {
+func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes []finding.Finding) {
 	n = &node{path: path}
 	if n.cfg, mistakes = loadConfig(path); mistakes != nil {
 		return n, mistakes
@@ -144,21 +161,21 @@ func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes []Fi
 }
 
 // unusable is the report for an invalid configuration.
-func unusable(name string, mistakes []Finding) Report {
-	rest := Finding{
-		Check: configCheck, Level: Warn, Do: []string{"fix it first, and run this again"},
+func unusable(name string, mistakes []finding.Finding) finding.Report {
+	rest := finding.Finding{
+		Check: configCheck, Level: finding.Warn, Do: []string{"fix it first, and run this again"},
 		Found: "nothing else was checked, because the other checks need the configuration",
 	}
-	return Report{Node: name, Failed: true, Findings: append(mistakes, rest)}
+	return finding.Report{Node: name, Failed: true, Findings: append(mistakes, rest)}
 }
 
 // ask requests what the checks need, concurrently.
-func (n *node) ask(ctx context.Context, p Probes) (kubernetes map[string]unit, unitErr, statusErr error) {
+func (n *node) ask(ctx context.Context, p Probes) (kubernetes map[string]probe.Unit, unitErr, statusErr error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
 	asked.Go(func() {
-		kubernetes = map[string]unit{}
+		kubernetes = map[string]probe.Unit{}
 		n.unit, unitErr = p.Systemd.Show(ctx, ourUnit)
 		for _, name := range service.KubernetesUnits {
 			if unitErr == nil {
@@ -168,12 +185,12 @@ func (n *node) ask(ctx context.Context, p Probes) (kubernetes map[string]unit, u
 	})
 	asked.Go(func() { n.status, statusErr = p.StatusOf(ctx, n.cfg.ControlSocket) })
 	asked.Wait()
-	n.running = n.unit.running() || !errors.Is(statusErr, ErrNotRunning)
+	n.running = n.unit.Running() || !errors.Is(statusErr, ErrNotRunning)
 	return kubernetes, unitErr, statusErr
 }
 
 // checkNetwork runs the checks that connect to the other members.
-func (n *node) checkNetwork(ctx context.Context, p Probes) []Finding {
+func (n *node) checkNetwork(ctx context.Context, p Probes) []finding.Finding {
 	all := n.reachAll(ctx, p.Network)
 	found := append(n.checkMemberAddresses(ctx), n.checkPorts(all)...)
 	found = append(found, n.checkTrips(all)...)
@@ -182,25 +199,25 @@ func (n *node) checkNetwork(ctx context.Context, p Probes) []Finding {
 
 // checkMemberAddresses finds addresses that resolve to the local machine everywhere, such as a
 // host's own name on Debian.
-func (n *node) checkMemberAddresses(ctx context.Context) []Finding {
-	f := findings{check: portsCheck}
+func (n *node) checkMemberAddresses(ctx context.Context) []finding.Finding {
+	f := finding.Group{Check: portsCheck}
 	if err := join.LocalNames().Members(ctx, n.cfg.Name, n.cfg.Members); err != nil {
-		f.fail("getent hosts NAME shows a name's address; then fix `members` in "+n.path+", on both data nodes\n"+
+		f.Fail("getent hosts NAME shows a name's address; then fix `members` in "+n.path+", on both data nodes\n"+
 			"if the file has no `members`, because the addresses come from enrollment: add it with the correct addresses",
 			"%s", strings.TrimSpace(err.Error()))
 	}
-	return f.all
+	return f.All
 }
 
 // runAll runs the checks concurrently and returns their findings. A check that outlives ctx is
 // blocked in the kernel, usually on a disk. It isn't waited for and runs until the process exits.
-func runAll(ctx context.Context, checks []check) [][]Finding {
-	results := make([]chan []Finding, len(checks))
+func runAll(ctx context.Context, checks []check) [][]finding.Finding {
+	results := make([]chan []finding.Finding, len(checks))
 	for i, c := range checks {
-		results[i] = make(chan []Finding, 1)
+		results[i] = make(chan []finding.Finding, 1)
 		go func() { results[i] <- c.run(ctx) }()
 	}
-	var all [][]Finding
+	var all [][]finding.Finding
 	for i, c := range checks {
 		all = append(all, wait(ctx, c, results[i]))
 	}
@@ -210,7 +227,7 @@ func runAll(ctx context.Context, checks []check) [][]Finding {
 // hungCheckGrace is how long a check can take to return after its context is canceled.
 const hungCheckGrace = time.Second
 
-func wait(ctx context.Context, c check, result <-chan []Finding) []Finding {
+func wait(ctx context.Context, c check, result <-chan []finding.Finding) []finding.Finding {
 	select {
 	case found := <-result:
 		return found
@@ -226,15 +243,15 @@ func wait(ctx context.Context, c check, result <-chan []Finding) []Finding {
 	}
 }
 
-func (c check) timedOut() []Finding {
+func (c check) timedOut() []finding.Finding {
 	const retry = "uptime shows the load; if it is high, run this again later"
-	f := findings{check: c.name}
+	f := finding.Group{Check: c.name}
 	if c.name == bindCheck { // it uses no disk
-		f.unsure(retry, "not checked within %v: the machine is busy", checkTimeout)
-		return f.all
+		f.Unsure(retry, "not checked within %v: the machine is busy", checkTimeout)
+		return f.All
 	}
-	f.fail(retry+"\notherwise: dmesg; is a disk broken, or a network file system unavailable?",
+	f.Fail(retry+"\notherwise: dmesg; is a disk broken, or a network file system unavailable?",
 		"timeout after %v: the machine is overloaded, or a system call is hung", checkTimeout)
-	f.all[0].inconclusive = true
-	return f.all
+	f.All[0].Inconclusive = true
+	return f.All
 }

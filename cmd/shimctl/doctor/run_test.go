@@ -10,13 +10,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/health"
 	"kineshim/node/checks"
 	"kineshim/proto"
 )
 
-type fakeSystemd map[string]unit
+type fakeSystemd map[string]probe.Unit
 
 func (s fakeSystemd) Show(_ context.Context, name string) (map[string]string, error) {
 	return s[name], nil
@@ -27,7 +30,7 @@ func fakeProbes(n *node) Probes {
 	return Probes{
 		Files: owned(n.cfg.DataDir), Users: fakeUsers{kineshim}, Systemd: fakeSystemd{ourUnit: installedUnit()},
 		Network: deaf{}, Clock: fakeClock{yes: true},
-		Disk:     fakeDisk{took: syncs(100, 0, 0), space: Space{State: state(10240, 20480)}},
+		Disk:     fakeDisk{took: syncs(100, 0, 0), space: probe.Space{State: state(10240, 20480)}},
 		Postgres: fakePostgres{found: pgexec.Programs{Major: 16}}, Host: fakeHost{}, Ports: fakePorts{},
 		StatusOf: func(context.Context, string) (*proto.StatusResponse, error) { return runningStatus(), nil },
 		Root:     n.cfg.DataDir, Version: "v1", Now: func() time.Time { return noon },
@@ -47,7 +50,7 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 		t.Errorf("order of the checks: %v, want %v", got, want)
 	}
 	if r.Node != "a" || r.Other != "b" || r.Cluster != "" || !r.Failed ||
-		r.Count(OK)+r.Count(Warn)+r.Count(Fail) != len(r.Findings) {
+		r.Count(finding.OK)+r.Count(finding.Warn)+r.Count(finding.Fail) != len(r.Findings) {
 		t.Errorf("%+v", r)
 	}
 	b, err := json.Marshal(r.Findings[0])
@@ -58,7 +61,7 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 
 func TestRun_StopsWithoutConfiguration(t *testing.T) {
 	r := Run(t.Context(), filepath.Join(t.TempDir(), "none.yaml"), Probes{})
-	expect(t, r.Findings, "FAIL there is no", "warn nothing else was checked // fix it first")
+	doctortest.Expect(t, r.Findings, "FAIL there is no", "warn nothing else was checked // fix it first")
 	if !r.Failed {
 		t.Error("not failed")
 	}
@@ -73,12 +76,12 @@ func TestRun_AbandonsHungCheck(t *testing.T) {
 		defer close(hang)
 		began := time.Now()
 		all := runAll(ctx, []check{
-			{"quick", func(context.Context) []Finding { return []Finding{{Found: "quick"}} }},
-			{"hanging", func(context.Context) []Finding { <-hang; return nil }},
-			{"slow", func(ctx context.Context) []Finding { <-ctx.Done(); return []Finding{{Found: "slow"}} }},
-			{bindCheck, func(context.Context) []Finding { <-hang; return nil }},
+			{"quick", func(context.Context) []finding.Finding { return []finding.Finding{{Found: "quick"}} }},
+			{"hanging", func(context.Context) []finding.Finding { <-hang; return nil }},
+			{"slow", func(ctx context.Context) []finding.Finding { <-ctx.Done(); return []finding.Finding{{Found: "slow"}} }},
+			{bindCheck, func(context.Context) []finding.Finding { <-hang; return nil }},
 		})
-		expect(t, slices.Concat(all...), "ok quick", "FAIL a system call is hung // dmesg", "ok slow",
+		doctortest.Expect(t, slices.Concat(all...), "ok quick", "FAIL a system call is hung // dmesg", "ok slow",
 			"warn the machine is busy // uptime")
 		if took := time.Since(began); took > 15*time.Second-askTimeout {
 			t.Errorf("took %v", took)
@@ -96,7 +99,7 @@ func TestRun_InitialQueriesTimeOut(t *testing.T) {
 		return nil, ErrNotRunning
 	}
 	r := Run(t.Context(), n.path, p)
-	if got := r.Findings[len(r.Findings)-1]; got.Level != Fail ||
+	if got := r.Findings[len(r.Findings)-1]; got.Level != finding.Fail ||
 		!strings.Contains(got.Found, "kineshim's unit is running") {
 		t.Errorf("of a unit that runs and a kineshim that does not answer: %+v", got)
 	}

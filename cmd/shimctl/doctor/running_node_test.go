@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthtest"
 	"kineshim/node/checks"
@@ -52,7 +54,7 @@ func TestDaemon_Findings(t *testing.T) {
 			if tc.spoil != nil {
 				tc.spoil(n)
 			}
-			expect(t, n.checkDaemon(tc.err, "v1"), tc.want...)
+			doctortest.Expect(t, n.checkDaemon(tc.err, "v1"), tc.want...)
 		})
 	}
 }
@@ -63,13 +65,13 @@ func TestDaemon_ShowsEveryCode(t *testing.T) {
 		n := newNode(t)
 		n.status = runningStatus()
 		checks.Publish(n.status, healthtest.Report(check))
-		var got []Finding
+		var got []finding.Finding
 		for _, f := range append(n.checkDaemon(nil, "v1"), n.checkBackup()...) {
 			if strings.Contains(f.Found, "["+string(check.Code)+"]") {
 				got = append(got, f)
 			}
 		}
-		if len(got) != 1 || got[0].Level == OK || check.Impact.IsOutage() && got[0].Level != Fail ||
+		if len(got) != 1 || got[0].Level == finding.OK || check.Impact.IsOutage() && got[0].Level != finding.Fail ||
 			!slices.Contains(got[0].Do, healthtest.Remedy) {
 			t.Errorf("%s: %+v", check.Code, got)
 		}

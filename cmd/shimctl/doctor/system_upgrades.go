@@ -2,18 +2,14 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgmonitor"
-	"kineshim/internal/fsutil"
 )
 
 // systemUpgrades finds out how operating system upgrades have affected the running PostgreSQL.
@@ -26,9 +22,9 @@ type systemUpgrades interface {
 	StaleCollations(ctx context.Context, dataDir, socketDir string, port int) ([]postgres.StaleCollation, error)
 }
 
-func (n *node) evaluateUpgrades(ctx context.Context, f *findings, u systemUpgrades) {
+func (n *node) evaluateUpgrades(ctx context.Context, f *finding.Group, u systemUpgrades) {
 	if files := u.Replaced(filepath.Join(n.cfg.DataDir, "pgdata")); len(files) > 0 {
-		f.warn("systemctl restart kineshim, the standby first; a primary hands over before it stops",
+		f.Warn("systemctl restart kineshim, the standby first; a primary hands over before it stops",
 			"an upgrade has replaced %s: PostgreSQL uses the old files, without their fixes, until it restarts",
 			strings.Join(files, ", "))
 	}
@@ -49,56 +45,7 @@ func (n *node) evaluateUpgrades(ctx context.Context, f *findings, u systemUpgrad
 		for _, sql := range c.Remedy() {
 			do = append(do, "  "+sql)
 		}
-		f.warn(strings.Join(do, "\n"), "%s: %d indexes have a different sort order, so searches may miss rows, "+
+		f.Warn(strings.Join(do, "\n"), "%s: %d indexes have a different sort order, so searches may miss rows, "+
 			"and unique indexes may accept duplicates", c, len(c.Indexes))
 	}
-}
-
-// StaleCollations needs root, to read the password.
-func (localPostgres) StaleCollations(ctx context.Context, dataDir, socketDir string,
-	port int) ([]postgres.StaleCollation, error) {
-	b, err := fsutil.ReadFile(filepath.Join(dataDir, "secrets.json"))
-	if err != nil {
-		return nil, err
-	}
-	var secrets postgres.Secrets
-	if err := json.Unmarshal(b, &secrets); err != nil {
-		return nil, err
-	}
-	return pgmonitor.FindStaleCollations(ctx, socketDir, port, secrets.Superuser)
-}
-
-// Replaced reads which code the postmaster has in memory.
-func (localPostgres) Replaced(pgdata string) []string {
-	b, err := fsutil.ReadFile(filepath.Join(pgdata, "postmaster.pid"))
-	if err != nil {
-		return nil
-	}
-	first, _, _ := strings.Cut(string(b), "\n")
-	pid, err := strconv.Atoi(strings.TrimSpace(first))
-	if err != nil {
-		return nil
-	}
-	proc := filepath.Join("/proc", strconv.Itoa(pid))
-	dir, err1 := os.Stat(pgdata)
-	cwd, err2 := os.Stat(filepath.Join(proc, "cwd"))
-	if err1 != nil || err2 != nil || !os.SameFile(dir, cwd) { // a stale PID file; the PID has been reused
-		return nil
-	}
-	maps, _ := os.ReadFile(filepath.Join(proc, "maps"))
-	return replacedFiles(string(maps))
-}
-
-// replacedFiles returns the deleted files with code in /proc/PID/maps, whose columns are address,
-// mode, offset, device, inode and path.
-func replacedFiles(maps string) []string {
-	var names []string
-	for line := range strings.Lines(maps) {
-		fields := strings.Fields(line)
-		if len(fields) == 7 && strings.Contains(fields[1], "x") && fields[6] == "(deleted)" {
-			names = append(names, filepath.Base(fields[5]))
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }

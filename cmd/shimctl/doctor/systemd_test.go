@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -9,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 )
 
 func TestSystemd_ReportsBadUnits(t *testing.T) {
@@ -23,12 +25,12 @@ func TestSystemd_ReportsBadUnits(t *testing.T) {
 	for name, tc := range map[string]struct {
 		more       string
 		spoil      func(*node)
-		kubernetes map[string]unit
+		kubernetes map[string]probe.Unit
 		err        error
 		want       []string
 	}{
 		"as it should be": {want: []string{runs}},
-		"no systemd": {err: fmt.Errorf("%w: none", ErrNoSystemd),
+		"no systemd": {err: fmt.Errorf("%w: none", probe.ErrNoSystemd),
 			want: []string{"warn systemd isn't running here // let this machine's service manager start kineshim"}},
 		"not installed": {spoil: set("LoadState", "not-found"),
 			want: []string{"warn there is no unit kineshim.service (not-found) // systemctl enable kineshim"}},
@@ -48,11 +50,12 @@ func TestSystemd_ReportsBadUnits(t *testing.T) {
 		}, want: []string{runs, "FAIL does not let kineshim write to /usr // ReadWritePaths=/usr"}},
 		"changed": {spoil: set("NeedDaemonReload", "yes"),
 			want: []string{runs, "warn has changed // systemctl daemon-reload"}},
-		"k3s after it": {kubernetes: map[string]unit{"k3s.service": {"LoadState": "loaded",
+		"k3s after it": {kubernetes: map[string]probe.Unit{"k3s.service": {"LoadState": "loaded",
 			"After": "network.target kineshim.service"}}, want: []string{runs, "ok k3s.service starts after kineshim"}},
-		"k3s not after it": {kubernetes: map[string]unit{"k3s.service": {"LoadState": "loaded", "After": "network.target"}},
+		"k3s not after it": {kubernetes: map[string]probe.Unit{"k3s.service": {"LoadState": "loaded",
+			"After": "network.target"}},
 			want: []string{runs, "warn k3s.service doesn't start after kineshim // After=kineshim.service"}},
-		"kubelet neither": {kubernetes: map[string]unit{"kubelet.service": {"LoadState": "loaded"},
+		"kubelet neither": {kubernetes: map[string]probe.Unit{"kubelet.service": {"LoadState": "loaded"},
 			"k3s.service": {"LoadState": "not-found"}},
 			want: []string{runs, "warn kubelet.service doesn't start after kineshim // systemctl edit kubelet"}},
 		"a port below 1024": {more: "http_listen: 127.0.0.1:80", want: []string{runs,
@@ -69,18 +72,18 @@ func TestSystemd_ReportsBadUnits(t *testing.T) {
 			if tc.spoil != nil {
 				tc.spoil(n)
 			}
-			expect(t, n.checkSystemd(tc.kubernetes, tc.err), tc.want...)
+			doctortest.Expect(t, n.checkSystemd(tc.kubernetes, tc.err), tc.want...)
 		})
 	}
 }
 
 func TestServiceUser_FromUnitOrDataDirectory(t *testing.T) {
 	users := fakeUsers{kineshim, stranger, rootUser}
-	files := fakeFiles{"/data": {1000, 1000, fs.ModeDir}, "/gone": {77, 77, fs.ModeDir}}
-	plain := unit{"LoadState": "loaded", "User": ""}
-	lost := unit{"LoadState": "loaded", "User": "nobody-knows"}
+	files := doctortest.Files{"/data": stat(1000, 1000, fs.ModeDir), "/gone": stat(77, 77, fs.ModeDir)}
+	plain := probe.Unit{"LoadState": "loaded", "User": ""}
+	lost := probe.Unit{"LoadState": "loaded", "User": "nobody-knows"}
 	for _, tc := range []struct {
-		unit unit
+		unit probe.Unit
 		dir  string
 		want serviceUser
 	}{
@@ -92,15 +95,5 @@ func TestServiceUser_FromUnitOrDataDirectory(t *testing.T) {
 			cmp.AllowUnexported(serviceUser{})); d != "" {
 			t.Errorf("%v, %s: %s", tc.unit, tc.dir, d)
 		}
-	}
-}
-
-func TestSystemd_SkippedWhenNotRunning(t *testing.T) {
-	if err := systemdRuns(func(string) (fs.FileInfo, error) { return nil, os.ErrNotExist }); !errors.Is(err,
-		ErrNoSystemd) {
-		t.Errorf("without systemd: %v", err)
-	}
-	if err := systemdRuns(func(string) (fs.FileInfo, error) { return nil, nil }); err != nil {
-		t.Errorf("with systemd: %v", err)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/kubecheck"
 	"kineshim/internal/health"
 	"kineshim/internal/timers"
 )
@@ -22,7 +24,7 @@ const (
 // need is a check whose result belongs in the health report, under the codes that it has summaries for.
 type need struct {
 	summaries map[health.Code]string
-	run       func(n *node, ctx context.Context, p Probes) []Finding
+	run       nodeCheck
 	// sparing means that a failure is confirmed, but not polled: devices lock accounts after failed logins, and
 	// a certificate may be due for weeks.
 	sparing bool
@@ -32,20 +34,22 @@ var needs = []need{
 	{run: (*node).checkOtherSwitch, sparing: true, summaries: map[health.Code]string{
 		health.PowerSwitchTrouble: "%s can't rely on the other server's power switch.",
 	}},
-	{run: (*node).checkAddonsIfPodsMove, summaries: map[health.Code]string{
+	{run: ofKubernetes(kubecheck.Server.CheckAddonsIfPodsMove), summaries: map[health.Code]string{
 		health.AddonsNotSpread: "DNS or ingress depends on a single node, as seen by %s.",
 	}},
-	{run: (*node).checkK3sStart, summaries: map[health.Code]string{
+	{run: ofKubernetes(kubecheck.Server.CheckK3sStart), summaries: map[health.Code]string{
 		health.SecretsKeyUnshared: "The key for Secrets on %s isn't shared with the other server.",
 		health.K3sOptionsDiffer:   "k3s's options on %s differ from the other server's.",
 		health.K3sCannotStart:     "k3s on %s would fail at its next start.",
 	}},
 	{
-		run:       func(n *node, _ context.Context, _ Probes) []Finding { return n.checkSystemd(n.kubernetes, n.unitErr) },
+		run: func(n *node, _ context.Context, _ Probes) []finding.Finding {
+			return n.checkSystemd(n.kubernetes, n.unitErr)
+		},
 		summaries: map[health.Code]string{health.UnitDisabled: "A service on %s wouldn't start after a power cut."},
 	},
 	{
-		run:     func(n *node, _ context.Context, p Probes) []Finding { return n.checkExpiry(p.root()) },
+		run:     func(n *node, _ context.Context, p Probes) []finding.Finding { return n.checkExpiry(p.root()) },
 		sparing: true,
 		summaries: map[health.Code]string{
 			health.RenewalDue:            "A certificate on %s must be renewed soon.",
@@ -54,13 +58,10 @@ var needs = []need{
 	},
 }
 
-func (n *node) checkK3sStart(ctx context.Context, p Probes) []Finding {
-	f := findings{check: datastoreCheck}
-	if !n.status.GetServing() {
-		f.unsure("wait", "can't compare k3s's files with the datastore while that is unavailable")
-	}
-	return slices.Concat(f.all, n.checkK3sData(ctx, p.root(), p.KeysOf), n.checkK3sSettings(p.root()),
-		checkK3sHost(p.root()))
+type nodeCheck func(n *node, ctx context.Context, p Probes) []finding.Finding
+
+func ofKubernetes(check func(kubecheck.Server, context.Context) []finding.Finding) nodeCheck {
+	return func(n *node, ctx context.Context, p Probes) []finding.Finding { return check(n.kubeServer(p), ctx) }
 }
 
 // Submit hands conditions to the kineshim behind a control socket.
@@ -105,7 +106,7 @@ func (n *node) attempt(ctx context.Context, p Probes, pending []attempts) (ready
 	defer cancel()
 	var checks []check
 	for _, a := range pending {
-		checks = append(checks, check{run: func(ctx context.Context) []Finding { return a.run(n, ctx, p) }})
+		checks = append(checks, check{run: func(ctx context.Context) []finding.Finding { return a.run(n, ctx, p) }})
 	}
 	for i, found := range runAll(ctx, checks) {
 		ready = append(ready, pending[i].record(n.cfg.Name, found)...)
@@ -114,7 +115,7 @@ func (n *node) attempt(ctx context.Context, p Probes, pending []attempts) (ready
 }
 
 // record returns all of the need's conditions or none, so that one problem turns into another without a gap.
-func (a *attempts) record(self string, found []Finding) health.Report {
+func (a *attempts) record(self string, found []finding.Finding) health.Report {
 	var now health.Report
 	for code, summary := range a.summaries {
 		now = append(now, conditionOf(health.Fail(code, self, summary, self), found))
@@ -132,7 +133,7 @@ func (a *attempts) record(self string, found []Finding) health.Report {
 }
 
 // conditionOf completes a failure from the findings with its code. Without any, it is a pass or unknown.
-func conditionOf(c health.Condition, found []Finding) health.Condition {
+func conditionOf(c health.Condition, found []finding.Finding) health.Condition {
 	for _, f := range found {
 		if f.Code != c.Code {
 			continue
@@ -144,7 +145,7 @@ func conditionOf(c health.Condition, found []Finding) health.Condition {
 			c = c.Do("on " + c.Subject + ": " + step)
 		}
 	}
-	doubt := slices.IndexFunc(found, func(f Finding) bool { return f.inconclusive })
+	doubt := slices.IndexFunc(found, func(f finding.Finding) bool { return f.Inconclusive })
 	if len(c.Details) == 0 && doubt >= 0 {
 		return health.Unsure(c.Code, c.Subject, found[doubt].Found)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/internal/health"
 )
 
@@ -68,5 +69,5 @@ func TestCheckOtherSwitch_LeavesItAloneDuringAFailover(t *testing.T) {
 	n := newNode(t, "workloads: {fence: {b: {command: [/bin/false]}}}")
 	n.status = runningStatus()
 	n.status.Nodes[1].Reachable = false
-	expect(t, n.checkOtherSwitch(t.Context(), fakeProbes(n)), "warn isn't read")
+	doctortest.Expect(t, n.checkOtherSwitch(t.Context(), fakeProbes(n)), "warn isn't read")
 }

@@ -9,41 +9,43 @@ import (
 	"strings"
 	"sync"
 
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/doctor/kubecheck"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
 )
 
-const vipCheck = "virtual addresses"
+const vipCheck = kubecheck.VIPCheck
 
 // checkVIPs checks each virtual address, and whether kineshim can move addresses. It probes the
 // network concurrently.
-func (n *node) checkVIPs(ctx context.Context, host vip.Host) []Finding {
+func (n *node) checkVIPs(ctx context.Context, host vip.Host) []finding.Finding {
 	if len(n.cfg.VIPs) == 0 {
 		return nil
 	}
-	all := make([]findings, len(n.cfg.VIPs))
+	all := make([]finding.Group, len(n.cfg.VIPs))
 	var asked sync.WaitGroup
 	for i, v := range n.cfg.VIPs {
-		all[i].check = vipCheck
+		all[i].Check = vipCheck
 		asked.Go(func() { n.checkVIP(ctx, &all[i], host, v) })
 	}
 	asked.Wait()
-	f := findings{check: vipCheck}
+	f := finding.Group{Check: vipCheck}
 	for _, one := range all {
-		f.all = append(f.all, one.all...)
+		f.All = append(f.All, one.All...)
 	}
 	n.checkCapabilities(&f)
-	return f.all
+	return f.All
 }
 
-func (n *node) checkVIP(ctx context.Context, f *findings, host vip.Host, v config.VIP) {
+func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v config.VIP) {
 	if v.HookOnly {
-		f.ok("%s is moved only by its hook, %s", v.Address, v.Hook[0])
+		f.OK("%s is moved only by its hook, %s", v.Address, v.Hook[0])
 		return
 	}
 	p, err := v.Prefix()
 	if err != nil { // Validate has rejected it
-		f.fail("fix it", "%v", err)
+		f.Fail("fix it", "%v", err)
 		return
 	}
 	if config.CheckHostAddress(p) != nil {
@@ -52,32 +54,32 @@ func (n *node) checkVIP(ctx context.Context, f *findings, host vip.Host, v confi
 	wanted := vip.VIP{Address: p, Interface: v.Interface}
 	// Inspect returns the other errors too.
 	if err := vip.Check(host, wanted, config.CheckHostAddress); errors.Is(err, vip.ErrReserved) {
-		f.fail("fix the address in vips, on both servers", "%v", err)
+		f.Fail("fix the address in vips, on both servers", "%v", err)
 		return
 	}
 	s, err := vip.Inspect(ctx, host, wanted)
 	addr := p.Addr().String()
 	switch {
 	case errors.Is(err, vip.ErrNoInterface):
-		f.fail("set vips.interface, or fix the address; to list this machine's addresses: ip -brief address", "%v", err)
+		f.Fail("set vips.interface, or fix the address; to list this machine's addresses: ip -brief address", "%v", err)
 	case errors.Is(err, vip.ErrNotOurs):
-		f.fail("remove it from the machine's network configuration or from keepalived; then: "+removalOf(p.Addr(),
+		f.Fail("remove it from the machine's network configuration or from keepalived; then: "+removalOf(p.Addr(),
 			host), "%v", err)
 	case s.Held:
-		f.ok("%s is on %s here: this node holds it", addr, s.Place.Interface)
+		f.OK("%s is on %s here: this node holds it", addr, s.Place.Interface)
 	case errors.Is(err, vip.ErrNotPermitted):
-		f.warn("run it as root: sudo shimctl doctor", "%s would be on %s; can't check whether another host has it: %v",
+		f.Warn("run it as root: sudo shimctl doctor", "%s would be on %s; can't check whether another host has it: %v",
 			addr, s.Place.Interface, err)
 	case err != nil:
-		f.fail("ip address show", "%s: checking whether another host has it failed: %v", addr, err)
+		f.Fail("ip address show", "%s: checking whether another host has it failed: %v", addr, err)
 	case !s.Up:
-		f.fail("ip link show "+s.Place.Interface+"; is the cable plugged in?", "%s would be on %s, which has no carrier",
+		f.Fail("ip link show "+s.Place.Interface+"; is the cable plugged in?", "%s would be on %s, which has no carrier",
 			addr, s.Place.Interface)
 	default:
 		n.evaluateClaims(f, addr, s)
 	}
 	if err == nil && !s.Subnet && !s.Held {
-		f.warn("set vips.interface to one that has its subnet, or make sure that hosts on that network have a route to it",
+		f.Warn("set vips.interface to one that has its subnet, or make sure that hosts on that network have a route to it",
 			"%s is not in any subnet of %s, the configured interface: other hosts need a route to reach it",
 			addr, s.Place.Interface)
 	}
@@ -99,20 +101,20 @@ func removalOf(addr netip.Addr, host vip.Host) string {
 
 // evaluateClaims evaluates the hosts that answer for the address. One of them may be the other data
 // node, as the primary.
-func (n *node) evaluateClaims(f *findings, addr string, s vip.Inspection) {
+func (n *node) evaluateClaims(f *finding.Group, addr string, s vip.Inspection) {
 	other := n.other()
 	macs, known := n.otherMACs(addr)
 	foreign := slices.DeleteFunc(slices.Clone(s.Claims), func(mac string) bool { return slices.Contains(macs, mac) })
 	switch {
 	case len(s.Claims) == 0:
-		f.ok("%s would be on %s, and no other host uses it", addr, s.Place.Interface)
+		f.OK("%s would be on %s, and no other host uses it", addr, s.Place.Interface)
 	case len(foreign) == 0:
-		f.ok("%s would be on %s; %s has it (%s)", addr, s.Place.Interface, other, strings.Join(s.Claims, ", "))
+		f.OK("%s would be on %s; %s has it (%s)", addr, s.Place.Interface, other, strings.Join(s.Claims, ", "))
 	case known:
-		f.fail("find that host by its MAC address, on the switch or with ip neigh, and give it another address",
+		f.Fail("find that host by its MAC address, on the switch or with ip neigh, and give it another address",
 			"%s belongs to another host: %s answers for it, which is not %s", addr, strings.Join(foreign, ", "), other)
 	default:
-		f.warn(fmt.Sprintf("on %s: ip -brief link: if none of its interfaces has that MAC address, "+
+		f.Warn(fmt.Sprintf("on %s: ip -brief link: if none of its interfaces has that MAC address, "+
 			"find the host that has it, and give it another address", other),
 			"%s answers for %s: this may be %s as the primary, but that can't be checked from here",
 			strings.Join(foreign, ", "), addr, other)
@@ -138,21 +140,21 @@ func (n *node) otherMACs(addr string) (macs []string, known bool) {
 // checkCapabilities checks that the unit has CAP_NET_ADMIN, which is needed to add an address to an
 // interface, and CAP_NET_RAW, to announce it to other hosts. Without a unit, checkSystemd has a
 // finding.
-func (n *node) checkCapabilities(f *findings) {
-	if !slices.ContainsFunc(n.cfg.VIPs, func(v config.VIP) bool { return !v.HookOnly }) || !n.unit.installed() {
+func (n *node) checkCapabilities(f *finding.Group) {
+	if !slices.ContainsFunc(n.cfg.VIPs, func(v config.VIP) bool { return !v.HookOnly }) || !n.unit.Installed() {
 		return
 	}
 	var missing []string
 	for _, c := range []string{"CAP_NET_ADMIN", "CAP_NET_RAW"} {
-		if !n.unit.has(strings.ToLower(c)) {
+		if !n.unit.Has(strings.ToLower(c)) {
 			missing = append(missing, c)
 		}
 	}
 	if missing != nil {
-		f.fail("systemctl edit kineshim, and add: [Service] and below it AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW and "+
+		f.Fail("systemctl edit kineshim, and add: [Service] and below it AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW and "+
 			"CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW",
 			"%s does not grant kineshim %s, which it needs to move addresses", ourUnit, strings.Join(missing, " and "))
 		return
 	}
-	f.ok("%s grants kineshim CAP_NET_ADMIN and CAP_NET_RAW to move addresses", ourUnit)
+	f.OK("%s grants kineshim CAP_NET_ADMIN and CAP_NET_RAW to move addresses", ourUnit)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/failover/vip"
 	"kineshim/proto"
 )
@@ -110,7 +111,7 @@ func TestVIPs_MustBeFreeAndHaveInterface(t *testing.T) {
 				if tc.spoil != nil {
 					tc.spoil(n)
 				}
-				expect(t, n.checkVIPs(t.Context(), tc.host), tc.want...)
+				doctortest.Expect(t, n.checkVIPs(t.Context(), tc.host), tc.want...)
 			})
 		})
 	}

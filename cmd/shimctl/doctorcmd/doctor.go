@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/doctor"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/config"
@@ -105,7 +106,7 @@ func feed(ctx context.Context, a *command.App, path string, probes doctor.Probes
 }
 
 // ShowReport prints the report. The returned error has the exit code.
-func ShowReport(out io.Writer, r doctor.Report, format command.Format) error {
+func ShowReport(out io.Writer, r finding.Report, format command.Format) error {
 	text := renderReport(r)
 	if format == command.JSON {
 		b, err := json.MarshalIndent(r, "", "  ")
@@ -154,7 +155,7 @@ func keysOf(ctx context.Context, a *command.App, socket string) (etcdserverpb.KV
 }
 
 // renderReport returns the report as text: a line for each finding, followed by what to do.
-func renderReport(r doctor.Report) string {
+func renderReport(r finding.Report) string {
 	var b strings.Builder
 	widest := 0
 	for _, f := range r.Findings {
@@ -174,7 +175,7 @@ func renderReport(r doctor.Report) string {
 }
 
 // verdict returns the last line.
-func verdict(r doctor.Report) string {
+func verdict(r finding.Report) string {
 	who := "this machine"
 	if r.Node != "" {
 		who = r.Node
@@ -182,8 +183,8 @@ func verdict(r doctor.Report) string {
 	if r.Cluster != "" {
 		who += " of cluster " + r.Cluster
 	}
-	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d.", who, r.Count(doctor.Fail),
-		r.Count(doctor.Warn), r.Count(doctor.OK))
+	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d.", who, r.Count(finding.Fail),
+		r.Count(finding.Warn), r.Count(finding.OK))
 	if r.Other == "" {
 		return counts
 	}

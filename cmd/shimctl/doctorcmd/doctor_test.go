@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"kineshim/cmd/shimctl/doctor"
+	"kineshim/cmd/shimctl/doctor/finding"
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -19,19 +19,19 @@ import (
 var shimctl = ShimctlWith(NewDoctor)
 
 // sickly returns a report with findings of every level.
-func sickly() doctor.Report {
-	return doctor.Report{
+func sickly() finding.Report {
+	return finding.Report{
 		Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true,
-		Findings: []doctor.Finding{
+		Findings: []finding.Finding{
 			{Check: "configuration", Found: "/etc/kineshim/kineshim.yaml is valid, and readable by the service user kineshim " +
 				"but not by others (mode 0640)"},
 			{Check: "ports", Found: "b is reachable at 192.168.1.11:2384 (Raft), as b-1a2b3c4d of cluster c-7f3a"},
-			{Check: "ports", Level: doctor.Fail, Found: "w at 192.168.1.12:2384 (Raft): timeout after 2s", Do: []string{
+			{Check: "ports", Level: finding.Fail, Found: "w at 192.168.1.12:2384 (Raft): timeout after 2s", Do: []string{
 				"a firewall on either machine or between them drops the packets: on w, open TCP 2384 for a",
 				"  ufw allow proto tcp from 192.168.1.10 to any port 2384",
 				"or w is powered off, or has a different address: ping 192.168.1.12"}},
 			{Check: "virtual addresses", Found: "192.168.1.50 would be on eth0, and no other host uses it"},
-			{Check: "kineshim", Level: doctor.Warn,
+			{Check: "kineshim", Level: finding.Warn,
 				Found: "a is the primary. Automatic failover is NOT ARMED: if a fails, the datastore becomes unavailable.\n" +
 					"the witness is unreachable", Do: []string{"shimctl status shows what to do"}},
 		},

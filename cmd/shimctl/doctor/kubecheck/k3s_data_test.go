@@ -1,9 +1,11 @@
-package doctor
+package kubecheck
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"kineshim/cmd/shimctl/doctor/doctortest"
 )
 
 // The comparison with the datastore is tested in k3sdata, and in the site lab.
@@ -27,9 +29,9 @@ func TestK3sData_FindsIncompleteMigrations(t *testing.T) {
 			want: []string{"warn no longer takes scheduled or S3 snapshots // db/snapshots"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			root := t.TempDir()
+			s := newServer(t)
 			for name, text := range tc.files {
-				path := filepath.Join(root, name)
+				path := filepath.Join(s.Root, name)
 				if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 					t.Fatal(err)
 				}
@@ -37,7 +39,7 @@ func TestK3sData_FindsIncompleteMigrations(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			expect(t, newNode(t).checkK3sData(t.Context(), root, nil), tc.want...)
+			doctortest.Expect(t, s.CheckK3sData(t.Context()), tc.want...)
 		})
 	}
 }

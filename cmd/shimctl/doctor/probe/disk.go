@@ -1,4 +1,4 @@
-package doctor
+package probe
 
 import (
 	"context"
@@ -15,6 +15,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Disk examines the file system of a directory.
+type Disk interface {
+	// Sync writes syncBytes to a temporary file and waits until they are on the disk, syncTimes
+	// times or until ctx ends. It returns how long each write took.
+	Sync(ctx context.Context, dir string) ([]time.Duration, error)
+	Space(dir string) (Space, error)
+}
+
+// Space is the free space of a file system.
+type Space struct {
+	disk.State
+	// InMemory means that its content is lost when the machine is powered off.
+	InMemory bool
+	// CopyOnWrite is the type of a file system that never overwrites in place; "" for others.
+	CopyOnWrite string
+}
+
+const (
+	syncBytes = 8 << 10 // PostgreSQL's block
+	syncTimes = 100
+)
+
 // zfsMagic is not in the kernel's headers.
 const zfsMagic = 0x2fc12fc1
 
@@ -22,10 +44,10 @@ var copyOnWrite = map[uint32]string{
 	unix.BTRFS_SUPER_MAGIC: "btrfs", unix.BCACHEFS_SUPER_MAGIC: "bcachefs", zfsMagic: "ZFS",
 }
 
-// localDisk examines this machine's disks.
-type localDisk struct{}
+// LocalDisk examines this machine's disks.
+type LocalDisk struct{}
 
-func (localDisk) Space(dir string) (Space, error) {
+func (LocalDisk) Space(dir string) (Space, error) {
 	s, err := disk.Look(dir)
 	if err != nil {
 		return Space{}, err
@@ -42,7 +64,7 @@ func (localDisk) Space(dir string) (Space, error) {
 // Sync overwrites the same block of a file, as PostgreSQL does with recycled WAL. So it measures
 // the disk, and not how the file system extends files. The first write, which does that, isn't
 // counted.
-func (localDisk) Sync(ctx context.Context, dir string) (took []time.Duration, err error) {
+func (LocalDisk) Sync(ctx context.Context, dir string) (took []time.Duration, err error) {
 	path := filepath.Join(dir, "doctor-"+rand.Text()+".tmp")
 	// doctor runs as root, but the service owns dir
 	f, err := fsutil.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)

@@ -1,4 +1,4 @@
-package doctor
+package probe
 
 import (
 	"context"
@@ -12,19 +12,37 @@ import (
 	"kineshim/failover/postgres/pgexec"
 )
 
-// localPostgres examines this machine. etc is the directory in which Debian's postgresql-common
-// stores clusters.
-type localPostgres struct{ etc string }
+// Postgres examines this machine's PostgreSQL installations.
+type Postgres interface {
+	// Find calls pgexec.FindPrograms.
+	Find(ctx context.Context, binDir, dataDir string) (pgexec.Programs, error)
+	// Distribution returns the clusters that the distribution runs, as Debian's postgresql-common
+	// stores them; none on other systems.
+	Distribution() []DistributionCluster
+}
 
-const debianClusters = "/etc/postgresql"
+// DistributionCluster is a PostgreSQL that doesn't belong to kineshim.
+type DistributionCluster struct {
+	// Name is VERSION/NAME, and Config its configuration file. Automatic means that it starts at
+	// boot.
+	Name, Config, Port string
+	Automatic          bool
+}
+
+// LocalPostgres examines this machine. Etc is the directory in which Debian's postgresql-common
+// stores clusters.
+type LocalPostgres struct{ Etc string }
+
+// DebianClusters is the usual value of Etc.
+const DebianClusters = "/etc/postgresql"
 
 // Find calls pgexec.FindPrograms.
-func (localPostgres) Find(ctx context.Context, binDir, dataDir string) (pgexec.Programs, error) {
+func (LocalPostgres) Find(ctx context.Context, binDir, dataDir string) (pgexec.Programs, error) {
 	return pgexec.FindPrograms(ctx, binDir, dataDir)
 }
 
 // Raised calls pgconf.FindRaised.
-func (localPostgres) Raised(ctx context.Context, binDir, dataDir string,
+func (LocalPostgres) Raised(ctx context.Context, binDir, dataDir string,
 	settings map[string]string) ([]postgres.Raised, error) {
 	return pgconf.FindRaised(ctx, binDir, dataDir, settings)
 }
@@ -32,8 +50,8 @@ func (localPostgres) Raised(ctx context.Context, binDir, dataDir string,
 var portSetting = regexp.MustCompile(`(?mi)^\s*port\s*=?\s*'?(\d+)`)
 
 // Distribution reads VERSION/NAME/postgresql.conf and start.conf. It skips unreadable files.
-func (p localPostgres) Distribution() []DistributionCluster {
-	confs, _ := filepath.Glob(filepath.Join(p.etc, "*", "*", "postgresql.conf")) // the pattern is valid
+func (p LocalPostgres) Distribution() []DistributionCluster {
+	confs, _ := filepath.Glob(filepath.Join(p.Etc, "*", "*", "postgresql.conf")) // the pattern is valid
 	var all []DistributionCluster
 	for _, conf := range confs {
 		b, err := os.ReadFile(conf)

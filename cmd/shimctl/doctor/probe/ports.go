@@ -1,19 +1,53 @@
-package doctor
+package probe
 
 import (
+	"context"
 	"fmt"
+	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"kineshim/failover/vip"
 )
+
+// Ports checks this machine's ports.
+type Ports interface {
+	// TryListen opens the port and closes it again. anywhere allows an address that this machine
+	// doesn't have.
+	TryListen(address string, anywhere bool) error
+	// Holders returns the programs that listen on each port, at any address, such as "etcd[123]", as
+	// far as they are known. That is slow, because it looks at every open file of the machine.
+	Holders() map[int][]string
+}
+
+// LocalPorts are this machine's ports.
+type LocalPorts struct{}
+
+// TryListen opens the port in the same way as kineshim. It is open for some microseconds, and
+// accepts no connections.
+func (LocalPorts) TryListen(address string, anywhere bool) error {
+	var ln net.Listener
+	var err error
+	if at, perr := netip.ParseAddrPort(address); anywhere && perr == nil {
+		ln, err = vip.Listen(context.Background(), at)
+	} else {
+		ln, err = net.Listen("tcp", address)
+	}
+	if err != nil {
+		return err
+	}
+	return ln.Close()
+}
 
 // listenState is TCP_LISTEN in /proc/net/tcp.
 const listenState = "0A"
 
 // Holders finds the listeners in /proc/net/tcp, and then their processes, for which it needs root.
-func (localPorts) Holders() map[int][]string {
+func (LocalPorts) Holders() map[int][]string {
 	ports := map[string]int{}
 	for _, path := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		if table, err := os.ReadFile(path); err == nil { // IPv6 may be disabled

@@ -1,4 +1,4 @@
-package doctor
+package kubecheck
 
 import (
 	"errors"
@@ -8,32 +8,33 @@ import (
 	"regexp"
 	"strings"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sconfig"
 )
 
-// checkK3sHost finds what the k3s below root lacks in the kernel, or would lose in an upgrade.
-func checkK3sHost(root string) []Finding {
-	k, err := k3sconfig.Inspect(root)
-	if err != nil || k.Endpoint == "" { // checkK3sData reports an error
+// CheckK3sHost finds what the k3s below Root lacks in the kernel, or would lose in an upgrade.
+func (s Server) CheckK3sHost() []finding.Finding {
+	k, err := k3sconfig.Inspect(s.Root)
+	if err != nil || k.Endpoint == "" { // CheckK3sData reports an error
 		return nil
 	}
-	f := findings{check: datastoreCheck}
-	switch missing, err := lacksMemoryCgroup(root); {
+	f := finding.Group{Check: DatastoreCheck}
+	switch missing, err := lacksMemoryCgroup(s.Root); {
 	case err != nil:
-		f.unsure("run this again", "can't check the memory cgroup: %v", err)
+		f.Unsure("run this again", "can't check the memory cgroup: %v", err)
 	case missing:
-		f.fail("add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
+		f.Fail("add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
 			"on Raspberry Pi OS, that is the line in /boot/firmware/cmdline.txt",
 			"the memory cgroup is disabled, so k3s can't start")
-		f.violates(health.K3sCannotStart)
+		f.Violates(health.K3sCannotStart)
 	}
 	if flags := k.FileFlags.Differences(k.Flags()); len(flags) > 0 {
-		f.warn("move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",
+		f.Warn("move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",
 			"k3s's installer discards these options at the next upgrade, unless you pass them again: %s",
 			strings.Join(flags, ", "))
 	}
-	return f.all
+	return f.All
 }
 
 var memoryController = regexp.MustCompile(`(^|[ :,])memory([\s:,]|$)`)

@@ -1,8 +1,9 @@
-package doctor
+package kubecheck
 
 import (
 	"testing"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/testkit/k3stest"
@@ -25,10 +26,10 @@ func TestK3sEndpoints_WarnsAboutASingleOne(t *testing.T) {
 			want: []string{"warn only one datastore endpoint // shimctl k3s configure"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, root := newNode(t), t.TempDir()
-			n.cfg.VIPs, n.cfg.VIPEtcd.Port = c.vips, c.port
-			k3stest.WriteFiles(t, root, map[string]string{k3sconfig.DefaultFile: c.k3s})
-			expect(t, n.checkK3sEndpoints(root), c.want...)
+			s := newServer(t)
+			s.Config.VIPs, s.Config.VIPEtcd.Port = c.vips, c.port
+			k3stest.WriteFiles(t, s.Root, map[string]string{k3sconfig.DefaultFile: c.k3s})
+			doctortest.Expect(t, s.CheckK3sEndpoints(), c.want...)
 		})
 	}
 }

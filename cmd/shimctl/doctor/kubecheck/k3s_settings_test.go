@@ -1,8 +1,9 @@
-package doctor
+package kubecheck
 
 import (
 	"testing"
 
+	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/testkit/k3stest"
 )
@@ -26,10 +27,10 @@ func TestK3sSettings_FindsWhatKeepsK3sFromWorking(t *testing.T) {
 			[]string{"FAIL https-listen-port 16443 // apiserver.server_port: 16443"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, root := newNode(t), t.TempDir()
-			n.cfg.APIServer.Servers = []string{"192.0.2.1:6443", "192.0.2.2:6443"}
-			k3stest.WriteFiles(t, root, c.files)
-			expect(t, n.checkK3sSettings(root), c.want...)
+			s := newServer(t)
+			s.Config.APIServer.Servers = []string{"192.0.2.1:6443", "192.0.2.2:6443"}
+			k3stest.WriteFiles(t, s.Root, c.files)
+			doctortest.Expect(t, s.CheckK3sSettings(), c.want...)
 		})
 	}
 }

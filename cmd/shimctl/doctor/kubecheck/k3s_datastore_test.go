@@ -1,19 +1,22 @@
-package doctor
+package kubecheck
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 )
 
 func TestDatastore_FindsEmbeddedEtcdLeftovers(t *testing.T) {
-	k3s := func(args string) unit {
-		return unit{"LoadState": "loaded",
+	k3s := func(args string) probe.Unit {
+		return probe.Unit{"LoadState": "loaded",
 			"ExecStart": "{ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server " + args + " ; ignore_errors=no }"}
 	}
 	const endpoint = "datastore-endpoint: https://127.0.0.1:2379\n"
 	for name, tc := range map[string]struct {
-		k3s    unit
+		k3s    probe.Unit
 		config string
 		etcd   bool
 		want   []string
@@ -39,7 +42,7 @@ func TestDatastore_FindsEmbeddedEtcdLeftovers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			expect(t, newNode(t).checkDatastore(tc.k3s, config, dir), tc.want...)
+			doctortest.Expect(t, newServer(t).CheckDatastore(tc.k3s, config, dir), tc.want...)
 		})
 	}
 }

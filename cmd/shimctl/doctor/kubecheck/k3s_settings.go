@@ -1,4 +1,4 @@
-package doctor
+package kubecheck
 
 import (
 	"context"
@@ -8,47 +8,48 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/k3s/k3ssetup"
 )
 
-// checkK3sSettings finds settings with which the k3s below root can't start, or can't be reached.
-func (n *node) checkK3sSettings(root string) []Finding {
-	k, err := k3sconfig.Inspect(root)
-	if err != nil { // checkK3sData reports it
+// CheckK3sSettings finds settings with which the k3s below Root can't start, or can't be reached.
+func (s Server) CheckK3sSettings() []finding.Finding {
+	k, err := k3sconfig.Inspect(s.Root)
+	if err != nil { // CheckK3sData reports it
 		return nil
 	}
-	f := findings{check: datastoreCheck}
-	failWith := func(err error) { f.fail("follow those steps", "%v", err) }
+	f := finding.Group{Check: DatastoreCheck}
+	failWith := func(err error) { f.Fail("follow those steps", "%v", err) }
 	switch {
 	case k.Agent && k.Endpoint != "":
 		failWith(k3ssetup.ErrAgent)
 	case k.Agent:
-		f.warn("see docs/start/migrate.md",
+		f.Warn("see docs/start/migrate.md",
 			"this machine runs a k3s agent, so the Kubernetes API depends on the other server")
 	}
-	if err := k3ssetup.RequireNodeIP(n.cfg, k); err != nil {
+	if err := k3ssetup.RequireNodeIP(s.Config, k); err != nil {
 		failWith(err)
 	}
 	if stale, err := k3ssetup.StaleNodeIP(k); err != nil {
-		f.unsure("run this again", "can't check k3s's node-ip: %v", err)
+		f.Unsure("run this again", "can't check k3s's node-ip: %v", err)
 	} else if stale != "" {
-		f.fail("shimctl k3s configure && systemctl restart k3s",
+		f.Fail("shimctl k3s configure && systemctl restart k3s",
 			"%s has node-ip %s, which isn't an address of this machine", k.DropIn, stale)
-		f.violates(health.K3sCannotStart)
+		f.Violates(health.K3sCannotStart)
 	}
-	n.checkAPIAddress(&f, k)
-	return f.all
+	s.checkAPIAddress(&f, k)
+	return f.All
 }
 
 // checkAPIAddress finds settings that move k3s's API away from where the load balancer looks for it.
-func (n *node) checkAPIAddress(f *findings, k k3sconfig.Server) {
-	servers, port := n.cfg.APIServer.Servers, k.APIPort()
+func (s Server) checkAPIAddress(f *finding.Group, k k3sconfig.Server) {
+	servers, port := s.Config.APIServer.Servers, k.APIPort()
 	hasPort := func(server string) bool { return strings.HasSuffix(server, ":"+port) }
 	if k.HasData && len(servers) > 0 && !slices.ContainsFunc(servers, hasPort) {
-		f.fail("set apiserver.server_port: "+port+" with shimctl config edit",
+		f.Fail("set apiserver.server_port: "+port+" with shimctl config edit",
 			"k3s has https-listen-port %s, but the load balancer connects to %s", port, strings.Join(servers, " and "))
 	}
 	bound, err := netip.ParseAddr(k.Setting("bind-address"))
@@ -60,12 +61,12 @@ func (n *node) checkAPIAddress(f *findings, k k3sconfig.Server) {
 		return err != nil || at.Addr() == bound // a name may resolve to it
 	}
 	if !slices.ContainsFunc(servers, mayBeBound) {
-		f.fail("list both servers' bind-address and port in apiserver.servers, with shimctl config edit",
+		f.Fail("list both servers' bind-address and port in apiserver.servers, with shimctl config edit",
 			"k3s has bind-address %s, but the load balancer connects to %s", bound, strings.Join(servers, " and "))
 	}
 }
 
-func checkOptions(ctx context.Context, f *findings, k k3sconfig.Server, kv etcdserverpb.KVClient) {
+func checkOptions(ctx context.Context, f *finding.Group, k k3sconfig.Server, kv etcdserverpb.KVClient) {
 	var (
 		differences []string
 		compared    bool
@@ -76,12 +77,12 @@ func checkOptions(ctx context.Context, f *findings, k k3sconfig.Server, kv etcds
 	}
 	switch {
 	case err != nil:
-		f.unsure("run this again", "can't compare the servers' k3s options: %v", err)
+		f.Unsure("run this again", "can't compare the servers' k3s options: %v", err)
 	case len(differences) > 0:
-		f.fail("give both servers the same options in "+k3sconfig.DefaultFile+", and restart k3s; or, for a server "+
+		f.Fail("give both servers the same options in "+k3sconfig.DefaultFile+", and restart k3s; or, for a server "+
 			"that is gone: kubectl delete node NAME", "k3s's options differ: %s", strings.Join(differences, "\n"))
-		f.violates(health.K3sOptionsDiffer)
+		f.Violates(health.K3sOptionsDiffer)
 	case compared:
-		f.ok("k3s has the same cluster-wide options on both servers")
+		f.OK("k3s has the same cluster-wide options on both servers")
 	}
 }

@@ -1,4 +1,6 @@
-package doctor
+// Package access works out whether a user of this machine can access a file, and which command
+// would grant that access.
+package access
 
 import (
 	"errors"
@@ -6,6 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"kineshim/internal/process/service"
 )
@@ -37,13 +40,24 @@ type User struct {
 	ReadsAll bool
 }
 
-func (u User) root() bool { return u.UID == 0 }
+// Root reports whether the user is root.
+func (u User) Root() bool { return u.UID == 0 }
+
+// Credential returns the user's IDs for a child process. It relies on os/user, which lists the
+// primary group first.
+func (u User) Credential() *syscall.Credential {
+	c := &syscall.Credential{Uid: uint32(u.UID), Gid: uint32(u.GIDs[0])}
+	for _, gid := range u.GIDs {
+		c.Groups = append(c.Groups, uint32(gid))
+	}
+	return c
+}
 
 // may reports whether the mode allows the user the access that bit stands for: 4 read, 2 write, 1
 // enter or run. It ignores access control lists.
 func (u User) may(s Stat, bit fs.FileMode) bool {
 	switch {
-	case u.root():
+	case u.Root():
 		return true
 	case s.UID == u.UID:
 		return s.Mode&(bit<<6) != 0
@@ -53,9 +67,9 @@ func (u User) may(s Stat, bit fs.FileMode) bool {
 	return s.Mode&bit != 0
 }
 
-// checkAccess returns an error if the user can't access the file as bit says. The error names the
+// Check returns an error if the user can't access the file as bit says. The error names the
 // first directory on the path that the user can't enter.
-func checkAccess(files Files, u User, path string, bit fs.FileMode) error {
+func Check(files Files, u User, path string, bit fs.FileMode) error {
 	var way []string
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		way = append(way, dir)
@@ -109,8 +123,8 @@ func (d *accessError) remedy() string {
 	return fmt.Sprintf("chgrp %s %s && chmod 750 %s", d.user, path, path)
 }
 
-// remedyOf returns what to do about an error of checkAccess.
-func remedyOf(err error) string {
+// Remedy returns what to do about an error of Check.
+func Remedy(err error) string {
 	var d *accessError
 	switch {
 	case errors.As(err, &d):
@@ -121,4 +135,11 @@ func remedyOf(err error) string {
 		return "run it as root: sudo shimctl doctor"
 	}
 	return ""
+}
+
+// HasACL reports whether a file has an access control list. Its mode then shows that list's mask in
+// place of the group's permissions.
+func HasACL(path string) bool {
+	_, err := syscall.Getxattr(path, "system.posix_acl_access", nil)
+	return err == nil
 }

@@ -1,20 +1,23 @@
-package doctor
+package kubecheck
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/probe"
 )
 
 func TestNodeIP_RequiredWithIPv6VIP(t *testing.T) {
 	const six, four = "vips: [{address: \"fd77::50\"}]", "vips: [{address: 192.168.1.50}]"
-	k3s := func(args string) unit {
-		return unit{"LoadState": "loaded",
+	k3s := func(args string) probe.Unit {
+		return probe.Unit{"LoadState": "loaded",
 			"ExecStart": "{ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server " + args + " ; ignore_errors=no }"}
 	}
 	for name, tc := range map[string]struct {
 		vip, file, content string
-		k3s                unit
+		k3s                probe.Unit
 		want               []string
 	}{
 		"IPv4 only": {vip: four, k3s: k3s("")},
@@ -45,7 +48,7 @@ func TestNodeIP_RequiredWithIPv6VIP(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			expect(t, newNode(t, tc.vip).checkNodeIP(tc.k3s, filepath.Join(dir, "config.yaml")), tc.want...)
+			doctortest.Expect(t, newServer(t, tc.vip).CheckNodeIP(tc.k3s, filepath.Join(dir, "config.yaml")), tc.want...)
 		})
 	}
 }

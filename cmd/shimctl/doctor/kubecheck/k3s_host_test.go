@@ -1,4 +1,4 @@
-package doctor
+package kubecheck
 
 import (
 	"fmt"
@@ -24,7 +24,8 @@ func TestCheckK3sHost_CgroupsAndCommandLine(t *testing.T) {
 			"proc/self/cgroup":                 c.v1,
 			"etc/systemd/system/k3s.service":   "ExecStart=k3s server " + c.args,
 		})
-		if got := checkK3sHost(root); (len(got) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
+		got := Server{Root: root}.CheckK3sHost()
+		if (len(got) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}
 	}

@@ -1,0 +1,70 @@
+package kubecheck
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/cmd/shimctl/k3smove"
+	"kineshim/internal/health"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/workloads/addons"
+	"kineshim/workloads/identity"
+	"kineshim/workloads/kube"
+	"kineshim/workloads/kubeconfig"
+)
+
+// CheckAddons checks that k3s's CoreDNS and Traefik survive the loss of a server.
+func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
+	f := finding.Group{Check: AddonsCheck}
+	path := filepath.Join(s.Root, kubeconfig.K3sAdmin)
+	if k, err := k3sconfig.Inspect(s.Root); err == nil { // CheckK3sData reports an error
+		path = filepath.Join(s.Root, k.Kubeconfig)
+	}
+	admin, err := kubeconfig.LoadConfig(path)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	var client *kube.Client
+	if err == nil {
+		client, err = kube.New(admin)
+	}
+	var problems []addons.Problem
+	if err == nil {
+		problems, err = addons.Check(ctx, client)
+	}
+	for _, p := range problems {
+		f.Warn(p.Remedy, "%s", p.Found)
+		f.Violates(health.AddonsNotSpread)
+	}
+	if err != nil {
+		f.Unsure("systemctl status k3s, and run this again when it is ready", "can't check CoreDNS and Traefik: %v", err)
+	} else if len(problems) == 0 {
+		f.OK("no CoreDNS or Traefik Deployment depends on a single node")
+	}
+	return f.All
+}
+
+// CheckAddonsIfPodsMove is CheckAddons for the health report, which promises nothing about pods unless an
+// operator has enabled moving them.
+func (s Server) CheckAddonsIfPodsMove(ctx context.Context) []finding.Finding {
+	if k, err := k3sconfig.Inspect(s.Root); err == nil && !k3smove.UsesNode(k, s.Config) {
+		return nil
+	}
+	var stored []byte
+	kv, done, err := s.KeysOf(ctx, s.Config.ControlSocket)
+	if err == nil {
+		defer done()
+		stored, err = identity.Load(ctx, kv)
+	}
+	f := finding.Group{Check: AddonsCheck}
+	if err != nil {
+		f.Unsure("run this again", "can't find out whether pods move: %v", err)
+	}
+	if stored == nil {
+		return f.All
+	}
+	return s.CheckAddons(ctx)
+}
