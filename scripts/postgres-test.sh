@@ -10,7 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 versions=${1:?usage: postgres-test.sh "VERSIONS" [go test flags]}
 shift
 trees=${TREES:-/var/tmp/kineshim-postgres}
-read -ra packages <<<"${PACKAGES:-./failover/postgres/... ./kineshim/kinetable ./kineshim/native/... ./kineshim ./failover/pgproxy}"
+read -ra packages <<<"${PACKAGES:-./failover/postgres/... ./kineshim/kinetable/... ./kineshim/native/... ./kineshim ./failover/pgproxy}"
 
 # One version at a time: each version's servers get the machine to themselves.
 failed=()

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 const (
@@ -15,7 +18,7 @@ const (
 	selectAttempt  = "ks_find_attempt"
 
 	attemptsSQL = `SELECT id::bigint, ks_attempt FROM kine WHERE id > $1::bigint AND id <= $2::bigint`
-	attemptSQL  = `SELECT ` + rowColumns + `, CASE WHEN name = '` + compactAPIName + `' THEN value END FROM kine
+	attemptSQL  = `SELECT ` + rowColumns + `, CASE WHEN name = '` + rowname.CompactAPI + `' THEN value END FROM kine
 		WHERE id >= $1::bigint AND id <= $2::bigint AND ks_attempt = $3::bigint ORDER BY id`
 
 	// attemptsLifetime is how long the index is kept. Retries come in a burst after a failover.
@@ -56,7 +59,7 @@ func (s *Store) findAttempt(ctx context.Context, afterID, attempt int64) ([]Load
 	var rows []LoadedRow
 	identityUpto := s.identityUpto.Load()
 	args := [][]byte{encoded(max(span.first, afterID+1)), encoded(span.last), encoded(attempt)}
-	err = s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return query(ctx, conn, selectAttempt, args, rowColumnCount+1, func(fields [][]byte) error {
 			r, err := scanVersioned(fields, identityUpto)
 			rows = append(rows, r)
@@ -67,14 +70,15 @@ func (s *Store) findAttempt(ctx context.Context, afterID, attempt int64) ([]Load
 }
 
 // locate extends the index to all rows after afterID, and looks the attempt up.
-func (x *attemptIndex) locate(ctx context.Context, readers *pool, afterID, attempt int64) (idSpan, bool, error) {
+func (x *attemptIndex) locate(ctx context.Context, readers *connpool.Pool,
+	afterID, attempt int64) (idSpan, bool, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.spans == nil {
 		x.spans, x.after, x.upto = map[int64]idSpan{}, afterID, afterID
 		time.AfterFunc(attemptsLifetime, x.clear)
 	}
-	err := readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		if afterID < x.after {
 			newest, err := x.scan(ctx, conn, afterID, x.after)
 			if err != nil {

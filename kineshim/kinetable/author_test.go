@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/kineshim/kinetable/rowname"
 	"kineshim/testkit/pgtest"
 )
 
@@ -76,7 +77,7 @@ func (a *tableWriter) learn() {
 func (a *tableWriter) row(revision int64) Row {
 	key := fmt.Sprintf("/key/%d", a.random.IntN(a.keys))
 	if a.random.IntN(40) == 0 {
-		key = compactKey
+		key = rowname.CompactKey
 	}
 	a.last.ID++
 	row := Row{ID: a.last.ID, Revision: revision, Key: key, PrevID: a.heads[key].ID}

@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"kineshim/kineshim/kinetable/connpool"
 )
 
 // batchAnswer is PostgreSQL's response to one batch, as far as it has been received.
@@ -108,9 +109,5 @@ func (a *batchAnswer) statement(tag []byte) error {
 	return nil
 }
 
-// LostSync reports whether a warning means that a commit didn't wait for its standby: "canceling
-// wait for synchronous replication due to user request", or its variant for a terminated session.
-// The text may be in any language, but the function that reports it is always the same.
-func LostSync(routine, message string) bool {
-	return routine == "SyncRepWaitForLSN" || strings.Contains(message, "synchronous replication")
-}
+// LostSync reports whether a warning means that a commit didn't wait for its standby.
+func LostSync(routine, message string) bool { return connpool.LostSync(routine, message) }

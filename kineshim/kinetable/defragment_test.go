@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/maintenance"
 )
 
 // alone is the Step for a Store on which nothing else deletes rows.
@@ -73,10 +75,10 @@ func TestDefragment_ShrinksFilesDuringWrites(t *testing.T) {
 			}
 			after := tableBytes(t, admin)
 			t.Logf("%d bytes, then %d, in %d steps", before, after, id-last)
-			if want := before/int64(c.keepOne)*9/8 + 2*minGainBytes; after > want {
+			if want := before/int64(c.keepOne)*9/8 + 2*maintenance.MinGainBytes; after > want {
 				t.Errorf("%d bytes are left of %d, want at most %d", after, before, want)
 			}
-			if peak > before+moveBytes {
+			if peak > before+maintenance.MoveBytes {
 				t.Errorf("the table grew from %d to %d bytes", before, peak)
 			}
 			if contentUpto(t, admin, last) != content {

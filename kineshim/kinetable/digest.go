@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/pgencode"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // PostgreSQL accepts a page that is all zeros, or that has its contents of an hour ago. So each batch
@@ -22,9 +24,6 @@ import (
 //
 // They count only if the state's digest_xid is the transaction that last wrote the state, and kine's
 // indexes don't exist. An older engine updates the state when it starts, and kine creates its indexes.
-
-// digestColumn is the column of kine's table for the digest.
-const digestColumn = "ks_digest"
 
 // keepDigest is the assignment by which an update of the state keeps the digests valid.
 const keepDigest = "digest_xid = pg_current_xact_id()::xid"
@@ -93,39 +92,39 @@ func (d *runningDigest) apply(b Batch) {
 }
 
 // writeSum writes the value of the digest column for the batch's last row. d may be nil.
-func (d *runningDigest) writeSum(w *wire, b *Batch) {
+func (d *runningDigest) writeSum(w *pgencode.Buffer, b *Batch) {
 	if d == nil {
-		w.null()
+		w.Null()
 		return
 	}
-	w.bigint(int64(b.Digest + d.access))
+	w.Bigint(int64(b.Digest + d.access))
 }
 
 // writeStored writes the state's digest after a batch. d may be nil.
-func (d *runningDigest) writeStored(w *wire, b *Batch, lastID int64) {
+func (d *runningDigest) writeStored(w *pgencode.Buffer, b *Batch, lastID int64) {
 	if d == nil {
-		w.null()
+		w.Null()
 		return
 	}
-	at := w.open()
+	at := w.Open()
 	for _, v := range [...]int64{lastID, int64(b.Digest + d.access), int64(d.leaseSum), d.completeAfter} {
-		w.int64(v)
+		w.Int64(v)
 	}
-	w.close(at, 0)
+	w.Close(at, 0)
 }
 
 // stateSQL returns the state, the leases and the newest row from one snapshot. It reads the leases
 // through their index, so that their digest covers that too.
 const stateSQL = `SELECT s.lease_clock_ms, s.identity_upto, s.access,
-	CASE WHEN s.digest_xid = s.xmin AND to_regclass('` + kineUniqueIndex + `') IS NULL THEN s.digest END,
-	coalesce(k.id, 0)::bigint, k.` + digestColumn + `, l.ids, l.ttls, l.expires
+	CASE WHEN s.digest_xid = s.xmin AND to_regclass('` + schema.KineUniqueIndex + `') IS NULL THEN s.digest END,
+	coalesce(k.id, 0)::bigint, k.` + schema.DigestColumn + `, l.ids, l.ttls, l.expires
 	FROM kineshim_state s
-	LEFT JOIN (SELECT id, ` + digestColumn + ` FROM kine ORDER BY id DESC LIMIT 1) k ON true,
+	LEFT JOIN (SELECT id, ` + schema.DigestColumn + ` FROM kine ORDER BY id DESC LIMIT 1) k ON true,
 	(SELECT array_agg(id) AS ids, array_agg(ttl) AS ttls, array_agg(expires_ms) AS expires
 		FROM (SELECT * FROM kineshim_lease ORDER BY id) ordered) l`
 
 // errNoState is for a state table that is empty. It is created together with its row.
-var errNoState = damage.Mismatch("the table %s has lost its row", stateTable)
+var errNoState = damage.Mismatch("the table %s has lost its row", schema.StateTable)
 
 // state is the result of stateSQL.
 type state struct {

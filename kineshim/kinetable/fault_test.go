@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/kineshim/kinetable/pgencode"
 	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
@@ -331,37 +332,37 @@ func TestRead_IsCompleteOrFails(t *testing.T) {
 }
 
 func TestCopyReader_AcceptsAnyChunking(t *testing.T) {
-	var w wire
-	w.buf = append(w.buf, copySignature+"\x00\x00\x00\x00\x00\x00\x00\x00"...)
+	var w pgencode.Buffer
+	w.Buf = append(w.Buf, copySignature+"\x00\x00\x00\x00\x00\x00\x00\x00"...)
 	for range 3 {
-		w.int16(3)
-		w.text("one")
-		w.null()
-		w.text("")
+		w.Int16(3)
+		w.Text("one")
+		w.Null()
+		w.Text("")
 	}
-	w.int16(-1)
+	w.Int16(-1)
 	read := func(pieces int) (rows []string, c *copyReader, err error) {
 		c = &copyReader{columns: 3, row: func(f [][]byte) error {
 			rows = append(rows, fmt.Sprintf("%q", f))
 			return nil
 		}}
-		for b := w.buf; len(b) > 0 && err == nil; b = b[min(pieces, len(b)):] {
+		for b := w.Buf; len(b) > 0 && err == nil; b = b[min(pieces, len(b)):] {
 			_, err = c.Write(b[:min(pieces, len(b))])
 		}
 		return rows, c, err
 	}
-	for pieces := 1; pieces <= len(w.buf); pieces++ {
+	for pieces := 1; pieces <= len(w.Buf); pieces++ {
 		rows, c, err := read(pieces)
 		if err != nil || !c.done || c.rows != 3 || len(rows) != 3 || rows[2] != `["one" "" ""]` {
 			t.Fatalf("in pieces of %d: %v, %v, %v", pieces, rows, c.done, err)
 		}
 	}
-	w.buf = w.buf[:len(w.buf)-2]
+	w.Buf = w.Buf[:len(w.Buf)-2]
 	if _, c, err := read(7); err != nil || c.done {
 		t.Fatalf("cut off: %v, %v", c.done, err)
 	}
-	w.buf = append(w.buf, "\xff\xff\x00"...)
-	if _, c, err := read(len(w.buf)); err == nil && c.done {
+	w.Buf = append(w.Buf, "\xff\xff\x00"...)
+	if _, c, err := read(len(w.Buf)); err == nil && c.done {
 		t.Fatal("something comes after the end")
 	}
 }

@@ -1,10 +1,11 @@
 package kinetable
 
 import (
-	"bytes"
 	"encoding/binary"
 	"strings"
 	"testing"
+
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // copyOf returns the COPY of a row, as Replace writes it.
@@ -33,9 +34,9 @@ func rowFields(id int64, name, value string) [][]byte {
 // FuzzCopy: whatever a COPY contains, and in whatever pieces it arrives, the result is the same
 // rows or an error, and no more is buffered than there are bytes. The loader's IDs ascend.
 func FuzzCopy(f *testing.F) {
-	compact := [][]byte{encoded(1), []byte(compactName), int4(0), int4(0), encoded(0), encoded(0),
+	compact := [][]byte{encoded(1), []byte(rowname.Compact), int4(0), int4(0), encoded(0), encoded(0),
 		int4(0), nil, nil, nil, nil, nil, nil}
-	whole := copyOf(compact, rowFields(2, "/a", "v"), rowFields(3, compactAPIName, "7|x"))
+	whole := copyOf(compact, rowFields(2, "/a", "v"), rowFields(3, rowname.CompactAPI, "7|x"))
 	f.Add(whole, 1)
 	f.Add(whole, 1000)
 	f.Add(whole[:len(whole)-7], 5)
@@ -79,49 +80,6 @@ func FuzzCopy(f *testing.F) {
 		// reading fail while the other waits for more.
 		if atErr == nil && inErr == nil && at != in {
 			t.Fatalf("in one piece %q, in several %q", at, in)
-		}
-	})
-}
-
-// FuzzNames: each key has a name that the table accepts and from which the key is found again.
-func FuzzNames(f *testing.F) {
-	for _, key := range []string{"", "/registry/pods/a", compactKey, compactAPIName, compactName,
-		escapePrefix, "\xff", "a\x00b", strings.Repeat("k", 3000), "ä"} {
-		f.Add(key, 630, true)
-		f.Add(key, 0, false)
-	}
-	f.Fuzz(func(t *testing.T, key string, maxChars int, utf8 bool) {
-		n := naming{maxChars: max(maxChars, 128) % 10_000, utf8: utf8}
-		name, escaped := n.name(key)
-		if name == compactName || len(name) > maxIndexedBytes || strings.ContainsRune(name, 0) {
-			t.Fatalf("the name %q", name)
-		}
-		var stored []byte
-		if escaped {
-			stored = []byte(key)
-			if stored == nil {
-				stored = []byte{}
-			}
-		}
-		if got := keyOf([]byte(name), stored); got != key {
-			t.Fatalf("%q became %q by %q", key, got, name)
-		}
-	})
-}
-
-// FuzzVersion: a version is decoded with its value, and anything else that is stored has none.
-func FuzzVersion(f *testing.F) {
-	f.Add([]byte("7|value"))
-	f.Add([]byte("7"))
-	f.Add([]byte("-1|x"))
-	f.Fuzz(func(t *testing.T, stored []byte) {
-		version, value := DecodeVersion(stored)
-		if version < 0 {
-			t.Fatalf("version %d", version)
-		}
-		v, again := DecodeVersion(encodeVersion(version, value))
-		if v != version || !bytes.Equal(again, value) {
-			t.Fatalf("%d|%q became %d|%q", version, value, v, again)
 		}
 	})
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/kineshim/kinetable/schema"
 	"kineshim/testkit/testenv"
 )
 
 // refused reports whether the guard has refused a statement, and with which message.
 func refused(err error) (words string, ok bool) {
 	var e *pgconn.PgError
-	if !errors.As(err, &e) || e.Code != guardRefusal {
+	if !errors.As(err, &e) || e.Code != schema.GuardRefusal {
 		return "", false
 	}
 	return e.Message + " " + e.Detail + " " + e.Hint, true
@@ -106,7 +107,7 @@ func TestGuard_AdmitsSideSessionsOfLiveEngine(t *testing.T) {
 	}()
 	testenv.Until(t, "the next engine has the lock", func() bool {
 		return one[bool](t, admin,
-			"SELECT EXISTS (SELECT FROM pg_locks WHERE granted AND "+isEngineLock+" AND mode = 'ExclusiveLock')")
+			"SELECT EXISTS (SELECT FROM pg_locks WHERE granted AND "+schema.IsEngineLock+" AND mode = 'ExclusiveLock')")
 	})
 	select {
 	case r := <-done:
@@ -226,7 +227,7 @@ func TestTakeOver_WaitingDoesNotDisturbActiveEngine(t *testing.T) {
 		_, _ = tryTake(ctx, t, pg, database) // returns when ctx is canceled
 	}()
 	testenv.Until(t, "it waits", func() bool {
-		return one[bool](t, admin, "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND "+isEngineLock+")")
+		return one[bool](t, admin, "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND "+schema.IsEngineLock+")")
 	})
 	run(t, k.conn, everyWay["insert"])
 	run(t, side, everyWay["update"])

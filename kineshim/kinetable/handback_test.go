@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/kineshim/kinetable/schema"
 	"kineshim/testkit/pgtest"
 )
 
@@ -247,7 +248,7 @@ func TestKine_ContinuesAfterHandback(t *testing.T) {
 	if err != nil || len(answer.Kvs) != 1 || string(answer.Kvs[0].Value) != "100" || answer.Kvs[0].Version != 1 {
 		t.Errorf("Kubernetes' compact_rev_key: %v, %v", answer, err)
 	}
-	equal(t, "kine's indexes", len(indexes(t, admin)), len(kineIndexes)+len(ourIndexes))
+	equal(t, "kine's indexes", len(indexes(t, admin)), len(schema.KineIndexes)+len(ourIndexes))
 	watch := k.backend.Watch(soon(t), "/", "0", 110)
 	mod := k.update(t, "/k", "4", 6)
 	equal(t, "revision of an update", mod, 111)

@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/k3s-io/kine/pkg/server"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // nineColumns are kine's, byte for byte.
@@ -47,8 +49,8 @@ type mirror struct {
 func (m *mirror) create(key string, value []byte, ttl int64) {
 	m.t.Helper()
 	name, stored := key, value
-	if key == compactKey { // what kine's server does
-		name, stored = compactAPIName, server.EncodeVersion(1, value)
+	if key == rowname.CompactKey { // what kine's server does
+		name, stored = rowname.CompactAPI, server.EncodeVersion(1, value)
 	}
 	id, err := m.kine.backend.Create(soon(m.t), name, stored, ttl)
 	if err != nil {
@@ -63,8 +65,8 @@ func (m *mirror) update(key string, value []byte, ttl int64, fetch bool) {
 	m.t.Helper()
 	old := m.heads[key]
 	name, stored := key, value
-	if key == compactKey {
-		name, stored = compactAPIName, server.EncodeVersion(old.Version+1, value)
+	if key == rowname.CompactKey {
+		name, stored = rowname.CompactAPI, server.EncodeVersion(old.Version+1, value)
 	}
 	id, _, done, err := m.kine.backend.Update(soon(m.t), name, stored, old.ID, ttl)
 	if err != nil || !done {
@@ -82,8 +84,8 @@ func (m *mirror) delete(key string, fetch bool) {
 	m.t.Helper()
 	old := m.heads[key]
 	name := key
-	if key == compactKey {
-		name = compactAPIName
+	if key == rowname.CompactKey {
+		name = rowname.CompactAPI
 	}
 	id, _, done, err := m.kine.backend.Delete(soon(m.t), name, old.ID)
 	if err != nil || !done {
@@ -115,7 +117,7 @@ func TestWrite_MatchesKineRows(t *testing.T) {
 	m := &mirror{t: t, kine: startKine(t, pg, theirs), heads: map[string]Row{}, creates: map[string]int64{}}
 	health := Row{ID: 2, Revision: 2, Key: server.HealthKey, Created: true, Version: 1, Value: []byte(server.HealthVal)}
 	m.rows = append(m.rows, health) // kine has created it
-	keys := []string{"/a", "/b", "/schön", compactKey, "gap-1", "/c"}
+	keys := []string{"/a", "/b", "/schön", rowname.CompactKey, "gap-1", "/c"}
 	for range 150 {
 		key := keys[random.IntN(len(keys))]
 		value := make([]byte, []int{0, 1, 30, 3000}[random.IntN(4)])
@@ -191,10 +193,12 @@ func TestLoad_ReadsKineRows(t *testing.T) {
 		{ID: 2, Revision: 2, Key: server.HealthKey, Created: true, Version: 1, Size: int64(len(server.HealthVal))},
 		{ID: a, Revision: a, Key: "/a", Created: true, Version: 1, Size: 1},
 		{ID: b, Revision: b, Key: "/a", CreateRevision: a, CreateID: a, PrevID: a, Size: 1},
-		{ID: b + 1, Revision: b + 1, Key: compactKey, Created: true, Version: 1, Size: 3},
-		{ID: b + 2, Revision: b + 2, Key: compactKey, CreateRevision: b + 1, CreateID: b + 1, PrevID: b + 1, Version: 2,
+		{ID: b + 1, Revision: b + 1, Key: rowname.CompactKey, Created: true, Version: 1, Size: 3},
+		{ID: b + 2, Revision: b + 2, Key: rowname.CompactKey, CreateRevision: b + 1, CreateID: b + 1,
+			PrevID: b + 1, Version: 2,
 			Size: 3},
-		{ID: b + 3, Revision: b + 3, Key: compactKey, CreateRevision: b + 1, CreateID: b + 1, PrevID: b + 2, Version: 3,
+		{ID: b + 3, Revision: b + 3, Key: rowname.CompactKey, CreateRevision: b + 1, CreateID: b + 1,
+			PrevID: b + 2, Version: 3,
 			Size: 3},
 		{ID: c, Revision: c, Key: "/a", Deleted: true, PrevID: b},
 		{ID: c + 3, Revision: c + 3, Key: "/b", Created: true, Version: 1, TTL: 7, Size: 1},
@@ -214,8 +218,8 @@ func TestLoad_ReadsKineRows(t *testing.T) {
 // compactTxn is the transaction with which Kubernetes stores the revision that it has compacted.
 func compactTxn(version int64, value string) *etcdserverpb.TxnRequest {
 	return &etcdserverpb.TxnRequest{
-		Compare: []*etcdserverpb.Compare{{Key: []byte(compactKey), Target: etcdserverpb.Compare_VERSION,
+		Compare: []*etcdserverpb.Compare{{Key: []byte(rowname.CompactKey), Target: etcdserverpb.Compare_VERSION,
 			TargetUnion: &etcdserverpb.Compare_Version{Version: version}}},
-		Success: opPut(compactKey, value), Failure: opGet(compactKey),
+		Success: opPut(rowname.CompactKey, value), Failure: opGet(rowname.CompactKey),
 	}
 }

@@ -6,6 +6,10 @@ import (
 	"math"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // Lineage returns the ID of the table's history, as of when the Store was opened. It is 0 if the
@@ -15,8 +19,8 @@ func (s *Store) Lineage() int64 { return s.lineage }
 
 // SetLineage stores the lineage ID, as durably as Write. Call it before anything is written.
 func (s *Store) SetLineage(ctx context.Context, lineage int64) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return synchronously(ctx, conn, func(tx pgx.Tx) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return connpool.Synchronously(ctx, conn, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "UPDATE kineshim_state SET lineage = $1", lineage)
 			return err
 		})
@@ -42,35 +46,35 @@ const oldTablesJump = 1_000_000
 func (s *Store) Fork(ctx context.Context, meta Meta, lineage, revision int64) (Meta, error) {
 	to := meta
 	by := revision - meta.Revision
-	if s.shape.idMax < math.MaxInt64 {
+	if s.shape.MaxID < math.MaxInt64 {
 		by = oldTablesJump
 	}
-	if fits := by > 0 && meta.LastID <= s.shape.idMax-2*by; fits {
+	if fits := by > 0 && meta.LastID <= s.shape.MaxID-2*by; fits {
 		to.LastID, to.Revision = meta.LastID+by, meta.Revision+by
 		to.Compacted, to.Untouched = to.Revision, false
 	}
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return synchronously(ctx, conn, func(tx pgx.Tx) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return connpool.Synchronously(ctx, conn, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, "UPDATE kineshim_state SET lineage = $1", lineage); err != nil {
 				return err
 			}
 			if to.LastID == meta.LastID {
 				s.log.Warn("the table's columns are too small for revisions to jump, so some may be used twice: "+
-					"restart k3s on both servers", "lastID", meta.LastID, "most", s.shape.idMax)
+					"restart k3s on both servers", "lastID", meta.LastID, "most", s.shape.MaxID)
 				return nil
 			}
 			// prev_revision stays, since kine must not see as compacted what isn't deleted yet. The
 			// rest is correct for every reader, even for a member that doesn't know targets.
 			tag, err := tx.Exec(ctx, "UPDATE kine SET id = $1::bigint, ks_create = coalesce(prev_revision, 0), "+
 				"ks_revision = $2::bigint, ks_version = $2::bigint, "+
-				"ks_key = $3::bytea WHERE name = '"+compactName+"'", to.LastID, to.Revision, target(to.LastID, to.Revision))
+				"ks_key = $3::bytea WHERE name = '"+rowname.Compact+"'", to.LastID, to.Revision, target(to.LastID, to.Revision))
 			if err == nil && tag.RowsAffected() != 1 {
 				err = errNoCompactRow
 			}
 			if err != nil {
 				return err
 			}
-			_, err = tx.Exec(ctx, "SELECT setval("+quote(s.shape.sequence)+", $1::bigint)", to.LastID)
+			_, err = tx.Exec(ctx, "SELECT setval("+schema.Quote(s.shape.Sequence)+", $1::bigint)", to.LastID)
 			return err
 		})
 	})

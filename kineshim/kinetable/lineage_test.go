@@ -61,7 +61,7 @@ func TestFork_SurvivesReload(t *testing.T) {
 				return
 			}
 			// If the columns are too small, only the lineage ID changes.
-			last := created(again.shape.idMax - oldTablesJump)
+			last := created(again.shape.MaxID - oldTablesJump)
 			last.Revision = last.ID - (next.ID - next.Revision)
 			_, meta = load(t, again)
 			write(t, again, Batch{Rows: []Row{last}, LeaseClock: time.Hour})

@@ -11,10 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // loadSQL streams the table. It includes only those values that contain a version.
-const loadSQL = `COPY (SELECT ` + rowColumns + `, CASE WHEN name = '` + compactAPIName +
+const loadSQL = `COPY (SELECT ` + rowColumns + `, CASE WHEN name = '` + rowname.CompactAPI +
 	`' THEN value END FROM kine ORDER BY id)
 	TO STDOUT (FORMAT binary)`
 
@@ -46,7 +47,7 @@ func (s *Store) Load(ctx context.Context, each func(LoadedRow) error) (Meta, err
 // the fields that come from the rows.
 func (s *Store) inSnapshot(ctx context.Context, rows func(tx pgx.Tx, began state, m *Meta) error) (Meta, error) {
 	var meta Meta
-	err := s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly},
 			func(tx pgx.Tx) error {
 				began, err := readState(ctx, tx.Conn())
@@ -94,7 +95,7 @@ func loadLeases(ctx context.Context, conn *pgx.Conn) ([]LeaseRow, error) {
 	return leases, nil
 }
 
-var errNoCompactRow = damage.Mismatch("there is no row named %s", compactName)
+var errNoCompactRow = damage.Mismatch("there is no row named %s", rowname.Compact)
 
 // milliseconds converts a stored duration.
 func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
@@ -127,7 +128,7 @@ type compactRow struct {
 func (c *compactRow) byUs() bool { return c.revisionOf == c.compacted }
 
 func (l *loader) row(f [][]byte) error {
-	if string(f[1]) == compactName {
+	if string(f[1]) == rowname.Compact {
 		return l.takeCompact(compactOf(f))
 	}
 	r, err := scanVersioned(f, l.identityUpto)
@@ -158,7 +159,7 @@ func (l *loader) takeCompact(c *compactRow) error {
 		return err
 	}
 	if l.compact != nil {
-		return errors.New("there are several rows named " + compactName)
+		return errors.New("there are several rows named " + rowname.Compact)
 	}
 	l.compact = c
 	l.floor = max(l.floor, c.id-l.offset)

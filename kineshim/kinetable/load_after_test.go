@@ -14,6 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/connpool"
 )
 
 // known is a loaded replica of the table.
@@ -122,7 +124,7 @@ func TestLoadAfter_MatchesTailOfLoad(t *testing.T) {
 func (a *tableWriter) compactedRow() int64 {
 	a.t.Helper()
 	var id int64
-	err := a.s.readers.with(a.t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
+	err := a.s.readers.With(a.t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
 		return query(ctx, conn, selectCompact, nil, rowColumnCount, func(f [][]byte) error {
 			id = compactOf(f).compacted
 			return nil
@@ -354,9 +356,9 @@ func TestQueries_UseIndex(t *testing.T) {
 	run(t, admin, "ALTER TABLE kine DISABLE TRIGGER ALL")
 	run(t, admin, `INSERT INTO kine (id, name, created, deleted, create_revision, prev_revision, lease, value)
 		SELECT id + 2, 'k' || id, 1, 0, 0, 0, 0, 'v' FROM unnest($1::int[]) id`, ids)
-	plan := func(p *pool, sql string) string {
+	plan := func(p *connpool.Pool, sql string) string {
 		var lines []string
-		err := p.with(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
+		err := p.With(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
 			rows, _ := conn.Query(ctx, "EXPLAIN "+sql, pgx.QueryExecModeSimpleProtocol) // CollectRows returns the error
 			var err error
 			lines, err = pgx.CollectRows(rows, pgx.RowTo[string])
@@ -369,7 +371,7 @@ func TestQueries_UseIndex(t *testing.T) {
 	}
 	for _, counted := range []string{"SELECT", "ANALYZE kine"} {
 		run(t, admin, counted)
-		for sql, p := range map[string]*pool{
+		for sql, p := range map[string]*connpool.Pool{
 			"EXECUTE ks_find_attempt(5, 6, 7)": s.readers, "EXECUTE ks_attempts(5, 50000)": s.readers,
 			"EXECUTE ks_newest(30000)": s.readers, "EXECUTE ks_values('{1,2,3}')": s.readers,
 			"EXECUTE ks_compact_row": s.readers, "EXECUTE ks_history(1, 50000, 10, 4000000)": s.readers,

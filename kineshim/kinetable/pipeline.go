@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"kineshim/kineshim/kinetable/pgencode"
 )
 
 // maxInFlight limits the batches that are sent but not reported. Callers have lower limits of their
@@ -38,7 +40,7 @@ type pipeline struct {
 	ended     chan struct{} // closed when the receiver has exited
 
 	// Used only by Write:
-	out    wire
+	out    pgencode.Buffer
 	counts []int64
 	batch  int64          // the last batch's number in the chain
 	digest *runningDigest // nil before KeepDigests
@@ -100,9 +102,9 @@ func (p *pipeline) send(e expected) error {
 		}
 	}
 	p.sent <- e
-	_, err := p.conn.Write(p.out.buf)
-	if cap(p.out.buf) > maxKeptBuffer {
-		p.out.buf = nil
+	_, err := p.conn.Write(p.out.Buf)
+	if cap(p.out.Buf) > maxKeptBuffer {
+		p.out.Buf = nil
 	}
 	if err != nil {
 		p.store.fail(fmt.Errorf("%w: send: %w", ErrInDoubt, err))
@@ -139,9 +141,9 @@ func (p *pipeline) done() error {
 func (p *pipeline) finish(deadline time.Time) error {
 	_ = p.conn.SetDeadline(deadline) // fails only on a closed connection
 	last := make(chan struct{})
-	p.out.buf = p.out.buf[:0]
+	p.out.Buf = p.out.Buf[:0]
 	p.closing()
-	p.out.terminate()
+	p.out.Terminate()
 	if err := p.send(expected{counts: []int64{noCount, 1}, last: last}); err != nil {
 		return err
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/pgencode"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 const (
@@ -27,29 +30,25 @@ const (
 	rowColumns = `id::bigint, name, created, deleted, create_revision::bigint, prev_revision::bigint, lease,
 		ks_revision, ks_version, ks_create, ks_lease, ks_key, octet_length(value) AS size`
 	rowColumnCount = 13
-	// isGap selects the rows with which kine fills gaps.
-	isGap = `(created = 0 AND deleted = 1 AND prev_revision = 0 AND name LIKE 'gap-%')`
-	// isClients selects the rows that aren't kine's own.
-	isClients = `(name <> '` + compactName + `' AND NOT ` + isGap + `)`
 
-	valuesSQL = `SELECT id::bigint, name = '` + compactAPIName + `', value FROM kine WHERE id = ANY ($1::bigint[])`
+	valuesSQL = `SELECT id::bigint, name = '` + rowname.CompactAPI + `', value FROM kine WHERE id = ANY ($1::bigint[])`
 	// rowsSQL returns rows in the order in which their IDs are listed.
 	rowsSQL = `SELECT ` + rowColumns + `, value, (SELECT identity_upto FROM kineshim_state)
 		FROM unnest($1::bigint[]) WITH ORDINALITY AS wanted(row, place) JOIN kine ON id = row ORDER BY place`
 	sizesSQL = `SELECT id::bigint, name, ks_key, octet_length(value)::bigint, CASE WHEN name = '` +
-		compactAPIName + `' THEN value END FROM kine
-		WHERE id > $1::bigint AND id <= $2::bigint AND ` + isClients + ` ORDER BY id LIMIT $3::bigint`
+		rowname.CompactAPI + `' THEN value END FROM kine
+		WHERE id > $1::bigint AND id <= $2::bigint AND ` + rowname.IsClients + ` ORDER BY id LIMIT $3::bigint`
 	// historySQL stops after the row with which the values reach $4 bytes. Values that are stored
 	// outside their row are read only for the rows that are returned.
 	historySQL = `SELECT ` + historyColumns + ` FROM (
 			SELECT *, sum(bytes) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) - bytes AS before FROM (
 				SELECT ` + rowColumns + `, value, old_value,
 					COALESCE(octet_length(value), 0) + COALESCE(octet_length(old_value), 0) AS bytes FROM kine
-				WHERE id > $1::bigint AND id <= $2::bigint AND ` + isClients + ` ORDER BY id LIMIT $3::bigint) r) r
+				WHERE id > $1::bigint AND id <= $2::bigint AND ` + rowname.IsClients + ` ORDER BY id LIMIT $3::bigint) r) r
 		WHERE before < $4::bigint ORDER BY id`
 	historyColumns = `id, name, created, deleted, create_revision, prev_revision, lease,
 		ks_revision, ks_version, ks_create, ks_lease, ks_key, size, value, old_value`
-	newestSQL = `SELECT id::bigint FROM kine WHERE id <= $1::bigint AND ` + isClients + ` ORDER BY id DESC LIMIT 1`
+	newestSQL = `SELECT id::bigint FROM kine WHERE id <= $1::bigint AND ` + rowname.IsClients + ` ORDER BY id DESC LIMIT 1`
 )
 
 var readStatements = map[string]string{
@@ -61,7 +60,7 @@ var readStatements = map[string]string{
 	selectNewest:   newestSQL,
 	selectSizes:    sizesSQL,
 	selectLengths:  lengthsSQL,
-	selectCompact:  `SELECT ` + rowColumns + ` FROM kine WHERE name = '` + compactName + `'`,
+	selectCompact:  `SELECT ` + rowColumns + ` FROM kine WHERE name = '` + rowname.Compact + `'`,
 }
 
 // readSettings make PostgreSQL use an index even if it has no statistics or expects many rows:
@@ -86,7 +85,7 @@ func (s *Store) Values(ctx context.Context, ids []int64, each func(id int64, val
 		return nil
 	}
 	v := newValueReader(ids, each)
-	if err := s.readers.with(ctx, v.read); err != nil {
+	if err := s.readers.With(ctx, v.read); err != nil {
 		return fmt.Errorf("read values: %w", err)
 	}
 	return nil
@@ -111,7 +110,7 @@ func newValueReader(ids []int64, each func(id int64, value []byte) error) *value
 // read reads the rows that haven't been found yet.
 func (v *valueReader) read(ctx context.Context, conn *pgx.Conn) error {
 	ids := v.missing()
-	if err := query(ctx, conn, selectValues, [][]byte{bigintArray(ids)}, 3, v.take); err != nil {
+	if err := query(ctx, conn, selectValues, [][]byte{pgencode.BigintArray(ids)}, 3, v.take); err != nil {
 		return err
 	}
 	if ids = v.missing(); len(ids) > 0 {
@@ -140,7 +139,7 @@ func (v *valueReader) take(row [][]byte) error {
 	}
 	delete(v.left, id)
 	if len(row[1]) == 1 && row[1][0] != 0 && value != nil {
-		_, value = DecodeVersion(value)
+		_, value = rowname.DecodeVersion(value)
 	}
 	err := v.each(id, own(value))
 	v.failed = err != nil
@@ -153,7 +152,7 @@ func (v *valueReader) take(row [][]byte) error {
 // database.
 func (s *Store) Rows(ctx context.Context, ids []int64, each func(HistoryRow) error) error {
 	r := rowReader{wanted: ids, each: each}
-	if err := s.readers.with(ctx, r.read); err != nil {
+	if err := s.readers.With(ctx, r.read); err != nil {
 		return fmt.Errorf("read rows: %w", err)
 	}
 	return nil
@@ -171,7 +170,8 @@ func (r *rowReader) read(ctx context.Context, conn *pgx.Conn) error {
 	if len(r.wanted) == 0 {
 		return nil
 	}
-	if err := query(ctx, conn, selectRows, [][]byte{bigintArray(r.wanted)}, rowColumnCount+2, r.take); err != nil {
+	err := query(ctx, conn, selectRows, [][]byte{pgencode.BigintArray(r.wanted)}, rowColumnCount+2, r.take)
+	if err != nil {
 		return err
 	}
 	if len(r.wanted) > 0 {
@@ -192,8 +192,8 @@ func (r *rowReader) take(f [][]byte) error {
 	}
 	r.wanted = r.wanted[1:]
 	value := f[rowColumnCount]
-	if row.Key == compactKey && value != nil {
-		_, value = DecodeVersion(value)
+	if row.Key == rowname.CompactKey && value != nil {
+		_, value = rowname.DecodeVersion(value)
 	}
 	err = r.each(HistoryRow{LoadedRow: row, Value: value})
 	r.failed = err != nil
@@ -237,7 +237,7 @@ func (s *Store) HistoryPage(ctx context.Context, afterID, uptoID int64, p Page,
 		bytes += valueBytes(fields)
 		return err
 	}
-	err = s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return query(ctx, conn, selectHistory, p.args(afterID, uptoID), rowColumnCount+2, one)
 	})
 	if err != nil {
@@ -251,16 +251,16 @@ func (s *Store) HistoryPage(ctx context.Context, afterID, uptoID int64, p Page,
 func (s *Store) Sizes(ctx context.Context, afterID, uptoID int64, limit int) ([]RowSize, error) {
 	var rows []RowSize
 	one := func(f [][]byte) error {
-		r := RowSize{ID: bigint(f[0]), Key: keyOf(f[1], f[2]), Bytes: int(bigint(f[3]))}
+		r := RowSize{ID: bigint(f[0]), Key: rowname.KeyOf(f[1], f[2]), Bytes: int(bigint(f[3]))}
 		if f[4] != nil {
-			_, value := DecodeVersion(f[4])
+			_, value := rowname.DecodeVersion(f[4])
 			r.Bytes = len(value)
 		}
 		rows = append(rows, r)
 		return nil
 	}
 	args := [][]byte{encoded(afterID), encoded(uptoID), encoded(int64(limit))}
-	err := s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return query(ctx, conn, selectSizes, args, 5, one)
 	})
 	if err != nil {
@@ -272,11 +272,11 @@ func (s *Store) Sizes(ctx context.Context, afterID, uptoID int64, limit int) ([]
 // withValues adds a row's values, which follow rowColumns.
 func withValues(r LoadedRow, f [][]byte) HistoryRow {
 	value, old := f[rowColumnCount], f[rowColumnCount+1]
-	if r.Key == compactKey && value != nil {
-		_, value = DecodeVersion(value)
+	if r.Key == rowname.CompactKey && value != nil {
+		_, value = rowname.DecodeVersion(value)
 	}
-	if r.Key == compactKey && old != nil {
-		_, old = DecodeVersion(old)
+	if r.Key == rowname.CompactKey && old != nil {
+		_, old = rowname.DecodeVersion(old)
 	}
 	return HistoryRow{LoadedRow: r, Value: own(value), OldValue: own(old)}
 }
@@ -296,7 +296,7 @@ func query(ctx context.Context, conn *pgx.Conn, statement string, args [][]byte,
 			failed = one(fields)
 		}
 		if failed != nil {
-			abandon(conn) // instead of reading the rest
+			connpool.Abandon(conn) // instead of reading the rest
 			break
 		}
 	}
@@ -322,7 +322,7 @@ func scan(f [][]byte, identityUpto int64) (LoadedRow, error) {
 		}
 	}
 	r := LoadedRow{
-		ID: bigint(f[0]), Key: keyOf(f[1], f[11]), Created: integer(f[2]) != 0, Deleted: integer(f[3]) != 0,
+		ID: bigint(f[0]), Key: rowname.KeyOf(f[1], f[11]), Created: integer(f[2]) != 0, Deleted: integer(f[3]) != 0,
 		CreateRevision: bigint(f[4]), CreateID: bigint(f[4]), PrevID: bigint(f[5]), TTL: integer(f[6]),
 		Version: bigint(f[8]), Lease: bigint(f[10]), Size: integer(f[12]),
 	}
@@ -350,8 +350,8 @@ func scan(f [][]byte, identityUpto int64) (LoadedRow, error) {
 // scanVersioned is scan for a row whose value, or at least a version in it, follows rowColumns.
 func scanVersioned(f [][]byte, identityUpto int64) (LoadedRow, error) {
 	r, err := scan(f, identityUpto)
-	if stored := f[rowColumnCount]; r.Key == compactKey && stored != nil {
-		_, value := DecodeVersion(stored)
+	if stored := f[rowColumnCount]; r.Key == rowname.CompactKey && stored != nil {
+		_, value := rowname.DecodeVersion(stored)
 		r.Version, r.Size = versionOf(r, stored), int64(len(value))
 	}
 	return r, err
@@ -360,7 +360,7 @@ func scanVersioned(f [][]byte, identityUpto int64) (LoadedRow, error) {
 // versionOf returns the version of a row of Kubernetes' compact_rev_key, given its stored value:
 // kine keeps the version there instead of in a column.
 func versionOf(r LoadedRow, stored []byte) int64 {
-	version, _ := DecodeVersion(stored)
+	version, _ := rowname.DecodeVersion(stored)
 	if r.Version > 1 || version == 0 {
 		return r.Version
 	}
@@ -397,7 +397,7 @@ func own(b []byte) []byte {
 // Size returns the table's size on disk in bytes, with its indexes, and an estimate of how much of
 // it is in use, based on a sample of its rows.
 func (s *Store) Size(ctx context.Context) (total, inUse int64, err error) {
-	err = s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		total, inUse, err = sizeOf(ctx, conn)
 		return err
 	})

@@ -8,6 +8,9 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // LiveRow is the newest row of a key that exists. Its CreateRevision and Version are always set.
@@ -17,17 +20,17 @@ type LiveRow struct {
 }
 
 const (
-	liveSQL = `COPY (SELECT ` + rowColumns + `, CASE WHEN name = '` + compactAPIName + `' THEN value END,
+	liveSQL = `COPY (SELECT ` + rowColumns + `, CASE WHEN name = '` + rowname.CompactAPI + `' THEN value END,
 		octet_length(value)::bigint FROM kine ORDER BY id) TO STDOUT (FORMAT binary)`
 	// liveStateSQL reads access as JSON, since the column may be missing. If kine has used the table
 	// last, row IDs are the revisions that clients know; see adoptKineRevisions.
 	liveStateSQL = `SELECT lease_clock_ms, decode(substr(to_jsonb(s)->>'access', 3), 'hex'),
-		CASE WHEN to_regclass('` + kineUniqueIndex + `') IS NOT NULL OR (SELECT ks_revision IS NULL FROM kine
-			WHERE name <> '` + compactName + `' ORDER BY id DESC LIMIT 1)
-		THEN (SELECT coalesce(max(id), 0) FROM kine) ELSE identity_upto END FROM ` + stateTable + ` s`
+		CASE WHEN to_regclass('` + schema.KineUniqueIndex + `') IS NOT NULL OR (SELECT ks_revision IS NULL FROM kine
+			WHERE name <> '` + rowname.Compact + `' ORDER BY id DESC LIMIT 1)
+		THEN (SELECT coalesce(max(id), 0) FROM kine) ELSE identity_upto END FROM ` + schema.StateTable + ` s`
 )
 
-var errPartialCopy = errors.New("kineshim wrote the table kine, but " + stateTable + " or " + leaseTable +
+var errPartialCopy = errors.New("kineshim wrote the table kine, but " + schema.StateTable + " or " + schema.LeaseTable +
 	" is missing or empty, and with it leases and users: dump and restore the whole schema public")
 
 // ReadLive returns the keys that an engine would serve from a table that kineshim has used, such as
@@ -40,7 +43,7 @@ func ReadLive(ctx context.Context, conn *pgx.Conn) ([]LiveRow, Meta, error) {
 	l := loader{each: keys.apply}
 	var complete bool
 	err := conn.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL AND to_regclass($2) IS NOT NULL "+
-		"FROM set_config('bytea_output', 'hex', true)", stateTable, leaseTable).Scan(&complete)
+		"FROM set_config('bytea_output', 'hex', true)", schema.StateTable, schema.LeaseTable).Scan(&complete)
 	if err == nil && complete {
 		err = conn.QueryRow(ctx, liveStateSQL).Scan(&clockMS, &meta.Access, &l.identityUpto)
 	}
@@ -48,7 +51,7 @@ func ReadLive(ctx context.Context, conn *pgx.Conn) ([]LiveRow, Meta, error) {
 	case errors.Is(err, pgx.ErrNoRows), err == nil && !complete:
 		return nil, meta, errPartialCopy
 	case err != nil:
-		return nil, meta, fmt.Errorf("read %s: %w", stateTable, err)
+		return nil, meta, fmt.Errorf("read %s: %w", schema.StateTable, err)
 	}
 	meta.LeaseClock = milliseconds(clockMS)
 	// kine may have left no compact row, or several, of which the greatest revision counts.

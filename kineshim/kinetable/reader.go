@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/internal/timers"
+	"kineshim/kineshim/kinetable/connpool"
 )
 
 const (
@@ -46,7 +47,7 @@ var (
 // know whether its rows are the primary's, and which of them are durable.
 type Reader struct {
 	log  *slog.Logger
-	pool *pool // nil if unusable isn't
+	pool *connpool.Pool // nil if unusable isn't
 	// unusable is the error of a malformed connection string.
 	unusable error
 
@@ -69,7 +70,7 @@ func OpenReader(c Config) *Reader {
 	config.RuntimeParams["application_name"] = readerName
 	config.RuntimeParams["lock_timeout"] = fmt.Sprint(c.LockTimeout.Milliseconds())
 	never := func() error { return nil }
-	r.pool = newPool(config, readerConnections, never, anyServer, readSettings, map[string]string{
+	r.pool = connpool.New(config, readerConnections, never, connpool.AnyServer, readSettings, map[string]string{
 		selectValues: valuesSQL, selectRows: rowsSQL, selectHistory: historyNowSQL, selectNewest: newestSQL,
 		selectPiece:   pieceSQL,
 		selectLengths: lengthsSQL,
@@ -81,7 +82,7 @@ func OpenReader(c Config) *Reader {
 // other calls then return ErrClosed.
 func (r *Reader) Close() {
 	if r.pool != nil {
-		r.pool.close(time.Now().Add(closeTimeout))
+		r.pool.Close(time.Now().Add(closeTimeout))
 	}
 }
 
@@ -90,7 +91,7 @@ func (r *Reader) with(ctx context.Context, f func(context.Context, *pgx.Conn) er
 	if r.unusable != nil {
 		return r.unusable
 	}
-	err := r.pool.with(ctx, f)
+	err := r.pool.With(ctx, f)
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) {
 		switch refused.Code {

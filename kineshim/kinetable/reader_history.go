@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // historyNowSQL is historySQL plus everything else that History must know about the same snapshot,
@@ -20,7 +21,7 @@ const (
 			c.ks_create AS compact_of, c.ks_key AS compact_target,
 			CASE WHEN c.prev_revision >= $2::bigint THEN true
 				ELSE EXISTS (SELECT FROM kine WHERE id >= $2::bigint) END AS reached
-			FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + compactName + `') p
+			FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + rowname.Compact + `') p
 		LEFT JOIN LATERAL (` + historySQL + `) k ON true`
 	historyNowColumns = rowColumnCount + 8
 )

@@ -9,13 +9,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 const (
 	selectPiece = "ks_piece"
 
-	pieceSQL = `SELECT ` + rowColumns + `, CASE WHEN name = '` + compactAPIName + `' THEN value END FROM kine
-		WHERE id > $1::bigint AND id < $2::bigint AND name <> '` + compactName + `' ORDER BY id DESC LIMIT $3::bigint`
+	pieceSQL = `SELECT ` + rowColumns + `, CASE WHEN name = '` + rowname.CompactAPI + `' THEN value END FROM kine
+		WHERE id > $1::bigint AND id < $2::bigint AND name <> '` + rowname.Compact + `' ORDER BY id DESC LIMIT $3::bigint`
 	// pieceRows is how many rows one statement of Reader.Load reads. That takes about 50 ms; a
 	// standby waits a quarter of a second before it cancels a statement.
 	pieceRows = 20_000
@@ -28,7 +29,7 @@ const (
 	tableStateSQL = `SELECT s.lease_clock_ms, s.identity_upto, coalesce(pg_relation_filenode('kine'), 0)::bigint,
 		coalesce(c.id, 0)::bigint, coalesce(c.prev_revision, 0)::bigint, coalesce(c.ks_revision, 0), coalesce(c.ks_create, 0),
 		coalesce(c.ks_version, 0), c.ks_key, l.ids, l.ttls, l.expires
-		FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + compactName + `',
+		FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + rowname.Compact + `',
 		(SELECT coalesce(array_agg(id), '{}') AS ids, coalesce(array_agg(ttl), '{}') AS ttls,
 			coalesce(array_agg(expires_ms), '{}') AS expires FROM kineshim_lease) l`
 )

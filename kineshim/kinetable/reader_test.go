@@ -446,7 +446,7 @@ func TestReader_RestartsLoad(t *testing.T) {
 			r := openReader(t, server, database)
 			r.piece = 2
 			books := &atTableState{do: map[int]func(){2: test.between}}
-			r.pool.config.Tracer = books
+			r.pool.Config.Tracer = books
 			rows, meta, err := loadPieces(t, r)
 			if err != nil {
 				t.Fatal(err)
@@ -471,7 +471,7 @@ func TestReader_LimitsLoadRestarts(t *testing.T) {
 			write(t, s, Batch{Rows: []Row{created(id)}, Compact: id, CompactRevision: id})
 		}
 	}
-	r.pool.config.Tracer = books
+	r.pool.Config.Tracer = books
 	if _, _, err := loadPieces(t, r); !errors.Is(err, errTableChanged) || books.n != 2*maxLoads {
 		t.Fatalf("%d loads: %v", books.n/2, err)
 	}

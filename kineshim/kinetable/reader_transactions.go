@@ -7,9 +7,11 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/rowname"
 )
 
-const writersSQL = `SELECT id, xmin::text::bigint FROM kine WHERE id < $1 AND name <> '` + compactName + `'
+const writersSQL = `SELECT id, xmin::text::bigint FROM kine WHERE id < $1 AND name <> '` + rowname.Compact + `'
 	ORDER BY id DESC LIMIT 10000`
 
 // AppendedBy calls each, ascending by ID, for the rows at the end of the table that the PostgreSQL

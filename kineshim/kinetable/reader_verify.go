@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/record"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // retrying is with for one statement, which is repeated if replay cancels it.
@@ -17,7 +19,7 @@ func (r *Reader) retrying(ctx context.Context, f func(context.Context, *pgx.Conn
 }
 
 // hasDigestsSQL is false until an engine of this version has taken the table over.
-const hasDigestsSQL = `SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = '` + stateTable +
+const hasDigestsSQL = `SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = '` + schema.StateTable +
 	`'::regclass AND attname = 'digest')`
 
 // digestState is readState for a table that may lack the columns for digests. It is zero then.
@@ -53,7 +55,7 @@ type Extent struct {
 const extentSQL = `SELECT coalesce((SELECT id FROM kine WHERE ctid <> '(0,0)' ORDER BY id DESC LIMIT 1), 0)::bigint,
 	coalesce(c.prev_revision, 0)::bigint, c.ks_key, s.access,
 	CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END::text
-	FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + compactName + `'`
+	FROM kineshim_state s LEFT JOIN kine c ON c.name = '` + rowname.Compact + `'`
 
 // Extent reads the table's extent. Its duration doesn't depend on the size of the table.
 func (r *Reader) Extent(ctx context.Context) (e Extent, err error) {
@@ -103,7 +105,7 @@ func (r *Reader) RowsBefore(ctx context.Context, before int64, limit int) (rows 
 // ErrBehind if they aren't.
 func (r *Reader) Survives(ctx context.Context, id, sweptID int64) (exists bool, err error) {
 	const sql = `SELECT EXISTS (SELECT FROM kine WHERE id = $1::bigint AND name IS NOT NULL),
-		EXISTS (SELECT FROM kine WHERE name = '` + compactName + `' AND prev_revision >= $2::bigint)`
+		EXISTS (SELECT FROM kine WHERE name = '` + rowname.Compact + `' AND prev_revision >= $2::bigint)`
 	var swept bool
 	err = r.retrying(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, sql, id, sweptID).Scan(&exists, &swept)

@@ -8,6 +8,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/timers"
+	"kineshim/kineshim/kinetable/activity"
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // Session is a session in which Open can take the table over. That is much faster after Prepare and
@@ -15,17 +18,17 @@ import (
 type Session struct {
 	config *pgx.ConnConfig // of all sessions of the same engine
 	conn   *pgx.Conn
-	// activitySQL and catalogSQL are the queries of the same name, or EXECUTEs after Prepare.
+	// activitySQL and catalogSQL are activity.SQL and schema.CatalogSQL, or EXECUTEs after Prepare.
 	activitySQL, catalogSQL string
 	// rehearsed is the catalog that Rehearse has read; nil if the schema needs changes.
-	rehearsed *catalog
+	rehearsed *schema.Catalog
 	// reader is the Store's first connection for reads; it may be nil. It was opened after conn, so
 	// while conn is open, PostgreSQL hasn't restarted since either was opened.
 	reader *pgx.Conn
 }
 
 func newSession(conn *pgx.Conn) *Session {
-	return &Session{conn: conn, activitySQL: activitySQL, catalogSQL: catalogSQL}
+	return &Session{conn: conn, activitySQL: activity.SQL, catalogSQL: schema.CatalogSQL}
 }
 
 // promotionPoll is how often a rehearsal checks whether the standby has been promoted.
@@ -39,24 +42,26 @@ func Prepare(ctx context.Context, dsn string) (*Session, error) {
 		return nil, err
 	}
 	s.activitySQL, s.catalogSQL = "EXECUTE kineshim_activity", "EXECUTE kineshim_catalog"
-	prepare := fmt.Sprintf("PREPARE kineshim_activity AS %s; PREPARE kineshim_catalog AS %s; ", activitySQL, catalogSQL)
+	prepare := fmt.Sprintf("PREPARE kineshim_activity AS %s; PREPARE kineshim_catalog AS %s; ",
+		activity.SQL, schema.CatalogSQL)
 	if _, err := s.conn.Exec(ctx, prepare+s.catalogSQL); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("prepare a takeover: %w", err)
 	}
 	// This fails while the table isn't ours yet. The Store then opens a connection when it is.
-	s.reader, _ = connectPrepared(ctx, poolConfig(s.config, readSettings), anyServer, readStatements)
+	s.reader, _ = connpool.ConnectPrepared(ctx, connpool.Configure(s.config, readSettings),
+		connpool.AnyServer, readStatements)
 	return s, nil
 }
 
 // Alive reports whether the session is still open. It doesn't block.
-func (s *Session) Alive() bool { return alive(s.conn) }
+func (s *Session) Alive() bool { return connpool.Alive(s.conn) }
 
 // Rehearse waits until the promotion has finished, and does as much of the takeover's reading as it
 // can. Open must follow within seconds.
 func (s *Session) Rehearse(ctx context.Context) error {
 	found, err := s.catalogAtPromotion(ctx)
-	if err != nil || len(found.pending()) > 0 {
+	if err != nil || len(found.Pending()) > 0 {
 		return err
 	}
 	s.rehearsed = found
@@ -74,8 +79,8 @@ func (s *Session) Rehearse(ctx context.Context) error {
 // At its end, a promotion discards all cached plans, and planning catalogSQL again takes longer
 // than the rest of a takeover. Before that, PostgreSQL has stopped replaying and waits for its
 // disk. So the catalog is read then, and again only if more WAL was replayed afterwards.
-func (s *Session) catalogAtPromotion(ctx context.Context) (*catalog, error) {
-	var found *catalog
+func (s *Session) catalogAtPromotion(ctx context.Context) (*schema.Catalog, error) {
+	var found *schema.Catalog
 	var before string
 	for {
 		var standby bool
@@ -90,7 +95,7 @@ func (s *Session) catalogAtPromotion(ctx context.Context) (*catalog, error) {
 			found, before = nil, replayed
 		}
 		if found == nil && (still || !standby) {
-			found = new(catalog)
+			found = new(schema.Catalog)
 			if err := s.ask(ctx, s.catalogSQL, found); err != nil {
 				return nil, err
 			}
@@ -110,7 +115,7 @@ func connect(ctx context.Context, dsn string) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	ownSession(config)
+	schema.OwnSession(config)
 	conn, err := pgx.ConnectConfig(ctx, config.Copy())
 	if err != nil {
 		return nil, err
@@ -126,6 +131,6 @@ func (s *Session) Close() {
 	defer cancel()
 	_ = s.conn.Close(ctx) // it is closed in any case
 	if s.reader != nil {
-		abandon(s.reader)
+		connpool.Abandon(s.reader)
 	}
 }

@@ -3,10 +3,10 @@ package kinetable
 import (
 	"testing"
 
-	"kineshim/testkit/pgtest"
-
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/kineshim/kinetable/schema"
+	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -71,12 +71,12 @@ func TestRehearse_OnStandby(t *testing.T) {
 	someRows(t, promoted)
 }
 
-const createKineIndex = "CREATE UNIQUE INDEX " + kineUniqueIndex + " ON kine (name, prev_revision)"
+const createKineIndex = "CREATE UNIQUE INDEX " + schema.KineUniqueIndex + " ON kine (name, prev_revision)"
 
 // takeOverAndDropKineIndex opens the table in the session, and expects that kine's index is gone.
 func takeOverAndDropKineIndex(t *testing.T, session *Session, admin *pgx.Conn) {
 	t.Helper()
-	const exists = "SELECT to_regclass('" + kineUniqueIndex + "') IS NOT NULL"
+	const exists = "SELECT to_regclass('" + schema.KineUniqueIndex + "') IS NOT NULL"
 	equal(t, "kine's index before the takeover", one[bool](t, admin, exists), true)
 	s, err := Open(soon(t), Config{Continues: true, Session: session})
 	if err != nil {

@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/maintenance"
 )
 
 // keyIndex returns the index's size, and how many other indexes are invalid.
 func keyIndex(t *testing.T, s *Store) (size, invalid int64) {
 	t.Helper()
-	err := s.helpers.with(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
-		if err := conn.QueryRow(ctx, keyIndexSQL).Scan(nil, nil, &size, nil, nil); err != nil {
+	err := s.helpers.With(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
+		if err := conn.QueryRow(ctx, "SELECT pg_relation_size('kine_pkey')").Scan(&size); err != nil {
 			return err
 		}
 		return conn.QueryRow(ctx,
@@ -55,8 +57,8 @@ func TestTidy_RebuildsIndexDuringWrites(t *testing.T) {
 
 	tidied := make(chan error, 1)
 	go func() {
-		tidied <- s.helpers.with(t.Context(),
-			func(ctx context.Context, conn *pgx.Conn) error { return s.tidy(ctx, conn, 1<<20) })
+		tidied <- s.helpers.With(t.Context(),
+			func(ctx context.Context, conn *pgx.Conn) error { return maintenance.Tidy(ctx, conn, 1<<20, s.log) })
 	}()
 	var err error
 	id := int64(rows) + 1
@@ -97,7 +99,7 @@ func TestTidy_SkipsSmallIndex(t *testing.T) {
 // indexFile changes with each rebuild.
 func indexFile(t *testing.T, s *Store) (file uint32) {
 	t.Helper()
-	err := s.helpers.with(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.helpers.With(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, "SELECT relfilenode FROM pg_class WHERE relname = 'kine_pkey'").Scan(&file)
 	})
 	if err != nil {
@@ -119,7 +121,7 @@ func interrupt(t *testing.T, s *Store, dsn string) {
 		"BEGIN; LOCK TABLE kine IN ROW SHARE MODE; LOCK TABLE kine IN ROW EXCLUSIVE MODE"); err != nil {
 		t.Fatal(err)
 	}
-	err = s.helpers.with(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
+	err = s.helpers.With(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "SET statement_timeout = '2s'"); err != nil {
 			return err
 		}

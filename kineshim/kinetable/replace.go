@@ -10,6 +10,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/pgencode"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // copyBuffer is how much is sent to PostgreSQL at once.
@@ -26,8 +31,8 @@ const widenColumns = "ALTER COLUMN id SET DATA TYPE BIGINT, ALTER COLUMN create_
 // write.
 func (s *Store) Replace(ctx context.Context, meta Meta, rows func(yield func(Row) error) error) error {
 	var last int64
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return synchronously(ctx, conn, func(tx pgx.Tx) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return connpool.Synchronously(ctx, conn, func(tx pgx.Tx) error {
 			var err error
 			last, err = s.replace(ctx, tx, meta, rows)
 			return err
@@ -46,9 +51,9 @@ func (s *Store) replace(ctx context.Context, tx pgx.Tx, meta Meta,
 	if _, err := tx.Exec(ctx, "TRUNCATE kine, kineshim_lease"); err != nil {
 		return 0, err
 	}
-	if meta.LastID > s.shape.idMax/2 {
+	if meta.LastID > s.shape.MaxID/2 {
 		// The table is empty, so this rewrites nothing. kine's own migration does the same.
-		if _, err := tx.Exec(ctx, "ALTER TABLE kine "+widenColumns+"; ALTER SEQUENCE "+s.shape.sequence+
+		if _, err := tx.Exec(ctx, "ALTER TABLE kine "+widenColumns+"; ALTER SEQUENCE "+s.shape.Sequence+
 			" AS bigint NO MAXVALUE"); err != nil {
 			return 0, fmt.Errorf("widen the table's 32-bit columns: %w", err)
 		}
@@ -75,7 +80,7 @@ func (s *Store) replace(ctx context.Context, tx pgx.Tx, meta Meta,
 		meta.LeaseClock.Milliseconds(), meta.Access); err != nil {
 		return 0, fmt.Errorf("state: %w", err)
 	}
-	_, err = tx.Exec(ctx, "SELECT setval("+quote(s.shape.sequence)+", $1::bigint)", lastID)
+	_, err = tx.Exec(ctx, "SELECT setval("+schema.Quote(s.shape.Sequence)+", $1::bigint)", lastID)
 	return lastID, err
 }
 
@@ -95,7 +100,7 @@ func columnSizes(ctx context.Context, tx pgx.Tx) (id, revision int, err error) {
 
 // restorer encodes rows for a binary COPY.
 type restorer struct {
-	naming                 naming
+	naming                 rowname.Naming
 	idBytes, revisionBytes int
 	compacted              int64 // revision
 
@@ -105,7 +110,7 @@ type restorer struct {
 	compactedID     int64 // the last row at or before compacted
 	compactKeyID    int64 // the last row of Kubernetes' compact_rev_key, and its stored value
 	compactKeyValue []byte
-	out             wire
+	out             pgencode.Buffer
 }
 
 func (r *restorer) copy(ctx context.Context, conn *pgconn.PgConn, rows func(yield func(Row) error) error) error {
@@ -136,7 +141,7 @@ func (r *restorer) write(to io.Writer, rows func(yield func(Row) error) error) e
 		if err := r.take(row); err != nil {
 			return err
 		}
-		_, err := w.Write(r.out.buf)
+		_, err := w.Write(r.out.Buf)
 		return err
 	})
 	if err != nil {
@@ -158,10 +163,10 @@ func (r *restorer) take(row Row) error {
 		return fmt.Errorf("row %d has no old value", row.ID)
 	}
 	stored := stored(r.naming, []Row{row}, 0)
-	if row.Key == compactKey {
+	if row.Key == rowname.CompactKey {
 		stored.fetch = false
 		if row.PrevID != 0 && !row.Created {
-			stored.oldValue = encodeVersion(max(row.Version-1, 1), row.OldValue)
+			stored.oldValue = rowname.EncodeVersion(max(row.Version-1, 1), row.OldValue)
 			if row.PrevID == r.compactKeyID {
 				stored.oldValue = r.compactKeyValue
 			}
@@ -176,8 +181,8 @@ func (r *restorer) take(row Row) error {
 		r.compactedID = row.ID
 	}
 	r.lastID, r.revision = row.ID, row.Revision
-	r.out.buf = r.out.buf[:0]
-	r.out.int16(14)
+	r.out.Buf = r.out.Buf[:0]
+	r.out.Int16(14)
 	stored.encode(&r.out, r.idBytes, r.revisionBytes)
 	return nil
 }
@@ -208,9 +213,9 @@ func (r *restorer) compactRow(ctx context.Context, tx pgx.Tx, meta Meta) (lastID
 	_, err = tx.Exec(ctx,
 		`INSERT INTO kine (id, name, created, deleted, create_revision, prev_revision, lease, value, old_value,
 		ks_revision, ks_version, ks_create) VALUES ($1, $2, 1, 0, 0, $3, 0, '', NULL, $4, $5, $6)`,
-		id, compactName, r.compactedID, null(meta.Compacted), null(own), null(r.compactedID))
+		id, rowname.Compact, r.compactedID, null(meta.Compacted), null(own), null(r.compactedID))
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", compactName, err)
+		return 0, fmt.Errorf("%s: %w", rowname.Compact, err)
 	}
 	return lastID, nil
 }
@@ -221,39 +226,4 @@ func null(v int64) *int64 {
 		return nil
 	}
 	return &v
-}
-
-// synchronously runs f in a transaction whose commit waits for the standby. It returns an error if
-// PostgreSQL reports that the commit didn't wait.
-func synchronously(ctx context.Context, conn *pgx.Conn, f func(pgx.Tx) error) error {
-	tx, err := conn.Begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback(context.WithoutCancel(ctx)) // no effect after a commit
-	if _, err := tx.Exec(ctx, "SET LOCAL synchronous_commit = on"); err != nil {
-		return err
-	}
-	if err := f(tx); err != nil {
-		return err
-	}
-	delete(conn.PgConn().CustomData(), commitDoubt)
-	if err := tx.Commit(ctx); err != nil {
-		return fmt.Errorf("%w: %w", ErrInDoubt, err)
-	}
-	if doubt, ok := conn.PgConn().CustomData()[commitDoubt]; ok {
-		return fmt.Errorf("%w: %v", ErrInDoubt, doubt)
-	}
-	return nil
-}
-
-// commitDoubt is the key under which a connection stores the warning that its last commit may be
-// lost.
-const commitDoubt = "kineshim.doubt"
-
-// keepDoubt is the connections' OnNotice handler.
-func keepDoubt(conn *pgconn.PgConn, n *pgconn.Notice) {
-	if LostSync(n.Routine, n.Message) {
-		conn.CustomData()[commitDoubt] = n.Message
-	}
 }

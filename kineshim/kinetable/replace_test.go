@@ -6,24 +6,26 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 func TestReplace_SurvivesReload(t *testing.T) {
 	big := []byte(strings.Repeat("x", 3<<19))
 	rows := []Row{
-		{ID: 2, Revision: 2, Key: compactKey, Created: true, Version: 1, Value: []byte("v1")},
+		{ID: 2, Revision: 2, Key: rowname.CompactKey, Created: true, Version: 1, Value: []byte("v1")},
 		{ID: 4, Revision: 3, Key: "\xff", Created: true, Version: 1, Value: big, Lease: math.MinInt64, TTL: math.MaxInt64},
-		{ID: 5, Revision: 3, Key: compactKey, CreateID: 2, CreateRevision: 2, PrevID: 2, Version: 2,
+		{ID: 5, Revision: 3, Key: rowname.CompactKey, CreateID: 2, CreateRevision: 2, PrevID: 2, Version: 2,
 			Value: []byte("v2"), OldValue: []byte("v1")},
 		{ID: 6, Revision: 4, Key: "\xff", CreateID: 4, CreateRevision: 3, PrevID: 4, Version: 2, OldValue: big},
-		{ID: 7, Revision: 5, Key: compactKey, Deleted: true, PrevID: 5, OldValue: []byte("v2")},
+		{ID: 7, Revision: 5, Key: rowname.CompactKey, Deleted: true, PrevID: 5, OldValue: []byte("v2")},
 	}
 	want := []LoadedRow{
-		{ID: 2, Revision: 2, Key: compactKey, Created: true, Version: 1, Size: 2},
+		{ID: 2, Revision: 2, Key: rowname.CompactKey, Created: true, Version: 1, Size: 2},
 		{ID: 4, Revision: 3, Key: "\xff", Created: true, Version: 1, Lease: math.MinInt64, TTL: math.MaxInt32, Size: 3 << 19},
-		{ID: 5, Revision: 3, Key: compactKey, CreateRevision: 2, CreateID: 2, PrevID: 2, Version: 2, Size: 2},
+		{ID: 5, Revision: 3, Key: rowname.CompactKey, CreateRevision: 2, CreateID: 2, PrevID: 2, Version: 2, Size: 2},
 		{ID: 6, Revision: 4, Key: "\xff", CreateRevision: 3, CreateID: 4, PrevID: 4, Version: 2},
-		{ID: 7, Revision: 5, Key: compactKey, Deleted: true, PrevID: 5},
+		{ID: 7, Revision: 5, Key: rowname.CompactKey, Deleted: true, PrevID: 5},
 	}
 	leases := []LeaseRow{{ID: 5, TTL: 60, Expires: time.Hour}}
 	first := []Row{{ID: 1, Revision: 1, Key: "a", Created: true, Version: 1}}

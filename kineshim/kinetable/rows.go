@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // ErrMissing matches every *MissingError: a requested row isn't in the table.
@@ -129,3 +130,6 @@ type VersionFix struct{ ID, Version int64 }
 
 // LeaseFix is a lease for a row that kine wrote with a TTL. ID is the row's.
 type LeaseFix struct{ ID, Lease int64 }
+
+// DecodeVersion splits the "version|value" that kine stores for the key compact_rev_key.
+func DecodeVersion(stored []byte) (version int64, value []byte) { return rowname.DecodeVersion(stored) }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/kineshim/kinetable/activity"
 	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
@@ -28,7 +29,7 @@ func tryStore(t *testing.T, pg *pgtest.Server, database string, continues bool) 
 func awaitNoKine(t *testing.T, admin *pgx.Conn) {
 	t.Helper()
 	testenv.Until(t, "kine's sessions have ended", func() bool {
-		_, found, err := runningKine(soon(t), admin)
+		_, found, err := activity.RunningKine(soon(t), admin)
 		return err == nil && found == nil
 	})
 }
@@ -85,7 +86,7 @@ func TestOpen_RefusesBusyKine(t *testing.T) {
 	run(t, busy, "COMMIT")
 	polled := make(chan error, 1)
 	go func() {
-		time.Sleep(kineWatchTime / 2)
+		time.Sleep(activity.KineWatchTime / 2)
 		_, err := busy.Exec(context.Background(),
 			"SELECT MAX(prev_revision) AS compact_rev FROM kine WHERE name = 'compact_rev_key'")
 		polled <- err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/kineshim/kinetable/schema"
 	"kineshim/testkit/pgtest"
 )
 
@@ -18,7 +19,7 @@ func indexes(t testing.TB, conn *pgx.Conn) []string {
 		`SELECT coalesce(array_agg(indexname::text ORDER BY indexname), '{}') FROM pg_indexes WHERE tablename = 'kine'`)
 }
 
-var ourIndexes = []string{"kine_pkey", compactIndex}
+var ourIndexes = []string{"kine_pkey", schema.CompactIndex}
 
 const columnsSQL = `SELECT array_agg(concat_ws(' ', attname, format_type(atttypid, atttypmod), attnotnull, collname,
 		pg_get_expr(adbin, adrelid)) ORDER BY attnum)
@@ -29,7 +30,7 @@ const columnsSQL = `SELECT array_agg(concat_ws(' ', attname, format_type(atttypi
 func TestSchema_CreatesKineTable(t *testing.T) {
 	pg, database := testDatabase(t)
 	k := take(t, pg, database)
-	equal(t, "shape", k.shape, shape{utf8: true, sequence: `"public"."kine_id_seq"`, idMax: math.MaxInt64})
+	equal(t, "shape", k.shape, schema.Shape{UTF8: true, Sequence: `"public"."kine_id_seq"`, MaxID: math.MaxInt64})
 	if err := pg.CreateDatabase(database + "k"); err != nil {
 		t.Fatal(err)
 	}
@@ -96,25 +97,29 @@ func needsICU(t *testing.T, column, database string) {
 	}
 }
 
+func shapeOf(maxNameBytes int, maxID int64) schema.Shape {
+	return schema.Shape{MaxNameBytes: maxNameBytes, UTF8: true, Sequence: `"public"."kine_id_seq"`, MaxID: maxID}
+}
+
 func TestSchema_AdoptsOldTables(t *testing.T) {
 	for _, c := range []struct {
 		name, id, column, key string
-		want                  shape
+		want                  schema.Shape
 		options               string
 	}{
-		{"integers", "SERIAL", "INTEGER", "VARCHAR(630)", shape{630, true, `"public"."kine_id_seq"`, math.MaxInt32}, ""},
-		{"integers, C", "SERIAL", "INTEGER", `text COLLATE "C"`, shape{0, true, `"public"."kine_id_seq"`, math.MaxInt32}, ""},
-		{"of today", "BIGSERIAL", "BIGINT", `text COLLATE "C"`, shape{0, true, `"public"."kine_id_seq"`, math.MaxInt64}, ""},
+		{"integers", "SERIAL", "INTEGER", "VARCHAR(630)", shapeOf(630, math.MaxInt32), ""},
+		{"integers, C", "SERIAL", "INTEGER", `text COLLATE "C"`, shapeOf(0, math.MaxInt32), ""},
+		{"of today", "BIGSERIAL", "BIGINT", `text COLLATE "C"`, shapeOf(0, math.MaxInt64), ""},
 		{"other collation", "BIGSERIAL", "BIGINT", `text COLLATE "ucs_basic"`,
-			shape{0, true, `"public"."kine_id_seq"`, math.MaxInt64}, ""},
+			shapeOf(0, math.MaxInt64), ""},
 		{"ICU collation", "BIGSERIAL", "BIGINT", `VARCHAR(630) COLLATE "en-US-x-icu"`,
-			shape{630, true, `"public"."kine_id_seq"`, math.MaxInt64}, ""},
-		{"en_US", "SERIAL", "INTEGER", "VARCHAR(630)", shape{630, true, `"public"."kine_id_seq"`, math.MaxInt32},
+			shapeOf(630, math.MaxInt64), ""},
+		{"en_US", "SERIAL", "INTEGER", "VARCHAR(630)", shapeOf(630, math.MaxInt32),
 			"LOCALE_PROVIDER icu ICU_LOCALE 'en-US' LOCALE 'C.UTF-8'"},
-		{"C.UTF-8", "SERIAL", "INTEGER", "VARCHAR(630)", shape{630, true, `"public"."kine_id_seq"`, math.MaxInt32},
+		{"C.UTF-8", "SERIAL", "INTEGER", "VARCHAR(630)", shapeOf(630, math.MaxInt32),
 			"LOCALE 'C.UTF-8'"},
 		{"identity", "bigint GENERATED ALWAYS AS IDENTITY", "BIGINT", "text",
-			shape{0, true, `"public"."kine_id_seq"`, math.MaxInt64}, ""},
+			shapeOf(0, math.MaxInt64), ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			needsICU(t, c.key, c.options)
@@ -223,7 +228,7 @@ func TestSchema_RepairsSequence(t *testing.T) {
 			fillOld(t, owner)
 			run(t, owner, c.prepare)
 			k := take(t, pg, database)
-			equal(t, "shape", k.shape, shape{utf8: true, sequence: c.sequence, idMax: math.MaxInt64})
+			equal(t, "shape", k.shape, schema.Shape{UTF8: true, Sequence: c.sequence, MaxID: math.MaxInt64})
 			equal(t, "sequence", one[int64](t, k.conn, "SELECT last_value FROM "+c.sequence), c.last)
 			equal(t, "id", one[int64](t, k.conn,
 				"INSERT INTO kine (name, prev_revision) VALUES ('/new', 0) RETURNING id"), c.last+1)
@@ -245,10 +250,10 @@ func TestSchema_DropsInvalidIndexes(t *testing.T) {
 	}
 	run(t, owner, "CREATE INDEX operators_own ON kine (lease)")
 	k := take(t, pg, database)
-	equal(t, "indexes", indexes(t, k.conn), []string{"kine_pkey", compactIndex, "operators_own"})
+	equal(t, "indexes", indexes(t, k.conn), []string{"kine_pkey", schema.CompactIndex, "operators_own"})
 	run(t, k.conn, "SET enable_seqscan = off") // the table is tiny
 	if plan := one[string](t, k.conn,
-		"EXPLAIN SELECT id FROM kine WHERE name = 'compact_rev_key'"); !strings.Contains(plan, compactIndex) {
+		"EXPLAIN SELECT id FROM kine WHERE name = 'compact_rev_key'"); !strings.Contains(plan, schema.CompactIndex) {
 		t.Errorf("compact_rev_key is looked up by %s", plan)
 	}
 }
@@ -320,7 +325,7 @@ func TestSchema_FollowsSearchPath(t *testing.T) {
 	oldTable(t, owner, "BIGSERIAL", "BIGINT", "text")
 	fillOld(t, owner)
 	k := take(t, pg, database)
-	equal(t, "sequence", k.shape.sequence, `"the kine's"."kine_id_seq"`)
+	equal(t, "sequence", k.shape.Sequence, `"the kine's"."kine_id_seq"`)
 	equal(t, "side tables", one[int64](t, k.conn, `SELECT count(*) FROM pg_tables WHERE schemaname = 'the kine''s'`), 3)
 	k.end(t, pg.Admin(t, database))
 	equal(t, "next", lastCalled(t, owner), 10)

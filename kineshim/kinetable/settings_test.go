@@ -28,7 +28,7 @@ func TestSessions_OverrideConfiguredSettings(t *testing.T) {
 	if err != nil || string(access) != "users" {
 		t.Errorf("access control is read as %q, %v", access, err)
 	}
-	err = s.helpers.with(t.Context(), func(_ context.Context, conn *pgx.Conn) error {
+	err = s.helpers.With(t.Context(), func(_ context.Context, conn *pgx.Conn) error {
 		for name, want := range map[string]string{"client_min_messages": "warning",
 			"default_transaction_isolation": "read committed"} {
 			equal(t, name, one[string](t, conn, "SHOW "+name), want)

@@ -8,6 +8,10 @@
 // contain changes that were never acknowledged.
 //
 // A Reader reads the table on a standby, or on a primary beside its engine.
+//
+// Subpackages have the parts that need no Store: schema and rowname define what is stored, activity
+// finds other users of the database, connpool and pgencode talk to PostgreSQL, and maintenance
+// vacuums and repairs the table.
 package kinetable
 
 import (
@@ -25,6 +29,10 @@ import (
 
 	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/netio/rawio"
+	"kineshim/kineshim/kinetable/activity"
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 const (
@@ -39,11 +47,14 @@ const (
 )
 
 // ErrClosed is the failure of a closed Store.
-var ErrClosed = errors.New("the table is closed")
+var ErrClosed = connpool.ErrClosed
 
 // ErrInDoubt is part of Why's error if it isn't known whether a batch is committed, or if it is
 // committed but may be lost in a failover.
-var ErrInDoubt = errors.New("it is not known whether the batch is durable")
+var ErrInDoubt = connpool.ErrInDoubt
+
+// ErrKineRuns is returned for a table that a running kine uses.
+var ErrKineRuns = activity.ErrKineRuns
 
 // Config configures a Store or Reader.
 type Config struct {
@@ -64,11 +75,11 @@ type Config struct {
 // methods may be called from any.
 type Store struct {
 	log      *slog.Logger
-	shape    shape
-	naming   naming
+	shape    schema.Shape
+	naming   rowname.Naming
 	pipeline *pipeline
-	readers  *pool // read-only
-	helpers  *pool // their commits don't wait for the disk unless they ask for it
+	readers  *connpool.Pool // read-only
+	helpers  *connpool.Pool // their commits don't wait for the disk unless they ask for it
 
 	// identityUpto is the ID up to which every row's ID is its revision, whatever ks_revision says,
 	// because kine has shown it like that.
@@ -114,7 +125,7 @@ func open(ctx context.Context, c Config) (*Store, error) {
 		}
 	}
 	if !c.Continues {
-		err = refuseRunningKine(ctx, session.conn)
+		err = activity.RefuseRunningKine(ctx, session.conn)
 	}
 	if err == nil {
 		err = s.begin(ctx, session)
@@ -123,11 +134,11 @@ func open(ctx context.Context, c Config) (*Store, error) {
 		session.Close()
 		return nil, err
 	}
-	s.readers = newPool(session.config, readers, s.Why, s.checkWriter, readSettings, readStatements)
+	s.readers = connpool.New(session.config, readers, s.Why, s.checkWriter, readSettings, readStatements)
 	if session.reader != nil {
-		s.readers.give(session.reader)
+		s.readers.Give(session.reader)
 	}
-	s.helpers = newPool(session.config, helpers, s.Why, s.checkWriter, map[string]string{
+	s.helpers = connpool.New(session.config, helpers, s.Why, s.checkWriter, map[string]string{
 		"synchronous_commit": "off", "max_parallel_maintenance_workers": "0", // leave the other cores to k3s
 	}, nil)
 	return s, nil
@@ -140,14 +151,14 @@ func (s *Store) begin(ctx context.Context, session *Session) error {
 	if s.shape, err = takeOver(ctx, session, s.log); err != nil {
 		return err
 	}
-	s.naming = naming{maxChars: s.shape.maxNameBytes, utf8: s.shape.utf8}
+	s.naming = rowname.Naming{MaxChars: s.shape.MaxNameBytes, UTF8: s.shape.UTF8}
 	var identityUpto int64
 	if err := conn.QueryRow(ctx, "SELECT identity_upto, lineage FROM kineshim_state").
 		Scan(&identityUpto, &s.lineage); err != nil {
 		return fmt.Errorf("read the state: %w", err)
 	}
 	s.identityUpto.Store(identityUpto)
-	s.pipeline, err = newPipeline(ctx, conn, s.shape.sequence, s)
+	s.pipeline, err = newPipeline(ctx, conn, s.shape.Sequence, s)
 	return err
 }
 
@@ -197,7 +208,7 @@ func (s *Store) Why() error {
 
 // MaxID returns the greatest row ID that the table can hold, which is less than the int64 maximum
 // in old tables. A batch with a greater one makes the Store fail.
-func (s *Store) MaxID() int64 { return s.shape.idMax }
+func (s *Store) MaxID() int64 { return s.shape.MaxID }
 
 func (s *Store) fail(err error) {
 	s.failing.Do(func() {
@@ -226,8 +237,8 @@ func (s *Store) Close() error {
 		}
 		s.fail(ErrClosed)
 		s.pipeline.cut()
-		s.readers.close(deadline)
-		s.helpers.close(deadline)
+		s.readers.Close(deadline)
+		s.helpers.Close(deadline)
 		if err != nil {
 			s.closed = fmt.Errorf("close the table: %w", err)
 		}

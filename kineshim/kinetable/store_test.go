@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/kineshim/kinetable/rowname"
 	"kineshim/testkit/pgtest"
 )
 
@@ -250,7 +251,7 @@ func TestWrite_HugeBatchIsOneTransaction(t *testing.T) {
 		t.Fatalf("%d rows, %+v", len(loaded), meta)
 	}
 	var transactions int
-	if err := s.readers.with(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
+	if err := s.readers.With(t.Context(), func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, "SELECT count(DISTINCT xmin::text) FROM kine WHERE id > 1").Scan(&transactions)
 	}); err != nil || transactions != 1 {
 		t.Fatalf("%d transactions, %v", transactions, err)
@@ -352,7 +353,7 @@ func TestStore_PreservesUnusualKeys(t *testing.T) {
 				t.Fatalf("a missing row has length %v: %v", lengths, err)
 			}
 			for i, row := range rows {
-				if got := lengths[i+1]; got != int64(len(row.Value)) && row.Key != compactKey { // which has its version in it
+				if got := lengths[i+1]; got != int64(len(row.Value)) && row.Key != rowname.CompactKey { // with its version
 					t.Fatalf("the value of %q has length %d, want %d", row.Key, got, len(row.Value))
 				}
 			}
@@ -469,7 +470,7 @@ func TestAdopt_AddsVersionsAndLeases(t *testing.T) {
 // deleteRows deletes rows on a background connection. Unlike Sweep, it leaves the compacted
 // revision unchanged.
 func deleteRows(ctx context.Context, s *Store, ids []int64) error {
-	return s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	return s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, deleteSQL, ids)
 		return err
 	})

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strings"
+
+	"kineshim/kineshim/kinetable/pgencode"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // storedRow is a row as it is stored: kine's columns as kine writes them, then ours, where 0 is
@@ -30,7 +32,7 @@ type storedRow struct {
 // stored returns rows[i] in its stored form. The rows before it belong to the same batch. At least
 // one of our columns is set, which distinguishes the row from kine's. If no other is, that is
 // ks_create, which means nothing in a row that creates or deletes a key.
-func stored(n naming, rows []Row, i int) storedRow {
+func stored(n rowname.Naming, rows []Row, i int) storedRow {
 	r := fields(n, rows, i)
 	if r.attempt == 0 && r.ksRevision == 0 && r.ksVersion == 0 && r.ksCreate == 0 && r.ksLease == 0 && !r.escaped {
 		r.ksCreate = rows[i].Revision
@@ -38,10 +40,10 @@ func stored(n naming, rows []Row, i int) storedRow {
 	return r
 }
 
-func fields(n naming, rows []Row, i int) storedRow {
+func fields(n rowname.Naming, rows []Row, i int) storedRow {
 	row := &rows[i]
 	r := storedRow{id: row.ID, prevRevision: row.PrevID, key: row.Key, attempt: row.Attempt}
-	r.name, r.escaped = n.name(row.Key)
+	r.name, r.escaped = n.Name(row.Key)
 	if row.Revision != row.ID {
 		r.ksRevision = row.Revision
 	}
@@ -50,8 +52,8 @@ func fields(n naming, rows []Row, i int) storedRow {
 	} else {
 		r.lease, r.ksLease = clip(row.TTL), row.Lease
 		r.value = row.Value
-		if row.Key == compactKey {
-			r.value = encodeVersion(row.Version, row.Value)
+		if row.Key == rowname.CompactKey {
+			r.value = rowname.EncodeVersion(row.Version, row.Value)
 		}
 	}
 	switch {
@@ -74,7 +76,7 @@ func fields(n naming, rows []Row, i int) storedRow {
 		}
 	}
 	r.oldValue, r.fetch = row.OldValue, row.FetchOld
-	if row.FetchOld || row.Key == compactKey { // its stored value isn't the client's
+	if row.FetchOld || row.Key == rowname.CompactKey { // its stored value isn't the client's
 		r.oldValue, r.fetch = storedValue(rows[:i], row.PrevID)
 	}
 	return r
@@ -87,8 +89,8 @@ func storedValue(rows []Row, id int64) (value []byte, fetch bool) {
 	switch {
 	case !found:
 		return nil, id != 0
-	case rows[i].Key == compactKey && !rows[i].Deleted:
-		return encodeVersion(rows[i].Version, rows[i].Value), false
+	case rows[i].Key == rowname.CompactKey && !rows[i].Deleted:
+		return rowname.EncodeVersion(rows[i].Version, rows[i].Value), false
 	}
 	return rows[i].Value, false
 }
@@ -98,30 +100,27 @@ func clip(ttl int64) int64 { return min(max(ttl, 0), math.MaxInt32) }
 
 // encode writes the columns in the order of kineColumns and ourColumns, for ID and revision columns
 // of 4 or 8 bytes.
-func (r *storedRow) encode(w *wire, idBytes, revisionBytes int) {
-	w.sized(r.id, idBytes)
-	w.text(r.name)
-	w.integer(r.created)
-	w.integer(r.deleted)
-	w.sized(r.createRevision, revisionBytes)
-	w.sized(r.prevRevision, revisionBytes)
-	w.integer(r.lease)
-	w.nonEmpty(r.value)
-	w.nonEmpty(r.oldValue)
-	w.nonZero(r.ksRevision)
-	w.nonZero(r.ksVersion)
-	w.nonZero(r.ksCreate)
-	w.nonZero(r.ksLease)
+func (r *storedRow) encode(w *pgencode.Buffer, idBytes, revisionBytes int) {
+	w.Sized(r.id, idBytes)
+	w.Text(r.name)
+	w.Integer(r.created)
+	w.Integer(r.deleted)
+	w.Sized(r.createRevision, revisionBytes)
+	w.Sized(r.prevRevision, revisionBytes)
+	w.Integer(r.lease)
+	w.NonEmpty(r.value)
+	w.NonEmpty(r.oldValue)
+	w.NonZero(r.ksRevision)
+	w.NonZero(r.ksVersion)
+	w.NonZero(r.ksCreate)
+	w.NonZero(r.ksLease)
 	r.encodeKey(w)
 }
 
-func (r *storedRow) encodeKey(w *wire) {
+func (r *storedRow) encodeKey(w *pgencode.Buffer) {
 	if r.escaped {
-		w.text(r.key)
+		w.Text(r.key)
 	} else {
-		w.null()
+		w.Null()
 	}
 }
-
-// quote returns an SQL literal. standard_conforming_strings is on in all supported versions.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }

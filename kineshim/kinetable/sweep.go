@@ -7,12 +7,15 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // maxFixes limits one transaction of Adopt to a fraction of a second.
 const maxFixes = 2000
 
-const deleteSQL = `DELETE FROM kine WHERE id = ANY ($1::bigint[]) AND name <> '` + compactName + `'`
+const deleteSQL = `DELETE FROM kine WHERE id = ANY ($1::bigint[]) AND name <> '` + rowname.Compact + `'`
 
 // targetBytes is the length of a target.
 const targetBytes = 16
@@ -28,7 +31,7 @@ func target(id, revision int64) []byte {
 // ahead, if the history was forked or if a revision was compacted before its rows were deleted.
 const sweepSQL = `UPDATE kine SET prev_revision = $1::bigint, ks_create = $1::bigint, ks_revision = CASE
 	WHEN coalesce(ks_create, 0) = coalesce(prev_revision, 0) THEN GREATEST(ks_revision, $2::bigint) ELSE $2::bigint END
-	WHERE name = '` + compactName + `' AND (prev_revision, ks_create) IS DISTINCT FROM ($1::bigint, $1::bigint)`
+	WHERE name = '` + rowname.Compact + `' AND (prev_revision, ks_create) IS DISTINCT FROM ($1::bigint, $1::bigint)`
 
 // Sweep removes rows and, in the same transaction, tells kine that everything up to row upto, of
 // the revision, is compacted. With these rows gone, no row is left that was replaced or deleted up
@@ -38,8 +41,8 @@ const sweepSQL = `UPDATE kine SET prev_revision = $1::bigint, ks_create = $1::bi
 // When it returns nil, it is as durable as Write. It has to be: the caller then forgets the rows,
 // and would never delete those that a crash brings back.
 func (s *Store) Sweep(ctx context.Context, ids []int64, upto, revision int64) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return synchronously(ctx, conn, func(tx pgx.Tx) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return connpool.Synchronously(ctx, conn, func(tx pgx.Tx) error {
 			if len(ids) > 0 {
 				if _, err := tx.Exec(ctx, deleteSQL, ids); err != nil {
 					return err
@@ -58,7 +61,7 @@ func (s *Store) Sweep(ctx context.Context, ids []int64, upto, revision int64) er
 // SaveLeaseClock stores the lease clock, unless the stored one is later. It doesn't wait for the
 // disk.
 func (s *Store) SaveLeaseClock(ctx context.Context, d time.Duration) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, `UPDATE kineshim_state SET lease_clock_ms = $1, `+keepDigest+` WHERE lease_clock_ms < $1`,
 			d.Milliseconds())
 		return err
@@ -73,7 +76,7 @@ func (s *Store) SaveLeaseClock(ctx context.Context, d time.Duration) error {
 // may be repeated after an error. When it returns nil, everything is as durable as after Write and
 // Done.
 func (s *Store) Adopt(ctx context.Context, versions []VersionFix, leases []LeaseFix) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		for first := 0; first < len(versions); first += maxFixes {
 			part := versions[first:min(first+maxFixes, len(versions))]
 			ids, values := make([]int64, len(part)), make([]int64, len(part))
@@ -103,7 +106,7 @@ func (s *Store) Adopt(ctx context.Context, versions []VersionFix, leases []Lease
 }
 
 func adopt(ctx context.Context, conn *pgx.Conn, column string, ids, values []int64) error {
-	return synchronously(ctx, conn, func(tx pgx.Tx) error {
+	return connpool.Synchronously(ctx, conn, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `UPDATE kine SET `+column+` = u.value FROM unnest($1::bigint[], $2::bigint[]) AS u(id, value)
 			WHERE kine.id = u.id AND `+column+` IS DISTINCT FROM u.value`, ids, values)
 		return err

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/internal/timers"
+	"kineshim/kineshim/kinetable/activity"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 const (
@@ -54,11 +56,11 @@ var enterSQL = fmt.Sprintf(`SET synchronous_commit = on;
 	SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL;
 	SELECT set_config(name, 'lz4', false) FROM pg_settings WHERE name = 'default_toast_compression'
 		AND 'lz4' = ANY (enumvals);
-	SELECT CASE WHEN pg_try_advisory_lock(%[1]d) THEN %[2]s END;`, engineLock, sessionLockSQL)
+	SELECT CASE WHEN pg_try_advisory_lock(%[1]d) THEN %[2]s END;`, schema.EngineLock, sessionLockSQL)
 
 // sessionLockSQL runs only while the engine lock is held, so it doesn't wait long.
 var sessionLockSQL = fmt.Sprintf("concat(pg_advisory_lock(%d, nullif(current_setting('%s', true), '')::integer), "+
-	"set_config('%s', 'on', false))", sessionLockClass, sessionSetting, writerSetting)
+	"set_config('%s', 'on', false))", schema.SessionLockClass, schema.SessionSetting, schema.WriterSetting)
 
 // takeOver makes kine's table ours in the session that will write, before it is hijacked. It
 // returns when the session holds the engine lock, no other session is writing and everything is in
@@ -67,13 +69,32 @@ var sessionLockSQL = fmt.Sprintf("concat(pg_advisory_lock(%d, nullif(current_set
 //
 // Every query for the row compact_rev_key contains the name as a literal: then a partial index
 // serves it, rather than a scan of the table.
-func takeOver(ctx context.Context, session *Session, log *slog.Logger) (shape, error) {
+func takeOver(ctx context.Context, session *Session, log *slog.Logger) (schema.Shape, error) {
 	t := &takeover{Session: session, log: log}
 	sh, err := t.run(ctx)
 	if err != nil {
-		return shape{}, fmt.Errorf("take the table over: %w", err)
+		return schema.Shape{}, fmt.Errorf("take the table over: %w", err)
 	}
 	return sh, nil
+}
+
+// inspection is what a takeover finds.
+type inspection struct {
+	activity.Snapshot
+	schema.Catalog
+}
+
+// check returns why the database can't be used, and what to do about it.
+func (s *inspection) check() error {
+	switch {
+	case s.InRecovery:
+		return errors.New("this PostgreSQL is a standby")
+	case s.Session == 0:
+		return errors.New("the connection has no session number of its engine")
+	case s.SynchronousCommit != "on":
+		return fmt.Errorf("synchronous_commit is %q although it was set to on", s.SynchronousCommit)
+	}
+	return s.Catalog.Check()
 }
 
 // takeover is one running takeover.
@@ -82,45 +103,45 @@ type takeover struct {
 	log *slog.Logger
 }
 
-func (t *takeover) run(ctx context.Context) (shape, error) {
+func (t *takeover) run(ctx context.Context) (schema.Shape, error) {
 	s, err := t.enter(ctx)
 	if err != nil {
-		return shape{}, err
+		return schema.Shape{}, err
 	}
 	if s.InRecovery || s.Session == 0 {
-		return shape{}, s.check()
+		return schema.Shape{}, s.check()
 	}
 	if !s.Locked {
 		if s, err = t.waitForLock(ctx); err != nil {
-			return shape{}, err
+			return schema.Shape{}, err
 		}
 	}
 	t.warnOfOthers(s)
 	for range rounds {
 		if err := s.check(); err != nil {
-			return shape{}, err
+			return schema.Shape{}, err
 		}
-		todo := s.pending()
+		todo := s.Pending()
 		if len(todo) == 0 {
 			if err := t.waitForWriters(ctx, s); err != nil {
-				return shape{}, err
+				return schema.Shape{}, err
 			}
-			c, err := t.contents(ctx, &s.catalog)
+			c, err := t.contents(ctx, &s.Catalog)
 			if err != nil {
-				return shape{}, err
+				return schema.Shape{}, err
 			}
 			if c.States == 1 && len(c.Compact) == 1 {
 				return t.finish(ctx, s, c)
 			}
 		}
 		if err := t.change(ctx, s, todo); err != nil {
-			return shape{}, err
+			return schema.Shape{}, err
 		}
 		if s, err = t.inspect(ctx, ""); err != nil {
-			return shape{}, err
+			return schema.Shape{}, err
 		}
 	}
-	return shape{}, fmt.Errorf("another process keeps changing kine's table: %s", strings.Join(s.pending(), "; "))
+	return schema.Shape{}, fmt.Errorf("another process keeps changing kine's table: %s", strings.Join(s.Pending(), "; "))
 }
 
 // enter runs enterSQL and inspects the database. It uses the catalog from the rehearsal, unless a
@@ -129,8 +150,8 @@ func (t *takeover) enter(ctx context.Context) (*inspection, error) {
 	if t.rehearsed == nil {
 		return t.inspect(ctx, enterSQL)
 	}
-	s := &inspection{catalog: *t.rehearsed}
-	if err := t.ask(ctx, enterSQL+t.activitySQL, &s.activity); err != nil {
+	s := &inspection{Catalog: *t.rehearsed}
+	if err := t.ask(ctx, enterSQL+t.activitySQL, &s.Snapshot); err != nil {
 		return nil, fmt.Errorf("inspect sessions: %w", err)
 	}
 	if s.KineMayWrite {
@@ -141,29 +162,29 @@ func (t *takeover) enter(ctx context.Context) (*inspection, error) {
 
 // finish raises the sequence if it is behind, so that kine could continue. It never lowers it,
 // since the newest rows may be compacted.
-func (t *takeover) finish(ctx context.Context, s *inspection, c contents) (shape, error) {
-	sh := s.shape()
+func (t *takeover) finish(ctx context.Context, s *inspection, c contents) (schema.Shape, error) {
+	sh := s.Shape()
 	if last := s.Table.Sequence.Last; last == nil || *last < c.Last {
 		if _, err := t.conn.Exec(ctx, setSequence(s, c.Last)); err != nil {
-			return shape{}, fmt.Errorf("set the sequence: %w", err)
+			return schema.Shape{}, fmt.Errorf("set the sequence: %w", err)
 		}
 	}
-	if float64(c.Last) > warnShare*float64(sh.idMax) {
-		t.log.Warn("the table is running out of row IDs", "last", c.Last, "greatest", sh.idMax, "do", fmt.Sprintf(
+	if float64(c.Last) > warnShare*float64(sh.MaxID) {
+		t.log.Warn("the table is running out of row IDs", "last", c.Last, "greatest", sh.MaxID, "do", fmt.Sprintf(
 			"stop kineshim and run: ALTER TABLE %s %s; ALTER SEQUENCE %s AS BIGINT;",
-			s.qualified("kine"), widenColumns, sh.sequence))
+			s.Qualified("kine"), widenColumns, sh.Sequence))
 	}
 	return sh, nil
 }
 
 func setSequence(s *inspection, last int64) string {
-	return fmt.Sprintf("SELECT setval(%s, %d)", quote(s.Table.Sequence.qualified()), last)
+	return fmt.Sprintf("SELECT setval(%s, %d)", schema.Quote(s.Table.Sequence.Qualified()), last)
 }
 
 // inspect runs statements and then inspects the database, in one round trip.
 func (t *takeover) inspect(ctx context.Context, before string) (*inspection, error) {
 	s := new(inspection)
-	if err := t.ask(ctx, before+t.activitySQL+";"+t.catalogSQL, &s.activity, &s.catalog); err != nil {
+	if err := t.ask(ctx, before+t.activitySQL+";"+t.catalogSQL, &s.Snapshot, &s.Catalog); err != nil {
 		return nil, fmt.Errorf("read the catalog: %w", err)
 	}
 	return s, nil
@@ -201,11 +222,11 @@ func (t *takeover) waitForLock(ctx context.Context) (*inspection, error) {
 	begin, end := time.Now(), until(ctx, lockTimeout)
 	var said []int
 	for {
-		holders, err := t.backends(ctx, "granted AND "+isEngineLock)
+		holders, err := t.backends(ctx, "granted AND "+schema.IsEngineLock)
 		if err != nil {
 			return nil, err
 		}
-		who := describe(holders)
+		who := activity.Describe(holders)
 		if now := pids(holders); !slices.Equal(now, said) {
 			t.log.Warn("waiting for the lock on kine's table", "holder", who)
 			said = now
@@ -217,7 +238,7 @@ func (t *takeover) waitForLock(ctx context.Context) (*inspection, error) {
 		}
 		s, err := t.inspect(ctx,
 			fmt.Sprintf("SET lock_timeout = %d; SELECT pg_advisory_lock(%d); SET lock_timeout = 0; SELECT %s; ",
-				max(1, min(left, lockTry).Milliseconds()), engineLock, sessionLockSQL))
+				max(1, min(left, lockTry).Milliseconds()), schema.EngineLock, sessionLockSQL))
 		if !isLockTimeout(err) {
 			return s, err
 		}
@@ -230,8 +251,8 @@ func isLockTimeout(err error) bool {
 }
 
 // backends returns the other sessions whose locks a condition on pg_locks selects.
-func (t *takeover) backends(ctx context.Context, condition string) ([]backend, error) {
-	var found []backend
+func (t *takeover) backends(ctx context.Context, condition string) ([]activity.Backend, error) {
+	var found []activity.Backend
 	err := t.ask(ctx, `SELECT coalesce(json_agg(json_build_object('pid', coalesce(l.pid, 0), 'application',
 		coalesce(a.application_name, ''), 'user', coalesce(a.usename, ''), 'state', coalesce(a.state, ''), 'mode', l.mode,
 		'transaction', l.virtualtransaction)), '[]')
@@ -243,20 +264,8 @@ func (t *takeover) backends(ctx context.Context, condition string) ([]backend, e
 	return found, nil
 }
 
-func describe(sessions []backend) string {
-	var names []string
-	for _, b := range sessions {
-		names = append(names, b.String())
-	}
-	slices.Sort(names)
-	if names = slices.Compact(names); len(names) == 0 {
-		return "a session that has just ended"
-	}
-	return strings.Join(names, ", ")
-}
-
 // pids returns the process IDs, to tell whether a log line would be new.
-func pids(sessions []backend) []int {
+func pids(sessions []activity.Backend) []int {
 	var all []int
 	for _, b := range sessions {
 		all = append(all, b.PID)
@@ -270,7 +279,7 @@ func pids(sessions []backend) []int {
 func (t *takeover) warnOfOthers(s *inspection) {
 	if len(s.Others) > 0 {
 		t.log.Warn("unexpected sessions are connected to kine's database; only kineshim should use it",
-			"sessions", describe(s.Others))
+			"sessions", activity.Describe(s.Others))
 	}
 }
 
@@ -282,9 +291,10 @@ func (t *takeover) waitForWriters(ctx context.Context, s *inspection) error {
 	}
 	var transactions []string
 	for _, w := range s.Writers {
-		transactions = append(transactions, quote(w.Transaction))
+		transactions = append(transactions, schema.Quote(w.Transaction))
 	}
-	condition := isWriter + " AND locktype = 'relation' AND relation = to_regclass('kine') AND virtualtransaction IN (" +
+	condition := activity.IsWriter +
+		" AND locktype = 'relation' AND relation = to_regclass('kine') AND virtualtransaction IN (" +
 		strings.Join(transactions, ", ") + ")"
 	for begin, end := time.Now(), until(ctx, lockTimeout); ; {
 		writers, err := t.backends(ctx, condition)
@@ -292,7 +302,7 @@ func (t *takeover) waitForWriters(ctx context.Context, s *inspection) error {
 			return err
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("kine's table is being written to by %s: timeout after %v", describe(writers),
+			return fmt.Errorf("kine's table is being written to by %s: timeout after %v", activity.Describe(writers),
 				time.Since(begin).Round(100*time.Millisecond))
 		}
 		if !timers.Sleep(ctx, pollEvery) {
@@ -316,7 +326,7 @@ func (t *takeover) change(ctx context.Context, s *inspection, todo []string) err
 		if whoErr != nil {
 			return whoErr
 		}
-		who := describe(users)
+		who := activity.Describe(users)
 		if left <= tableTry {
 			return fmt.Errorf("kine's table must be changed, but it is in use by %s: timeout after %v", who,
 				time.Since(begin).Round(100*time.Millisecond))
@@ -339,7 +349,7 @@ func (t *takeover) changeOnce(ctx context.Context, s *inspection, todo []string,
 	defer func() { _ = tx.Rollback(ctx) }() // no effect after a commit
 	prepare := []string{fmt.Sprintf("SET LOCAL lock_timeout = %d", wait.Milliseconds())}
 	if s.Table != nil {
-		prepare = append(prepare, fmt.Sprintf("LOCK TABLE %s IN ACCESS EXCLUSIVE MODE", s.qualified("kine")))
+		prepare = append(prepare, fmt.Sprintf("LOCK TABLE %s IN ACCESS EXCLUSIVE MODE", s.Qualified("kine")))
 	}
 	if _, err := tx.Exec(ctx, strings.Join(append(prepare, todo...), ";\n")); err != nil {
 		return fmt.Errorf("change kine's table: %w", err)

@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/damage"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // contents summarizes the table's rows.
@@ -26,9 +28,9 @@ const contentsSQL = `SELECT json_build_object(
 		FROM %[1]s WHERE name = 'compact_rev_key'),
 	'states', (SELECT count(*) FROM %[2]s))`
 
-func (s *Session) contents(ctx context.Context, of *catalog) (contents, error) {
+func (s *Session) contents(ctx context.Context, of *schema.Catalog) (contents, error) {
 	var c contents
-	if err := s.ask(ctx, fmt.Sprintf(contentsSQL, of.qualified("kine"), of.qualified(stateTable)), &c); err != nil {
+	if err := s.ask(ctx, fmt.Sprintf(contentsSQL, of.Qualified("kine"), of.Qualified(schema.StateTable)), &c); err != nil {
 		return c, fmt.Errorf("read the table: %w", err)
 	}
 	return c, nil
@@ -41,9 +43,9 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *inspection) erro
 	if err != nil {
 		return err
 	}
-	table, state := now.qualified("kine"), now.qualified(stateTable)
+	table, state := now.Qualified("kine"), now.Qualified(schema.StateTable)
 	if before.Digest && (before.Table == nil || len(before.Table.Kine) == 0) {
-		if err := t.refuseLosses(ctx, &now.catalog); err != nil {
+		if err := t.refuseLosses(ctx, &now.Catalog); err != nil {
 			return err
 		}
 	}
@@ -55,12 +57,12 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *inspection) erro
 			return err
 		}
 	}
-	if before.Table != nil && before.Table.has("ks_revision") { // otherwise there is no need to look at all rows
+	if before.Table != nil && before.Table.Has("ks_revision") { // otherwise there is no need to look at all rows
 		if err := t.adoptKineRevisions(ctx, tx, table, state, len(before.Table.Kine) > 0); err != nil {
 			return err
 		}
 	}
-	c, err := t.contents(ctx, &now.catalog)
+	c, err := t.contents(ctx, &now.Catalog)
 	if err != nil {
 		return err
 	}
@@ -86,14 +88,14 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *inspection) erro
 
 // refuseLosses returns an error if a table with digests lacks a row that fill would create. That would
 // hide the damage, and a new state has no users.
-func (t *takeover) refuseLosses(ctx context.Context, of *catalog) error {
+func (t *takeover) refuseLosses(ctx context.Context, of *schema.Catalog) error {
 	s, err := readState(ctx, t.conn)
 	if err != nil || !s.meta.Digest.Known {
 		return err
 	}
 	c, err := t.contents(ctx, of)
 	if err == nil && len(c.Compact) != 1 {
-		err = damage.Mismatch("there are %d rows named %s", len(c.Compact), compactName)
+		err = damage.Mismatch("there are %d rows named %s", len(c.Compact), rowname.Compact)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5"
 
+	"kineshim/kineshim/kinetable/schema"
 	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )
@@ -99,7 +100,7 @@ func (r *records) lines(part string) []string {
 type taken struct {
 	conn   *pgx.Conn
 	config *pgx.ConnConfig
-	shape  shape
+	shape  schema.Shape
 	log    *records
 }
 
@@ -109,7 +110,7 @@ func tryTake(ctx context.Context, t testing.TB, pg *pgtest.Server, database stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	ownSession(config)
+	schema.OwnSession(config)
 	conn, err := pgx.ConnectConfig(soon(t), config.Copy())
 	if err != nil {
 		t.Fatal(err)
@@ -209,7 +210,7 @@ func lastCalled(t testing.TB, conn *pgx.Conn) int64 {
 
 func equal[T any](t testing.TB, what string, got, want T) {
 	t.Helper()
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(shape{}), cmpopts.EquateEmpty()); diff != "" {
+	if diff := cmp.Diff(want, got, cmpopts.EquateEmpty()); diff != "" {
 		t.Errorf("%s (-want +got):\n%s", what, diff)
 	}
 }
@@ -365,7 +366,7 @@ func BenchmarkTakeOver(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				ownSession(config)
+				schema.OwnSession(config)
 				conn, err := pgx.ConnectConfig(soon(b), config)
 				if err == nil && open {
 					_, err = takeOver(soon(b), newSession(conn), slog.New(slog.DiscardHandler))

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/pgencode"
 )
 
 const (
@@ -19,8 +21,8 @@ const (
 // that is missing.
 func (s *Store) ValueLengths(ctx context.Context, ids []int64) ([]int64, error) {
 	lengths := make([]int64, 0, len(ids))
-	err := s.readers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return query(ctx, conn, selectLengths, [][]byte{bigintArray(ids)}, 1, func(f [][]byte) error {
+	err := s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return query(ctx, conn, selectLengths, [][]byte{pgencode.BigintArray(ids)}, 1, func(f [][]byte) error {
 			lengths = append(lengths, bigint(f[0]))
 			return nil
 		})

@@ -6,6 +6,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"kineshim/kineshim/kinetable/pgencode"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 const (
@@ -54,9 +58,9 @@ const oldValue = `(SELECT p.value FROM (SELECT) one LEFT JOIN kine p ON p.id = %
 	WHERE 1 / (p.id IS NOT DISTINCT FROM %[1]s)::int = 1)`
 
 func writeStatements(sequence string) map[string]string {
-	sequence = quote(sequence)
+	sequence = schema.Quote(sequence)
 	const insert = `INSERT INTO kine (` + kineColumns + `, ` + ourColumns + `, ` + attemptColumn + `, ` +
-		digestColumn + `)`
+		schema.DigestColumn + `)`
 	return map[string]string{
 		insertOne: insert + ` SELECT
 			CASE WHEN ` + fmt.Sprintf(chain, "$15::text", "$16::text") + ` THEN setval(` + sequence + `, $1::bigint) END,
@@ -79,7 +83,7 @@ func writeStatements(sequence string) map[string]string {
 					WHERE s.linked AND s.last IS NOT NULL`,
 		link: `SELECT ` + fmt.Sprintf(chain, "$1::text", "$2::text"),
 		// prev_revision, which kine uses, doesn't change here: see Sweep.
-		compact: `UPDATE kine SET ks_key = $1::bytea WHERE name = '` + compactName + `'`,
+		compact: `UPDATE kine SET ks_key = $1::bytea WHERE name = '` + rowname.Compact + `'`,
 		leases: `INSERT INTO kineshim_lease (id, ttl, expires_ms) SELECT *
 			FROM unnest($1::bigint[], $2::bigint[], $3::bigint[])
 			ON CONFLICT (id) DO UPDATE SET ttl = EXCLUDED.ttl, expires_ms = EXCLUDED.expires_ms`,
@@ -99,13 +103,13 @@ func (s *Store) Write(b Batch) error {
 		return err
 	}
 	p := s.pipeline
-	p.out.buf, p.counts = p.out.buf[:0], nil
+	p.out.Buf, p.counts = p.out.Buf[:0], nil
 	before := p.batch
 	p.batch++
 	if len(b.Rows) == 0 {
-		at := p.out.bind(link, 2)
+		at := p.out.Bind(link, 2)
 		p.link(before, p.batch)
-		p.out.execute(at)
+		p.out.Execute(at)
 		p.counts = append(p.counts, noCount)
 	}
 	if p.digest != nil {
@@ -123,22 +127,22 @@ func (s *Store) Write(b Batch) error {
 		if first+n == len(rows) {
 			p.digest.writeSum(&p.out, &b)
 		} else {
-			p.out.null()
+			p.out.Null()
 		}
-		p.out.execute(at)
+		p.out.Execute(at)
 		p.counts = append(p.counts, int64(n))
 		first += n
 		p.lastID.Store(rows[first-1].ID)
 	}
 	if b.Compact != 0 {
-		at := p.out.bind(compact, 1)
-		p.out.bytes(target(b.Compact, b.CompactRevision))
-		p.out.execute(at)
+		at := p.out.Bind(compact, 1)
+		p.out.Bytes(target(b.Compact, b.CompactRevision))
+		p.out.Execute(at)
 		p.counts = append(p.counts, 1)
 	}
 	p.leases(b)
 	p.state(&b)
-	p.out.sync()
+	p.out.Sync()
 	return p.send(expected{counts: p.counts})
 }
 
@@ -162,88 +166,88 @@ func chunk(rows []Row) int {
 // link writes the two values of the chain.
 func (p *pipeline) link(before, batch int64) {
 	var digits [20]byte
-	p.out.bytes(decimal(digits[:0], before))
-	p.out.bytes(decimal(digits[:0], batch))
+	p.out.Bytes(decimal(digits[:0], before))
+	p.out.Bytes(decimal(digits[:0], batch))
 }
 
 // insertOne begins the statement for rows[i]. The digest must follow, then execute with the result.
-func (p *pipeline) insertOne(n naming, rows []Row, i int, before int64) (at int) {
+func (p *pipeline) insertOne(n rowname.Naming, rows []Row, i int, before int64) (at int) {
 	w := &p.out
 	r := stored(n, rows, i)
-	at = w.bind(insertOne, 19)
+	at = w.Bind(insertOne, 19)
 	r.encode(w, 8, 8)
 	p.link(before, p.batch)
-	w.boolean(r.fetch)
-	w.nonZero(r.attempt)
+	w.Boolean(r.fetch)
+	w.NonZero(r.attempt)
 	return at
 }
 
 // insertMany is insertOne for rows[first:first+count], in one array for each column.
-func (p *pipeline) insertMany(n naming, rows []Row, first, count int, before int64) (at int) {
+func (p *pipeline) insertMany(n rowname.Naming, rows []Row, first, count int, before int64) (at int) {
 	w := &p.out
 	all := make([]storedRow, count)
 	for i := range all {
 		all[i] = stored(n, rows, first+i)
 	}
-	at = w.bind(insertMany, 20)
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.bigint(r.id) })
-	column(w, pgtype.TextOID, all, func(w *wire, r *storedRow) { w.text(r.name) })
-	column(w, pgtype.Int4OID, all, func(w *wire, r *storedRow) { w.integer(r.created) })
-	column(w, pgtype.Int4OID, all, func(w *wire, r *storedRow) { w.integer(r.deleted) })
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.bigint(r.createRevision) })
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.bigint(r.prevRevision) })
-	column(w, pgtype.Int4OID, all, func(w *wire, r *storedRow) { w.integer(r.lease) })
-	column(w, pgtype.ByteaOID, all, func(w *wire, r *storedRow) { w.nonEmpty(r.value) })
-	column(w, pgtype.ByteaOID, all, func(w *wire, r *storedRow) { w.nonEmpty(r.oldValue) })
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.nonZero(r.ksRevision) })
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.nonZero(r.ksVersion) })
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.nonZero(r.ksCreate) })
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.nonZero(r.ksLease) })
-	column(w, pgtype.ByteaOID, all, func(w *wire, r *storedRow) { r.encodeKey(w) })
+	at = w.Bind(insertMany, 20)
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.Bigint(r.id) })
+	column(w, pgtype.TextOID, all, func(w *pgencode.Buffer, r *storedRow) { w.Text(r.name) })
+	column(w, pgtype.Int4OID, all, func(w *pgencode.Buffer, r *storedRow) { w.Integer(r.created) })
+	column(w, pgtype.Int4OID, all, func(w *pgencode.Buffer, r *storedRow) { w.Integer(r.deleted) })
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.Bigint(r.createRevision) })
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.Bigint(r.prevRevision) })
+	column(w, pgtype.Int4OID, all, func(w *pgencode.Buffer, r *storedRow) { w.Integer(r.lease) })
+	column(w, pgtype.ByteaOID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonEmpty(r.value) })
+	column(w, pgtype.ByteaOID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonEmpty(r.oldValue) })
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonZero(r.ksRevision) })
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonZero(r.ksVersion) })
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonZero(r.ksCreate) })
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonZero(r.ksLease) })
+	column(w, pgtype.ByteaOID, all, func(w *pgencode.Buffer, r *storedRow) { r.encodeKey(w) })
 	p.link(before, p.batch)
-	column(w, pgtype.BoolOID, all, func(w *wire, r *storedRow) {
+	column(w, pgtype.BoolOID, all, func(w *pgencode.Buffer, r *storedRow) {
 		if r.fetch {
-			w.boolean(true)
+			w.Boolean(true)
 		} else {
-			w.null()
+			w.Null()
 		}
 	})
-	w.bigint(all[count-1].id)
-	column(w, pgtype.Int8OID, all, func(w *wire, r *storedRow) { w.nonZero(r.attempt) })
+	w.Bigint(all[count-1].id)
+	column(w, pgtype.Int8OID, all, func(w *pgencode.Buffer, r *storedRow) { w.NonZero(r.attempt) })
 	return at
 }
 
 // column writes an array, or NULL if all its elements are: the statement treats both alike.
-func column(w *wire, oid uint32, all []storedRow, one func(*wire, *storedRow)) {
-	at := w.array(oid, len(all))
-	first := len(w.buf)
+func column(w *pgencode.Buffer, oid uint32, all []storedRow, one func(*pgencode.Buffer, *storedRow)) {
+	at := w.Array(oid, len(all))
+	first := len(w.Buf)
 	for i := range all {
 		one(w, &all[i])
 	}
-	if len(w.buf) == first+4*len(all) {
-		w.buf = w.buf[:at-4]
-		w.null()
+	if len(w.Buf) == first+4*len(all) {
+		w.Buf = w.Buf[:at-4]
+		w.Null()
 		return
 	}
-	w.endArray(at)
+	w.EndArray(at)
 }
 
 // leases adds the statements for the batch's leases.
 func (p *pipeline) leases(b Batch) {
 	w := &p.out
 	if len(b.Revoked) > 0 {
-		at := w.bind(revoke, 1)
-		w.bigints(b.Revoked)
-		w.execute(at)
+		at := w.Bind(revoke, 1)
+		w.Bigints(b.Revoked)
+		w.Execute(at)
 		p.counts = append(p.counts, noCount)
 	}
 	if len(b.Leases) > 0 {
 		ids, ttls, expires := leaseColumns(b.Leases)
-		at := w.bind(leases, 3)
-		w.bigints(ids)
-		w.bigints(ttls)
-		w.bigints(expires)
-		w.execute(at)
+		at := w.Bind(leases, 3)
+		w.Bigints(ids)
+		w.Bigints(ttls)
+		w.Bigints(expires)
+		w.Execute(at)
 		p.counts = append(p.counts, int64(len(ids)))
 	}
 }
@@ -254,31 +258,31 @@ func (p *pipeline) state(b *Batch) {
 		return
 	}
 	w := &p.out
-	at := w.bind(setState, 3)
-	w.bigint(b.LeaseClock.Milliseconds())
+	at := w.Bind(setState, 3)
+	w.Bigint(b.LeaseClock.Milliseconds())
 	if b.Access != nil {
-		w.bytes(b.Access)
+		w.Bytes(b.Access)
 	} else {
-		w.null()
+		w.Null()
 	}
 	p.digest.writeStored(w, b, p.lastID.Load())
-	w.execute(at)
+	w.Execute(at)
 	p.counts = append(p.counts, 1)
 }
 
 // closing writes the two statements for Close: they set kine's next ID, and release the locks.
 func (p *pipeline) closing() {
 	if last := p.lastID.Load(); last > 0 {
-		at := p.out.bind(setLast, 1)
-		p.out.bigint(last)
-		p.out.execute(at)
+		at := p.out.Bind(setLast, 1)
+		p.out.Bigint(last)
+		p.out.Execute(at)
 	} else { // the table was never loaded
-		at := p.out.bind(revoke, 1)
-		p.out.bigints([]int64{0})
-		p.out.execute(at)
+		at := p.out.Bind(revoke, 1)
+		p.out.Bigints([]int64{0})
+		p.out.Execute(at)
 	}
-	p.out.execute(p.out.bind(unlock, 0))
-	p.out.sync()
+	p.out.Execute(p.out.Bind(unlock, 0))
+	p.out.Sync()
 }
 
 // leaseColumns returns the leases by column. Of several with the same ID, it keeps the last,

@@ -1,9 +1,10 @@
-package kinetable
+package maintenance
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -12,6 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/timers"
+	"kineshim/kineshim/kinetable/connpool"
+	"kineshim/kineshim/kinetable/rowname"
 )
 
 // VACUUM returns only the empty pages at the end of a file to the file system. So Defragment moves
@@ -22,13 +25,13 @@ import (
 //
 // A move changes no row's content, so it may be interrupted anywhere, and no reader notices it.
 const (
-	// moveRows and moveBytes limit one move of large rows, and so how long a write waits behind its WAL.
-	moveRows, moveBytes = 500, 2 << 20
+	// moveRows and MoveBytes limit one move of large rows, and so how long a write waits behind its WAL.
+	moveRows, MoveBytes = 500, 2 << 20
 	// windowPages is how many pages are emptied in one transaction.
 	windowPages = 32
-	// Moving rows is worthwhile if the free space is at least minGainBytes and 1/minGainShare of the
+	// Moving rows is worthwhile if the free space is at least MinGainBytes and 1/minGainShare of the
 	// file.
-	minGainBytes, minGainShare = 1 << 20, 50
+	MinGainBytes, minGainShare = 1 << 20, 50
 	// shrinkRounds limits the attempts to truncate the file. Concurrent writes can defeat one.
 	shrinkRounds = 3
 	// shrinkPause lets transactions finish that can still see the old place of a moved row.
@@ -48,7 +51,7 @@ const (
 	// rewriteSQL deletes and inserts, because an UPDATE keeps TOAST values where they are. It must not
 	// include the compact row, which a concurrent update by the writer would then miss.
 	rewriteSQL = `WITH old AS (DELETE FROM kine WHERE id = ANY ($1::bigint[])
-		AND name <> '` + compactName + `' RETURNING *) INSERT INTO kine SELECT * FROM old`
+		AND name <> '` + rowname.Compact + `' RETURNING *) INSERT INTO kine SELECT * FROM old`
 	// touchSQL writes a new version of each row: on the same page while that has space.
 	touchSQL = `UPDATE kine SET lease = lease WHERE id = ANY ($1::bigint[])
 		RETURNING id::bigint, ` + rowPage + `, 0::bigint`
@@ -60,35 +63,28 @@ const (
 // errNoGain rolls back a move that didn't bring rows closer to the start of the file.
 var errNoGain = errors.New("no free space ahead")
 
-// Step runs one transaction of Defragment. It must keep Sweep, Adopt and Replace from running
-// meanwhile, because they would miss a row that is being moved. It may pause afterwards.
+// Step runs one transaction of Defragment. It must keep the Store's Sweep, Adopt and Replace from
+// running meanwhile, because they would miss a row that is being moved. It may pause afterwards.
 type Step func(ctx context.Context, transaction func() error) error
 
 // Defragment returns the space of deleted rows to the file system, on the standby too, while the
-// table stays in use. It needs a few MB of free space besides the WAL.
-func (s *Store) Defragment(ctx context.Context, step Step) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		defer abandon(conn) // because of its settings
-		// Reads by ID or page must not scan the table, whatever the statistics say.
-		if _, err := conn.Exec(ctx, "SET enable_seqscan = off; SET vacuum_cost_delay = '"+vacuumDelay+"'"); err != nil {
-			return err
-		}
-		d := defragmenter{conn: conn, step: step}
-		if err := d.run(ctx); err != nil {
-			return err
-		}
-		if _, err := conn.Exec(ctx, "VACUUM kineshim_lease"); err != nil {
-			return err
-		}
-		if _, err := conn.Exec(ctx, "ANALYZE kine (id)"); err != nil { // tidy needs the number of rows
-			return err
-		}
-		return s.tidy(ctx, conn, minGainBytes)
-	})
-	if err != nil {
-		return fmt.Errorf("defragment: %w", err)
+// table stays in use. It changes conn's settings.
+func Defragment(ctx context.Context, conn *pgx.Conn, step Step, log *slog.Logger) error {
+	// Reads by ID or page must not scan the table, whatever the statistics say.
+	if _, err := conn.Exec(ctx, "SET enable_seqscan = off; SET vacuum_cost_delay = '"+vacuumDelay+"'"); err != nil {
+		return err
 	}
-	return nil
+	d := defragmenter{conn: conn, step: step}
+	if err := d.run(ctx); err != nil {
+		return err
+	}
+	if _, err := conn.Exec(ctx, "VACUUM kineshim_lease"); err != nil {
+		return err
+	}
+	if _, err := conn.Exec(ctx, "ANALYZE kine (id)"); err != nil { // Tidy needs the number of rows
+		return err
+	}
+	return Tidy(ctx, conn, MinGainBytes, log)
 }
 
 type defragmenter struct {
@@ -120,7 +116,7 @@ func (d *defragmenter) run(ctx context.Context) error {
 	return nil
 }
 
-func worthMoving(gain, size int64) bool { return gain >= max(minGainBytes, size/minGainShare) }
+func worthMoving(gain, size int64) bool { return gain >= max(MinGainBytes, size/minGainShare) }
 
 // vacuum overrides the table's vacuum_truncate. It takes the exclusive lock for the truncation only
 // while no other session holds or waits for a lock, and otherwise gives up after 5 s. It also makes
@@ -154,7 +150,7 @@ func (d *defragmenter) locate(ctx context.Context, sql string, args ...any) ([]l
 
 // commit runs f in a transaction that waits for the standby, which therefore can't fall behind.
 func (d *defragmenter) commit(ctx context.Context, f func() error) error {
-	return d.step(ctx, func() error { return synchronously(ctx, d.conn, func(pgx.Tx) error { return f() }) })
+	return d.step(ctx, func() error { return connpool.Synchronously(ctx, d.conn, func(pgx.Tx) error { return f() }) })
 }
 
 // packHeap moves rows from the last page backward until there is no free space ahead of them. It
@@ -209,7 +205,7 @@ func (d *defragmenter) evict(ctx context.Context, rows []location, limit int64) 
 // it moves all large rows, the newest first, until the file is small enough. Each lands in the first
 // free space, and a VACUUM frees the old places before the free space is used up.
 func (d *defragmenter) shrinkToast(ctx context.Context) error {
-	if d.toastBytes < minGainBytes {
+	if d.toastBytes < MinGainBytes {
 		return nil
 	}
 	var needed int64
@@ -221,7 +217,7 @@ func (d *defragmenter) shrinkToast(ctx context.Context) error {
 	// Both overestimate: some large rows are stored whole, and the last chunk of a value is short.
 	needed = min(needed+needed/32, d.toastChunks*toastChunk)
 	// The rows moved between two vacuums need free space, so that much remains at the end.
-	slack := max(min((d.toastBytes-needed)/4, needed/8), minGainBytes/2)
+	slack := max(min((d.toastBytes-needed)/4, needed/8), MinGainBytes/2)
 	m := toastMove{below: math.MaxInt64, perVacuum: slack}
 	for !m.done && d.toastBytes-needed > slack && worthMoving(d.toastBytes-needed, d.toastBytes) {
 		if err := d.moveLargeRows(ctx, &m); err != nil {
@@ -253,7 +249,7 @@ func (d *defragmenter) moveLargeRows(ctx context.Context, m *toastMove) error {
 			return err
 		}
 		var ids []int64
-		for limit := min(moved+moveBytes, m.perVacuum); len(rows) > 0 && moved < limit; rows = rows[1:] {
+		for limit := min(moved+MoveBytes, m.perVacuum); len(rows) > 0 && moved < limit; rows = rows[1:] {
 			ids, moved, m.below = append(ids, rows[0].ID), moved+rows[0].Bytes, rows[0].ID
 		}
 		err = d.commit(ctx, func() error {
@@ -269,7 +265,7 @@ func (d *defragmenter) moveLargeRows(ctx context.Context, m *toastMove) error {
 		if m.done = errors.Is(err, errNoGain); err != nil && !m.done {
 			return err
 		}
-		if d.heapBytes > heapBytes+moveBytes { // the next vacuum frees as much as was moved
+		if d.heapBytes > heapBytes+MoveBytes { // the next vacuum frees as much as was moved
 			m.perVacuum = moved
 		}
 	}

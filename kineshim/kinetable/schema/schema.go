@@ -1,7 +1,9 @@
-package kinetable
+// Package schema defines what kineshim adds to kine's database: columns, side tables, storage
+// parameters and the guard. It compares PostgreSQL's catalog with that, and returns the statements
+// for the difference. It does no I/O.
+package schema
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -12,26 +14,27 @@ import (
 
 // Our names in the schema of kine's table.
 const (
-	stateTable   = "kineshim_state"
-	leaseTable   = "kineshim_lease"
-	compactIndex = "kineshim_compact_index"
+	DigestColumn = "ks_digest" // in kine's table
+	StateTable   = "kineshim_state"
+	LeaseTable   = "kineshim_lease"
+	CompactIndex = "kineshim_compact_index"
 )
 
-// kineUniqueIndex is the index by which kine notices lost races.
-const kineUniqueIndex = "kine_name_prev_revision_uindex"
+// KineUniqueIndex is the index by which kine notices lost races.
+const KineUniqueIndex = "kine_name_prev_revision_uindex"
 
-// kineIndexes are needed only by kine's SQL. kine creates missing ones when it starts.
-var kineIndexes = []string{
-	"kine_name_index", "kine_name_id_index", "kine_id_deleted_index", "kine_prev_revision_index", kineUniqueIndex,
+// KineIndexes are needed only by kine's SQL. kine creates missing ones when it starts.
+var KineIndexes = []string{
+	"kine_name_index", "kine_name_id_index", "kine_id_deleted_index", "kine_prev_revision_index", KineUniqueIndex,
 	"kine_list_query_index",
 }
 
-// shape holds what differs between kine tables created by different versions.
-type shape struct {
-	maxNameBytes int    // length of the name column in characters; 0 is no limit but the btree's
-	utf8         bool   // the database's encoding; otherwise only ASCII is safe in name
-	sequence     string // the id's sequence for setval, schema-qualified and quoted
-	idMax        int64  // the greatest ID that fits into all ID columns
+// Shape holds what differs between kine tables created by different versions.
+type Shape struct {
+	MaxNameBytes int    // length of the name column in characters; 0 is no limit but the btree's
+	UTF8         bool   // the database's encoding; otherwise only ASCII is safe in name
+	Sequence     string // the id's sequence for setval, schema-qualified and quoted
+	MaxID        int64  // the greatest ID that fits into all ID columns
 }
 
 // createKine is kine's own statement from its pkg/drivers/pgsql; %s is the table's name.
@@ -42,16 +45,16 @@ const createKine = `CREATE TABLE %s (id BIGSERIAL PRIMARY KEY, name text COLLATE
 var addedColumns = []attribute{
 	{Name: "ks_revision", Type: "int8"}, {Name: "ks_version", Type: "int8"}, {Name: "ks_create", Type: "int8"},
 	{Name: "ks_lease", Type: "int8"}, {Name: "ks_key", Type: "bytea"}, {Name: "ks_attempt", Type: "int8"},
-	{Name: digestColumn, Type: "int8"},
+	{Name: DigestColumn, Type: "int8"},
 }
 
-// storage makes autovacuum keep up with steady churn, whatever the table's size. The default
+// Storage makes autovacuum keep up with steady churn, whatever the table's size. The default
 // threshold is a share of the rows, which is a gigabyte of garbage in a large table. The thresholds
 // for inserts and ANALYZE are more than the changes between two calls of Vacuum. Truncation is
 // off because its exclusive lock would stall commits; new rows use the space. Rows of up to 4 kB
 // stay in one piece: an update holds two values, which PostgreSQL would otherwise move out of line,
 // at twice the cost of the write. Settings made by an operator aren't changed.
-var storage = []struct{ name, value string }{
+var Storage = []struct{ Name, Value string }{
 	{"autovacuum_vacuum_scale_factor", "0"},
 	{"autovacuum_vacuum_threshold", "5000"},
 	{"autovacuum_vacuum_insert_scale_factor", "0"},
@@ -69,26 +72,20 @@ func onToast(setting string) bool {
 	return !strings.Contains(setting, "analyze") && setting != "toast_tuple_target"
 }
 
-// inspection is what a takeover finds.
-type inspection struct {
-	activity
-	catalog
-}
-
-// catalog holds the result of catalogSQL.
-type catalog struct {
+// Catalog holds the result of CatalogSQL.
+type Catalog struct {
 	Encoding                string
 	Role, Schema            string // Schema is where kine finds its table or would create it
 	MayCreate               bool
-	Table                   *table
+	Table                   *Table
 	Guard                   *string // the source of the guard's function
 	State, Lease, Sequenced bool    // whether the side tables and a sequence of kine's name exist
 	Lineage, Access, Digest bool    // whether the state has these columns
 	Strangers               []object
 }
 
-// table describes kine's table.
-type table struct {
+// Table describes kine's table.
+type Table struct {
 	Kind, Persistence     string
 	Columns               []attribute
 	Identity              string // of id: "", "d" (by default) or "a" (always)
@@ -97,7 +94,7 @@ type table struct {
 	Guarded               bool     // the trigger exists and is correct
 	Options, ToastOptions []string
 	Toast                 bool
-	Sequence              *sequence
+	Sequence              *Sequence
 }
 
 type attribute struct {
@@ -105,7 +102,8 @@ type attribute struct {
 	Modifier   int // PostgreSQL's atttypmod: -1, or for varchar the length + 4
 }
 
-type sequence struct {
+// Sequence describes the sequence of the column id.
+type Sequence struct {
 	Schema, Name, Type string
 	Max                int64
 	Last               *int64 // nil if it was never called
@@ -114,9 +112,9 @@ type sequence struct {
 // object is something that our role must own but doesn't.
 type object struct{ Kind, Name, Owner string }
 
-// catalogSQL returns one row with a catalog as JSON. It reads only PostgreSQL's catalog, so it
+// CatalogSQL returns one row with a catalog as JSON. It reads only PostgreSQL's catalog, so it
 // works whatever exists.
-var catalogSQL = fmt.Sprintf(`
+var CatalogSQL = fmt.Sprintf(`
 WITH place AS MATERIALIZED (
 	SELECT c.oid AS rel, coalesce(c.relnamespace, (SELECT oid FROM pg_namespace WHERE nspname = current_schema())) AS nsp,
 		c.relkind, c.relpersistence, c.relowner, c.reloptions, c.reltoastrelid,
@@ -184,47 +182,42 @@ SELECT json_build_object(
 			JOIN pg_sequence q ON q.seqrelid = c.oid JOIN pg_type t ON t.oid = q.seqtypid)
 	) END)
 FROM place`,
-	stateTable, leaseTable, guardName, compactIndex, strings.Join(kineIndexes, "', '"), guardEvents)
+	StateTable, LeaseTable, guardName, CompactIndex, strings.Join(KineIndexes, "', '"), guardEvents)
 
-// qualified returns the quoted name of an object in the table's schema.
-func (c *catalog) qualified(name string) string { return pgx.Identifier{c.Schema, name}.Sanitize() }
+// Qualified returns the quoted name of an object in the table's schema.
+func (c *Catalog) Qualified(name string) string { return pgx.Identifier{c.Schema, name}.Sanitize() }
 
 // attribute returns a column, or the zero attribute if it doesn't exist.
-func (t *table) attribute(name string) attribute {
+func (t *Table) attribute(name string) attribute {
 	if i := slices.IndexFunc(t.Columns, func(c attribute) bool { return c.Name == name }); i >= 0 {
 		return t.Columns[i]
 	}
 	return attribute{}
 }
 
-func (t *table) has(column string) bool { return t.attribute(column).Name != "" }
+// Has reports whether the column exists.
+func (t *Table) Has(column string) bool { return t.attribute(column).Name != "" }
 
-// check returns why the database can't be used, and what to do about it.
-func (s *inspection) check() error {
+// Check returns why the database can't be used, and what to do about it.
+func (c *Catalog) Check() error {
 	switch {
-	case s.InRecovery:
-		return errors.New("this PostgreSQL is a standby")
-	case s.Session == 0:
-		return errors.New("the connection has no session number of its engine")
-	case s.SynchronousCommit != "on":
-		return fmt.Errorf("synchronous_commit is %q although it was set to on", s.SynchronousCommit)
-	case s.Schema == "":
-		return fmt.Errorf("no schema in role %q's search_path exists, so kine's table can't be created", s.Role)
-	case len(s.Strangers) > 0:
-		role := pgx.Identifier{s.Role}.Sanitize()
+	case c.Schema == "":
+		return fmt.Errorf("no schema in role %q's search_path exists, so kine's table can't be created", c.Role)
+	case len(c.Strangers) > 0:
+		role := pgx.Identifier{c.Role}.Sanitize()
 		var owners, commands []string
-		for _, o := range s.Strangers {
+		for _, o := range c.Strangers {
 			owners = append(owners, fmt.Sprintf("%s belongs to role %q", o.Name, o.Owner))
 			commands = append(commands, fmt.Sprintf("ALTER %s %s OWNER TO %s;", o.Kind, o.Name, role))
 		}
-		return fmt.Errorf("%s, and role %q must own it; run as a superuser: %s", strings.Join(owners, ", "), s.Role,
+		return fmt.Errorf("%s, and role %q must own it; run as a superuser: %s", strings.Join(owners, ", "), c.Role,
 			strings.Join(commands, " "))
-	case !s.MayCreate && len(s.pending()) > 0:
+	case !c.MayCreate && len(c.Pending()) > 0:
 		return fmt.Errorf("role %q has no CREATE privilege in schema %q; run as a superuser: "+
 			"GRANT CREATE ON SCHEMA %s TO %s;",
-			s.Role, s.Schema, pgx.Identifier{s.Schema}.Sanitize(), pgx.Identifier{s.Role}.Sanitize())
-	case s.Table != nil:
-		return s.checkTable()
+			c.Role, c.Schema, pgx.Identifier{c.Schema}.Sanitize(), pgx.Identifier{c.Role}.Sanitize())
+	case c.Table != nil:
+		return c.checkTable()
 	}
 	return nil
 }
@@ -236,8 +229,8 @@ var kineTypes = map[string][]string{
 	"old_value": {"bytea"},
 }
 
-func (s *inspection) checkTable() error {
-	t, name := s.Table, s.qualified("kine")
+func (c *Catalog) checkTable() error {
+	t, name := c.Table, c.Qualified("kine")
 	if t.Kind != "r" {
 		return fmt.Errorf("%s is not an ordinary table", name)
 	}
@@ -246,36 +239,36 @@ func (s *inspection) checkTable() error {
 	}
 	wanted := map[string][]string{}
 	for n, types := range kineTypes {
-		if !t.has(n) {
+		if !t.Has(n) {
 			return fmt.Errorf("%s has no column %s, so it is not kine's table", name, n)
 		}
 		wanted[n] = types
 	}
-	for _, c := range addedColumns {
-		wanted[c.Name] = []string{c.Type}
+	for _, a := range addedColumns {
+		wanted[a.Name] = []string{a.Type}
 	}
-	for _, c := range t.Columns {
-		if types, ok := wanted[c.Name]; ok && !slices.Contains(types, c.Type) {
-			return fmt.Errorf("column %s of %s has the type %s, not %s", c.Name, name, c.Type, strings.Join(types, " or "))
+	for _, a := range t.Columns {
+		if types, ok := wanted[a.Name]; ok && !slices.Contains(types, a.Type) {
+			return fmt.Errorf("column %s of %s has the type %s, not %s", a.Name, name, a.Type, strings.Join(types, " or "))
 		}
 	}
 	return nil
 }
 
-// pending returns the statements that make the table ours; none if it is. They run in one
+// Pending returns the statements that make the table ours; none if it is. They run in one
 // transaction. Each tolerates that its work is already done, and only the one that creates kine's
 // table relies on the catalog.
-func (c *catalog) pending() []string {
+func (c *Catalog) Pending() []string {
 	var todo []string
-	name := c.qualified("kine")
+	name := c.Qualified("kine")
 	t := c.Table
 	if t == nil {
 		todo = append(todo, fmt.Sprintf(createKine, name))
-		t = &table{Primary: true, Sequence: &sequence{Type: "int8", Max: math.MaxInt64}, Toast: true}
+		t = &Table{Primary: true, Sequence: &Sequence{Type: "int8", Max: math.MaxInt64}, Toast: true}
 	}
 	todo = append(todo, c.repairs(t)...)
 	for _, column := range addedColumns {
-		if !t.has(column.Name) {
+		if !t.Has(column.Name) {
 			todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS %s %s",
 				name, column.Name, column.Type))
 		}
@@ -283,43 +276,43 @@ func (c *catalog) pending() []string {
 	if !c.State {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (one boolean PRIMARY KEY DEFAULT true CHECK (one), "+
 			"lease_clock_ms bigint NOT NULL DEFAULT 0, identity_upto bigint NOT NULL DEFAULT 0)",
-			c.qualified(stateTable)))
+			c.Qualified(StateTable)))
 	}
 	if !c.Lineage {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS lineage bigint NOT NULL DEFAULT 0",
-			c.qualified(stateTable)))
+			c.Qualified(StateTable)))
 	}
 	if !c.Access {
-		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS access bytea", c.qualified(stateTable)))
+		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS access bytea", c.Qualified(StateTable)))
 	}
 	if !c.Digest {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS digest bytea, "+
-			"ADD COLUMN IF NOT EXISTS digest_xid xid", c.qualified(stateTable)))
+			"ADD COLUMN IF NOT EXISTS digest_xid xid", c.Qualified(StateTable)))
 	}
 	if !c.Lease {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (id bigint PRIMARY KEY, ttl bigint NOT NULL, "+
-			"expires_ms bigint NOT NULL)", c.qualified(leaseTable)))
+			"expires_ms bigint NOT NULL)", c.Qualified(LeaseTable)))
 	}
 	if !t.CompactIndex {
-		todo = append(todo, "DROP INDEX IF EXISTS "+c.qualified(compactIndex), // it may be invalid
-			fmt.Sprintf("CREATE INDEX %s ON %s (id) WHERE name = 'compact_rev_key'", compactIndex, name))
+		todo = append(todo, "DROP INDEX IF EXISTS "+c.Qualified(CompactIndex), // it may be invalid
+			fmt.Sprintf("CREATE INDEX %s ON %s (id) WHERE name = 'compact_rev_key'", CompactIndex, name))
 	}
 	if c.Guard == nil || *c.Guard != guardSource || !t.Guarded {
-		todo = append(todo, guardStatements(c.qualified(guardName), name)...)
+		todo = append(todo, guardStatements(c.Qualified(guardName), name)...)
 	}
 	if missing := missingStorage(t); len(missing) > 0 {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s SET (%s)", name, strings.Join(missing, ", ")))
 	}
 	for _, index := range t.Kine {
-		todo = append(todo, "DROP INDEX IF EXISTS "+c.qualified(index))
+		todo = append(todo, "DROP INDEX IF EXISTS "+c.Qualified(index))
 	}
 	return todo
 }
 
 // repairs returns statements that fix what kine itself couldn't work with.
-func (c *catalog) repairs(t *table) []string {
+func (c *Catalog) repairs(t *Table) []string {
 	var todo []string
-	name := c.qualified("kine")
+	name := c.Qualified("kine")
 	if !t.Primary {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (id)", name))
 	}
@@ -327,47 +320,51 @@ func (c *catalog) repairs(t *table) []string {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ALTER COLUMN id SET GENERATED BY DEFAULT", name))
 	}
 	if t.Sequence == nil {
-		seq := c.qualified("kine_id_seq")
+		seq := c.Qualified("kine_id_seq")
 		if !c.Sequenced {
 			todo = append(todo, "CREATE SEQUENCE "+seq)
 		}
 		return append(todo, fmt.Sprintf("ALTER SEQUENCE %s OWNED BY %s.id", seq, name),
-			fmt.Sprintf("ALTER TABLE %s ALTER COLUMN id SET DEFAULT nextval(%s)", name, quote(seq)))
+			fmt.Sprintf("ALTER TABLE %s ALTER COLUMN id SET DEFAULT nextval(%s)", name, Quote(seq)))
 	}
 	if t.attribute("id").Type == "int8" && t.Sequence.Max < math.MaxInt64 {
-		todo = append(todo, fmt.Sprintf("ALTER SEQUENCE %s AS bigint NO MAXVALUE", t.Sequence.qualified()))
+		todo = append(todo, fmt.Sprintf("ALTER SEQUENCE %s AS bigint NO MAXVALUE", t.Sequence.Qualified()))
 	}
 	return todo
 }
 
-func (q *sequence) qualified() string { return pgx.Identifier{q.Schema, q.Name}.Sanitize() }
+// Qualified returns the sequence's quoted name, with its schema.
+func (q *Sequence) Qualified() string { return pgx.Identifier{q.Schema, q.Name}.Sanitize() }
 
-func missingStorage(t *table) []string {
+func missingStorage(t *Table) []string {
 	var missing []string
 	has := func(options []string, name string) bool {
 		return slices.ContainsFunc(options, func(o string) bool { return strings.HasPrefix(o, name+"=") })
 	}
-	for _, o := range storage {
-		if !has(t.Options, o.name) {
-			missing = append(missing, o.name+" = "+o.value)
+	for _, o := range Storage {
+		if !has(t.Options, o.Name) {
+			missing = append(missing, o.Name+" = "+o.Value)
 		}
-		if t.Toast && onToast(o.name) && !has(t.ToastOptions, o.name) {
-			missing = append(missing, "toast."+o.name+" = "+o.value)
+		if t.Toast && onToast(o.Name) && !has(t.ToastOptions, o.Name) {
+			missing = append(missing, "toast."+o.Name+" = "+o.Value)
 		}
 	}
 	return missing
 }
 
-// shape returns the table's shape. Call it when nothing is pending.
-func (s *inspection) shape() shape {
-	sh := shape{utf8: s.Encoding == "UTF8", sequence: s.Table.Sequence.qualified(), idMax: s.Table.Sequence.Max}
-	if c := s.Table.attribute("name"); c.Type == "varchar" && c.Modifier > 4 {
-		sh.maxNameBytes = c.Modifier - 4
+// Shape returns the table's shape. Call it when nothing is pending.
+func (c *Catalog) Shape() Shape {
+	sh := Shape{UTF8: c.Encoding == "UTF8", Sequence: c.Table.Sequence.Qualified(), MaxID: c.Table.Sequence.Max}
+	if a := c.Table.attribute("name"); a.Type == "varchar" && a.Modifier > 4 {
+		sh.MaxNameBytes = a.Modifier - 4
 	}
 	for _, name := range []string{"id", "create_revision", "prev_revision"} {
-		if s.Table.attribute(name).Type == "int4" {
-			sh.idMax = min(sh.idMax, math.MaxInt32)
+		if c.Table.attribute(name).Type == "int4" {
+			sh.MaxID = min(sh.MaxID, math.MaxInt32)
 		}
 	}
 	return sh
 }
+
+// Quote returns an SQL literal. standard_conforming_strings is on in all supported versions.
+func Quote(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }

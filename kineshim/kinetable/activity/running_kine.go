@@ -1,4 +1,4 @@
-package kinetable
+package activity
 
 import (
 	"context"
@@ -10,16 +10,18 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/internal/timers"
+	"kineshim/kineshim/kinetable/rowname"
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // ErrKineRuns is returned for a table that a running kine uses.
 var ErrKineRuns = errors.New("kine is still running on this table")
 
 const (
-	// kineWatchTime is how long other sessions are watched for one of kine's statements. kine polls every
+	// KineWatchTime is how long other sessions are watched for one of kine's statements. kine polls every
 	// second, but on a busy kine with few connections, other statements may have replaced the poll by
 	// the next check.
-	kineWatchTime = 1500 * time.Millisecond
+	KineWatchTime = 1500 * time.Millisecond
 	// watchEvery is the interval between checks.
 	watchEvery = 20 * time.Millisecond
 )
@@ -43,19 +45,19 @@ FROM others o WHERE EXISTS (SELECT FROM others k WHERE k.kine AND k.usename = o.
 // hadByKineSQL returns whether the table is kine's: no engine of ours has ever used it, or kine has
 // written the newest row since. kine can write to our table only once it has created its unique
 // index again, and it sets none of our columns.
-const hadByKineSQL = `SELECT to_regclass('kine') IS NOT NULL, to_regclass('` + stateTable +
-	`') IS NULL, to_regclass('` + kineUniqueIndex + `') IS NOT NULL`
+const hadByKineSQL = `SELECT to_regclass('kine') IS NOT NULL, to_regclass('` + schema.StateTable +
+	`') IS NULL, to_regclass('` + schema.KineUniqueIndex + `') IS NOT NULL`
 
 const newestByKineSQL = `SELECT NOT EXISTS (SELECT FROM json_each_text(row_to_json(k)) c WHERE c.key LIKE 'ks\_%'
 	AND c.value IS NOT NULL)
-	FROM kine k WHERE ` + isClients + ` ORDER BY id DESC LIMIT 1`
+	FROM kine k WHERE ` + rowname.IsClients + ` ORDER BY id DESC LIMIT 1`
 
-// refuseRunningKine returns ErrKineRuns if a kine is connected that uses the table. From the
+// RefuseRunningKine returns ErrKineRuns if a kine is connected that uses the table. From the
 // takeover on, its writes would be refused. Some versions report a refused create as done, so
 // clients would lose writes. The check changes nothing and takes no lock, since that alone would
 // refuse kine's writes.
-func refuseRunningKine(ctx context.Context, conn *pgx.Conn) error {
-	others, found, err := runningKine(ctx, conn)
+func RefuseRunningKine(ctx context.Context, conn *pgx.Conn) error {
+	others, found, err := RunningKine(ctx, conn)
 	if err != nil || others == 0 {
 		return err
 	}
@@ -72,30 +74,30 @@ func refuseRunningKine(ctx context.Context, conn *pgx.Conn) error {
 	if !theirs {
 		return nil
 	}
-	for end := time.Now().Add(kineWatchTime); found == nil; {
+	for end := time.Now().Add(KineWatchTime); found == nil; {
 		if others == 0 || time.Now().After(end) {
 			return nil
 		}
 		if !timers.Sleep(ctx, watchEvery) {
 			return ctx.Err()
 		}
-		if others, found, err = runningKine(ctx, conn); err != nil {
+		if others, found, err = RunningKine(ctx, conn); err != nil {
 			return err
 		}
 	}
-	var sessions []backend
+	var sessions []Backend
 	if err := json.Unmarshal(found, &sessions); err != nil {
 		return fmt.Errorf("check whether kine is running: %w", err)
 	}
 	return fmt.Errorf("%w and could report rejected writes as successful; "+
 		"stop it first (k3s with a datastore-endpoint of postgres://, or kine itself); "+
 		"kineshim then continues automatically. Its connections: %s",
-		ErrKineRuns, describe(sessions))
+		ErrKineRuns, Describe(sessions))
 }
 
-// runningKine counts the other sessions, and returns those of running kines as JSON; nil if none is
+// RunningKine counts the other sessions, and returns those of running kines as JSON; nil if none is
 // found.
-func runningKine(ctx context.Context, conn *pgx.Conn) (others int, found []byte, err error) {
+func RunningKine(ctx context.Context, conn *pgx.Conn) (others int, found []byte, err error) {
 	if err = conn.QueryRow(ctx, runningKineSQL).Scan(&others, &found); err != nil {
 		err = fmt.Errorf("check whether kine is running: %w", err)
 	}

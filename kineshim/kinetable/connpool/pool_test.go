@@ -1,17 +1,19 @@
-package kinetable
+package connpool
 
 import (
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/testkit/pgtest"
 )
 
 // After a slow write, pgx has a goroutine that reads from the socket until PostgreSQL sends
 // something again.
 func TestAlive_NeverBlocks(t *testing.T) {
-	pg, database := testDatabase(t)
-	conn, err := pgx.Connect(soon(t), pg.DSN(database))
+	pg := pgtest.New(t)
+	conn, err := pgx.Connect(t.Context(), pg.SuperDSN("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,21 +27,21 @@ func TestAlive_NeverBlocks(t *testing.T) {
 	<-started
 	for deadline := time.Now().Add(50 * time.Millisecond); time.Now().Before(deadline); {
 		looked := make(chan bool, 1)
-		go func() { looked <- alive(conn) }()
+		go func() { looked <- Alive(conn) }()
 		select {
 		case lives := <-looked:
 			if !lives {
 				t.Fatal("the connection is reported dead")
 			}
-		case <-time.After(patience):
+		case <-time.After(time.Minute):
 			t.Fatal("waits for the reader")
 		}
 	}
-	abandon(conn)
+	Abandon(conn)
 	if err := <-ended; err == nil {
 		t.Error("there was something to read")
 	}
-	if alive(conn) {
+	if Alive(conn) {
 		t.Error("a closed connection lives")
 	}
 }

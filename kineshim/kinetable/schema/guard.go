@@ -1,4 +1,4 @@
-package kinetable
+package schema
 
 import (
 	"crypto/rand"
@@ -30,29 +30,29 @@ import (
 // indexes slow down the engine's writes until the next takeover, which takes them as a sign that
 // kine has shown row IDs as revisions.
 const (
-	// engineLock is the key of the engine lock. pg_locks shows its upper and lower 32 bits, which
+	// EngineLock is the key of the engine lock. pg_locks shows its upper and lower 32 bits, which
 	// spell "kineshim".
-	engineLock      int64 = engineLockClass<<32 | engineLockObject
+	EngineLock      int64 = engineLockClass<<32 | engineLockObject
 	engineLockClass       = 0x6b696e65
 	// engineLockObject is the lower half.
 	engineLockObject = 0x7368696d
-	// sessionLockClass and the session's number are the keys of the session lock.
-	sessionLockClass = 0x6b73696d
-	// sessionSetting tells the guard which engine a session belongs to.
-	sessionSetting = "kineshim.session"
-	// writerSetting is on in the session that holds the engine lock.
-	writerSetting = "kineshim.writer"
+	// SessionLockClass and the session's number are the keys of the session lock.
+	SessionLockClass = 0x6b73696d
+	// SessionSetting tells the guard which engine a session belongs to.
+	SessionSetting = "kineshim.session"
+	// WriterSetting is on in the session that holds the engine lock.
+	WriterSetting = "kineshim.writer"
 	// guardName is the name of the trigger and its function.
 	guardName = "kineshim_guard"
 	// guardEvents are the trigger's events as in pg_trigger.tgtype: BEFORE INSERT, DELETE, UPDATE,
 	// TRUNCATE, per statement.
 	guardEvents = 2 | 4 | 8 | 16 | 32
-	// guardRefusal is the SQLSTATE object_in_use.
-	guardRefusal = "55006"
+	// GuardRefusal is the SQLSTATE object_in_use.
+	GuardRefusal = "55006"
 )
 
-// isEngineLock selects this database's engine lock in pg_locks.
-var isEngineLock = fmt.Sprintf("locktype = 'advisory' AND objsubid = 1 AND classid = %d AND objid = %d AND "+
+// IsEngineLock selects this database's engine lock in pg_locks.
+var IsEngineLock = fmt.Sprintf("locktype = 'advisory' AND objsubid = 1 AND classid = %d AND objid = %d AND "+
 	"database = (SELECT oid FROM pg_database WHERE datname = current_database())", engineLockClass, engineLockObject)
 
 // guardSource is the function's body. It runs once for each writing statement, so the most frequent
@@ -89,13 +89,13 @@ BEGIN
 		USING ERRCODE = '%[4]s', DETAIL = 'Served by ' || coalesce(holder, 'an engine that has just ended') || '.',
 		HINT = 'Use kineshim''s endpoint. To go back to kine, stop kineshim first, then start kine.';
 END
-`, sessionSetting, engineLock, kineUniqueIndex, guardRefusal, sessionLockClass, isEngineLock, writerSetting)
+`, SessionSetting, EngineLock, KineUniqueIndex, GuardRefusal, SessionLockClass, IsEngineLock, WriterSetting)
 
 // guardStatements returns the statements that install or refresh the guard. ALWAYS makes it fire in
 // replicating sessions, too.
 func guardStatements(function, table string) []string {
 	return []string{
-		fmt.Sprintf("CREATE OR REPLACE FUNCTION %s() RETURNS trigger LANGUAGE plpgsql AS %s", function, quote(guardSource)),
+		fmt.Sprintf("CREATE OR REPLACE FUNCTION %s() RETURNS trigger LANGUAGE plpgsql AS %s", function, Quote(guardSource)),
 		fmt.Sprintf("DROP TRIGGER IF EXISTS %s ON %s", guardName, table),
 		fmt.Sprintf("CREATE TRIGGER %s BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s "+
 			"FOR EACH STATEMENT EXECUTE FUNCTION %s()", guardName, table, function),
@@ -103,9 +103,9 @@ func guardStatements(function, table string) []string {
 	}
 }
 
-// ownSession gives all sessions of an engine a common number, by which the guard recognizes them.
+// OwnSession gives all sessions of an engine a common number, by which the guard recognizes them.
 // Call it once for each Store, on the config that all its connections copy.
-func ownSession(config *pgx.ConnConfig) {
+func OwnSession(config *pgx.ConnConfig) {
 	if config.RuntimeParams == nil {
 		config.RuntimeParams = map[string]string{}
 	}
@@ -114,5 +114,5 @@ func ownSession(config *pgx.ConnConfig) {
 	}
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // never returns an error
-	config.RuntimeParams[sessionSetting] = strconv.Itoa(int(binary.BigEndian.Uint32(b[:])>>2) + 1)
+	config.RuntimeParams[SessionSetting] = strconv.Itoa(int(binary.BigEndian.Uint32(b[:])>>2) + 1)
 }

@@ -1,10 +1,13 @@
-package kinetable
+package maintenance
 
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // salvageStatements run one by one, because VACUUM can't be part of a transaction.
@@ -31,10 +34,10 @@ var salvageStatements = []string{
 			END;
 		END LOOP;
 	END $$`,
-	"VACUUM FULL kine, " + leaseTable + ", " + stateTable,
-	"INSERT INTO " + stateTable + " DEFAULT VALUES ON CONFLICT DO NOTHING",
+	"VACUUM FULL kine, " + schema.LeaseTable + ", " + schema.StateTable,
+	"INSERT INTO " + schema.StateTable + " DEFAULT VALUES ON CONFLICT DO NOTHING",
 	// Like any update that doesn't renew digest_xid, this makes the table unverified.
-	"UPDATE " + stateTable + " SET lineage = 0",
+	"UPDATE " + schema.StateTable + " SET lineage = 0",
 }
 
 // Salvage makes a damaged table loadable, by discarding the pages and rows that can't be read, and the
@@ -43,7 +46,8 @@ var salvageStatements = []string{
 func Salvage(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, sql := range salvageStatements {
 		if _, err := conn.Exec(ctx, sql).ReadAll(); err != nil {
-			return fmt.Errorf("salvage the table: %s: %w", firstLine(sql), err)
+			firstLine, _, _ := strings.Cut(sql, "\n")
+			return fmt.Errorf("salvage the table: %s: %w", firstLine, err)
 		}
 	}
 	return nil
@@ -51,7 +55,7 @@ func Salvage(ctx context.Context, conn *pgconn.PgConn) error {
 
 // rebuildIndexesSQL includes the TOAST tables' indexes. It gives up if another session keeps a table locked.
 const rebuildIndexesSQL = `SET LOCAL search_path = public; SET LOCAL lock_timeout = '2s';
-	REINDEX TABLE kine; REINDEX TABLE ` + leaseTable + `; REINDEX TABLE ` + stateTable
+	REINDEX TABLE kine; REINDEX TABLE ` + schema.LeaseTable + `; REINDEX TABLE ` + schema.StateTable
 
 // RebuildIndexes rebuilds the indexes from the rows. That hides no lost row, because the digests and the scrub
 // don't rely on the indexes to know which rows must exist. It needs a superuser's session on a primary.

@@ -1,4 +1,4 @@
-package kinetable
+package maintenance
 
 import (
 	"context"
@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// undefinedDatabase is PostgreSQL's code for a missing database.
-const undefinedDatabase = "3D000"
+// PostgreSQL's codes for a missing table and a missing database.
+const undefinedTable, undefinedDatabase = "42P01", "3D000"
 
 // unsetSQL finds the rows by an index that contains nothing else, so only the first call scans the
 // whole table.

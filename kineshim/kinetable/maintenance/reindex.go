@@ -1,16 +1,17 @@
-package kinetable
+package maintenance
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 )
 
 const (
-	// indexFloor is the size in bytes below which the primary key's index is left alone.
-	indexFloor = 16 << 20
+	// IndexFloor is the size in bytes below which the primary key's index is left alone.
+	IndexFloor = 16 << 20
 	// indexRowBytes is the size of an entry in a new bigint index at the default fill factor of 90%.
 	indexRowBytes = 24
 	// indexSlack is how many times its ideal size the index may reach.
@@ -38,18 +39,10 @@ const leftoverSQL = `SELECT n.nspname, c.relname FROM pg_index i JOIN pg_class c
 	JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE i.indrelid = to_regclass('kine') AND NOT i.indisvalid AND c.relname ~ '_cc(new|old)[0-9]*$'`
 
-// Tidy rebuilds the index of the primary key, while the table stays in use, if it has grown to
-// several times what its rows need. VACUUM doesn't merge pages, so a page stays as long as it has
-// one long-lived row. Tidy also removes what an interrupted rebuild has left.
-func (s *Store) Tidy(ctx context.Context) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error { return s.tidy(ctx, conn, indexFloor) })
-	if err != nil {
-		return fmt.Errorf("tidy the index: %w", err)
-	}
-	return nil
-}
-
-func (s *Store) tidy(ctx context.Context, conn *pgx.Conn, floor int64) error {
+// Tidy rebuilds the index of the primary key, while the table stays in use, if it has at least floor
+// bytes and several times what its rows need. VACUUM doesn't merge pages, so a page stays as long as
+// it has one long-lived row. Tidy also removes what an interrupted rebuild has left.
+func Tidy(ctx context.Context, conn *pgx.Conn, floor int64, log *slog.Logger) error {
 	rows, _ := conn.Query(ctx, leftoverSQL) // CollectRows returns the error
 	leftovers, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (pgx.Identifier, error) {
 		name := make(pgx.Identifier, 2)
@@ -62,7 +55,7 @@ func (s *Store) tidy(ctx context.Context, conn *pgx.Conn, floor int64) error {
 		if _, err := conn.Exec(ctx, "DROP INDEX CONCURRENTLY IF EXISTS "+l.Sanitize()); err != nil {
 			return fmt.Errorf("drop %s, left by an interrupted rebuild: %w", l.Sanitize(), err)
 		}
-		s.log.Info("removed an index left by an interrupted rebuild", "index", l.Sanitize())
+		log.Info("removed an index left by an interrupted rebuild", "index", l.Sanitize())
 	}
 	name := make(pgx.Identifier, 2)
 	var size, count int64
@@ -82,7 +75,7 @@ func (s *Store) tidy(ctx context.Context, conn *pgx.Conn, floor int64) error {
 	if err := conn.QueryRow(ctx, keyIndexSQL).Scan(nil, nil, &now, nil, nil); err != nil {
 		return fmt.Errorf("find the index: %w", err)
 	}
-	s.log.Info("rebuilt the primary key's index", "bytes", now, "before", size,
+	log.Info("rebuilt the primary key's index", "bytes", now, "before", size,
 		"took", time.Since(began).Round(time.Millisecond))
 	return nil
 }

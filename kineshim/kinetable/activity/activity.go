@@ -1,24 +1,32 @@
-package kinetable
+// Package activity finds out who else uses kine's database: other sessions, their locks, and a kine
+// that is still running.
+package activity
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+	"strings"
 
-// activity holds the result of activitySQL: the state of this session, and who else uses the
+	"kineshim/kineshim/kinetable/schema"
+)
+
+// Snapshot holds the result of SQL: the state of this session, and who else uses the
 // database. Unlike the catalog, it can't be read before the takeover.
-type activity struct {
+type Snapshot struct {
 	Locked, InRecovery bool
-	Session            int // of ownSession
+	Session            int // of schema.OwnSession
 	SynchronousCommit  string
 	// KineMayWrite: kine's unique index exists. Without it, the guard refuses kine's inserts.
 	KineMayWrite    bool
-	Writers, Others []backend
+	Writers, Others []Backend
 }
 
-// isWriter selects, in pg_locks, the table locks of writers and of sessions that block writers.
+// IsWriter selects, in pg_locks, the table locks of writers and of sessions that block writers.
 // Autovacuum's usual lock isn't among them.
-const isWriter = "mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock')"
+const IsWriter = "mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock')"
 
-// backend is another session.
-type backend struct {
+// Backend is another session.
+type Backend struct {
 	PID         int // 0 for a prepared transaction
 	Application string
 	User, State string
@@ -26,7 +34,7 @@ type backend struct {
 	Transaction string // virtual transaction ID
 }
 
-func (b backend) String() string {
+func (b Backend) String() string {
 	if b.PID == 0 {
 		return "a prepared transaction"
 	}
@@ -36,9 +44,9 @@ func (b backend) String() string {
 	return fmt.Sprintf("pid %d (application_name %q, user %q, %s)", b.PID, b.Application, b.User, b.State)
 }
 
-// activitySQL returns one row with an activity as JSON. PostgreSQL hides the kind of other roles'
+// SQL returns one row with a Snapshot as JSON. PostgreSQL hides the kind of other roles'
 // sessions; autovacuum's have no user.
-var activitySQL = fmt.Sprintf(`
+var SQL = fmt.Sprintf(`
 SELECT json_build_object(
 	'inrecovery', pg_is_in_recovery(),
 	'session', coalesce(nullif(current_setting('%[1]s', true), '')::int, 0),
@@ -59,4 +67,17 @@ SELECT json_build_object(
 		FROM pg_stat_activity WHERE datname = current_database()
 			AND coalesce(backend_type, 'client backend') = 'client backend'
 			AND usesysid IS NOT NULL AND pid <> pg_backend_pid() AND application_name NOT LIKE 'kineshim%%'))`,
-	sessionSetting, isEngineLock, isWriter, kineUniqueIndex)
+	schema.SessionSetting, schema.IsEngineLock, IsWriter, schema.KineUniqueIndex)
+
+// Describe lists sessions for an operator.
+func Describe(sessions []Backend) string {
+	var names []string
+	for _, b := range sessions {
+		names = append(names, b.String())
+	}
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) == 0 {
+		return "a session that has just ended"
+	}
+	return strings.Join(names, ", ")
+}

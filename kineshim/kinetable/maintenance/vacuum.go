@@ -1,11 +1,12 @@
-package kinetable
+package maintenance
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"kineshim/kineshim/kinetable/schema"
 )
 
 // formerStorage are the values that releases up to 0.4.0 have set. Between two calls of Vacuum, they
@@ -17,20 +18,12 @@ const formerStorageSQL = `SELECT CASE c.relkind WHEN 't' THEN 'toast.' ELSE '' E
 	FROM pg_class k, pg_class c, unnest(c.reloptions) AS option
 	WHERE k.oid = 'kine'::regclass AND c.oid IN (k.oid, k.reltoastrelid) AND option = ANY ($1::text[])`
 
-// Vacuum frees the space of rows that Sweep has just deleted. Their pages are still dirty in the
-// kernel's page cache, so the disk gets both changes in one write. Autovacuum would come too late
-// for that.
-func (s *Store) Vacuum(ctx context.Context) error {
-	err := s.helpers.with(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		if _, err := conn.Exec(ctx, "VACUUM (ANALYZE) kine"); err != nil {
-			return err
-		}
-		return updateStorage(ctx, conn)
-	})
-	if err != nil {
-		return fmt.Errorf("vacuum: %w", err)
+// Vacuum frees the space of deleted rows, and updates the statistics and the storage parameters.
+func Vacuum(ctx context.Context, conn *pgx.Conn) error {
+	if _, err := conn.Exec(ctx, "VACUUM (ANALYZE) kine"); err != nil {
+		return err
 	}
-	return nil
+	return updateStorage(ctx, conn)
 }
 
 // updateStorage replaces formerStorage. A takeover doesn't, because it would have to wait for
@@ -40,9 +33,9 @@ func updateStorage(ctx context.Context, conn *pgx.Conn) error {
 	var changes []string
 	rows, _ := conn.Query(ctx, formerStorageSQL, formerStorage) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, []any{&prefix, &name}, func() error {
-		for _, o := range storage {
-			if o.name == name {
-				changes = append(changes, prefix+name+" = "+o.value)
+		for _, o := range schema.Storage {
+			if o.Name == name {
+				changes = append(changes, prefix+name+" = "+o.Value)
 			}
 		}
 		return nil
