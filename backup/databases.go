@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kineshim/backup/catalog"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/config"
 	pb "kineshim/proto"
 )
@@ -114,7 +115,7 @@ func (s *session) dumpDatabase(ctx context.Context, name, unless string, revisio
 		d.dump, d.version, d.took, d.currentAt = e, now.GetVersion(), time.Since(began), began
 	})
 	s.m.Log.Info("backed up a database", "database", name, "bytes", e.Size)
-	p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", name, catalog.FormatSize(e.Size)))
+	p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", name, bytesize.Format(e.Size)))
 	return nil
 }
 

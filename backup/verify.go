@@ -14,6 +14,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/backup/changes"
 	"kineshim/backup/replay"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/health"
 	"kineshim/kineshim/snapshot"
 )
@@ -66,7 +67,7 @@ func (s *session) backUpAll(ctx context.Context, p progress) error {
 	if err != nil {
 		return err
 	}
-	p.done(fmt.Sprintf("Stored a snapshot of revision %d (%s).", e.Through, catalog.FormatSize(e.Size)))
+	p.done(fmt.Sprintf("Stored a snapshot of revision %d (%s).", e.Through, bytesize.Format(e.Size)))
 	return errors.Join(s.storeConfig(ctx, false), s.dumpAll(ctx, e.Through, p))
 }
 

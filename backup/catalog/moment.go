@@ -68,14 +68,6 @@ func Format(t time.Time) string {
 	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
 }
 
-// FormatSize returns a number of bytes for an operator.
-func FormatSize(bytes int64) string {
-	if bytes < 1e6 {
-		return fmt.Sprintf("%d kB", (bytes+999)/1000)
-	}
-	return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
-}
-
 // ParseTime parses a time as an operator types it: how long ago, or a date and time. Without an
 // offset, it is in now's time zone.
 func ParseTime(text string, now time.Time) (time.Time, error) {

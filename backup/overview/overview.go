@@ -15,6 +15,7 @@ import (
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
+	"kineshim/internal/cli/bytesize"
 )
 
 // Overview is the output of shimctl backup list.
@@ -144,11 +145,11 @@ func (o *Overview) Write(to io.Writer) error {
 		fmt.Fprintln(w, "DATABASE\tDUMPED\tSIZE\tHISTORY\tLOADED")
 		for _, d := range o.Dumps {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", d.Database, catalog.Format(d.Time),
-				catalog.FormatSize(d.Bytes), d.History, cmp.Or(d.Loaded, "-"))
+				bytesize.Format(d.Bytes), d.History, cmp.Or(d.Loaded, "-"))
 		}
 		fmt.Fprintln(w)
 	}
-	fmt.Fprintf(w, "%d objects, %s. For volumes, see shimctl volumes.\n", o.Objects, catalog.FormatSize(o.Bytes))
+	fmt.Fprintf(w, "%d objects, %s. For volumes, see shimctl volumes.\n", o.Objects, bytesize.Format(o.Bytes))
 	return w.Flush()
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/fsutil"
 )
 
@@ -65,7 +66,7 @@ func (b *Buffer) flush() (err error) {
 		return nil
 	}
 	if u, err := fsutil.SpaceOf(b.Dir); err == nil && u.Free < min(u.Total/reserveShare, maxReserve) {
-		return fmt.Errorf("only %d MB are left for temporary files in %s: free some space", u.Free>>20, b.Dir)
+		return fmt.Errorf("only %s are left for temporary files in %s: free some space", bytesize.Format(u.Free), b.Dir)
 	}
 	if b.file == nil {
 		if b.file, err = os.CreateTemp(b.Dir, "kineshim-backup-*"); err == nil {

@@ -15,6 +15,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
 	"kineshim/backup/scratch"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
@@ -246,7 +247,7 @@ func (src *Source) String() string {
 		fmt.Fprintf(&b, "  k3s       %s\n", version)
 	}
 	for _, d := range src.dumps {
-		fmt.Fprintf(&b, "  database  %s, from %s (%s)\n", d.Database, catalog.Format(d.Time), catalog.FormatSize(d.size))
+		fmt.Fprintf(&b, "  database  %s, from %s (%s)\n", d.Database, catalog.Format(d.Time), bytesize.Format(d.size))
 	}
 	return b.String()
 }

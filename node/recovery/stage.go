@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"kineshim/backup/catalog"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 )
@@ -142,8 +143,8 @@ func (src *Source) CheckSpace(dataDir string) error {
 		usage, err = fsutil.SpaceOf(dir)
 	}
 	if err == nil && usage.Free < need {
-		return fmt.Errorf("restoring the backup takes about %d MB in %s, and %d MB are free: free some space, "+
-			"or use another --data-dir", need>>20, dataDir, usage.Free>>20)
+		return fmt.Errorf("restoring the backup takes about %s in %s, and %s are free: free some space, "+
+			"or use another --data-dir", bytesize.Format(need), dataDir, bytesize.Format(usage.Free))
 	}
 	return err
 }

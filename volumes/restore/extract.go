@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/backup/catalog"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
@@ -26,7 +26,7 @@ func CheckSpace(dir string, b volumes.Backup) error {
 		return err
 	case u.Free < need:
 		return fmt.Errorf("%s needs %s of free space, including a reserve, but has %s: free some",
-			dir, catalog.FormatSize(need), catalog.FormatSize(u.Free))
+			dir, bytesize.Format(need), bytesize.Format(u.Free))
 	case u.Inodes > 0 && u.FreeInodes < b.Files+u.LowInodes():
 		return fmt.Errorf("%s has too few free inodes for %d files: delete some files", dir, b.Files)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/proto"
 )
 
@@ -69,7 +70,7 @@ func (s session) printTable(all ...*proto.DatabaseInfo) error {
 			backup = "unknown"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\n",
-			d.Name, d.User, render.Bytes(d.SizeBytes), d.Connections, d.ConnectionLimit, backup, state)
+			d.Name, d.User, bytesize.Format(d.SizeBytes), d.Connections, d.ConnectionLimit, backup, state)
 	}
 	return w.Flush()
 }

@@ -11,6 +11,7 @@ import (
 
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctor/probe"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/process/service"
 )
 
@@ -50,19 +51,19 @@ func evaluateSpace(f *finding.Group, dir string, s probe.Space, err error) {
 		f.Fail("dmesg; mount", "%v", err)
 		return
 	}
-	room := fmt.Sprintf("%s: %s free of %s", dir, size(s.Free), size(s.Total))
+	room := fmt.Sprintf("%s: %s free of %s", dir, bytesize.Format(s.Free), bytesize.Format(s.Total))
 	find := "free up space: du -xhd 1 " + service.ShellQuote(dir) + " ; what else is on this disk?"
 	switch {
 	case s.InBytes.Full:
 		f.Fail(find, "%s: full, so PostgreSQL may stop at any moment", room)
 	case s.Free < s.RefusedMark():
-		f.Fail(find, "%s: below %s writes are refused (NOSPACE)", room, size(s.RefusedMark()))
+		f.Fail(find, "%s: below %s writes are refused (NOSPACE)", room, bytesize.Format(s.RefusedMark()))
 	case s.InBytes.Low:
 		f.Warn(find, "%s: nearly full. Below %s a primary hands over its role if the other node has enough space; "+
 			"below %s writes are refused",
-			room, size(s.LowMark()), size(s.RefusedMark()))
+			room, bytesize.Format(s.LowMark()), bytesize.Format(s.RefusedMark()))
 	default:
-		f.OK("%s; nearly full below %s", room, size(s.LowMark()))
+		f.OK("%s; nearly full below %s", room, bytesize.Format(s.LowMark()))
 	}
 	evaluateInodes(f, dir, s)
 	if s.CopyOnWrite != "" {
@@ -124,12 +125,4 @@ func evaluateSync(f *finding.Group, dir string, took []time.Duration, err error)
 // exceed.
 func percentile(sorted []time.Duration, percent int) time.Duration {
 	return sorted[(len(sorted)*percent+99)/100-1]
-}
-
-// size formats a number of bytes.
-func size(n int64) string {
-	if n < 1<<30 {
-		return fmt.Sprintf("%.0f MiB", float64(n)/(1<<20))
-	}
-	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
 }

@@ -96,7 +96,7 @@ func TestDisk_ReportsSlowOrFull(t *testing.T) {
 		"PostgreSQL's data elsewhere": {func(d *fakeDisk) {
 			d.other = map[string]probe.Space{"pgdata": {State: state(50, 100)}}
 		},
-			[]string{roomy, "FAIL pgdata: 50 MiB free of 100 MiB: below 64 MiB writes are refused // du", fast}},
+			[]string{roomy, "FAIL pgdata: 50.0 MiB free of 100.0 MiB: below 64.0 MiB writes are refused // du", fast}},
 		"no directory": {func(d *fakeDisk) { d.none = fs.ErrNotExist }, []string{"warn can't measure // create it"}},
 		"no answer": {func(d *fakeDisk) { d.none = errors.New("statfs: I/O error") },
 			[]string{"FAIL statfs: I/O error // dmesg", fast}},

@@ -12,6 +12,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/proto"
 )
 
@@ -78,7 +79,7 @@ func renderPreview(st *proto.StatusResponse, target string, p *proto.PreviewForc
 		fmt.Fprintf(&b, "  %s Any writes that it acknowledged alone after that would be lost.\n", heard)
 	default:
 		fmt.Fprintf(&b, "  Lost: %s of WAL (%d bytes)%s that %s is known to have written and %s lacks.\n",
-			render.Bytes(p.GetLossBytes()), p.GetLossBytes(), lossTime(p.GetLossMs()), old, target)
+			bytesize.Format(p.GetLossBytes()), p.GetLossBytes(), lossTime(p.GetLossMs()), old, target)
 		fmt.Fprintf(&b, "  %s Any later writes would be lost too.\n", heard)
 	}
 	if newest := p.GetNewestUnixMilli(); newest > 0 {

@@ -14,6 +14,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/proto"
 )
 
@@ -204,7 +205,7 @@ func renderAlone(self string, p *proto.PreviewAloneResponse) string {
 	case p.GetLossKnown() && p.GetLossBytes() > 0:
 		fmt.Fprintf(&b, "  Lost: %s of WAL (%d bytes)%s that %s is known to have written and %s lacks, "+
 			"and any later writes.\n",
-			render.Bytes(p.GetLossBytes()), p.GetLossBytes(), lossTime(p.GetLossMs()), other, self)
+			bytesize.Format(p.GetLossBytes()), p.GetLossBytes(), lossTime(p.GetLossMs()), other, self)
 	case p.GetLossKnown():
 		fmt.Fprintf(&b, "  Lost: everything that %s wrote after it was last seen, %s. %s has all earlier writes.\n",
 			other, silent, self)

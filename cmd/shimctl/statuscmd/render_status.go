@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/health/overview"
 	"kineshim/internal/health/overview/terminal"
@@ -193,7 +194,7 @@ func lag(n *proto.NodeStatus) string {
 	case !n.GetLagKnown():
 		return "unknown"
 	default:
-		return render.Bytes(n.GetLagBytes())
+		return bytesize.Format(n.GetLagBytes())
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -66,7 +66,7 @@ func kindOf(key string) string {
 func (c *sourceCopy) render(src source) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %d keys at revision %d, %s", src.name, c.header.Keys, c.header.Revision,
-		render.Bytes(uint64(c.size)))
+		bytesize.Format(c.size))
 	if c.header.Leases > 0 {
 		fmt.Fprintf(&b, ", leases: %d", c.header.Leases)
 	}
@@ -85,10 +85,10 @@ func (c *sourceCopy) render(src source) string {
 			rest.bytes += k.bytes
 			continue
 		}
-		fmt.Fprintf(w, "  %d\t%s\t%s\n", k.keys, name, render.Bytes(uint64(k.bytes)))
+		fmt.Fprintf(w, "  %d\t%s\t%s\n", k.keys, name, bytesize.Format(k.bytes))
 	}
 	if rest.keys > 0 {
-		fmt.Fprintf(w, "  %d\t%d more kinds\t%s\n", rest.keys, len(names)-shownKinds, render.Bytes(uint64(rest.bytes)))
+		fmt.Fprintf(w, "  %d\t%d more kinds\t%s\n", rest.keys, len(names)-shownKinds, bytesize.Format(rest.bytes))
 	}
 	_ = w.Flush() // to a strings.Builder
 	b.WriteString("\n")

@@ -16,7 +16,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/config"
 	"kineshim/kineshim/snapshot"
 )
@@ -59,7 +59,7 @@ func oversizeWarning(ctx context.Context, a *command.App, n *client.Node, l larg
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nWarning: objects that are too large to be updated, even to remove a finalizer: %d\n", len(l))
 	for _, o := range l[:min(len(l), shownObjects)] {
-		fmt.Fprintf(&b, "  %q  %s\n", o.key, render.Bytes(uint64(o.bytes)))
+		fmt.Fprintf(&b, "  %q  %s\n", o.key, bytesize.Format(o.bytes))
 	}
 	if len(l) > shownObjects {
 		fmt.Fprintf(&b, "  and %d smaller ones\n", len(l)-shownObjects)

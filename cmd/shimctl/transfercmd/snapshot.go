@@ -23,6 +23,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/kineshim/snapshot"
 )
@@ -241,5 +242,5 @@ func explainSnapshotError(socket string, err error) error {
 // snapshotText summarizes a snapshot in one line.
 func snapshotText(h snapshot.Header, size int64) string {
 	return fmt.Sprintf("%d keys and %d leases at revision %d, %s", h.Keys, h.Leases, h.Revision,
-		render.Bytes(uint64(size)))
+		bytesize.Format(size))
 }

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -68,7 +69,7 @@ func renderSnapshot(path string, f *savedSnapshot) string {
 	if a := h.Access; a != nil {
 		fmt.Fprintf(w, "users\t%d, and %d roles\n", len(a.Users), len(a.Roles))
 	}
-	fmt.Fprintf(w, "size\t%s (%d bytes)\n", render.Bytes(uint64(f.size)), f.size)
+	fmt.Fprintf(w, "size\t%s (%d bytes)\n", bytesize.Format(f.size), f.size)
 	fmt.Fprintf(w, "taken by\t%s\n", render.OrDash(h.Software))
 	fmt.Fprintf(w, "format\t%s\n", f.format)
 	_ = w.Flush() // to a strings.Builder

@@ -12,6 +12,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/health"
 	"kineshim/node/hostreport"
 	"kineshim/proto"
@@ -172,6 +173,6 @@ func (s *session) backUp(ctx context.Context, c volumes.Claim) error {
 		s.warn(fmt.Errorf("the backup of %s is %s", c.Ref(), r.Warning))
 	}
 	fmt.Fprintf(s.app.Stdout, "Backed up %s: %s, paused for %s.\n",
-		c.Ref(), render.Bytes(uint64(r.Last.Bytes)), render.Millis(r.Pause.Milliseconds()))
+		c.Ref(), bytesize.Format(r.Last.Bytes), render.Millis(r.Pause.Milliseconds()))
 	return nil
 }

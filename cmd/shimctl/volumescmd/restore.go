@@ -14,6 +14,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
@@ -138,7 +139,7 @@ func describe(it *restore.Item, here string) string {
 
 func describeBackup(b volumes.Backup) string {
 	return fmt.Sprintf("the backup of %s (%s old, %s, made on %s)", catalog.Format(b.Time),
-		render.Millis(max(0, time.Since(b.Time).Milliseconds())), render.Bytes(uint64(b.Bytes)), b.Server)
+		render.Millis(max(0, time.Since(b.Time).Milliseconds())), bytesize.Format(b.Bytes), b.Server)
 }
 
 func (s *session) requireOff(ctx context.Context, node string) error {

@@ -14,6 +14,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/volumes"
 	"kineshim/volumes/backups"
 )
@@ -99,7 +100,7 @@ func writeRows(out io.Writer, rows []row, now time.Time) error {
 	for _, r := range rows {
 		size := "-"
 		if r.Bytes != nil {
-			size = render.Bytes(uint64(*r.Bytes))
+			size = bytesize.Format(*r.Bytes)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.Ref(), render.OrDash(r.Server), size, r.age(now), r.note())
 	}

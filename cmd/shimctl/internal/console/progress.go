@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/bytesize"
 	"kineshim/internal/cli/termsafe"
 )
 
@@ -35,14 +35,14 @@ func (p *Progress) Bytes(done, of int64) {
 		return
 	}
 	p.last = time.Now()
-	fmt.Fprintf(p.to, "\r%s: %s, %d %%\x1b[K", p.what, render.Bytes(uint64(done)), 100*done/max(of, 1))
+	fmt.Fprintf(p.to, "\r%s: %s, %d %%\x1b[K", p.what, bytesize.Format(done), 100*done/max(of, 1))
 }
 
 // BytesSoFar is Bytes for an unknown total.
 func (p *Progress) BytesSoFar(done int64) {
 	if time.Since(p.last) >= progressEvery {
 		p.last = time.Now()
-		p.Say(p.what + ": " + render.Bytes(uint64(done)))
+		p.Say(p.what + ": " + bytesize.Format(done))
 	}
 }
 

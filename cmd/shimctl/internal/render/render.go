@@ -13,21 +13,6 @@ import (
 	protolib "google.golang.org/protobuf/proto"
 )
 
-// Bytes formats a size, for example "0 B" or "1.2 MiB".
-func Bytes(n uint64) string {
-	const step = 1024
-	if n < step {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, units := float64(n), []string{"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
-	i := -1
-	for v >= step && i < len(units)-1 {
-		v /= step
-		i++
-	}
-	return fmt.Sprintf("%.1f %s", v, units[i])
-}
-
 // Millis formats a duration in milliseconds, for example "420 ms", "12.3 s", "3 min 5 s", "2 h
 // 10 min" or "4 d 3 h".
 func Millis(ms int64) string {

@@ -7,12 +7,6 @@ import (
 )
 
 func TestUnits(t *testing.T) {
-	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1_258_291: "1.2 MiB",
-		5 << 40: "5.0 TiB", 1<<64 - 1: "16.0 EiB"} {
-		if got := Bytes(n); got != want {
-			t.Errorf("%d bytes: got %q, want %q", n, got, want)
-		}
-	}
 	for ms, want := range map[int64]string{0: "0 ms", 999: "999 ms", 12_345: "12.3 s", 185_000: "3 min 5 s",
 		7_800_000: "2 h 10 min", 356_400_000: "4 d 3 h"} {
 		if got := Millis(ms); got != want {

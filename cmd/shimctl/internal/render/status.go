@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"kineshim/internal/cli/bytesize"
 	"kineshim/proto"
 )
 
@@ -34,9 +35,9 @@ func Progress(p *proto.Progress) string {
 	switch {
 	case total > 0 && done <= total:
 		parts[0] += fmt.Sprintf(" %.0f %%", 100*float64(done)/float64(total))
-		parts = append(parts, Bytes(done)+" of "+Bytes(total))
+		parts = append(parts, bytesize.Format(done)+" of "+bytesize.Format(total))
 	case done > 0:
-		parts = append(parts, Bytes(done))
+		parts = append(parts, bytesize.Format(done))
 	}
 	parts = append(parts, "for "+Millis(p.GetElapsedMs()))
 	// The first tenth is too short for an estimate.
@@ -55,5 +56,6 @@ func Step(p *proto.Progress) string {
 	if p.GetTotalBytes() == 0 {
 		return p.GetStep()
 	}
-	return fmt.Sprintf("%s: %s, %d %%", p.GetStep(), Bytes(p.GetDoneBytes()), 100*p.GetDoneBytes()/p.GetTotalBytes())
+	return fmt.Sprintf("%s: %s, %d %%", p.GetStep(), bytesize.Format(p.GetDoneBytes()),
+		100*p.GetDoneBytes()/p.GetTotalBytes())
 }
