@@ -1,7 +1,7 @@
 ##@ Benchmarks
 
 .PHONY: bench
-bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be reached, in 6 minutes; FLUSH=5ms with that delay for each fsync; STEADY=30m with a Kubernetes-shaped load; AGE=90m on aged systems; BEFORE=commit beside that version instead; results in OUT=bench.jsonl
+bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be reached, in 6 minutes; FLUSH=5ms with that delay for each fsync; STEADY=60m with a Kubernetes-shaped load; AGE=120m on aged systems; BEFORE=commit beside that version instead; results in OUT=bench.jsonl
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/peerbench ./integration/cmd/kineserver
 	@$(if $(BEFORE),scripts/build-commit.sh "$(BEFORE)" "$(BIN)/before",go -C integration/benchmark/peers build -buildvcs=false -ldflags "-s -w" -o "$(abspath $(BIN))/etcd" go.etcd.io/etcd/server/v3)
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) $(if $(FLUSH),--flush $(FLUSH)) $(if $(AGE),--age $(AGE)) $(if $(SCALE),--scale $(SCALE)) $(if $(STEADY),--steady $(STEADY)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(BEFORE),--before "$(abspath $(BIN))/before") $(BENCHFLAGS)

@@ -27,7 +27,7 @@ func newScenario(flags *flag.FlagSet) *scenario {
 	s := &scenario{Shape: benchmark.Busy, settings: map[string]string{}}
 	flags.DurationVar(&s.window, "steady", 0, "measure a Kubernetes-shaped load for this long instead")
 	flags.DurationVar(&s.warm, "warm", benchmark.CompactEvery, "run that load for this long before measuring it")
-	flags.DurationVar(&s.age, "age", 0, "first replay this much of that load at full speed, such as 90m")
+	flags.DurationVar(&s.age, "age", 0, "first replay this much of that load at full speed, such as 120m")
 	flags.IntVar(&s.Scale, "scale", 1, "divide the periods and sizes of a steady run by this")
 	flags.Func("load", "busy (50 writes/s, the default) or small (4 writes/s)", func(name string) error {
 		shape, ok := map[string]benchmark.Shape{"busy": benchmark.Busy, "small": benchmark.Small}[name]
