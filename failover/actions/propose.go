@@ -2,7 +2,6 @@ package actions
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"kineshim/failover/datanode"
@@ -58,9 +57,8 @@ func noteCause(n *datanode.Node, c *record.Command) {
 		}
 		v.Failovers.Proposed(c.Epoch+1, cause, switchover)
 	})
-	notes, relieves := strings.CutPrefix(c.Why, decide.WhyRelief)
-	if relieves && relief != "" && relief != decide.WhySwitchover {
-		c.Why = decide.WhyRelief + ": " + relief + notes
+	if relief != "" && relief != decide.WhySwitchover {
+		c.Why = record.WithRelief(c.Why, relief)
 	}
 }
 

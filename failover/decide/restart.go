@@ -93,17 +93,15 @@ func (in *Input) walUnverified() bool {
 // promotion returns the proposal that makes this node the primary of a new epoch.
 func promotion(in *Input) Step {
 	c := record.Command{Kind: record.Promote, Node: in.Self, Timeline: in.Record.Timeline}
-	unverified := in.walUnverified()
-	if unverified {
-		c.Why = record.NoteUnverified
-	}
+	notes := record.Notes{Unverified: in.walUnverified()}
 	switch {
 	case !in.Record.InSyncHas(in.Self):
-		c.Kind, c.Why = record.Force, c.Why+record.NoteFallback
+		c.Kind, notes.Fallback = record.Force, true
 	// A verified standby may be taking over because the primary has less, so it has no fallback.
-	case in.Record.Promotable(in.Other) && (in.isPrimary() || unverified):
-		c.Why += record.NoteProvisional
+	case in.Record.Promotable(in.Other) && (in.isPrimary() || notes.Unverified):
+		notes.Provisional = true
 	}
+	c.Why = notes.Encode()
 	return Step{Action: Propose, Command: c}
 }
 

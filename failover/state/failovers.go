@@ -33,13 +33,19 @@ var causes = [...]string{
 func CauseOf(c record.Command, primary, relief string) string {
 	why := record.WithoutNotes(c.Why)
 	switch {
-	case c.Kind == record.Force && !strings.Contains(c.Why, record.NoteFallback):
+	case c.Kind == record.Force && !c.Notes().Fallback:
 		return CauseForced
 	case c.Node == primary:
 		return CauseRestart
 	case why == decide.WhyRelief:
-		why = relief
+		return decodeCause(relief)
 	}
+	return decodeCause(why)
+}
+
+// decodeCause classifies the reason of a takeover, or of a request for relief. Members send no code
+// with it, and may run another release, so this function alone depends on its wording.
+func decodeCause(why string) string {
 	switch {
 	case why == decide.WhySwitchover:
 		return CauseSwitchover

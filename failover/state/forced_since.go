@@ -37,7 +37,8 @@ func forcedSince(r *record.Record, epoch uint64) bool {
 }
 
 func mayLoseWrites(e record.Event) bool {
-	return e.Kind == record.Force && !e.Has(record.NoteFallback) || e.Kind == record.Alone || e.Has(record.NoteUnverified)
+	notes := e.Notes()
+	return e.Kind == record.Force && !notes.Fallback || e.Kind == record.Alone || notes.Unverified
 }
 
 // LastForced returns the epoch of the last such promotion that the record still has, or 0.

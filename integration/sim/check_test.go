@@ -166,10 +166,10 @@ func (c *checker) recordChanged(old *record.Record) {
 			c.movedIn = e.Epoch
 			c.must(m.pg.dataFor(c.rec.SystemID).system == c.rec.SystemID && !m.lost || c.rec.Epoch > e.Epoch,
 				"the cluster moves to a database that %s doesn't have, or to a replaced member", m.name)
-		case e.Kind == record.Force && !e.Has(record.NoteFallback):
+		case e.Kind == record.Force && !e.Notes().Fallback:
 			c.must(c.mayForce, "a promotion is forced, though no operator asked for it")
 			c.acceptLoss(m)
-		case (e.Kind == record.Promote || e.Kind == record.Force) && e.Has(record.NoteUnverified) && !c.has(m):
+		case (e.Kind == record.Promote || e.Kind == record.Force) && e.Notes().Unverified && !c.has(m):
 			c.must(m.pg.injured, "%s is promoted without acknowledged writes", m.name)
 			c.unsaved = c.floor
 			c.acceptLoss(m)

@@ -1,26 +1,12 @@
 package record
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // A new cluster has no older version to roll back to, so it starts at the newest level that its
 // members support. Init can't set that level: it needs only two members, and the third may be older.
 // Instead, Init has a note in its reason, and the primary proposes Raise just before the first Pair,
 // when it knows all three. Everything is derived from the history, so a crash in between loses
 // nothing. Versions up to 0.2.0 write no such note, and their clusters are never raised this way.
-
-// noteStartLevel is appended to the reason of Init, and WhyStartLevel is the reason of those Raise
-// commands. They are a stored format: never reword them.
-const (
-	noteStartLevel = " [up to level "
-	WhyStartLevel  = "the cluster is new"
-)
-
-// NoteStartLevel returns the note for an Init that this program proposes.
-func NoteStartLevel() string { return fmt.Sprintf("%s%d]", noteStartLevel, NewestLevel) }
 
 // StartLevel returns the level up to which the record may be raised without an operator: that of the
 // program that created the cluster. It returns 0 once the cluster has been paired.
@@ -29,9 +15,5 @@ func (r *Record) StartLevel() (level uint32) {
 		slices.ContainsFunc(r.History, func(e Event) bool { return e.Kind == Pair }) {
 		return 0
 	}
-	_, note, _ := strings.Cut(r.History[0].Why, noteStartLevel)
-	if _, err := fmt.Sscanf(note, "%d]", &level); err != nil {
-		return 0
-	}
-	return level
+	return r.History[0].startLevel()
 }

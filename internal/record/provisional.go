@@ -1,9 +1,6 @@
 package record
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // A promotion makes the record solo, so the other node can no longer be promoted. A node that has
 // just restarted may then turn out to be unable to serve. Such a node therefore begins a
@@ -21,39 +18,10 @@ import (
 //
 // This must work at level 1, where commands and fields are fixed. So the promise is a note in the
 // promotion's reason, and everything here is derived from the history. A version that doesn't know
-// the notes neither makes the promise nor falls back.
-
-// Notes that are appended to the reason of a Promote or a Force. They are a stored format: never
-// reword them.
-const (
-	// NoteUnverified marks a node whose WAL may have been truncated, and could not be shown to be
-	// complete. Acknowledged writes may then exist only on the other node.
-	NoteUnverified = " [WAL not verified]"
-	// NoteProvisional marks a provisional epoch.
-	NoteProvisional = " [provisional]"
-	// NoteFallback marks a Force that the fallback proposed without an operator.
-	NoteFallback = " [fallback]"
-	// noteDisowned, followed by an LSN and a bracket, marks a provisional epoch that disowns the one
-	// before it.
-	noteDisowned = " [never served; WAL up to "
-)
+// the notes neither makes the promise nor falls back. reason.go has their format.
 
 // DisownedTimelines is how many timelines a primary may have begun in an epoch that it disowns.
 const DisownedTimelines = 4
-
-// NoteDisowned returns the notes of a promotion that disowns the current epoch. took is the end of the
-// WAL with which this node took over.
-func NoteDisowned(took LSN) string { return noteDisowned + took.String() + "]" + NoteProvisional }
-
-// Has reports whether the event begins an epoch and carries the note.
-func (e Event) Has(note string) bool {
-	return (e.Kind == Promote || e.Kind == Force) && strings.Contains(e.Why, note)
-}
-
-// WithoutNotes returns a promotion's reason without its notes.
-func WithoutNotes(why string) string {
-	return strings.ReplaceAll(internalNotes.Replace(why), NoteUnverified, "")
-}
 
 // isAdministrative reports whether the event leaves roles, voters and timelines unchanged.
 func (e Event) isAdministrative() bool {
@@ -73,14 +41,12 @@ type fallback struct {
 func fallbackAfter(history []Event) (f fallback) {
 	var disowned uint64 // an epoch
 	for _, e := range slices.Backward(history) {
-		switch {
+		switch notes := e.Notes(); {
 		case e.isAdministrative(), e.Kind == Timeline && e.Epoch == disowned:
-		case e.Kind == Promote && e.Has(NoteProvisional):
+		case e.Kind == Promote && notes.Provisional:
 			f.timelines++
-			_, note, _ := strings.Cut(e.Why, noteDisowned)
-			note, _, _ = strings.Cut(note, "]")
-			if lsn, err := ParseLSN(note); err == nil {
-				disowned, f.needs = e.Epoch-1, lsn
+			if notes.Disowns {
+				disowned, f.needs = e.Epoch-1, notes.TookOverAt
 			}
 		case e.Kind == Promote && e.Epoch == disowned:
 			f.timelines += DisownedTimelines
@@ -146,7 +112,7 @@ func (r *Record) FallbackTooLate() bool {
 		return false
 	}
 	i := r.forceAt()
-	return i >= 0 && r.History[i].Has(NoteFallback) && fallbackAfter(r.History[:i]).timelines == 0
+	return i >= 0 && r.History[i].Notes().Fallback && fallbackAfter(r.History[:i]).timelines == 0
 }
 
 // UnverifiedSincePairing reports whether a node with unverified WAL was promoted after both nodes
@@ -154,7 +120,7 @@ func (r *Record) FallbackTooLate() bool {
 func (r *Record) UnverifiedSincePairing() bool {
 	for _, e := range slices.Backward(r.History) {
 		switch {
-		case e.Has(NoteUnverified):
+		case e.Notes().Unverified:
 			return true
 		case e.Kind == Pair || e.Kind == Init:
 			return false
@@ -162,27 +128,3 @@ func (r *Record) UnverifiedSincePairing() bool {
 	}
 	return r.Initialized()
 }
-
-// Events returns the history as operators see it. A fallback is a failover that no operator
-// forced, so it appears as a promotion. The notes that only the members need are removed, and so
-// are the steps to a new cluster's level, which are part of its creation.
-func (r *Record) Events() []Event {
-	events := slices.DeleteFunc(slices.Clone(r.History),
-		func(e Event) bool { return e.Kind == Raise && e.Why == WhyStartLevel })
-	for i := range events {
-		e := &events[i]
-		if e.Kind == Init {
-			e.Why, _, _ = strings.Cut(e.Why, noteStartLevel)
-		}
-		if e.Has(NoteFallback) {
-			e.Kind = Promote
-		}
-		if e.Kind == Promote {
-			e.Why = internalNotes.Replace(e.Why)
-		}
-	}
-	explainSwitchovers(events)
-	return events
-}
-
-var internalNotes = strings.NewReplacer(NoteProvisional, "", NoteFallback, "")
