@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -80,9 +81,10 @@ func NotArmed(in *Input) []string {
 	n := len(why)
 	if in.isPrimary() {
 		// A standby that has not been paired yet has more basic problems, which follow.
-		add(r.Paired() && in.peerFresh() && in.Peer.Unready != "", in.Peer.Unready)
+		unready := r.Paired() && in.peerFresh() && len(in.Peer.Unready) > 0
+		add(unready, strings.Join(in.Peer.Unready, "; "))
 		witness := WitnessCannotVote(in)
-		add(witness != "" && !strings.Contains(strings.Join(why, ""), witness), witness)
+		add(witness != "" && !(unready && slices.Contains(in.Peer.Unready, witness)), witness)
 	}
 	if r.Paired() && (!in.isPrimary() || in.CanHandOver() && in.Peer.Streaming) {
 		return why

@@ -10,8 +10,8 @@ import (
 
 func TestNotArmed_ReportsTheRehearsalWithoutPreventingAFailover(t *testing.T) {
 	in := pairedPrimary()
-	in.Peer.Unready = "the standby b can't reach the witness"
-	if why := NotArmed(in); !slices.Equal(why, []string{in.Peer.Unready}) {
+	in.Peer.Unready = []string{"the standby b can't reach the witness"}
+	if why := NotArmed(in); !slices.Equal(why, in.Peer.Unready) {
 		t.Errorf("reasons: %q", why)
 	}
 	if p := Decide(in); !p.Nothing() {
@@ -25,7 +25,7 @@ func TestNotArmed_ReportsTheRehearsalWithoutPreventingAFailover(t *testing.T) {
 func TestNotArmed_NamesAProblemOfTheWitnessOnce(t *testing.T) {
 	in := pairedPrimary()
 	in.Raft.WitnessProblem = "its disk is full"
-	for _, in.Peer.Unready = range []string{"", WitnessCannotVote(in)} {
+	for _, in.Peer.Unready = range [][]string{nil, {WitnessCannotVote(in)}} {
 		if why := NotArmed(in); !slices.Equal(why, []string{WitnessCannotVote(in)}) {
 			t.Errorf("the standby reports %q; reasons: %q", in.Peer.Unready, why)
 		}

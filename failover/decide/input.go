@@ -243,8 +243,8 @@ type Peer struct {
 	// Replay is why its PostgreSQL, a standby, could not be promoted quickly; "" if it could.
 	Replay string
 	// Unready is why its takeover would fail or leave clients without service, by its own
-	// rehearsal; "" if it wouldn't. It affects what is reported, never whether it takes over.
-	Unready string
+	// rehearsal; nil if it wouldn't. It affects what is reported, never whether it takes over.
+	Unready []string
 	// DelaysRepair is as in Local.
 	DelaysRepair bool
 	// TablePending: it is about to report where its table ends.

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"strings"
 	"time"
 
 	"kineshim/failover/decide"
@@ -108,7 +107,7 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 		LSN: record.LSN(m.FlushLsn), ReplayLSN: record.LSN(m.ReplayLsn), Replay: m.ReplayTrouble,
 		DataComplete: m.DataComplete, Streaming: m.Streaming, CannotStart: m.StartFailed || m.Void != "",
 		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving,
-		Unready: strings.Join(Reasons(m.TakeoverProblems), "; "), VIPsDown: p.vips.down,
+		Unready: Reasons(m.TakeoverProblems), VIPsDown: p.vips.down,
 		TablePending: m.GetIntegrity().GetTablePending(), DelaysRepair: m.GetIntegrity().GetRepairObstacle() != "",
 		Disk: decide.Disk{
 			Low: m.DiskLow, Roomy: m.DiskRoomy, Full: m.DiskFull, Failing: m.DiskFailing, Damage: DamageOf(m),

@@ -87,3 +87,12 @@ func keyOf(f reflect.StructField) string {
 	name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 	return name
 }
+
+// KeyError is a problem with the value of a YAML key.
+type KeyError struct {
+	Key string
+	Err error
+}
+
+func (e KeyError) Error() string { return e.Key + ": " + e.Err.Error() }
+func (e KeyError) Unwrap() error { return e.Err }

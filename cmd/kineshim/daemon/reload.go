@@ -247,11 +247,10 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 	var errs []error
 	for _, p := range slices.Concat(enrol.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
 		n.checkChange(ctx, cfg), enrol.CheckPackages(ctx, cfg, accepted)) {
-		key, _, _ := strings.Cut(p.Error(), ":")
 		// A node starts with an unusable secret, but there is no reason to store one.
-		refused := !p.Warning || strings.HasSuffix(key, "_file")
-		if section, _, _ := strings.Cut(key, "."); refused && slices.Contains(changed, section) &&
-			proposed.Has(section) && !config.IsMachineKey(key) {
+		refused := !p.Warning || strings.HasSuffix(p.Key, "_file")
+		if section, _, _ := strings.Cut(p.Key, "."); refused && slices.Contains(changed, section) &&
+			proposed.Has(section) && !config.IsMachineKey(p.Key) {
 			errs = append(errs, fmt.Errorf("  %w", p))
 		}
 	}

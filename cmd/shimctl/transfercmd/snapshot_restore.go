@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -273,7 +272,7 @@ func (o outcomes) explain(socket string, err error, whole bool) error {
 	switch s.Code() {
 	case codes.FailedPrecondition:
 		remedy := ""
-		if strings.Contains(s.Message(), "which would be lost") {
+		if snapshot.NeedsReplace(s.Message()) {
 			remedy = ". To replace the existing keys, add --replace"
 		}
 		return exitcode.Errorf(exitcode.Unsafe, "%s: %s%s", o.refused, s.Message(), remedy)

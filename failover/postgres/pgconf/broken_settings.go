@@ -8,8 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-
-	"kineshim/failover/postgres"
 )
 
 // notInEffect precedes the line of a setting that postgresql.conf leaves out. With it, that file has every
@@ -36,8 +34,8 @@ func (w *Writer) AcceptSettings(ctx context.Context) error {
 			continue
 		}
 		err := trySettings(ctx, w.runner.BinDir(), map[string]string{name: value}, w.dir.User.Apply)
-		if errors.Is(err, postgres.ErrSettings) {
-			broken[name] = brokenSetting{value, strings.TrimPrefix(err.Error(), postgres.ErrSettings.Error()+": ")}
+		if refused, ok := errors.AsType[settingsError](err); ok {
+			broken[name] = brokenSetting{value, refused.why}
 		}
 	}
 	w.broken.Store(&broken)

@@ -30,6 +30,12 @@ func TrySettings(ctx context.Context, binDir, dataDir string, settings map[strin
 	return trySettings(ctx, binDir, settings, func(cmd *exec.Cmd) *exec.Cmd { return osuser.AsOwner(cmd, dataDir) })
 }
 
+// settingsError is postgres.ErrSettings with PostgreSQL's reasons.
+type settingsError struct{ why string }
+
+func (e settingsError) Error() string { return postgres.ErrSettings.Error() + ": " + e.why }
+func (e settingsError) Unwrap() error { return postgres.ErrSettings }
+
 // trySettings is TrySettings. as changes the program's user.
 func trySettings(ctx context.Context, binDir string, settings map[string]string, as func(*exec.Cmd) *exec.Cmd) error {
 	if len(settings) == 0 {
@@ -70,7 +76,7 @@ func trySettings(ctx context.Context, binDir string, settings map[string]string,
 		return nil
 	}
 	if refused := readRefusals(answer.String()); len(refused) > 0 {
-		return fmt.Errorf("%w: %s", postgres.ErrSettings, strings.Join(refused, "; "))
+		return settingsError{strings.Join(refused, "; ")}
 	}
 	return fmt.Errorf("try postgres.settings: %w: %s", err, strings.TrimSpace(answer.String()))
 }

@@ -113,9 +113,9 @@ func (all *Problems) checkTLS(key string, t config.ClientTLS) {
 // checkSecrets checks the content of the files for alarms and the status page.
 func (all *Problems) checkSecrets(a config.Alarms, p config.Page) {
 	for _, problem := range alarm.Problems(a) {
-		all.Warn("", "%s: alarms may not reach you", problem)
+		all.Warn(problem.Key, "%v: alarms may not reach you", problem.Err)
 	}
 	for _, problem := range statuspage.Problems(p) {
-		all.Warn("", "%s: other machines can't open the status page", problem)
+		all.Warn(problem.Key, "%v: other machines can't open the status page", problem.Err)
 	}
 }

@@ -99,7 +99,7 @@ func (n *Notifier) Run(ctx context.Context) {
 		return
 	}
 	for _, problem := range Problems(n.cfg.Settings) {
-		n.cfg.Log.Warn("alarms may not reach the operator", "problem", problem)
+		n.cfg.Log.Warn("alarms may not reach the operator", "problem", problem.Error())
 	}
 	n.load(time.Now())
 	most := min(maxCheckInterval, max(minCheckInterval, min(n.after[NobodyServes], n.after[NotArmed])/3))

@@ -84,6 +84,8 @@ func readLine(path string) (string, error) {
 	return secret, nil
 }
 
+const caFileKey = "alarms.ca_file"
+
 // trust returns the TLS settings, which trust the CAs in the file and the system's.
 func trust(caFile string) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
@@ -92,35 +94,35 @@ func trust(caFile string) (*tls.Config, error) {
 	}
 	pem, err := fsutil.ReadExternal(caFile)
 	if err != nil {
-		return nil, fmt.Errorf("alarms.ca_file: %w", err)
+		return nil, config.KeyError{Key: caFileKey, Err: err}
 	}
 	if c.RootCAs, err = x509.SystemCertPool(); err != nil {
 		c.RootCAs = x509.NewCertPool()
 	}
 	if !c.RootCAs.AppendCertsFromPEM(textinput.Lenient(pem)) {
-		return nil, errors.New("alarms.ca_file: there is no certificate in " + caFile)
+		return nil, config.KeyError{Key: caFileKey, Err: errors.New("there is no certificate in " + caFile)}
 	}
 	return c, nil
 }
 
 // Problems returns why messages could not be sent, judging by the configured files. The member runs
 // anyway, and rereads them for each message.
-func Problems(a config.Alarms) (all []string) {
+func Problems(a config.Alarms) (all []config.KeyError) {
 	files := a.Files()
 	for _, key := range slices.Sorted(maps.Keys(files)) {
 		var err error
-		if key == "alarms.ca_file" {
+		if key == caFileKey {
 			_, err = trust(files[key])
 		} else if _, err = readSecret(files[key]); err != nil {
-			err = fmt.Errorf("%s: %w", key, err)
+			err = config.KeyError{Key: key, Err: err}
 		}
-		if err != nil {
-			all = append(all, err.Error())
+		if problem, ok := errors.AsType[config.KeyError](err); ok {
+			all = append(all, problem)
 		}
 	}
 	if len(a.Command) > 0 {
 		if _, err := fsutil.Within(fsutil.ExternalTimeout, "find", a.Command[0], exec.LookPath); err != nil {
-			all = append(all, fmt.Sprintf("alarms.command: %v", err))
+			all = append(all, config.KeyError{Key: "alarms.command", Err: err})
 		}
 	}
 	return all

@@ -42,25 +42,26 @@ func ReadPassword(path string) (string, error) {
 	}
 	b, err := fsutil.ReadExternal(path)
 	if err != nil {
-		return "", fmt.Errorf("page.password_file: %w", err)
+		return "", config.KeyError{Key: "page.password_file", Err: err}
 	}
 	b = bytes.TrimRight(textinput.Lenient(b), "\r\n")
 	if len(b) < minPassword || bytes.ContainsAny(b, "\r\n") {
-		return "", fmt.Errorf("page.password_file: %s must have one line with a password of %d characters or more",
-			path, minPassword)
+		return "", config.KeyError{Key: "page.password_file",
+			Err: fmt.Errorf("%s must have one line with a password of %d characters or more", path, minPassword)}
 	}
 	return string(b), nil
 }
 
 // Problems returns why other machines couldn't read the page, judging by the configured files. The
 // member runs anyway.
-func Problems(cfg config.Page) (all []string) {
-	if _, err := ReadPassword(cfg.PasswordFile); err != nil {
-		all = append(all, err.Error())
+func Problems(cfg config.Page) (all []config.KeyError) {
+	_, err := ReadPassword(cfg.PasswordFile)
+	if problem, ok := errors.AsType[config.KeyError](err); ok {
+		all = append(all, problem)
 	}
 	if cfg.CertFile != "" {
 		if _, err := fsutil.ReadKeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
-			all = append(all, fmt.Sprintf("page.cert_file: %v", err))
+			all = append(all, config.KeyError{Key: "page.cert_file", Err: err})
 		}
 	}
 	return all

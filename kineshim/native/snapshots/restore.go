@@ -140,7 +140,7 @@ func (m *Manager) restoredAccess(a *snapshot.Access, replace bool) ([]byte, erro
 	now := m.Keys.Access()
 	if !replace && !now.Empty() {
 		return nil, status.Error(codes.FailedPrecondition,
-			"there are users or roles here already, which would be lost; nothing has changed")
+			"there are users or roles here already, "+snapshot.PhraseWouldBeLost+"; nothing has changed")
 	}
 	next, err := now.Import(a.Enabled, a.Revision, a.Users, a.Roles, access.NewTokenKey())
 	if err != nil {
@@ -161,7 +161,7 @@ func (m *Manager) mayReplace(o engine.RestoreOptions) error {
 	}
 	if n := m.Keys.Index.Count(mvcc.Span{Open: true}, m.Keys.Committed()); n > 0 {
 		return status.Errorf(codes.FailedPrecondition,
-			"there are %d keys here already, which would be lost; nothing has changed", n)
+			"there are %d keys here already, "+snapshot.PhraseWouldBeLost+"; nothing has changed", n)
 	}
 	return nil
 }
