@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -16,6 +17,28 @@ func TestName_NumbersOnlyTheReleases(t *testing.T) {
 	} {
 		if got := Name(reported); got != want {
 			t.Errorf("%q: got %q, want %q", reported, got, want)
+		}
+	}
+}
+
+func TestFromBuild_HasTheFormatOfTheScript(t *testing.T) {
+	checkout := func(modified string) []debug.BuildSetting {
+		return []debug.BuildSetting{{Key: "vcs.revision", Value: "0123abcdef0123abcdef"},
+			{Key: "vcs.time", Value: "2026-03-04T05:06:07Z"}, {Key: "vcs.modified", Value: modified}}
+	}
+	for _, c := range []struct {
+		file     string
+		settings []debug.BuildSetting
+		want     string
+	}{
+		{"1.2.0-dev\n", checkout("false"), "1.2.0-dev.20260304050607+0123abcd"},
+		{"1.2.0-dev\n", checkout("true"), "1.2.0-dev.20260304050607+0123abcd.dirty"},
+		{"1.2.0-dev\n", nil, "1.2.0-dev"},
+		{"1.2.0-rc1\n", checkout("false"), "1.2.0-rc1"},
+		{"1.2.0\r\n", checkout("true"), "1.2.0+dirty"},
+	} {
+		if got := fromBuild(c.file, c.settings); got != c.want {
+			t.Errorf("%q, %v: got %q, want %q", c.file, c.settings, got, c.want)
 		}
 	}
 }

@@ -114,7 +114,8 @@ Exit codes: 0 if the next step, or restarting a member, is safe now; 5 if it isn
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
-	cmd.Flags().StringVar(&to, "to", to, "the `version` that all members should run")
+	cmd.Flags().StringVar(&to, "to", to, "the `version` that all members should run (default: that of this shimctl)")
+	cmd.Flags().Lookup("to").DefValue = "" // the manual is generated from the help, and must not name a build
 	return cmd
 }
 
