@@ -68,8 +68,10 @@ test-all: setup-all test ## what CI runs: make test, the other tests with server
 
 # Without a cache, staticcheck collects garbage for three quarters of its time if it may.
 .PHONY: lint
-lint: $(TOOLS)/staticcheck ## gofmt, wording, line length, go vet and staticcheck
+lint: setup-lint $(TOOLS)/staticcheck ## gofmt, wording, line length, shellcheck, a tidy go.mod, go vet and staticcheck
 	@scripts/wording.sh
+	@scripts/shellcheck.sh
+	@go mod tidy -diff || { echo "go mod tidy -diff failed; if it printed a diff, run go mod tidy" >&2; exit 1; }
 	@bad=$$(gofmt -l .); if [[ -n $$bad ]]; then echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; fi
 	@for module in $(MODULES); do echo "go vet $$module/..."; go -C $$module vet ./... || exit 1; done
 	@echo "staticcheck ./..."; GOGC=off GOMEMLIMIT=2GiB $(TOOLS)/staticcheck ./...

@@ -6,7 +6,8 @@
 #
 # setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
 # runs as root; only root can create them. setup.sh all adds the rest for `make test-all`, and
-# setup.sh long for `make long-test` and `make cluster-test`.
+# setup.sh long for `make long-test` and `make cluster-test`. setup.sh lint installs only what
+# `make lint` needs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -113,6 +114,7 @@ install_rest() {
 	command -v gcc >/dev/null || missing+=(gcc libc6-dev) # for the race detector
 	command -v git >/dev/null || missing+=(git)
 	command -v curl >/dev/null || missing+=(curl)
+	command -v shellcheck >/dev/null || missing+=(shellcheck) # CI runs make lint beside the tests
 	install_for "make test-all" "${missing[@]}"
 }
 
@@ -141,6 +143,10 @@ check_go() {
 }
 
 check_go
+if [[ ${1:-} == lint ]]; then
+	command -v shellcheck >/dev/null || install_for "make lint" shellcheck
+	exit
+fi
 if ! dir=$(find_postgres); then
 	install_postgres
 	dir=$(find_postgres) || die "PostgreSQL was installed, but its server binaries (${programs[*]}) were not found." \

@@ -16,6 +16,15 @@ setup-all:
 setup-long:
 	@scripts/setup.sh long
 
+.PHONY: setup-lint
+setup-lint:
+	@scripts/setup.sh lint
+
+# Not part of make lint: its result changes without a commit, and it needs the network.
+.PHONY: vulncheck
+vulncheck: ## report known vulnerabilities in the code that the programs call (needs vuln.go.dev)
+	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(PRODUCTS)
+
 .PHONY: proto
 proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc: apt-get install protobuf-compiler)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler" >&2; exit 1; }
