@@ -10,8 +10,8 @@ const (
 	DefaultBatch = 12
 	// maxDelay limits the delay if compactions are less frequent.
 	maxDelay = time.Hour
-	// inheritedDelay keeps the rows that an earlier engine has left out of the way of a failover. It
-	// is short, so that frequent restarts can't postpone their deletion forever.
+	// inheritedDelay keeps the rows that an earlier engine has left out of the way of a failover. Each
+	// restart begins it again, so only the limit on old rows applies to an engine that keeps failing.
 	inheritedDelay = 10 * time.Minute
 	// maxBacklogBytes of writes limit the growth of the table, and the WAL of one deletion.
 	maxBacklogBytes = 512 << 20

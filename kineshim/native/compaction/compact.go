@@ -59,14 +59,13 @@ type Compactor struct {
 	reclaim chan struct{}
 	// pressed has an element when the pressure has risen.
 	pressed chan struct{}
-	// compactions counts the successful calls of Compact.
-	compactions atomic.Int64
+	// compactions counts the successful calls of Compact, and waiters the running calls of Wait.
+	compactions, waiters atomic.Int64
 	// standbyAbsent is when background work began to wait for the standby; see awaitStandby.
 	standbyAbsent atomic.Pointer[time.Time]
 
 	mu      sync.Mutex // guards the fields below
 	done    int64      // deletions are complete up to this revision
-	waiters int        // running calls of Wait
 	changed chan struct{}
 }
 
@@ -136,16 +135,10 @@ func (c *Compactor) finished(revision int64) {
 	}
 }
 
-func (c *Compactor) addWaiters(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.waiters += n
-}
-
 // Wait ends the delay of a compaction, and returns when every row that it made unreadable is deleted.
 func (c *Compactor) Wait(ctx context.Context, revision int64) error {
-	c.addWaiters(1)
-	defer c.addWaiters(-1)
+	c.waiters.Add(1)
+	defer c.waiters.Add(-1)
 	notify(c.pressed)
 	for {
 		c.mu.Lock()
@@ -224,11 +217,8 @@ func (c *Compactor) work(ctx context.Context, b *backlog) error {
 }
 
 func (c *Compactor) pressure() pressure {
-	c.mu.Lock()
-	awaited := c.waiters > 0
-	c.mu.Unlock()
 	return pressure{
-		urgent:      awaited || c.Space.Tight() || c.Space.NoSpace(),
+		urgent:      c.waiters.Load() > 0 || c.Space.Tight() || c.Space.NoSpace(),
 		oldRows:     c.Keys.Index.Revisions() - c.Keys.Index.Keys(),
 		compactions: c.compactions.Load(),
 		bytes:       c.Seq.CommittedBytes.Load(),
@@ -250,9 +240,6 @@ func notify(c chan<- struct{}) {
 // an older one of that key exists, and plain kine can continue wherever this stops: the revision
 // that kine sees as compacted moves with each deletion. The index drops the rows after the table.
 func (c *Compactor) sweep(ctx context.Context, revision int64) (rows int, err error) {
-	if revision < 0 {
-		return 0, nil // nothing was ever compacted
-	}
 	if err := c.awaitReaders(ctx); err != nil {
 		return 0, err
 	}
