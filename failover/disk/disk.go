@@ -256,6 +256,18 @@ func write(path string) (err error) {
 	if _, err := fmt.Fprintln(f, time.Now().UTC().Format(time.RFC3339)); err != nil {
 		return err
 	}
-	// An fsync would also commit the file system's journal, for the new modification time.
-	return os.NewSyscallError("fdatasync", unix.Fdatasync(int(f.Fd())))
+	return SyncData(f)
+}
+
+// SyncData is f.Sync without the journal commit for the new modification time.
+func SyncData(f *os.File) error {
+	for {
+		err := unix.Fdatasync(int(f.Fd()))
+		if err == nil {
+			return nil
+		}
+		if err != unix.EINTR { // a signal is no fault of the disk
+			return &os.PathError{Op: "sync", Path: f.Name(), Err: err}
+		}
+	}
 }

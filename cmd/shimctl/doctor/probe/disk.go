@@ -80,19 +80,11 @@ func (LocalDisk) Sync(ctx context.Context, dir string) (took []time.Duration, er
 		block[0] = byte(i)
 		began := time.Now()
 		if _, err = f.WriteAt(block, 0); err == nil {
-			err = fdatasync(f)
+			err = disk.SyncData(f)
 		}
 		if err == nil {
 			took = append(took, time.Since(began))
 		}
 	}
 	return took, err
-}
-
-func fdatasync(f *os.File) error {
-	for {
-		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {
-			return err
-		}
-	}
 }
