@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kineshim/backup/catalog"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/config"
 	pb "kineshim/proto"
 )

@@ -14,7 +14,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/backup/changes"
 	"kineshim/backup/replay"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/kineshim/snapshot"
 )

@@ -15,7 +15,7 @@ import (
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 )
 
 // Overview is the output of shimctl backup list.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 )
 

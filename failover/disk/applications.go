@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/timers"
 )
 
@@ -40,7 +41,7 @@ func (s State) StopsApplications(stopped bool) string {
 	}
 	switch {
 	case s.Total > 0 && s.Free < bytes:
-		return fmt.Sprintf("%s; writes resume at %d MB", s.freeBytes(), s.ResumeMark()>>20)
+		return fmt.Sprintf("%s; writes resume at %s", s.freeBytes(), bytesize.Format(s.ResumeMark()))
 	case s.FreeInodes < inodes:
 		return fmt.Sprintf("%d inodes free of %d (df -i)", s.FreeInodes, s.Inodes)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 
 	"golang.org/x/sys/unix"
@@ -92,7 +93,9 @@ func (s State) Trouble() string {
 	return ""
 }
 
-func (s State) freeBytes() string { return fmt.Sprintf("%d MB free of %d", s.Free>>20, s.Total>>20) }
+func (s State) freeBytes() string {
+	return bytesize.Format(s.Free) + " free of " + bytesize.Format(s.Total)
+}
 
 // freeInodes names the command that shows the inodes, because a plain df shows plenty of space.
 func (s State) freeInodes() string {

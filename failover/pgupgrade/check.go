@@ -13,6 +13,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/datadir"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/bytesize"
 )
 
 // Refusals is an error that lists everything that can't be copied without loss, each with a remedy.
@@ -271,8 +272,8 @@ func (u *Successor) checkDisk(s source) error {
 func checkSpace(size uint64, d disk.State) error {
 	need := size + min(size, maxWAL) + uint64(d.LowMark())
 	if uint64(max(d.Free, 0)) < need {
-		return fmt.Errorf("%w: with its WAL and a reserve it needs %d MiB, but %d MiB are free", ErrNoRoom, need>>20,
-			d.Free>>20)
+		return fmt.Errorf("%w: with its WAL and a reserve it needs %s, but %s are free", ErrNoRoom,
+			bytesize.Format(need), bytesize.Format(d.Free))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/failover/postgres"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/record"
 )
 
@@ -64,7 +65,7 @@ func (r *Replay) note(obs postgres.Observation, now time.Time) {
 		r.Trouble = fmt.Sprintf("it has replayed nothing for more than %v although it has received WAL: "+
 			"see PostgreSQL's log there", replayStuckAfter)
 	case !r.caughtUp:
-		r.Trouble = fmt.Sprintf("it has %d MB left to replay, and a promotion would wait for that", (backlog+1<<20-1)>>20)
+		r.Trouble = fmt.Sprintf("it has %s left to replay, and a promotion would wait for that", bytesize.Format(backlog))
 	default:
 		r.Trouble = ""
 	}

@@ -36,8 +36,8 @@ func TestReplay_Trouble(t *testing.T) {
 		"paused by hand": {{0, standby(mb, mb), ""},
 			{time.Second, standby(mb, mb, paused), "pg_wal_replay_resume"}, {time.Second, standby(mb, mb), ""}},
 		"paused for a setting": {{0, standby(mb, mb, outgrown), "larger max_connections"}},
-		"much to replay after a start": {{0, standby(900*mb, mb), "899 MB left to replay"},
-			{time.Second, standby(900*mb, 500*mb), "400 MB"}, {time.Second, standby(901*mb, 900*mb), ""}},
+		"much to replay after a start": {{0, standby(900*mb, mb), "899.0 MiB left to replay"},
+			{time.Second, standby(900*mb, 500*mb), "400.0 MiB"}, {time.Second, standby(901*mb, 900*mb), ""}},
 		"stuck": {
 			{0, standby(mb, mb), ""}, {time.Second, standby(2*mb, mb), ""},
 			{6 * time.Second, standby(3*mb, mb), "replayed nothing for more than 5s"},
@@ -51,8 +51,8 @@ func TestReplay_Trouble(t *testing.T) {
 			{4 * time.Second, standby(300*mb, 4*mb), ""}, {4 * time.Second, standby(300*mb, 5*mb), ""},
 			{4 * time.Second, standby(300*mb, 6*mb), ""},
 			{4 * time.Second, standby(300*mb, 7*mb), ""}, {4 * time.Second, standby(300*mb, 8*mb), ""},
-			{4 * time.Second, standby(300*mb, 9*mb), "291 MB"},
-			{time.Second, standby(301*mb, 200*mb), "101 MB"}, {time.Second, standby(302*mb, 301*mb), ""},
+			{4 * time.Second, standby(300*mb, 9*mb), "291.0 MiB"},
+			{time.Second, standby(301*mb, 200*mb), "101.0 MiB"}, {time.Second, standby(302*mb, 301*mb), ""},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

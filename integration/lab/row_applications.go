@@ -128,11 +128,11 @@ func spillsWithoutEnd(t *Trial) {
 		sessions.Wait()
 		t.Must(pgsession.Execute(t.ctx, other, "INSERT INTO t VALUES (1)"))
 	}
-	t.logs(t.A, "MB of temporary files")
+	t.logs(t.A, " of temporary files")
 	if line := t.lastLine(t.A, "NOSPACE"); line != "" {
 		t.Failf("%s", line)
 	}
-	t.Logf("%s", t.lastLine(t.A, "MB of temporary files"))
+	t.Logf("%s", t.lastLine(t.A, " of temporary files"))
 	t.sameEpoch(epoch)
 }
 

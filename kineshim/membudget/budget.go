@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/kineshim/engine"
 
 	"google.golang.org/grpc/codes"
@@ -38,8 +39,8 @@ type TooLargeError struct{ NeedBytes, MaxBytes int64 }
 
 // Error returns the reason and the remedy.
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("etcdserver: the response needs at least %d MB of memory, and this server's limit is %d MB: "+
-		"request fewer keys at a time, or omit prev_kv", (e.NeedBytes+1<<20-1)>>20, e.MaxBytes>>20)
+	return fmt.Sprintf("etcdserver: the response needs at least %s of memory, and this server's limit is %s: "+
+		"request fewer keys at a time, or omit prev_kv", bytesize.Format(e.NeedBytes), bytesize.Format(e.MaxBytes))
 }
 
 // GRPCStatus returns what the client gets.

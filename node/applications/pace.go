@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/failover/postgres/replication"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/timers"
 )
@@ -111,7 +112,7 @@ func (p *pacer) condition() health.Condition {
 		return health.Pass(health.BulkWrite, "")
 	}
 	return health.Fail(health.BulkWrite, "", "An application writes faster than the standby can store.").
-		Because(fmt.Sprintf("the standby lacks %d MiB of WAL, while session %d runs %s in database %s",
-			p.last.Bytes>>20, w.PID, w.Command, w.Database)).
+		Because(fmt.Sprintf("the standby lacks %s of WAL, while session %d runs %s in database %s",
+			bytesize.Format(p.last.Bytes), w.PID, w.Command, w.Database)).
 		Do("let that statement finish. In the future, split it into batches of a few megabytes")
 }

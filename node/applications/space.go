@@ -13,6 +13,7 @@ import (
 	"kineshim/failover/disk"
 	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres/admin"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
@@ -175,7 +176,7 @@ func (g *spaceGuard) abortSpilling(ctx context.Context) {
 		return
 	}
 	g.relay.CloseBackends(d.Spilling,
-		fmt.Sprintf("disk space is low, and database %s has %d MB of temporary files", d.Name, d.TempBytes>>20))
+		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", d.Name, bytesize.Format(d.TempBytes)))
 	if d.TempBytes > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
 		g.abortedBytes = d.TempBytes
 		g.abortedAt = time.Now()
@@ -231,7 +232,7 @@ func (g *spaceGuard) describe(short []string, all []admin.DatabaseUsage) health.
 	c := health.Fail(health.DatabasesReadOnly, g.self, "Applications' databases are read-only: disk space is low.").
 		Because(short...)
 	for i, d := range all {
-		size := fmt.Sprintf("database %s has %d MB", d.Name, d.Bytes>>20)
+		size := fmt.Sprintf("database %s has %s", d.Name, bytesize.Format(d.Bytes))
 		switch {
 		case slices.Contains(g.refused, d.Name):
 			c = c.Because(size + ", and kept growing, so its connections are refused")

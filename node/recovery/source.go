@@ -15,7 +15,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
 	"kineshim/backup/scratch"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"

@@ -18,7 +18,7 @@ import (
 	"strings"
 
 	"kineshim/backup/catalog"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 )

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 )
 
@@ -94,8 +95,8 @@ func (s *staging) checkSpace(size int64) error {
 	}
 	reserve := max(min(space.Total/100*15, 4<<30), space.Total/100*7)
 	if missing := size + reserve - space.Free; missing > 0 {
-		return fmt.Errorf("%w: free at least %d MiB more in %s, or mount another disk there",
-			ErrNoSpace, missing>>20+1, s.dir)
+		return fmt.Errorf("%w: free at least %s more in %s, or mount another disk there",
+			ErrNoSpace, bytesize.Format(missing), s.dir)
 	}
 	if space.FreeInodes < 2*space.LowInodes() {
 		return fmt.Errorf("%w: %s has only %d free inodes; delete some files", ErrNoSpace, s.dir, space.FreeInodes)

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"

@@ -12,6 +12,7 @@ import (
 
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/timers"
 	"kineshim/workloads"
@@ -171,7 +172,7 @@ func (p puller) requireSpace(ctx context.Context, needBytes int64) error {
 	needBytes += max(minFreeBytes, disk.Total/100*max(minFreePercent, 100-p.gcPercent+gcMarginPercent))
 	switch {
 	case disk.Free < needBytes:
-		return fmt.Errorf("not enough disk space: a pull needs %d MiB free, including a reserve", needBytes>>20)
+		return fmt.Errorf("not enough disk space: a pull needs %s free, including a reserve", bytesize.Format(needBytes))
 	case disk.FreeInodes < disk.Inodes/100*minFreePercent:
 		return fmt.Errorf("less than %d%% of the disk's inodes are free (df -i)", minFreePercent)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/bytesize"
+
 	core "k8s.io/api/core/v1"
 	"k8s.io/component-helpers/resource"
 )
@@ -104,8 +106,8 @@ func (c *Cluster) place(p *core.Pod, free map[string]int64) (n *core.Node, obsta
 	n = slices.MaxFunc(nodes, func(a, b *core.Node) int { return cmp.Compare(free[a.Name], free[b.Name]) })
 	need := memoryOf(p)
 	if need > 0 && need > free[n.Name] {
-		return n, fmt.Sprintf("it requests %d MiB of memory, and %s would have %d MiB left",
-			need>>20, n.Name, max(0, free[n.Name])>>20)
+		return n, fmt.Sprintf("it requests %s of memory, and %s would have %s left",
+			bytesize.Format(need), n.Name, bytesize.Format(max(0, free[n.Name])))
 	}
 	free[n.Name] -= need
 	return n, ""

@@ -25,7 +25,7 @@ func TestForecast(t *testing.T) {
 	}
 	if diff := cmp.Diff([]string{
 		"Deployment shop/a stateless 2 1 []",
-		"StatefulSet shop/b exclusive 1 0 [it requests 500 MiB of memory, and node2 would have 224 MiB left]",
+		"StatefulSet shop/b exclusive 1 0 [it requests 500.0 MiB of memory, and node2 would have 224.0 MiB left]",
 		"Deployment shop/c stateless 1 0 [node2 lacks the image till:2]",
 		"DaemonSet shop/d pinned 1 0 []",
 	}, got); diff != "" {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/cmd/internal/setup"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/pki/clientcerts"
@@ -329,7 +330,8 @@ func ownWarnings(st *pb.StatusResponse) string {
 func progressLine(p *pb.Progress) string {
 	line := p.GetWhat()
 	if total := p.GetTotalBytes(); total > 0 {
-		line += fmt.Sprintf(" %d %%, %d of %d MiB", 100*p.GetDoneBytes()/total, p.GetDoneBytes()>>20, total>>20)
+		line += fmt.Sprintf(" %d %%, %s of %s", 100*p.GetDoneBytes()/total,
+			bytesize.Format(p.GetDoneBytes()), bytesize.Format(total))
 	}
 	if p.GetStep() != "" {
 		line += ": " + p.GetStep()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/monitor"
@@ -105,7 +106,8 @@ func disk(self string, d *monitor.WitnessDisk) health.Condition {
 			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
 	case d.Low:
 		return health.Disk(self, true).Because(fmt.Sprintf(
-			"%s: %d MiB and %d inodes are free. A witness that can't write doesn't vote", self, d.FreeBytes>>20, d.FreeInodes))
+			"%s: %s and %d inodes are free. A witness that can't write doesn't vote",
+			self, bytesize.Format(d.FreeBytes), d.FreeInodes))
 	}
 	return health.Pass(health.DiskTrouble, self)
 }

@@ -11,7 +11,7 @@ import (
 
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctor/probe"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/process/service"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/health/overview"
 	"kineshim/internal/health/overview/terminal"

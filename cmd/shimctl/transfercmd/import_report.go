@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/kineshim/snapshot"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/config"
 	"kineshim/kineshim/snapshot"
 )

@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/disk"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/statedir"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/process/service"
 )
@@ -66,7 +67,7 @@ func (b *Builder) fits(bytes, files int64, permanently bool) error {
 	var lacks string
 	switch {
 	case usage.Free < bytes:
-		lacks = fmt.Sprintf("%d MiB, and %d MiB", bytes>>20, usage.Free>>20)
+		lacks = bytesize.Format(bytes) + ", and " + bytesize.Format(usage.Free)
 	case usage.Inodes > 0 && usage.FreeInodes < files:
 		lacks = fmt.Sprintf("about %d inodes, one per file, and %d", files, usage.FreeInodes)
 	default:

@@ -18,6 +18,7 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/bytesize"
 )
 
 const (
@@ -146,7 +147,8 @@ func (b *builder) checkSpace(i index) error {
 	}
 	space, err := b.dir.Space(filepath.Join(b.cfg.DataDir, path.Dir(i.File)))
 	if err == nil && space.Free < need {
-		return fmt.Errorf("%w: it needs %d MiB, and %d MiB are free", postgres.ErrNoRoom, need>>20, space.Free>>20)
+		return fmt.Errorf("%w: it needs %s, and %s are free", postgres.ErrNoRoom,
+			bytesize.Format(need), bytesize.Format(space.Free))
 	}
 	return err
 }

@@ -24,6 +24,7 @@ var forAll = []string{
 	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit",
 	"kineshim/internal/netio/connlimit", "kineshim/internal/timers", "kineshim/internal/netio/rawio",
 	"kineshim/internal/netio/accept", "kineshim/internal/health", "kineshim/internal/netio/tickle",
+	"kineshim/internal/bytesize",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that

@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/mvcc"
@@ -124,9 +125,9 @@ func (m *Manager) checkDiskSpace(s *spool) error {
 		return nil // PostgreSQL reports a full disk itself
 	}
 	if need := 2*file.Size() + diskspace.FloorMark(r.Total); r.Free < need {
-		return status.Errorf(codes.Aborted, "restoring it may take %d MB in %s, and %d MB are free: "+
+		return status.Errorf(codes.Aborted, "restoring it may take %s in %s, and %s are free: "+
 			"free some space, for example by deleting keys, compacting and defragmenting; nothing has changed",
-			need>>20, m.Space.Dir(), r.Free>>20)
+			bytesize.Format(need), m.Space.Dir(), bytesize.Format(r.Free))
 	}
 	return nil
 }

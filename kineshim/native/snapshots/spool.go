@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/diskspace"
@@ -96,7 +97,8 @@ func (f spoolFile) Write(p []byte) (int, error) {
 	// The file is usually on PostgreSQL's disk, and the stream may be of any length.
 	if r, err := fsutil.SpaceOf(filepath.Dir(f.Name())); err == nil &&
 		r.Free-int64(len(p)) < diskspace.FloorMark(r.Total) {
-		return 0, fmt.Errorf("%w: only %d MB are left in %s: free some space", errSpool, r.Free>>20, filepath.Dir(f.Name()))
+		return 0, fmt.Errorf("%w: only %s are left in %s: free some space", errSpool,
+			bytesize.Format(r.Free), filepath.Dir(f.Name()))
 	}
 	n, err := f.File.Write(p)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 )
 
@@ -98,7 +99,7 @@ func (x *extractor) spool(from io.Reader) (_ *os.File, size int64, err error) {
 	for buf := make([]byte, 256<<10); ; {
 		n, readErr := from.Read(buf)
 		if x.written > x.capacity {
-			return nil, 0, noSpace(fmt.Errorf("it needs more than the %d MiB that can be spared there", x.capacity>>20))
+			return nil, 0, noSpace(fmt.Errorf("it needs more than the %s that can be spared there", bytesize.Format(x.capacity)))
 		}
 		if _, err := f.WriteAt(buf[:n], size); err != nil {
 			return nil, 0, noSpace(err)

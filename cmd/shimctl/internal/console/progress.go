@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/internal/cli/termsafe"
 )
 

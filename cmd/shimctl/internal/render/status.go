@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kineshim/internal/cli/bytesize"
+	"kineshim/internal/bytesize"
 	"kineshim/proto"
 )
 

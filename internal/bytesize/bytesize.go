@@ -4,7 +4,7 @@ package bytesize
 import "fmt"
 
 // Format returns a number of bytes in binary units, for example "0 B" or "1.2 MiB".
-func Format[N int | int64 | uint64](n N) string {
+func Format[N ~int | ~int64 | ~uint64](n N) string {
 	const step = 1024
 	if n < step {
 		return fmt.Sprintf("%d B", n)
