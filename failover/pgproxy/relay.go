@@ -115,7 +115,7 @@ const (
 	checkEvery = 20 * time.Millisecond
 	// refuseWithin is the timeout for sending a refusal.
 	refuseWithin = time.Second
-	// keepAlive detects a client that died silently within three intervals.
+	// keepAlive detects a client that died silently within four intervals: one idle, and three probes.
 	keepAlive = 10 * time.Second
 	// unresponsiveAfter detects a dead client to which data are being sent, since there are no
 	// keep-alives then: after that many retransmissions in a row without an acknowledgment. Each waits
