@@ -82,8 +82,10 @@ type keeper struct {
 	leftAt  time.Time
 	probing bool
 	// The first probe of the current round; while the address is held, the last one.
-	probedAt    time.Time
-	probes      int
+	probedAt time.Time
+	probes   int
+	// askedBefore is the last probe before the current round.
+	askedBefore time.Time
 	notUntil    time.Time // no retry before
 	announced   int       // how many of announceAt are done
 	since       time.Time // the start of announceAt
@@ -281,6 +283,9 @@ func (k *keeper) take(now time.Time) time.Duration {
 			k.probes = 0
 			return k.acquire(now)
 		}
+		if k.askedBefore = k.probedAt; k.askedAt.After(k.probedAt) {
+			k.askedBefore = k.askedAt
+		}
 		k.probing, k.probes, k.probedAt = true, 0, now
 	}
 	since := now.Sub(k.probedAt)
@@ -299,7 +304,8 @@ func (k *keeper) take(now time.Time) time.Duration {
 		return probeFor - since
 	}
 	k.probing = false
-	if k.foreign != "" && !k.foreignAt.Before(k.probedAt) {
+	// A known claimant must miss two rounds: a busy machine may read a reply after probeFor.
+	if k.foreign != "" && !k.foreignAt.Before(k.askedBefore) {
 		k.notUntil = now.Add(retryEvery)
 		k.report(k.conflict())
 		return retryEvery

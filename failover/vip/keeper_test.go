@@ -237,9 +237,26 @@ func TestKeeper_ReportsAndYieldsToForeignHolder(t *testing.T) {
 			t.Errorf("asked only %d times whether it is free", n)
 		}
 		r.host.set(func(h *fakeHost) { h.owner = "" })
-		r.after(retryEvery + quickEnter)
+		r.after(2 * (retryEvery + quickEnter))
 		if s := r.Status()[0]; !s.Held || s.Problem != "" || s.ForeignMAC != "" {
 			t.Errorf("not taken when it was free: %+v", s)
+		}
+	})
+}
+
+func TestKeeper_YieldsToForeignHolderWhoseReplyIsLate(t *testing.T) {
+	inBubble(t, func(t *testing.T, r *rig) {
+		r.host.set(func(h *fakeHost) { h.owner = strangerMAC })
+		r.after(2 * idleEvery)
+		r.host.set(func(h *fakeHost) { h.owner = "" })
+		r.role.set(1)
+		for range 10 {
+			r.after(2 * probeFor)
+			r.host.hear(Claim{netip.MustParseAddr(testVIP), strangerMAC})
+			r.after(retryEvery - probeFor)
+		}
+		if r.host.count(putLine) != 0 {
+			t.Error("fought")
 		}
 	})
 }
