@@ -59,6 +59,24 @@ func TestManager_SpreadsOnlyPodsWithoutRequests(t *testing.T) {
 	})
 }
 
+func TestManager_SpreadsNoPodThatIsReadyAgain(t *testing.T) {
+	for phase := time.Duration(0); phase < statusEvery; phase += time.Second {
+		t.Run(phase.String(), func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.require("the drain succeeds", w.node2.startMaintenance() == nil)
+				w.require("maintenance ends", w.node2.endMaintenance() == nil)
+				before := slices.Clone(w.pods)
+				evicted := func(p *pod) bool { return p.DeletionTimestamp != nil }
+				w.node1.statusPhase = phase
+				w.faults = faults{writeLatency: time.Second} // the kubelet may come between a read and the eviction
+				w.await("a pod is evicted", 2*time.Minute, func() bool { return slices.ContainsFunc(before, evicted) })
+				p := before[slices.IndexFunc(before, evicted)]
+				w.require("the proxies have had time", p.DeletionTimestamp.Sub(p.servedAt) >= spreadLag)
+			})
+		})
+	}
+}
+
 func TestManager_StopsSpreadingToSilentServer(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.require("the drain succeeds", w.node2.startMaintenance() == nil)

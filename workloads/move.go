@@ -58,34 +58,52 @@ func (a mover) move(ctx context.Context, moves []rules.Move) (blocked []string, 
 }
 
 func (a mover) moveOne(ctx context.Context, m rules.Move) error {
-	p, pods := m.Pod, kube.Pods.In(m.Pod.Namespace)
-	evict := func(dryRun ...string) error {
-		return a.Create(ctx, pods, p.Name+"/eviction", fields{
-			"apiVersion": "policy/v1", "kind": "Eviction", "metadata": fields{"name": p.Name},
-			"deleteOptions": metav1.DeleteOptions{DryRun: dryRun, Preconditions: metav1.NewUIDPreconditions(string(p.UID))},
-		})
+	p := m.Pod
+	samePod := metav1.NewUIDPreconditions(string(p.UID))
+	if !m.Covered {
+		return a.evict(ctx, p, samePod)
 	}
-	if m.Covered {
-		// A budget no longer protects a pod that isn't ready, so it is consulted first.
-		if err := evict(metav1.DryRunAll); err != nil {
-			return err
-		}
-		if out, err := a.takeOutOfServices(ctx, p); !out {
-			return err // the next step starts over
-		}
+	// A budget no longer protects a pod that isn't ready, so it is consulted first.
+	err := a.requestEviction(ctx, p, metav1.DeleteOptions{DryRun: []string{metav1.DryRunAll}, Preconditions: samePod})
+	if err != nil {
+		return err
 	}
-	return a.record(evict(), "v1", "Pod", p, change{"Evicted", "evicted the pod: " + a.purpose})
+	if err = a.evictIdle(ctx, p); apierrors.IsConflict(err) {
+		err = a.evictIdle(ctx, p) // at once, because the kubelet's cycle has just begun
+	}
+	return err
 }
 
-// takeOutOfServices reports whether the pod has been out of its Services for the lag. Its kubelet marks it as
-// ready again every ten seconds, and an attempt right after that has the time.
-func (a mover) takeOutOfServices(ctx context.Context, p *core.Pod) (bool, error) {
+// evictIdle evicts a pod that gets no requests. It returns a conflict if the kubelet has marked the pod as ready
+// at the last moment.
+func (a mover) evictIdle(ctx context.Context, p *core.Pod) error {
+	out, err := a.takeOutOfServices(ctx, p)
+	if out == nil {
+		return err // the next step starts over
+	}
+	return a.evict(ctx, p, &metav1.Preconditions{UID: &p.UID, ResourceVersion: &out.ResourceVersion})
+}
+
+func (a mover) evict(ctx context.Context, p *core.Pod, only *metav1.Preconditions) error {
+	err := a.requestEviction(ctx, p, metav1.DeleteOptions{Preconditions: only})
+	return a.record(err, "v1", "Pod", p, change{"Evicted", "evicted the pod: " + a.purpose})
+}
+
+func (a mover) requestEviction(ctx context.Context, p *core.Pod, options metav1.DeleteOptions) error {
+	return a.Create(ctx, kube.Pods.In(p.Namespace), p.Name+"/eviction", fields{
+		"apiVersion": "policy/v1", "kind": "Eviction", "metadata": fields{"name": p.Name}, "deleteOptions": options,
+	})
+}
+
+// takeOutOfServices returns the pod once it has been out of its Services for the lag, or else nil. Its
+// kubelet marks it as ready again every ten seconds, and an attempt right after that has the time.
+func (a mover) takeOutOfServices(ctx context.Context, p *core.Pod) (*core.Pod, error) {
 	var outSince time.Time
 	for began := time.Now(); time.Since(began) < leaveTimeout; timers.Sleep(ctx, leaveEvery) {
 		now, err := kube.Get[core.Pod](ctx, a.Client, kube.Pods.In(p.Namespace), p.Name)
 		switch {
 		case err != nil || a.standing().PeerHeard.IsZero():
-			return false, err
+			return nil, err
 		case rules.PodReady(now):
 			outSince = time.Time{}
 			err = a.markUnready(ctx, p, change{"Moving", "took the pod out of its Services: " + a.purpose})
@@ -96,11 +114,11 @@ func (a mover) takeOutOfServices(ctx context.Context, p *core.Pod) (bool, error)
 				outSince = time.Now()
 			}
 		case time.Since(outSince) >= a.lag:
-			return true, nil
+			return now, nil
 		}
 		if err != nil {
-			return false, err
+			return nil, err
 		}
 	}
-	return false, nil
+	return nil, nil
 }

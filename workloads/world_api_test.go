@@ -133,6 +133,8 @@ func (w *world) deletePod(p *pod, o metav1.DeleteOptions, eviction bool) error {
 		w.violate(2, "the deletion of %s names no UID", p.Name)
 	} else if *o.Preconditions.UID != p.UID {
 		return errConflict
+	} else if version := o.Preconditions.ResourceVersion; version != nil && *version != p.ResourceVersion {
+		return errConflict
 	}
 	if eviction && w.budgetExhausted && rules.PodReady(&p.Pod) {
 		return apierrors.NewTooManyRequests("disruption budget", 0)

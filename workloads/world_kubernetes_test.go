@@ -73,8 +73,9 @@ func (m *machine) runKubelet() {
 		if starts {
 			m.w.logf("%s starts pod %s", m.name, p.UID)
 		}
-		if (starts || statusDue) && !m.w.podsCrash {
+		if (starts || statusDue) && !m.w.podsCrash && !rules.PodReady(&p.Pod) {
 			p.Status.Conditions = []core.PodCondition{{Type: core.PodReady, Status: core.ConditionTrue}}
+			m.w.touch(p)
 		}
 		containers[p.UID] = p.app
 	}
