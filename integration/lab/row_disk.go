@@ -158,6 +158,10 @@ func inodesRunOut(t *Trial) {
 		t.Do("no inodes are left at "+host, func() error { return t.Net.Disk(host).FillInodes(0) })
 	}
 	t.refusesWrites(began)
+	// B may free space by removing the previous data directory, if an earlier row has left one.
+	t.untilTrue("B's disk stays full", serveWithin, func() bool {
+		return t.Net.Disk(t.B).FillInodes(0) == nil && strings.Contains(t.state(t.B).GetDiskTrouble(), "disk is full")
+	})
 	t.says(t.B, t.B, "disk is full")
 	if _, err := t.SQL(t.B, "CHECKPOINT"); err != nil { // it creates files, and PostgreSQL exits if it can't
 		t.Failf("checkpoint: %v", err)

@@ -45,7 +45,7 @@ var networkRows = []Row{
 				return t.Net.Cut(testnet.Cut{From: t.A, To: t.B, Only: raft}, testnet.Cut{From: t.W, To: t.B, Only: raft})
 			})
 			t.Mode(t.A, "solo")
-			t.unarmedFor(t.A, "Raft port: check its firewall")
+			t.unarmedFor(t.A, "Raft port: run shimctl doctor, and check its firewall")
 			t.PauseAtMost(began, unnoticedAtMost)
 			if s := t.state(t.B); !s.GetStreaming() {
 				t.Failf("B is no longer streaming: %s", s.GetRole())
