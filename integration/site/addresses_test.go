@@ -37,7 +37,7 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	}
 	s.Node1.Run(page.Block("--for available"))
 	s.Node1.Run(page.Command("config get"), "There are no cluster settings", newVIP)
-	s.Node1.Until("shimctl status || true", "NOT ARMED", "systemctl status raftwitness")
+	s.Node1.Until("shimctl status || true", "NOT ARMED", "shimctl witness replace")
 	s.Witness.Run(joinCommand(t, s.Node1.Run(page.Block("witness replace"))))
 
 	s.Logf("a new node-ip alone doesn't start k3s")

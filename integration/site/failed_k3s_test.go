@@ -64,7 +64,7 @@ func TestWorkloads_LeaveAServerWhoseK3sFails(t *testing.T) {
 	s.Node2.Until("shimctl history | grep -c 'the Node of node1 is not Ready'", "2")
 	s.awaitRecovery("a restart of kineshim beside a stopped k3s", restarted, limit/3, webPort, tillPort)
 	requirePrimary(s.Node2)
-	s.Node2.Until("shimctl wait 2>&1", "armed", "warning: node_not_ready (node1)")
+	s.Node2.Until("shimctl wait 2>&1", "armed", "warning: k3s is down on node1", "node_not_ready (node1)")
 
 	// An operator's switchover isn't undone, but reported.
 	s.promote(s.Node1)

@@ -1,6 +1,7 @@
 package site
 
 import (
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -34,16 +35,21 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 		s.promote(s.other(victim))
 		time.Sleep(steady)
 	}
+	refuseNext := func(commands int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.refusals, s.switchedOff = commands, 0
+	}
 
-	// kineshim is killed during a rescue, and the plug refuses the first command.
+	// kineshim is killed during a rescue, and the plug refuses its successor's first command.
 	prepare(s.Node1)
-	s.mu.Lock()
-	s.refusals = 1
-	s.mu.Unlock()
+	refuseNext(math.MaxInt) // the kill may come after the first attempt
 	killed := s.Node2.killWhenLogged("marked the pod as not ready")
 	s.Node1.SetCable(false)
 	began := time.Now()
 	killed()
+	s.Node2.until("test $(systemctl show --value -p NRestarts kineshim) = 1")
+	refuseNext(1)
 	s.awaitRecovery("a crash during a rescue, and a refused off", began, time.Minute, tillPort, dbPort)
 	s.Node2.Run("journalctl -u kineshim | grep 'gives no proof'", "switch off with")
 	requireCommands(2)

@@ -42,7 +42,9 @@ var installerScript []byte
 
 func (s *Site) startRouter() {
 	s.t.Helper()
-	_, err := s.Laptop("ip address add " + router + "/24 dev br0; ip link set lo up")
+	// A bridge without a hardware address of its own changes it when a host boots.
+	_, err := s.Laptop("ip link set br0 address 02:00:00:00:01:01; ip link set lo up; " +
+		"ip address add " + router + "/24 dev br0")
 	s.must(err)
 	certificate, err := selfSigned(webSites)
 	s.must(err)
