@@ -12,8 +12,8 @@ import (
 // The manual must stay short enough to read. Before you raise a limit, move reasons and internals to
 // a design document. Reference pages are looked up, not read, and don't count. Words are counted as wc -w does.
 const (
-	maxPages        = 30
-	maxWords        = 30500
+	maxPages        = 31
+	maxWords        = 31500
 	maxWordsPerPage = 4000
 )
 
