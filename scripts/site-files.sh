@@ -8,6 +8,7 @@
 #   kubernetes/  Kubernetes' programs, from conda-forge
 #   addons/      Traefik and CoreDNS, from conda-forge
 #   applications/  Gitea with git, and pgvector, from conda-forge; Miniflux, from Debian 13
+#   gitea/       an image layer with that Gitea, laid out as its rootless image is
 set -euo pipefail
 
 die() {
@@ -118,6 +119,21 @@ make_applications() {
 	rm -rf "$dir/debian/tmp/trixie"
 }
 
+make_gitea() {
+	local root=$1/root applet
+	from_debian "$root" busybox-static bash libtinfo6 git libpcre2-8-0 zlib1g libc6
+	for applet in sh env cat basename dirname mkdir; do
+		ln -s /bin/busybox "$root/usr/bin/$applet"
+	done
+	ln -s busybox "$root/bin/sh"
+	mkdir -m 1777 "$root/tmp"
+	echo git:x:1000:1000::/var/lib/gitea/git:/bin/bash >"$root/etc/passwd"
+	install -D "$dir/applications/env/bin/gitea" "$root/app/gitea/gitea"
+	install -D "$(dirname "${BASH_SOURCE[0]}")/../integration/site/gitea.sh" "$root/usr/local/bin/gitea"
+	tar -C "$root" --exclude=gconv --exclude=doc --exclude=locale --exclude=man -cf "$1/layer.tar" .
+	rm -r "$root"
+}
+
 once debian
 once postgres
 once runtime
@@ -125,3 +141,4 @@ once sqlite
 once kubernetes
 once addons
 once applications
+once gitea

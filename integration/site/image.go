@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"testing/fstest"
 )
@@ -24,16 +25,27 @@ func writeBusyboxImage(path, busybox string) error {
 	if err != nil {
 		return err
 	}
-	return writeImage(path, ContainerImage, layer)
+	return writeImage(path, ContainerImage, runsBusybox, layer)
 }
 
-// writeImage writes an image whose layer has busybox, in the format of docker save.
-func writeImage(path, name string, layer []byte) error {
+// runsBusybox is the configuration of an image whose layer has busybox.
+const runsBusybox = `{"Entrypoint": ["/bin/busybox"], "Cmd": ["sleep", "1000000"]}`
+
+// addImage gives an image to the hosts that install k3s from now on. Its layer is the one that
+// scripts/site-files.sh has created in dir.
+func (s *Site) addImage(dir, name, config string) {
+	s.t.Helper()
+	layer, err := os.ReadFile(filepath.Join(s.files, dir, "layer.tar"))
+	s.must(err)
+	s.must(writeImage(filepath.Join(s.Share(), dir+".tar"), name, config, layer))
+}
+
+// writeImage writes an image in the format of docker save.
+func writeImage(path, name, config string, layer []byte) error {
 	image, err := archive(fstest.MapFS{
 		"layer.tar": {Data: layer},
-		"config.json": {Data: fmt.Appendf(nil, `{"architecture": %q, "os": "linux",
-			"config": {"Entrypoint": ["/bin/busybox"], "Cmd": ["sleep", "1000000"]},
-			"rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`, runtime.GOARCH, sha256.Sum256(layer))},
+		"config.json": {Data: fmt.Appendf(nil, `{"architecture": %q, "os": "linux", "config": %s,
+			"rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`, runtime.GOARCH, config, sha256.Sum256(layer))},
 		"manifest.json": {Data: fmt.Appendf(nil,
 			`[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name)},
 	})

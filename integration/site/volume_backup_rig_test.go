@@ -3,8 +3,6 @@ package site
 import (
 	_ "embed"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -107,9 +105,7 @@ func newBank(t *testing.T) *bank {
 		books: &cashier{name: "books", kind: "StatefulSet", journal: "delete", port: "30092",
 			source: "hostPath: {path: $dir, type: DirectoryOrCreate}"},
 	}
-	layer, err := os.ReadFile(filepath.Join(s.files, "sqlite/layer.tar"))
-	s.must(err)
-	s.must(writeImage(filepath.Join(s.Share(), "sqlite.tar"), cashierImage, layer))
+	s.addImage("sqlite", cashierImage, runsBusybox)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
