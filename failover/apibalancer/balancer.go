@@ -176,7 +176,9 @@ func (b *Balancer) serve(ctx context.Context, client net.Conn) {
 		upstream.Close()
 		return
 	}
-	b.warnLimited("can't reach any API server", "servers", b.cfg.Servers)
+	if slices.ContainsFunc(b.servers, (*server).hasBeenReady) { // k3s starts, or is installed, after kineshim
+		b.warnLimited("can't reach any API server", "servers", b.cfg.Servers)
+	}
 }
 
 // order returns the servers in the order in which to try them: by rank, and this machine's own before

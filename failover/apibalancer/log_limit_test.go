@@ -2,8 +2,11 @@ package apibalancer
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
+	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,4 +30,24 @@ func TestBalancer_RateLimitsWarnings(t *testing.T) {
 			t.Errorf("%d lines:\n%s", n, &log)
 		}
 	})
+}
+
+func TestBalancer_WarnsOnlyOfServersThatHaveBeenReady(t *testing.T) {
+	for _, wasReady := range []bool{false, true} {
+		var log bytes.Buffer
+		b, err := New(Config{Servers: []string{"127.0.0.1:1"}, MaxConnections: 1,
+			Log: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.servers[0].wasReady = wasReady
+		b.servers[0].connect = func(context.Context, *net.Dialer, string) (net.Conn, error) {
+			return nil, syscall.ECONNREFUSED
+		}
+		client, _ := net.Pipe()
+		b.serve(t.Context(), client)
+		if warns := strings.Contains(log.String(), "level=WARN"); warns != wasReady {
+			t.Errorf("it has been ready: %v; log:\n%s", wasReady, &log)
+		}
+	}
 }

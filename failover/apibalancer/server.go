@@ -204,6 +204,12 @@ func (s *server) local() bool {
 	return s.here
 }
 
+func (s *server) hasBeenReady() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wasReady
+}
+
 // dial connects to the server. A failure counts as a failed check, so that clients don't have to
 // wait for it repeatedly.
 func (s *server) dial(ctx context.Context) (net.Conn, error) {
@@ -213,7 +219,7 @@ func (s *server) dial(ctx context.Context) (net.Conn, error) {
 		s.mu.Lock()
 		changed := !s.health.bad && s.health.note(time.Now(), err)
 		s.mu.Unlock()
-		if changed {
+		if changed && s.hasBeenReady() {
 			s.log.Warn("can't reach the API server", "error", err)
 		}
 	}
