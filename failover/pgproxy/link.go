@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -101,7 +102,9 @@ func (l *link) serve(ctx context.Context) {
 	server, err := rawio.Dialer(d.DialContext)(ctx, "unix", l.relay.cfg.Socket)
 	if err != nil {
 		l.refuse(cannotConnectNow, "kineshim: can't reach PostgreSQL", "")
-		l.relay.warnLimited("can't reach PostgreSQL on its socket", "error", err)
+		if !errors.Is(err, fs.ErrNotExist) { // it is stopped, as in a switchover, which the agent logs
+			l.relay.warnLimited("can't reach PostgreSQL on its socket", "error", err)
+		}
 		return
 	}
 	l.mu.Lock()
