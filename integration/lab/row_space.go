@@ -42,8 +42,9 @@ func emptiesFullDisks(t *Trial) {
 		t.Must(errors.Join(err, t.Net.Disk(node).Fill(total/20+fillBytes)))
 	}
 	objects, value := t.fillUntilNoSpace()
-	t.Armed()
+	t.AnyServes()
 	primary := t.Primary(t.ctx)
+	t.Mode(primary, "paired") // but not armed, since the standby would refuse writes too
 	standby := cluster.Other(primary)
 	client, full := t.Clients[standby], t.tableBytes(primary)
 	t.Logf("NOSPACE with %d objects in %d MB; %s", objects, full>>20, t.freeSpace())
