@@ -3,6 +3,8 @@ package lab
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -148,6 +150,9 @@ const fewInodes = 1000
 
 // inodesRunOut: the disks have plenty of free bytes throughout.
 func inodesRunOut(t *Trial) {
+	for _, node := range cluster.DataNodes { // or the node would remove it, and have inodes again
+		t.Must(os.RemoveAll(filepath.Join(t.Net.Disk(node).Path, "pgdata.previous")))
+	}
 	began := t.Do("A's disk has few inodes left", func() error { return t.Net.Disk(t.A).FillInodes(fewInodes) })
 	t.Serves(t.B)
 	t.says(t.B, t.A, "inodes free")
@@ -158,10 +163,6 @@ func inodesRunOut(t *Trial) {
 		t.Do("no inodes are left at "+host, func() error { return t.Net.Disk(host).FillInodes(0) })
 	}
 	t.refusesWrites(began)
-	// B may free space by removing the previous data directory, if an earlier row has left one.
-	t.untilTrue("B's disk stays full", serveWithin, func() bool {
-		return t.Net.Disk(t.B).FillInodes(0) == nil && strings.Contains(t.state(t.B).GetDiskTrouble(), "disk is full")
-	})
 	t.says(t.B, t.B, "disk is full")
 	if _, err := t.SQL(t.B, "CHECKPOINT"); err != nil { // it creates files, and PostgreSQL exits if it can't
 		t.Failf("checkpoint: %v", err)
