@@ -115,7 +115,6 @@ func Start(ctx context.Context, s engine.Session) (engine.Engine, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start kine: %w", err), e.Close())
 	}
-	relay.starting.Store(false)
 	return e, nil
 }
 
