@@ -28,7 +28,7 @@ import (
 const (
 	// etcdVersion is the etcd version in Status. Kubernetes requests progress notifications
 	// from 3.5.13 on.
-	etcdVersion = "3.7.4"
+	etcdVersion = "3.7.5"
 	// progressInterval is the interval of progress notifications on a watch that requested them.
 	progressInterval = 5 * time.Second
 	// maxConnections limits kine's pool. With the default, no limit, it exceeds max_connections and

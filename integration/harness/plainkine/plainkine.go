@@ -21,7 +21,7 @@ import (
 // These are the defaults of kine's command and its endpoint package (kine v0.16.4, pkg/app and
 // pkg/endpoint).
 const (
-	etcdVersion     = "3.7.4"
+	etcdVersion     = "3.7.5"
 	notifyEvery     = 5 * time.Second
 	minKeepalive    = 5 * time.Second
 	maxRequestBytes = 1.5*1024*1024 + 512*1024

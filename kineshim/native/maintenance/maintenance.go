@@ -25,7 +25,7 @@ import (
 const (
 	// EtcdVersion is the version of etcd's API. Kubernetes requests progress notifications from
 	// 3.5.13 on.
-	EtcdVersion = "3.7.4"
+	EtcdVersion = "3.7.5"
 	// StorageVersion and ClusterVersion are what an etcd of that version reports.
 	StorageVersion = "3.7.0"
 	ClusterVersion = "3.7"
