@@ -10,10 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// maxAttempts limits an unconditional write that races with other writers of its key.
-const maxAttempts = 64
-
-const tooManyWriters = "too many concurrent writes to this key; nothing was written"
+// maxPuts limits the attempts at a put that races with other writers of its key.
+const maxPuts = 64
 
 // Put stores a value unconditionally. kine's Put reads the key, updates it, and reports a lost race
 // as success, which loses acknowledged writes. This one retries.
@@ -33,7 +31,8 @@ func (e *kineEngine) Put(
 
 func (e *kineEngine) put(ctx context.Context, r *etcdserverpb.PutRequest) (*etcdserverpb.PutResponse, error) {
 	key := string(r.Key)
-	for range maxAttempts {
+	before := e.failures.count()
+	for range maxPuts {
 		revision, err := e.backend.Create(ctx, key, r.Value, r.Lease)
 		if err == nil {
 			return putResponse(revision, nil), nil
@@ -48,7 +47,7 @@ func (e *kineEngine) put(ctx context.Context, r *etcdserverpb.PutRequest) (*etcd
 		if old == nil {
 			continue // deleted meanwhile
 		}
-		revision, _, done, err := e.backend.Update(ctx, key, r.Value, old.ModRevision, r.Lease)
+		revision, now, done, err := e.backend.Update(ctx, key, r.Value, old.ModRevision, r.Lease)
 		if err != nil {
 			return nil, err
 		}
@@ -58,19 +57,20 @@ func (e *kineEngine) put(ctx context.Context, r *etcdserverpb.PutRequest) (*etcd
 			}
 			return putResponse(revision, old), nil
 		}
+		// What kine reports as a lost race may be a failed insert, or even a successful one, so it
+		// isn't retried.
+		if e.failures.count() != before || ctx.Err() != nil || now != nil && now.ModRevision == old.ModRevision {
+			return nil, engine.InDoubt("the database failed during the request")
+		}
 	}
-	return nil, engine.Unavailable(tooManyWriters)
+	return nil, engine.Unavailable("too many concurrent writes to this key; nothing was written")
 }
 
 func putResponse(revision int64, old *server.KeyValue) *etcdserverpb.PutResponse {
 	response := &etcdserverpb.PutResponse{Header: &etcdserverpb.ResponseHeader{Revision: revision}}
 	if old != nil {
-		response.PrevKv = toKV(old)
+		response.PrevKv = &mvccpb.KeyValue{Key: []byte(old.Key), Value: old.Value, Version: old.Version, Lease: old.Lease,
+			CreateRevision: old.CreateRevision, ModRevision: old.ModRevision}
 	}
 	return response
-}
-
-func toKV(kv *server.KeyValue) *mvccpb.KeyValue {
-	return &mvccpb.KeyValue{Key: []byte(kv.Key), Value: kv.Value, Version: kv.Version, Lease: kv.Lease,
-		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision}
 }

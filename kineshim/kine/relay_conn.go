@@ -180,11 +180,14 @@ func (l *relayConn) inspect(kind byte, body []byte) {
 // harmless reports whether kine interprets this error correctly.
 func (l *relayConn) harmless(sqlState string) bool {
 	switch sqlState {
-	case "23505": // unique_violation: a lost race for a revision, which kine retries
+	case "23505": // unique_violation: a lost race, which is how kine treats every failed insert
 		return true
 	case "40001", "40P01":
-		// serialization_failure and deadlock_detected, which kine retries or reports.
+		// serialization_failure and deadlock_detected in the compaction, kine's only transaction
+		// block.
 		return l.state == inTransaction
+	case "42P01": // undefined_table: kine looks for a table of its first version
+		return l.relay.starting.Load()
 	}
 	return false
 }

@@ -17,8 +17,7 @@ func (e *kineEngine) Watch(ws etcdserverpb.Watch_WatchServer) error {
 	ctx, cancel := context.WithCancel(ws.Context())
 	defer cancel()
 	before, failed := e.failures.watch()
-	stream := &watchStream{Watch_WatchServer: ws, ctx: ctx, engine: e, before: before,
-		progress: progressFilter{wanted: map[int64]bool{}}}
+	stream := &watchStream{Watch_WatchServer: ws, ctx: ctx, engine: e, before: before}
 	result := make(chan error, 1)
 	// kine's handler may block in a receive until this stream closes.
 	err := e.begin(func() {
@@ -50,8 +49,7 @@ type watchStream struct {
 	engine *kineEngine
 	before uint64
 
-	sending  sync.Mutex // serializes Send, which Recv also calls
-	progress progressFilter
+	sending sync.Mutex // serializes Send, which Recv also calls
 }
 
 // Context is canceled when the stream closes.
@@ -74,9 +72,6 @@ func (s *watchStream) Send(r *etcdserverpb.WatchResponse) error {
 	if s.engine.failures.count() != s.before {
 		return s.failed()
 	}
-	if !s.progress.passes(r) {
-		return nil
-	}
 	return s.Watch_WatchServer.Send(r)
 }
 
@@ -93,7 +88,6 @@ func (s *watchStream) Recv() (*etcdserverpb.WatchRequest, error) {
 		}
 		refusal := checkWatch(create)
 		if refusal == nil {
-			s.progress.request(create)
 			return r, nil
 		}
 		err = s.Send(&etcdserverpb.WatchResponse{
