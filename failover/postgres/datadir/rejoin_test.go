@@ -229,7 +229,7 @@ func TestClone_FullDiskKeepsOldData(t *testing.T) {
 	b.Runner.Pinned = true // no others, if these don't answer at once
 	for lacks, room := range map[string]fsutil.Usage{
 		"and 65.0 MiB are free": {Free: 65 << 20, Total: 1 << 30},
-		"and 500 are free":    {Free: 1 << 40, Total: 1 << 40, FreeInodes: 500, Inodes: 12_000},
+		"and 500 are free":      {Free: 1 << 40, Total: 1 << 40, FreeInodes: 500, Inodes: 12_000},
 	} {
 		b.Dir.Space = func(string) (fsutil.Usage, error) { return room, nil }
 		if err := b.Clone(ctx, "", nil); !errors.Is(err, postgres.ErrNoRoom) ||
