@@ -62,6 +62,9 @@ func checkPut(r *etcdserverpb.PutRequest) error {
 // checkRange allows one zero byte at the end of a range's start, with which a paged list continues
 // after a key.
 func checkRange(r *etcdserverpb.RangeRequest) error {
+	if len(r.Key) == 0 {
+		return rpctypes.ErrGRPCEmptyKey // kine would read all keys
+	}
 	key := r.Key
 	if len(r.RangeEnd) > 0 {
 		key = bytes.TrimSuffix(key, []byte{0})
@@ -112,6 +115,9 @@ func checkTxn(r *etcdserverpb.TxnRequest) error {
 		}
 		keys = append(keys, key)
 	}
+	if len(keys[0]) == 0 {
+		return rpctypes.ErrGRPCEmptyKey // kine would read all keys
+	}
 	for _, key := range keys {
 		if !bytes.Equal(key, keys[0]) {
 			return server.ErrNotSupported
@@ -156,7 +162,8 @@ func checkOp(op *etcdserverpb.RequestOp) ([]byte, error) {
 func checkForm(r *etcdserverpb.TxnRequest) error {
 	deletes := r.Success[len(r.Success)-1].GetRequestDeleteRange() != nil
 	if len(r.Compare) == 0 {
-		if !deletes {
+		if !deletes || r.Success[0].GetRequestRange() == nil || len(r.Failure) > 0 ||
+			string(r.Success[0].GetRequestRange().Key) == compactKey {
 			return server.ErrNotSupported
 		}
 		return nil
@@ -185,26 +192,13 @@ func withElse(r *etcdserverpb.TxnRequest) (with *etcdserverpb.TxnRequest, added 
 	}}, true
 }
 
-// correctTxn returns kine's response if it is plausible. A compare that failed although the
-// response shows the compared revision hides a database error. It also corrects two responses to
-// deletes: a missing key must fail the compare, and a concurrently deleted key must not be returned
-// as its tombstone.
-func correctTxn(r *etcdserverpb.TxnRequest, response *etcdserverpb.TxnResponse) (*etcdserverpb.TxnResponse, error) {
-	deletes := r.Success[len(r.Success)-1].GetRequestDeleteRange() != nil
-	if len(r.Compare) == 0 {
-		return correctDelete(response)
-	}
+// plausibleTxn returns kine's response if it is plausible. A compare that failed although the
+// response shows the compared revision hides a database error.
+func plausibleTxn(r *etcdserverpb.TxnRequest, response *etcdserverpb.TxnResponse) (*etcdserverpb.TxnResponse, error) {
 	if response.Succeeded {
-		if deletes && deletedBy(response).GetDeleted() == 0 {
-			return failedCompare(response.Header), nil
-		}
 		return response, nil
 	}
 	found := foundKV(response)
-	if deletes && found != nil && found.CreateRevision == 0 && len(found.Value) == 0 {
-		found = nil
-		response = failedCompare(response.Header)
-	}
 	var revision, version int64 // 0 when the key is missing
 	if found != nil {
 		revision, version = found.ModRevision, found.Version
@@ -216,35 +210,6 @@ func correctTxn(r *etcdserverpb.TxnRequest, response *etcdserverpb.TxnResponse) 
 		return nil, engine.InDoubt("kine reported a failed compare although the revision matches")
 	}
 	return response, nil
-}
-
-// correctDelete returns the response to a range and a delete without a compare, which can't fail
-// and has two results.
-func correctDelete(response *etcdserverpb.TxnResponse) (*etcdserverpb.TxnResponse, error) {
-	deleted := deletedBy(response)
-	if !response.Succeeded {
-		if foundKV(response) != nil {
-			return nil, engine.InDoubt("kine could not delete the key")
-		}
-		deleted = &etcdserverpb.DeleteRangeResponse{Header: response.Header}
-	}
-	return &etcdserverpb.TxnResponse{Header: response.Header, Succeeded: true, Responses: []*etcdserverpb.ResponseOp{
-		foundOp(response.Header, deleted.GetPrevKvs()),
-		{Response: &etcdserverpb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: deleted}},
-	}}, nil
-}
-
-func deletedBy(response *etcdserverpb.TxnResponse) *etcdserverpb.DeleteRangeResponse {
-	if len(response.Responses) == 0 {
-		return nil
-	}
-	return response.Responses[len(response.Responses)-1].GetResponseDeleteRange()
-}
-
-// failedCompare returns the response to a transaction whose compare failed because the key doesn't
-// exist.
-func failedCompare(h *etcdserverpb.ResponseHeader) *etcdserverpb.TxnResponse {
-	return &etcdserverpb.TxnResponse{Header: h, Responses: []*etcdserverpb.ResponseOp{foundOp(h, nil)}}
 }
 
 func foundKV(response *etcdserverpb.TxnResponse) *mvccpb.KeyValue {

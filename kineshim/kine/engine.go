@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/url"
 	"strconv"
 	"sync"
@@ -33,6 +34,9 @@ const (
 	// maxConnections limits kine's pool. With the default, no limit, it exceeds max_connections and
 	// slows down.
 	maxConnections = 20
+	// pollBatch is never reached. After a full batch, kine's poll loop retries a failed query without
+	// a pause, and never notices that it was stopped.
+	pollBatch = math.MaxInt32
 	// closeTimeout is how long Close waits for kine's goroutines.
 	closeTimeout = 5 * time.Second
 )
@@ -111,7 +115,6 @@ func Start(ctx context.Context, s engine.Session) (engine.Engine, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start kine: %w", err), e.Close())
 	}
-	relay.starting.Store(false)
 	return e, nil
 }
 
@@ -135,8 +138,7 @@ func relayDSN(dsn string, port int) (string, error) {
 	return u.String(), nil
 }
 
-// start starts kine. Its last step verifies that kine's poll loop runs: without it, watches would
-// hang with no event or error.
+// start starts kine and its bridge.
 func (e *kineEngine) start(ctx context.Context, dsn string) error {
 	_, inner, err := drivers.New(ctx, &e.driver, &drivers.Config{
 		Endpoint:              dsn,
@@ -145,7 +147,8 @@ func (e *kineEngine) start(ctx context.Context, dsn string) error {
 		CompactTimeout:        5 * time.Second,
 		CompactMinRetain:      1000,
 		CompactBatchSize:      1000,
-		PollBatchSize:         500,
+		PollInterval:          time.Second,
+		PollBatchSize:         pollBatch,
 		ConnectionPoolConfig:  generic.ConnectionPoolConfig{MaxOpen: maxConnections, MaxIdle: maxConnections},
 	})
 	if err != nil {
@@ -154,35 +157,9 @@ func (e *kineEngine) start(ctx context.Context, dsn string) error {
 	if err := inner.Start(ctx); err != nil {
 		return err
 	}
-	e.backend = newKineBackend(inner, e)
+	e.backend = &kineBackend{Backend: inner, engine: e}
 	e.KVServerBridge = server.New(e.backend, "http", progressInterval, etcdVersion)
-	return proveWatches(ctx, inner)
-}
-
-// proveWatches starts a watch and cancels it. If the poll loop runs, the event channel closes
-// immediately; if it failed to start, the channel never closes.
-func proveWatches(ctx context.Context, backend server.Backend) error {
-	revision, err := backend.CurrentRevision(ctx)
-	if err != nil {
-		return err
-	}
-	watchCtx, cancel := context.WithCancel(ctx)
-	result := backend.Watch(watchCtx, server.HealthKey, "", revision+1)
-	cancel()
-	timeout := time.NewTimer(closeTimeout)
-	defer timeout.Stop()
-	for {
-		select {
-		case _, more := <-result.Events:
-			if !more {
-				return nil
-			}
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-timeout.C:
-			return errors.New("timed out waiting for kine to start polling for events")
-		}
-	}
+	return nil
 }
 
 // Failed is closed when kine has logged a fatal error, or when PostgreSQL reports that a commit
@@ -197,8 +174,7 @@ func (e *kineEngine) fail(why string) {
 	})
 }
 
-// Close stops kine and closes its connections. A kine goroutine that waits for a revision that the
-// poll loop never reached can't be stopped and leaks; it holds no connection.
+// Close stops kine and closes its connections.
 func (e *kineEngine) Close() error {
 	var err error
 	e.once.Do(func() {
@@ -252,9 +228,8 @@ func (e *kineEngine) begin(f func()) error {
 }
 
 // callKine runs one kine call. It returns the response only if nothing failed between kine and the
-// database meanwhile, in any call: kine doesn't check that it read a list completely, and treats
-// every failed insert as a lost race. It also drops the response if ctx is done, because kine then
-// truncates lists without an error. c is nil for a read.
+// database meanwhile, in any call: kine doesn't check that it read a list completely. It also drops
+// the response if ctx is done, because kine then truncates lists without an error. c is nil for a read.
 func callKine[R any](ctx context.Context, e *kineEngine, c *engine.Call, call func() (R, error)) (R, error) {
 	var none R
 	write := c != nil
@@ -285,46 +260,14 @@ func callKine[R any](ctx context.Context, e *kineEngine, c *engine.Call, call fu
 	return response, nil
 }
 
-// Range never returns a header revision below that of an acknowledged write. kine takes the header
-// of an empty response from a counter that can lag.
+// Range delegates to kine what it can read.
 func (e *kineEngine) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
 	// A linearizable read also satisfies a serializable request.
 	r.Serializable = false
-	acked := e.acked.Load()
-	response, err := callKine(ctx, e, nil, func() (*pb.RangeResponse, error) {
-		response, err := e.KVServerBridge.Range(ctx, r)
-		if err == server.ErrFutureRev && r.Revision <= acked {
-			return e.emptyRange(ctx, r)
-		}
-		return response, err
-	})
-	if err != nil {
-		return nil, err
-	}
-	if response.Header != nil && response.Header.Revision < acked {
-		response.Header.Revision = acked
-	}
-	return response, nil
-}
-
-// emptyRange serves a range at an existing revision that kine's lagging counter considers to be in
-// the future. kine only rejects that when it found no keys; a count queries the database instead.
-func (e *kineEngine) emptyRange(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	end := string(r.RangeEnd)
-	if end == "" {
-		end = string(r.Key) + "\x01" // no key lies between: none holds a zero byte
-	}
-	revision, n, err := e.backend.Count(ctx, string(r.Key), end, r.Revision)
-	if err != nil {
-		return nil, err
-	}
-	if n != 0 {
-		return nil, engine.Unavailable("kine returned inconsistent results")
-	}
-	return &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: revision}}, nil
+	return callKine(ctx, e, nil, func() (*pb.RangeResponse, error) { return e.KVServerBridge.Range(ctx, r) })
 }
 
 // Txn supports the transactions that Kubernetes uses, and rejects all others.
@@ -333,11 +276,8 @@ func (e *kineEngine) Txn(ctx context.Context, c *engine.Call, r *pb.TxnRequest) 
 		return nil, err
 	}
 	r, added := withElse(r)
-	response, err := callKine(ctx, e, c, func() (*pb.TxnResponse, error) { return e.KVServerBridge.Txn(ctx, r) })
+	response, err := callKine(ctx, e, c, func() (*pb.TxnResponse, error) { return e.txn(ctx, r) })
 	if err != nil {
-		return nil, err
-	}
-	if response, err = correctTxn(r, response); err != nil {
 		return nil, err
 	}
 	if response.Succeeded {
@@ -346,6 +286,17 @@ func (e *kineEngine) Txn(ctx context.Context, c *engine.Call, r *pb.TxnRequest) 
 		response.Responses = nil
 	}
 	return response, nil
+}
+
+func (e *kineEngine) txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if len(r.Compare) == 0 {
+		return e.getAndDelete(ctx, r.Success[1].GetRequestDeleteRange())
+	}
+	response, err := e.KVServerBridge.Txn(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return plausibleTxn(r, response)
 }
 
 // Compact delegates to kine, which compacts on its own schedule.

@@ -13,10 +13,10 @@ import (
 	"kineshim/internal/serving"
 	"kineshim/kineshim/engine"
 
-	"github.com/k3s-io/kine/pkg/server"
 	"github.com/sirupsen/logrus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
@@ -130,6 +130,19 @@ func TestKine_RunsTxnsAsWrittenOrRejectsThem(t *testing.T) {
 			t.Errorf("%v, %v", r, err)
 		}
 	})
+	t.Run("delete of a missing or deleted key with prev_kv", func(t *testing.T) {
+		gone := mustCreate(t, c, "/gone", "1")
+		for _, step := range []struct {
+			key      string
+			succeeds bool
+		}{{"/missing", false}, {"/gone", true}, {"/gone", false}} {
+			r, err := c.Txn(soon(t)).If(clientv3.Compare(clientv3.ModRevision(step.key), "=", gone)).
+				Then(clientv3.OpDelete(step.key, clientv3.WithPrevKV())).Else(clientv3.OpGet(step.key)).Commit()
+			if err != nil || r.Succeeded != step.succeeds || r.Responses[0].GetResponseRange().GetCount() != 0 {
+				t.Errorf("%+v: %v, %v", step, r, err)
+			}
+		}
+	})
 	t.Run("update without an else", func(t *testing.T) {
 		if r, err := c.Txn(soon(t)).If(clientv3.Compare(clientv3.ModRevision("/a"), "=", a+100)).Then(clientv3.OpPut("/a",
 			"x")).Commit(); err != nil ||
@@ -149,6 +162,12 @@ func TestKine_RunsTxnsAsWrittenOrRejectsThem(t *testing.T) {
 				r.Responses[1].GetResponseDeleteRange().Deleted != want {
 				t.Errorf("%v, %v; want %d", r, err, want)
 			}
+		}
+	})
+	t.Run("the empty key", func(t *testing.T) {
+		r, err := c.Txn(soon(t)).Then(clientv3.OpGet(""), clientv3.OpDelete("")).Commit()
+		if !errors.Is(err, rpctypes.ErrEmptyKey) {
+			t.Errorf("%v, %v", r, err)
 		}
 	})
 	mod := func(key string, revision int64) clientv3.Cmp {
@@ -311,6 +330,50 @@ func TestKine_WatchWithoutARevisionBeginsNow(t *testing.T) {
 	})
 }
 
+func TestKine_WatchWaitsForAFutureRevision(t *testing.T) {
+	pg, database := sharedDatabase(t)
+	_, c := startKine(t, pg, database)
+	from := mustCreate(t, c, "/w/0", "v") + 3
+	watch := c.Watch(soon(t), "/w/", clientv3.WithPrefix(), clientv3.WithRev(from), clientv3.WithCreatedNotify())
+	if r := <-watch; !r.Created {
+		t.Fatalf("got %v", r)
+	}
+	for i := range 3 {
+		mustCreate(t, c, fmt.Sprint("/w/", i+1), "v")
+	}
+	if r := <-watch; len(r.Events) != 1 || r.Events[0].Kv.ModRevision != from {
+		t.Errorf("got %v, %v; want only revision %d", r.Events, r.Err(), from)
+	}
+}
+
+func TestKine_NotifiesOfProgressOnlyOnRequest(t *testing.T) {
+	pg, database := sharedDatabase(t)
+	_, c := startKine(t, pg, database)
+	ctx := soon(t)
+	quiet := c.Watch(ctx, "/quiet")
+	periodic := c.Watch(ctx, "/periodic", clientv3.WithProgressNotify())
+	revision := mustCreate(t, c, "/other", "v")
+	if r := <-periodic; !r.IsProgressNotify() || r.Header.Revision != revision {
+		t.Fatalf("got %v, want progress at %d", r, revision)
+	}
+	mustCreate(t, c, "/quiet", "v")
+	if r := <-quiet; len(r.Events) != 1 {
+		t.Fatalf("got %v, want only the event", r)
+	}
+	revision = mustCreate(t, c, "/another", "v")
+	testenv.Until(t, "a progress request is answered", func() bool {
+		if err := c.RequestProgress(ctx); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case r := <-quiet:
+			return r.IsProgressNotify() && r.Header.Revision == revision
+		case <-time.After(50 * time.Millisecond):
+			return false
+		}
+	})
+}
+
 func TestKine_CancelsUnsupportedWatch(t *testing.T) {
 	pg, database := sharedDatabase(t)
 	n, c := startKine(t, pg, database)
@@ -435,26 +498,7 @@ func TestKine_ClosesWithoutLeavingGoroutines(t *testing.T) {
 	for range rounds {
 		run()
 	}
-	// One goroutine per engine may wait forever in kine's WaitForSyncTo, which can't be
-	// interrupted.
-	testenv.Until(t, "the goroutines of the engines end", func() bool { return goroutines() <= before+rounds })
-}
-
-// deadPoll is a backend whose poll loop didn't start: its watches neither deliver events nor end.
-type deadPoll struct{ server.Backend }
-
-func (deadPoll) CurrentRevision(context.Context) (int64, error) { return 1, nil }
-
-func (deadPoll) Watch(context.Context, string, string, int64) server.WatchResult {
-	return server.WatchResult{Events: make(chan []*server.Event)}
-}
-
-func TestKine_WithoutAPollLoopDoesNotStart(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if err := proveWatches(ctx, deadPoll{}); err == nil {
-		t.Error("watches that never end were taken for proof")
-	}
+	testenv.Until(t, "the goroutines of the engines end", func() bool { return goroutines() <= before })
 }
 
 func TestKine_WatchSendsNothingAfterAFailure(t *testing.T) {
@@ -462,7 +506,7 @@ func TestKine_WatchSendsNothingAfterAFailure(t *testing.T) {
 	before, _ := e.failures.watch()
 	sent := 0
 	s := &watchStream{Watch_WatchServer: sendCounter{sent: &sent}, ctx: t.Context(), engine: e, before: before}
-	if err := s.Send(&pb.WatchResponse{}); err != nil || sent != 1 {
+	if err := s.Send(&pb.WatchResponse{Canceled: true}); err != nil || sent != 1 {
 		t.Fatalf("sent %d, %v", sent, err)
 	}
 	e.failures.add("the connection ended")
@@ -486,7 +530,7 @@ func (s sendCounter) Send(*pb.WatchResponse) error {
 	return nil
 }
 
-func TestKine_CorrectsTxnResponses(t *testing.T) {
+func TestKine_RejectsImplausibleTxnResponses(t *testing.T) {
 	key := []byte("/k")
 	found := func(mod, create int64, value string) []*pb.ResponseOp {
 		op := foundOp(&pb.ResponseHeader{}, nil)
@@ -512,11 +556,11 @@ func TestKine_CorrectsTxnResponses(t *testing.T) {
 		{"update of a deleted key", put, found(0, 0, ""), codes.OK, 0},
 		{"update that failed unnoticed", put, found(7, 3, "w"), codes.Unavailable, 0},
 		{"delete lost", del, found(8, 3, "w"), codes.OK, 1},
-		{"delete lost to a delete", del, found(8, 0, ""), codes.OK, 0},
+		{"delete lost to a delete", del, found(0, 0, ""), codes.OK, 0},
 		{"delete that failed unnoticed", del, found(7, 3, "w"), codes.Unavailable, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, err := correctTxn(&pb.TxnRequest{Compare: compare, Success: c.success, Failure: get},
+			r, err := plausibleTxn(&pb.TxnRequest{Compare: compare, Success: c.success, Failure: get},
 				&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Responses: c.responses})
 			wantCode(t, err, c.code, "")
 			if err == nil && (r.Succeeded || r.Responses[0].GetResponseRange().Count != c.count) {

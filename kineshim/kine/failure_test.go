@@ -279,7 +279,7 @@ func TestKine_NoFalseCompareFailureWhenBackendsAreTerminated(t *testing.T) {
 
 func TestKine_ReadOnlyPostgreSQLIsUnavailable(t *testing.T) {
 	pg, database := sharedDatabase(t)
-	n, c := startKine(t, pg, database)
+	_, c := startKine(t, pg, database)
 	revision := mustCreate(t, c, "/a", "1")
 	admin := pg.admin(t, database)
 	// Refuse writes like a PostgreSQL that has become a standby.
@@ -287,17 +287,6 @@ func TestKine_ReadOnlyPostgreSQLIsUnavailable(t *testing.T) {
 		$$ BEGIN RAISE 'cannot execute % in a read-only transaction', TG_OP
 		USING ERRCODE = 'read_only_sql_transaction'; END $$`)
 	exec1(t, admin, "CREATE TRIGGER demoted BEFORE INSERT OR UPDATE OR DELETE ON kine EXECUTE FUNCTION demoted()")
-	// Make sure that this test can fail.
-	eng := n.engine
-	raw, err := eng.KVServerBridge.Txn(soon(t), &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: []byte("/a"), Target: pb.Compare_MOD,
-			TargetUnion: &pb.Compare_ModRevision{ModRevision: revision}}},
-		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("/a")}}}},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("/a")}}}},
-	})
-	if err != nil || raw.Succeeded || raw.Responses[0].GetResponseRange().Kvs[0].ModRevision != revision {
-		t.Errorf("kine itself: %v, %v; want a false compare failure", raw, err)
-	}
 	for name, write := range map[string]func() (any, error){
 		"create": func() (any, error) { return create("/b", "1")(c, soon(t)) },
 		"update": func() (any, error) { return update(c, soon(t), "/a", revision, "2") },

@@ -5,9 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// dbFailures counts failures between kine and its database. kine mistakes some for results (a
-// truncated list, a lost race), so callers compare the count before and after a call. The zero
-// value is ready to use.
+// dbFailures counts failures between kine and its database. kine mistakes some for results, such as
+// a truncated list, so callers compare the count before and after a call. The zero value is ready to use.
 type dbFailures struct {
 	n atomic.Uint64
 

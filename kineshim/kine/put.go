@@ -10,8 +10,10 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// maxPuts limits the attempts at a put that races with other writers of its key.
-const maxPuts = 64
+// maxAttempts limits an unconditional write that races with other writers of its key.
+const maxAttempts = 64
+
+const tooManyWriters = "too many concurrent writes to this key; nothing was written"
 
 // Put stores a value unconditionally. kine's Put reads the key, updates it, and reports a lost race
 // as success, which loses acknowledged writes. This one retries.
@@ -31,8 +33,7 @@ func (e *kineEngine) Put(
 
 func (e *kineEngine) put(ctx context.Context, r *etcdserverpb.PutRequest) (*etcdserverpb.PutResponse, error) {
 	key := string(r.Key)
-	before := e.failures.count()
-	for range maxPuts {
+	for range maxAttempts {
 		revision, err := e.backend.Create(ctx, key, r.Value, r.Lease)
 		if err == nil {
 			return putResponse(revision, nil), nil
@@ -47,7 +48,7 @@ func (e *kineEngine) put(ctx context.Context, r *etcdserverpb.PutRequest) (*etcd
 		if old == nil {
 			continue // deleted meanwhile
 		}
-		revision, now, done, err := e.backend.Update(ctx, key, r.Value, old.ModRevision, r.Lease)
+		revision, _, done, err := e.backend.Update(ctx, key, r.Value, old.ModRevision, r.Lease)
 		if err != nil {
 			return nil, err
 		}
@@ -57,20 +58,19 @@ func (e *kineEngine) put(ctx context.Context, r *etcdserverpb.PutRequest) (*etcd
 			}
 			return putResponse(revision, old), nil
 		}
-		// What kine reports as a lost race may be a failed insert, or even a successful one, so it
-		// isn't retried.
-		if e.failures.count() != before || ctx.Err() != nil || now != nil && now.ModRevision == old.ModRevision {
-			return nil, engine.InDoubt("the database failed during the request")
-		}
 	}
-	return nil, engine.Unavailable("too many concurrent writes to this key; nothing was written")
+	return nil, engine.Unavailable(tooManyWriters)
 }
 
 func putResponse(revision int64, old *server.KeyValue) *etcdserverpb.PutResponse {
 	response := &etcdserverpb.PutResponse{Header: &etcdserverpb.ResponseHeader{Revision: revision}}
 	if old != nil {
-		response.PrevKv = &mvccpb.KeyValue{Key: []byte(old.Key), Value: old.Value, Version: old.Version, Lease: old.Lease,
-			CreateRevision: old.CreateRevision, ModRevision: old.ModRevision}
+		response.PrevKv = toKV(old)
 	}
 	return response
+}
+
+func toKV(kv *server.KeyValue) *mvccpb.KeyValue {
+	return &mvccpb.KeyValue{Key: []byte(kv.Key), Value: kv.Value, Version: kv.Version, Lease: kv.Lease,
+		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision}
 }

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -39,8 +38,6 @@ type relay struct {
 	// lostSync is called when PostgreSQL reports that a commit didn't wait for its standby, before
 	// kine learns of the commit.
 	lostSync func(string)
-	// starting is true while kine starts and looks for a table that may not exist.
-	starting atomic.Bool
 
 	dir      string
 	upstream string
@@ -81,7 +78,6 @@ func newRelay(socketDir string, port int, f *dbFailures, lostSync func(string), 
 		dir: dir, upstream: filepath.Join(socketDir, name), listener: listener,
 		ctx: ctx, cancel: cancel, slots: make(chan struct{}, maxRelayed), conns: map[net.Conn]struct{}{},
 	}
-	r.starting.Store(true)
 	r.running.Go(r.accept)
 	return r, nil
 }

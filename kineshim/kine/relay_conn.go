@@ -180,14 +180,11 @@ func (l *relayConn) inspect(kind byte, body []byte) {
 // harmless reports whether kine interprets this error correctly.
 func (l *relayConn) harmless(sqlState string) bool {
 	switch sqlState {
-	case "23505": // unique_violation: a lost race, which is how kine treats every failed insert
+	case "23505": // unique_violation: a lost race for a revision, which kine retries
 		return true
 	case "40001", "40P01":
-		// serialization_failure and deadlock_detected in the compaction, kine's only transaction
-		// block.
+		// serialization_failure and deadlock_detected, which kine retries or reports.
 		return l.state == inTransaction
-	case "42P01": // undefined_table: kine looks for a table of its first version
-		return l.relay.starting.Load()
 	}
 	return false
 }

@@ -199,26 +199,24 @@ func TestRelay_CountsFailuresFirst(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name     string
-		starting bool
 		state    byte
 		message  pgproto3.BackendMessage
 		failures uint64
 		lost     int64
 	}{
-		{"lost race", false, 'I', pgError("23505"), 0, 0},
-		{"read-only", false, 'I', pgError("25006"), 1, 0},
-		{"terminated", false, 'I', pgError("57P01"), 1, 0},
-		{"no table while starting", true, 'I', pgError("42P01"), 0, 0},
-		{"no table later", false, 'I', pgError("42P01"), 1, 0},
-		{"deadlock of the compaction", false, 'T', pgError("40P01"), 0, 0},
-		{"deadlock of an insert", false, 'I', pgError("40P01"), 1, 0},
-		{"serialization failure of the compaction", false, 'T', pgError("40001"), 0, 0},
-		{"notice", false, 'I', &pgproto3.NoticeResponse{Severity: "NOTICE", SeverityUnlocalized: "NOTICE", Code: "42P07"}, 0,
+		{"lost race", 'I', pgError("23505"), 0, 0},
+		{"read-only", 'I', pgError("25006"), 1, 0},
+		{"terminated", 'I', pgError("57P01"), 1, 0},
+		{"no table", 'I', pgError("42P01"), 1, 0},
+		{"deadlock of the compaction", 'T', pgError("40P01"), 0, 0},
+		{"deadlock outside a transaction", 'I', pgError("40P01"), 1, 0},
+		{"serialization failure of the compaction", 'T', pgError("40001"), 0, 0},
+		{"notice", 'I', &pgproto3.NoticeResponse{Severity: "NOTICE", SeverityUnlocalized: "NOTICE", Code: "42P07"}, 0,
 			0},
-		{"warning", false, 'I', warning("odd"), 1, 0},
-		{"commit that did not wait", false, 'I', warning("canceling wait for synchronous replication due to user request"),
+		{"warning", 'I', warning("odd"), 1, 0},
+		{"commit that did not wait", 'I', warning("canceling wait for synchronous replication due to user request"),
 			1, 1},
-		{"commit that did not wait, in German", false, 'I', &pgproto3.NoticeResponse{Severity: "WARNUNG",
+		{"commit that did not wait, in German", 'I', &pgproto3.NoticeResponse{Severity: "WARNUNG",
 			SeverityUnlocalized: "WARNING", Code: "01000",
 			Message: "storniere Warten auf synchrone Replikation wegen Benutzeraufforderung", Routine: "SyncRepWaitForLSN"}, 1,
 			1},
@@ -226,7 +224,6 @@ func TestRelay_CountsFailuresFirst(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := startFakeServer(t)
 			r, lost := s.startRelay(t)
-			r.starting.Store(c.starting)
 			client, server := s.connect(t, r)
 			sent := append(encode(t, &pgproto3.ReadyForQuery{TxStatus: c.state}), encode(t, c.message)...)
 			write(t, server, sent)

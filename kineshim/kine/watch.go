@@ -7,6 +7,7 @@ import (
 	"kineshim/kineshim/engine"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -17,7 +18,8 @@ func (e *kineEngine) Watch(ws etcdserverpb.Watch_WatchServer) error {
 	ctx, cancel := context.WithCancel(ws.Context())
 	defer cancel()
 	before, failed := e.failures.watch()
-	stream := &watchStream{Watch_WatchServer: ws, ctx: ctx, engine: e, before: before}
+	stream := &watchStream{Watch_WatchServer: ws, ctx: ctx, engine: e, before: before,
+		progress: progressFilter{wanted: map[int64]bool{}}}
 	result := make(chan error, 1)
 	// kine's handler may block in a receive until this stream closes.
 	err := e.begin(func() {
@@ -49,7 +51,8 @@ type watchStream struct {
 	engine *kineEngine
 	before uint64
 
-	sending sync.Mutex // serializes Send, which Recv also calls
+	sending  sync.Mutex // serializes Send, which Recv also calls
+	progress progressFilter
 }
 
 // Context is canceled when the stream closes.
@@ -72,6 +75,14 @@ func (s *watchStream) Send(r *etcdserverpb.WatchResponse) error {
 	if s.engine.failures.count() != s.before {
 		return s.failed()
 	}
+	if !s.progress.passes(r) {
+		return nil
+	}
+	for _, event := range r.Events {
+		if event.Type == mvccpb.DELETE { // kine adds fields of the deleted key, which etcd doesn't
+			event.Kv = &mvccpb.KeyValue{Key: event.Kv.Key, ModRevision: event.Kv.ModRevision}
+		}
+	}
 	return s.Watch_WatchServer.Send(r)
 }
 
@@ -88,6 +99,7 @@ func (s *watchStream) Recv() (*etcdserverpb.WatchRequest, error) {
 		}
 		refusal := checkWatch(create)
 		if refusal == nil {
+			s.progress.request(create)
 			return r, nil
 		}
 		err = s.Send(&etcdserverpb.WatchResponse{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"sync"
 	"testing"
@@ -38,7 +39,8 @@ func startKine(t testing.TB, pg *pgtest.Server, database string) *kine {
 	t.Cleanup(k.stop)
 	_, backend, err := drivers.New(ctx, &k.wg, &drivers.Config{
 		Endpoint:       pg.DSN(database) + "&application_name=kine",
-		CompactTimeout: 5 * time.Second, CompactBatchSize: 1000, PollBatchSize: 500,
+		CompactTimeout: 5 * time.Second, CompactBatchSize: 1000, PollInterval: time.Second,
+		PollBatchSize:        math.MaxInt32, // after a full batch, its poll loop might never stop
 		ConnectionPoolConfig: generic.ConnectionPoolConfig{MaxOpen: 5, MaxIdle: 5},
 	})
 	if err != nil {
@@ -249,7 +251,7 @@ func TestKine_ContinuesAfterHandback(t *testing.T) {
 		t.Errorf("Kubernetes' compact_rev_key: %v, %v", answer, err)
 	}
 	equal(t, "kine's indexes", len(indexes(t, admin)), len(schema.KineIndexes)+len(ourIndexes))
-	watch := k.backend.Watch(soon(t), "/", "0", 110)
+	watch := k.backend.Watch(soon(t), 110)
 	mod := k.update(t, "/k", "4", 6)
 	equal(t, "revision of an update", mod, 111)
 	equal(t, "revision of a create", k.create(t, "/new", "n"), 112)
@@ -260,8 +262,8 @@ func TestKine_ContinuesAfterHandback(t *testing.T) {
 	begin := time.Now()
 	for len(seen) < 6 {
 		select {
-		case events := <-watch.Events:
-			for _, e := range events {
+		case batch := <-watch.Eventc:
+			for _, e := range batch.Events {
 				if e != nil {
 					seen = append(seen, e.KV.ModRevision)
 				}

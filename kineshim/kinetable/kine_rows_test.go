@@ -143,6 +143,11 @@ func TestWrite_MatchesKineRows(t *testing.T) {
 	t.Logf("%d rows in %d batches", len(m.rows), batches)
 
 	want, got := allColumns(t, pg.Admin(t, theirs)), allColumns(t, pg.Admin(t, ours))
+	for i := range want {
+		if want[i].Deleted == 1 { // we write 0, as kine 0.17.0 does; later versions repeat the key's
+			want[i].CreateRevision = 0
+		}
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Fatal(diff)
 	}

@@ -27,7 +27,7 @@ func TestOmitOld_KineContinues(t *testing.T) {
 	keys := func() []string { return slices.Sorted(maps.Keys(k.list(t, "/a/"))) }
 	expectEqual(t, "keys", keys(), []string{"/a/kept"})
 	// An empty previous value would reach Kubernetes as an object that it can't decode.
-	if events := <-k.backend.Watch(t.Context(), "/a/", "/a0", 4).Events; !events[0].Delete || events[0].PrevKV != nil {
+	if events := (<-k.backend.Watch(t.Context(), 4).Eventc).Events; !events[0].Delete || events[0].PrevKV != nil {
 		t.Errorf("event %+v", events[0])
 	}
 	last := k.create(t, "/a/last", "3")

@@ -125,7 +125,7 @@ func TestKineDSN_WorksWithKine(t *testing.T) {
 	_, backend, err := drivers.New(ctx, &wg, &drivers.Config{
 		Endpoint: a.KineDSN(
 			a.Config.SocketDir), CompactTimeout: 5 * time.Second, CompactMinRetain: 1000, CompactBatchSize: 1000,
-		PollBatchSize: 500,
+		PollBatchSize: 500, PollInterval: time.Second,
 	})
 	Check(t, "kine", err)
 	Check(t, "kine's start", backend.Start(ctx))

@@ -104,6 +104,9 @@ func (r *running) history(after, upto int64) []change {
 		for _, e := range answer.Events {
 			c := change{key: string(e.Kv.Key), value: string(e.Kv.Value), create: e.Kv.CreateRevision, mod: e.Kv.ModRevision,
 				deleted: e.Type == mvccpb.DELETE}
+			if c.deleted && r.kind == plainKine {
+				c.create = 0 // unlike etcd, it shows that of the deleted key
+			}
 			if e.PrevKv != nil {
 				c.prev = string(e.PrevKv.Value)
 			}

@@ -27,7 +27,7 @@ const (
 	maxRequestBytes = 1.5*1024*1024 + 512*1024
 	compactTimeout  = 5 * time.Second
 	compactBatch    = 1000
-	pollBatch       = 500
+	pollBatch       = math.MaxInt32 // after a full batch, its poll loop might never stop
 	// stopWithin limits the wait for requests in flight.
 	stopWithin = 2 * time.Second
 )
@@ -57,6 +57,7 @@ func Start(l net.Listener, o Options) (*Server, error) {
 	_, backend, err := drivers.New(ctx, &s.backend, &drivers.Config{
 		Endpoint: o.DSN, CompactMinRetain: o.Retain,
 		CompactTimeout: compactTimeout, CompactBatchSize: compactBatch, PollBatchSize: pollBatch,
+		PollInterval:         time.Second,
 		ConnectionPoolConfig: generic.ConnectionPoolConfig{MaxOpen: o.Connections, MaxIdle: o.Connections},
 	})
 	if err == nil {
