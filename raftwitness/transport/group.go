@@ -139,6 +139,7 @@ func (g *Group) Close() error {
 		l.mu.Lock()
 		if l.groups[g.id.ClusterID] == g { // not if it could not be registered
 			delete(l.groups, g.id.ClusterID)
+			l.changed = time.Now()
 		}
 		l.mu.Unlock()
 	}

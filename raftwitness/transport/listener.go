@@ -30,12 +30,13 @@ type Listener struct {
 	// handshakes limits the connections whose hello hasn't arrived.
 	handshakes *connlimit.Limiter
 	refused    *refusedLog
-	opened     time.Time
 	wg         sync.WaitGroup
 
 	mu             sync.Mutex // guards the fields below
 	groups         map[string]*Group
 	extraProtocols []extraProtocol
+	// changed is when the port was opened, or a voter on it stopped.
+	changed time.Time
 }
 
 // Listen opens the port, host:port. Its keep-alives detect a dead peer within seconds; until then,
@@ -51,7 +52,7 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 func NewListener(ln net.Listener, log *slog.Logger) *Listener {
 	l := &Listener{
 		ln: rawio.Listener(ln), groups: map[string]*Group{}, handshakes: connlimit.New(maxHandshakes, maxHandshakesPerHost),
-		refused: newRefusedLog(log), opened: time.Now(),
+		refused: newRefusedLog(log), changed: time.Now(),
 	}
 	l.wg.Go(l.run)
 	return l
@@ -97,7 +98,7 @@ func (l *Listener) handle(c net.Conn) {
 	l.wg.Go(func() {
 		defer leave()
 		if err := l.handshake(c); err != nil {
-			if !l.starting(err) {
+			if !l.isTransient(err) {
 				l.refused.connection(c.RemoteAddr(), err)
 			}
 			c.Close()
@@ -105,9 +106,9 @@ func (l *Listener) handle(c net.Conn) {
 	})
 }
 
-// startGrace is how long after the port opens its voters may still be reading their logs. The other
-// members call at once, and retry.
-const startGrace = 10 * time.Second
+// voterGrace is how long the port may be open before a voter has read its log, or after it has
+// stopped. The other members keep calling.
+const voterGrace = 10 * time.Second
 
 // ErrStarting means that a voter is still reading what it has on disk.
 var ErrStarting = errors.New("this voter is starting")
@@ -115,9 +116,11 @@ var ErrStarting = errors.New("this voter is starting")
 // errUnknownCluster ends the error about a cluster without a voter on this port.
 var errUnknownCluster = errors.New("is not known here")
 
-// starting reports whether the error only means that the caller came too early.
-func (l *Listener) starting(err error) bool {
-	return errors.Is(err, ErrStarting) || errors.Is(err, errUnknownCluster) && time.Since(l.opened) < startGrace
+// isTransient reports whether the error only means that a voter is starting or stopping.
+func (l *Listener) isTransient(err error) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return errors.Is(err, ErrStarting) || errors.Is(err, errUnknownCluster) && time.Since(l.changed) < voterGrace
 }
 
 // handshake reads the hello, answers it, and gives the connection to the group if Raft's requests

@@ -90,6 +90,23 @@ func TestListener_RefusalsGiveTheReason(t *testing.T) {
 	}
 }
 
+func TestListener_ExpectsCallsWhileAVoterStops(t *testing.T) {
+	l := listen(t, "w")
+	ids := votertest.Identities(votertest.Promise,
+		map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:1", "w": l.Addr().String()})
+	g := testGroup(t, ids["w"], l, nil)
+	l.mu.Lock()
+	l.changed = time.Now().Add(-voterGrace)
+	l.mu.Unlock()
+	if l.isTransient(errUnknownCluster) {
+		t.Error("a call for another cluster would not be logged")
+	}
+	g.Close()
+	if _, err := l.admit(nil, ids["w"].ClusterID, &Call{}); err == nil || !l.isTransient(err) {
+		t.Errorf("a call for the stopped voter would be admitted or logged: %v", err)
+	}
+}
+
 func TestDialRefusesStrangers(t *testing.T) {
 	ids := votertest.Identities(votertest.Promise,
 		map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:1", "w": "127.0.0.1:1"})
