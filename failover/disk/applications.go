@@ -43,7 +43,7 @@ func (s State) StopsApplications(stopped bool) string {
 	case s.Total > 0 && s.Free < bytes:
 		return fmt.Sprintf("%s; writes resume at %s", s.freeBytes(), bytesize.Format(s.ResumeMark()))
 	case s.FreeInodes < inodes:
-		return fmt.Sprintf("%d inodes free of %d (df -i)", s.FreeInodes, s.Inodes)
+		return s.freeInodes()
 	}
 	return ""
 }

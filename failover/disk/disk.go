@@ -84,7 +84,7 @@ func (s State) Trouble() string {
 	case s.InBytes.Full:
 		return "its disk is full: " + s.freeBytes()
 	case s.InInodes.Full:
-		return "its disk is full: " + s.freeInodes()
+		return "its disk is full: " + s.freeInodes() + ": no more files can be created"
 	case s.InBytes.Low:
 		return "its disk is nearly full: " + s.freeBytes()
 	case s.InInodes.Low:
@@ -99,7 +99,7 @@ func (s State) freeBytes() string {
 
 // freeInodes names the command that shows the inodes, because a plain df shows plenty of space.
 func (s State) freeInodes() string {
-	return fmt.Sprintf("%d inodes free of %d (df -i): no more files can be created", s.FreeInodes, s.Inodes)
+	return fmt.Sprintf("%d inodes free of %d (df -i)", s.FreeInodes, s.Inodes)
 }
 
 // Refused reports whether the native engine refuses writes on this disk.
@@ -151,6 +151,8 @@ type Watch struct {
 	state State
 	// reserve belongs to the running write.
 	reserve fsutil.InodeReserve
+	// released: the inodes have run out since the last sample, which the released reserve hides.
+	released bool
 	// began is when the running write began; zero: none is running.
 	began time.Time
 }
@@ -178,7 +180,9 @@ func (w *Watch) Run(ctx context.Context, changed func(State)) {
 		if w.begin() {
 			go func() {
 				// An error shows in the write that follows, or in the free inodes.
-				_, _ = w.reserve.Adjust()
+				if released, _ := w.reserve.Adjust(); released {
+					w.noteRelease()
+				}
 				wrote <- write(filepath.Join(w.Dir, probeName))
 			}()
 		}
@@ -212,6 +216,12 @@ func (w *Watch) begin() bool {
 	return true
 }
 
+func (w *Watch) noteRelease() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.released = true
+}
+
 // take updates the state. done: the write has returned that error.
 func (w *Watch) take(wrote error, done bool, r fsutil.Usage, spaceErr error) {
 	w.mu.Lock()
@@ -225,6 +235,8 @@ func (w *Watch) take(wrote error, done bool, r fsutil.Usage, spaceErr error) {
 		s.Failing = fmt.Sprintf("a write has hung for more than %v", hungAfter)
 	}
 	if spaceErr == nil {
+		s.InInodes.Full = s.InInodes.Full || w.released
+		w.released = false
 		s.setUsage(r)
 	}
 	changed := troubleKind(s) != troubleKind(w.state)

@@ -54,7 +54,7 @@ func TestState_InodesCountLikeBytes(t *testing.T) {
 	}{
 		{9000, false, false, true, ""},
 		{1799, false, false, false, ""},
-		{899, true, false, false, "its disk is nearly full: 899 inodes free of 12000 (df -i): no more files can be created"},
+		{899, true, false, false, "its disk is nearly full: 899 inodes free of 12000 (df -i)"},
 		{1000, true, false, false, "nearly full"},
 		{0, true, true, false, "its disk is full: 0 inodes free"},
 		{1000, true, true, false, "full"},
@@ -115,6 +115,19 @@ func TestWatch_FailedOrHungWriteIsFailing(t *testing.T) {
 	}
 	if f := look(nil, true); f != "" {
 		t.Errorf("it finally succeeded: %q", f)
+	}
+}
+
+func TestWatch_ReleasedInodesDoNotHideAFullDisk(t *testing.T) {
+	for free, full := range map[int64]bool{fsutil.DataReserve: true, 1 << 19: false} {
+		w := &Watch{}
+		w.noteRelease()
+		for range 2 {
+			w.take(nil, true, fsutil.Usage{Free: gb, Total: 2 * gb, FreeInodes: free, Inodes: 1 << 20}, nil)
+			if s := w.State(); s.Full != full {
+				t.Errorf("%d inodes are free after the release: %+v", free, s)
+			}
+		}
 	}
 }
 
