@@ -128,7 +128,7 @@ func spillsWithoutEnd(t *Trial) {
 		sessions.Wait()
 		t.Must(pgsession.Execute(t.ctx, other, "INSERT INTO t VALUES (1)"))
 	}
-	t.logs(t.A, " of temporary files")
+	t.logs(t.A, "iB of temporary files")
 	if line := t.lastLine(t.A, "NOSPACE"); line != "" {
 		t.Failf("%s", line)
 	}

@@ -61,6 +61,8 @@ type spaceGuard struct {
 	// abortedBytes of temporary files are about to be freed. The file system may show that late.
 	abortedBytes int64
 	abortedAt    time.Time
+	// spilling: there are temporary files, and little space.
+	spilling bool
 }
 
 func (s *Server) newSpaceGuard(relay *pgproxy.Relay) *spaceGuard {
@@ -83,6 +85,9 @@ func (g *spaceGuard) run(ctx context.Context) {
 		every := watchEvery
 		if open, _ := g.relay.Count(); open > 0 || g.disks()[g.self].NearStop() {
 			every = disk.NearEvery
+		}
+		if g.spilling {
+			every = spillingEvery
 		}
 		if !timers.Sleep(ctx, timers.Align(every)) {
 			return
@@ -108,7 +113,7 @@ func (g *spaceGuard) shortages(returning int64) (all []string) {
 
 // check takes the mildest step that leaves enough space.
 func (g *spaceGuard) check(ctx context.Context) {
-	g.abortSpilling(ctx)
+	g.abortSpilling()
 	short := g.shortages(0)
 	switch {
 	case len(short) > 0 && g.stopped():
@@ -145,44 +150,6 @@ func (g *spaceGuard) warn(err error) {
 	}
 }
 
-// spillsTooMuch reports whether temporary files have taken half of the space that applications had left.
-// They grow by a gigabyte a second, so the mark for other writes would be too late.
-func (g *spaceGuard) spillsTooMuch() bool {
-	own := g.disks()[g.self]
-	if !own.NearStop() {
-		return false
-	}
-	files, err := g.tempFiles()
-	g.warn(err)
-	var total int64
-	for _, bytes := range files {
-		total += bytes
-	}
-	return total > max(slackBytes, own.Free-own.StopMark())
-}
-
-// abortSpilling then aborts the statements with temporary files in the database that has most of them.
-// PostgreSQL's own limit applies to each process separately.
-func (g *spaceGuard) abortSpilling(ctx context.Context) {
-	if !g.spillsTooMuch() {
-		return
-	}
-	all := g.measure(ctx)
-	if len(all) == 0 {
-		return
-	}
-	d := slices.MaxFunc(all, func(a, b admin.DatabaseUsage) int { return cmp.Compare(a.TempBytes, b.TempBytes) })
-	if d.TempBytes <= slackBytes {
-		return
-	}
-	g.relay.CloseBackends(d.Spilling,
-		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", d.Name, bytesize.Format(d.TempBytes)))
-	if d.TempBytes > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
-		g.abortedBytes = d.TempBytes
-		g.abortedAt = time.Now()
-	}
-}
-
 // stop lets short writes finish, and aborts long ones. Unless that frees enough, it stops all.
 func (g *spaceGuard) stop(ctx context.Context) {
 	g.input.Lock()
@@ -191,7 +158,7 @@ func (g *spaceGuard) stop(ctx context.Context) {
 	g.refused = nil
 	g.writers = nil
 	for end := time.Now().Add(abortWithin); time.Now().Before(end) && ctx.Err() == nil; {
-		g.abortSpilling(ctx)
+		g.abortSpilling()
 		for _, d := range g.measure(ctx) {
 			if len(d.Writing) > 0 {
 				g.writers = append(g.writers, d.Name)

@@ -8,6 +8,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -17,6 +19,8 @@ import (
 
 // tempShare limits the temporary files of one process to 1/tempShare of the disk.
 const tempShare = 10
+
+var workerTitle = regexp.MustCompile(`^postgres: (?:\S+: )?parallel worker for PID (\d{1,9})`)
 
 // limitTempFiles sets the role's limit, which it can't change, unless the operator has set one for all.
 func (ad *Admin) limitTempFiles(ctx context.Context, conn *pgconn.PgConn, user string) error {
@@ -39,44 +43,29 @@ func (ad *Admin) limitTempFiles(ctx context.Context, conn *pgconn.PgConn, user s
 // DatabaseUsage is how an application's database uses the disk.
 type DatabaseUsage struct {
 	Name string
-	// Bytes doesn't include TempBytes, the size of the temporary files of the sessions in Spilling.
-	Bytes, TempBytes int64
-	// Spilling and Writing are sessions' process IDs. The latter run a long statement, and have written.
-	Spilling, Writing []int
-	// Sessions maps each process, including parallel workers, to its session.
-	Sessions map[int]int
+	// Bytes doesn't include temporary files.
+	Bytes int64
+	// Writing are the process IDs of the sessions that run a long statement, and have written.
+	Writing []int
 }
 
 const usageQuery = `SELECT coalesce(json_agg(u ORDER BY bytes DESC NULLS LAST), '[]') FROM (
 	SELECT datname AS name, pg_database_size(oid) AS bytes,
 		ARRAY(SELECT pid FROM pg_stat_activity WHERE datid = d.oid AND state = 'active' AND backend_xid IS NOT NULL
-			AND wait_event IS DISTINCT FROM 'SyncRep' AND query_start < now() - interval '250ms') AS writing,
-		(SELECT json_object_agg(pid, coalesce(leader_pid, pid)) FROM pg_stat_activity WHERE datid = d.oid) AS sessions
+			AND wait_event IS DISTINCT FROM 'SyncRep' AND query_start < now() - interval '250ms') AS writing
 	FROM pg_database d WHERE datname NOT IN ('template0', 'template1', 'postgres', '` + postgres.Database + `')) u`
 
 // DatabaseUsages measures the applications' databases. The largest comes first.
 func (ad *Admin) DatabaseUsages(ctx context.Context) (all []DatabaseUsage, err error) {
-	temp, err := ad.TempFiles()
-	if err != nil {
-		return nil, fmt.Errorf("measure temporary files: %w", err)
-	}
 	err = ad.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
 		_, err := pgsession.QueryJSON(ctx, conn, usageQuery, &all)
 		return err
 	})
-	for i, d := range all {
-		for pid, session := range d.Sessions {
-			if temp[pid] > 0 {
-				all[i].TempBytes += temp[pid]
-				all[i].Spilling = append(all[i].Spilling, session)
-			}
-		}
-	}
 	return all, err
 }
 
-// TempFiles returns the size of the temporary files by process ID. pg_ls_tmpdir would miss the
-// directories that parallel workers share.
+// TempFiles returns the size of each session's temporary files, by its process ID. It runs no query,
+// which would wait for the CPU behind the statements that write them.
 func (ad *Admin) TempFiles() (map[int]int64, error) {
 	bytes := map[int]int64{}
 	dir := os.DirFS(filepath.Join(ad.cfg.DataDir, "base", "pgsql_tmp"))
@@ -97,5 +86,21 @@ func (ad *Admin) TempFiles() (map[int]int64, error) {
 		}
 		return nil
 	})
-	return bytes, err
+	sessions := map[int]int64{}
+	for pid, size := range bytes {
+		sessions[sessionOf(pid)] += size
+	}
+	return sessions, err
+}
+
+// sessionOf returns the leader of a parallel worker, and any other process itself. The title names
+// the leader even if update_process_title is off.
+func sessionOf(pid int) int {
+	title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have exited
+	match := workerTitle.FindSubmatch(title)
+	if match == nil {
+		return pid
+	}
+	leader, _ := strconv.Atoi(string(match[1])) // it has only digits
+	return leader
 }

@@ -1,0 +1,66 @@
+package applications
+
+import (
+	"fmt"
+	"time"
+
+	"kineshim/internal/bytesize"
+)
+
+// spillingEvery is how often temporary files are measured while space is short. They can grow by
+// more than a gigabyte a second.
+const spillingEvery = 20 * time.Millisecond
+
+// spill is a database's temporary files.
+type spill struct {
+	database string
+	bytes    int64
+	sessions []int
+}
+
+// largestSpill groups the sessions' temporary files by database. It ignores sessions that don't use
+// the relay, because they can't be closed.
+func largestSpill(files map[int]int64, databaseOf func(pid int) string) (largest spill) {
+	all := map[string]spill{}
+	for pid, bytes := range files {
+		database := databaseOf(pid)
+		if database == "" {
+			continue
+		}
+		s := all[database]
+		s = spill{database, s.bytes + bytes, append(s.sessions, pid)}
+		all[database] = s
+		if s.bytes >= largest.bytes {
+			largest = s
+		}
+	}
+	return largest
+}
+
+// abortSpilling aborts the statements with temporary files in the database that has most of them, once
+// such files have taken half of the space that applications had left. The mark for other writes would
+// be too late, and PostgreSQL's own limit applies to each process separately.
+func (g *spaceGuard) abortSpilling() {
+	g.spilling = false
+	own := g.disks()[g.self]
+	if !own.NearStop() {
+		return
+	}
+	files, err := g.tempFiles()
+	g.warn(err)
+	var total int64
+	for _, bytes := range files {
+		total += bytes
+	}
+	g.spilling = total > 0
+	s := largestSpill(files, g.relay.DatabaseOf)
+	if total <= own.Free-own.StopMark() || s.bytes <= slackBytes {
+		return
+	}
+	g.relay.CloseBackends(s.sessions,
+		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", s.database, bytesize.Format(s.bytes)))
+	if s.bytes > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
+		g.abortedBytes = s.bytes
+		g.abortedAt = time.Now()
+	}
+}
