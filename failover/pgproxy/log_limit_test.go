@@ -3,13 +3,30 @@ package pgproxy
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 )
+
+func TestRelay_HangupIsNoWarning(t *testing.T) {
+	for cause, level := range map[error]string{syscall.ECONNRESET: "INFO", errors.New("bad certificate"): "WARN"} {
+		var log bytes.Buffer
+		r, err := New(Config{Gate: &fakeGate{}, Socket: "/nowhere", MaxConnections: 1,
+			Log: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.refused(&net.TCPAddr{IP: net.IPv4(192, 0, 2, 7)}, fmt.Errorf("TLS: %w", cause))
+		if !strings.Contains(log.String(), "level="+level) {
+			t.Errorf("%v: %s", cause, &log)
+		}
+	}
+}
 
 // Repeated refusals are logged once, and then once a minute.
 func TestRelay_RateLimitsRefusalLog(t *testing.T) {

@@ -298,6 +298,7 @@ func (r *Relay) refused(client net.Addr, err error) {
 	why := err.Error()
 	why = why[:min(len(why), reasonMax)]
 	if line := r.logLimit.Allow(time.Now(), connlimit.Source(client), why); line.Due {
-		r.log.Warn("refused a connection to PostgreSQL", "client", client, "why", why, "suppressed", line.Suppressed)
+		r.log.Log(context.Background(), accept.RefusalLevel(err), "refused a connection to PostgreSQL",
+			"client", client, "why", why, "suppressed", line.Suppressed)
 	}
 }

@@ -1,10 +1,12 @@
 package transport
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"time"
 
+	"kineshim/internal/netio/accept"
 	"kineshim/internal/netio/connlimit"
 	"kineshim/internal/process/loglimit"
 )
@@ -34,7 +36,8 @@ func (r *refusedLog) connection(from net.Addr, err error) {
 	if line.Source == loglimit.OtherSources {
 		address = line.Source
 	}
-	r.log.Warn("refused Raft connection", "from", address, "error", why, "suppressed", line.Suppressed)
+	r.log.Log(context.Background(), accept.RefusalLevel(err), "refused Raft connection",
+		"from", address, "error", why, "suppressed", line.Suppressed)
 }
 
 // acceptFailed logs that the port has failed to accept a connection.

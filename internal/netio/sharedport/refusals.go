@@ -1,14 +1,12 @@
 package sharedport
 
 import (
-	"context"
 	"errors"
-	"io"
 	"net"
 	"os"
-	"syscall"
 	"time"
 
+	"kineshim/internal/netio/accept"
 	"kineshim/internal/netio/connlimit"
 	"kineshim/internal/process/loglimit"
 )
@@ -20,12 +18,8 @@ const maxReason = 300
 // finds out here that k3s presents no certificate. Clients that connect and disconnect without
 // sending anything, such as probes, aren't logged.
 func (s *Server) refused(c net.Conn, err error) {
-	for _, gone := range []error{
-		io.EOF, os.ErrDeadlineExceeded, net.ErrClosed, syscall.ECONNRESET, syscall.EPIPE, context.Canceled,
-	} {
-		if errors.Is(err, gone) {
-			return
-		}
+	if accept.IsHangup(err) || errors.Is(err, os.ErrDeadlineExceeded) {
+		return
 	}
 	why := err.Error()
 	why = why[:min(len(why), maxReason)]
