@@ -44,7 +44,8 @@ put "$doc/copyright" <deploy/packages/copyright
 put "$doc/examples/$name.yaml" <"deploy/packages/examples/$name.yaml"
 
 if [[ $name == kineshim ]]; then
-	put "$doc/README.md" <README.md
+	# The documents for contributors aren't shipped.
+	sed -E 's/\[([A-Z]+\.md)\]\(\1\)/\1 in the source/g' README.md | put "$doc/README.md"
 	for file in deploy/prometheus/*; do
 		put "$doc/examples/${file##*/}" <"$file"
 	done
