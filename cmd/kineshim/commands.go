@@ -22,13 +22,13 @@ var errDryRun = errors.New("--dry-run only works with init, and with join by tok
 func (o *options) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use: "kineshim",
-		Long: `kineshim runs a data node of a Kubernetes datastore with two servers and a witness.
+		Long: `kineshim is a Kubernetes datastore for two servers and a witness. It runs on each server.
 
-Without a command, it runs the node in --config; other flags override that file. On SIGTERM, it
+Without a command, it runs the daemon with --config; other flags override that file. On SIGTERM, it
 hands over the primary's role, then stops. Commands for a running cluster are in shimctl.`,
 		Example: `  kineshim init --k3s --vip ADDRESS    create a cluster, as root, on the first server
   echo TOKEN | kineshim join           join it on the second server
-  kineshim --config FILE               run the node
+  kineshim --config FILE               run the daemon
   kineshim --config FILE --check       check the configuration`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -237,10 +237,10 @@ behind. It refuses to run while kineshim is running.`,
 func (o *options) reloadCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "reload",
-		Short: "make the running node read its configuration file again",
-		Long: `reload makes the running node validate its file, and apply the keys that need no restart. It prints
-which keys were applied, and which ones wait for a restart. If the file is invalid, it prints the
-errors and changes nothing. "systemctl reload kineshim" runs it.`,
+		Short: "make the running daemon read its configuration file again",
+		Long: `reload makes the running daemon validate its file, and apply the keys that need no restart. It
+prints which keys were applied, and which ones wait for a restart. If the file is invalid, it prints
+the errors and changes nothing. "systemctl reload kineshim" runs it.`,
 		Args: func(_ *cobra.Command, args []string) error { return refuseArguments(args) },
 		RunE: o.action(o.reload),
 	}
@@ -251,7 +251,7 @@ func (o *options) addMachine(f *pflag.FlagSet) {
 	f.StringVar(&o.Advertise, "advertise", "", "this machine's `address` for the other members, with ports 2384, "+
 		"2383 and 5433")
 	f.StringVar(&o.Name, "name", "", "this machine's `name` in the cluster (default: the host name)")
-	f.StringVar(&o.DataDir, "data-dir", config.DefaultNodeDir, "the node's data `directory`")
+	f.StringVar(&o.DataDir, "data-dir", config.DefaultNodeDir, "the server's data `directory`")
 	f.BoolVar(&o.DryRun, "dry-run", false, "print what would be done, and change nothing")
 	o.addOverrides(f)
 }

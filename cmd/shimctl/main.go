@@ -49,7 +49,7 @@ func newRoot(a *command.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "shimctl",
 		Short: "show and control a kineshim cluster",
-		Long: `shimctl shows the state of a kineshim cluster and controls which node is the primary.
+		Long: `shimctl shows the state of a kineshim cluster and controls which server is the primary.
 
 It connects to the local kineshim through its control socket, ` + client.DefaultSocket + `.
 To use another socket, set --socket or ` + client.SocketEnv + ` (a colon-separated list).

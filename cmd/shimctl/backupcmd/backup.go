@@ -117,7 +117,7 @@ type backupSource struct {
 }
 
 func (s *backupSource) addTo(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&s.To, "from", "", "read this `destination` instead of the cluster's; needs no running node")
+	cmd.Flags().StringVar(&s.To, "from", "", "read this `destination` instead of the cluster's; needs no running cluster")
 	s.Add(cmd.Flags())
 	s.AddVersions(cmd.Flags())
 }

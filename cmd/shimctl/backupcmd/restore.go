@@ -33,7 +33,7 @@ func newRestore(a *command.App) *cobra.Command {
 	var o backupRestoreOptions
 	cmd := &cobra.Command{
 		Use: "restore", Short: "put the cluster's keys, or one database, back to a moment", Args: command.NoArgs,
-		Long: `restore replaces all keys with those of a moment in the backup, on both data nodes. Run it on the
+		Long: `restore replaces all keys with those of a moment in the backup, on both servers. Run it on the
 primary, with k3s stopped on both servers. It shows what will be lost, and asks first. The present
 state stays in the backup, so another restore can undo this one.
 

@@ -21,13 +21,13 @@ const notifyTestTimeout = 40 * time.Second
 func NewNotify(a *command.App) *cobra.Command {
 	test := &cobra.Command{
 		Use:   "test",
-		Short: "send a test alert through each of this node's alarm channels",
+		Short: "send a test alert through each of this server's alarm channels",
 		Long: `test makes the local kineshim send a test alert through every channel (mail, webhook, command) in
 the alarms section of its configuration. It uses the settings that are in effect, and
 runs as kineshim's user. It also sends a heartbeat if one is configured and the datastore is
 available. A channel that passes is no longer listed as failing in shimctl status.
 
-Run it on both data nodes. On the witness, run: sudo raftwitness notify-test`,
+Run it on both servers. On the witness, run: sudo raftwitness notify-test`,
 		Example: `  sudo shimctl notify test`,
 		Args:    command.NoArgs,
 		RunE:    command.Run(func(ctx context.Context, _ []string) error { return tryAlarms(ctx, a) }),

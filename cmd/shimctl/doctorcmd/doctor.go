@@ -35,12 +35,12 @@ func NewDoctor(a *command.App) *cobra.Command {
 	var submit bool
 	cmd := &cobra.Command{
 		Use:         "doctor",
-		Short:       "check this data node's machine and suggest fixes",
+		Short:       "check this server and suggest fixes",
 		Annotations: map[string]string{command.OnlyHere: ""},
-		Long: `doctor checks a data node for problems, including those that would only appear during a failover. It
+		Long: `doctor checks a server for problems, including those that would only appear during a failover. It
 covers the configuration, enrollment and certificates, connectivity and latency to the other two
 machines, clocks, the disk, PostgreSQL, virtual addresses, systemd, and the running kineshim. It
-changes nothing and takes at most 15 seconds. Run it as root on both data nodes.
+changes nothing and takes at most 15 seconds. Run it as root on both servers.
 
 Each result is ok, warn (works, but should be improved), or FAIL (doesn't work, or won't when it is
 needed). The exit code is 1 if any check failed, otherwise 0.`,
@@ -50,7 +50,7 @@ needed). The exit code is 1 if any check failed, otherwise 0.`,
 		Args: command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error { return runDoctor(ctx, a, path, format, submit) }),
 	}
-	cmd.Flags().StringVar(&path, "config", path, "`path` of the node's configuration file")
+	cmd.Flags().StringVar(&path, "config", path, "`path` of the server's configuration file")
 	cmd.Flags().VarP(&format, "output", "o", "output format")
 	cmd.Flags().BoolVar(&submit, "submit", false,
 		"run only the health checks that need root, and hand their results to kineshim, as kineshim-checks.timer does")

@@ -40,7 +40,7 @@ func NewResume(a *command.App) *cobra.Command {
 		Use:   "resume",
 		Short: "resume automatic failover",
 		Long: `resume re-enables automatic failover after shimctl pause. Failover is armed as soon as both data
-nodes are in sync and the witness is reachable.`,
+servers are in sync and the witness is reachable.`,
 		Example: `  shimctl resume && shimctl status`,
 		Args:    command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {

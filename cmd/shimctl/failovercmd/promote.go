@@ -28,7 +28,7 @@ Without --force it performs a switchover: the primary stops serving, and NODE re
 writes and takes over. No writes are lost, and clients see a short pause. If that can't be
 guaranteed, the switchover is refused with the reason (exit code 5).
 
-With --force, NODE takes over even if it may lack writes. Use it when the node that has them is
+With --force, NODE takes over even if it may lack writes. Use it when the server that has them is
 permanently lost. Run it on NODE itself, which must reach the witness to form a quorum. It first
 shows what would be lost and which machine to power off, and changes nothing until you type "promote
 NODE".`,
@@ -49,7 +49,7 @@ NODE".`,
 		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false,
-		"promote a node that may lack writes; shows the loss and asks for confirmation")
+		"promote a server that may lack writes; shows the loss and asks for confirmation")
 	cmd.Flags().DurationVar(&wait, "wait", client.DefaultPromoteWait, "timeout for NODE to start serving")
 	return cmd
 }

@@ -28,22 +28,22 @@ func NewServe(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --alone | --accept-loss",
 		Short: "disaster recovery: serve without the other members, or with damaged keys",
-		Long: `serve --alone makes this node serve even though it can reach neither the other data node nor the
+		Long: `serve --alone makes this server answer clients although it reaches neither the other server nor the
 witness. Use it only if both are permanently lost, or if you have confirmed that they are powered
-off: an isolated node can't know whether the others are down or still running without it.
+off: an isolated server can't know whether the others are down or still running without it.
 
 It first shows what might be lost and which machines must be off, and changes nothing until you type
-"serve alone". The other two members are excluded: if they reach this node again, they stop
+"serve alone". The other two members are excluded: if they reach this server again, they stop
 participating until they are replaced (shimctl witness replace, shimctl node replace NAME).
 
-Add --force if this node may lack acknowledged writes, or if another member has excluded it from the
-cluster. In the latter case, the command shows which member did so, when, and why.
+Add --force if this server may lack acknowledged writes, or if another member has excluded it from
+the cluster. In the latter case, the command shows which member did so, when, and why.
 
 If the witness still works, use shimctl promote NODE --force instead.
 
 serve --accept-loss is the last resort for a primary whose keys are damaged, if no intact copy is
 available. It discards what can't be read and serves the rest, so keys may be missing or stale.
-The other data node's copy is then overwritten. It first shows what was found and the better choices,
+The other server's copy is then overwritten. It first shows what was found and the better choices,
 and changes nothing until you type "accept loss". If the keys are intact, it discards nothing, and lets
 a new scrub replace a finding that shimctl verify can't repeat, such as an older release's.`,
 		Example: `  sudo shimctl serve --alone --dry-run                     show what would be lost
@@ -64,10 +64,10 @@ a new scrub replace a finding that shimctl verify can't repeat, such as an older
 		}),
 	}
 	f := cmd.Flags()
-	f.BoolVar(&alone, "alone", false, "confirm that the node should serve without the others")
-	f.BoolVar(&force, "force", false, "proceed even if this node may lack acknowledged writes")
+	f.BoolVar(&alone, "alone", false, "confirm that this server should run without the others")
+	f.BoolVar(&force, "force", false, "proceed even if this server may lack acknowledged writes")
 	f.BoolVar(&dryRun, "dry-run", false, "only show what would be lost")
-	f.DurationVar(&wait, "wait", client.DefaultPromoteWait, "timeout for the node to start serving")
+	f.DurationVar(&wait, "wait", client.DefaultPromoteWait, "timeout for the server to start serving")
 	f.BoolVar(&acceptLoss, "accept-loss", false, "serve the keys that are still readable, although they are damaged")
 	for _, other := range []string{"alone", "force", "wait"} {
 		cmd.MarkFlagsMutuallyExclusive("accept-loss", other)

@@ -31,7 +31,7 @@ func NewShutdown(a *command.App) *cobra.Command {
 	var d time.Duration
 	cmd := &cobra.Command{
 		Use:   "shutdown",
-		Short: "stop both data nodes before the power goes off, for a UPS",
+		Short: "stop both servers before the power goes off, for a UPS",
 		Long: `shutdown stops the datastore on both servers, without a failover and without losing a write. When it
 returns, the machines can be powered off in any order. It doesn't power them off, and asks for no
 confirmation. Run it on either server, or on both.

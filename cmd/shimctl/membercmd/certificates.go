@@ -27,7 +27,7 @@ func NewCertificates(a *command.App) *cobra.Command {
 		Use:   "renew",
 		Short: "renew the certificate authority, for example if its key may have leaked",
 		Long: `renew creates a new certificate authority (CA) and issues new certificates to all members. The old
-CA key, which is stored on both data nodes, is then no longer trusted. The datastore stays
+CA key, which is stored on both servers, is then no longer trusted. The datastore stays
 available, and k3s needs no restart. shimctl node replace also renews the CA.
 
 A member that is down gets its certificate when it returns. Until then, the old CA remains trusted,

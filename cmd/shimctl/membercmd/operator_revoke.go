@@ -22,7 +22,7 @@ func NewOperator(a *command.App) *cobra.Command {
 		Short: "revoke an operator's credentials",
 		Long: `revoke permanently invalidates all credentials that "kineshim operator NAME" has issued for that
 name. To restore the operator's access, issue credentials under a different name. An unreachable
-node starts rejecting the old credentials as soon as it reconnects. There is no list of operators,
+server starts rejecting the old credentials as soon as it reconnects. There is no list of operators,
 so a misspelled name is accepted too. To list revoked names, use shimctl history or shimctl status
 -o json.`,
 		Example: `  sudo shimctl operator revoke alice

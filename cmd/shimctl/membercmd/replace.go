@@ -62,14 +62,14 @@ func NewNode(a *command.App) *cobra.Command {
 	var r replacement
 	replace := &cobra.Command{
 		Use:   "replace NODE",
-		Short: "replace a lost data node",
-		Long: `replace gives a data node a new identity, and prints the command that joins it. Use it for a new
-machine, or for the old one after it has lost its disk or its raft/ directory. The old node is
-permanently excluded, even if it comes back. The new node clones the primary, or reuses existing
+		Short: "replace a lost server",
+		Long: `replace gives a server a new identity, and prints the command that joins it. Use it for a new
+machine, or for the old one after it has lost its disk or its raft/ directory. The old server is
+permanently excluded, even if it comes back. The new server clones the primary, or reuses existing
 PostgreSQL data if it is compatible, and failover is then armed again.
 
 Run it on either server. The witness must be reachable, because the change needs a quorum. On the
-node that it replaces, it only prints the command, and nothing changes until that is run.
+server that it replaces, it only prints the command, and nothing changes until that is run.
 
 Without --no-file, it also writes an enrollment file, which can be used instead of the command's
 token. Whichever is used first invalidates the other. The file contains the cluster's secrets: copy

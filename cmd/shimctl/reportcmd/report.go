@@ -45,7 +45,7 @@ scripts. It includes addresses, and the names of machines, users, applications a
 			return save(ctx, a, m, path)
 		}),
 	}
-	cmd.Flags().StringVar(&configPath, "config", configPath, "`path` of the node's configuration file")
+	cmd.Flags().StringVar(&configPath, "config", configPath, "`path` of the server's configuration file")
 	return cmd
 }
 

@@ -25,8 +25,8 @@ func NewHistory(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history",
 		Short: "show the cluster's incidents, failovers and other changes, with their reasons",
-		Long: `history lists changes to the cluster record, oldest first: which node became the primary in which
-epoch, when the nodes were paired, and why. Timestamps come from the node that proposed the change.
+		Long: `history lists changes to the cluster record, oldest first: which server became the primary in which
+epoch, when both were paired, and why. Timestamps come from the server that proposed the change.
 
 Incidents follow: what failed, what was done, what was down and for how long, and what is left to do.`,
 		Example: `  shimctl history

@@ -43,7 +43,7 @@ func NewStatus(a *command.App) *cobra.Command {
 backup, and a row for each machine. Lines are wrapped only on a terminal.
 
 Exit codes: 0 available and armed, 3 available but not armed, 4 datastore unavailable,
-1 no node is reachable. For monitoring, use --check, which also exits with 3 if applications are
+1 no server is reachable. For monitoring, use --check, which also exits with 3 if applications are
 down, something needs attention, or a check has no result.`,
 		Example: `  shimctl status
   shimctl status --watch           refresh every second until Ctrl-C
@@ -66,7 +66,8 @@ down, something needs attention, or a check has no result.`,
 			return showStatus(ctx, a, f)
 		}),
 	}
-	cmd.Flags().BoolVar(&f.wide, "wide", false, "also show each node's WAL position, lag, timeline, leader lease and gate")
+	cmd.Flags().BoolVar(&f.wide, "wide", false,
+		"also show each server's WAL position, lag, timeline, leader lease and gate")
 	cmd.Flags().BoolVar(&f.check, "check", false, "fail unless the cluster is healthy")
 	cmd.Flags().VarP(&f.format, "output", "o", "output format")
 	cmd.Flags().DurationVarP(&watch, "watch", "w", 0, "update the output every second, or at the given interval")

@@ -41,7 +41,7 @@ func NewWait(a *command.App) *cobra.Command {
 		Short: "wait until failover is armed, or for another condition",
 		Long: `wait returns as soon as automatic failover is armed: the datastore survives the loss of any member.
 It then prints open problems to standard error. Before a reboot, use --for healthy, which includes pods.
-With --for, it waits until the datastore is available, until a given node serves as the primary, or
+With --for, it waits until the datastore is available, until a given server is the primary, or
 until the cluster is healthy: armed, with every check observed to be OK and no warning.
 It also waits while kineshim is starting, and prints what it is waiting for to standard error.
 
@@ -49,7 +49,7 @@ Only responses from after the start of the command count, so it is safe to run i
 systemctl restart on any member. After a reboot command, first wait until that machine is down.
 
 Exit codes: 0 the condition holds. After the timeout: 3 the datastore is available, 4 it is
-unavailable, 1 no node is reachable. Other errors, such as an unknown node, exit with 1 at once.`,
+unavailable, 1 no server is reachable. Other errors, such as an unknown server, exit with 1 at once.`,
 		Example: `  systemctl restart kineshim && shimctl wait
   shimctl wait --for available --timeout 30s
   shimctl wait --for healthy

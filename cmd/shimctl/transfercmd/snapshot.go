@@ -69,7 +69,7 @@ func newSnapshotSave(a *command.App) *cobra.Command {
 		Use:   "save FILE",
 		Short: "save all keys and leases to FILE",
 		Long: `save writes a snapshot of all keys and leases to FILE while the datastore stays available. It works
-on either data node: a standby gets the snapshot from the primary.
+on either server: a standby gets the snapshot from the primary.
 
 It writes FILE.part, reads it back to verify it, and only then renames it to FILE. If anything
 fails, an existing FILE is unchanged. If FILE is -, the snapshot is verified in a temporary file and

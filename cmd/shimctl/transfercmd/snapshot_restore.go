@@ -37,7 +37,7 @@ func newSnapshotRestore(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "replace the cluster's keys with the content of FILE",
-		Long: `restore replaces all keys and leases in the cluster with those in FILE, on both data nodes. Run it
+		Long: `restore replaces all keys and leases in the cluster with those in FILE, on both servers. Run it
 on the primary. Nothing changes until both shimctl and the primary have verified FILE.
 
 FILE can be a snapshot saved by shimctl, etcdctl or k3s, from this cluster or any etcd, or an etcd

@@ -23,7 +23,7 @@ func newSnapshotStatus(a *command.App) *cobra.Command {
 		Use:         "status FILE",
 		Short:       "verify FILE and show what it contains",
 		Annotations: map[string]string{command.OnlyHere: ""},
-		Long: `status reads all of FILE, verifies its checksum, and shows what it contains. It needs no running node.
+		Long: `status reads all of FILE, verifies its checksum, and shows what it contains. It needs no cluster.
 
 FILE may also be a snapshot from any etcd, an archive, or - for standard input: see restore. The exit code
 is 0 only for a file that can be restored.`,

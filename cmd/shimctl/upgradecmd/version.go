@@ -20,9 +20,9 @@ func NewVersion(a *command.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "show the version of shimctl and of the members",
-		Long: `version shows the version of shimctl. If a data node is reachable, it also shows the members'
+		Long: `version shows the version of shimctl. If a server is reachable, it also shows the members'
 versions and the level of the cluster record, which all members must support. It succeeds even if no
-node is reachable.`,
+server is reachable.`,
 		Example: `  shimctl version`,
 		Args:    command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {

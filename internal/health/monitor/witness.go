@@ -223,7 +223,7 @@ var witnessMetrics = append([]witnessMetric{
 	ofVoters("raftwitness_epoch",
 		"epoch of the cluster record: increases with each change of primary; 0: not initialized",
 		func(v WitnessVoter) float64 { return float64(v.Epoch) }),
-	ofVoters("raftwitness_paired", "1 if both data nodes have every acknowledged write, by the cluster record",
+	ofVoters("raftwitness_paired", "1 if both servers have every acknowledged write, by the cluster record",
 		func(v WitnessVoter) float64 { return BoolValue(v.Mode == "paired") }),
 	ofVoters("raftwitness_paused", "1 if an operator has paused automatic failover",
 		func(v WitnessVoter) float64 { return BoolValue(v.Paused) }),

@@ -46,11 +46,12 @@ func New(stderr io.Writer) *Client { return &Client{stderr: stderr} }
 
 // AddFlags declares the flags that configure c. Call ApplyFlags after they have been parsed.
 func (c *Client) AddFlags(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&c.Sockets, "socket", nil, "`path` of a node's control socket; can be repeated")
+	flags.StringArrayVar(&c.Sockets, "socket", nil, "`path` of a server's control socket; can be repeated")
 	flags.StringVar(&c.credentials, "credentials", "",
 		"connect from another machine, with a `file` from kineshim operator")
-	flags.StringArrayVar(&c.nodes, "node", nil, "a node's `host:port`, overriding those in --credentials; can be repeated")
-	flags.DurationVar(&c.Timeout, "timeout", defaultTimeout, "timeout for each request to a node")
+	flags.StringArrayVar(&c.nodes, "node", nil,
+		"a server's `host:port`, overriding those in --credentials; can be repeated")
+	flags.DurationVar(&c.Timeout, "timeout", defaultTimeout, "timeout for each request to a server")
 }
 
 // ApplyFlags validates the flags, and loads the credentials. With onlyHere, it ignores those that

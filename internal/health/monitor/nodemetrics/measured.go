@@ -27,15 +27,15 @@ var (
 	operationsMetric = histogram("kineshim_batch_operations", "operations in a batch")
 	watchLagMetric   = monitor.Metric{Name: "kineshim_watch_lag_seconds",
 		Type: monitor.Histogram, Source: "native engine, on either node",
-		Help: "time from the publication of an event on this node until it was written to a watching client's " +
+		Help: "time from the publication of an event on this server until it was written to a watching client's " +
 			"connection, without watches that are catching up"}
 	requestMetric = monitor.Metric{Name: "kineshim_request_seconds", Type: monitor.Histogram, Labels: []string{"method"},
-		Help: "latency of unary etcd API calls by this node's clients, including waits for a primary"}
+		Help: "latency of unary etcd API calls by this server's clients, including waits for a primary"}
 	requestsMetric = monitor.Metric{Name: "kineshim_requests_total", Type: monitor.Counter,
 		Labels: []string{"method", "code"}, Source: "for each combination that has occurred",
-		Help: "unary calls of etcd's API by clients of this node, by method and gRPC code"}
+		Help: "unary calls of etcd's API by clients of this server, by method and gRPC code"}
 	streamsMetric = monitor.Metric{Name: "kineshim_streams_total", Type: monitor.Counter, Labels: []string{"method"},
-		Help: "etcd API streams that clients have opened at this node, such as watches"}
+		Help: "etcd API streams that clients have opened at this server, such as watches"}
 	streamsEndedMetric = monitor.Metric{Name: "kineshim_streams_ended_total", Type: monitor.Counter,
 		Labels: []string{"method", "code"}, Source: "for each combination that has occurred",
 		Help: "etcd API streams that have closed, by gRPC code"}

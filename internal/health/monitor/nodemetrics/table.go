@@ -43,10 +43,10 @@ func known(read func(*Sample) time.Duration) func(*Sample, emit) {
 
 var table = append([]sampled{
 	// The node.
-	partly("kineshim_build_info", monitor.Gauge, "1, with the node's name and version", "",
+	partly("kineshim_build_info", monitor.Gauge, "1, with the server's name and version", "",
 		func(s *Sample, e emit) { e(1, s.Node, s.Version) }, "node", "version"),
 	{monitor.ConditionMetric("kineshim"), func(s *Sample, e emit) { monitor.EmitConditions(s.Report, e) }},
-	truth("kineshim_gate_open", "1 if this node answers as the primary; at most one node does",
+	truth("kineshim_gate_open", "1 if this server answers as the primary; at most one server does",
 		func(s *Sample) bool { return s.GateOpen }),
 	truth("kineshim_endpoint_ready", "1 if the etcd endpoint here can answer, itself or by asking the primary",
 		func(s *Sample) bool { return s.EndpointReady }),
@@ -57,7 +57,7 @@ var table = append([]sampled{
 			}
 		}, "role"),
 	gauge("kineshim_decided_seconds",
-		"time since the node last decided what to do, which it does twenty times a second",
+		"time since the server last decided what to do, which it does twenty times a second",
 		func(s *Sample) float64 { return s.Decided.Seconds() }),
 
 	// The cluster record.
@@ -69,7 +69,7 @@ var table = append([]sampled{
 				e(1, s.Primary)
 			}
 		}, "primary"),
-	truth("kineshim_armed", "1 if the other node would take over if the primary were lost now",
+	truth("kineshim_armed", "1 if the other server would take over if the primary were lost now",
 		func(s *Sample) bool { return s.Armed }),
 	partly("kineshim_takeover_blocked", monitor.Gauge,
 		"1 if the standby has found that a precondition of a takeover fails: "+
@@ -81,17 +81,17 @@ var table = append([]sampled{
 		}, "need"),
 	truth("kineshim_writes_stalled", "1 if writes have been waiting on the primary for seconds without progress",
 		func(s *Sample) bool { return s.WritesStalled }),
-	truth("kineshim_lost_writes", "1 if this node has saved writes that the cluster lacks; see shimctl lost-writes",
+	truth("kineshim_lost_writes", "1 if this server has saved writes that the cluster lacks; see shimctl lost-writes",
 		func(s *Sample) bool { return s.LostWrites }),
-	truth("kineshim_paired", "1 if both data nodes have every acknowledged write, by the cluster record",
+	truth("kineshim_paired", "1 if both servers have every acknowledged write, by the cluster record",
 		func(s *Sample) bool { return s.Paired }),
 	truth("kineshim_paused", "1 if an operator has paused automatic failover", func(s *Sample) bool { return s.Paused }),
 	truth("kineshim_synchronous", "1 if every commit waits for the standby, as far as is known here",
 		func(s *Sample) bool { return s.Synchronous }),
 	partly("kineshim_failovers_total", monitor.Counter,
-		"epochs that this node has started as the primary, by cause: `process_ended` and `silence` of the old "+
+		"epochs that this server has started as the primary, by cause: `process_ended` and `silence` of the old "+
 			"primary, `postgres`: its PostgreSQL did not run or accept writes, `data_unfit`, `switchover`, "+
-			"`primary_restart` of the same node, `forced`, `other`",
+			"`primary_restart` of the same server, `forced`, `other`",
 		"", func(s *Sample, e emit) {
 			for cause, n := range s.Failovers {
 				e(float64(n), cause)
@@ -99,7 +99,7 @@ var table = append([]sampled{
 		}, "cause"),
 
 	// Raft and the lease.
-	truth("kineshim_raft_leader", "1 if this node is the Raft leader", func(s *Sample) bool { return s.RaftLeader }),
+	truth("kineshim_raft_leader", "1 if this server is the Raft leader", func(s *Sample) bool { return s.RaftLeader }),
 	truth("kineshim_raft_has_leader", "1 if a Raft leader is known here", func(s *Sample) bool { return s.RaftHasLeader }),
 	truth("kineshim_raft_void", "1 if this voter is permanently excluded: "+
 		"it was wiped, restored, copied, replaced or given up", func(s *Sample) bool { return s.RaftVoid }),
@@ -109,10 +109,10 @@ var table = append([]sampled{
 	gauge("kineshim_raft_applied_index", "last applied entry of the Raft log",
 		func(s *Sample) float64 { return float64(s.RaftApplied) }),
 	gauge("kineshim_lease_seconds",
-		"how long this node may still serve as the primary without contact to a majority; 0 on a node that does not "+
+		"how long this server may still serve as the primary without contact to a majority; 0 on a server that does not "+
 			"lead. A solo primary needs no lease",
 		func(s *Sample) float64 { return s.Lease.Seconds() }),
-	partly("kineshim_peer_heard_seconds", monitor.Gauge, "time since the last message from the other data node",
+	partly("kineshim_peer_heard_seconds", monitor.Gauge, "time since the last message from the other server",
 		"after the first one", known(func(s *Sample) time.Duration { return s.PeerHeard })),
 	partly("kineshim_witness_heard_seconds", monitor.Gauge, "time since the last message from the witness",
 		"on the Raft leader", known(func(s *Sample) time.Duration { return s.WitnessHeard })),
@@ -125,7 +125,7 @@ var table = append([]sampled{
 			}
 		}),
 	partly("kineshim_replication_lag_bytes", monitor.Gauge,
-		"WAL that is on the primary's disk and not on the standby's", "while the two nodes are in contact", func(s *Sample,
+		"WAL that is on the primary's disk and not on the standby's", "while the two servers are in contact", func(s *Sample,
 			e emit) {
 			if s.Replication != nil && s.Replication.LagBytes >= 0 {
 				e(s.Replication.LagBytes)
@@ -140,12 +140,12 @@ var table = append([]sampled{
 		}),
 
 	// Requests.
-	gauge("kineshim_waiting_requests", "clients' requests at this node that wait for a primary",
+	gauge("kineshim_waiting_requests", "clients' requests at this server that wait for a primary",
 		func(s *Sample) float64 { return float64(s.Requests.Waiting) }),
-	partly("kineshim_unknown_outcomes_total", monitor.Counter, "clients' writes at this node whose outcome is unknown",
+	partly("kineshim_unknown_outcomes_total", monitor.Counter, "clients' writes at this server whose outcome is unknown",
 		"", func(s *Sample, e emit) { e(float64(s.Requests.UnknownOutcomes)) }),
 	partly("kineshim_connections", monitor.Gauge,
-		"open connections: `client` of etcd clients, `peer` of the other data node, `replication` of its "+
+		"open connections: `client` of etcd clients, `peer` of the other server, `replication` of its "+
 			"PostgreSQL, `applications` to PostgreSQL, `operator` of remote shimctl, `raft` still in the TLS "+
 			"handshake at the Raft port",
 		"", func(s *Sample, e emit) {
@@ -162,7 +162,7 @@ var table = append([]sampled{
 		}, "listener"),
 
 	// The store.
-	ofStore("kineshim_revision", monitor.Gauge, "newest durable revision in this node's replica",
+	ofStore("kineshim_revision", monitor.Gauge, "newest durable revision in this server's replica",
 		func(s *Store) float64 { return float64(s.Revision) }),
 	ofStore("kineshim_compacted_revision", monitor.Gauge, "revision below which reads are refused; -1: none",
 		func(s *Store) float64 { return float64(s.Compacted) }),
@@ -178,7 +178,7 @@ var table = append([]sampled{
 	ofStore("kineshim_cache_misses_total", monitor.Counter,
 		"values that were read from PostgreSQL, since the replica was loaded",
 		func(s *Store) float64 { return float64(s.CacheMisses) }),
-	ofStore("kineshim_watch_streams", monitor.Gauge, "clients' watch streams at this node",
+	ofStore("kineshim_watch_streams", monitor.Gauge, "clients' watch streams at this server",
 		func(s *Store) float64 { return float64(s.Streams) }),
 	ofStore("kineshim_watchers", monitor.Gauge, "watches in those streams",
 		func(s *Store) float64 { return float64(s.Watchers) }),
@@ -193,13 +193,13 @@ var table = append([]sampled{
 
 	// Virtual addresses and certificates.
 	ofVIPs("kineshim_vip_held", monitor.Gauge,
-		"1 if this node has the virtual address, or, with `hook_only`, its hook has moved it here",
+		"1 if this server has the virtual address, or, with `hook_only`, its hook has moved it here",
 		func(v VIP) float64 { return monitor.BoolValue(v.Held) }),
 	ofVIPs("kineshim_vip_trouble", monitor.Gauge, "1 if there is a problem with it; see shimctl status",
 		func(v VIP) float64 { return monitor.BoolValue(v.Trouble) }),
 	ofVIPs("kineshim_vip_conflicts_total", monitor.Counter, "how often another host was found to claim it",
 		func(v VIP) float64 { return float64(v.Conflicts) }),
-	ofVIPs("kineshim_vip_takeovers_total", monitor.Counter, "how often this node has taken it",
+	ofVIPs("kineshim_vip_takeovers_total", monitor.Counter, "how often this server has taken it",
 		func(v VIP) float64 { return float64(v.Takeovers) }),
 	ofVIPs("kineshim_vip_hook_failures_total", monitor.Counter, "runs of its hook that failed",
 		func(v VIP) float64 { return float64(v.HookFailures) }),
@@ -214,7 +214,7 @@ var table = append([]sampled{
 		func(s *Sample) float64 { return float64(s.Postgres.StartFailures) }),
 	gauge("kineshim_postgres_timeline", "PostgreSQL's timeline: increases with each promotion; 0: not known",
 		func(s *Sample) float64 { return float64(s.Postgres.Timeline) }),
-	partly("kineshim_postgres_wal_flushed_bytes", monitor.Gauge, "position in the WAL that is on this node's disk",
+	partly("kineshim_postgres_wal_flushed_bytes", monitor.Gauge, "position in the WAL that is on this server's disk",
 		"once it is known", func(s *Sample, e emit) {
 			if s.Postgres.WALFlushed > 0 {
 				e(float64(s.Postgres.WALFlushed))
@@ -227,22 +227,22 @@ var table = append([]sampled{
 			}
 		}),
 	partly("kineshim_postgres_damage_found_total", monitor.Counter,
-		"how often damage was found in this node's data: a digest mismatch, a missing row or file, an invalid page "+
+		"how often damage was found in this server's data: a digest mismatch, a missing row or file, an invalid page "+
 			"or an I/O error", "",
 		func(s *Sample, e emit) { e(float64(s.Postgres.DamageFound)) }),
 	truth("kineshim_postgres_data_damaged",
-		"1 if this node's data has known damage, until it is replaced or passes a scrub",
+		"1 if this server's data has known damage, until it is replaced or passes a scrub",
 		func(s *Sample) bool { return s.Postgres.Damaged }),
 	gauge("kineshim_data_verified_timestamp_seconds",
-		"when a scrub last found this node's data intact, as Unix time; 0: not since it was created or cloned",
+		"when a scrub last found this server's data intact, as Unix time; 0: not since it was created or cloned",
 		func(s *Sample) float64 { return float64(s.Data.VerifiedUnix) }),
 	truth("kineshim_data_keys_verified",
 		"1 if that scrub compared the keys with their digest; 0 with `engine: kine`, or after writes by an older release",
 		func(s *Sample) bool { return s.Data.KeysVerified }),
-	truth("kineshim_data_scrub_running", "1 while a scrub reads this node's data",
+	truth("kineshim_data_scrub_running", "1 while a scrub reads this server's data",
 		func(s *Sample) bool { return s.Data.Scrubbing }),
 	gauge("kineshim_data_repaired_timestamp_seconds",
-		"when damaged data here was last replaced by a copy of the other node's, as Unix time; 0: never",
+		"when damaged data here was last replaced by a copy of the other server's, as Unix time; 0: never",
 		func(s *Sample) float64 { return float64(s.Data.RepairedUnix) }),
 	ofPostgres("kineshim_postgres_sessions", monitor.Gauge, "clients' sessions, kineshim's own included",
 		func(p *Essentials) float64 { return float64(p.Sessions) }),
@@ -253,7 +253,7 @@ var table = append([]sampled{
 	ofPostgres("kineshim_postgres_wal_bytes", monitor.Gauge, "size of pg_wal",
 		func(p *Essentials) float64 { return float64(p.WALBytes) }),
 	partly("kineshim_postgres_slot_wal_bytes", monitor.Gauge, "WAL that is kept for the standby",
-		"on a node that has the standby's slot", func(s *Sample, e emit) {
+		"on a server that has the standby's slot", func(s *Sample, e emit) {
 			if p := s.Postgres.Essentials; p != nil && p.SlotWALBytes >= 0 {
 				e(float64(p.SlotWALBytes))
 			}
@@ -287,14 +287,14 @@ var table = append([]sampled{
 		func(d *Disk) int64 { return d.FreeInodes }),
 	ofInodes("kineshim_disk_inodes", "its total number of inodes", func(d *Disk) int64 { return d.Inodes }),
 	ofDisk("kineshim_disk_low", "1 if it is nearly full, in bytes or inodes: "+
-		"a primary then hands over its role if the other node has free space",
+		"a primary then hands over its role if the other server has free space",
 		func(d *Disk) float64 { return monitor.BoolValue(d.Low) }),
 	ofDisk("kineshim_disk_failing", "1 if writes fail", func(d *Disk) float64 { return monitor.BoolValue(d.Failing) }),
 
 	// What dashboards, alerts and probes for etcd use most.
-	truth("etcd_server_has_leader", "as etcd's: 1 if a primary answers, this node or the other one",
+	truth("etcd_server_has_leader", "as etcd's: 1 if a primary answers, this server or the other one",
 		func(s *Sample) bool { return s.EndpointReady }),
-	truth("etcd_server_is_leader", "as etcd's: 1 if this node answers as the primary",
+	truth("etcd_server_is_leader", "as etcd's: 1 if this server answers as the primary",
 		func(s *Sample) bool { return s.GateOpen }),
 	ofPostgres("etcd_mvcc_db_total_size_in_bytes", monitor.Gauge, "as etcd's: size of all databases",
 		func(p *Essentials) float64 { return float64(p.DatabaseBytes) }),
