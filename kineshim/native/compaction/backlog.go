@@ -24,8 +24,8 @@ type backlog struct {
 	// batch is Config.Batch, and maxRows is Config.MaxOldRows.
 	batch, maxRows int
 
-	// revision is that of the newest compaction.
-	revision int64
+	// revision is that of the newest compaction, and inherited that of an earlier engine's last one.
+	revision, inherited int64
 	// deadline is zero if nothing is waiting.
 	deadline time.Time
 	// cleared is the pressure at the last deletion.
@@ -45,6 +45,7 @@ type pressure struct {
 // inherit records the compaction that an earlier engine may not have finished.
 func (b *backlog) inherit(revision int64, now time.Time) {
 	b.revision = revision
+	b.inherited = revision
 	if revision > 0 {
 		b.deadline = now.Add(inheritedDelay)
 	}
@@ -60,6 +61,10 @@ func (b *backlog) observe(revision int64, now time.Time) {
 		b.deadline = now.Add(maxDelay)
 	}
 }
+
+// advanced reports whether this engine has compacted. pressure.compactions can't tell, because a
+// compaction is observed before it is counted.
+func (b *backlog) advanced() bool { return b.revision > b.inherited }
 
 func (b *backlog) waiting() bool { return !b.deadline.IsZero() }
 

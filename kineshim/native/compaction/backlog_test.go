@@ -61,3 +61,18 @@ func TestBacklog_IsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklog_AdvancesOnlyWithANewCompaction(t *testing.T) {
+	for _, inherited := range []int64{-1, 100} {
+		var b backlog
+		b.inherit(inherited, time.Now())
+		b.observe(inherited, time.Now())
+		if b.advanced() {
+			t.Errorf("it has only inherited revision %d", inherited)
+		}
+		b.observe(200, time.Now())
+		if !b.advanced() {
+			t.Errorf("it ignores a compaction after revision %d", inherited)
+		}
+	}
+}

@@ -210,7 +210,7 @@ func (c *Compactor) work(ctx context.Context, b *backlog) error {
 	c.finished(b.revision)
 	c.Keys.SweptRev.Store(b.revision)
 	c.Keys.Hub.Poke()
-	if p.compactions > 0 && c.Space.DiskFull() || rows >= vacuumRows && !c.Space.Tight() {
+	if b.advanced() && c.Space.DiskFull() || rows >= vacuumRows && !c.Space.Tight() {
 		notify(c.reclaim)
 	}
 	return nil
