@@ -42,8 +42,8 @@ func emptiesFullDisks(t *Trial) {
 		t.Must(errors.Join(err, t.Net.Disk(node).Fill(total/20+fillBytes)))
 	}
 	objects, value := t.fillUntilNoSpace()
-	t.AnyServes()
-	primary := t.Primary(t.ctx)
+	primary, err := t.WaitPrimary(t.ctx) // which may refuse all of the load's writes
+	t.Must(err)
 	t.Mode(primary, "paired") // but not armed, since the standby would refuse writes too
 	standby := cluster.Other(primary)
 	client, full := t.Clients[standby], t.tableBytes(primary)
