@@ -37,9 +37,9 @@ func largestSpill(files map[int]int64, databaseOf func(pid int) string) (largest
 	return largest
 }
 
-// abortSpilling aborts the statements with temporary files in the database that has most of them, once
-// such files have taken half of the space that applications had left. The mark for other writes would
-// be too late, and PostgreSQL's own limit applies to each process separately.
+// abortSpilling aborts the statements with temporary files in the database that has most of them,
+// once such files have taken half of the space that applications had left. The mark for other
+// writes would be too late, and PostgreSQL's own limit applies to each process separately.
 func (g *spaceGuard) abortSpilling() {
 	g.spilling = false
 	own := g.disks()[g.self]

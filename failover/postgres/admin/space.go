@@ -64,8 +64,9 @@ func (ad *Admin) DatabaseUsages(ctx context.Context) (all []DatabaseUsage, err e
 	return all, err
 }
 
-// TempFiles returns the size of each session's temporary files, by its process ID. It runs no query,
-// which would wait for the CPU behind the statements that write them.
+// TempFiles returns the size of each session's temporary files, by its process ID. It runs no
+// query, which would wait for the CPU behind the statements that write them. pg_ls_tmpdir would
+// also miss the directories that parallel workers share.
 func (ad *Admin) TempFiles() (map[int]int64, error) {
 	bytes := map[int]int64{}
 	dir := os.DirFS(filepath.Join(ad.cfg.DataDir, "base", "pgsql_tmp"))
