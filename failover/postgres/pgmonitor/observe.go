@@ -158,6 +158,10 @@ func (m *Monitor) Observe(ctx context.Context) (postgres.Observation, error) {
 	m.busy.Lock()
 	defer m.busy.Unlock()
 	o, err := m.observe(ctx)
+	for attempt := 1; pgsession.RetryConflict(err, attempt); attempt++ {
+		m.drop() // the query may not have been prepared
+		o, err = m.observe(ctx)
+	}
 	if err != nil {
 		m.drop()
 		return postgres.Observation{}, fmt.Errorf("observe: %w", err)

@@ -120,7 +120,7 @@ func (s *session) attempt(scrub context.Context, sql string, out any) (err error
 		}
 	}
 	pid := s.conn.PID()
-	_, err = pgsession.QueryJSON(ctx, s.conn, sql, out)
+	_, err = pgsession.QueryJSONOnce(ctx, s.conn, sql, out)
 	if err != nil && ctx.Err() != nil && scrub.Err() == nil && s.db.own() && s.run.isStuck(scrub, pid) {
 		return damage.Finding{Scope: damage.Files, What: "a read never ends, and PostgreSQL can't terminate it"}
 	}
