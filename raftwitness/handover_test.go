@@ -43,8 +43,10 @@ func TestHandOver_ForfeitsLeaseBeforeTheOffer(t *testing.T) {
 	term := a.Status().Term
 
 	// b accepts the offer but doesn't campaign, so a remains the leader, and both others answer it.
-	if err := a.HandOver(ctx, "b"); err == nil {
-		t.Error("b has not campaigned, and yet the hand-over is said to have worked")
+	// Only if this process stalls for longer than the promise does a step down, and that ends a hand-over.
+	err := a.HandOver(ctx, "b")
+	if s := a.Status(); err == nil && s.Leader && s.Term == term {
+		t.Error("a still leads, and yet the hand-over is said to have worked")
 	}
 	if !told.Load() || left.Load() != 0 || !forfeited.Load() {
 		t.Errorf("b told: %v; lease then: %v, forfeited: %v", told.Load(), time.Duration(left.Load()), forfeited.Load())
