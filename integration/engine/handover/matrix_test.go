@@ -140,10 +140,18 @@ func (p *place) dieWhileCompacting(t *testing.T, n *running) {
 		t.Fatal(err)
 	}
 	_, revision := n.everything(prefix)
-	if _, err := n.Compact(ctx, revision); err != nil {
-		t.Fatalf("compact to %d: %v", revision, err)
-	}
-	testenv.Until(t, "a part of the rows is deleted", func() bool { return ask[int64](p, rows) < before })
+	// Only a physical compaction deletes rows at once. It can't return while the row is locked.
+	ended := make(chan error, 1)
+	go func() {
+		_, err := n.Compact(ctx, revision, clientv3.WithCompactPhysical())
+		ended <- err
+	}()
+	testenv.Until(t, "a part of the rows is deleted", func() bool {
+		if len(ended) > 0 {
+			t.Fatalf("the compaction to %d ended early: %v", revision, <-ended)
+		}
+		return ask[int64](p, rows) < before
+	})
 	p.endSessions()
 	if err := tx.Rollback(ctx); err != nil {
 		t.Fatal(err)
