@@ -194,6 +194,13 @@ func (b *backedUp) restoreEarlierMoment(t *testing.T) {
 	b.stopLoad = b.run(t, b.rig)
 }
 
+// continuous reports whether a history has no gap. If both nodes find it empty, each takes a first
+// snapshot at about the same time, and it is only continuous from the later one.
+func continuous(p []overview.Period) bool {
+	const sameTime = 250 * time.Millisecond
+	return len(p) == 1 || len(p) == 2 && p[1].From.Sub(p[0].From) < sameTime
+}
+
 // destroyAndRecover loses all three machines under load, and continues on new ones.
 func (b *backedUp) destroyAndRecover(t *testing.T, random *rand.Rand) {
 	t.Helper()
@@ -209,12 +216,13 @@ func (b *backedUp) destroyAndRecover(t *testing.T, random *rand.Rand) {
 	b.stopLoad()
 	old := b.list(t).Histories
 	for _, h := range old {
-		if len(h.Periods) != 1 || len(h.Problems) > 0 {
+		if !continuous(h.Periods) || len(h.Problems) > 0 {
 			t.Errorf("a history has a gap: %+v", h)
 		}
 	}
+	periods := old[len(old)-1].Periods
 	t.Logf("%d histories; the last change in the backup is %v older than the disaster", len(old),
-		destroyed.Sub(old[len(old)-1].Periods[0].To).Round(time.Millisecond))
+		destroyed.Sub(periods[len(periods)-1].To).Round(time.Millisecond))
 
 	b.rig, _ = ownCluster(t, func(o *cluster.Options) {
 		o.Network = cluster.Loopback()
