@@ -88,17 +88,10 @@ func TestTable_DoesNotGrowUnderSteadyWrites(t *testing.T) {
 	}
 }
 
-// serve starts the engine, which changes kine's table: with a large one that takes longer than one
-// start may.
+// serve starts the engine, which may take minutes to adopt and load a large table.
 func (c churn) serve(t *testing.T, pg *pgtest.Server) *clientv3.Client {
 	t.Helper()
-	var host *Host
-	var err error
-	for range 3 {
-		if host, err = Start(Options{Engine: native.Factory(native.Config{}), PG: pg}); err == nil {
-			break
-		}
-	}
+	host, err := Start(Options{Engine: native.Factory(native.Config{}), PG: pg, StartTimeout: 10 * time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@
 package enginehost
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,8 +34,8 @@ const (
 	// duplicateDatabase is PostgreSQL's error code for a database that already exists.
 	duplicateDatabase = "42P04"
 
-	// startTimeout includes the wait until a previous engine releases its table.
-	startTimeout = 30 * time.Second
+	// defaultStartTimeout includes the wait until a previous engine releases its table.
+	defaultStartTimeout = 30 * time.Second
 )
 
 // Options configure a Host. Engine is required.
@@ -47,6 +48,8 @@ type Options struct {
 	Database string
 	// Log receives the log of the endpoint and the engine; nil means none.
 	Log *slog.Logger
+	// StartTimeout limits each start of the engine; zero means 30 s.
+	StartTimeout time.Duration
 }
 
 // Host is an endpoint whose engine serves at Address.
@@ -62,11 +65,14 @@ type Host struct {
 	address  string
 	served   chan error
 	changing sync.Mutex // one restart at a time
+
+	startTimeout time.Duration
 }
 
 // Start starts a host and returns when its engine serves.
 func Start(o Options) (*Host, error) {
 	h := &Host{PG: o.PG, Database: o.Database, served: make(chan error, 1)}
+	h.startTimeout = cmp.Or(o.StartTimeout, defaultStartTimeout)
 	if h.Database == "" {
 		h.Database = DefaultDatabase
 	}
@@ -103,7 +109,7 @@ type here struct{}
 func (here) Route() kineshim.Route { return kineshim.Route{Local: true, Node: "host"} }
 
 func (h *Host) start(log *slog.Logger) error {
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), h.startTimeout)
 	defer cancel()
 	err := h.PG.CreateDatabase(h.Database)
 	if refused, ok := errors.AsType[*pgconn.PgError](err); err != nil && !(ok && refused.Code == duplicateDatabase) {
@@ -152,7 +158,7 @@ func (h *Host) EngineFailed() <-chan struct{} { return h.endpoint.EngineFailed()
 func (h *Host) RestartEngine() error {
 	h.changing.Lock()
 	defer h.changing.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), h.startTimeout)
 	defer cancel()
 	h.gate.end()
 	return h.startEngine(ctx)
