@@ -74,7 +74,10 @@ func TestTable_DoesNotGrowUnderSteadyWrites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.Compact(t.Context(), newest.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
+	// Without a deadline, the server would give up on the call after two minutes.
+	deleting, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
+	defer cancel()
+	if _, err := client.Compact(deleting, newest.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
 	// The space freed from the history would hide growth.
