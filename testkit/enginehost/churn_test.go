@@ -319,6 +319,13 @@ FROM (SELECT *, CASE WHEN mortal THEN g % 5 ELSE g END AS phase, mortal AND g % 
 	FROM (SELECT n + 2 AS id, n % $3::bigint AS k, n / $3::bigint AS g, (n % $3::bigint) % 10 = 0 AS mortal
 		FROM generate_series($1::bigint, $2::bigint - 1) AS n) a) b`
 
+// enlargeSQL gives the newest rows of the keys that change treats as large the size that it writes.
+// $1 is the first n of those rows.
+const enlargeSQL = `UPDATE kine SET (value, old_value) = (
+	SELECT v, v FROM (SELECT convert_to(string_agg(md5(id || ' ' || i), ''), 'UTF8') AS v
+		FROM generate_series(1, 200) AS i) large)
+WHERE id >= $1::bigint + 2 AND name LIKE '%01'`
+
 // keyOf is the key that fillSQL gives a number.
 func keyOf(number int64) string { return fmt.Sprintf("/registry/pods/object-%08d", number) }
 
@@ -331,6 +338,9 @@ func (c churn) fill(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if _, err := conn.Exec(ctx, fillSQL, 0, c.revisions, c.keys); err != nil {
+		return err
+	}
+	if _, err := conn.Exec(ctx, enlargeSQL, c.revisions-c.keys); err != nil {
 		return err
 	}
 	if _, err := conn.Exec(ctx, "SELECT setval('kine_id_seq', (SELECT max(id) FROM kine))"); err != nil {
