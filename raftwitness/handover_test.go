@@ -43,7 +43,7 @@ func TestHandOver_ForfeitsLeaseBeforeTheOffer(t *testing.T) {
 	term := a.Status().Term
 
 	// b accepts the offer but doesn't campaign, so a remains the leader, and both others answer it.
-	// Only if this process stalls for longer than the promise does a step down, and that ends a hand-over.
+	// If this process stalls, the leader may step down anyway, and HandOver then returns nil.
 	err := a.HandOver(ctx, "b")
 	if s := a.Status(); err == nil && s.Leader && s.Term == term {
 		t.Error("a still leads, and yet the hand-over is said to have worked")

@@ -319,8 +319,8 @@ FROM (SELECT *, CASE WHEN mortal THEN g % 5 ELSE g END AS phase, mortal AND g % 
 	FROM (SELECT n + 2 AS id, n % $3::bigint AS k, n / $3::bigint AS g, (n % $3::bigint) % 10 = 0 AS mortal
 		FROM generate_series($1::bigint, $2::bigint - 1) AS n) a) b`
 
-// enlargeSQL gives the newest rows of the keys that change treats as large the size that it writes.
-// $1 is the first n of those rows.
+// enlargeSQL makes the large keys as large as writer.change keeps them, so that the live data
+// doesn't grow. It only changes their newest rows, which begin at fillSQL's n = $1.
 const enlargeSQL = `UPDATE kine SET (value, old_value) = (
 	SELECT v, v FROM (SELECT convert_to(string_agg(md5(id || ' ' || i), ''), 'UTF8') AS v
 		FROM generate_series(1, 200) AS i) large)

@@ -43,8 +43,8 @@ func TestStandbyQueries_SurviveRecoveryConflict(t *testing.T) {
 	})
 }
 
-// duringConflict runs a query of pg_stat_wal_receiver on the standby. A lock on that view holds the
-// query up until the primary has removed a row that its snapshot can see, and replay has canceled it.
+// duringConflict runs a query of pg_stat_wal_receiver on the standby. A lock on that view blocks the
+// query while the primary removes a row that the query's snapshot can see, so replay cancels it.
 func duringConflict(t *testing.T, ctx context.Context, primary, standby *Node, query func() error) error {
 	t.Helper()
 	writer, locker := primary.Session(ctx, "postgres"), primary.Session(ctx, "postgres")

@@ -140,7 +140,7 @@ func (p *place) dieWhileCompacting(t *testing.T, n *running) {
 		t.Fatal(err)
 	}
 	_, revision := n.everything(prefix)
-	// Only a physical compaction deletes rows at once. It can't return while the row is locked.
+	// A plain compaction would delay the deletion. A physical one can't return while the row is locked.
 	ended := make(chan error, 1)
 	go func() {
 		_, err := n.Compact(ctx, revision, clientv3.WithCompactPhysical())
