@@ -158,7 +158,7 @@ func (m *Monitor) Observe(ctx context.Context) (postgres.Observation, error) {
 	m.busy.Lock()
 	defer m.busy.Unlock()
 	o, err := m.observe(ctx)
-	for attempt := 1; pgsession.RetryConflict(err, attempt); attempt++ {
+	for attempt := 1; pgsession.RetryConflict(ctx, m.conn, err, attempt); attempt++ {
 		m.drop() // the query may not have been prepared
 		o, err = m.observe(ctx)
 	}

@@ -91,25 +91,15 @@ func CloseSession(conn *pgconn.PgConn) {
 
 // QueryJSON runs a query whose single row has one JSON column, and decodes it. If there is no row,
 // it returns false and leaves out unchanged. Outside a transaction, it retries after a recovery
-// conflict.
+// conflict that the session has survived.
 func QueryJSON(ctx context.Context, conn *pgconn.PgConn, sql string, out any) (bool, error) {
 	for attempt := 1; ; attempt++ {
 		found, err := QueryJSONOnce(ctx, conn, sql, out)
 		idle := !conn.IsClosed() && conn.TxStatus() == 'I'
-		if !idle || !RetryConflict(err, attempt) {
+		if !idle || !RetryConflict(ctx, conn, err, attempt) {
 			return found, err
 		}
 	}
-}
-
-// maxConflicts limits the attempts of a query that recovery conflicts keep canceling.
-const maxConflicts = 5
-
-// RetryConflict reports whether a query should be repeated because a recovery conflict has canceled
-// this attempt, counted from 1. A standby whose replay is behind by max_standby_streaming_delay
-// cancels a conflicting query at once, even one that reads no table.
-func RetryConflict(err error, attempt int) bool {
-	return SQLState(err) == "40001" && attempt < maxConflicts
 }
 
 // QueryJSONOnce is QueryJSON for callers that pace their own retries.

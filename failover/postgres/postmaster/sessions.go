@@ -2,6 +2,8 @@ package postmaster
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -38,6 +40,9 @@ func (s *Supervisor) connect(ctx context.Context, database string, more map[stri
 // WithSession runs f in a superuser session on database postgres, which f has to itself. The
 // session is kept for the next call, because opening one takes longer than most calls, and a
 // failover needs several. After an error it is closed.
+//
+// On a standby, f runs again in a new session after a recovery conflict. If that would be unsafe, f
+// must return ErrUnknownOutcome.
 func (s *Supervisor) WithSession(ctx context.Context, f func(*pgconn.PgConn) error) error {
 	c, err := s.Current()
 	if err != nil {
@@ -49,12 +54,25 @@ func (s *Supervisor) WithSession(ctx context.Context, f func(*pgconn.PgConn) err
 			return err
 		}
 	}
-	if err := f(conn); err != nil {
+	for attempt := 1; ; attempt++ {
+		failure := f(conn)
+		if failure == nil {
+			c.Idle.give(conn)
+			return nil
+		}
+		retry := pgsession.RetryConflict(ctx, conn, failure, attempt)
 		pgsession.CloseSession(conn)
-		return err
+		if !retry || errors.Is(failure, postgres.ErrUnknownOutcome) {
+			return failure
+		}
+		if conn, err = s.Connect(ctx, "postgres", "on"); err != nil {
+			return fmt.Errorf("%w; reconnect: %w", failure, err)
+		}
+		if c.Exited() { // f's caller may rely on the postmaster that it has seen
+			pgsession.CloseSession(conn)
+			return failure
+		}
 	}
-	c.Idle.give(conn)
-	return nil
 }
 
 // maxIdle is how many sessions are kept. Few are needed at the same time.

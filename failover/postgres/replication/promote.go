@@ -44,12 +44,21 @@ func (s *Standby) Promote(ctx context.Context, epoch uint64) (timeline uint32, s
 	if err != nil {
 		return 0, 0, fmt.Errorf("promote: %w", err)
 	}
-	err = s.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
-		timeline, switchLSN, err = s.promote(ctx, conn, c, epoch)
+	var marker postgres.Promotion
+	err = s.process.WithSession(ctx, func(conn *pgconn.PgConn) (err error) {
+		marker, err = s.requestPromotion(ctx, conn, c, epoch)
 		return err
 	})
 	if err != nil {
 		return 0, 0, fmt.Errorf("promote: %w", err)
+	}
+	// Unlike the request, this can be repeated, and the replay of the last WAL may terminate its session.
+	err = s.process.WithSession(ctx, func(conn *pgconn.PgConn) (err error) {
+		timeline, switchLSN, err = s.completePromotion(ctx, conn, marker)
+		return err
+	})
+	if err != nil {
+		return 0, 0, fmt.Errorf("promote: %w: %w", postgres.ErrUnknownOutcome, err)
 	}
 	s.log.Debug("promoted", "epoch", epoch, "timeline", timeline, "switchLSN", switchLSN)
 	s.monitor.NoteTimeline(timeline)
@@ -57,50 +66,59 @@ func (s *Standby) Promote(ctx context.Context, epoch uint64) (timeline uint32, s
 	return timeline, switchLSN, nil
 }
 
-func (s *Standby) promote(
+// requestPromotion writes the marker of an unfinished promotion, and tells PostgreSQL to end recovery.
+func (s *Standby) requestPromotion(
 	ctx context.Context, conn *pgconn.PgConn, c *postmaster.Child, epoch uint64,
-) (uint32, record.LSN, error) {
+) (postgres.Promotion, error) {
+	marker := postgres.Promotion{Epoch: epoch}
 	if err := pgsession.MustBeStandby(ctx, conn); err != nil {
-		return 0, 0, err
+		return marker, err
 	}
 	if err := s.mustBeFrozen(ctx, conn, c); err != nil {
-		return 0, 0, err
+		return marker, err
 	}
 	s.prewarmForPromotion(c)
 	var control uint32
 	const query = `SELECT to_json(greatest(c.timeline_id, r.min_recovery_end_timeline)) ` +
 		`FROM pg_control_checkpoint() c, pg_control_recovery() r`
 	if _, err := pgsession.QueryJSON(ctx, conn, query, &control); err != nil {
-		return 0, 0, err
+		return marker, err
 	}
-	marker := postgres.Promotion{Epoch: epoch, FromTimeline: s.monitor.NoteTimeline(control)}
+	marker.FromTimeline = s.monitor.NoteTimeline(control)
 	if err := s.retireSpares(ctx, conn, marker.FromTimeline); err != nil {
+		if conn.IsClosed() {
+			return marker, err
+		}
 		s.log.Warn("can't rename spare WAL files; the promotion may take longer", "error", err)
 	}
 	if err := s.dir.WriteMarker(s.dir.PromotionMarkerPath(), marker); err != nil {
-		return 0, 0, err
+		return marker, err
 	}
 	if err := pgsession.Execute(ctx, conn, `SELECT pg_promote(false)`); err != nil {
-		return 0, 0, fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
+		return marker, fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
 	}
+	return marker, nil
+}
+
+// completePromotion waits for the end of recovery, and adds the new timeline to the marker.
+func (s *Standby) completePromotion(
+	ctx context.Context, conn *pgconn.PgConn, marker postgres.Promotion,
+) (uint32, record.LSN, error) {
 	if err := s.awaitPrimary(ctx, conn); err != nil {
-		return 0, 0, fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
+		return 0, 0, err
 	}
 	var err error
 	if marker.Timeline, err = timelines.CurrentTimeline(ctx, conn); err != nil {
-		return 0, 0, fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
+		return 0, 0, err
 	}
 	if marker.Timeline <= marker.FromTimeline {
-		return 0, 0, fmt.Errorf("%w: the timeline did not increase: it is %d and was %d", postgres.ErrUnknownOutcome,
-			marker.Timeline, marker.FromTimeline)
+		return 0, 0, fmt.Errorf("the timeline did not increase: it is %d and was %d", marker.Timeline, marker.FromTimeline)
 	}
-	parent, at, err := s.history.SwitchPoint(marker.Timeline)
-	if err != nil {
-		return 0, 0, fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
+	if marker.FromTimeline, marker.SwitchLSN, err = s.history.SwitchPoint(marker.Timeline); err != nil {
+		return 0, 0, err
 	}
-	marker.FromTimeline, marker.SwitchLSN = parent, at
 	if err := s.dir.WriteMarker(s.dir.PromotionMarkerPath(), marker); err != nil {
-		return 0, 0, fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
+		return 0, 0, err
 	}
 	return marker.Timeline, marker.SwitchLSN, nil
 }

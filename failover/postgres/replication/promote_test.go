@@ -48,6 +48,36 @@ func TestPromote_LimitsCopiesOfSegment(t *testing.T) {
 	}
 }
 
+// A recovery conflict can terminate the session while the last WAL is replayed.
+func TestPromote_SurvivesTerminatedSession(t *testing.T) {
+	ctx := Context(t)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+	Check(t, "start", a.Start(ctx, nil))
+	_, err := a.Freeze(ctx)
+	Check(t, "freeze", err)
+	thaw := FreezeProcess(t, a.Backend(ctx, "startup"))
+	result := make(chan error, 1)
+	go func() {
+		_, _, err := a.Promote(ctx, 1)
+		result <- err
+	}()
+	testenv.Until(t, "the promotion is requested", func() bool {
+		_, err := os.Stat(filepath.Join(a.Config.DataDir, "promote"))
+		return err == nil
+	})
+	testenv.Until(t, "the waiting session is terminated", func() bool {
+		return a.Value(ctx, `SELECT count(pg_terminate_backend(pid, 60000)) FROM pg_stat_activity
+			WHERE query = 'SELECT to_json(pg_is_in_recovery())'`) != "0"
+	})
+	thaw()
+	Check(t, "promote", MustReturn(t, ctx, result))
+	marker, err := a.Dir.ReadPromotion()
+	Check(t, "read the marker", err)
+	if o := a.MustObserve(ctx); o.InRecovery || marker.Timeline != o.Timeline {
+		t.Errorf("marker %+v, observation %+v", marker, o)
+	}
+}
+
 // b is promoted as a fallback while it lacks a's last commits, and a is cloned from it.
 func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 	ctx := Context(t)
