@@ -77,10 +77,12 @@ const reconnectGrace = 5 * time.Second
 // reconnect replaces the connections that were verified by a CA that is no longer trusted.
 func (s *servers) reconnect(ctx context.Context, untrusted func(*x509.Certificate) bool) {
 	s.operatorConns.CloseIf(untrusted)
+	// Selected now: if another renewal ends during the wait, its connections get their own grace period.
+	outdated := s.peerConns.Select(untrusted)
 	var wg sync.WaitGroup
 	for _, one := range s.verifying {
 		wg.Go(func() { one.Reconnect(ctx, reconnectGrace+s.maxWait) })
 	}
 	wg.Wait()
-	s.peerConns.CloseIf(untrusted) // to a server that hasn't asked this node to reconnect
+	outdated.Close() // to a server that hasn't asked this node to reconnect
 }

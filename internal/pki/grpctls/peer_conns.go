@@ -25,16 +25,31 @@ func (p *PeerConns) Credentials(c *tls.Config) credentials.TransportCredentials 
 
 // CloseIf closes the connections whose peer's certificate matches, and returns their number.
 func (p *PeerConns) CloseIf(match func(*x509.Certificate) bool) int {
+	return p.Select(match).Close()
+}
+
+// Select returns the open connections whose peer's certificate matches.
+func (p *PeerConns) Select(match func(*x509.Certificate) bool) Selection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n := 0
+	var selected Selection
 	for c, cert := range p.conns {
 		if match(cert) {
-			c.Close() // gRPC notices, and removes it
-			n++
+			selected = append(selected, c)
 		}
 	}
-	return n
+	return selected
+}
+
+// Selection is a set of connections, some of which may have closed since.
+type Selection []net.Conn
+
+// Close closes the connections, and returns their number.
+func (s Selection) Close() int {
+	for _, c := range s {
+		c.Close() // gRPC notices, and removes it
+	}
+	return len(s)
 }
 
 func (p *PeerConns) add(raw net.Conn, info credentials.AuthInfo) {
