@@ -53,7 +53,8 @@ func TestSmallMemory_NodesKeepServing(t *testing.T) {
 	for _, node := range cluster.DataNodes {
 		cgroups[node], kills[node] = memoryCgroup(t, node)
 	}
-	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Cgroups = cgroups })
+	t.Setenv("TMPDIR", "/var/tmp") // files on a tmpfs would count as memory that can't be reclaimed
+	r, ctx := ownCluster(t, func(o *cluster.Options) { o.Cgroups, o.OnDisk = cgroups, true })
 	p := r.primary(t)
 	steady := benchmark.Steady{Shape: benchmark.Busy}
 	for _, node := range []string{p, cluster.Other(p)} {

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"errors"
-	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -18,10 +17,8 @@ func TestStatusCheck_ServerAndWitnessAgree(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	buildOnce(ctx, t)
-	dir, err := os.MkdirTemp("/var/tmp", "kineshim-") // a cluster on tmpfs is never healthy
-	must(t, err)
-	must(t, os.Chmod(dir, 0o755))
-	c, err := cluster.New(ctx, dir, cluster.Options{Binaries: shared.binaries})
+	// A cluster on tmpfs is never healthy.
+	c, err := cluster.NewTemp(ctx, cluster.Options{Binaries: shared.binaries, OnDisk: true})
 	must(t, err)
 	r := &rig{Cluster: c}
 	defer r.destroy()

@@ -65,7 +65,7 @@ func Build(ctx context.Context, dir string, flags ...string) (Binaries, error) {
 
 // BuildTemp is Build into a directory of its own, which remove removes.
 func BuildTemp(ctx context.Context, flags ...string) (b Binaries, remove func(), err error) {
-	dir, err := tempDir("kineshim-bin-")
+	dir, err := tempDir("/tmp", "kineshim-bin-")
 	if err != nil {
 		return b, nil, err
 	}
@@ -76,9 +76,9 @@ func BuildTemp(ctx context.Context, flags ...string) (b Binaries, remove func(),
 	return b, remove, err
 }
 
-// tempDir creates a directory under /tmp that PostgreSQL's OS user may enter.
-func tempDir(prefix string) (string, error) {
-	dir, err := os.MkdirTemp("/tmp", prefix)
+// tempDir creates a directory that PostgreSQL's OS user may enter.
+func tempDir(parent, prefix string) (string, error) {
+	dir, err := os.MkdirTemp(parent, prefix)
 	if err != nil {
 		return "", err
 	}

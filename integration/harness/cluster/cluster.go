@@ -61,6 +61,8 @@ type Options struct {
 	Extra map[string]string
 	// Env is added to the environment of the nodes' processes, by node.
 	Env map[string][]string
+	// OnDisk makes NewTemp use /var/tmp, because /tmp may be in memory.
+	OnDisk bool
 	// Cgroups are the directories of the cgroups in which nodes run, by node.
 	Cgroups map[string]string
 	// Mounts are seen only by a node's own processes, by node. They need root.
@@ -135,9 +137,13 @@ func New(ctx context.Context, dir string, opts Options) (*Cluster, error) {
 	return c, nil
 }
 
-// NewTemp is New in a directory of its own under /tmp, which Destroy removes.
+// NewTemp is New in a directory of its own, which Destroy removes.
 func NewTemp(ctx context.Context, opts Options) (*Cluster, error) {
-	dir, err := tempDir("kineshim-")
+	parent := "/tmp"
+	if opts.OnDisk {
+		parent = "/var/tmp"
+	}
+	dir, err := tempDir(parent, "kineshim-")
 	if err != nil {
 		return nil, err
 	}
