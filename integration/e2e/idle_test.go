@@ -21,13 +21,15 @@ const (
 	ownMemoryAtMost = 8 << 10
 )
 
-// Writes wear out SD cards, so the witness must write nothing while nothing changes.
+// Writes wear out SD cards, so the witness must write nothing between its disk tests while nothing
+// changes.
 func TestIdleWitness_WritesNothing(t *testing.T) {
 	t.Parallel()
 	r := armed(t)
 	idle := time.Minute
 	if long() {
-		idle = 10 * time.Minute
+		// The witness tests its disk ten minutes after its last write, which may be in the previous attempt.
+		idle = 270 * time.Second
 	}
 	must(t, r.KillNode(cluster.Witness)) // so that earlier tests don't affect its memory use
 	r.start(t, cluster.Witness)
