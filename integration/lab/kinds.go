@@ -39,6 +39,7 @@ var kinds = map[string]faultKind{
 	"kill-walreceiver":    sends(syscall.SIGKILL, "walreceiver"),
 	"kill-checkpointer":   sends(syscall.SIGKILL, "checkpointer"),
 	"kill-deathwatch":     sends(syscall.SIGKILL, "deathwatch"),
+	"terminate-commit":    sends(syscall.SIGTERM, "commit"),
 	"reload":              sends(syscall.SIGHUP, "postmaster"),
 	"stop":                {strike: terminate, heal: (*Trial).KillNode, down: true, signal: true},
 	"freeze":              {strike: (*Trial).FreezeKineshim, heal: thaw, signal: true},

@@ -30,8 +30,9 @@ type hunt struct {
 }
 
 const (
-	nodeKilled       = "+0.40s kill-node primary for 2s"
 	postmasterKilled = "+0.40s kill-postmaster primary"
+	// unanswered lets a commit reach the standby, but freezes the primary's kineshim before it responds.
+	unanswered = "+0.40s freeze-walreceiver standby for 0.20s; +0.50s freeze primary for 4s"
 	// loadAlone injects no fault for a while.
 	loadAlone = "+3s reload primary"
 )
@@ -44,24 +45,20 @@ var (
 var hunts = []hunt{
 	{mutant: mutant.LeaseIgnored, times: 3, clusters: 5, rules: wrongAnswers,
 		plan: "+0.40s freeze-node primary for 3.50s"},
-	// The primary waits for its standby while a busy machine recovers a PostgreSQL, and serves
-	// reads meanwhile.
+	// The terminated commit becomes visible without the standby, and the engine restarts.
 	{mutant: mutant.BarrierSkipped, times: 3, clusters: 6, rules: wrongAnswers,
 		settings: "timing: {replication_stall: 5s}\n",
-		plan: "+0.40s freeze-walsender primary for 6s; +0.40s freeze-postgres standby for 3.20s; " +
-			"+0.48s kill-walsender primary; +3.50s kill-node primary for 2s"},
+		plan:     "+0.40s freeze-walsender primary for 6s; +0.90s terminate-commit primary; +3.50s kill-node primary for 2s"},
 	{mutant: mutant.CatchUpSkipped, times: 4, clusters: 5, rules: append(wrongAnswers, watchcheck.Gap, watchcheck.Foreign),
-		crowd: writers(), plan: nodeKilled},
+		crowd: writers(), plan: unanswered},
 	{mutant: mutant.NotAsked, times: 1, clusters: 3, rules: wrongAnswers, plan: loadAlone, quick: true},
-	// The commit that waits for the standby gets there, but the primary's kineshim is frozen before
-	// it can respond. The next primary would look up the outcome of the writes, so max_wait expires
-	// before there is one.
+	// The next primary would look up the outcome of the writes, so max_wait expires before there is one.
 	{mutant: mutant.FalseClaim, times: 3, clusters: 5, rules: []watchcheck.Rule{audit.FalseClaim},
 		settings: "max_wait: 200ms\ntiming: {replication_stall: 5s}\n",
-		crowd:    writers(), plan: "+0.40s freeze-walreceiver standby for 0.20s; +0.50s freeze primary for 4s"},
+		crowd:    writers(), plan: unanswered},
 	{mutant: mutant.LostCommitRepeated, times: 4, clusters: 6, rules: wrongWrites, crowd: writers(),
 		plan: postmasterKilled},
-	{mutant: mutant.NotLookedUp, times: 4, clusters: 5, rules: wrongWrites, crowd: writers(), plan: nodeKilled},
+	{mutant: mutant.NotLookedUp, times: 4, clusters: 5, rules: wrongWrites, crowd: writers(), plan: unanswered},
 	{mutant: mutant.ProgressAhead, times: 1, clusters: 3, rules: []watchcheck.Rule{watchcheck.Ahead}, plan: loadAlone},
 }
 

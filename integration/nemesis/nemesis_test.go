@@ -65,7 +65,7 @@ func parse(t *testing.T, text string) []Burst {
 }
 
 // aimed are failures that chance rarely or never causes. Each threatens one guarantee.
-const aimed = behind + "\n" + unreplicated + `
+const aimed = behind + "\n" + unreplicated + "\n" + terminated + `
 +0.40s freeze-node primary for 3.50s # it wakes up in a cluster that has failed over
 +0.40s stop primary for 1.50s
 +0.40s switchover standby
@@ -82,6 +82,9 @@ const (
 	// takes less than the second after which the primary goes solo.
 	unreplicated = "+0.40s freeze-walsender primary for 3s; +0.40s freeze-postgres standby for 0.85s; +0.48s " +
 		"kill-walsender primary; +1.20s kill-node primary for 2s"
+	// terminated does the same without a crash, so that only the engine restarts.
+	terminated = "+0.40s freeze-walsender primary for 3s; +0.60s terminate-commit primary; " +
+		"+1.20s kill-node primary for 2s"
 )
 
 // All bursts share a cluster. The plans in testdata once found a bug, which each file describes.

@@ -109,8 +109,9 @@ func (c *Cluster) PIDs(node string) []int {
 func (c *Cluster) PostgresPIDs(node string) []int { return program.In(c.pgdata(node)) }
 
 // Find returns one of the node's processes: main is kineshim or raftwitness itself, postmaster
-// PostgreSQL's first one, backend one of the engine's. deathwatch is kineshim's, and all others are
-// PostgreSQL's, named as in ps: walsender, checkpointer and so on.
+// PostgreSQL's first one, backend one of the engine's, and commit one of those that waits for the
+// standby. deathwatch is kineshim's, and all others are PostgreSQL's, named as in ps: walsender,
+// checkpointer and so on.
 func (c *Cluster) Find(node, process string) (int, error) {
 	if process == "postmaster" {
 		return c.postmaster(node)
@@ -121,9 +122,11 @@ func (c *Cluster) Find(node, process string) (int, error) {
 	for _, pid := range c.PIDs(node) {
 		title := commandLine(pid)
 		ofPostgres := strings.HasPrefix(title, "postgres: ")
+		ofEngine := ofPostgres && strings.Contains(title, " kubernetes ")
 		switch {
 		case process == "deathwatch" && strings.HasSuffix(title, " deathwatch"),
-			process == "backend" && ofPostgres && strings.Contains(title, " kubernetes "),
+			process == "backend" && ofEngine,
+			process == "commit" && ofEngine && strings.Contains(title, " waiting for "),
 			ofPostgres && strings.Contains(title, ": "+process):
 			return pid, nil
 		}

@@ -34,16 +34,28 @@ var (
 				Old:  "	if err := commit(ctx, e.store, b); err != nil {\n		return fmt.Errorf(\"make the",
 				New:  "	if err := ctx.Err(); err != nil && b.LeaseClock > 0 {\n		return fmt.Errorf(\"make the",
 			},
+			{ // the next primary would notice the lost rows before any client
+				File: "kineshim/native/load.go",
+				Old:  "	if meta.LastID < reached {\n",
+				New:  "	if meta.LastID < reached && reached < 0 {\n",
+			},
 		},
 	}
 	CatchUpSkipped = Mutant{
 		Name: "catch-up-skipped",
 		Bug:  "a promoted primary serves its copy without the rows that its PostgreSQL has on top of it",
-		Replacements: []cluster.Replacement{{
-			File: "kineshim/native/load.go",
-			Old:  "	m.changes = append(m.changes, keyspace.ChangeOf(r))\n",
-			New:  "	_ = keyspace.ChangeOf(r)\n",
-		}},
+		Replacements: []cluster.Replacement{
+			{
+				File: "kineshim/native/load.go",
+				Old:  "	m.changes = append(m.changes, keyspace.ChangeOf(r))\n",
+				New:  "	_ = keyspace.ChangeOf(r)\n",
+			},
+			{ // the digest would find it before any client
+				File: "kineshim/native/load.go",
+				Old:  "	if err = k.Verify(meta.Digest); err == nil {\n",
+				New:  "	if err = ctx.Err(); err == nil {\n",
+			},
+		},
 	}
 	NotAsked = Mutant{
 		Name: "not-asked",
