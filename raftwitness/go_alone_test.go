@@ -65,12 +65,18 @@ func (c *testCluster) reenroll(leader, name string) {
 	c.t.Helper()
 	r, _ := c.node(leader).Record()
 	m, _ := r.Member(name)
-	if err := c.node(leader).Propose(c.t.Context(), record.Command{
+	replace := record.Command{
 		Kind: record.Replace, Epoch: r.Epoch, By: leader, Node: name, OldServerID: m.ServerID,
 		ServerID: member.NewServerID(name),
-	}); err != nil {
-		c.t.Fatal(err)
 	}
+	// Not c.propose, which waits for a lease: a voter that is alone has none.
+	testenv.Until(c.t, leader+" commits the replacement", func() bool {
+		err := c.node(leader).Propose(c.t.Context(), replace)
+		if err != nil && !errors.Is(err, ErrNotLeader) {
+			c.t.Fatal(err)
+		}
+		return err == nil
+	})
 	r, _ = c.node(leader).Record()
 	id, err := c.node(leader).cfg.Identity.Enrol(r, name, func(string) string { return "" })
 	if err != nil {
