@@ -96,8 +96,15 @@ func TestFinishRecovery_AfterInterruptedTransaction(t *testing.T) {
 			`END LOOP; END $$`))
 	n.SQL(ctx, `CHECKPOINT`)
 	Check(t, "stop", n.StopImmediate(ctx))
+	log, err := os.OpenFile(n.Process.LogPath(), os.O_WRONLY|os.O_APPEND, 0)
+	Check(t, "open the log", err)
+	defer log.Close()
+	floodLog := func(postgres.Progress) { // as refused connections do on a fast machine
+		_, err := log.WriteString(strings.Repeat("filler\n", 10_000))
+		Check(t, "write to the log", err)
+	}
 	for range 2 { // the data look different once recovery has begun
-		if err := n.Start(ctx, nil); !errors.Is(err, postgres.ErrSnapshotPending) {
+		if err := n.Start(ctx, floodLog); !errors.Is(err, postgres.ErrSnapshotPending) {
 			t.Fatalf("start: %v", err)
 		}
 	}

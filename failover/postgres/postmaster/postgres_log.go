@@ -1,6 +1,7 @@
 package postmaster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -95,6 +96,12 @@ func (s *Supervisor) LimitLog(ctx context.Context) {
 // LogTail returns what PostgreSQL has logged about a failure since offset, or else its last lines,
 // for an error message.
 func (s *Supervisor) LogTail(offset int64) string { return failureIn(s.LogSince(offset)) }
+
+// loggedSince reports whether PostgreSQL has logged the text since offset, however much has followed.
+func (s *Supervisor) loggedSince(offset int64, text string) bool {
+	b, err := os.ReadFile(s.LogPath())
+	return err == nil && offset <= int64(len(b)) && bytes.Contains(b[offset:], []byte(text))
+}
 
 // LogSince returns the end of what PostgreSQL has logged since offset.
 func (s *Supervisor) LogSince(offset int64) string {

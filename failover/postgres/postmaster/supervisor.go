@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os/exec"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -214,9 +213,8 @@ func (s *Supervisor) AwaitSession(
 		if err != nil && damage.IsSymptom(last) {
 			return false, fmt.Errorf("postgresql is not accepting connections: %w", last)
 		}
-		// Only the log distinguishes the two cases.
-		if errors.Is(err, postgres.ErrWALMissing) &&
-			strings.Contains(s.LogSince(c.LogFrom), "consistent recovery state reached") {
+		// Only the log distinguishes the two cases. Every refused connection has added to it since.
+		if errors.Is(err, postgres.ErrWALMissing) && s.loggedSince(c.LogFrom, "consistent recovery state reached") {
 			err = fmt.Errorf("%w: %w", postgres.ErrSnapshotPending, err)
 		}
 		return false, err
