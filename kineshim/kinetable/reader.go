@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/kinetable/connpool"
 )
@@ -130,5 +131,5 @@ func (r *Reader) repeat(ctx context.Context, conn *pgx.Conn, read func() (more b
 // pg_cancel_backend. Nothing else cancels one.
 func isConflict(err error) bool {
 	var refused *pgconn.PgError
-	return errors.As(err, &refused) && (refused.Code == "40001" || refused.Code == "57014")
+	return pgwire.IsRecoveryConflict(err) || errors.As(err, &refused) && refused.Code == "57014"
 }

@@ -4,14 +4,12 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"kineshim/internal/netio/pgwire"
 )
 
-const (
-	// serializationFailure is the SQLSTATE of a recovery conflict.
-	serializationFailure = "40001"
-	// maxConflicts limits the attempts of work that recovery conflicts keep interrupting.
-	maxConflicts = 5
-)
+// maxConflicts limits the attempts of work that recovery conflicts keep interrupting.
+const maxConflicts = 5
 
 // RetryConflict reports whether work on conn should be repeated because a recovery conflict may have
 // caused err in this attempt, counted from 1. Call it before closing conn, which may be nil.
@@ -24,5 +22,5 @@ func RetryConflict(ctx context.Context, conn *pgconn.PgConn, err error, attempt 
 		return false
 	}
 	lostOnStandby := conn.IsClosed() && conn.ParameterStatus("in_hot_standby") == "on"
-	return lostOnStandby || SQLState(err) == serializationFailure
+	return lostOnStandby || pgwire.IsRecoveryConflict(err)
 }

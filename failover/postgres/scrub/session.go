@@ -13,6 +13,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/damage"
+	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/timers"
 )
 
@@ -86,16 +87,18 @@ func (s *session) expect(ctx context.Context, sql, otherwise string) error {
 	})
 }
 
-// conflicts are the SQLSTATEs of a statement that lost to another process: a lock timeout, two kinds
-// of recovery conflict, and a terminated session.
-var conflicts = []string{"55P03", "40001", "40P01", "57P01"}
+// interruptions are the SQLSTATEs of a lock timeout and of a terminated session.
+var interruptions = []string{"55P03", "57P01"}
 
 // errDisconnected marks a statement that has lost its connection. If a recovery conflict terminates a
 // session between two statements, the next write fails, and the SQLSTATE is never read.
 var errDisconnected = errors.New("connection lost")
 
+// isConflict reports whether a statement lost to another process.
 func isConflict(err error) bool {
-	return errors.Is(err, errDisconnected) || slices.Contains(conflicts, pgsession.SQLState(err))
+	return pgwire.IsRecoveryConflict(err) ||
+		errors.Is(err, errDisconnected) ||
+		slices.Contains(interruptions, pgsession.SQLState(err))
 }
 
 // query decodes a statement's JSON result, and then pauses. It retries after conflicts.

@@ -1,5 +1,6 @@
 // Package pgwire implements the start of a connection in PostgreSQL's frontend/backend protocol 3,
-// as described in the chapters "Message Flow" and "Message Formats" of its manual.
+// as described in the chapters "Message Flow" and "Message Formats" of its manual. It also has what
+// all of kineshim's sessions share: their settings, and the errors that mean a recovery conflict.
 package pgwire
 
 import (
