@@ -108,6 +108,10 @@ func TestFinishRecovery_AfterInterruptedTransaction(t *testing.T) {
 			t.Fatalf("start: %v", err)
 		}
 	}
+	removeLog := func(postgres.Progress) { Check(t, "remove the log", os.RemoveAll(n.Process.LogPath())) }
+	if err := n.Start(ctx, removeLog); err == nil || errors.Is(err, postgres.ErrWALMissing) {
+		t.Fatalf("start without a log: %v", err)
+	}
 	Check(t, "finish the recovery", n.FinishRecovery(ctx))
 	Check(t, "start", n.Start(ctx, nil))
 	if got := n.Value(ctx, `SELECT sum(i) FROM t`); got != "1" {

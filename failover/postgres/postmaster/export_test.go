@@ -26,3 +26,7 @@ const QuitTimeout = quitTimeout
 func (s *Supervisor) OpenLog() (*os.File, error) {
 	return s.openLog()
 }
+
+func (s *Supervisor) RotateLog() error { return s.rotateLog() }
+
+func (s *Supervisor) HasLogged(text string) (bool, error) { return s.hasLogged(s.Last(), text) }

@@ -66,6 +66,9 @@ func (s *Supervisor) rotateLog() error {
 	if err != nil || fi.Size() <= maxLogBytes {
 		return err
 	}
+	if c := s.Last(); c != nil {
+		c.logRotated.Store(true)
+	}
 	copyErr := statedir.CopyFile(path+".1", path)
 	if copyErr != nil {
 		copyErr = errors.Join(copyErr, fsutil.Remove(path+".1"))
@@ -97,10 +100,25 @@ func (s *Supervisor) LimitLog(ctx context.Context) {
 // for an error message.
 func (s *Supervisor) LogTail(offset int64) string { return failureIn(s.LogSince(offset)) }
 
-// loggedSince reports whether PostgreSQL has logged the text since offset, however much has followed.
-func (s *Supervisor) loggedSince(offset int64, text string) bool {
-	b, err := os.ReadFile(s.LogPath())
-	return err == nil && offset <= int64(len(b)) && bytes.Contains(b[offset:], []byte(text))
+// hasLogged reports whether the postmaster has logged the text, however much has followed. It fails
+// if part of its output is no longer in the log.
+func (s *Supervisor) hasLogged(c *Child, text string) (bool, error) {
+	f, err := os.Open(s.LogPath())
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	if _, err := f.Seek(c.LogFrom, io.SeekStart); err != nil {
+		return false, err
+	}
+	b, err := io.ReadAll(f)
+	if err != nil {
+		return false, err
+	}
+	if c.logRotated.Load() {
+		return false, errors.New("the log has been rotated")
+	}
+	return bytes.Contains(b, []byte(text)), nil
 }
 
 // LogSince returns the end of what PostgreSQL has logged since offset.

@@ -68,3 +68,18 @@ func TestLog_RotatesAtStart(t *testing.T) {
 		t.Error("the log was not rotated")
 	}
 }
+
+func TestLog_SearchFailsAfterRotation(t *testing.T) {
+	const message = "consistent recovery state reached"
+	ctx := Context(t)
+	a := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+	Check(t, "start", a.Start(ctx, nil))
+	if found, err := a.Process.HasLogged(message); !found || err != nil {
+		t.Errorf("before the rotation: %t, %v", found, err)
+	}
+	Check(t, "big log", os.Truncate(a.Process.LogPath(), postmaster.MaxLogBytes+1))
+	Check(t, "rotate", a.Process.RotateLog())
+	if found, err := a.Process.HasLogged(message); err == nil {
+		t.Errorf("after the rotation: %t, and no error", found)
+	}
+}

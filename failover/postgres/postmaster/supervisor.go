@@ -65,6 +65,8 @@ type Child struct {
 	RecoveredTo atomic.Uint64
 	// faults counts the failed reads in the log.
 	faults faultCount
+	// logRotated is set before the log is truncated, after which LogFrom is meaningless.
+	logRotated atomic.Bool
 }
 
 // Go runs f in a goroutine. f must return when its context is canceled, which happens when the
@@ -213,10 +215,22 @@ func (s *Supervisor) AwaitSession(
 		if err != nil && damage.IsSymptom(last) {
 			return false, fmt.Errorf("postgresql is not accepting connections: %w", last)
 		}
-		// Only the log distinguishes the two cases. Every refused connection has added to it since.
-		if errors.Is(err, postgres.ErrWALMissing) && s.loggedSince(c.LogFrom, "consistent recovery state reached") {
-			err = fmt.Errorf("%w: %w", postgres.ErrSnapshotPending, err)
+		if err != nil {
+			return false, s.explainStall(c, err)
 		}
-		return false, err
+		return false, nil
 	})
+}
+
+// explainStall distinguishes missing WAL from a wait for an interrupted transaction, which only the
+// log can do. Without the log it claims neither, because missing WAL gets the data replaced at once.
+func (s *Supervisor) explainStall(c *Child, stall error) error {
+	consistent, err := s.hasLogged(c, "consistent recovery state reached")
+	switch {
+	case err != nil:
+		return fmt.Errorf("recovery has stalled, and PostgreSQL's log can't show why: %w", err)
+	case consistent:
+		return fmt.Errorf("%w: %w", postgres.ErrSnapshotPending, stall)
+	}
+	return stall
 }
