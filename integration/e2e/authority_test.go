@@ -31,6 +31,22 @@ import (
 	"kineshim/testkit/testenv"
 )
 
+// dialAsPeer connects to a data node's peer port with the other data node's current certificate.
+func (r *rig) dialAsPeer(t *testing.T, node string) *grpc.ClientConn {
+	t.Helper()
+	dir := r.DataDir(cluster.Other(node))
+	id, err := member.LoadIdentity(dir)
+	must(t, err)
+	peer, err := id.LoadCredentials(dir)
+	must(t, err)
+	address := newIntruder(t, r).addressOf(node, func(p cluster.Ports) int { return p.Peer })
+	conn, err := grpc.NewClient(address,
+		grpc.WithTransportCredentials(grpctls.Credentials(peer.Client(func(pki.ID) error { return nil }))))
+	must(t, err)
+	t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
 // authority is the CA with which the data node signs certificates.
 func (r *rig) authority(t *testing.T, node string) *pki.Authority {
 	t.Helper()
@@ -193,14 +209,7 @@ func TestRenewal_LocksOutCopiedKeys(t *testing.T) {
 	_, err = stream.Recv()
 	must(t, err)
 	standby := cluster.Other(p)
-	id, err := member.LoadIdentity(r.DataDir(standby))
-	must(t, err)
-	member, err := id.LoadCredentials(r.DataDir(standby))
-	must(t, err)
-	peer, err := grpc.NewClient(newIntruder(t, r).addressOf(p, func(p cluster.Ports) int { return p.Peer }),
-		grpc.WithTransportCredentials(grpctls.Credentials(member.Client(func(pki.ID) error { return nil }))))
-	must(t, err)
-	defer peer.Close()
+	peer := r.dialAsPeer(t, p)
 	peer.Connect()
 	r.eventually(t, "the thief is connected as the standby", func(context.Context) error {
 		if s := peer.GetState(); s != connectivity.Ready {

@@ -4,13 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/pki"
-	"kineshim/internal/pki/grpctls"
 	"kineshim/proto"
-	"kineshim/raftwitness/member"
 	"kineshim/testkit/testenv"
 )
 
@@ -28,17 +23,7 @@ func TestRenewal_KeepsGracePeriodAfterAnother(t *testing.T) {
 	renew()
 	time.Sleep(grace / 3)
 
-	standby := r.DataDir(cluster.Other(primary))
-	id, err := member.LoadIdentity(standby)
-	must(t, err)
-	credentials, err := id.LoadCredentials(standby)
-	must(t, err)
-	address := newIntruder(t, r).addressOf(primary, func(p cluster.Ports) int { return p.Peer })
-	conn, err := grpc.NewClient(address,
-		grpc.WithTransportCredentials(grpctls.Credentials(credentials.Client(func(pki.ID) error { return nil }))))
-	must(t, err)
-	defer conn.Close()
-	call, err := proto.NewPeerClient(conn).Migrate(ctx) // it waits for a request that never comes
+	call, err := proto.NewPeerClient(r.dialAsPeer(t, primary)).Migrate(ctx) // it waits for a request that never comes
 	must(t, err)
 
 	began := time.Now()
