@@ -25,6 +25,7 @@ func TestHealthyDisks(t *testing.T) {
 	t.Cleanup(clusters.destroy)
 	for _, seed := range seeds(t, healthySeeds) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			t.Parallel()
 			t.Cleanup(func() {
 				if t.Failed() {
 					t.Logf("to repeat it: make damage-test SEED=%d CASES=1 TESTFLAGS='-run Healthy'", seed)
