@@ -1,6 +1,7 @@
 package diskfaults
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -145,8 +146,12 @@ func TestRemedy_CatalogOfBothCopiesNeedsANewCluster(t *testing.T) {
 
 	b, err := binaries()
 	r.must(err)
+	ownPorts := map[string]string{} // on one machine, both servers can't use the restored port
+	for node, port := range r.shopPorts {
+		ownPorts[node] = fmt.Sprintf("applications: {listen: ['127.0.0.1:%d'], accept_plain_text: true}\n", port)
+	}
 	recovered, err := cluster.NewTemp(r.ctx, cluster.Options{
-		Binaries: b, Network: cluster.Loopback(),
+		Binaries: b, Network: cluster.Loopback(), Extra: ownPorts,
 		InitFlags: []string{"--from", destination, "--recovery-key-file", keyFile},
 	})
 	r.must(err)
