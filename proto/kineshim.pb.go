@@ -1170,6 +1170,7 @@ type BeginRebuildRequest struct {
 	// These are false before 0.5.0.
 	Damaged           bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
 	KnowsSourceDamage bool `protobuf:"varint,6,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
+	LostWrites        bool `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`                        // its data has committed writes that the primary lacks
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1242,6 +1243,13 @@ func (x *BeginRebuildRequest) GetDamaged() bool {
 func (x *BeginRebuildRequest) GetKnowsSourceDamage() bool {
 	if x != nil {
 		return x.KnowsSourceDamage
+	}
+	return false
+}
+
+func (x *BeginRebuildRequest) GetLostWrites() bool {
+	if x != nil {
+		return x.LostWrites
 	}
 	return false
 }
@@ -5317,14 +5325,16 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tconflicts\x18\t \x01(\x04R\tconflicts\x12\x1c\n" +
 	"\ttakeovers\x18\n" +
 	" \x01(\x04R\ttakeovers\x12#\n" +
-	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\xbb\x01\n" +
+	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\xdc\x01\n" +
 	"\x13BeginRebuildRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\binstance\x18\x03 \x01(\tR\binstance\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\tR\x05nonce\x12\x18\n" +
 	"\adamaged\x18\x05 \x01(\bR\adamaged\x12.\n" +
-	"\x13knows_source_damage\x18\x06 \x01(\bR\x11knowsSourceDamage\"H\n" +
+	"\x13knows_source_damage\x18\x06 \x01(\bR\x11knowsSourceDamage\x12\x1f\n" +
+	"\vlost_writes\x18\a \x01(\bR\n" +
+	"lostWrites\"H\n" +
 	"\x14BeginRebuildResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\bR\agranted\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x82\x01\n" +

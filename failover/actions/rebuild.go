@@ -63,6 +63,7 @@ func askToRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
 	r, err := n.Peer.BeginRebuild(ctx, &pb.BeginRebuildRequest{
 		Node: n.Self, Epoch: rec.Epoch, Instance: n.Instance, Nonce: nonce,
 		Damaged: len(s.Postgres.Data.Damage) > 0, KnowsSourceDamage: s.Peer.Last.GetDataDamaged(),
+		LostWrites: n.LostWrites.Set(s.Standby.TailID) != nil,
 	})
 	if err != nil {
 		return fmt.Errorf("request the primary's permission: %w", err)

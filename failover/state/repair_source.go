@@ -105,19 +105,24 @@ func (s *State) sourceObstacle() (obstacle string, cause error) {
 // unfitAsSource returns why the data here must not replace the standby's; "" if it may.
 func (s *State) unfitAsSource(q *pb.BeginRebuildRequest, now time.Time) string {
 	own, peer := s.Postgres.Data.Damage.Scope(), s.Peer.Last
+	knownDamage := own != damage.None || q.Damaged || peer.GetDataDamaged()
 	switch {
 	case peer != nil && !peer.DataComplete:
 		return ""
 	case own > damage.Applications, own != damage.None && !q.KnowsSourceDamage:
 		return "the data here is damaged, and must not replace another copy"
-	case own == damage.None && !q.Damaged && !peer.GetDataDamaged():
+	// A primary that has lost WAL may have kept pages that were written after it. Then its data is
+	// inconsistent, and the standby with the lost writes has the only intact copy.
+	case !knownDamage && !q.LostWrites:
 		return ""
 	}
 	s.requireSourceScrub(true, now)
-	if obstacle, _ := s.sourceObstacle(); obstacle != "" {
-		return "the data here is being verified first"
+	obstacle, _ := s.sourceObstacle()
+	// A mere suspicion must not cost the failover for as long as scrubs fail.
+	if obstacle == "" || !knownDamage && obstacle != pb.RepairChecking {
+		return ""
 	}
-	return ""
+	return "the data here is being verified first"
 }
 
 // Reindex lists indexes to rebuild.

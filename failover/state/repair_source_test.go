@@ -71,6 +71,23 @@ func TestSource_ReplacesWrongKeysEvenIfItsScrubCannotFinish(t *testing.T) {
 	f.wantObstacle(t, "after it", "")
 }
 
+func TestSource_IsScrubbedBeforeItReplacesLostWrites(t *testing.T) {
+	for name, scrubErr := range map[string]error{"passed": nil, "had no result": errors.New("timeout")} {
+		f := serving()
+		if why := f.unfitAsSource(&pb.BeginRebuildRequest{}, f.Now); why != "" {
+			t.Errorf("a rebuild without lost writes is refused: %s", why)
+		}
+		request := &pb.BeginRebuildRequest{LostWrites: true}
+		if f.unfitAsSource(request, f.Now) == "" {
+			t.Error("the rebuild is permitted before the scrub")
+		}
+		f.scrubs(0, scrubErr)
+		if why := f.unfitAsSource(request, f.Now); why != "" {
+			t.Errorf("the scrub %s, and the rebuild is refused: %s", name, why)
+		}
+	}
+}
+
 func TestReindexDue_AfterATakeoverOrADamagedClone(t *testing.T) {
 	for name, c := range map[string]struct {
 		scope                   string

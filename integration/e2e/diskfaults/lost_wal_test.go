@@ -19,6 +19,7 @@ const lostPrefix, lostKeys = "/registry/lost/", 20
 // writeDoomed writes keys outside the model. It returns the last revision, and a function that damages
 // the primary's WAL before the first of them.
 func (r *rig) writeDoomed(primary string) (last int64, damageWAL func()) {
+	r.until("no scrub is left to evict the doomed pages", r.verify)
 	r.checkpoint(primary, cluster.Other(primary))
 	file, offset := r.walPosition(primary)
 	rng := newRand(0, 0)
@@ -118,4 +119,31 @@ func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
 		r.model.history = nil // a jump of the revisions compacts it
 	}
 	r.compare(a, b)
+}
+
+// Pages that are newer than the remaining WAL make the primary's data inconsistent.
+func TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	r.sql(a, kubernetes, "CREATE EXTENSION pg_prewarm")
+	r.must(r.KillNode(cluster.Witness))
+	r.solo(a)
+	_, damageWAL := r.writeDoomed(a)
+	for range 3 { // the catalog is several times the size of shared_buffers
+		r.sql(a, kubernetes, "SELECT sum(pg_prewarm(oid)) FROM pg_class WHERE relnamespace = 'pg_catalog'::regnamespace "+
+			"AND relkind IN ('r', 'i')")
+	}
+	r.awaitReplay(a, b)
+	damageWAL()
+	r.must(r.KillPostgres(a))
+	r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)
+	r.must(r.Start(r.ctx, cluster.Witness))
+
+	r.forceAsAdvised(b)
+	r.armed()
+	r.until("both copies are intact", r.verify)
+	r.hasAllValues(r.clients[a])
+	if n := r.doomedKeys(a); n != lostKeys {
+		t.Errorf("%d of the %d last keys have survived", n, lostKeys)
+	}
 }

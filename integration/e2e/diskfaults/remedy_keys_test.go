@@ -87,13 +87,10 @@ func TestRemedy_WitnessIsDown(t *testing.T) {
 	r.compare(a, b)
 }
 
-func TestRemedy_StaleStandbyIsForced(t *testing.T) {
-	begin(t, true)
-	r, a, b := remedyRig(t)
-	file := r.settledFile(a, kubernetes, "kine")
-	r.stopAsOnlyCopy(a)
-	r.flipByte(a, file)
-	r.must(r.StartAll(r.ctx))
+// forceAsAdvised follows the advice to promote the standby b in place of a damaged primary, and then
+// starts that one again.
+func (r *rig) forceAsAdvised(b string) {
+	a := cluster.Other(b)
 	advice := r.advice(b, "stop kineshim on "+r.Name(a)+`, and on .* shimctl promote \S+ --force`)
 	_, command, _ := strings.Cut(advice, "shimctl ")
 	r.must(r.Stop(r.ctx, a))
@@ -104,6 +101,16 @@ func TestRemedy_StaleStandbyIsForced(t *testing.T) {
 		return ""
 	})
 	r.must(r.Start(r.ctx, a))
+}
+
+func TestRemedy_StaleStandbyIsForced(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	file := r.settledFile(a, kubernetes, "kine")
+	r.stopAsOnlyCopy(a)
+	r.flipByte(a, file)
+	r.must(r.StartAll(r.ctx))
+	r.forceAsAdvised(b)
 	r.endsHealthy()
 	r.hasAllValues(r.clients[a])
 }
