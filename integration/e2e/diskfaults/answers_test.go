@@ -72,7 +72,8 @@ func (r *rig) askHistory(ctx context.Context, c *clientv3.Client) error {
 	for resp := range watcher.Watch(ctx, dataPrefix, clientv3.WithPrefix(), clientv3.WithPrevKV(),
 		clientv3.WithRev(want[0].Now.Mod)) {
 		switch {
-		case resp.CompactRevision != 0 && r.PromotedUnverifiedSince(ctx, r.model.compactedAt):
+		// The request's own context may have ended just after the response.
+		case resp.CompactRevision != 0 && r.PromotedUnverifiedSince(r.ctx, r.model.compactedAt):
 			return nil // the revisions have jumped, which compacts all earlier ones
 		case resp.CompactRevision != 0:
 			return wrong("watch from %d: compacted at %d, but there was no compaction", want[0].Now.Mod, resp.CompactRevision)
