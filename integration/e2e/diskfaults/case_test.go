@@ -11,9 +11,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/failover/decide"
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/harness/clusterload"
+	"kineshim/proto"
 	"kineshim/testkit/wait"
 )
 
@@ -258,14 +260,28 @@ func (c *trial) failOver() {
 	c.judge(old)
 	c.logf("kill the primary %s", old)
 	c.must(c.KillNode(old))
-	next := cluster.Other(old)
-	c.serves(next)
-	c.compare(next)
-	c.judge(next)
+	if next := cluster.Other(old); c.takesOver(next) {
+		c.compare(next)
+		c.judge(next)
+	}
 	c.must(c.Start(c.ctx, old))
 	if c.rearm(); !c.spread {
 		c.compare(old)
 	}
+}
+
+// takesOver waits until the standby serves. It returns false in one case, a documented limit: no scrub
+// reads WAL, so only the promotion misses a deleted WAL file, and the cluster waits for the primary.
+func (c *trial) takesOver(standby string) (serves bool) {
+	lacksWAL := standby == c.victim && !c.repaired && c.kind == deleted && walSegment.MatchString(c.file)
+	c.untilStatus(standby, standby+" serves", func(s *proto.StatusResponse) bool {
+		serves = cluster.Self(s).GetGateOpen()
+		return serves || lacksWAL && cluster.Self(s).GetRole() == string(decide.Stopped)
+	})
+	if !serves {
+		c.logf("exception: %s can't take over without %s", standby, c.file)
+	}
+	return serves
 }
 
 // restartVictim reveals damage in files that are only read at a start. It does nothing, and returns
