@@ -20,6 +20,9 @@ import (
 // has permitted it. decide/rejoin.go has the reasons.
 func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context.Context, *datanode.Node) error {
 	return func(ctx context.Context, n *datanode.Node) error {
+		if n.State().Requests.UpgradeTo != 0 { // the upgrade may make this node the primary at any moment
+			return state.ErrNotNow
+		}
 		if err := stillUnusable(ctx, n); err != nil {
 			return err
 		}

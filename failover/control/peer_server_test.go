@@ -25,6 +25,9 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 			f.Store.Set(recordtest.Paired())
 		},
 		"it may be in sync soon": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.Gate.Pairing.Store(true) },
+		"it may take over with a new database": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
+			f.S.Requests.Migrating = true
+		},
 		"this node is not the primary": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
 			f.Store.Set(recordtest.FailedOver())
 		},

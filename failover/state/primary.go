@@ -189,7 +189,7 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 	// This node's record may be older than a forced promotion of the very node that asks.
 	case env.Raft.LeaseLeft <= 0:
 		return "this node has no contact with a majority: another may have been promoted"
-	case rec.Promotable(q.Node) || env.Pairing:
+	case rec.Promotable(q.Node) || env.Pairing || s.Requests.Migrating:
 		return "the record relies on that node's data, or may soon"
 	case s.Role() != decide.Primary || s.Primary.Epoch != rec.Epoch:
 		return "PostgreSQL is not serving here"

@@ -138,3 +138,6 @@ func (s *State) PreviousIsExpendable() bool {
 
 // Clones reports whether a clone is in progress.
 func (s *State) Clones() bool { return s.Lanes[PostgresLane].Running == decide.Clone }
+
+// Rebuilds reports whether a clone or a rewind is in progress.
+func (s *State) Rebuilds() bool { return s.Clones() || s.Lanes[PostgresLane].Running == decide.Rewind }

@@ -252,6 +252,21 @@ var recoveryScenarios = []scenario{
 		w.b.takesOver(10 * second)
 		w.b.rearms()
 	}},
+	{"an upgrade is started during a clone", func(w *world) {
+		w.b.kill(false)
+		w.b.damage(func(_ *world, d *dataDir) { *d = dataDir{} })
+		w.sleep(3 * second)
+		w.b.start()
+		w.catch("b is cloned", w.b.wants("rebuild-by-clone"))
+		w.sleep(300 * ms)
+		w.b.upgradePostgres(0)
+		w.catch("a stops writes", w.a.wants("stop-writes"))
+		var cloned bool
+		w.locked(func() { cloned = w.b.pg.dir.complete })
+		w.require(cloned, "b is about to take over during its clone")
+		w.b.takesOver(20 * second)
+		w.b.rearms()
+	}},
 	{"an operator returns to the former database", func(w *world) {
 		former := w.record().SystemID
 		w.b.upgradePostgres(0)

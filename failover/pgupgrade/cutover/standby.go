@@ -130,6 +130,9 @@ func (m *upgradeAttempt) run(ctx context.Context) (epoch uint64, paused time.Dur
 	if err := m.successor.Check(ctx); err != nil || m.request.Check {
 		return 0, 0, err
 	}
+	if err := m.awaitRebuild(ctx); err != nil {
+		return 0, 0, err
+	}
 	m.Log.Warn("copying the databases to another version of PostgreSQL",
 		"major", m.request.To, "operator", m.request.Operator)
 	defer func() {
@@ -169,6 +172,23 @@ func (m *upgradeAttempt) run(ctx context.Context) (epoch uint64, paused time.Dur
 		}
 		m.Log.Info("bringing the copy up to date again", "why", err)
 	}
+}
+
+// awaitRebuild waits for a clone or a rewind that is in progress, because the record must never name a
+// node that is replacing its data. No other begins during the upgrade.
+func (m *upgradeAttempt) awaitRebuild(ctx context.Context) error {
+	idle := func() bool {
+		s := m.State()
+		return !s.Rebuilds()
+	}
+	if idle() {
+		return nil
+	}
+	m.show(postgres.Progress{What: "upgrade", Step: "waiting for this standby's clone or rewind"})
+	if !datanode.Await(ctx, idle) {
+		return ctx.Err()
+	}
+	return nil
 }
 
 // again reports whether another attempt may succeed after this error.
