@@ -148,6 +148,7 @@ func (m *machine) restoreBackup() {
 	m.change(func() { m.pg.dir.damage, m.pg.dir.found = intact, nil })
 	if m.process != nil {
 		m.process.agent.ClearDamage()
+		m.process.agent.RequestScrub() // as after every restore
 	}
 }
 

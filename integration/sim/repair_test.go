@@ -68,6 +68,12 @@ var repairScenarios = []scenario{
 		w.a.takesOver(30 * second)
 		w.require(!w.a.pg.repair.WithdrawnAt.IsZero(), "nothing is left for the alarm about the disk")
 	}},
+	{"the standby's repair waits until the damaged primary is restored", func(w *world) {
+		w.b.spoil(badPage)
+		w.catch("solo", w.solo)
+		w.a.spoil(badPage)
+		w.sleep(30 * second)
+	}},
 	{"verify withdraws the verdict of a passing fault", func(w *world) {
 		w.condemnOnlyCopy()
 		w.a.verify()
