@@ -111,8 +111,8 @@ func (s *State) unfitAsSource(q *pb.BeginRebuildRequest, now time.Time) string {
 		return ""
 	case own > damage.Applications, own != damage.None && !q.KnowsSourceDamage:
 		return "the data here is damaged, and must not replace another copy"
-	// A primary that has lost WAL may have kept pages that were written after it. Then its data is
-	// inconsistent, and the standby with the lost writes has the only intact copy.
+	// Lost writes call for a scrub too. A primary that has lost WAL may have kept pages that were
+	// written after it, and then the standby has the only intact copy.
 	case !knownDamage && !q.LostWrites:
 		return ""
 	}
