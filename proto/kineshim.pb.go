@@ -130,6 +130,8 @@ type NodeState struct {
 	PostgresMajor uint32    `protobuf:"varint,29,opt,name=postgres_major,json=postgresMajor,proto3" json:"postgres_major,omitempty"` // PostgreSQL's major version; 0: not known
 	UpgradingTo   uint32    `protobuf:"varint,30,opt,name=upgrading_to,json=upgradingTo,proto3" json:"upgrading_to,omitempty"`       // standby: the major version to which it is copying the databases; 0: none
 	StartFailed   bool      `protobuf:"varint,31,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"`       // the last start failed
+	// How long ago PostgreSQL was asked for flush_lsn; -1: it has not answered yet. Always 0 before 0.5.0.
+	FlushLsnAgeMs int64 `protobuf:"varint,32,opt,name=flush_lsn_age_ms,json=flushLsnAgeMs,proto3" json:"flush_lsn_age_ms,omitempty"`
 	// The gate.
 	GateOpen         bool     `protobuf:"varint,40,opt,name=gate_open,json=gateOpen,proto3" json:"gate_open,omitempty"`
 	GateReason       string   `protobuf:"bytes,41,opt,name=gate_reason,json=gateReason,proto3" json:"gate_reason,omitempty"`     // why it is closed
@@ -361,6 +363,13 @@ func (x *NodeState) GetStartFailed() bool {
 		return x.StartFailed
 	}
 	return false
+}
+
+func (x *NodeState) GetFlushLsnAgeMs() int64 {
+	if x != nil {
+		return x.FlushLsnAgeMs
+	}
+	return 0
 }
 
 func (x *NodeState) GetGateOpen() bool {
@@ -5205,7 +5214,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\xab\x0f\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xd4\x0f\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -5230,7 +5239,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\bprogress\x18\x1c \x01(\v2\x15.kineshim.v1.ProgressR\bprogress\x12%\n" +
 	"\x0epostgres_major\x18\x1d \x01(\rR\rpostgresMajor\x12!\n" +
 	"\fupgrading_to\x18\x1e \x01(\rR\vupgradingTo\x12!\n" +
-	"\fstart_failed\x18\x1f \x01(\bR\vstartFailed\x12\x1b\n" +
+	"\fstart_failed\x18\x1f \x01(\bR\vstartFailed\x12'\n" +
+	"\x10flush_lsn_age_ms\x18  \x01(\x03R\rflushLsnAgeMs\x12\x1b\n" +
 	"\tgate_open\x18( \x01(\bR\bgateOpen\x12\x1f\n" +
 	"\vgate_reason\x18) \x01(\tR\n" +
 	"gateReason\x12!\n" +

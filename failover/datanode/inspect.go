@@ -27,7 +27,7 @@ func (n *Node) ObservePostgres(ctx context.Context) {
 		case err != nil:
 			s.ObservationFailed(began, now)
 		default:
-			s.Observed(obs, now)
+			s.Observed(obs, began, now)
 		}
 	})
 }

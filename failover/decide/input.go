@@ -229,6 +229,9 @@ type Peer struct {
 	SystemID uint64
 	// LSN is as in Local. On a standby it may be in the middle of a WAL record; ReplayLSN never is.
 	LSN, ReplayLSN record.LSN
+	// LSNOutdated: those positions may be from before the local PostgreSQL started. A node whose
+	// PostgreSQL hangs keeps reporting the last ones that it saw.
+	LSNOutdated bool
 	// CannotStart: the last start of its PostgreSQL failed, or it is void and keeps PostgreSQL stopped.
 	CannotStart bool
 	// DataComplete: its data directory is complete.

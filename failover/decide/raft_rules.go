@@ -121,7 +121,7 @@ var raftRules = []rule{
 		name: "hand-back",
 		when: func(in *Input) bool {
 			return in.Raft.Leads() && in.otherIsPrimary() && in.peerFresh() && in.Peer.SinceLeader &&
-				in.primaryReady() && in.takeOverBecause() == "" && !in.forces()
+				in.primaryReady() && in.takeOverBecause() == "" && !in.awaitsOtherWAL() && !in.forces()
 		},
 		do: func(in *Input) Step {
 			if in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther { // only the witness can reach it

@@ -50,7 +50,7 @@ func (in *Input) walComparable() bool {
 
 // hasAllOfOther reports whether the other node is in sync and is seen to have no more WAL.
 func (in *Input) hasAllOfOther() bool {
-	return in.Record.Promotable(in.Other) && in.walComparable() && in.Peer.LSN <= in.Local.LSN
+	return in.Record.Promotable(in.Other) && in.walComparable() && !in.Peer.LSNOutdated && in.Peer.LSN <= in.Local.LSN
 }
 
 // awaitsOtherWAL reports whether this leader delays its promotion until it learns the other node's
@@ -65,7 +65,8 @@ func (in *Input) awaitsOtherWAL() bool {
 	if reliedOn && starting {
 		return waited < startingWaits*in.Timing.RestartWait
 	}
-	return (starting || reliedOn && !in.peerFresh()) && waited < in.Timing.RestartWait
+	unknown := !in.peerFresh() || in.Peer.Role == Standby && in.Peer.LSNOutdated
+	return (starting || reliedOn && unknown) && waited < in.Timing.RestartWait
 }
 
 // AwaitsOther returns what delays this node's promotion after a restart; "" if nothing does.

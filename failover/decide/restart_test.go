@@ -143,6 +143,7 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 	starting := func(in *Input) { in.Peer.Role = Stopped }
 	solo := func(in *Input) { setRecord(in, soloRecord()) }
 	ahead := func(in *Input) { in.Peer.LSN, in.Peer.ReplayLSN = 1001, 1001 }
+	hangs := func(in *Input) { in.Peer.LSNOutdated = true }
 	pause := func(in *Input) { setRecord(in, paused(*in.Record)) }
 	for name, c := range map[string]struct {
 		set  []func(*Input)
@@ -157,6 +158,8 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"standby without data":      {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
 		"standby down":              {[]func(*Input){otherUnreachable}, waits},
 		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
+		"standby hangs":             {[]func(*Input){hangs}, waits},
+		"standby hangs too long":    {[]func(*Input){hangs, waited(timing.RestartWait)}, unverified},
 		"standby starting":          {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
 		"standby starting too long": {[]func(*Input){starting, waited(time.Minute)}, unverified},
 		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.CannotStart = true }}, unverified},
@@ -167,6 +170,7 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"paused, standby ahead":       {[]func(*Input){pause, ahead}, waits},
 		"paused, half a record ahead": {[]func(*Input){pause, func(in *Input) { in.Peer.LSN = 1001 }}, unverified},
 		"solo, standby down":          {[]func(*Input){solo, otherUnreachable}, ""},
+		"solo, standby hangs":         {[]func(*Input){solo, hangs}, ""},
 		"solo, standby starting":      {[]func(*Input){solo, starting}, waits},
 		"solo, standby ahead":         {[]func(*Input){solo, ahead}, record.NoteUnverified},
 	} {
@@ -192,6 +196,19 @@ func TestRestart_StandbyWaitsForThePrimary(t *testing.T) {
 	why := Decide(with(in, waited(timing.RestartWait))).Raft.Command.Why
 	if want := WhySilent + record.NoteUnverified + record.NoteProvisional; why != want {
 		t.Errorf("after the wait: %q, want %q", why, want)
+	}
+}
+
+// The wait counts from the election, so it would never end if the leadership moved back and forth.
+func TestRestart_StandbyKeepsTheLeadershipWhileItWaits(t *testing.T) {
+	in := leadingStandby()
+	in.Local.Unverified, in.Peer.Role, in.Peer.LSN, in.Peer.Relief = true, Standby, 900, true
+	in.Peer.LSNOutdated = true
+	if s := Decide(in).Raft; s.Action != None {
+		t.Fatalf("rule %q", s.Rule)
+	}
+	if c := Decide(with(in, waited(timing.RestartWait))).Raft.Command; !strings.Contains(c.Why, record.NoteUnverified) {
+		t.Errorf("after the wait: proposes %+v", c)
 	}
 }
 

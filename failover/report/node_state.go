@@ -27,7 +27,8 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 
 		PostgresMajor: uint32(node.Postgres.Major()), SystemId: l.SystemID, Timeline: l.Timeline,
 		FlushLsn: uint64(l.LSN), ReplayLsn: uint64(v.Postgres.Obs.ReplayLSN), Streaming: l.Streaming,
-		DataComplete: l.Role != decide.Absent && l.Role != decide.Broken, StartFailed: l.StartFailed,
+		FlushLsnAgeMs: lsnAgeMs(v),
+		DataComplete:  l.Role != decide.Absent && l.Role != decide.Broken, StartFailed: l.StartFailed,
 		Progress: Progress(v.Postgres.Progress), Rebuilt: v.Standby.Rebuilt, LostWrites: node.LostWrites.Summary(),
 
 		GateOpen: v.Admits || v.Draining(), GateReason: v.Plan.Closed, WriteTrouble: v.Primary.WriteTrouble,
@@ -62,6 +63,14 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		s.WitnessContactMs = age.Milliseconds()
 	}
 	return s
+}
+
+// lsnAgeMs returns the age of the reported WAL position, rounded up; -1 before the first observation.
+func lsnAgeMs(v *datanode.View) int64 {
+	if v.Postgres.ObsBegan.IsZero() {
+		return -1
+	}
+	return v.Now.Sub(v.Postgres.ObsBegan).Milliseconds() + 1
 }
 
 // integrity returns what is known about this node's copy of the data.

@@ -15,7 +15,7 @@ func (s *State) Input(env *Env) decide.Input {
 		Record: env.Record, Confirmed: env.Confirmed, Pairing: env.Pairing,
 		Raft:    s.Leadership.input(&env.Raft, &s.Setup, env.Now),
 		Local:   s.localInput(env),
-		Peer:    s.Peer.input(env.Now, s.Started, s.Leadership.Since),
+		Peer:    s.Peer.input(env.Now, s.Started, s.Leadership.Since, s.Postgres.UpSince),
 		Request: s.Requests.input(env.Now),
 		Delayed: s.delays.input(env.Now),
 	}

@@ -26,6 +26,9 @@ type Peer struct {
 	// CaughtUpAt is when this standby last had all the WAL that the primary reported.
 	CaughtUpAt time.Time
 
+	// lsnAt is a time at which its WAL is known to have ended at or before the position in Last; zero:
+	// there is none.
+	lsnAt time.Time
 	// notReadySince is when it first reported that its PostgreSQL is down; zero: it is up.
 	notReadySince time.Time
 	// lag is how far this standby is behind the primary.
@@ -45,6 +48,7 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 		return false, false
 	}
 	p.VIPConnections, m.VipConnections = m.VipConnections, nil // not part of the status
+	p.dateLSN(m, asked)
 	p.Last, p.At, p.Refused = m, now, false
 	if asked.IsZero() {
 		p.PushedAt = now
@@ -95,7 +99,18 @@ func (p *Peer) heardSince(t time.Time) bool {
 	return !t.IsZero() && (p.AskedAt.After(t) || p.PushedAt.Sub(t) > maxInTransit)
 }
 
-func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
+// dateLSN updates lsnAt for a message that is about to replace Last. Only a response proves a time,
+// since a pushed message may have been delayed. What it proves also holds for a greater position.
+func (p *Peer) dateLSN(m *pb.NodeState, asked time.Time) {
+	switch old := p.Last; {
+	case m.FlushLsnAgeMs >= 0 && !asked.IsZero():
+		p.lsnAt = asked.Add(-time.Duration(m.FlushLsnAgeMs) * time.Millisecond)
+	case m.Instance != old.GetInstance() || m.Timeline != old.GetTimeline() || m.FlushLsn < old.GetFlushLsn():
+		p.lsnAt = time.Time{}
+	}
+}
+
+func (p *Peer) input(now, started, leaderSince, postgresSince time.Time) decide.Peer {
 	m := p.Last
 	if m == nil {
 		return decide.Peer{Age: decide.Never, Silent: now.Sub(started), Refused: p.Refused}
@@ -105,6 +120,7 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 		SinceLeader: p.heardSince(leaderSince), NotReadyFor: Since(now, p.notReadySince),
 		Role: decide.Role(m.Role), Epoch: m.Epoch, Timeline: m.Timeline, SystemID: m.SystemId,
 		LSN: record.LSN(m.FlushLsn), ReplayLSN: record.LSN(m.ReplayLsn), Replay: m.ReplayTrouble,
+		LSNOutdated:  !p.lsnAt.After(postgresSince),
 		DataComplete: m.DataComplete, Streaming: m.Streaming, CannotStart: m.StartFailed || m.Void != "",
 		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving,
 		Unready: Reasons(m.TakeoverProblems), VIPsDown: p.vips.down,

@@ -63,6 +63,40 @@ func TestPeer_NotReadySinceFirstReport(t *testing.T) {
 	}
 }
 
+func TestPeer_LSNOutdated(t *testing.T) {
+	type message struct {
+		pushed bool
+		lsn    uint64
+		ageMs  int64
+	}
+	for name, c := range map[string]struct {
+		messages []message // all a second after the local PostgreSQL started
+		outdated bool
+	}{
+		"read after the start":         {[]message{{lsn: 5, ageMs: 999}}, false},
+		"read before the start":        {[]message{{lsn: 5, ageMs: 1001}}, true},
+		"never read":                   {[]message{{lsn: 5, ageMs: -1}}, true},
+		"from an older version":        {[]message{{lsn: 5}}, false},
+		"pushed":                       {[]message{{pushed: true, lsn: 5, ageMs: 1}}, true},
+		"pushed after a response":      {[]message{{lsn: 5, ageMs: 1}, {pushed: true, lsn: 5, ageMs: 1}}, false},
+		"a lower position pushed late": {[]message{{lsn: 5, ageMs: 1}, {pushed: true, lsn: 4, ageMs: 1}}, true},
+	} {
+		f := newFixture("a", recordtest.Paired())
+		f.PostgresStarted(f.Now)
+		f.wait(time.Second)
+		for _, m := range c.messages {
+			asked := f.Now
+			if m.pushed {
+				asked = time.Time{}
+			}
+			f.receive(&pb.NodeState{Node: "b", Role: "standby", FlushLsn: m.lsn, FlushLsnAgeMs: m.ageMs}, asked)
+		}
+		if got := f.input().Peer.LSNOutdated; got != c.outdated {
+			t.Errorf("%s: outdated is %v", name, got)
+		}
+	}
+}
+
 func TestPeer_FirstResponseToNewLeaderTriggersDecision(t *testing.T) {
 	f := newFixture("b", recordtest.Paired())
 	due := func(role string, asked time.Time) bool { return f.receive(&pb.NodeState{Node: "a", Role: role}, asked) }

@@ -33,9 +33,10 @@ type Postgres struct {
 	FailedStarts, dataFailures int
 	walMissing                 bool
 
-	// Obs is the last observation, made at ObsAt; zero after each start and promotion.
-	Obs   postgres.Observation
-	ObsAt time.Time
+	// Obs is the last observation, requested at ObsBegan and received at ObsAt; zero after each start
+	// and promotion.
+	Obs             postgres.Observation
+	ObsBegan, ObsAt time.Time
 	// Watermark shows whether a restart has cost WAL.
 	Watermark decide.Watermark
 	// ReplicaEpoch is the epoch in which this process began its in-memory replica; 0: it has none.
@@ -77,7 +78,9 @@ func (p *Postgres) StartFailed(err error) {
 
 func (p *Postgres) forgetFailedStarts() { p.FailedStarts, p.dataFailures, p.walMissing = 0, 0, false }
 
-func (p *Postgres) forgetObservation() { p.Obs, p.ObsAt = postgres.Observation{}, time.Time{} }
+func (p *Postgres) forgetObservation() {
+	p.Obs, p.ObsBegan, p.ObsAt = postgres.Observation{}, time.Time{}, time.Time{}
+}
 
 // Role returns the state of the local PostgreSQL.
 func (s *State) Role() decide.Role {
@@ -136,8 +139,8 @@ func (s *State) Cloned() {
 }
 
 // Observed takes an observation of PostgreSQL.
-func (s *State) Observed(obs postgres.Observation, now time.Time) {
-	s.Postgres.Obs, s.Postgres.ObsAt = obs, now
+func (s *State) Observed(obs postgres.Observation, began, now time.Time) {
+	s.Postgres.Obs, s.Postgres.ObsBegan, s.Postgres.ObsAt = obs, began, now
 	if obs.InRecovery {
 		s.Standby.Replay.note(obs, now)
 		s.Standby.noteStreaming(obs.WalReceiver, now)

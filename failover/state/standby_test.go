@@ -88,7 +88,7 @@ func streaming() *fixture {
 func (f *fixture) observeStreaming() {
 	receiver := postgres.WalReceiver{PID: 9, Status: "streaming", Timeline: 2}
 	for range 2 { // the same walreceiver twice
-		f.Observed(postgres.Observation{InRecovery: true, Timeline: 2, WalReceiver: receiver}, f.Now)
+		f.Observed(postgres.Observation{InRecovery: true, Timeline: 2, WalReceiver: receiver}, f.Now, f.Now)
 	}
 }
 

@@ -180,6 +180,8 @@ var mutants = []mutant{
 		inside(inDecide, "func (in *Input) standbyIsAhead() bool {", "return false")),
 	broken("restart-trusted", "a restarted node waits for the other one's WAL position",
 		byScenario("a standby with shortened WAL waits"), never(inState, "!pg.Watermark.Reached(in.LSN)")),
+	broken("outdated-position-trusted", "a position from before the restart doesn't verify a node's WAL",
+		byScenario("a primary with shortened WAL waits for a hung"), never(inState, "!p.lsnAt.After(postgresSince)")),
 	broken("tail-unchecked", "after an unverified promotion, the other node saves its writes before it is rebuilt",
 		byScenario("a late standby saves"), inside(inDecide, "func (in *Input) mayHoldLostWrites() bool {", "return false")),
 	broken("unreadable-tail-deleted", "a node that can't list such writes keeps its data directory",

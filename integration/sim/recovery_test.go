@@ -214,6 +214,17 @@ var recoveryScenarios = []scenario{
 		w.b.takesOver(20 * second)
 		w.require(w.check.forced == 0, "writes were lost")
 	}},
+	{"a primary with shortened WAL waits for a hung standby", func(w *world) {
+		w.shortenWALBehindHungStandby(w.timing.RestartWait / 2)
+		w.b.takesOver(20 * second)
+		w.require(w.check.forced == 0, "writes were lost")
+	}},
+	{"a standby that hangs for too long saves the writes that the primary lost", func(w *world) {
+		w.shortenWALBehindHungStandby(2 * w.timing.RestartWait)
+		w.await("an unverified promotion", 2*w.timing.RestartWait, func() bool { return w.check.unsaved != 0 })
+		w.await("b saves the writes", time.Minute, func() bool { return w.check.unsaved == 0 })
+		w.a.rearms()
+	}},
 	{"a standby with shortened WAL waits for the primary", func(w *world) {
 		w.blackout()
 		w.b.damage(shortenWAL)
@@ -299,6 +310,19 @@ func (w *world) primaryLosesWrites() {
 	on(w.a, w.w)
 	w.a.takesOver(10*second + w.timing.RestartWait)
 	w.require(w.check.unsaved != 0, "nothing was lost")
+}
+
+// shortenWALBehindHungStandby restarts a without a write that b's PostgreSQL received after it last
+// answered a query.
+func (w *world) shortenWALBehindHungStandby(hangs time.Duration) {
+	w.catch("b has not observed an acknowledged write", func() bool {
+		observed := w.b.process.agent.State().Postgres
+		return observed.Received() < w.b.pg.dir.lsn(w.wal[w.check.floor].depth)
+	})
+	w.b.suffer("freeze-postgres", hangs)
+	off(w.a)
+	w.a.damage(shortenWAL)
+	on(w.a)
 }
 
 // restartsProvisionally restores all power so that a begins a provisional epoch.

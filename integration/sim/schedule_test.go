@@ -98,7 +98,7 @@ func (s *scheduler) begin() (x, y int, add func(fault)) {
 
 func (s *scheduler) sequence(forces bool) {
 	x, y, add := s.begin()
-	switch n := s.r.IntN(10); {
+	switch n := s.r.IntN(11); {
 	case n == 0: // the data nodes are cut from each other, and the witness restarts
 		add(fault{kind: "cut", node: x, other: y, lasts: 2 * second})
 		add(fault{kind: "kill-mute", node: nodeW, at: 300*ms + s.upTo(1500*ms), lasts: 5*ms + s.upTo(100*ms)})
@@ -135,6 +135,10 @@ func (s *scheduler) sequence(forces bool) {
 		add(fault{kind: s.oneOf("isolate", "power"), node: x, at: 2*second + s.upTo(2*second), lasts: 15 * second})
 		add(fault{kind: "force", node: y, at: 4 * second, lasts: 10 * second})
 		add(fault{kind: "kill-postgres", node: x, at: 2*second + s.upTo(8*second)})
+	case n == 9: // one node's PostgreSQL hangs, and the other one restarts with less WAL
+		add(fault{kind: "freeze-postgres", node: y, lasts: second + s.upTo(15*second)})
+		add(fault{kind: "short-wal", node: x, at: s.upTo(second), lasts: ms + s.upTo(2*second)})
+		add(fault{kind: s.oneOf("freeze", "one-way", "lossy"), node: x, other: y, at: s.upTo(5 * second)})
 	default: // a process is paused between a request and its response
 		for range 4 {
 			add(fault{kind: s.oneOf("freeze", "suspend"), node: x, at: s.upTo(20 * second), lasts: s.upTo(3 * second)})

@@ -65,8 +65,9 @@ func (f Node) Following(timeline uint32) Node {
 	f.S.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: timeline}
 	f.S.Postgres.Up, f.S.Postgres.Table.Checked = true, true
 	receiver := postgres.WalReceiver{PID: 9, Status: "streaming", Timeline: timeline}
+	obs := postgres.Observation{InRecovery: true, Timeline: timeline, WalReceiver: receiver}
 	for range 2 { // the same walreceiver twice
-		f.S.Observed(postgres.Observation{InRecovery: true, Timeline: timeline, WalReceiver: receiver}, f.Now())
+		f.S.Observed(obs, f.Now(), f.Now())
 	}
 	return f
 }
