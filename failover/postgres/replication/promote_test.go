@@ -85,6 +85,7 @@ func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 	a.SQL(ctx, `CREATE TABLE lost (n int)`)
 	_, err := b.Freeze(ctx)
 	Check(t, "freeze", err)
+	a.SQL(ctx, `SELECT pg_switch_wal()`) // the tail spans two files
 	a.SQL(ctx, `SET synchronous_commit = local; INSERT INTO lost VALUES (1)`)
 	xid := a.Value(ctx, `SELECT xmin::text FROM lost`)
 	before := a.MustObserve(ctx).Timeline
@@ -103,6 +104,11 @@ func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 	Check(t, "replay", a.AwaitReplay(ctx, nil))
 	tail, err := a.FindTail(ctx)
 	Check(t, "find the tail", err)
+	// Preallocated WAL files have no header. With this many, one is likely to be listed first.
+	for i := range 300 {
+		name := filepath.Join(a.Dir.WALDir(), fmt.Sprintf("%08X%08X%08X", before, 1+i, 0))
+		Check(t, "preallocate", os.WriteFile(name, make([]byte, 8192), 0o644))
+	}
 	commits, err := a.ReadTailCommits(ctx, tail)
 	Check(t, "read the tail", err)
 	if fmt.Sprint(commits.XIDs) != "["+xid+"]" || commits.Applications {

@@ -63,29 +63,35 @@ func (s *Standby) ReadTailCommits(ctx context.Context, t postgres.Tail) (postgre
 	if t.End == t.Fork {
 		return postgres.TailCommits{}, nil
 	}
-	var databases struct {
-		Own    string
-		Others bool
+	var server struct {
+		OwnDatabase    string
+		OtherDatabases bool
+		SegmentBytes   uint64
 	}
 	const query = `SELECT json_build_object(
-		'own', (SELECT oid::text FROM pg_database WHERE datname = '` + postgres.Database + `'),
-		'others', EXISTS (SELECT FROM pg_database
+		'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
+		'ownDatabase', (SELECT oid::text FROM pg_database WHERE datname = '` + postgres.Database + `'),
+		'otherDatabases', EXISTS (SELECT FROM pg_database
 			WHERE NOT datistemplate AND datname NOT IN ('postgres', '` + postgres.Database + `')))`
 	err := s.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
-		_, err := pgsession.QueryJSON(ctx, conn, query, &databases)
+		_, err := pgsession.QueryJSON(ctx, conn, query, &server)
 		return err
 	})
 	if err != nil {
-		return postgres.TailCommits{}, fmt.Errorf("list databases: %w", err)
+		return postgres.TailCommits{}, fmt.Errorf("query the databases and the WAL segment size: %w", err)
 	}
-	scan := commitScan{database: databases.Own, inDatabase: map[string]bool{}}
-	cmd := s.runner.Command(syscall.SIGKILL, "pg_waldump", "--path", s.dir.WALDir(), "--timeline", fmt.Sprint(t.Timeline),
-		"--start", t.Fork.String(), "--end", t.End.String())
+	scan := commitScan{database: server.OwnDatabase, inDatabase: map[string]bool{}}
+	// Without file names, pg_waldump takes the segment size from an arbitrary file, and fails if that
+	// is a preallocated one, which has no header.
+	first := timelines.WALName(t.Timeline, t.Fork, server.SegmentBytes)
+	last := timelines.WALName(t.Timeline, t.End-1, server.SegmentBytes)
+	cmd := s.runner.Command(syscall.SIGKILL, "pg_waldump", "--path", s.dir.WALDir(),
+		"--start", t.Fork.String(), "--end", t.End.String(), first, last)
 	cmd.Stdout = &pgexec.Lines{OnLine: scan.read}
 	if err := s.runner.RunCommand(ctx, cmd, nil); err != nil {
 		return postgres.TailCommits{}, err
 	}
-	return postgres.TailCommits{XIDs: scan.xids, Applications: scan.elsewhere && databases.Others}, nil
+	return postgres.TailCommits{XIDs: scan.xids, Applications: scan.elsewhere && server.OtherDatabases}, nil
 }
 
 // commitScan collects the commits from pg_waldump's output.

@@ -115,6 +115,11 @@ func inTail(own []Span, fork record.LSN, timeline uint32, at, segment uint64) bo
 	return false
 }
 
+// WALName returns the name of the WAL file that contains a position.
+func WALName(timeline uint32, at record.LSN, segment uint64) string {
+	return fmt.Sprintf("%08X%08X%08X", timeline, uint64(at)>>32, uint64(uint32(at))/segment)
+}
+
 // parseWALName returns the timeline in a WAL file's name, and the position at which the file
 // begins.
 func parseWALName(name string, segment uint64) (timeline uint32, at uint64, ok bool) {
