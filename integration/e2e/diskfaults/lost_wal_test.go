@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -12,15 +14,19 @@ import (
 	"kineshim/proto"
 )
 
-// A solo primary may lose writes with its WAL. These tests are about what must hold even then.
+// A primary may lose writes with its WAL. These tests are about what must hold even then.
 
 const lostPrefix, lostKeys = "/registry/lost/", 20
 
-// writeDoomed writes keys outside the model. It returns the last revision, and a function that damages
-// the primary's WAL before the first of them.
-func (r *rig) writeDoomed(primary string) (last int64, damageWAL func()) {
+// settle leaves no scrub or checkpoint that could write the doomed keys' pages to disk.
+func (r *rig) settle(primary string) {
 	r.until("no scrub is left to evict the doomed pages", r.verify)
 	r.checkpoint(primary, cluster.Other(primary))
+}
+
+// writeDoomed writes keys outside the model, after settle. It returns the last revision, and a function
+// that damages the primary's WAL before the first of them.
+func (r *rig) writeDoomed(primary string) (last int64, damageWAL func()) {
 	file, offset := r.walPosition(primary)
 	rng := newRand(0, 0)
 	for i := range lostKeys {
@@ -54,12 +60,40 @@ func (r *rig) solo(primary string) {
 
 func hasLostWrites(s *proto.StatusResponse) bool { return cluster.Self(s).GetLostWrites() != "" }
 
+// The standby's last observation of its PostgreSQL is older than the writes that the primary loses.
+func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
+	begin(t, true)
+	r := armedRig(t)
+	r.spent = true
+	a := r.primary()
+	b := cluster.Other(a)
+	r.settle(a)
+	r.must(r.FreezePostgres(b))
+	r.must(r.Signal(b, "walreceiver", syscall.SIGCONT))
+	_, damageWAL := r.writeDoomed(a)
+	r.cutPower(a)
+	damageWAL()
+	r.must(r.Start(r.ctx, a))
+	r.untilStatus(a, a+" waits or serves", func(s *proto.StatusResponse) bool {
+		self := cluster.Self(s)
+		return self.GetGateOpen() || strings.Contains(self.GetGateReason(), "is waiting for "+b)
+	})
+
+	r.must(r.ThawNode(b))
+	r.armed()
+	if n := r.doomedKeys(a); n != lostKeys {
+		t.Errorf("%d of the %d last keys have survived", n, lostKeys)
+	}
+	r.compare(a, b)
+}
+
 func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 	begin(t, true)
 	r := armedRig(t)
 	r.spent = true
 	a := r.primary()
 	b := cluster.Other(a)
+	r.settle(a)
 	_, damageWAL := r.writeDoomed(a)
 	if n := r.doomedKeys(b); n != lostKeys {
 		t.Fatalf("the replica has %d of %d keys", n, lostKeys)
@@ -76,7 +110,10 @@ func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 	}
 
 	r.must(r.ThawNode(b))
-	r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)
+	saved := cluster.Self(r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)).GetLostWrites()
+	if !strings.HasPrefix(saved, fmt.Sprint(lostKeys, " committed changes")) {
+		t.Errorf("%d keys were lost, but %s", lostKeys, saved)
+	}
 	for _, primary := range []string{a, b} {
 		if primary == b {
 			r.must(r.Switchover(r.ctx, b))
@@ -97,6 +134,7 @@ func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
 	b := cluster.Other(a)
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)
+	r.settle(a)
 	last, damageWAL := r.writeDoomed(a)
 	r.awaitReplay(a, b)
 	damageWAL()
@@ -128,6 +166,7 @@ func TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby(t *testing.T) {
 	r.sql(a, kubernetes, "CREATE EXTENSION pg_prewarm")
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)
+	r.settle(a)
 	_, damageWAL := r.writeDoomed(a)
 	for range 3 { // the catalog is several times the size of shared_buffers
 		r.sql(a, kubernetes, "SELECT sum(pg_prewarm(oid)) FROM pg_class WHERE relnamespace = 'pg_catalog'::regnamespace "+
