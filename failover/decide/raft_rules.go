@@ -120,8 +120,9 @@ var raftRules = []rule{
 	{
 		name: "hand-back",
 		when: func(in *Input) bool {
+			wouldReturn := in.Peer.Relief && in.awaitsOtherWAL() // and each election restarts that wait
 			return in.Raft.Leads() && in.otherIsPrimary() && in.peerFresh() && in.Peer.SinceLeader &&
-				in.primaryReady() && in.takeOverBecause() == "" && !in.awaitsOtherWAL() && !in.forces()
+				in.primaryReady() && in.takeOverBecause() == "" && !wouldReturn && !in.forces()
 		},
 		do: func(in *Input) Step {
 			if in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther { // only the witness can reach it

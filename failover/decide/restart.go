@@ -17,7 +17,7 @@ import (
 //     provisional.go in package record.
 
 // startingWaits is how many times Timing.RestartWait a node waits for the other one while that is
-// reachable and still starting PostgreSQL, since crash recovery on a slow disk takes a while.
+// reachable and its PostgreSQL doesn't answer yet, since crash recovery on a slow disk takes a while.
 const startingWaits = 3
 
 // Watermark is the WAL position that a node must reach to be sure that a restart has cost it no
@@ -62,11 +62,11 @@ func (in *Input) awaitsOtherWAL() bool {
 	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
 	reliedOn := in.Record.Promotable(in.Other)
 	starting := in.peerFresh() && in.Peer.Role == Stopped && !in.Peer.CannotStart
-	if reliedOn && starting {
+	hangs := in.peerFresh() && in.Peer.Role == Standby && in.Peer.LSNOutdated
+	if reliedOn && (starting || hangs) {
 		return waited < startingWaits*in.Timing.RestartWait
 	}
-	unknown := !in.peerFresh() || in.Peer.Role == Standby && in.Peer.LSNOutdated
-	return (starting || reliedOn && unknown) && waited < in.Timing.RestartWait
+	return (starting || reliedOn && !in.peerFresh()) && waited < in.Timing.RestartWait
 }
 
 // AwaitsOther returns what delays this node's promotion after a restart; "" if nothing does.

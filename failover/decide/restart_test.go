@@ -158,8 +158,8 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"standby without data":      {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
 		"standby down":              {[]func(*Input){otherUnreachable}, waits},
 		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
-		"standby hangs":             {[]func(*Input){hangs}, waits},
-		"standby hangs too long":    {[]func(*Input){hangs, waited(timing.RestartWait)}, unverified},
+		"standby hangs":             {[]func(*Input){hangs, waited(timing.RestartWait)}, waits},
+		"standby hangs too long":    {[]func(*Input){hangs, waited(time.Minute)}, unverified},
 		"standby starting":          {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
 		"standby starting too long": {[]func(*Input){starting, waited(time.Minute)}, unverified},
 		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.CannotStart = true }}, unverified},
@@ -207,7 +207,7 @@ func TestRestart_StandbyKeepsTheLeadershipWhileItWaits(t *testing.T) {
 	if s := Decide(in).Raft; s.Action != None {
 		t.Fatalf("rule %q", s.Rule)
 	}
-	if c := Decide(with(in, waited(timing.RestartWait))).Raft.Command; !strings.Contains(c.Why, record.NoteUnverified) {
+	if c := Decide(with(in, waited(time.Minute))).Raft.Command; !strings.Contains(c.Why, record.NoteUnverified) {
 		t.Errorf("after the wait: proposes %+v", c)
 	}
 }

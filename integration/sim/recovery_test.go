@@ -220,8 +220,8 @@ var recoveryScenarios = []scenario{
 		w.require(w.check.forced == 0, "writes were lost")
 	}},
 	{"a standby that hangs for too long saves the writes that the primary lost", func(w *world) {
-		w.shortenWALBehindHungStandby(2 * w.timing.RestartWait)
-		w.await("an unverified promotion", 2*w.timing.RestartWait, func() bool { return w.check.unsaved != 0 })
+		w.shortenWALBehindHungStandby(4 * w.timing.RestartWait)
+		w.await("an unverified promotion", 4*w.timing.RestartWait, func() bool { return w.check.unsaved != 0 })
 		w.await("b saves the writes", time.Minute, func() bool { return w.check.unsaved == 0 })
 		w.a.rearms()
 	}},
