@@ -219,6 +219,8 @@ type Peer struct {
 	// Age is the time since its last message; Never if there was none. Silent is the same, but
 	// counts from this process's start if there was none.
 	Age, Silent time.Duration
+	// HeardFor is how long its messages have arrived without a silence.
+	HeardFor time.Duration
 	// SinceLeader: its last message is newer than this node's leadership.
 	SinceLeader bool
 	// Refused: its port refuses connections, so its process is dead and its machine alive.

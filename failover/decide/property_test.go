@@ -113,7 +113,7 @@ func randomInput(t *rapid.T) *Input {
 	}
 	in.Local.Unverified, in.Local.UpFor, in.Local.TailChecked = yes("unverified"), age("up"), yes("tail checked")
 	in.Local.SetupFailingFor, in.Raft.LeadsFor, in.Raft.WitnessHearsOther = age("setup"), age("leads"), yes("hears")
-	in.Peer.LSNOutdated = yes("outdated")
+	in.Peer.LSNOutdated, in.Peer.HeardFor = yes("outdated"), age("heard for")
 	scopes := rapid.SampledFrom([]scope.Scope{scope.None, scope.None, scope.None, scope.Applications, scope.Files,
 		scope.Keys})
 	in.Local.Disk.Damage, in.Peer.Disk.Damage = scopes.Draw(t, "damage"), scopes.Draw(t, "peer damage")

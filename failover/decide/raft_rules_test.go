@@ -247,6 +247,18 @@ var proposalCases = []ruleCase{
 		},
 	},
 	{
+		rule: "take-over", name: "the primary's voter is unreachable", in: leadingStandby, action: Propose,
+		kind: record.Promote, why: WhyLockedOut,
+		set: func(in *Input) { in.Raft.OtherSilent, in.Peer.HeardFor = voterLate+1, voterLate+1 },
+		not: map[string]func(*Input){
+			"it is only slow":                 func(in *Input) { in.Raft.OtherSilent = voterLate },
+			"the network has just come back":  func(in *Input) { in.Peer.HeardFor = time.Second },
+			"this node may have lost WAL":     func(in *Input) { in.Local.Unverified = true },
+			"it may lack acknowledged writes": func(in *Input) { setRecord(in, soloRecord()) },
+			"failover is paused":              func(in *Input) { setRecord(in, paused(*in.Record)) },
+		},
+	},
+	{
 		rule: "take-over", name: "the primary asks for it", in: leadingStandby, action: Propose, kind: record.Promote,
 		why: "asks to be relieved",
 		set: func(in *Input) { in.Peer.Relief = true },

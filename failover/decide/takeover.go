@@ -7,6 +7,7 @@ import "kineshim/internal/record"
 const (
 	WhyProcess    = "the primary's process is dead"
 	WhySilent     = "the primary is silent"
+	WhyLockedOut  = "the primary's Raft port is unreachable"
 	WhyRelief     = record.WhyRelieved
 	WhySwitchover = "switchover"
 	WhyMayLack    = "it may lack acknowledged writes"
@@ -22,7 +23,7 @@ func (in *Input) takeOverBecause() string {
 		in.Local.Disk.unfitToServe() != "" {
 		return ""
 	}
-	if in.awaitsOtherWAL() {
+	if in.awaitsOtherWAL() && !in.primaryLockedOut() {
 		return ""
 	}
 	gone := in.primaryGoneBecause()
@@ -43,6 +44,8 @@ func (in *Input) primaryGoneBecause() string {
 		return ""
 	case p.Age > in.Timing.Silence:
 		return WhySilent
+	case in.primaryLockedOut():
+		return WhyLockedOut
 	case !p.SinceLeader:
 		return ""
 	case p.Relief:
@@ -51,6 +54,17 @@ func (in *Input) primaryGoneBecause() string {
 		return "the primary's PostgreSQL is not running"
 	}
 	return ""
+}
+
+// primaryLockedOut reports whether the primary's messages arrive while its voter doesn't answer this
+// leader, as when a firewall blocks its incoming connections. It may never get the leadership back. A
+// node that may have less WAL first gives the witness time to pass the leadership on.
+func (in *Input) primaryLockedOut() bool {
+	patience := voterLate
+	if in.Local.Unverified {
+		patience = max(2*voterLate, in.Timing.RestartWait)
+	}
+	return in.Raft.OtherSilent > voterLate && in.Peer.HeardFor > patience
 }
 
 // notPromotableBecause returns why this node must not be promoted; "" if it may.

@@ -51,7 +51,7 @@ func decodeCause(why string) string {
 		return CauseSwitchover
 	case why == decide.WhyProcess:
 		return CauseProcess
-	case why == decide.WhySilent:
+	case why == decide.WhySilent, why == decide.WhyLockedOut:
 		return CauseSilence
 	case strings.Contains(why, "PostgreSQL"):
 		return CausePostgres

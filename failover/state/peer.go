@@ -26,6 +26,8 @@ type Peer struct {
 	// CaughtUpAt is when this standby last had all the WAL that the primary reported.
 	CaughtUpAt time.Time
 
+	// heardFrom is when its first message arrived after the last silence.
+	heardFrom time.Time
 	// lsnAt is a time at which its WAL is known to have ended at or before the position in Last; zero:
 	// there is none.
 	lsnAt time.Time
@@ -48,6 +50,9 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 		return false, false
 	}
 	p.VIPConnections, m.VipConnections = m.VipConnections, nil // not part of the status
+	if old == nil || now.Sub(p.At) > s.Timing.Silence {
+		p.heardFrom = now
+	}
 	p.dateLSN(m, asked)
 	p.Last, p.At, p.Refused = m, now, false
 	if asked.IsZero() {
@@ -116,7 +121,7 @@ func (p *Peer) input(now, started, leaderSince, postgresSince time.Time) decide.
 		return decide.Peer{Age: decide.Never, Silent: now.Sub(started), Refused: p.Refused}
 	}
 	in := decide.Peer{
-		Age: now.Sub(p.At), Silent: now.Sub(p.At), Refused: p.Refused,
+		Age: now.Sub(p.At), Silent: now.Sub(p.At), HeardFor: p.At.Sub(p.heardFrom), Refused: p.Refused,
 		SinceLeader: p.heardSince(leaderSince), NotReadyFor: Since(now, p.notReadySince),
 		Role: decide.Role(m.Role), Epoch: m.Epoch, Timeline: m.Timeline, SystemID: m.SystemId,
 		LSN: record.LSN(m.FlushLsn), ReplayLSN: record.LSN(m.ReplayLsn), Replay: m.ReplayTrouble,

@@ -20,6 +20,13 @@ func TestPeer_Silence(t *testing.T) {
 	if p := f.input().Peer; p.Age != time.Second || p.Silent != time.Second || p.Role != decide.Primary {
 		t.Errorf("a second after the last message: %+v", p)
 	}
+	for range 3 {
+		f.receive(&pb.NodeState{Node: "a", Role: "primary"}, time.Time{})
+		f.wait(ExchangeEvery)
+	}
+	if p := f.input().Peer; p.HeardFor != 2*ExchangeEvery {
+		t.Errorf("three messages after the silence: %+v", p)
+	}
 }
 
 func TestPeer_Roles(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
 	"kineshim/node/checks"
 	"kineshim/proto"
@@ -40,10 +41,7 @@ var networkRows = []Row{
 	// lost.
 	{"20b", "B's port for Raft out of reach, the rest of B is not",
 		"solo, and the status says where to look; A keeps serving when W is lost too", soloA, func(t *Trial) {
-			raft := fmt.Sprintf("tcp dport %d", t.Ports(t.B).Raft)
-			began := t.Do("block B's Raft port", func() error {
-				return t.Net.Cut(testnet.Cut{From: t.A, To: t.B, Only: raft}, testnet.Cut{From: t.W, To: t.B, Only: raft})
-			})
+			began := t.blockRaftPort(t.B)
 			t.Mode(t.A, "solo")
 			t.unarmedFor(t.A, "Raft port: run shimctl doctor, and check its firewall")
 			t.PauseAtMost(began, unnoticedAtMost)
@@ -54,6 +52,17 @@ var networkRows = []Row{
 			t.OnlyServes(t.A, severalLeases)
 			t.Repair()
 			t.armedWith(t.A)
+		}},
+	{"20c", "A's port for Raft out of reach after a power cut; B returns first",
+		"B can't return the leadership, and takes over; no write lost", "B", func(t *Trial) {
+			t.Fault("kill-node", t.A, t.B)
+			t.blockRaftPort(t.A)
+			t.Heal("kill-node", t.B)
+			t.isDown(t.B, "is waiting for "+t.A)
+			t.Heal("kill-node", t.A)
+			t.Serves(t.B)
+			t.Repair()
+			t.armedWith(t.B)
 		}},
 	// It lasts until the record no longer counts on the witness, and a little longer.
 	{"21", "{W} cut off from {A,B}", "full service", "A", func(t *Trial) {
@@ -125,4 +134,13 @@ func losesLargePackets(t *Trial) {
 	})
 	t.Repair()
 	t.armedWith(t.A)
+}
+
+// blockRaftPort drops what the other two members send to a node's Raft port, as its firewall would.
+func (t *Trial) blockRaftPort(node string) time.Time {
+	raft := fmt.Sprintf("tcp dport %d", t.Ports(node).Raft)
+	return t.Do("block the Raft port of "+node, func() error {
+		return t.Net.Cut(testnet.Cut{From: cluster.Other(node), To: node, Only: raft},
+			testnet.Cut{From: t.W, To: node, Only: raft})
+	})
 }

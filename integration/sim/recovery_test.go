@@ -207,6 +207,24 @@ var recoveryScenarios = []scenario{
 		on(w.a)
 		w.a.takesOver(time.Minute)
 	}},
+	{"no voter can reach the primary after a power cut, though its messages arrive", func(w *world) {
+		w.blackout()
+		w.cut([2]*machine{w.b, w.a}, [2]*machine{w.w, w.a})
+		on(w.b, w.w)
+		w.await("b leads", 20*second, w.b.leads)
+		on(w.a)
+		w.b.takesOver(10*second + 3*w.timing.RestartWait)
+	}},
+	{"only the witness can reach the primary after a power cut that shortens the standby's WAL", func(w *world) {
+		w.blackout()
+		w.b.damage(shortenWAL)
+		w.cut([2]*machine{w.b, w.a})
+		on(w.b, w.w)
+		w.await("b leads", 20*second, w.b.leads)
+		on(w.a)
+		w.a.takesOver(10*second + 3*w.timing.RestartWait)
+		w.require(w.check.unsaved == 0, "writes were lost")
+	}},
 	{"a primary with shortened WAL yields to the standby", func(w *world) {
 		w.blackout()
 		w.a.damage(shortenWAL)
