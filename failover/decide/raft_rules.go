@@ -120,9 +120,11 @@ var raftRules = []rule{
 	{
 		name: "hand-back",
 		when: func(in *Input) bool {
-			wouldReturn := in.Peer.Relief && in.awaitsOtherWAL() // and each election restarts that wait
+			// A primary that asks to be relieved would transfer the leadership again, and each election
+			// restarts the wait.
+			keepsWaiting := in.Peer.Relief && in.awaitsOtherWAL()
 			return in.Raft.Leads() && in.otherIsPrimary() && in.peerFresh() && in.Peer.SinceLeader &&
-				in.primaryReady() && in.takeOverBecause() == "" && !wouldReturn && !in.forces()
+				in.primaryReady() && in.takeOverBecause() == "" && !keepsWaiting && !in.forces()
 		},
 		do: func(in *Input) Step {
 			if in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther { // only the witness can reach it
