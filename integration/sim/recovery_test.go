@@ -188,6 +188,19 @@ var recoveryScenarios = []scenario{
 		off(w.a)
 		w.b.takesOver(25 * second)
 	}},
+	{"the only electable node's disk stalls, and recovers during its campaign", func(w *world) {
+		w.loseWitness()
+		endStall := w.a.slowDisk(10 * second)
+		w.a.setPaused(true, 0)
+		defer w.a.setPaused(false, 10*second)
+		w.sleep(ms)
+		heal := w.cutBetween(w.a, w.b)
+		w.sleep(35 * second)
+		endStall()
+		w.sleep(50 * second) // for the write in progress, and the next test of the disk
+		heal()
+		w.await("a leads", 15*second, w.a.leads)
+	}},
 	{"a standby that may not take over gives the leadership back", func(w *world) {
 		w.cutBetween(w.a, w.b)
 		w.await("a is solo", 5*second, w.solo)

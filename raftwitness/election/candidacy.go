@@ -55,6 +55,8 @@ type candidacy struct {
 	votedAt  time.Duration
 	// restarts counts the restarts of the election timer.
 	restarts int
+	// longestExtra is the most by which a running election timer may have been extended.
+	longestExtra time.Duration
 }
 
 func (c *candidacy) decide(term uint64) {
@@ -209,6 +211,14 @@ func (v *Voter) setTimeoutAtLeast(extra time.Duration, restart bool) {
 	c := &v.candidacy
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	candidate := v.raft.State() == raft.Candidate
+	// A timer that was set during a stall of the disk would run for minutes after its end.
+	if candidate && c.longestExtra > 2*max(extra, ownVoteTime) && !restart {
+		extra, restart = max(extra, ownVoteTime), true
+	}
+	if restart || !candidate || extra > c.longestExtra {
+		c.longestExtra = extra
+	}
 	c.restarts++
 	// Raft restarts the timer only for a timeout that differs from the one that it was started with.
 	if err := v.raft.extendElection(extra+time.Duration(c.restarts%1000), restart); err != nil {
