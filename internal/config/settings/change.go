@@ -40,7 +40,7 @@ type Change struct {
 func (s *Server) Change(ctx context.Context, c Change) (changed, members []string, err error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	s.sync(ctx, true) // so that the change is compared with the newest settings
+	others := s.sync(ctx, true) // so that the change is compared with the newest settings
 	before := s.Store.Snapshot()
 	if c.Compute != nil {
 		if c, err = c.Compute(before); err != nil {
@@ -61,9 +61,9 @@ func (s *Server) Change(ctx context.Context, c Change) (changed, members []strin
 		if err := s.submit(ctx, proposal, c.Restored); err != nil {
 			return nil, nil, err
 		}
-		s.sync(ctx, true)
+		others = s.sync(ctx, true)
 	}
-	return slices.Sorted(maps.Keys(proposal)), s.outcome(), nil
+	return slices.Sorted(maps.Keys(proposal)), s.outcome(others), nil
 }
 
 // IsRestored reports whether a proposed section comes from a backup.
@@ -217,7 +217,7 @@ func (s *Server) commit(ctx context.Context, proposal map[string]section) error 
 }
 
 // outcome says for each member whether it has the settings.
-func (s *Server) outcome() []string {
+func (s *Server) outcome(others []exchanged) []string {
 	orUpToDate := func(problems []string) []string {
 		if len(problems) == 0 {
 			return []string{"up to date"}
@@ -225,8 +225,8 @@ func (s *Server) outcome() []string {
 		return problems
 	}
 	all := prefixed(s.Name, orUpToDate(s.Warnings()))
-	for _, m := range s.Network.OtherVoters() {
-		p := s.peer(m)
+	for _, o := range others {
+		m, p := o.member, o.peer
 		lines := []string{"unreachable; it gets the settings when it is back"}
 		if p.err == nil || p.tooOld() {
 			lines = orUpToDate(s.problems(m, p))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 )
 
 // message is a request from a data node, or the reply to it. Members of different versions exchange
@@ -35,6 +36,10 @@ type Member struct {
 	Warnings func() []string
 	// Provided, if not nil, lists the settings in effect that the other data node needs too. It must not block.
 	Provided func() []string
+
+	// accepting is held from storing another member's sections until they are in effect, so that no reply
+	// claims them earlier.
+	accepting sync.Mutex
 }
 
 func (m *Member) provided() []string {
@@ -70,6 +75,8 @@ func (m *Member) answer(request []byte, handle func(context.Context, message) (m
 
 // accept stores and applies the sections that are newer than this member's.
 func (m *Member) accept(ctx context.Context, sections map[string]section) error {
+	m.accepting.Lock()
+	defer m.accepting.Unlock()
 	changed, err := m.Store.merge(sections)
 	if changed {
 		m.apply(ctx)

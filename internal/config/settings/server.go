@@ -84,25 +84,37 @@ func (s *Server) Run(ctx context.Context) {
 	}
 }
 
-// sync exchanges settings with the members that are due, or with all.
-func (s *Server) sync(ctx context.Context, all bool) {
+// exchanged is the outcome of an exchange with a member.
+type exchanged struct {
+	member record.Member
+	peer
+}
+
+// sync exchanges settings with the members that are due, or with all. Its results are its own, whereas
+// a concurrent exchange may leave an older one in s.peers.
+func (s *Server) sync(ctx context.Context, all bool) []exchanged {
+	voters := s.Network.OtherVoters()
+	results := make([]exchanged, len(voters))
 	var wg sync.WaitGroup
-	for _, m := range s.Network.OtherVoters() {
+	for i, m := range voters {
 		p := s.peer(m)
+		results[i] = exchanged{m, p}
 		unreachable := p.err != nil && !p.tooOld()
 		if all || unreachable || time.Since(p.at) >= pollEvery || !reflect.DeepEqual(p.sent, s.describe(m)) {
-			wg.Go(func() { s.syncWith(ctx, m) })
+			wg.Go(func() { results[i].peer = s.syncWith(ctx, m) })
 		}
 	}
 	wg.Wait()
+	return results
 }
 
-func (s *Server) syncWith(ctx context.Context, m record.Member) {
+func (s *Server) syncWith(ctx context.Context, m record.Member) peer {
 	// The first exchange may only reveal what the member lacks.
 	p := s.exchange(ctx, m, message{})
 	if p.err == nil && p.reply.Error == "" && len(s.sharedWith(m).newerThan(p.reply.Versions)) > 0 {
-		s.exchange(ctx, m, message{})
+		p = s.exchange(ctx, m, message{})
 	}
+	return p
 }
 
 // sharedWith returns the settings that the member may have.

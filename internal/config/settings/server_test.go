@@ -9,7 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"kineshim/internal/config"
 	"kineshim/internal/record"
@@ -139,6 +142,33 @@ func TestChange_ReachesEachMemberWithItsSecrets(t *testing.T) {
 	s.set("a", applications, "2", "alarms")
 	s.expect("a b", "password 2")
 	s.expect("w")
+}
+
+// The members also exchange settings by themselves, so a change may meet one that is still applying it.
+func TestChange_WaitsUntilTheOtherServerHasAppliedIt(t *testing.T) {
+	s := newSite(t)
+	a, b := s.members["a"], s.members["b"]
+	var appliedOnA, appliedOnB atomic.Bool
+	provides := func(applied *atomic.Bool) func() []string {
+		return func() []string { return map[bool][]string{true: {"shop"}}[applied.Load()] }
+	}
+	a.Provided, b.Provided = provides(&appliedOnA), provides(&appliedOnB)
+	var background sync.WaitGroup
+	defer background.Wait()
+	applying := make(chan struct{})
+	a.Apply = func(context.Context) {
+		appliedOnA.Store(true)
+		background.Go(func() { b.sync(t.Context(), true) })
+		<-applying
+	}
+	b.Apply = func(context.Context) {
+		close(applying)
+		time.Sleep(50 * time.Millisecond) // synctest can't wait for a mutex
+		appliedOnB.Store(true)
+	}
+	if members := s.set("a", applications, "1"); !slices.Contains(members, "b: up to date") {
+		t.Errorf("outcome: %q", members)
+	}
 }
 
 func TestSync_ConvergesAfterMissedChangesAndFailover(t *testing.T) {
