@@ -150,6 +150,7 @@ func (s server) Start(ctx context.Context, _ func(postgres.Progress)) error {
 		case d.damage == badControlFile:
 			return errDamaged
 		}
+		s.db.dir.newestTimeline = s.db.dir.timeline // see timelines.Store.RemoveUnentered
 		s.db.start()
 		return nil
 	})

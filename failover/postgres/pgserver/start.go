@@ -102,6 +102,11 @@ func (s *Server) start(ctx context.Context, report postgres.Reporter) (err error
 	}
 	_, noLabel := os.Stat(filepath.Join(s.Config.DataDir, "backup_label")) // a clone or a rewind leaves one
 	crashed := noLabel != nil && !strings.HasPrefix(d.ControlState, "shut down")
+	if noLabel != nil {
+		if err := s.History.RemoveUnentered(d); err != nil {
+			return fmt.Errorf("remove the history of timelines without WAL: %w", err)
+		}
+	}
 	c, err := s.startPostmaster()
 	if err != nil {
 		return err

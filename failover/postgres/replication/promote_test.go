@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -75,6 +76,39 @@ func TestPromote_SurvivesTerminatedSession(t *testing.T) {
 	Check(t, "read the marker", err)
 	if o := a.MustObserve(ctx); o.InRecovery || marker.Timeline != o.Timeline {
 		t.Errorf("marker %+v, observation %+v", marker, o)
+	}
+}
+
+// An attempt to follow fetches the history of the primary's timeline, although it fails.
+func TestStart_ReplaysDivergedWALAfterAnAttemptToFollow(t *testing.T) {
+	for name, stop := range map[string]func(*Node, context.Context) error{
+		"crash": (*Node).StopImmediate, "shutdown": (*Node).StopFast,
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx := Context(t)
+			a, b := Pair(t, ctx)
+			a.SQL(ctx, `CREATE TABLE lost (n int)`)
+			_, err := b.Freeze(ctx)
+			Check(t, "freeze", err)
+			a.SQL(ctx, `SET synchronous_commit = local; INSERT INTO lost VALUES (1)`)
+			Check(t, "stop", a.StopImmediate(ctx))
+			b.MakePrimary(ctx, 2)
+
+			Check(t, "start", a.Start(ctx, nil))
+			Check(t, "replay", a.AwaitReplay(ctx, nil))
+			Check(t, "follow", a.Follow(ctx))
+			history := a.History.HistoryPath(b.MustObserve(ctx).Timeline)
+			testenv.Until(t, "a has fetched the history", func() bool {
+				_, err := os.Stat(history)
+				return err == nil
+			})
+			Check(t, "stop", stop(a, ctx))
+			Check(t, "restart", a.Start(ctx, nil))
+			Check(t, "replay", a.AwaitReplay(ctx, nil))
+			if rows := a.Value(ctx, `SELECT count(*) FROM lost`); rows != "1" {
+				t.Errorf("%s rows, want the one that only a has", rows)
+			}
+		})
 	}
 }
 

@@ -162,6 +162,11 @@ func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
 // Pages that are newer than the remaining WAL make the primary's data inconsistent.
 func TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby(t *testing.T) {
 	begin(t, true)
+	t.Run("undisturbed", func(t *testing.T) { sparesStandby(t, false) })
+	t.Run("power cut before the verdict", func(t *testing.T) { sparesStandby(t, true) })
+}
+
+func sparesStandby(t *testing.T, powerCut bool) {
 	r, a, b := remedyRig(t)
 	r.sql(a, kubernetes, "CREATE EXTENSION pg_prewarm")
 	r.must(r.KillNode(cluster.Witness))
@@ -176,7 +181,10 @@ func TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby(t *testing.T) {
 	damageWAL()
 	r.must(r.KillPostgres(a))
 	r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)
-	r.must(r.Start(r.ctx, cluster.Witness))
+	if powerCut {
+		r.cutPower(a, b)
+	}
+	r.must(r.StartAll(r.ctx))
 
 	r.forceAsAdvised(b)
 	r.armed()
