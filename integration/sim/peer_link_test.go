@@ -108,6 +108,15 @@ func (l peerLink) Switchover(
 	})
 }
 
+func (l peerLink) Replace(
+	ctx context.Context, in *pb.ReplaceRequest, _ ...grpc.CallOption,
+) (*pb.ReplaceResponse, error) {
+	return call(ctx, l, func(to *process, s control.PeerServer) (*pb.ReplaceResponse, error) {
+		s.Enroller = to.control.Enroller
+		return s.Replace(ctx, in)
+	})
+}
+
 func (l peerLink) SetPaused(
 	ctx context.Context, in *pb.SetPausedRequest, _ ...grpc.CallOption,
 ) (*pb.SetPausedResponse, error) {
