@@ -18,6 +18,15 @@ var statusScenarios = []scenario{
 		w.sleep(5 * second)
 		w.b.shows("b may lack acknowledged writes (the witness has", "is armed")
 	}},
+	{"the status names the way out if a solo primary doesn't start", func(w *world) {
+		w.loseWitness()
+		off(w.a)
+		w.a.damage(func(_ *world, d *dataDir) { d.damage = badControlFile })
+		on(w.a)
+		w.sleep(5 * second)
+		w.b.shows("on b run shimctl promote b --force", "is armed")
+		w.a.change(func() { w.a.pg.dir.damage = intact })
+	}},
 	{"the status names an idle witness's read-only disk", func(w *world) {
 		w.w.suffer("read-only", forever)
 		w.sleep(noticeWithin)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/damage/scope"
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 )
@@ -104,6 +105,9 @@ func (v view) outageAdvice() (out []string) {
 			"only if both others are permanently lost: shimctl serve --alone (first shows what would be lost)")
 	}
 	inSync := v.GetInSync()
+	if len(inSync) == 1 {
+		out = append(out, v.unstartableAdvice(inSync[0])...)
+	}
 	if len(inSync) == 0 || slices.ContainsFunc(inSync, func(name string) bool { return v.Member(name).GetReachable() }) {
 		return out // a failover or a start will follow
 	}
@@ -116,6 +120,26 @@ func (v view) outageAdvice() (out []string) {
 		}
 	}
 	return out
+}
+
+// unstartableAdvice is for a solo primary whose PostgreSQL fails to start. Known damage has its own advice.
+func (v view) unstartableAdvice(name string) []string {
+	primary, standby := v.Member(name), v.Member(v.OtherData(name))
+	if !primary.GetReachable() || !primary.GetState().GetStartFailed() || damageOf(primary) > scope.Applications ||
+		!standby.GetReachable() || !standby.GetState().GetDataComplete() {
+		return nil
+	}
+	return []string{
+		fmt.Sprintf("fix what keeps PostgreSQL on %s from starting: only this node is guaranteed to have every "+
+			"acknowledged write", name),
+		"only if that is impossible: " + forceInstead(name, standby.GetName()),
+	}
+}
+
+// forceInstead is the remedy that replaces a running primary with a standby that isn't in sync.
+func forceInstead(primary, standby string) string {
+	return fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
+		"(first shows what would be lost)", primary, standby)
 }
 
 func (v view) writes() health.Condition {

@@ -175,8 +175,7 @@ func restoreKeys(primary string) string {
 // choicesWithoutGoodCopy is for a primary whose own databases are damaged. Each may lose writes.
 func choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
 	p, s := primary.GetName(), standby.GetName()
-	force := fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
-		"(first shows what would be lost)", p, s)
+	force := forceInstead(p, s)
 	backup := "or use the backup: "
 	switch {
 	case damageOf(standby) > scope.Applications:
