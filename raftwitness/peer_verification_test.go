@@ -149,6 +149,7 @@ func TestRefusalByAWipedWitnessIsExplained(t *testing.T) {
 	c.introduced()
 	n, server := c.node("a"), c.ids["w"].ServerID
 	blank := c.node("w").claim()
+	c.stop("w") // or its next connection would clear the refusal
 	verifier{n}.Refused(server, transport.Reply{
 		Server: server, Error: `"a-2" is not a voter of this cluster`, Claim: blank,
 	})
