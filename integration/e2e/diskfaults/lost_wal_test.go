@@ -163,7 +163,7 @@ func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
 func TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby(t *testing.T) {
 	begin(t, true)
 	t.Run("undisturbed", func(t *testing.T) { sparesStandby(t, false) })
-	t.Run("power cut before the verdict", func(t *testing.T) { sparesStandby(t, true) })
+	t.Run("with a power cut", func(t *testing.T) { sparesStandby(t, true) })
 }
 
 func sparesStandby(t *testing.T, powerCut bool) {
@@ -180,7 +180,10 @@ func sparesStandby(t *testing.T, powerCut bool) {
 	r.awaitReplay(a, b)
 	damageWAL()
 	r.must(r.KillPostgres(a))
-	r.untilStatus(b, b+" has saved the lost writes", hasLostWrites)
+	// The primary may find the damage before it serves, and then the standby has nothing to save.
+	r.untilStatus(b, b+" has saved the lost writes, or "+a+" is damaged", func(s *proto.StatusResponse) bool {
+		return hasLostWrites(s) || s.Member(r.Name(a)).GetState().GetDataDamaged()
+	})
 	if powerCut {
 		r.cutPower(a, b)
 	}
