@@ -36,9 +36,15 @@ func (w *Watermark) Note(in *Input) {
 	case l.Role == Primary && l.LSN != 0, l.Role == Standby && (w.Reached(l.LSN) || in.hasAllOfOther()):
 		*w = Watermark{true, l.LSN}
 	// The primary's position may be lower after a rewind, or with a new database.
-	case l.Role == Standby && l.Streaming && in.PeerServes() && in.Peer.LSN != 0 && !w.Reached(in.Peer.LSN):
+	case l.Role == Standby && l.Streaming && in.knowsPrimaryLSN() && !w.Reached(in.Peer.LSN):
 		*w = Watermark{true, in.Peer.LSN}
 	}
+}
+
+// knowsPrimaryLSN reports whether the primary's position includes all that this node had before its
+// PostgreSQL started.
+func (in *Input) knowsPrimaryLSN() bool {
+	return in.PeerServes() && in.Peer.LSN != 0 && !in.Peer.LSNOutdated
 }
 
 // walComparable reports whether both nodes' PostgreSQL are in recovery on the same timeline, so

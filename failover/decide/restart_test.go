@@ -273,6 +273,11 @@ func TestWatermark(t *testing.T) {
 	if note(500, 1000, false); w.Reached(1 << 40) {
 		t.Error("known before it streams")
 	}
+	in.Peer.LSNOutdated = true
+	if note(500, 400, true); w.Reached(1 << 40) {
+		t.Error("known from a position that the primary read before the restart")
+	}
+	in.Peer.LSNOutdated = false
 	note(500, 1000, true)
 	note(600, 2000, true)
 	expect("while it catches up, the first position counts", 1000)
