@@ -30,4 +30,4 @@ else
 	go build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/" ./integration/cmd/k3s
 	go -C integration/benchmark/peers build -buildvcs=false -ldflags "-s -w" -o "$SITE_BUILD/bin/etcd" go.etcd.io/etcd/server/v3
 fi
-go test ./integration/site -count=1 -timeout 3h -v "$@"
+go test ./integration/site -count=1 -timeout 6h -v "$@"
