@@ -135,6 +135,16 @@ func (p *pool) armedRig(t *testing.T) *rig {
 	return r
 }
 
+// spentRig returns an armed cluster that is not passed on, with its primary and its standby.
+func spentRig(t *testing.T) (r *rig, primary, standby string) { return armedRig(t).spend() }
+
+// spend keeps the cluster from being passed on.
+func (r *rig) spend() (_ *rig, primary, standby string) {
+	r.spent = true
+	primary = r.primary()
+	return r, primary, cluster.Other(primary)
+}
+
 // clusterDir returns a directory with a short path that PostgreSQL's user may enter.
 func clusterDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/tmp", "kineshim-")

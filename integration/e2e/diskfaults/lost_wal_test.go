@@ -63,10 +63,7 @@ func hasLostWrites(s *proto.StatusResponse) bool { return cluster.Self(s).GetLos
 // The standby's last observation of its PostgreSQL is older than the writes that the primary loses.
 func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
 	begin(t, true)
-	r := armedRig(t)
-	r.spent = true
-	a := r.primary()
-	b := cluster.Other(a)
+	r, a, b := spentRig(t)
 	r.settle(a)
 	r.must(r.FreezePostgres(b))
 	r.must(r.Signal(b, "walreceiver", syscall.SIGCONT))
@@ -89,10 +86,7 @@ func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
 
 func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 	begin(t, true)
-	r := armedRig(t)
-	r.spent = true
-	a := r.primary()
-	b := cluster.Other(a)
+	r, a, b := spentRig(t)
 	r.settle(a)
 	_, damageWAL := r.writeDoomed(a)
 	if n := r.doomedKeys(b); n != lostKeys {
@@ -128,10 +122,7 @@ func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 
 func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
 	begin(t, true)
-	r := armedRig(t)
-	r.spent = true
-	a := r.primary()
-	b := cluster.Other(a)
+	r, a, b := spentRig(t)
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)
 	r.settle(a)

@@ -57,10 +57,7 @@ func isDamaged(s *proto.StatusResponse) bool { return cluster.Self(s).GetDataDam
 
 func TestOnlyCopy_WrongKeysAreServedOnlyAfterAcceptLoss(t *testing.T) {
 	begin(t, true)
-	r := armedRig(t)
-	r.spent = true
-	a := r.primary()
-	b := cluster.Other(a)
+	r, a, b := spentRig(t)
 	damagePage := r.settledPage(a, heap)
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)
@@ -174,10 +171,7 @@ func (r *rig) forgetFreeSpace(primary string) {
 
 func TestStandbyWithoutData_ClonesDamagedPrimaryOnce(t *testing.T) {
 	begin(t, true)
-	r := armedRig(t)
-	r.spent = true
-	a := r.primary()
-	b := cluster.Other(a)
+	r, a, b := spentRig(t)
 	damagePage := r.settledPage(a, heap)
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)

@@ -18,10 +18,7 @@ import (
 
 // remedyRig returns a cluster for one test, its primary and its standby.
 func remedyRig(t *testing.T) (r *rig, primary, standby string) {
-	r = newRig(t, clusterDir(t))
-	r.spent = true
-	primary = r.primary()
-	return r, primary, cluster.Other(primary)
+	return newRig(t, clusterDir(t)).spend()
 }
 
 // shimctl runs a command on a node, with the given answer to its question.
