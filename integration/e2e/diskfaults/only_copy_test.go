@@ -62,7 +62,8 @@ func TestOnlyCopy_WrongKeysAreServedOnlyAfterAcceptLoss(t *testing.T) {
 	r.must(r.Stop(r.ctx, b))
 	r.solo(a)
 	last := r.put(a, "solo", "only on the primary")
-	r.sql(a, kubernetes, "CHECKPOINT") // so that replay doesn't repair the page
+	// Replay must not repair the page. If the new row is on it, setting its hint bits logs the whole page.
+	r.sql(a, kubernetes, "VACUUM (FREEZE) kine", "CHECKPOINT")
 	epoch := r.status(a).GetEpoch()
 	r.must(r.Stop(r.ctx, a))
 	file := damagePage(a, zeroed, pageBytes)
