@@ -19,9 +19,10 @@ const logAtMost = 16 << 20
 // JSON, for a violated guarantee.
 var alarms = []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", `"level":"ERROR"`}
 
-// excused are errors that a fault explains: a voter with a broken disk.
+// excused are errors that a fault explains: a member with a broken disk.
 var excused = []string{
-	"the disk is not writable", "the disk is still not writable", "its disk is not writable", "input/output error",
+	"the disk is not writable", "the disk is still not writable", "its disk is not writable",
+	"input/output error", "Input/output error", // Go's spelling, and PostgreSQL's
 }
 
 // logs is how far each log has been read, in bytes.

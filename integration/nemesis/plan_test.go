@@ -118,6 +118,11 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 	write(`{"level":"INFO","msg":"gate closed"}` + "\n" +
 		`{"level":"ERROR","msg":"the disk is not writable: this voter cannot vote"}` + "\n")
 	expect(0)
+	const damaged = `{"level":"ERROR","msg":"this node's data is damaged: check the disk","found":"ERROR: `
+	write(damaged + `could not read block 8: Input/output error (SQLSTATE 58030)"}` + "\n")
+	expect(0)
+	write(damaged + `invalid page in block 8 (SQLSTATE XX001)"}` + "\n")
+	expect(1)
 	write(`{"level":"ERROR","msg":"command refused"}` + "\nWARNING: DATA RACE\n")
 	expect(2)
 	expect(0)
