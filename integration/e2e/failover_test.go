@@ -3,8 +3,6 @@ package e2e
 import (
 	"context"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -96,7 +94,7 @@ func TestQuickRows_OnLoopback(t *testing.T) {
 	testenv.Cluster(t, "cluster-test")
 	buildOnce(t.Context(), t)
 	l := lab.Lab{Options: lab.Options{Binaries: shared.binaries, Loopback: true, Engine: engine(), Hold: hold,
-		Out: io.Discard, KeepDir: filepath.Join(os.TempDir(), "kineshim-failed")}}
+		Out: io.Discard, KeepDir: cluster.EvidenceDir()}}
 	t.Cleanup(func() { must(t, l.Close()) })
 	for _, row := range lab.LoopbackRows(testnet.Supported() == nil) {
 		t.Run("row"+row.Number, func(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -217,7 +216,7 @@ func newAPIRig(t *testing.T) *Rig {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			dir := filepath.Join(os.TempDir(), "kineshim-api")
+			dir := filepath.Join(cluster.EvidenceDir(), t.Name())
 			t.Log("logs are kept in", dir, r.Keep(dir))
 		}
 		if err := r.Close(); err != nil {

@@ -43,6 +43,10 @@ func (c *Cluster) Keep(dir string) error {
 // evidenceTail is how much of each log Evidence shows, in bytes.
 const evidenceTail = 6000
 
+// EvidenceDir returns where failed tests keep their logs. scripts/in-memory.sh leaves it on the disk,
+// and discards whatever else a test creates in /tmp.
+func EvidenceDir() string { return filepath.Join(os.TempDir(), "kineshim-failed") }
+
 // Evidence saves the logs of a failed test, and returns their tails and the name of the directory.
 func (c *Cluster) Evidence(test string) string {
 	var out strings.Builder
@@ -51,7 +55,7 @@ func (c *Cluster) Evidence(test string) string {
 			fmt.Fprintf(&out, "log tail of %s:\n%s\n", node, b[max(0, len(b)-evidenceTail):])
 		}
 	}
-	dir := filepath.Join(os.TempDir(), "kineshim-failed", strings.ReplaceAll(test, "/", "-")+time.Now().Format("-150405"))
+	dir := filepath.Join(EvidenceDir(), strings.ReplaceAll(test, "/", "-")+time.Now().Format("-150405"))
 	if err := c.Keep(dir); err != nil {
 		fmt.Fprintf(&out, "keep logs: %v\n", err)
 	}
