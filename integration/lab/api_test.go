@@ -15,7 +15,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -216,7 +215,7 @@ func newAPIRig(t *testing.T) *Rig {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			dir := filepath.Join(cluster.EvidenceDir(), t.Name())
+			dir := cluster.EvidenceDirFor(t.Name())
 			t.Log("logs are kept in", dir, r.Keep(dir))
 		}
 		if err := r.Close(); err != nil {

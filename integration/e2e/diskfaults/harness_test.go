@@ -215,7 +215,7 @@ func (r *rig) keepEvidence() {
 			r.t.Logf("the status at %s: primary %s, %s; %q", node, s.GetPrimary(), s.GetMode(), statusText(s))
 		}
 	}
-	dir := filepath.Join(cluster.EvidenceDir(), filepath.Base(r.t.Name())+time.Now().Format("-150405"))
+	dir := cluster.EvidenceDirFor(r.t.Name())
 	r.t.Logf("the cluster was used by %v; its logs and requests are kept in %s", r.tests, dir)
 	if err := r.Keep(dir); err != nil {
 		r.t.Logf("keep logs: %v", err)

@@ -47,6 +47,11 @@ const evidenceTail = 6000
 // and discards whatever else a test creates in /tmp.
 func EvidenceDir() string { return filepath.Join(os.TempDir(), "kineshim-failed") }
 
+// EvidenceDirFor names a directory in it for a test that has just failed.
+func EvidenceDirFor(test string) string {
+	return filepath.Join(EvidenceDir(), strings.ReplaceAll(test, "/", "-")+time.Now().Format("-150405"))
+}
+
 // Evidence saves the logs of a failed test, and returns their tails and the name of the directory.
 func (c *Cluster) Evidence(test string) string {
 	var out strings.Builder
@@ -55,7 +60,7 @@ func (c *Cluster) Evidence(test string) string {
 			fmt.Fprintf(&out, "log tail of %s:\n%s\n", node, b[max(0, len(b)-evidenceTail):])
 		}
 	}
-	dir := filepath.Join(EvidenceDir(), strings.ReplaceAll(test, "/", "-")+time.Now().Format("-150405"))
+	dir := EvidenceDirFor(test)
 	if err := c.Keep(dir); err != nil {
 		fmt.Fprintf(&out, "keep logs: %v\n", err)
 	}
