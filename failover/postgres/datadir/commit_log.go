@@ -6,15 +6,12 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"kineshim/failover/postgres/commitlog"
 )
 
-// The layout of pg_xact, which has two bits for each transaction.
-const (
-	xidsPerByte    = 4
-	xidsPerSegment = 1 << 20
-	segmentNumbers = 1 << 32 / xidsPerSegment
-	firstNormalXID = 3
-)
+// segmentNumbers is how many names the files of pg_xact have before they wrap around.
+const segmentNumbers = 1 << 32 / commitlog.XIDsPerFile
 
 // lacksCommitLog reports whether pg_xact ends before the transactions that the last checkpoint has
 // written. Recovery would silently recreate the page, and their rows would count as aborted.
@@ -23,18 +20,18 @@ func lacksCommitLog(dataDir string, nextXID uint32) bool {
 	if _, err := os.Lstat(filepath.Join(dataDir, "backup_label")); !errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_xact"))
-	if err != nil || nextXID <= firstNormalXID { // PostgreSQL reports the error
+	entries, err := os.ReadDir(filepath.Join(dataDir, commitlog.Dir))
+	if err != nil || nextXID <= commitlog.FirstNormalXID { // PostgreSQL reports the error
 		return false
 	}
 	last := uint64(nextXID - 1)
 	for _, e := range entries {
 		number, err := strconv.ParseUint(e.Name(), 16, 32)
-		switch ahead := (number - last/xidsPerSegment) % segmentNumbers; {
+		switch ahead := (number - last/commitlog.XIDsPerFile) % segmentNumbers; {
 		case err != nil:
 		case ahead == 0:
 			info, err := e.Info()
-			return err == nil && info.Size() <= int64(last%xidsPerSegment/xidsPerByte)
+			return err == nil && info.Size() <= int64(last%commitlog.XIDsPerFile/commitlog.XIDsPerByte)
 		case ahead < segmentNumbers/2: // a vacuum may have removed the earlier one
 			return false
 		}
