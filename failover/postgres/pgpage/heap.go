@@ -20,6 +20,20 @@ func (p *Page) Indexable(item int) bool {
 	return state != unused
 }
 
+// Offsets in a row's header, which begins with xmin.
+const xmaxAt, infomaskAt = 4, 20
+
+// Bits of a row's infomask, from htup_details.h.
+const (
+	xmaxLockOnly  = 0x0080
+	xminCommitted = 0x0100
+	xminInvalid   = 0x0200
+	xminFrozen    = xminCommitted | xminInvalid
+	xmaxCommitted = 0x0400
+	xmaxInvalid   = 0x0800
+	xmaxIsMulti   = 0x1000
+)
+
 // Row is what a row's header says about its insertion.
 type Row struct {
 	Inserter uint32
@@ -29,15 +43,46 @@ type Row struct {
 
 // Undeleted returns the row to which an item leads, unless a transaction may have deleted or replaced it.
 func (p *Page) Undeleted(item int) (Row, bool) {
-	const infomaskAt, committed, frozen, noDeleter = 20, 0x100, 0x300, 0x800
 	at, state := p.linePointer(item)
 	if state == redirect {
 		at, state = p.linePointer(at)
 	}
 	mask := p.uint16At(at + infomaskAt)
-	row := Row{Inserter: p.uint32At(at), Committed: mask&committed != 0, Frozen: mask&frozen == frozen}
+	row := Row{Inserter: p.uint32At(at), Committed: mask&xminCommitted != 0, Frozen: mask&xminFrozen == xminFrozen}
 	// INSERT ... ON CONFLICT takes a row back by clearing its inserter.
-	return row, state == normal && mask&noDeleter != 0 && row.Inserter != 0
+	return row, state == normal && mask&xmaxInvalid != 0 && row.Inserter != 0
+}
+
+// HasRow reports whether an item of a heap page has a row version of its own.
+func (p *Page) HasRow(item int) bool {
+	_, state := p.linePointer(item)
+	return item <= p.Items() && state == normal
+}
+
+// Hint is a transaction's outcome, which a reader has copied from the commit log into a row. XID is 0
+// if there is none.
+type Hint struct {
+	XID       uint32
+	Committed bool
+}
+
+// Hints returns those about a row's inserter and its deleter.
+func (p *Page) Hints(item int) (hints [2]Hint) {
+	at, state := p.linePointer(item)
+	if state != normal {
+		return hints
+	}
+	mask := p.uint16At(at + infomaskAt)
+	xmin := mask & xminFrozen
+	if xmin == xminCommitted || xmin == xminInvalid {
+		hints[0] = Hint{XID: p.uint32At(at), Committed: xmin == xminCommitted}
+	}
+	// A lock is marked as invalid when its transaction ends, whatever the outcome.
+	xmax := mask & (xmaxCommitted | xmaxInvalid | xmaxLockOnly | xmaxIsMulti)
+	if xmax == xmaxCommitted || xmax == xmaxInvalid {
+		hints[1] = Hint{XID: p.uint32At(at + xmaxAt), Committed: xmax == xmaxCommitted}
+	}
+	return hints
 }
 
 // MapBlocks is how many heap pages a page of the visibility map describes, with two bits each.

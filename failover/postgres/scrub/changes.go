@@ -41,7 +41,7 @@ func (c *databaseCheck) explainedByWAL(
 ) (bool, error) {
 	old := t.relation(f.File).Old
 	switch f.Kind {
-	case tablefiles.Unreadable:
+	case tablefiles.Unreadable, tablefiles.Reverted:
 		return false, nil
 	case tablefiles.Invalid:
 		return false, c.ruleOutTorn(ctx, f, redo)

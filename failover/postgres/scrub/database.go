@@ -72,7 +72,7 @@ func (c *databaseCheck) check(ctx context.Context) {
 	}
 	// A query can spread the damage that it meets.
 	inFiles := func(f damage.Finding) bool {
-		return (c.db.has(f) || isShared(f.File)) && !strings.HasPrefix(f.Evidence, byQuery)
+		return (c.db.has(f) || isShared(f.File) || inCommitLog(f)) && !strings.HasPrefix(f.Evidence, byQuery)
 	}
 	if c.db.own() && len(c.listed) > 0 && len(c.standing().Where(inFiles)) == 0 {
 		c.queryTables(ctx)

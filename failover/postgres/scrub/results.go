@@ -27,6 +27,10 @@ const (
 	byRead = "read"
 	// byHistory, followed by a timeline: its history file is missing or malformed.
 	byHistory = "history "
+	// byStatuses: the commit log lacks a page, or has a status that no ended transaction can have.
+	byStatuses = "statuses"
+	// byCommit, followed by a transaction: it has committed, but the commit log doesn't say so.
+	byCommit = "commit "
 	// byQuery: SQL has found damage in one of our own tables, or in its indexes.
 	byQuery = "query"
 	// byPrimaryQuery is byQuery on a primary. A standby can't repeat it, because it ignores the marks of

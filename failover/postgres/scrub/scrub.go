@@ -93,9 +93,10 @@ func (r *run) all(ctx context.Context) {
 	}
 	if r.covers != damage.OtherDatabases {
 		r.checkSharedFiles(ctx)
+		r.checkCommitLog(ctx)
 	}
 	for _, db := range covered {
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !r.commitLogDamaged() {
 			r.checkDatabase(ctx, db)
 		}
 	}

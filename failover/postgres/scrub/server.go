@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"kineshim/failover/postgres/commitlog"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/tablefiles"
 	"kineshim/internal/damage"
@@ -22,6 +23,10 @@ type server struct {
 	Redo         record.LSN
 	// OldestXID: all earlier transactions had ended before Redo.
 	OldestXID uint32
+	// MayOmitPrepared: OldestXID may not apply to prepared transactions, which outlive a shutdown.
+	MayOmitPrepared bool
+	// FrozenXID: no row depends on an earlier transaction, so the commit log may have been truncated.
+	FrozenXID uint32
 
 	readAt time.Time
 }
@@ -31,6 +36,9 @@ const serverQuery = `SELECT json_build_object('major', current_setting('server_v
 	'checksums', current_setting('data_checksums') = 'on',
 	'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
 	'standby', pg_is_in_recovery(), 'timeline', timeline_id, 'redo', redo_lsn,
+	'mayOmitPrepared', oldest_active_xid = '0' AND current_setting('max_prepared_transactions') <> '0',
+	'frozenXID', (SELECT datfrozenxid::text::int8 FROM pg_database WHERE datconnlimit <> -2
+		ORDER BY age(datfrozenxid) DESC LIMIT 1),
 	'oldestXID', coalesce(nullif(oldest_active_xid::text, '0'), split_part(next_xid, ':', 2))::int8)
 	FROM pg_control_checkpoint()`
 
@@ -84,6 +92,10 @@ func (r *run) refresh(ctx context.Context) error {
 	r.server.readAt = time.Now()
 	r.files.Redo, r.files.OldestXID = r.server.Redo, r.server.OldestXID
 	r.files.NoChecksums = !r.server.Checksums
+	r.files.Logged = commitlog.Range{First: r.server.FrozenXID, End: r.server.OldestXID}
+	if r.server.MayOmitPrepared {
+		r.files.Logged = commitlog.Range{}
+	}
 	return err
 }
 

@@ -25,6 +25,9 @@ type reading struct {
 // checkTable checks the files of a table and its indexes.
 func (c *databaseCheck) checkTable(ctx context.Context, t table) {
 	got, err := c.readTwice(ctx, t)
+	if got.LostCommit != 0 && !c.commitLogDamaged() {
+		c.expectCommit(ctx, got.LostCommit)
+	}
 	if err == nil && len(got.Faults) == 0 {
 		err = c.pass(t, got)
 	}
@@ -100,6 +103,8 @@ func (c *databaseCheck) read(ctx context.Context, t table) (reading, error) {
 	// A standby ignores the marks, and a finding there would keep it from relieving the primary that
 	// has made them. In our own databases, the queries find them.
 	c.files.DeadMarks = !c.server.Standby && !c.db.own()
+	// In our own databases, the digests show whether such a row matters.
+	c.files.AbortHints = !c.db.own()
 	result, err := c.files.Check(t[0].Relation, indexes, c.db.own())
 	if err != nil || len(result.Faults) == 0 {
 		return reading{Result: result}, err

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"slices"
 
+	"kineshim/failover/postgres/commitlog"
 	"kineshim/failover/postgres/pgpage"
 	"kineshim/internal/record"
 )
@@ -44,10 +45,14 @@ type Checker struct {
 	Redo record.LSN
 	// OldestXID: all earlier transactions had ended before Redo.
 	OldestXID uint32
+	// Logged are the transactions whose final status must be in the commit log's files.
+	Logged commitlog.Range
 	// NoChecksums: an operator has turned them off.
 	NoChecksums bool
 	// DeadMarks: an index entry that is marked as dead, although its row is live, is a fault.
 	DeadMarks bool
+	// AbortHints: a hint that a transaction has aborted, although it has committed, is a fault.
+	AbortHints bool
 	// Cached reads what PostgreSQL would, instead of dropping each file from the page cache first.
 	Cached bool
 	// WALEnd returns a position that no page that has been read can exceed.
@@ -68,6 +73,8 @@ type Result struct {
 	// Pages is the size of a heap, and Blank lists its first pages that are all zeros.
 	Pages uint32
 	Blank []uint32
+	// LostCommit is a transaction that has committed according to a row, but not to the commit log; or 0.
+	LostCommit uint32
 }
 
 // check is the state of one Check.
@@ -76,14 +83,15 @@ type check struct {
 	Result
 	// heap is nil unless the table is one, and readable.
 	heap *heap
-	// xact has the pages of pg_xact that have been read.
-	xact map[uint32]*pgpage.Page
+	// hinted and unhinted look up the transactions of rows with and without hint bits. The former are
+	// many more, and would fill a shared cache.
+	hinted, unhinted *commitlog.Cache
 }
 
 // Check reads a relation and its valid indexes. With flags, it also compares the pages' all-visible
 // flags with the visibility map; PostgreSQL itself only warns of such a difference.
 func (c *Checker) Check(table Relation, indexes []Relation, flags bool) (Result, error) {
-	k := &check{Checker: c, xact: map[uint32]*pgpage.Page{}}
+	k := &check{Checker: c, hinted: commitlog.NewCache(c.DataDir), unhinted: commitlog.NewCache(c.DataDir)}
 	for _, rel := range append([]Relation{table}, indexes...) {
 		err := k.relation(rel, flags)
 		if f, ok := errors.AsType[Fault](err); ok { // it outranks the results of comparisons

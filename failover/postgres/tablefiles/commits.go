@@ -1,17 +1,8 @@
 package tablefiles
 
 import (
-	"fmt"
-
+	"kineshim/failover/postgres/commitlog"
 	"kineshim/failover/postgres/pgpage"
-)
-
-const (
-	// pg_xact has two bits for each transaction.
-	xidsPerPage, xactPagesPerFile = 4 * pgpage.Size, 32
-	statusCommitted               = 1
-	// maxXactPages limits how much of it one Check reads. Most older rows have hint bits.
-	maxXactPages = 1024
 )
 
 // live reports whether an item is known to have been a committed row at the checkpoint. Any other row
@@ -24,17 +15,29 @@ func (c *check) live(p *pgpage.Page, item int) bool {
 	if !ok || row.Frozen {
 		return ok
 	}
-	ended := int32(row.Inserter-c.OldestXID) < 0
-	return ended && (row.Committed || c.committed(row.Inserter))
+	ended := commitlog.Precedes(row.Inserter, c.OldestXID)
+	return ended && (row.Committed || c.unhinted.Status(row.Inserter) == commitlog.Committed)
 }
 
-func (c *check) committed(xid uint32) bool {
-	n := xid / xidsPerPage
-	p, read := c.xact[n]
-	if !read && len(c.xact) < maxXactPages {
-		// The scrub reports an unreadable pg_xact by itself.
-		p, _ = c.readPage(fmt.Sprintf("pg_xact/%04X", n/xactPagesPerFile), mainFork, n%xactPagesPerFile)
-		c.xact[n] = p
+// compareHints compares the hint bits on a settled heap page with the commit log.
+func (c *check) compareHints(file string, block uint32, p *pgpage.Page) {
+	if c.NoChecksums { // the read may have been torn
+		return
 	}
-	return p != nil && p[xid%xidsPerPage/4]>>(xid%4*2)&3 == statusCommitted
+	for item := 1; item <= p.Items(); item++ {
+		for _, hint := range p.Hints(item) {
+			if !c.Logged.Has(hint.XID) {
+				continue
+			}
+			status := c.hinted.Status(hint.XID)
+			switch {
+			case status == commitlog.Missing:
+			case hint.Committed && status != commitlog.Committed:
+				c.LostCommit = hint.XID
+			case !hint.Committed && status == commitlog.Committed && c.AbortHints:
+				evidence := Evidence{Kind: Reverted, Block: block, Item: uint16(item)}
+				c.add(fault(file, evidence, "page %d of file %s treats committed transaction %d as aborted", block, file, hint.XID))
+			}
+		}
+	}
 }

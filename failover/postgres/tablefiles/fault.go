@@ -19,6 +19,8 @@ const (
 	Lost Kind = "lost"
 	// Stale: a heap page lacks a row that an index has seen later.
 	Stale Kind = "stale"
+	// Reverted: a row's hint bits undo a committed change, as after a read with a damaged commit log.
+	Reverted Kind = "reverted"
 	// Inconsistent: an index or the visibility map contradicts the table, or itself.
 	Inconsistent Kind = "inconsistent"
 )
@@ -126,6 +128,8 @@ func (c *Checker) Disproves(clean Result, file string, e Evidence) (bool, error)
 		return c.valid(p, e.Block) && p.LSN() <= c.Redo, nil
 	case Stale:
 		return c.valid(p, e.Block) && p.LSN() <= c.Redo && p.Indexable(int(e.Item)), nil
+	case Reverted:
+		return c.valid(p, e.Block) && p.LSN() <= c.Redo && p.HasRow(int(e.Item)), nil
 	}
 	return false, nil
 }

@@ -27,6 +27,9 @@ func (c *check) readHeap(rel Relation) error {
 		if s == blank && len(c.Blank) < maxBlank {
 			c.Blank = append(c.Blank, block)
 		}
+		if s == settled {
+			c.compareHints(rel.File, block, p)
+		}
 		c.summarize(h, p, s)
 		return nil
 	})

@@ -74,6 +74,8 @@ func (r *rig) locate(primary string, t target) candidates {
 		return candidates{"pgdata/global/pg_control": nil}
 	case commitLog:
 		return candidates{"pgdata/pg_xact/0000": nil}
+	case shopCommit:
+		return candidates{"pgdata/pg_xact/0000": {r.commitUnreadRow(primary)}}
 	case anyFile, ownFile, recentWAL:
 		return nil
 	}
@@ -95,6 +97,19 @@ func (r *rig) locate(primary string, t target) candidates {
 		}
 	}
 	return found
+}
+
+// commitUnreadRow changes a row, which has no hint bits until it is read. It returns the byte of pg_xact
+// with that commit, which it surrounds with transactions that change nothing.
+func (r *rig) commitUnreadRow(primary string) span {
+	const xidsPerByte = 4
+	const newXID = "SELECT pg_current_xact_id()"
+	pad := slices.Repeat([]string{newXID}, xidsPerByte)
+	r.sql(primary, shop, pad...)
+	xid := r.numbers(primary, shop, "WITH changed AS (UPDATE sold SET n = n + 1 WHERE id = 0) "+newXID)[0]
+	r.model.sold[0]++
+	r.sql(primary, shop, pad...)
+	return span{xid / xidsPerByte, xid/xidsPerByte + 1}
 }
 
 const pageOfRow = "(ctid::text::point)[0]::bigint"

@@ -37,6 +37,10 @@ func TestFixed(t *testing.T) {
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: beforeVerify}},
 		{name: "ZerosSeenOnlyByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: soon}},
+		{name: "LostCommitOnStandby", long: true, found: "commit log", plan: plan{role: onStandby, target: shopCommit,
+			kind: zeroed, length: 1, moment: afterStop, idle: true, unprompted: true}},
+		{name: "LostCommitOnPrimary", long: true, found: "commit log", plan: plan{role: onPrimary, target: shopCommit,
+			kind: zeroed, length: 1, moment: afterCut, idle: true, unprompted: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			begin(t, c.long)

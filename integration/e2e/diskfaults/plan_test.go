@@ -33,6 +33,7 @@ const (
 	recentWAL   target = "recent WAL"
 	controlFile target = "pg_control"
 	commitLog   target = "pg_xact"
+	shopCommit  target = "the application's last commit in pg_xact"
 	shopTable   target = "the application's table"
 	shopIndex   target = "the application's index"
 )
