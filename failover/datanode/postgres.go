@@ -86,6 +86,7 @@ type Monitor interface {
 // Integrity looks for damage, and records what is known about it.
 type Integrity interface {
 	Symptoms(ctx context.Context) (int64, error)
+	CheckEpochCommits(ctx context.Context) error
 	Scrub(ctx context.Context, q damage.Request) damage.Report
 	Reindex(ctx context.Context, places []damage.Place) error
 	MarkDamaged(damage.Verdict) error

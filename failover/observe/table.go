@@ -17,6 +17,8 @@ const (
 	extentEvery, extentTimeout = 5 * time.Second, 5 * time.Second
 	// checkTimeout allows for loading a huge table from a slow disk.
 	checkTimeout = 10 * time.Minute
+	// commitLogTimeout allows for reading 50 MB, the commit log's limit with default settings.
+	commitLogTimeout = 20 * time.Second
 	// checkRetry is the pause after a check without a verdict.
 	checkRetry = 500 * time.Millisecond
 	// refusedFor is how long PostgreSQL may refuse the check's statements, while the other node serves,
@@ -98,6 +100,19 @@ func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
 	return err
 }
 
+// checkCommitLog precedes a promotion, after which any read would mark the rows of a lost commit as
+// aborted, on both nodes. If it has no result, the next scrub decides.
+func checkCommitLog(ctx context.Context, n *datanode.Node, before *state.State) {
+	err := datanode.WithTimeout(ctx, commitLogTimeout, n.Postgres.CheckEpochCommits)
+	if damage.In(err).Scope == damage.None {
+		n.LogFailure(ctx, "verify the commit log", err)
+		return
+	}
+	if now := n.State(); now.Postgres.RunsSince(&before.Postgres) {
+		n.NoteDamage(err)
+	}
+}
+
 // checkTable compares a standby's table with its digests, unless that is done.
 func checkTable(ctx context.Context, n *datanode.Node) {
 	s := n.State()
@@ -105,6 +120,7 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 	if s.Role() != decide.Standby || s.Primary.Promoting || pg.Table.Checked || pg.Data.Damage.Scope() == damage.Keys {
 		return
 	}
+	checkCommitLog(ctx, n, &s)
 	began := n.Now()
 	err := datanode.WithTimeout(ctx, checkTimeout, func(ctx context.Context) error {
 		return n.Engine.CheckTable(ctx, pg.Data.Verified.Keys)

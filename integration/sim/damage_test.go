@@ -120,6 +120,7 @@ func (s server) mark(write func()) error {
 	return nil
 }
 
+func (server) CheckEpochCommits(context.Context) error       { return nil }
 func (server) Reindex(context.Context, []damage.Place) error { return nil }
 func (server) MarkVerified(postgres.Verified) error          { return nil }
 func (server) DiscardPrevious() error                        { return nil }

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 )
 
@@ -50,10 +51,22 @@ func (p Page) Status(xid uint32) Status {
 	return Status(p[at] >> shift & 3)
 }
 
-// Find returns the transactions with a status, from a range on this page.
-func (p Page) Find(r Range, status Status) (xids []uint32) {
+// AllDecided reports whether each status in the page's bytes is Committed or Aborted. It is much faster
+// than Find.
+func (p Page) AllDecided() bool {
+	const lowBits = 0b01_01_01_01
+	for _, b := range p {
+		if (b^b>>1)&lowBits != lowBits { // the two bits of those statuses differ
+			return false
+		}
+	}
+	return true
+}
+
+// Find returns the transactions with one of the statuses, from a range on this page.
+func (p Page) Find(r Range, statuses ...Status) (xids []uint32) {
 	for xid := r.First; r.Has(xid); xid++ {
-		if p.Status(xid) == status {
+		if slices.Contains(statuses, p.Status(xid)) {
 			xids = append(xids, xid)
 		}
 	}

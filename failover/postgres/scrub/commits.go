@@ -4,12 +4,34 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"kineshim/failover/postgres/commitlog"
 	"kineshim/internal/damage"
 )
+
+// expectation is what is known about a transaction that had ended at the checkpoint.
+type expectation struct {
+	name, evidencePrefix string
+	statuses             []commitlog.Status
+}
+
+var (
+	hasCommit  = expectation{"commit", byCommit, []commitlog.Status{commitlog.Committed}}
+	hasOutcome = expectation{"outcome", byOutcome, []commitlog.Status{commitlog.Committed, commitlog.Aborted}}
+)
+
+func (e expectation) evidence(xid uint32) string { return fmt.Sprint(e.evidencePrefix, xid) }
+
+// parse reverses evidence.
+func (e expectation) parse(evidence string) (xid uint32, ok bool) {
+	_, err := fmt.Sscanf(evidence, e.evidencePrefix+"%d", &xid)
+	return xid, err == nil
+}
+
+func (e expectation) lost(xid uint32) error {
+	file, _ := commitlog.Locate(xid)
+	return damage.Mismatch("file %s has lost the %s of transaction %d", file, e.name, xid)
+}
 
 func commitLogPart(evidence string) damage.Finding {
 	part := sharedPart(commitlog.Dir, evidence)
@@ -28,9 +50,10 @@ func (r *run) checkCommitLog(ctx context.Context) {
 		return
 	}
 	for _, f := range r.knownIn(commitlog.Dir) {
-		number, ok := strings.CutPrefix(f.Evidence, byCommit)
-		if xid, err := strconv.ParseUint(number, 10, 32); ok && err == nil {
-			r.expectCommit(ctx, uint32(xid))
+		for _, want := range []expectation{hasCommit, hasOutcome} {
+			if xid, ok := want.parse(f.Evidence); ok {
+				r.expectStatus(ctx, xid, want)
+			}
 		}
 	}
 	var lost uint32
@@ -40,7 +63,7 @@ func (r *run) checkCommitLog(ctx context.Context) {
 	})
 	r.note(commitLogPart(byStatuses), err)
 	if lost != 0 {
-		r.expectCommit(ctx, lost)
+		r.expectStatus(ctx, lost, hasCommit)
 	}
 }
 
@@ -61,21 +84,24 @@ func (r *run) scanCommitLog(ctx context.Context) (lost uint32, err error) {
 		if len(page) < commitlog.PageBytes {
 			return 0, damage.Mismatch("file %s is missing or truncated", file)
 		}
+		if err := r.advance(ctx, len(page)); err != nil {
+			return 0, err
+		}
+		if page.AllDecided() {
+			continue
+		}
 		if invalid := page.Find(part, commitlog.SubCommitted); len(invalid) > 0 {
 			return 0, damage.Mismatch("file %s has an invalid status for transaction %d", file, invalid[0])
 		}
 		if lost == 0 {
 			lost = peer.firstCommitted(ctx, part, page.Find(part, commitlog.InProgress))
 		}
-		if err := r.advance(ctx, len(page)); err != nil {
-			return 0, err
-		}
 	}
 	return lost, nil
 }
 
-// expectCommit checks the status of a transaction that is known to have committed before the checkpoint.
-func (r *run) expectCommit(ctx context.Context, xid uint32) {
+// expectStatus makes or withdraws the finding about one transaction.
+func (r *run) expectStatus(ctx context.Context, xid uint32, want expectation) {
 	err := damage.Confirm(ctx, damage.Files, func() error {
 		if err := r.refresh(ctx); err != nil {
 			return err
@@ -84,11 +110,10 @@ func (r *run) expectCommit(ctx context.Context, xid uint32) {
 			return nil
 		}
 		page, err := commitlog.Read(r.cfg.DataDir, xid)
-		if err != nil || page.Status(xid) == commitlog.Committed {
+		if err != nil || slices.Contains(want.statuses, page.Status(xid)) {
 			return err
 		}
-		file, _ := commitlog.Locate(xid)
-		return damage.Mismatch("file %s has lost the commit of transaction %d", file, xid)
+		return want.lost(xid)
 	})
-	r.note(commitLogPart(fmt.Sprint(byCommit, xid)), err)
+	r.note(commitLogPart(want.evidence(xid)), err)
 }

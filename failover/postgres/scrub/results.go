@@ -31,6 +31,8 @@ const (
 	byStatuses = "statuses"
 	// byCommit, followed by a transaction: it has committed, but the commit log doesn't say so.
 	byCommit = "commit "
+	// byOutcome, followed by a transaction: it has committed or aborted, but the commit log says neither.
+	byOutcome = "outcome "
 	// byQuery: SQL has found damage in one of our own tables, or in its indexes.
 	byQuery = "query"
 	// byPrimaryQuery is byQuery on a primary. A standby can't repeat it, because it ignores the marks of

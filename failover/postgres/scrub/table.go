@@ -26,7 +26,7 @@ type reading struct {
 func (c *databaseCheck) checkTable(ctx context.Context, t table) {
 	got, err := c.readTwice(ctx, t)
 	if got.LostCommit != 0 && !c.commitLogDamaged() {
-		c.expectCommit(ctx, got.LostCommit)
+		c.expectStatus(ctx, got.LostCommit, hasCommit)
 	}
 	if err == nil && len(got.Faults) == 0 {
 		err = c.pass(t, got)

@@ -110,10 +110,7 @@ func (c *trial) damage() (stopAsking func()) {
 		c.checkpoint(primary, standby)
 		older = c.copyFiles(c.victim, primary)
 		if c.isVoterTarget() { // an election changes the voters' files
-			c.must(c.Switchover(c.ctx, standby))
-			c.armed()
-			c.must(c.Switchover(c.ctx, primary))
-			c.armed()
+			c.switchOverAndBack(primary)
 		}
 	}
 	c.write(writes, primary)
@@ -126,6 +123,9 @@ func (c *trial) damage() (stopAsking func()) {
 		c.sql(primary, kubernetes, "VACUUM (FREEZE) kine, kineshim_state, kineshim_lease")
 	}
 	located := c.locate(primary, c.target)
+	if c.newEpoch {
+		c.switchOverAndBack(primary)
+	}
 	if !c.idle {
 		c.startLoad()
 	}
@@ -175,6 +175,13 @@ func (c *trial) damage() (stopAsking func()) {
 		}
 	}
 	return c.keepAsking()
+}
+
+func (r *rig) switchOverAndBack(primary string) {
+	for _, node := range []string{cluster.Other(primary), primary} {
+		r.must(r.Switchover(r.ctx, node))
+		r.armed()
+	}
 }
 
 func (c *trial) isVoterTarget() bool { return c.role == onWitness || c.target == ownFile }

@@ -37,10 +37,14 @@ func TestFixed(t *testing.T) {
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: beforeVerify}},
 		{name: "ZerosSeenOnlyByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: soon}},
-		{name: "LostCommitOnStandby", long: true, found: "commit log", plan: plan{role: onStandby, target: shopCommit,
-			kind: zeroed, length: 1, moment: afterStop, idle: true, unprompted: true}},
-		{name: "LostCommitOnPrimary", long: true, found: "commit log", plan: plan{role: onPrimary, target: shopCommit,
-			kind: zeroed, length: 1, moment: afterCut, idle: true, unprompted: true}},
+		{name: "LostCommitOnStandby", long: true, found: "lost the commit", plan: plan{role: onStandby, target: shopCommit,
+			kind: zeroed, length: 1, moment: afterStop, newEpoch: true, idle: true, unprompted: true}},
+		{name: "LostCommitOnPrimary", long: true, found: "lost the commit", plan: plan{role: onPrimary, target: shopCommit,
+			kind: zeroed, length: 1, moment: afterCut, newEpoch: true, idle: true, unprompted: true}},
+		{name: "LostCommitReadByApplication", long: true, found: "commit log", plan: plan{role: onPrimary,
+			target: shopCommit, kind: zeroed, length: 1, moment: afterCut, idle: true, read: true}},
+		{name: "LostWriteOfCommitLog", long: true, plan: plan{role: onPrimary, target: commitLog,
+			kind: rolledBack, length: pageBytes, moment: afterCut, frozen: true, idle: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			begin(t, c.long)

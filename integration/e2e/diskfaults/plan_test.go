@@ -86,6 +86,8 @@ type plan struct {
 	dirty bool
 	// frozen: the tables are vacuumed first, so that reads set no hint bits.
 	frozen bool
+	// newEpoch: switchovers follow the writes, so the check at the start no longer covers their commits.
+	newEpoch bool
 	// idle: the load starts only after the repair, so it overwrites no damaged page.
 	idle bool
 	// unprompted: the damage must be repaired without a request to verify.
