@@ -98,6 +98,8 @@ const damagedTable = "lab_damaged"
 
 func tableDamaged(t *Trial) {
 	t.query(t.A, "CREATE TABLE IF NOT EXISTS "+damagedTable+" AS SELECT generate_series(1, 10000) AS n")
+	// Otherwise autovacuum or a scrub may set hint bits later, and replay loads those pages into A's buffers.
+	t.query(t.A, "VACUUM (FREEZE, ANALYZE) "+damagedTable)
 	t.query(t.A, "CHECKPOINT")
 	t.emptyBuffers()
 	a, b := t.A, t.B
