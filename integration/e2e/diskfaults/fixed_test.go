@@ -27,7 +27,7 @@ func TestFixed(t *testing.T) {
 			length: sectorBytes, atPageStart: true, moment: afterCut, frozen: true, idle: true, unprompted: true}},
 		{name: "ZeroedPageReadByPrimary", long: true, plan: plan{role: onPrimary, target: heap, kind: zeroed,
 			length: pageBytes, moment: running, frozen: true, idle: true}},
-		{name: "LostLastPage", long: true, found: "had reached", plan: plan{role: onPrimary, target: lastRows, kind: zeroed,
+		{name: "LostLastPage", long: true, found: "ends at row", plan: plan{role: onPrimary, target: lastRows, kind: zeroed,
 			length: pageBytes, moment: afterCut, frozen: true, idle: true, unprompted: true}},
 		{name: "ZeroedPageOfIdleApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true}},
