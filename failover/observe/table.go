@@ -48,11 +48,16 @@ func watchTable(ctx context.Context, n *datanode.Node) {
 	}
 }
 
+// noteDamage records the finding of a read, unless PostgreSQL has been restarted since before.
+func noteDamage(n *datanode.Node, before *state.State, err error) {
+	if now := n.State(); now.Postgres.RunsSince(&before.Postgres) {
+		n.NoteDamage(err)
+	}
+}
+
 // updateTable applies the result of a read, unless PostgreSQL has been restarted since before.
 func updateTable(n *datanode.Node, before *state.State, err error, apply func(*state.Table)) {
-	if now := n.State(); now.Postgres.RunsSince(&before.Postgres) {
-		n.NoteDamage(err) // first, or a decision could see the table as checked
-	}
+	noteDamage(n, before, err) // first, or a decision could see the table as checked
 	n.Update(func(s *state.State, _ time.Time) {
 		if s.Postgres.RunsSince(&before.Postgres) {
 			apply(&s.Postgres.Table)
@@ -108,9 +113,7 @@ func checkCommitLog(ctx context.Context, n *datanode.Node, before *state.State) 
 		n.LogFailure(ctx, "verify the commit log", err)
 		return
 	}
-	if now := n.State(); now.Postgres.RunsSince(&before.Postgres) {
-		n.NoteDamage(err)
-	}
+	noteDamage(n, before, err)
 }
 
 // checkTable compares a standby's table with its digests, unless that is done.
