@@ -16,7 +16,7 @@ var ErrDamaged = errors.New("this node's copy is damaged")
 // CheckHeaps checks the commit log and a database's tables before something else reads all their rows.
 // They are named by their first files; nil means all. It ignores damage in their indexes.
 func (s *Scrubber) CheckHeaps(ctx context.Context, name string, files []string) error {
-	report := s.with(ctx, damage.Request{}, func(r *run, ctx context.Context) {
+	report := s.newRun(damage.Request{}).complete(ctx, func(r *run, ctx context.Context) {
 		r.files.Cached = true
 		r.checkCommitLog(ctx)
 		for _, db := range r.databases {
@@ -25,6 +25,10 @@ func (s *Scrubber) CheckHeaps(ctx context.Context, name string, files []string) 
 			}
 		}
 	})
+	return reportError(report)
+}
+
+func reportError(report damage.Report) error {
 	if len(report.Found) > 0 {
 		return fmt.Errorf("%w: %s", ErrDamaged, report.Found.Worst().What)
 	}

@@ -37,7 +37,7 @@ func (s *Scrubber) Scrub(ctx context.Context, req damage.Request) damage.Report 
 	if req.Covers == damage.KnownFindings && len(req.Known) == 0 {
 		return damage.Report{}
 	}
-	return s.with(ctx, req, (*run).all)
+	return s.newRun(req).complete(ctx, (*run).all)
 }
 
 // run is the state of one Scrub.
@@ -46,7 +46,9 @@ type run struct {
 	results
 	throttle
 	covers damage.Coverage
-	child  *postmaster.Child
+	// reuseCheckpoint: any checkpoint since the promotion is recent enough.
+	reuseCheckpoint bool
+	child           *postmaster.Child
 	// control is a session in the database postgres.
 	control   *session
 	files     *tablefiles.Checker
@@ -54,12 +56,15 @@ type run struct {
 	databases []database
 }
 
-func (s *Scrubber) with(ctx context.Context, req damage.Request, check func(*run, context.Context)) damage.Report {
-	r := &run{Scrubber: s, covers: req.Covers, results: results{known: req.Known}, throttle: newThrottle(req)}
+func (s *Scrubber) newRun(req damage.Request) *run {
+	return &run{Scrubber: s, covers: req.Covers, results: results{known: req.Known}, throttle: newThrottle(req)}
+}
+
+func (r *run) complete(ctx context.Context, check func(*run, context.Context)) damage.Report {
 	if err := r.perform(ctx, check); err != nil {
 		err = fmt.Errorf("scrub: %w", err)
 		r.unverified(damage.Files, err)
-		if req.Covers != damage.OwnDatabases {
+		if r.covers != damage.OwnDatabases {
 			r.unverified(damage.Applications, err)
 		}
 	}

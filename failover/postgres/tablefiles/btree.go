@@ -13,6 +13,8 @@ type btree struct {
 	pages []btreePage
 	// entries counts those that point to live rows, for each page of the heap.
 	entries []uint16
+	// marked: one of those is marked as dead.
+	marked bool
 }
 
 type btreePage struct {
@@ -24,6 +26,9 @@ func (c *check) readBtree(rel Relation) error {
 	b := &btree{check: c, Relation: rel, entries: make([]uint16, c.Pages)}
 	if err := c.scan(rel, mainFork, b.visit); err != nil {
 		return err
+	}
+	if b.marked {
+		c.Marked = append(c.Marked, rel.File)
 	}
 	b.compareLinks()
 	changed := slices.ContainsFunc(b.pages, func(p btreePage) bool { return p.state == recent })
@@ -61,6 +66,7 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 			return nil
 		default:
 			b.entries[tid.Block]++
+			b.marked = b.marked || dead
 		}
 	}
 	return nil

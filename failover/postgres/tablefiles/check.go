@@ -73,6 +73,8 @@ type Result struct {
 	// Pages is the size of a heap, and Blank lists its first pages that are all zeros.
 	Pages uint32
 	Blank []uint32
+	// Marked has the files of the indexes that mark a live row as dead, unless that is a fault.
+	Marked []string
 	// LostCommit is a transaction that has committed according to a row, but not to the commit log; or 0.
 	LostCommit uint32
 }
