@@ -66,6 +66,8 @@ func (w *Writer) HBAPath() string { return w.dir.Path("pg_hba.conf") }
 
 func (w *Writer) identPath() string { return w.dir.Path("pg_ident.conf") }
 
+func (w *Writer) autoConfPath() string { return filepath.Join(w.cfg.DataDir, "postgresql.auto.conf") }
+
 // LockedSettings are given on the postmaster's command line, which overrides every file, including
 // that of ALTER SYSTEM.
 func (w *Writer) LockedSettings() [][2]string {
@@ -200,10 +202,12 @@ func (w *Writer) libraries() string {
 	return strings.Join(append([]string{libraries}, w.extensionLibraries()...), ", ")
 }
 
+const superuserHBA = "local all " + postgres.Superuser + " scram-sha-256"
+
 func (w *Writer) renderHBA() []byte {
 	lines := []string{
 		"# Written by kineshim at every start; changes are lost. Connections without a matching line are refused.",
-		"local all " + postgres.Superuser + " scram-sha-256",
+		superuserHBA,
 		"local replication " + postgres.Superuser + "," + postgres.ReplicationRole + " scram-sha-256",
 		"local " + postgres.Database + ",postgres " + postgres.KineRole + " scram-sha-256",
 		"local postgres " + postgres.ReplicationRole + " scram-sha-256",
@@ -252,7 +256,7 @@ func (w *Writer) ApplyLanguage(ctx context.Context, conn *pgconn.PgConn) error {
 // this file last.
 func (w *Writer) EmptyAutoConf() error {
 	const content = "# Emptied by kineshim. Use postgres.settings in kineshim's configuration instead of ALTER SYSTEM.\n"
-	return w.dir.WriteFile(filepath.Join(w.cfg.DataDir, "postgresql.auto.conf"), []byte(content))
+	return w.dir.WriteFile(w.autoConfPath(), []byte(content))
 }
 
 // Reload makes the server read its configuration again, after undoing ALTER SYSTEM and any damage.

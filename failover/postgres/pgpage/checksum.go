@@ -14,7 +14,10 @@ var seeds = [lanes]uint32{
 }
 
 // Valid reports whether the page has the right checksum for its position. A blank page has none.
-func (p *Page) Valid(block uint32) bool {
+func (p *Page) Valid(block uint32) bool { return p.uint16At(checksumAt) == p.Checksum(block) }
+
+// Checksum returns the one that the page must have at a position.
+func (p *Page) Checksum(block uint32) uint16 {
 	hashes := seeds
 	first := [rowBytes]byte(p[:])
 	clear(first[checksumAt:flagsAt])
@@ -26,7 +29,7 @@ func (p *Page) Valid(block uint32) bool {
 	for _, h := range hashes {
 		sum ^= stir(stir(h))
 	}
-	return p.uint16At(checksumAt) == uint16(sum%0xffff+1)
+	return uint16(sum%0xffff + 1)
 }
 
 func absorb(hashes *[lanes]uint32, row *[rowBytes]byte) {

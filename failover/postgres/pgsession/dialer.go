@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"net/url"
 	"strconv"
@@ -22,6 +23,9 @@ import (
 // Dialer opens sessions on the local server and on the peer with the current passwords and
 // certificates. It is safe for concurrent use.
 type Dialer struct {
+	// IgnoreSystemIndexes keeps new sessions from turning that setting off.
+	IgnoreSystemIndexes atomic.Bool
+
 	cfg *postgres.Config
 	log *slog.Logger
 
@@ -77,6 +81,10 @@ func (d *Dialer) TryPasswords(
 			return nil, nil, err
 		}
 		host, port = cmp.Or(d.PeerAddress(ctx), d.cfg.PeerHost()), d.cfg.Peer.Port
+	}
+	if d.IgnoreSystemIndexes.Load() {
+		params = maps.Clone(params)
+		delete(params, "ignore_system_indexes")
 	}
 	accepted := d.secrets.Load()
 	conn, err := ConnectTLS(ctx, secure, host, port, role, accepted.Password(role), database, params)

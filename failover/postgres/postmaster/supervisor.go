@@ -84,6 +84,14 @@ func (c *Child) Exited() bool {
 	}
 }
 
+// Reload has the postmaster read its configuration again. Unlike pg_reload_conf, it needs no session.
+func (c *Child) Reload() error {
+	if c.Exited() {
+		return postgres.ErrNotRunning
+	}
+	return syscall.Kill(c.PID, syscall.SIGHUP)
+}
+
 // StartChild starts the postmaster, whose output goes to the log.
 func (s *Supervisor) StartChild(cmd *exec.Cmd) (*Child, error) {
 	log, err := s.openLog()

@@ -40,6 +40,9 @@ var settings = map[string]string{
 	"max_parallel_maintenance_workers": "0",
 }
 
+// catalogCommit doesn't wait for the standby, whose login the transaction's locks could block.
+var catalogCommit = map[string]string{"synchronous_commit": "local"}
+
 // concurrentWait is how long a concurrent build or drop waits for a transaction. It delays only DDL.
 const concurrentWait = "1min"
 
@@ -48,7 +51,6 @@ type builder struct {
 	*Reindexer
 	*progress
 	database string
-	major    int
 }
 
 // session runs f in a new session, so that nothing that an index's code has done outlasts its build.
@@ -57,7 +59,7 @@ func (b *builder) session(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, sessionTimeout)
 	defer cancel()
-	params := pgsession.GuardedSettings(b.major, settings)
+	params := pgsession.GuardedSettings(b.runner.Major(), settings)
 	maps.Copy(params, more)
 	conn, err := b.dialer.ConnectAs(ctx, false, postgres.Superuser, b.database, params)
 	if err != nil {
@@ -68,12 +70,17 @@ func (b *builder) session(
 	return f(ctx, conn)
 }
 
-// list returns the indexes of the affected tables.
-func (b *builder) list(ctx context.Context, files []string) (all []index, err error) {
+func (b *builder) listAll(ctx context.Context) (all []index, err error) {
 	err = b.session(ctx, nil, func(ctx context.Context, conn *pgconn.PgConn) error {
 		_, err := pgsession.QueryJSON(ctx, conn, indexesQuery, &all)
 		return err
 	})
+	return all, err
+}
+
+// list returns the indexes of the affected tables.
+func (b *builder) list(ctx context.Context, files []string) ([]index, error) {
+	all, err := b.listAll(ctx)
 	affectedTables(b.tables, all, files)
 	return slices.DeleteFunc(all, func(i index) bool { return !b.tables[i.Table] }), err
 }
@@ -87,11 +94,7 @@ func (b *builder) rebuildAll(ctx context.Context, files []string) error {
 	if err != nil || len(indexes) == 0 {
 		return err
 	}
-	var heaps []string
-	for _, i := range indexes {
-		heaps = append(heaps, i.HeapFile)
-	}
-	if err := b.scrubber.CheckHeaps(ctx, b.database, heaps); err != nil {
+	if err := b.checkHeaps(ctx, indexes); err != nil {
 		return err
 	}
 	var first error
@@ -113,12 +116,23 @@ func (b *builder) rebuildAll(ctx context.Context, files []string) error {
 
 const lockNotAvailable = "55P03"
 
+func (b *builder) checkHeaps(ctx context.Context, indexes []index) error {
+	var heaps []string
+	for _, i := range indexes {
+		heaps = append(heaps, i.HeapFile)
+	}
+	return b.scrubber.CheckHeaps(ctx, b.database, heaps)
+}
+
 // rebuild relies on REINDEX running an index's code as the table's owner, without a way back.
 func (b *builder) rebuild(ctx context.Context, i index) error {
 	// Before PostgreSQL 17, that code may depend on the default search path.
 	more := map[string]string{"search_path": `"$user", public`}
 	// With this setting, each TOAST value that is read logs a warning.
 	more["ignore_system_indexes"] = strconv.FormatBool(i.Catalog)
+	if i.Catalog {
+		maps.Copy(more, catalogCommit)
+	}
 	sql := "REINDEX INDEX "
 	if !i.Catalog && !i.Exclusion {
 		sql += "CONCURRENTLY "

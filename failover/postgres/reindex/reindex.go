@@ -1,4 +1,4 @@
-// Package reindex rebuilds indexes on a serving primary, after the other node's copy was damaged. A
+// Package reindex rebuilds indexes on a primary, after the other node's copy was damaged. A
 // read of a lost page there marks its index entries as dead, and WAL carries the marks here.
 package reindex
 
@@ -12,7 +12,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgconf"
+	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/postmaster"
 	"kineshim/failover/postgres/scrub"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/internal/damage"
@@ -27,6 +30,9 @@ type Reindexer struct {
 	cfg      *postgres.Config
 	dir      *statedir.Dir
 	dialer   *pgsession.Dialer
+	runner   *pgexec.Runner
+	conf     *pgconf.Writer
+	process  *postmaster.Supervisor
 	scrubber *scrub.Scrubber
 
 	mu sync.Mutex
@@ -57,8 +63,13 @@ func (j *job) in(db database) *progress {
 }
 
 // New returns a Reindexer that uses the given parts.
-func New(cfg *postgres.Config, dir *statedir.Dir, dialer *pgsession.Dialer, scrubber *scrub.Scrubber) *Reindexer {
-	return &Reindexer{cfg: cfg, dir: dir, dialer: dialer, scrubber: scrubber}
+func New(
+	cfg *postgres.Config, dir *statedir.Dir, runner *pgexec.Runner, dialer *pgsession.Dialer, conf *pgconf.Writer,
+	process *postmaster.Supervisor, scrubber *scrub.Scrubber,
+) *Reindexer {
+	return &Reindexer{
+		cfg: cfg, dir: dir, runner: runner, dialer: dialer, conf: conf, process: process, scrubber: scrubber,
+	}
 }
 
 // Reindex rebuilds the indexes of the tables at some places, concurrently where PostgreSQL can. It
@@ -92,7 +103,7 @@ func (r *Reindexer) reindex(ctx context.Context, places []damage.Place) error {
 		if s.Version < firstSafe {
 			return errors.New("REINDEX is unsafe before PostgreSQL 14.4: upgrade it")
 		}
-		b := &builder{Reindexer: r, progress: r.unfinished.in(db), database: db.Name, major: s.Version / 10000}
+		b := &builder{Reindexer: r, progress: r.unfinished.in(db), database: db.Name}
 		if err := b.rebuildAll(ctx, here); err != nil {
 			errs = append(errs, fmt.Errorf("database %s: %w", db.Name, err))
 		}

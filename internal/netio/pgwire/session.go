@@ -38,6 +38,9 @@ var sessionSettings = map[string]string{
 	// With a small value, a query may need a temporary file, which temp_file_limit can forbid.
 	"work_mem": "4MB",
 
+	// It is on while the catalogs are repaired, and a session would keep that value.
+	"ignore_system_indexes": "off",
+
 	// Where new tables go.
 	"default_table_access_method": "heap",
 	"default_tablespace":          "",

@@ -1,0 +1,28 @@
+package pgconf
+
+import "errors"
+
+// WithoutSystemIndexes calls f while new sessions read the catalogs without their indexes. The same
+// setting in a startup message would take effect only after the login. reload must have PostgreSQL read
+// its configuration. A start or a Reload ends the effect too, so it can't outlast a crash.
+func (w *Writer) WithoutSystemIndexes(reload, f func() error) error {
+	if err := w.restore(); err != nil {
+		return err
+	}
+	if err := w.dir.WriteFile(w.autoConfPath(), []byte("ignore_system_indexes = on\n")); err != nil {
+		return err
+	}
+	err := reload()
+	if err == nil {
+		err = f()
+	}
+	return errors.Join(err, w.EmptyAutoConf(), reload())
+}
+
+// AdmitOnlySuperuser refuses the other roles' logins until the next start.
+func (w *Writer) AdmitOnlySuperuser(reload func() error) error {
+	if err := w.write(w.HBAPath(), []byte(superuserHBA+"\n")); err != nil {
+		return err
+	}
+	return reload()
+}

@@ -1,0 +1,167 @@
+package reindex_test
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"kineshim/failover/postgres"
+	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/scrub"
+	"kineshim/testkit/deadmarks"
+	"kineshim/testkit/testenv"
+)
+
+// everything matches all catalogs, but not their TOAST tables.
+const everything = "[a-z_]+"
+
+func soloPrimary(t *testing.T, ctx context.Context) *Node {
+	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
+	n.StartPrimary(ctx, 1)
+	return n
+}
+
+// indexFiles returns those of the catalogs whose names match a pattern.
+func indexFiles(ctx context.Context, n *Node, pattern string) []string {
+	query := `SELECT string_agg(pg_relation_filepath(indexrelid), ' ' ORDER BY indexrelid) FROM pg_index
+		WHERE indrelid < 16384 AND indrelid::regclass::text ~ '^(` + pattern + `)$'`
+	return strings.Fields(n.ValueIn(ctx, postgres.Database, query))
+}
+
+func mark(n *Node, files []string) {
+	for _, file := range files {
+		Check(n.T, "mark", deadmarks.Set(filepath.Join(n.Config.DataDir, file)))
+	}
+}
+
+// promoteWithMarks leaves the node without anything that acknowledges commits.
+func promoteWithMarks(ctx context.Context, n *Node, files []string, stopped func()) {
+	n.T.Helper()
+	n.Restart(ctx, func() {
+		mark(n, files)
+		stopped()
+	})
+	n.In(ctx, postgres.Database) // as the agent's check does, which creates pg_internal.init
+	_, err := n.Freeze(ctx)
+	Check(n.T, "freeze", err)
+	_, _, err = n.Promote(ctx, 2)
+	Check(n.T, "promote", err)
+}
+
+// plainLogin returns the server's own value of ignore_system_indexes.
+func plainLogin(ctx context.Context, n *Node) (string, error) {
+	conn, err := n.Dialer.ConnectAs(ctx, false, postgres.Superuser, postgres.Database, nil)
+	if err != nil {
+		return "", err
+	}
+	defer pgsession.CloseSession(conn)
+	return Value(n.T, ctx, conn, "SHOW ignore_system_indexes"), nil
+}
+
+func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
+	for _, catalogs := range []string{"pg_database", "pg_authid", "pg_class", "pg_proc"} {
+		t.Run(catalogs, func(t *testing.T) {
+			ctx := Context(t)
+			n := soloPrimary(t, ctx)
+			marked, before := indexFiles(ctx, n, catalogs), indexFiles(ctx, n, everything)
+			promoteWithMarks(ctx, n, marked, func() {})
+			if n.Probe(ctx) == nil {
+				t.Fatal("the marks have no effect")
+			}
+
+			Check(t, "repair", n.RepairCatalogs(ctx))
+			if setting, err := plainLogin(ctx, n); setting != "off" {
+				t.Errorf("ignore_system_indexes is %q: %v", setting, err)
+			}
+			for i, file := range indexFiles(ctx, n, everything) {
+				if rebuilt := file != before[i]; rebuilt != slices.Contains(marked, before[i]) {
+					t.Errorf("%s rebuilt: %t", before[i], rebuilt)
+				}
+			}
+			Check(t, "connect solo", n.ConnectSolo(ctx))
+			Check(t, "pg_amcheck", n.Amcheck(ctx, postgres.Database))
+		})
+	}
+}
+
+func TestRepairCatalogs_LeavesAHealthyPrimaryAlone(t *testing.T) {
+	ctx := Context(t)
+	n := soloPrimary(t, ctx)
+	// These lookups mark the entries of rows that really are dead.
+	n.In(ctx, postgres.Database, "CREATE TABLE gone (id int)", "DROP TABLE gone", "CHECKPOINT",
+		"DROP TABLE IF EXISTS gone", "CHECKPOINT")
+	before := indexFiles(ctx, n, everything)
+	const query = "SELECT pg_conf_load_time()"
+	loaded := n.ValueIn(ctx, "postgres", query)
+
+	Check(t, "repair", n.RepairCatalogs(ctx))
+	if !slices.Equal(before, indexFiles(ctx, n, everything)) {
+		t.Error("an index was rebuilt")
+	}
+	if n.ValueIn(ctx, "postgres", query) != loaded {
+		t.Error("the configuration was reloaded")
+	}
+}
+
+func TestRepairCatalogs_RefusesIfACatalogHasLostRows(t *testing.T) {
+	ctx := Context(t)
+	n := soloPrimary(t, ctx)
+	heap := n.ValueIn(ctx, "postgres", "SELECT pg_relation_filepath('pg_description')")
+	promoteWithMarks(ctx, n, indexFiles(ctx, n, "pg_database"), func() { n.ZeroPage(heap, 1) })
+
+	if err := n.RepairCatalogs(ctx); !errors.Is(err, scrub.ErrDamaged) {
+		t.Errorf("repair: %v", err)
+	}
+	if setting, err := plainLogin(ctx, n); err == nil {
+		t.Errorf("a login works, and ignore_system_indexes is %s", setting)
+	}
+}
+
+func TestPromoteToRepair_LeavesAServerThatCanBePromoted(t *testing.T) {
+	for name, hasMarks := range map[string]bool{"all catalogs marked": true, "healthy": false} {
+		t.Run(name, func(t *testing.T) {
+			ctx := Context(t)
+			n := soloPrimary(t, ctx)
+			before := indexFiles(ctx, n, everything)
+			n.Restart(ctx, func() {
+				if hasMarks {
+					mark(n, before)
+				}
+			})
+			Check(t, "repair", n.PromoteToRepair(ctx, 2))
+
+			n.StartPrimary(ctx, 2)
+			Check(t, "pg_amcheck", n.Amcheck(ctx, postgres.Database))
+			if rebuilt := !slices.Equal(before, indexFiles(ctx, n, everything)); rebuilt != hasMarks {
+				t.Errorf("rebuilt: %t", rebuilt)
+			}
+		})
+	}
+}
+
+func TestWithoutSystemIndexes_SparesOwnSessionsAndEndsWithACrash(t *testing.T) {
+	ctx := Context(t)
+	n := soloPrimary(t, ctx)
+	expect := func(want string) {
+		t.Helper()
+		if setting, err := plainLogin(ctx, n); setting != want {
+			t.Errorf("ignore_system_indexes is %q, want %s: %v", setting, want, err)
+		}
+	}
+	err := n.Conf.WithoutSystemIndexes(n.Process.Last().Reload, func() error {
+		expect("on")
+		if n.Value(ctx, "SHOW ignore_system_indexes") != "off" {
+			t.Error("one of our own sessions has inherited the setting")
+		}
+		n.Restart(ctx, func() {})
+		expect("off")
+		return nil
+	})
+	if !errors.Is(err, postgres.ErrNotRunning) {
+		t.Errorf("after the restart: %v", err)
+	}
+}
