@@ -1,6 +1,7 @@
 package actions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -53,10 +54,17 @@ func promote(ctx context.Context, n *datanode.Node) error {
 		return err
 	}
 	n.Update(func(s *state.State, _ time.Time) { s.Primary.Promoting = true })
+	if s := n.State(); s.Primary.PromotionsKeepFailing() {
+		return promoteToRepair(ctx, n, rec.Epoch)
+	}
 	n.Engine.AnnounceEngine() // both take time
 	timeline, switchLSN, err := n.Postgres.Promote(ctx, rec.Epoch)
+	if damage.IsRefusal(err) {
+		// If wrong marks in the catalogs' indexes are the cause, no observation can show that it is promoted.
+		n.LogFailure(ctx, "check the catalogs after a failed promotion", n.Postgres.RepairCatalogs(ctx))
+	}
 	n.Update(func(s *state.State, now time.Time) {
-		s.Primary.Promoting = false
+		s.Primary.PromotionEnded(err, now)
 		if err == nil {
 			s.Promoted(rec.Epoch, timeline, switchLSN)
 		} else if errors.Is(err, postgres.ErrNotFrozen) {
@@ -68,6 +76,14 @@ func promote(ctx context.Context, n *datanode.Node) error {
 			"switchLSN", switchLSN.String())
 	}
 	return err
+}
+
+// promoteToRepair leaves PostgreSQL stopped, like a promotion that was interrupted.
+func promoteToRepair(ctx context.Context, n *datanode.Node, epoch uint64) error {
+	n.Log.Warn("PostgreSQL keeps failing when it is promoted: checking its catalogs, and restarting it")
+	err := n.Postgres.PromoteToRepair(ctx, epoch)
+	n.Update(func(s *state.State, _ time.Time) { s.Primary.RepairEnded() })
+	return cmp.Or(err, state.ErrNotNow)
 }
 
 // openSession begins a new generation. Its sentinel detects the end of PostgreSQL's shared memory

@@ -24,7 +24,12 @@ func (n *Node) Suspect(err error) {
 }
 
 // NoteDamage records the finding in an error, if it has one.
-func (n *Node) NoteDamage(err error) { n.Revise(damage.Verdict{}.With(damage.In(err)), nil) }
+func (n *Node) NoteDamage(err error) {
+	if s := n.State(); s.Primary.Catalogs.MayExplain(err, n.Now()) {
+		return
+	}
+	n.Revise(damage.Verdict{}.With(damage.In(err)), nil)
+}
 
 // Revise records findings, and withdraws those whose checks have passed, in one step.
 func (n *Node) Revise(found, passed damage.Verdict) {

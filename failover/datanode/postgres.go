@@ -89,6 +89,8 @@ type Integrity interface {
 	CheckEpochCommits(ctx context.Context) error
 	Scrub(ctx context.Context, q damage.Request) damage.Report
 	Reindex(ctx context.Context, places []damage.Place) error
+	RepairCatalogs(ctx context.Context) error
+	PromoteToRepair(ctx context.Context, epoch uint64) error
 	MarkDamaged(damage.Verdict) error
 	MarkVerified(postgres.Verified) error
 	MarkRepaired(postgres.Repair) error

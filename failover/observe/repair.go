@@ -10,7 +10,7 @@ import (
 	"kineshim/failover/state"
 )
 
-// This file has the work before and after the clone that repairs a standby.
+// This file has the rebuilds of indexes, and the other work around the clone that repairs a standby.
 
 const (
 	// cloneSpaceEvery is how soon the free space is checked after a finding. cloneSpaceAgain is the
@@ -18,6 +18,19 @@ const (
 	cloneSpaceEvery, cloneSpaceAgain = time.Second, 10 * time.Second
 	replacedDataEvery                = 5 * time.Second
 )
+
+// repairCatalogs removes wrong marks from the catalogs' indexes, after a promotion.
+func repairCatalogs(ctx context.Context, n *datanode.Node) {
+	before := n.State()
+	if !before.CatalogCheckDue(n.Now()) {
+		return
+	}
+	ctx, cancel := cancelWhen(ctx, n, (*state.State).CatalogCheckMustStop)
+	defer cancel()
+	err := datanode.WithTimeout(ctx, checkTimeout, n.Postgres.RepairCatalogs)
+	n.LogFailure(ctx, "check the catalogs after the promotion", err)
+	n.Update(func(s *state.State, now time.Time) { s.Primary.Catalogs.End(before.Primary.Catalogs, err, now) })
+}
 
 // reindex rebuilds the indexes that damage may have affected, if that is due.
 func reindex(ctx context.Context, n *datanode.Node) {

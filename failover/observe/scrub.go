@@ -50,6 +50,7 @@ func runScrubs(ctx context.Context, n *datanode.Node) {
 		case <-t.C:
 		case <-n.Scrub:
 		}
+		repairCatalogs(ctx, n)
 		recheck(ctx, n)
 		reindex(ctx, n)
 		var q damage.Request

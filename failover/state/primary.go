@@ -48,6 +48,9 @@ type Primary struct {
 	// Generation counts the sessions.
 	Generation uint64
 	Session    Session
+	Catalogs   CatalogCheck
+	// failedPromotions counts those in a row that failed, or after which PostgreSQL crashed before that check.
+	failedPromotions int
 
 	// WritesFailingSince is when write probes began to fail; zero: the last one succeeded.
 	WritesFailingSince time.Time
@@ -79,6 +82,7 @@ type Session struct {
 // end forgets the promotion.
 func (p *Primary) end() {
 	p.Epoch, p.Timeline, p.SwitchLSN, p.WriteTrouble, p.Session = 0, 0, 0, "", Session{}
+	p.Catalogs = CatalogCheck{}
 }
 
 // notePlan is part of the decision, so that the gate can't open between that and its actions.

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -122,11 +123,18 @@ func (s server) mark(write func()) error {
 
 func (server) CheckEpochCommits(context.Context) error       { return nil }
 func (server) Reindex(context.Context, []damage.Place) error { return nil }
-func (server) MarkVerified(postgres.Verified) error          { return nil }
-func (server) DiscardPrevious() error                        { return nil }
-func (server) SetPreviousAside() error                       { return nil }
-func (server) NextSetAside() string                          { return "pgdata.kept" }
-func (server) ListSetAside() ([]string, error)               { return nil, nil }
+
+func (server) RepairCatalogs(context.Context) error { return nil }
+
+func (s server) PromoteToRepair(ctx context.Context, epoch uint64) error {
+	_, _, err := s.Promote(ctx, epoch)
+	return errors.Join(err, s.StopImmediate(context.WithoutCancel(ctx)))
+}
+func (server) MarkVerified(postgres.Verified) error { return nil }
+func (server) DiscardPrevious() error               { return nil }
+func (server) SetPreviousAside() error              { return nil }
+func (server) NextSetAside() string                 { return "pgdata.kept" }
+func (server) ListSetAside() ([]string, error)      { return nil, nil }
 
 // whileRunning returns an injector that damages the data of a running node, if the other one has
 // everything.

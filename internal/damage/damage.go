@@ -103,5 +103,8 @@ func Confirm(ctx context.Context, scope Scope, read func() error) error {
 	if errors.Is(err, ErrShort) {
 		f.Check = ShortExtent
 	}
+	if sqlState(err) == "XX000" {
+		return internalError{f}
+	}
 	return f
 }

@@ -63,6 +63,14 @@ type Finding struct {
 
 func (f Finding) Error() string { return "the data is damaged: " + f.What }
 
+type internalError struct{ Finding }
+
+func (e internalError) Unwrap() error { return e.Finding }
+
+// IsInternalError reports whether an error's finding rests only on PostgreSQL's internal_error, which a
+// failed lookup in a catalog causes too.
+func IsInternalError(err error) bool { return errors.As(err, new(internalError)) }
+
 // In returns the finding that an error reports, or the zero Finding.
 func In(err error) Finding {
 	f, _ := errors.AsType[Finding](err)
@@ -77,5 +85,8 @@ func FoundBy(check Check, err error) error {
 		return err
 	}
 	f.Check = check
+	if IsInternalError(err) {
+		return internalError{f}
+	}
 	return f
 }

@@ -1,20 +1,20 @@
 package diskfaults
 
 import (
-	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/integration/harness/cluster"
-	"kineshim/proto"
+	"kineshim/testkit/deadmarks"
 )
 
 // A login that meets a zeroed page of pg_database marks its index entry as dead, and WAL carries the mark.
-func TestRemedy_DatabaseIsMissingFromItsIndex(t *testing.T) {
+func TestCatalogMarks_FromALogin(t *testing.T) {
 	begin(t, true)
 	r, a, b := remedyRig(t)
 	r.until("both copies are intact", r.verify) // so that no scrub finds the page first
@@ -31,21 +31,55 @@ func TestRemedy_DatabaseIsMissingFromItsIndex(t *testing.T) {
 	r.must(pgsession.Execute(r.ctx, conn, "DROP TABLE filler")) // its commit waits until b has the mark
 	r.must(r.KillNode(a))
 	r.until("the new primary has the mark", func() string { return r.unlessDatabaseIsMissing(b) })
-	r.must(r.Start(r.ctx, a))
-	r.untilStatus(b, "the new primary stops serving", func(s *proto.StatusResponse) bool {
-		return !cluster.Self(s).GetGateOpen()
-	})
+	r.recoversAlone(b, a)
+}
 
-	remedy := emergencyLines(t, "PostgreSQL says that a database does not exist", "^[A-Z].*;$")
-	r.retry("the remedy", func(ctx context.Context) error {
-		_, err := execute(ctx, r.superuserDSN(b, "template1")+" synchronous_commit=on", remedy...)
-		return err
-	})
-	r.serves(b)
-	r.runVerify(b)
+// lookedUp are catalogs that logins and simple statements read through their indexes, by database.
+var lookedUp = map[string][]string{
+	"postgres": {"pg_database", "pg_authid", "pg_class", "pg_attribute", "pg_proc"},
+	kubernetes: {"pg_class", "pg_attribute", "pg_index", "pg_type", "pg_namespace", "pg_amproc"},
+}
+
+// The worst case for one catalog: all its rows are marked, and the old primary reports nothing.
+func TestCatalogMarks_OnAllRows(t *testing.T) {
+	begin(t, true)
+	for database, catalogs := range lookedUp {
+		for _, catalog := range catalogs {
+			t.Run(database+"."+catalog, func(t *testing.T) {
+				t.Parallel()
+				takeOverWithMarks(t, database, catalog)
+			})
+		}
+	}
+}
+
+func takeOverWithMarks(t *testing.T, database, catalog string) {
+	r, a, b := remedyRig(t)
+	query := "SELECT pg_relation_filepath(indexrelid) FROM pg_index WHERE indrelid = '" + catalog + "'::regclass"
+	marked := r.sql(a, database, query)
+	r.checkpoint(a, b)
+	r.cutPower(b)
+	for _, file := range marked {
+		r.must(deadmarks.Set(filepath.Join(r.pgdata(b), file)))
+	}
+	r.must(r.Start(r.ctx, b))
+	r.armed()
+	r.must(r.KillNode(a))
+	r.recoversAlone(b, a)
+	if slices.Contains(r.sql(b, database, query), marked[0]) {
+		t.Errorf("%s wasn't rebuilt", marked[0])
+	}
+}
+
+// recoversAlone expects a new primary to serve without help, and then to take the old one as its standby.
+func (r *rig) recoversAlone(primary, old string) {
+	r.serves(primary)
+	r.put(primary, "after-the-takeover", "written")
+	r.must(r.Start(r.ctx, old))
 	r.endsHealthy()
 	r.compare(cluster.DataNodes...)
 	r.must(r.amcheck(r.primary(), "postgres"))
+	r.must(r.amcheck(r.primary(), kubernetes))
 }
 
 // unlessDatabaseIsMissing returns "" if a login doesn't find the database of the keys.

@@ -1,0 +1,43 @@
+package state
+
+import (
+	"testing"
+
+	"kineshim/failover/postgres"
+)
+
+func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
+	fails := func(f *fixture) { f.Primary.PromotionEnded(postgres.ErrUnknownOutcome, f.Now) }
+	isRefused := func(f *fixture) { f.Primary.PromotionEnded(postgres.ErrNotFrozen, f.Now) }
+	crashes := func(f *fixture) { f.Primary.PromotionEnded(nil, f.Now) }
+	isStopped := func(f *fixture) {
+		f.Primary.PromotionEnded(nil, f.Now)
+		f.Postgres.Stopping = true
+	}
+	passes := func(f *fixture) {
+		f.Primary.PromotionEnded(nil, f.Now)
+		f.Primary.Catalogs.End(f.Primary.Catalogs, nil, f.Now)
+	}
+	repairs := func(f *fixture) { f.Primary.RepairEnded() }
+	type starts []func(*fixture)
+	for name, c := range map[string]struct {
+		starts
+		want bool
+	}{
+		"failures and crashes": {starts{fails, crashes, fails}, true},
+		"quick switchovers":    {starts{isStopped, isStopped, isStopped}, false},
+		"never requested":      {starts{isRefused, isRefused, isRefused}, false},
+		"a check in between":   {starts{fails, crashes, passes, crashes}, false},
+		"after the repair":     {starts{fails, fails, fails, repairs}, false},
+	} {
+		f := serving()
+		for _, run := range c.starts {
+			f.PostgresStarted(f.Now)
+			run(f)
+			f.PostgresExited(f.Now)
+		}
+		if got := f.Primary.PromotionsKeepFailing(); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
