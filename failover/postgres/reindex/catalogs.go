@@ -63,12 +63,26 @@ func (b *builder) rebuildMarked(ctx context.Context) error {
 	if err := b.checkHeaps(ctx, indexes); err != nil {
 		return err
 	}
-	rewritten := map[uint32]bool{}
+	indexes = slices.DeleteFunc(indexes, func(i index) bool { return !slices.Contains(marked, i.File) })
+	return b.rebuildCatalogs(ctx, indexes)
+}
+
+func (b *builder) rebuildCatalogs(ctx context.Context, indexes []index) error {
 	for _, i := range indexes {
-		if rewritten[i.Table] || !slices.Contains(marked, i.File) {
+		b.cfg.Log.Warn("rebuilding an index that marks a live row as dead", "database", b.database, "index", i.Name)
+		// A rewrite reads large values through their TOAST index, despite ignore_system_indexes.
+		if isToast := i.HeapFile != i.TableFile; !isToast {
 			continue
 		}
-		b.cfg.Log.Warn("rebuilding an index that marks a live row as dead", "database", b.database, "index", i.Name)
+		if err := b.rebuild(ctx, i); err != nil {
+			return fmt.Errorf("index %s: %w", i.Name, err)
+		}
+	}
+	rewritten := map[uint32]bool{}
+	for _, i := range indexes {
+		if rewritten[i.Table] {
+			continue
+		}
 		if err := b.rewriteCatalog(ctx, i); err != nil {
 			return fmt.Errorf("index %s: %w", i.Name, err)
 		}
