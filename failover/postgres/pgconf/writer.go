@@ -39,6 +39,8 @@ type Writer struct {
 	upstreamAddress atomic.Pointer[string]
 	// ignoreSettings is atomic because the WAL limit is adjusted without the operation lock.
 	ignoreSettings atomic.Bool
+	// keepAutoConf is set during WithoutSystemIndexes.
+	keepAutoConf atomic.Bool
 	// reconfigured replaces the values in cfg, unless it is nil.
 	reconfigured atomic.Pointer[operatorConfig]
 	// broken has the settings that are left out, by name; nil: none is.
@@ -261,7 +263,11 @@ func (w *Writer) EmptyAutoConf() error {
 
 // Reload makes the server read its configuration again, after undoing ALTER SYSTEM and any damage.
 func (w *Writer) Reload(ctx context.Context, conn *pgconn.PgConn) error {
-	if err := errors.Join(w.EmptyAutoConf(), w.restore()); err != nil {
+	err := w.restore()
+	if !w.keepAutoConf.Load() {
+		err = errors.Join(err, w.EmptyAutoConf())
+	}
+	if err != nil {
 		return err
 	}
 	return pgsession.Execute(ctx, conn, `SELECT pg_reload_conf()`)

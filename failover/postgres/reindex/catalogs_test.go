@@ -16,8 +16,8 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-// everything matches all catalogs, but not their TOAST tables.
-const everything = "[a-z_]+"
+// catalogsOnly matches all catalogs, but not their TOAST tables.
+const catalogsOnly, withToast = "[a-z_]+", ".*"
 
 func soloPrimary(t *testing.T, ctx context.Context) *Node {
 	n := NewNode(t, testenv.Port(t), testenv.Port(t)).WithData(ctx)
@@ -67,7 +67,7 @@ func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
 		t.Run(catalogs, func(t *testing.T) {
 			ctx := Context(t)
 			n := soloPrimary(t, ctx)
-			marked, before := indexFiles(ctx, n, catalogs), indexFiles(ctx, n, everything)
+			marked, before := indexFiles(ctx, n, catalogs), indexFiles(ctx, n, catalogsOnly)
 			promoteWithMarks(ctx, n, marked, func() {})
 			if n.Probe(ctx) == nil {
 				t.Fatal("the marks have no effect")
@@ -77,7 +77,7 @@ func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
 			if setting, err := plainLogin(ctx, n); setting != "off" {
 				t.Errorf("ignore_system_indexes is %q: %v", setting, err)
 			}
-			for i, file := range indexFiles(ctx, n, everything) {
+			for i, file := range indexFiles(ctx, n, catalogsOnly) {
 				if rebuilt := file != before[i]; rebuilt != slices.Contains(marked, before[i]) {
 					t.Errorf("%s rebuilt: %t", before[i], rebuilt)
 				}
@@ -94,12 +94,12 @@ func TestRepairCatalogs_LeavesAHealthyPrimaryAlone(t *testing.T) {
 	// These lookups mark the entries of rows that really are dead.
 	n.In(ctx, postgres.Database, "CREATE TABLE gone (id int)", "DROP TABLE gone", "CHECKPOINT",
 		"DROP TABLE IF EXISTS gone", "CHECKPOINT")
-	before := indexFiles(ctx, n, everything)
+	before := indexFiles(ctx, n, catalogsOnly)
 	const query = "SELECT pg_conf_load_time()"
 	loaded := n.ValueIn(ctx, "postgres", query)
 
 	Check(t, "repair", n.RepairCatalogs(ctx))
-	if !slices.Equal(before, indexFiles(ctx, n, everything)) {
+	if !slices.Equal(before, indexFiles(ctx, n, catalogsOnly)) {
 		t.Error("an index was rebuilt")
 	}
 	if n.ValueIn(ctx, "postgres", query) != loaded {
@@ -126,7 +126,7 @@ func TestPromoteToRepair_LeavesAServerThatCanBePromoted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx := Context(t)
 			n := soloPrimary(t, ctx)
-			before := indexFiles(ctx, n, everything)
+			before := indexFiles(ctx, n, withToast)
 			n.Restart(ctx, func() {
 				if hasMarks {
 					mark(n, before)
@@ -136,7 +136,7 @@ func TestPromoteToRepair_LeavesAServerThatCanBePromoted(t *testing.T) {
 
 			n.StartPrimary(ctx, 2)
 			Check(t, "pg_amcheck", n.Amcheck(ctx, postgres.Database))
-			if rebuilt := !slices.Equal(before, indexFiles(ctx, n, everything)); rebuilt != hasMarks {
+			if rebuilt := !slices.Equal(before, indexFiles(ctx, n, withToast)); rebuilt != hasMarks {
 				t.Errorf("rebuilt: %t", rebuilt)
 			}
 		})
@@ -153,6 +153,9 @@ func TestWithoutSystemIndexes_SparesOwnSessionsAndEndsWithACrash(t *testing.T) {
 		}
 	}
 	err := n.Conf.WithoutSystemIndexes(n.Process.Last().Reload, func() error {
+		conn := n.Session(ctx, "postgres")
+		defer pgsession.CloseSession(conn)
+		Check(t, "reload", n.Conf.Reload(ctx, conn))
 		expect("on")
 		if n.Value(ctx, "SHOW ignore_system_indexes") != "off" {
 			t.Error("one of our own sessions has inherited the setting")
