@@ -59,9 +59,9 @@ func promote(ctx context.Context, n *datanode.Node) error {
 	}
 	n.Engine.AnnounceEngine() // both take time
 	timeline, switchLSN, err := n.Postgres.Promote(ctx, rec.Epoch)
-	if damage.IsRefusal(err) {
-		// If wrong marks in the catalogs' indexes are the cause, no observation can show that it is promoted.
-		n.LogFailure(ctx, "check the catalogs after a failed promotion", n.Postgres.RepairCatalogs(ctx))
+	if errors.Is(err, postgres.ErrUnknownOutcome) && damage.IsRefusal(err) {
+		// It may refuse observations too, and would then count as a standby forever.
+		err = errors.Join(err, stop(ctx, n))
 	}
 	n.Update(func(s *state.State, now time.Time) {
 		s.Primary.PromotionEnded(err, now)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -17,6 +18,7 @@ func (p *Primary) PromotionEnded(err error, now time.Time) {
 	switch {
 	case err == nil:
 		p.Catalogs.Plan(now)
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // as in a long replay
 	case errors.Is(err, postgres.ErrUnknownOutcome):
 		p.failedPromotions++
 	}
@@ -26,7 +28,7 @@ func (p *Primary) noteExit(requested bool) {
 	switch {
 	case !p.Catalogs.passedAt.IsZero():
 		p.failedPromotions = 0
-	case p.Catalogs.awaited() && !requested:
+	case p.Catalogs.awaited() && (!requested || !p.WritesFailingSince.IsZero()):
 		p.failedPromotions++
 	}
 }

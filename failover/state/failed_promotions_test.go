@@ -1,6 +1,8 @@
 package state
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	"kineshim/failover/postgres"
@@ -14,6 +16,18 @@ func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
 		f.Primary.PromotionEnded(nil, f.Now)
 		f.Postgres.Stopping = true
 	}
+	hangs := func(f *fixture) {
+		isStopped(f)
+		f.Primary.WritesFailingSince = f.Now
+	}
+	timesOut := func(f *fixture) {
+		f.Primary.PromotionEnded(errors.Join(postgres.ErrUnknownOutcome, context.DeadlineExceeded), f.Now)
+	}
+	streams := func(f *fixture) {
+		f.UpstreamChanged(Following, f.Now)
+		f.Observed(postgres.Observation{InRecovery: true, WalReceiver: postgres.WalReceiver{Status: "streaming"}},
+			f.Now, f.Now)
+	}
 	passes := func(f *fixture) {
 		f.Primary.PromotionEnded(nil, f.Now)
 		f.Primary.Catalogs.End(f.Primary.Catalogs, nil, f.Now)
@@ -24,7 +38,9 @@ func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
 		starts
 		want bool
 	}{
-		"failures and crashes": {starts{fails, crashes, fails}, true},
+		"failures and crashes": {starts{fails, crashes, hangs}, true},
+		"a long replay":        {starts{timesOut, timesOut, timesOut}, false},
+		"a standby since":      {starts{fails, fails, fails, streams}, false},
 		"quick switchovers":    {starts{isStopped, isStopped, isStopped}, false},
 		"never requested":      {starts{isRefused, isRefused, isRefused}, false},
 		"a check in between":   {starts{fails, crashes, passes, crashes}, false},

@@ -145,6 +145,9 @@ func (s *State) Observed(obs postgres.Observation, began, now time.Time) {
 	if obs.InRecovery {
 		s.Standby.Replay.note(obs, now)
 		s.Standby.noteStreaming(obs.WalReceiver, now)
+		if s.Streams() {
+			s.Primary.failedPromotions = 0
+		}
 	} else {
 		s.Primary.noteStandby(&obs, now)
 	}

@@ -49,7 +49,7 @@ type Primary struct {
 	Generation uint64
 	Session    Session
 	Catalogs   CatalogCheck
-	// failedPromotions counts those in a row that failed, or after which PostgreSQL crashed before that check.
+	// failedPromotions counts those in a row that failed, or whose PostgreSQL did before that check.
 	failedPromotions int
 
 	// WritesFailingSince is when write probes began to fail; zero: the last one succeeded.
