@@ -8,7 +8,7 @@ import (
 
 // ScrubDatabase scrubs one database, which is quick enough to repeat often.
 func (s *Scrubber) ScrubDatabase(ctx context.Context, name string) damage.Report {
-	return s.with(ctx, damage.Request{}, func(r *run, ctx context.Context) {
+	return s.newRun(damage.Request{}).complete(ctx, func(r *run, ctx context.Context) {
 		for _, db := range r.databases {
 			if db.Name == name {
 				r.checkDatabase(ctx, db)
