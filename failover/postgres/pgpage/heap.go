@@ -1,5 +1,7 @@
 package pgpage
 
+import "iter"
+
 // IsHeap reports whether the page has the layout of a table's.
 func (p *Page) IsHeap() bool { return p.uint16At(specialAt) == Size }
 
@@ -9,7 +11,6 @@ func (p *Page) AllVisible() bool { return p.uint16At(flagsAt)&4 != 0 }
 // Indexable reports whether an index entry may point to an item of a heap page. VACUUM removes the
 // entries before it frees an item, and the later versions in a HOT chain never have any.
 func (p *Page) Indexable(item int) bool {
-	const infomask2At, heapOnly = 18, 0x8000
 	if item < 1 || item > p.Items() {
 		return false
 	}
@@ -21,7 +22,10 @@ func (p *Page) Indexable(item int) bool {
 }
 
 // Offsets in a row's header, which begins with xmin.
-const xmaxAt, infomaskAt = 4, 20
+const xmaxAt, ctidAt, infomask2At, infomaskAt = 4, 12, 18, 20
+
+// Bits of a row's infomask2.
+const hotUpdated, heapOnly = 0x4000, 0x8000
 
 // Bits of a row's infomask, from htup_details.h.
 const (
@@ -51,6 +55,33 @@ func (p *Page) Undeleted(item int) (Row, bool) {
 	row := Row{Inserter: p.uint32At(at), Committed: mask&xminCommitted != 0, Frozen: mask&xminFrozen == xminFrozen}
 	// INSERT ... ON CONFLICT takes a row back by clearing its inserter.
 	return row, state == normal && mask&xmaxInvalid != 0 && row.Inserter != 0
+}
+
+// Versions returns the items in the HOT chain that begins at an item.
+func (p *Page) Versions(first int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		item := first
+		if to, state := p.linePointer(item); state == redirect {
+			item = to
+		}
+		for range p.Items() { // a damaged chain may be circular
+			if item < 1 || !p.HasRow(item) || !yield(item) {
+				return
+			}
+			item = p.nextVersion(item)
+		}
+	}
+}
+
+// nextVersion returns 0 at the end of a chain. The item of an aborted update may have been reused.
+func (p *Page) nextVersion(item int) int {
+	at, _ := p.linePointer(item)
+	next := int(p.tidAt(at + ctidAt).Item)
+	nextAt, _ := p.linePointer(next)
+	if p.uint16At(at+infomask2At)&hotUpdated == 0 || p.uint32At(nextAt) != p.uint32At(at+xmaxAt) {
+		return 0
+	}
+	return next
 }
 
 // HasRow reports whether an item of a heap page has a row version of its own.

@@ -18,6 +18,8 @@ func TestPage_RandomBytesCauseNoPanic(t *testing.T) {
 		for item := range p.Items() + 2 {
 			p.Indexable(item)
 			p.Undeleted(item)
+			for range p.Versions(item) {
+			}
 		}
 	}
 }

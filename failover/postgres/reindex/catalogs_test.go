@@ -88,6 +88,18 @@ func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
 	}
 }
 
+func TestRepairCatalogs_FindsMarksOnUpdatedRows(t *testing.T) {
+	ctx := Context(t)
+	n := soloPrimary(t, ctx)
+	// Each index entry then leads to an old version, at the start of a HOT chain.
+	const update = "UPDATE pg_database SET datconnlimit = datconnlimit"
+	n.In(ctx, "postgres", update, update)
+	promoteWithMarks(ctx, n, indexFiles(ctx, n, "pg_database"), func() {})
+
+	Check(t, "repair", n.RepairCatalogs(ctx))
+	Check(t, "probe", n.Probe(ctx))
+}
+
 func TestRepairCatalogs_LeavesAHealthyPrimaryAlone(t *testing.T) {
 	ctx := Context(t)
 	n := soloPrimary(t, ctx)

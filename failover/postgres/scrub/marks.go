@@ -16,7 +16,7 @@ func (s *Scrubber) MarkedCatalogIndexes(ctx context.Context, name string) (files
 	r := s.newRun(damage.Request{})
 	r.reuseCheckpoint = true
 	report := r.complete(ctx, func(r *run, ctx context.Context) {
-		r.files.Cached = true
+		r.files.Cached, r.files.ListMarks = true, true
 		for _, db := range r.databases {
 			if db.Name == name {
 				files = r.openDatabase(ctx, db).markedIndexes(ctx)

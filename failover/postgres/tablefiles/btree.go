@@ -13,8 +13,6 @@ type btree struct {
 	pages []btreePage
 	// entries counts those that point to live rows, for each page of the heap.
 	entries []uint16
-	// marked: one of those is marked as dead.
-	marked bool
 }
 
 type btreePage struct {
@@ -26,9 +24,6 @@ func (c *check) readBtree(rel Relation) error {
 	b := &btree{check: c, Relation: rel, entries: make([]uint16, c.Pages)}
 	if err := c.scan(rel, mainFork, b.visit); err != nil {
 		return err
-	}
-	if b.marked {
-		c.Marked = append(c.Marked, rel.File)
 	}
 	b.compareLinks()
 	changed := slices.ContainsFunc(b.pages, func(p btreePage) bool { return p.state == recent })
@@ -53,6 +48,9 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 	if !b.comparable() {
 		return nil
 	}
+	if err := b.listIfMarked(p); err != nil {
+		return err
+	}
 	for tid, dead := range p.Entries() {
 		switch page := b.heap.page(tid.Block); {
 		case page.state == blank:
@@ -66,7 +64,6 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 			return nil
 		default:
 			b.entries[tid.Block]++
-			b.marked = b.marked || dead
 		}
 	}
 	return nil

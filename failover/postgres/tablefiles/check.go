@@ -51,6 +51,8 @@ type Checker struct {
 	NoChecksums bool
 	// DeadMarks: an index entry that is marked as dead, although its row is live, is a fault.
 	DeadMarks bool
+	// ListMarks fills in Result.Marked, at the cost of one more read for each dead entry.
+	ListMarks bool
 	// AbortHints: a hint that a transaction has aborted, although it has committed, is a fault.
 	AbortHints bool
 	// Cached reads what PostgreSQL would, instead of dropping each file from the page cache first.
@@ -73,7 +75,7 @@ type Result struct {
 	// Pages is the size of a heap, and Blank lists its first pages that are all zeros.
 	Pages uint32
 	Blank []uint32
-	// Marked has the files of the indexes that mark a live row as dead, unless that is a fault.
+	// Marked has the files of the indexes that mark a live row as dead.
 	Marked []string
 	// LostCommit is a transaction that has committed according to a row, but not to the commit log; or 0.
 	LostCommit uint32

@@ -19,6 +19,8 @@ func TestCatalogMarks_FromALogin(t *testing.T) {
 	r, a, b := remedyRig(t)
 	r.until("both copies are intact", r.verify) // so that no scrub finds the page first
 	file := r.settledFile(a, "postgres", "pg_database")
+	r.sql(a, "postgres", "UPDATE pg_database SET datconnlimit = datconnlimit") // HOT chains, as after a GRANT
+	r.checkpoint(a, b)
 	conn, err := pgconn.Connect(r.ctx, r.superuserDSN(a, "postgres")+" synchronous_commit=on")
 	r.must(err)
 	defer pgsession.CloseSession(conn)
