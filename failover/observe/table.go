@@ -2,6 +2,7 @@ package observe
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -92,11 +93,14 @@ func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
 	read := func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, extentTimeout)
 		defer cancel()
-		if own, err = n.Engine.TableExtent(ctx); err == nil && own.Lacks(other, replayed) {
-			return damage.Short("the table ends at row %d with version %d of the users, but %s has had %d and %d",
-				own.Row, own.Access, n.Other, other.Row, other.Access)
+		if own, err = n.Engine.TableExtent(ctx); err != nil || !own.Lacks(other, replayed) {
+			return err
 		}
-		return err
+		if now := n.State(); own == (state.Extent{}) && now.Primary.MayMissCatalogRows(n.Now()) {
+			return errors.New("the table was not found during a promotion")
+		}
+		return damage.Short("the table ends at row %d with version %d of the users, but %s has had %d and %d",
+			own.Row, own.Access, n.Other, other.Row, other.Access)
 	}
 	err := damage.FoundBy(damage.TableEnd, damage.Confirm(ctx, damage.Keys, read))
 	updateTable(n, s, err, func(t *state.Table) {

@@ -44,9 +44,14 @@ func (c *CatalogCheck) End(before CatalogCheck, err error, now time.Time) {
 // awaited holds back whatever would report the marks as damage.
 func (c *CatalogCheck) awaited() bool { return !c.due.IsZero() && c.failures < awaitedAttempts }
 
-// MayExplain reports whether marks may have caused a finding. If they haven't, a later read repeats it.
-func (c *CatalogCheck) MayExplain(finding error, now time.Time) bool {
-	return damage.IsInternalError(finding) && (c.awaited() || now.Before(c.passedAt.Add(lateErrorWithin)))
+// MayMissCatalogRows reports whether marks may have affected a read that has just ended.
+func (p *Primary) MayMissCatalogRows(now time.Time) bool {
+	return p.Promoting || p.Catalogs.awaited() || now.Before(p.Catalogs.passedAt.Add(lateErrorWithin))
+}
+
+// MarksMayExplain reports whether they may have caused a finding. If they haven't, a later read repeats it.
+func (p *Primary) MarksMayExplain(finding error, now time.Time) bool {
+	return damage.IsInternalError(finding) && p.MayMissCatalogRows(now)
 }
 
 // CatalogCheckDue doesn't wait for the node to serve, which the marks can prevent.

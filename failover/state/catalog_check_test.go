@@ -71,24 +71,28 @@ func TestCatalogCheck_DelaysOnlyFindingsThatMarksCanCause(t *testing.T) {
 		}
 		lookup := confirmed(&pgconn.PgError{Code: "XX000"})
 		now := time.Now()
-		var check CatalogCheck
-		if check.MayExplain(lookup, now) {
+		var p Primary
+		if p.MarksMayExplain(lookup, now) {
 			t.Error("a standby's finding is delayed")
 		}
-		check.Plan(now)
+		p.Promoting = true
+		if !p.MarksMayExplain(lookup, now) {
+			t.Error("a failed lookup counts during the promotion")
+		}
+		p.PromotionEnded(nil, now)
 		for _, err := range []error{&pgconn.PgError{Code: "XX001"}, damage.Short("row 7"), damage.Mismatch("digest")} {
-			if check.MayExplain(confirmed(err), now) {
+			if p.MarksMayExplain(confirmed(err), now) {
 				t.Errorf("%v is delayed", err)
 			}
 		}
-		if !check.MayExplain(lookup, now) {
+		if !p.MarksMayExplain(lookup, now) {
 			t.Error("a failed lookup counts before the check")
 		}
-		check.End(check, nil, now)
-		if !check.MayExplain(lookup, now) {
+		p.Catalogs.End(p.Catalogs, nil, now)
+		if !p.MarksMayExplain(lookup, now) {
 			t.Error("a lookup counts although it may have failed before the repair")
 		}
-		if check.MayExplain(lookup, now.Add(lateErrorWithin)) || damage.In(lookup).Check != damage.TableEnd {
+		if p.MarksMayExplain(lookup, now.Add(lateErrorWithin)) || damage.In(lookup).Check != damage.TableEnd {
 			t.Error("a failed lookup doesn't count after the check")
 		}
 	})
