@@ -20,6 +20,7 @@ func TestCatalogMarks_FromALogin(t *testing.T) {
 	r.until("both copies are intact", r.verify) // so that no scrub finds the page first
 	file := r.settledFile(a, "postgres", "pg_database")
 	r.sql(a, "postgres", "UPDATE pg_database SET datconnlimit = datconnlimit") // HOT chains, as after a GRANT
+	r.sql(a, "postgres", "SELECT count(*) FROM pg_database")                   // a later hint would rewrite the page
 	r.checkpoint(a, b)
 	conn, err := pgconn.Connect(r.ctx, r.superuserDSN(a, "postgres")+" synchronous_commit=on")
 	r.must(err)
