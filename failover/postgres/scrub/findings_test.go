@@ -1,6 +1,9 @@
 package scrub_test
 
 import (
+	"context"
+	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,7 +15,9 @@ import (
 	"kineshim/failover/postgres"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/scrub"
+	"kineshim/failover/postgres/statedir"
 	"kineshim/internal/damage"
+	"kineshim/testkit/deadmarks"
 )
 
 func readFile(t *testing.T, n *Node, file string) []byte {
@@ -125,19 +130,40 @@ func TestScrub_FindsDeadMarksInOwnIndexes(t *testing.T) {
 	recheck(t, ctx, a, found, 1)
 }
 
-func TestScrub_FindsDeadMarksInApplicationsOnAPrimary(t *testing.T) {
+// markAllDead leaves an application's index as a checkpoint can write that of a job queue: its entries are
+// marked as dead, while the table's file has their live rows. It returns the index's file.
+func markAllDead(t *testing.T, ctx context.Context, primary *Node, index string) string {
+	file := fileOf(t, ctx, primary, shop.Database, table(index))
+	primary.Restart(ctx, func() { Check(t, "mark", deadmarks.Set(filepath.Join(primary.Config.DataDir, file))) })
+	primary.MakePrimary(ctx, 2)
+	return file
+}
+
+// storedBy050Dev is a damaged.json of 0.5.0-dev, which took dead marks for damage, without the optional
+// checksum. It takes the files of an index and of a table.
+const storedBy050Dev = `{"pages":0,"at":"2027-01-01T00:00:00Z","scope":"files","what":"the commit log","findings":[
+	{"scope":"files","what":"the commit log","check":"file_scrub","file":"pg_xact","evidence":"commit 3"},
+	{"scope":"applications","what":"page 1 of file %[1]s marks a live row as dead","check":"file_scrub",
+		"database":"shop","file":"%[1]s","evidence":"inconsistent 0 0 0"},
+	{"scope":"applications","what":"page 1 of file %[2]s treats committed transaction 9 as aborted","check":"file_scrub",
+		"database":"shop","file":"%[2]s","evidence":"reverted 0 1 1"}]}`
+
+func TestScrub_IgnoresDeadMarksAndWithdrawsStoredFindings(t *testing.T) {
 	ctx := Context(t)
-	a, b := filledPair(t, ctx)
-	file := fileOf(t, ctx, a, shop.Database, table("small"))
-	a.Restart(ctx, func() { inject(t, a, file, overwrite(page, page, 0)) })
-	a.MakePrimary(ctx, 2)
-	a.In(ctx, shop.Database, `CHECKPOINT`, `SET enable_sort = off`, `SELECT ctid FROM small ORDER BY id`, `CHECKPOINT`)
-	expect(t, ctx, b, damage.None)
-	b.TakeOver(ctx, a, 3)
-	found := expect(t, ctx, b, damage.Applications)
-	Check(t, "reindex", b.Reindex(ctx, []damage.Place{found.Worst().Place}))
-	recheck(t, ctx, b, found, 1)
-	Check(t, "pg_amcheck", b.Amcheck(ctx, shop.Database))
+	a, _ := filledPair(t, ctx)
+	index := markAllDead(t, ctx, a, "small_pkey")
+	expect(t, ctx, a, damage.None)
+
+	var stored statedir.Damage
+	content := fmt.Sprintf(storedBy050Dev, index, fileOf(t, ctx, a, shop.Database, table("large")))
+	Check(t, "decode", json.Unmarshal([]byte(content), &stored))
+	recheck(t, ctx, a, stored.Findings, 3)
+
+	// The marks may be real, so the agent rebuilds the index of a withdrawn finding. That also ends a
+	// finding in a table that is too busy to pass.
+	Check(t, "reindex", a.Reindex(ctx, []damage.Place{{Database: shop.Database, File: index}}))
+	recheck(t, ctx, a, stored.Findings, 3)
+	Check(t, "pg_amcheck", a.Amcheck(ctx, shop.Database))
 }
 
 func TestScrub_ScopesAndLimits(t *testing.T) {

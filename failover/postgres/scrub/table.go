@@ -100,9 +100,6 @@ func (c *databaseCheck) read(ctx context.Context, t table) (reading, error) {
 	for _, i := range t[1:] {
 		indexes = append(indexes, i.Relation)
 	}
-	// A standby ignores the marks, and a finding there would keep it from relieving the primary that
-	// has made them. In our own databases, the queries find them.
-	c.files.DeadMarks = !c.server.Standby && !c.db.own()
 	// In our own databases, the digests show whether such a row matters.
 	c.files.AbortHints = !c.db.own()
 	result, err := c.files.Check(t[0].Relation, indexes, c.db.own())

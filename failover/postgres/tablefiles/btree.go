@@ -51,7 +51,7 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 	if err := b.listIfMarked(p); err != nil {
 		return err
 	}
-	for tid, dead := range p.Entries() {
+	for tid := range p.Entries() {
 		switch page := b.heap.page(tid.Block); {
 		case page.state == blank:
 			b.addLost(b.heap.file, tid.Block, referrer{file: b.File, block: block})
@@ -59,9 +59,6 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 		case !b.heap.indexable.has(page, tid.Item):
 			return b.dangling(block, p, tid)
 		case !b.heap.live.has(page, tid.Item):
-		case dead && b.DeadMarks:
-			b.inconsistent("page %d of file %s marks a live row as dead", block, b.File)
-			return nil
 		default:
 			b.entries[tid.Block]++
 		}

@@ -4,6 +4,10 @@
 // A checkpoint writes every change that precedes its redo position. So a page on the disk whose LSN
 // isn't after that position is as it was at that position. Such pages are called settled here.
 // Together they are part of one snapshot, and must agree with each other.
+//
+// Hints are the exception: PostgreSQL can set one after the redo position without changing the page's
+// LSN (MarkBufferDirtyHint). So a settled index page can mark an entry as dead while a settled heap page
+// still has its live row, and that is no fault.
 package tablefiles
 
 import (
@@ -49,8 +53,6 @@ type Checker struct {
 	Logged commitlog.Range
 	// NoChecksums: an operator has turned them off.
 	NoChecksums bool
-	// DeadMarks: an index entry that is marked as dead, although its row is live, is a fault.
-	DeadMarks bool
 	// ListMarks fills in Result.Marked, at the cost of one more read for each dead entry.
 	ListMarks bool
 	// AbortHints: a hint that a transaction has aborted, although it has committed, is a fault.
