@@ -82,8 +82,8 @@ func sqlState(err error) string {
 	return ""
 }
 
-// rereadAfter lets whatever ran concurrently with a failed read finish, such as a DROP TABLE.
-const rereadAfter = 200 * time.Millisecond
+// RereadAfter lets whatever ran concurrently with a failed read finish, such as a DROP TABLE.
+const RereadAfter = 200 * time.Millisecond
 
 // Confirm calls read, and again if its error is a symptom. It returns a Finding of the scope if the
 // second error is one too, and otherwise the last result.
@@ -92,7 +92,7 @@ func Confirm(ctx context.Context, scope Scope, read func() error) error {
 	if !IsSymptom(err) {
 		return err
 	}
-	if !timers.Sleep(ctx, rereadAfter) {
+	if !timers.Sleep(ctx, RereadAfter) {
 		return ctx.Err()
 	}
 	err = read()

@@ -2,6 +2,8 @@ package scrub
 
 import (
 	"context"
+	"slices"
+	"sync"
 
 	"kineshim/internal/damage"
 )
@@ -14,5 +16,26 @@ func (s *Scrubber) ScrubDatabase(ctx context.Context, name string) damage.Report
 				r.checkDatabase(ctx, db)
 			}
 		}
+	})
+}
+
+var ErrInconclusive = errInconclusive
+
+// ScrubTable scrubs the table in a file. It calls between once, after the first reading's last page and
+// before the second reading's first.
+func (s *Scrubber) ScrubTable(ctx context.Context, file string, known damage.Verdict, between func()) damage.Report {
+	return s.newRun(damage.Request{Known: known}).complete(ctx, func(r *run, ctx context.Context) {
+		inFile := damage.Finding{Place: damage.Place{File: file}}
+		db := r.databases[slices.IndexFunc(r.databases, func(db database) bool { return db.has(inFile) })]
+		c := r.openDatabase(ctx, db)
+
+		// Each query reports progress, including the one that follows the second reading's checkpoint.
+		firstRedo, once := r.server.Redo, sync.OnceFunc(between)
+		r.progress = func(string, uint64, uint64) {
+			if r.server.Redo != firstRedo {
+				once()
+			}
+		}
+		c.checkTable(ctx, c.tables[slices.IndexFunc(c.tables, func(t table) bool { return t[0].File == file })])
 	})
 }

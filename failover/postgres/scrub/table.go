@@ -4,22 +4,29 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"kineshim/failover/postgres/tablefiles"
 	"kineshim/failover/postgres/walsearch"
 	"kineshim/internal/damage"
+	"kineshim/internal/timers"
 )
 
 // refreshAfter is how often the scrub asks for the last checkpoint, between two tables.
 const refreshAfter = 5 * time.Second
+
+// errInconclusive leaves a table neither damaged nor verified, so the agent repeats the scrub.
+var errInconclusive = errors.New("inconclusive, because only one of two readings found this")
 
 // reading is a Result without the faults that recent changes explain.
 type reading struct {
 	tablefiles.Result
 	// explained: there were such faults, so it disproves nothing.
 	explained bool
+	// inconclusive has the faults that only one of two readings has shown.
+	inconclusive []tablefiles.Fault
 }
 
 // checkTable checks the files of a table and its indexes.
@@ -28,7 +35,7 @@ func (c *databaseCheck) checkTable(ctx context.Context, t table) {
 	if got.LostCommit != 0 && !c.commitLogDamaged() {
 		c.expectStatus(ctx, got.LostCommit, hasCommit)
 	}
-	if err == nil && len(got.Faults) == 0 {
+	if err == nil && len(got.Faults) == 0 && len(got.inconclusive) == 0 {
 		err = c.pass(t, got)
 	}
 	if err != nil {
@@ -37,6 +44,10 @@ func (c *databaseCheck) checkTable(ctx context.Context, t table) {
 	}
 	for _, f := range got.Faults {
 		c.noteFault(t.relation(f.File).Title, f)
+	}
+	for _, f := range got.inconclusive {
+		// The fault isn't wrapped, because it would make the error a symptom.
+		c.note(c.db.part(t.relation(f.File).Title, f.File, ""), fmt.Errorf("%w: %s", errInconclusive, f.Error()))
 	}
 }
 
@@ -72,21 +83,33 @@ func (c *databaseCheck) pass(t table, got reading) error {
 	return nil
 }
 
-// readTwice returns faults only if a second reading, after another checkpoint, has some too.
-func (c *databaseCheck) readTwice(ctx context.Context, t table) (got reading, err error) {
-	_ = damage.Confirm(ctx, c.db.scope(), func() error { // got and err have the result
-		if len(got.Faults) > 0 {
-			_ = c.checkpoint(ctx) // the damage may make it fail, and the previous one is still valid
-		}
+// readTwice reads a table again, after another checkpoint, if it has faults. It returns the last reading,
+// with only the confirmed ones in Faults.
+func (c *databaseCheck) readTwice(ctx context.Context, t table) (reading, error) {
+	first, err := c.readWithRetry(ctx, t)
+	if err != nil || len(first.Faults) == 0 {
+		return first, err
+	}
+
+	if !timers.Sleep(ctx, damage.RereadAfter) {
+		return reading{}, ctx.Err()
+	}
+	_ = c.checkpoint(ctx) // the damage may make it fail, and the previous one is still valid
+
+	second, err := c.readWithRetry(ctx, t)
+	if err != nil {
+		return second, err
+	}
+	second.Faults, second.inconclusive = tablefiles.Confirm(first.Result, second.Result)
+	return second, nil
+}
+
+// readWithRetry starts over once if a checkpoint has recycled the WAL that might explain a fault.
+func (c *databaseCheck) readWithRetry(ctx context.Context, t table) (reading, error) {
+	got, err := c.read(ctx, t)
+	if errors.Is(err, walsearch.ErrGone) {
 		got, err = c.read(ctx, t)
-		if errors.Is(err, walsearch.ErrGone) {
-			got, err = c.read(ctx, t)
-		}
-		if err != nil || len(got.Faults) == 0 {
-			return nil
-		}
-		return damage.ErrMismatch
-	})
+	}
 	return got, cmp.Or(ctx.Err(), err)
 }
 

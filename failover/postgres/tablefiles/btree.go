@@ -35,8 +35,8 @@ func (c *check) readBtree(rel Relation) error {
 
 func (b *btree) comparable() bool { return b.heap != nil && !b.faulty(b.heap.file) }
 
-func (b *btree) inconsistent(format string, args ...any) {
-	b.add(fault(b.File, Evidence{Kind: Inconsistent}, format, args...))
+func (b *btree) inconsistent(block uint32, format string, args ...any) {
+	b.add(fault(b.File, Evidence{Kind: Inconsistent, Block: block}, format, args...))
 }
 
 func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
@@ -45,11 +45,13 @@ func (b *btree) visit(block uint32, p *pgpage.Page, s state) error {
 		return nil
 	}
 	b.pages = append(b.pages, btreePage{Links: p.Links(), state: s})
-	if !b.comparable() {
+	if b.heap == nil {
 		return nil
 	}
-	if err := b.listIfMarked(p); err != nil {
-		return err
+	if b.comparable() {
+		if err := b.listIfMarked(p); err != nil {
+			return err
+		}
 	}
 	for tid := range p.Entries() {
 		switch page := b.heap.page(tid.Block); {
@@ -74,7 +76,9 @@ func (b *btree) dangling(block uint32, leaf *pgpage.Page, tid pgpage.TID) error 
 		return err
 	}
 	if p != nil && p.LSN() > leaf.LSN() {
-		b.inconsistent("page %d of file %s points to a row that the table lacks", block, b.File)
+		if b.comparable() {
+			b.inconsistent(block, "page %d of file %s points to a row that the table lacks", block, b.File)
+		}
 		return nil
 	}
 	b.add(fault(b.heap.file, Evidence{Kind: Stale, Block: tid.Block, Item: tid.Item},
@@ -104,7 +108,7 @@ func (b *btree) compareLinks() {
 		left, right := b.page(p.Left), b.page(p.Right)
 		if p.Left != 0 && left.state == settled && left.Right != block ||
 			p.Right != 0 && right.state == settled && right.Left != block {
-			b.inconsistent("page %d of file %s has a sibling that doesn't link back", block, b.File)
+			b.inconsistent(block, "page %d of file %s has a sibling that doesn't link back", block, b.File)
 		}
 	}
 }
@@ -113,9 +117,8 @@ func (b *btree) compareLinks() {
 func (b *btree) compareCounts() {
 	for block, page := range b.heap.pages {
 		if b.entries[block] != page.rows {
-			b.inconsistent("file %s has %d entries for the %d rows on page %d of the table",
+			b.inconsistent(uint32(block), "file %s has %d entries for the %d rows on page %d of the table",
 				b.File, b.entries[block], page.rows, block)
-			return
 		}
 	}
 }

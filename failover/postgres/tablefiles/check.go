@@ -81,6 +81,9 @@ type Result struct {
 	Marked []string
 	// LostCommit is a transaction that has committed according to a row, but not to the commit log; or 0.
 	LostCommit uint32
+
+	// suspects has the pages of all faults, including those after a relation's first.
+	suspects map[suspect]bool
 }
 
 // check is the state of one Check.
@@ -110,11 +113,10 @@ func (c *Checker) Check(table Relation, indexes []Relation, flags bool) (Result,
 	return k.Result, nil
 }
 
-func (c *check) faulty(file string) bool {
-	return slices.ContainsFunc(c.Faults, func(f Fault) bool { return f.File == file })
-}
+func (c *check) faulty(file string) bool { return hasFaultIn(c.Faults, file) }
 
 func (c *check) add(f Fault) {
+	c.addSuspect(f)
 	if !c.faulty(f.File) {
 		c.Faults = append(c.Faults, f)
 	}

@@ -78,9 +78,6 @@ func LostPage(file string, block uint32) Fault {
 }
 
 func (c *check) addLost(file string, block uint32, by referrer) {
-	if c.faulty(file) {
-		return
-	}
 	f := LostPage(file, block)
 	f.referrer = by
 	f.referrer.redo = c.Redo

@@ -90,7 +90,8 @@ func (c *check) compareMap(mapBlock uint32, p *pgpage.Page, flags bool) {
 		case page.state == blank:
 			c.addLost(file, block, referrer{file: file, fork: visibilityFork, block: mapBlock})
 		case flags && page.state == settled && !page.allVisible:
-			c.add(fault(file, Evidence{Kind: Inconsistent}, "page %d of file %s contradicts the visibility map", block, file))
+			evidence := Evidence{Kind: Inconsistent, Block: block}
+			c.add(fault(file, evidence, "page %d of file %s contradicts the visibility map", block, file))
 		}
 	}
 }
