@@ -11,6 +11,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/scrub"
+	"kineshim/failover/postgres/tablefiles"
 	"kineshim/internal/damage"
 )
 
@@ -56,6 +57,33 @@ func TestScrub_ComparesTheEvidenceOfTwoReadings(t *testing.T) {
 				t.Errorf("got %+v, want %+v and no symptom: %+v", got, c.want, r)
 			}
 		})
+	}
+}
+
+func TestStillLost_OutlastsAWriteToTheIndex(t *testing.T) {
+	ctx := Context(t)
+	a, _ := filledPair(t, ctx)
+	heap := tablefiles.Relation{File: fileOf(t, ctx, a, shop.Database, table("small")), Layout: tablefiles.Heap}
+	index := tablefiles.Relation{File: fileOf(t, ctx, a, shop.Database, table("small_pkey")), Layout: tablefiles.Btree}
+	inject(t, a, heap.File+"_vm", remove) // so that only the index shows the loss
+	a.ZeroPage(heap.File, 1)
+
+	files := tablefiles.Checker{
+		DataDir: a.Config.DataDir, Redo: a.MustObserve(ctx).FlushLSN, Pause: func(int) error { return nil },
+	}
+	result, err := files.Check(heap, []tablefiles.Relation{index}, false)
+	if err != nil || len(result.Faults) != 1 {
+		t.Fatalf("Check() = %v, %v; want one fault", result.Faults, err)
+	}
+
+	inject(t, a, index.File, overwrite(page, 1, 1)) // a later LSN on the first leaf
+	if lost, err := files.StillLost(result.Faults[0]); !lost {
+		t.Errorf("at the same checkpoint, StillLost() = false, %v; want true", err)
+	}
+
+	files.Redo++ // a vacuum before the next checkpoint may have removed the entries and the page
+	if lost, err := files.StillLost(result.Faults[0]); lost || err != nil {
+		t.Errorf("at a later checkpoint, StillLost() = %v, %v; want false", lost, err)
 	}
 }
 

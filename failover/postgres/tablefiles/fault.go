@@ -84,18 +84,25 @@ func (c *check) addLost(file string, block uint32, by referrer) {
 	c.add(f)
 }
 
-// StillLost reads the two pages behind a Lost fault again. If it is true, the fault also holds for
-// the checkpoints that have completed since the Check began.
+// StillLost reports whether a Lost fault also holds for the current Redo, which may have advanced since
+// the Check began.
 func (c *Checker) StillLost(f Fault) (bool, error) {
-	p, err := c.readPage(f.File, mainFork, f.Block)
-	if err != nil || p != nil && !p.Blank() {
+	lost, err := c.readPage(f.File, mainFork, f.Block)
+	if err != nil {
 		return false, err
 	}
+	if lost != nil && !lost.Blank() {
+		return false, nil
+	}
+
+	// What an index pointed to at Redo stays true when its page is written again, as in any busy table.
 	by := f.referrer
-	if by.file == "" {
+	indexedAtRedo := by.fork == mainFork && by.redo == c.Redo
+	if by.file == "" || indexedAtRedo {
 		return true, nil
 	}
-	p, err = c.readPage(by.file, by.fork, by.block)
+
+	p, err := c.readPage(by.file, by.fork, by.block)
 	if p == nil || p.Blank() || p.LSN() > by.redo {
 		return false, err
 	}
