@@ -70,7 +70,9 @@ func perform(ctx context.Context, n *datanode.Node, step decide.Step) error {
 	// time.
 	if a.setup && err != nil && ctx.Err() == nil && !errors.Is(err, state.ErrNotNow) {
 		n.Update(func(s *state.State, now time.Time) { s.Primary.Setup.Note(err, now) })
+		n.SuspectCatalogs(err)
 	}
+	n.NoteRefusal(err)
 	return err
 }
 

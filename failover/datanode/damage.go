@@ -25,7 +25,7 @@ func (n *Node) Suspect(err error) {
 
 // NoteDamage records the finding in an error, if it has one.
 func (n *Node) NoteDamage(err error) {
-	if s := n.State(); s.Primary.MarksMayExplain(err, n.Now()) {
+	if n.DeferFinding(err) {
 		return
 	}
 	n.Revise(damage.Verdict{}.With(damage.In(err)), nil)

@@ -20,6 +20,7 @@ func (n *Node) ObservePostgres(ctx context.Context) {
 	obs, err := n.Postgres.Observe(query)
 	if err != nil && ctx.Err() == nil {
 		n.Log.Debug("observe PostgreSQL", "error", err)
+		n.NoteRefusal(err)
 	}
 	n.Update(func(s *state.State, now time.Time) {
 		switch {

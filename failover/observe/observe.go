@@ -105,6 +105,7 @@ func (p *prober) probe(ctx context.Context, n *datanode.Node) {
 		err = errors.New(s.Primary.WriteTrouble)
 	} else {
 		err = datanode.WithTimeout(ctx, probeTimeout, n.Postgres.Probe)
+		n.NoteRefusal(err)
 	}
 	if ctx.Err() != nil {
 		return

@@ -31,6 +31,7 @@ func recheck(ctx context.Context, n *datanode.Node) {
 	if now := n.State(); !now.Postgres.RunsSince(&before.Postgres) {
 		err = errRestarted
 	} else {
+		deferLookupFailures(n, &r)
 		n.Revise(r.Found, passed)
 	}
 	n.LogFailure(ctx, "repeat the checks that have found damage", err)

@@ -19,19 +19,6 @@ const (
 	replacedDataEvery                = 5 * time.Second
 )
 
-// repairCatalogs removes wrong marks from the catalogs' indexes, after a promotion.
-func repairCatalogs(ctx context.Context, n *datanode.Node) {
-	before := n.State()
-	if !before.CatalogCheckDue(n.Now()) {
-		return
-	}
-	ctx, cancel := cancelWhen(ctx, n, (*state.State).CatalogCheckMustStop)
-	defer cancel()
-	err := datanode.WithTimeout(ctx, checkTimeout, n.Postgres.RepairCatalogs)
-	n.LogFailure(ctx, "check the catalogs after the promotion", err)
-	n.Update(func(s *state.State, now time.Time) { s.Primary.Catalogs.End(before.Primary.Catalogs, err, now) })
-}
-
 // reindex rebuilds the indexes that damage may have affected, if that is due.
 func reindex(ctx context.Context, n *datanode.Node) {
 	s := n.State()
@@ -48,7 +35,9 @@ func reindex(ctx context.Context, n *datanode.Node) {
 		n.Log.Info("rebuilding the indexes that damage may have affected", "places", due.Places)
 		scrubProgress(n)("rebuilding indexes", 0, 0)
 		began := n.Now()
-		ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool { return s.ReindexMustStop(n.Now().Sub(began)) })
+		ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool {
+			return s.ReindexMustStop(n.Now().Sub(began)) || s.CatalogRepairDue(n.Now())
+		})
 		defer cancel()
 		err = n.Postgres.Reindex(ctx, due.Places)
 		n.LogFailure(ctx, "rebuild indexes", err)

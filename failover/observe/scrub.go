@@ -75,8 +75,10 @@ func scrub(ctx context.Context, n *datanode.Node, q damage.Request) {
 	if now := n.State(); !now.Postgres.RunsSince(&before.Postgres) {
 		r = damage.Report{OwnErr: errRestarted}
 	}
+	awaitsCatalogs := deferLookupFailures(n, &r)
 	n.Revise(r.Found, r.Withdrawn)
-	if ctx.Err() != nil && !errors.Is(r.OwnErr, errRestarted) {
+	interrupted := ctx.Err() != nil && !errors.Is(r.OwnErr, errRestarted)
+	if interrupted || awaitsCatalogs {
 		n.Update(func(s *state.State, now time.Time) { s.Scrubs.GaveWay(now) })
 		return
 	}
@@ -136,7 +138,7 @@ func readData(
 	}
 	progress("reading keys and values", 0, 0)
 	hasDigests, err := n.Engine.ScrubTable(ctx, q.Pace, progress)
-	if f := damage.In(err); f.Scope != damage.None {
+	if f := damage.In(err); f.Scope != damage.None && !n.DeferFinding(err) {
 		return r.And(damage.Report{Found: damage.Verdict{f}}), false
 	}
 	r.OwnErr = errors.Join(r.OwnErr, err)

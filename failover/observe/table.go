@@ -2,7 +2,6 @@ package observe
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -93,11 +92,20 @@ func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
 	read := func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, extentTimeout)
 		defer cancel()
-		if own, err = n.Engine.TableExtent(ctx); err != nil || !own.Lacks(other, replayed) {
+		if own, err = n.Engine.TableExtent(ctx); err != nil {
+			n.NoteRefusal(err)
 			return err
 		}
-		if now := n.State(); own == (state.Extent{}) && now.Primary.MayMissCatalogRows(n.Now()) {
-			return errors.New("the table was not found during a promotion")
+
+		// Marks in the catalogs' indexes can hide the whole table, but not a part of it.
+		short := own.Lacks(other, replayed)
+		mustExist := short || s.Primary.Session.Engine
+		if own == (state.Extent{}) && mustExist && n.SuspectCatalogs(errTableNotFound) {
+			return errTableNotFound
+		}
+
+		if !short {
+			return nil
 		}
 		return damage.Short("the table ends at row %d with version %d of the users, but %s has had %d and %d",
 			own.Row, own.Access, n.Other, other.Row, other.Access)

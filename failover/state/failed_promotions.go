@@ -8,27 +8,45 @@ import (
 	"kineshim/failover/postgres"
 )
 
-// maxFailedPromotions is how many may fail in a row before the catalogs are suspected. If that is wrong, it
-// costs one more restart.
-const maxFailedPromotions = 3
+const (
+	// maxFailedPromotions is how many promotions may fail in a row before one runs only to repair the
+	// catalogs. If their indexes aren't the cause, that costs one more restart.
+	maxFailedPromotions = 3
+	// promotionTrial is how long after a promotion a crash or hang counts as its failure. It includes
+	// the first scrub after a start.
+	promotionTrial = time.Minute
+)
 
 // PromotionEnded takes the result of an attempt.
 func (p *Primary) PromotionEnded(err error, now time.Time) {
 	p.Promoting = false
+
 	switch {
 	case err == nil:
-		p.Catalogs.Plan(now)
+		p.Catalogs.promotedAt = now
+		if p.failedPromotions > 0 {
+			p.SuspectCatalogs(now)
+		}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // as in a long replay
 	case errors.Is(err, postgres.ErrUnknownOutcome):
 		p.failedPromotions++
 	}
 }
 
-func (p *Primary) noteExit(requested bool) {
+// noteExit counts an exit of PostgreSQL as a failed promotion if marks in the catalogs may have caused it.
+func (p *Primary) noteExit(requested bool, now time.Time) {
+	repair := &p.Catalogs
+	if repair.promotedAt.IsZero() {
+		return
+	}
+
+	crashedOrHung := !requested || !p.WritesFailingSince.IsZero()
+	onTrial := now.Sub(repair.promotedAt) < promotionTrial
+
 	switch {
-	case !p.Catalogs.passedAt.IsZero():
+	case !repair.passedAt.IsZero():
 		p.failedPromotions = 0
-	case p.Catalogs.awaited() && (!requested || !p.WritesFailingSince.IsZero()):
+	case crashedOrHung && (onTrial || repair.pending()):
 		p.failedPromotions++
 	}
 }

@@ -32,6 +32,10 @@ func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
 		f.Primary.PromotionEnded(nil, f.Now)
 		f.Primary.Catalogs.End(f.Primary.Catalogs, nil, f.Now)
 	}
+	crashesLater := func(f *fixture) {
+		f.Primary.PromotionEnded(nil, f.Now)
+		f.wait(promotionTrial)
+	}
 	repairs := func(f *fixture) { f.Primary.RepairEnded() }
 	type starts []func(*fixture)
 	for name, c := range map[string]struct {
@@ -39,6 +43,7 @@ func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
 		want bool
 	}{
 		"failures and crashes": {starts{fails, crashes, hangs}, true},
+		"unrelated crashes":    {starts{crashesLater, crashesLater, crashesLater}, false},
 		"a long replay":        {starts{timesOut, timesOut, timesOut}, false},
 		"a standby since":      {starts{fails, fails, fails, streams}, false},
 		"quick switchovers":    {starts{isStopped, isStopped, isStopped}, false},

@@ -115,7 +115,7 @@ func (s *State) PostgresStarted(now time.Time) {
 
 // PostgresExited notes that PostgreSQL has exited, for whatever reason.
 func (s *State) PostgresExited(now time.Time) {
-	s.Primary.noteExit(s.Postgres.Stopping)
+	s.Primary.noteExit(s.Postgres.Stopping, now)
 	s.Postgres.Up, s.Postgres.DownSince, s.Postgres.Table = false, now, Table{}
 	s.Postgres.forgetObservation()
 	s.Primary.end()

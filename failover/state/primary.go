@@ -48,8 +48,8 @@ type Primary struct {
 	// Generation counts the sessions.
 	Generation uint64
 	Session    Session
-	Catalogs   CatalogCheck
-	// failedPromotions counts those in a row that failed, or whose PostgreSQL did before that check.
+	Catalogs   CatalogRepair
+	// failedPromotions counts the promotions in a row that failed, or whose PostgreSQL did soon after.
 	failedPromotions int
 
 	// WritesFailingSince is when write probes began to fail; zero: the last one succeeded.
@@ -82,7 +82,7 @@ type Session struct {
 // end forgets the promotion.
 func (p *Primary) end() {
 	p.Epoch, p.Timeline, p.SwitchLSN, p.WriteTrouble, p.Session = 0, 0, 0, "", Session{}
-	p.Catalogs = CatalogCheck{}
+	p.Catalogs = CatalogRepair{}
 }
 
 // notePlan is part of the decision, so that the gate can't open between that and its actions.

@@ -85,7 +85,7 @@ func (s *State) BeginScrub(now time.Time) (q damage.Request, ok bool) {
 	if c.Due.IsZero() || now.Before(c.Due) || s.CannotScrub() != "" {
 		return q, false
 	}
-	if s.Primary.Catalogs.awaited() || !s.ReindexDue(now).Empty() {
+	if s.Primary.Catalogs.awaited(now) || !s.ReindexDue(now).Empty() {
 		return q, false
 	}
 	q = damage.Request{Pace: damage.Gentle, Known: s.Postgres.Data.Damage.Of(damage.FileScrub)}
@@ -105,7 +105,8 @@ func (s *State) ScrubMustStop(pace damage.Pace, now time.Time) bool {
 	c, source := &s.Scrubs, s.Primary.Session.source
 	urgentIsDue := c.Urgent && !now.Before(c.Due)
 	repairWaits := source.hurried && source.firstScrub > c.Started
-	return s.CannotScrub() != "" || s.Primary.Catalogs.awaited() || repairWaits || urgentIsDue && pace != damage.Urgent
+	tooSlow := urgentIsDue && pace != damage.Urgent
+	return s.CannotScrub() != "" || s.Primary.Catalogs.awaited(now) || repairWaits || tooSlow
 }
 
 // GaveWay ends such a scrub. It hasn't failed, and whoever waits for it gets the next one's result.

@@ -77,6 +77,7 @@ func (s *State) Note(env *Env) (elected bool) {
 	// barrier. The failed engine stays the current one until then, so this happens once.
 	if session := &s.Primary.Session; env.EngineFailed && session.Engine {
 		session.Engine, session.EpochCommitted = false, false
+		s.Primary.SuspectCatalogs(env.Now) // a failed lookup may be why a write has failed
 	}
 	s.notePeerDamage(env)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)

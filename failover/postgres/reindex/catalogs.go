@@ -18,6 +18,8 @@ import (
 func (r *Reindexer) RepairCatalogs(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.cfg.Log.Info("checking the catalogs' indexes", "phase", "catalog_check")
+
 	// postgres comes first, because it includes the shared catalogs.
 	for _, name := range []string{"postgres", postgres.Database} {
 		b := &builder{Reindexer: r, database: name}

@@ -3,12 +3,19 @@ package scrub
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"kineshim/internal/damage"
 )
 
 // firstUserOID is PostgreSQL's FirstNormalObjectId. The catalogs have lower ones.
 const firstUserOID = 16384
+
+// RestsOnQuery reports whether a scrub's finding comes from a login or a statement, which marks in the
+// catalogs' indexes can make fail. The other findings come from reading files.
+func RestsOnQuery(f damage.Finding) bool {
+	return f.Evidence == byServer || strings.HasPrefix(f.Evidence, byCatalog) || strings.HasPrefix(f.Evidence, byQuery)
+}
 
 // MarkedCatalogIndexes returns the files of the catalogs' indexes in a database that mark a live row as
 // dead. The shared catalogs count as part of postgres. It leaves any other fault in their files to Scrub.
