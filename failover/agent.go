@@ -128,6 +128,9 @@ func (a *Agent) step(ctx context.Context) time.Duration {
 		a.Decided(in, v.Plan)
 	}
 	a.announce(v, changes)
+	if changes.HandoverCounted {
+		a.Go(a.StoreRepair) // decisions must not wait for a failing disk
+	}
 	if a.Calm.Swap(calm) && !calm {
 		a.Observe.Send()
 	}

@@ -635,6 +635,7 @@ type Integrity struct {
 	ScrubRemedy string     `protobuf:"bytes,15,opt,name=scrub_remedy,json=scrubRemedy,proto3" json:"scrub_remedy,omitempty"` // what an operator must do about scrub_error; empty: it is retried
 	// Why this node, as the standby or as the source, delays the clone that repairs the standby:
 	// checking, no_space, clone_failed, gave_up, reindex_failed or unverified. Empty: it doesn't.
+	// A damaged primary that waits for a manual switchover reports handover_limit.
 	RepairObstacle     string   `protobuf:"bytes,16,opt,name=repair_obstacle,json=repairObstacle,proto3" json:"repair_obstacle,omitempty"`
 	RepairError        string   `protobuf:"bytes,17,opt,name=repair_error,json=repairError,proto3" json:"repair_error,omitempty"`                         // the error behind it
 	WithdrawnUnixMilli int64    `protobuf:"varint,18,opt,name=withdrawn_unix_milli,json=withdrawnUnixMilli,proto3" json:"withdrawn_unix_milli,omitempty"` // when the data last passed the checks that it had failed

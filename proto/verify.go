@@ -20,4 +20,7 @@ const (
 	// On the primary.
 	RepairReindexFailed = "reindex_failed"
 	RepairUnverified    = "unverified"
+	// RepairHandoverLimit means that the primary's own copy is the damaged one, and that it has used
+	// its automatic switchover of the day.
+	RepairHandoverLimit = "handover_limit"
 )

@@ -101,6 +101,11 @@ func (n *Node) changeVerdict(change func(damage.Verdict) damage.Verdict) {
 // ChangeRepair changes the record of how damage has ended, and stores it.
 func (n *Node) ChangeRepair(change func(*postgres.Repair)) {
 	n.Update(func(s *state.State, _ time.Time) { change(&s.Postgres.Data.Repair) })
+	n.StoreRepair()
+}
+
+// StoreRepair stores the record of how damage has ended. If that fails, it lasts until the process exits.
+func (n *Node) StoreRepair() {
 	n.marking.Lock()
 	defer n.marking.Unlock()
 	if err := n.Postgres.MarkRepaired(n.State().Postgres.Data.Repair); err != nil {

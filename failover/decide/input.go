@@ -129,6 +129,9 @@ type Local struct {
 	LostWAL bool
 	// MayOutdoPeer: the data here may be the only good copy of something in an application's database.
 	MayOutdoPeer bool
+	// HandedOverRecently is true for a day after this node has begun an automatic switchover for a
+	// finding in an application's database.
+	HandedOverRecently bool
 	// TookOverAt is the end of the WAL with which this process began the record's epoch; 0: it didn't.
 	// Disowned: it has decided never to serve in that epoch.
 	TookOverAt record.LSN

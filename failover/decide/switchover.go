@@ -1,6 +1,11 @@
 package decide
 
+import "kineshim/internal/damage/scope"
+
 // These are the conditions of a switchover. control/switchover.go describes the whole sequence.
+
+// WhyBetterCopy is the reason for a switchover away from damaged data.
+const WhyBetterCopy = "the data here is damaged, and the standby's copy is better"
 
 // CanHandOver reports whether, as far as this primary knows, the other node could be promoted
 // immediately.
@@ -50,24 +55,38 @@ func (in *Input) switchoverBecause() string {
 	if !in.serves() || in.Record.Paused || in.Request.Stopping || in.Request.Migrating || !in.CanHandOver() {
 		return ""
 	}
-	return in.PeerFitterBecause()
+
+	why := in.PeerFitterBecause()
+	limitReached := in.Local.Disk.Damage == scope.Applications && in.Local.HandedOverRecently
+	if why == WhyBetterCopy && limitReached {
+		// The finding waits for an operator, but it must not keep the role on a host that can't serve.
+		return in.peerHostFitterBecause()
+	}
+	return why
 }
 
 // PeerFitterBecause returns why this node, as the primary, would hand its role to the other; "" if it
 // wouldn't. The criteria are ranked, and the first in which the nodes differ decides, so the role never
 // moves back and forth.
 func (in *Input) PeerFitterBecause() string {
-	l, p := &in.Local, &in.Peer
 	switch {
-	case l.Disk.Damage > p.Disk.Damage:
-		return "the data here is damaged, and the standby's copy is better"
-	case p.Disk.Damage > l.Disk.Damage:
+	case in.Local.Disk.Damage > in.Peer.Disk.Damage:
+		return WhyBetterCopy
+	case in.Peer.Disk.Damage > in.Local.Disk.Damage:
 		return ""
-	case l.VIPsDown > p.VIPsDown:
+	}
+	return in.peerHostFitterBecause()
+}
+
+// peerHostFitterBecause has the criteria of PeerFitterBecause that rank below damage.
+func (in *Input) peerHostFitterBecause() string {
+	local, peer := &in.Local, &in.Peer
+	switch {
+	case local.VIPsDown > peer.VIPsDown:
 		return "a virtual address is unreachable here, and the standby can hold it"
-	case p.VIPsDown > l.VIPsDown:
+	case peer.VIPsDown > local.VIPsDown:
 		return ""
-	case l.Disk.Low && p.Disk.Roomy:
+	case local.Disk.Low && peer.Disk.Roomy:
 		return "the disk here is nearly full, and the standby's is not"
 	}
 	return ""

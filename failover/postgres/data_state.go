@@ -146,6 +146,9 @@ type Repair struct {
 	// WithdrawnAt is when a verdict was last withdrawn; zero: never. Withdrawn had been found.
 	WithdrawnAt time.Time `json:"withdrawnAt,omitzero"`
 	Withdrawn   string    `json:"withdrawn,omitempty"`
+	// HandedOverAt is when this server last began an automatic switchover for a finding in an
+	// application's database. It is zero if there was none.
+	HandedOverAt time.Time `json:"handedOverAt,omitzero"`
 }
 
 // Upgraded is DataState.What for a data directory that Adopt has moved into place.

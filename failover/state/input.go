@@ -36,7 +36,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		},
 		VIPsDown: s.VIPs.down,
 		Checked:  pg.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, pg.Table.Check.Since),
-		DelaysRepair: obstacle != "", MayOutdoPeer: s.MayOutdoPeer(),
+		DelaysRepair: obstacle != "", MayOutdoPeer: s.MayOutdoPeer(), HandedOverRecently: s.handedOverRecently(now),
 		LostWAL:  len(pg.Data.Damage.Of(damage.LostWAL)) > 0,
 		Disowned: rec.Initialized() && primary.disownedEpoch == rec.Epoch,
 

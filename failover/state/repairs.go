@@ -97,11 +97,13 @@ func (s *State) Repaired(now time.Time) {
 	s.Scrubs.ScrubBy(now)
 }
 
-// RepairObstacle returns why this node delays the clone that repairs the standby, as in
+// RepairObstacle returns why this node delays the repair of the worse copy, as in
 // Integrity.RepairObstacle, and the error behind that, if there is one.
 func (s *State) RepairObstacle(now time.Time) (obstacle string, cause error) {
 	r, data := &s.Repairs, &s.Postgres.Data
 	switch {
+	case s.needsManualHandover(now):
+		return pb.RepairHandoverLimit, nil
 	case s.Role() == decide.Primary && s.Peer.Last.GetDataDamaged():
 		return s.sourceObstacle()
 	case s.Role() == decide.Primary || len(data.Damage) == 0:

@@ -91,6 +91,8 @@ type Changes struct {
 	SwitchoverFailed string
 	// SwitchoverBegan: for the reason in Plan.Switch.
 	SwitchoverBegan bool
+	// HandoverCounted is true if that switchover has changed Postgres.Data.Repair, which must be stored.
+	HandoverCounted bool
 }
 
 // Decide replaces Plan, and advances everything that depends on it.
@@ -111,6 +113,7 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	}
 	c.SwitchoverFailed = s.Requests.endSwitchover(in, now)
 	c.SwitchoverBegan = plan.Switch != "" && s.Requests.beginAutomaticSwitchover(s.Other, plan.Switch, now)
+	c.HandoverCounted = c.SwitchoverBegan && s.countHandover(plan.Switch, now)
 	return c
 }
 

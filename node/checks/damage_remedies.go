@@ -110,6 +110,9 @@ func (v view) handOver(primary, standby *pb.NodeStatus) string {
 	case witness != nil && !witness.GetReachable() && !standby.GetInSync():
 		return fmt.Sprintf("bring the witness back: %s has a better copy, but can't take over without it. "+
 			"Don't restart %s meanwhile: it may not serve again", s, p)
+	case primary.GetState().GetIntegrity().GetRepairObstacle() == pb.RepairHandoverLimit:
+		return fmt.Sprintf("run sudo shimctl promote %s, which has a better copy. %s hands over automatically "+
+			"only once a day for damage in applications' databases", s, p)
 	case v.GetPaused():
 		return fmt.Sprintf("%s has a better copy than %s, and takes over after shimctl resume", s, p)
 	}

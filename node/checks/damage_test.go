@@ -40,6 +40,10 @@ func TestAdvice_Damage(t *testing.T) {
 			damage(a, "keys")
 			b.InSync, st.Paused = true, true
 		}, []string{"takes over after shimctl resume"}, []string{"wait:"}},
+		"the second handover of a day": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
+			damage(a, "applications")
+			a.State.Integrity.RepairObstacle, b.InSync = pb.RepairHandoverLimit, true
+		}, []string{"sudo shimctl promote b"}, []string{"wait:", "--force"}},
 		"standby not in sync": {func(_ *pb.StatusResponse, a, _ *pb.NodeStatus) { damage(a, "keys") },
 			[]string{"stop kineshim on a", "promote b --force", "init --from", "--accept-loss"}, []string{"wait:"}},
 		"standby down, primary serving": {func(_ *pb.StatusResponse, a, b *pb.NodeStatus) {
