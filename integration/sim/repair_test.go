@@ -113,6 +113,20 @@ var repairScenarios = []scenario{
 		w.b.spoil(badPage)
 		w.b.keepsData(time.Minute)
 	}},
+	{"a primary hands over for an application's damage once a day", func(w *world) {
+		w.a.finds(badApplicationPage)
+		w.a.isRepaired()
+		off(w.a)
+		on(w.a)
+		w.sleep(20 * second)
+		w.a.promote()
+		w.a.takesOver(10 * second)
+
+		w.a.finds(badApplicationPage)
+		w.stays("a is the primary", 30*second, func() bool { return w.primary() == w.a })
+		w.b.promote()
+		w.a.isRepaired()
+	}},
 	{"intact clones don't count against later ones", func(w *world) {
 		for range 3 {
 			w.b.spoil(badPage)
