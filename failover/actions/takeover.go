@@ -80,7 +80,8 @@ func promote(ctx context.Context, n *datanode.Node) error {
 
 // promoteToRepair leaves PostgreSQL stopped, like a promotion that was interrupted.
 func promoteToRepair(ctx context.Context, n *datanode.Node, epoch uint64) error {
-	n.Log.Warn("PostgreSQL keeps failing when it is promoted: checking its catalogs, and restarting it")
+	n.Log.Warn("PostgreSQL keeps failing when it is promoted: checking its catalogs, and restarting it",
+		"phase", "promote_to_repair")
 	err := n.Postgres.PromoteToRepair(ctx, epoch)
 	n.Update(func(s *state.State, _ time.Time) { s.Primary.RepairEnded() })
 	return cmp.Or(err, state.ErrNotNow)
