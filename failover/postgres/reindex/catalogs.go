@@ -2,6 +2,7 @@ package reindex
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/failover/postgres/scrub"
 	"kineshim/internal/damage"
 )
 
@@ -21,13 +23,20 @@ func (r *Reindexer) RepairCatalogs(ctx context.Context) error {
 	r.cfg.Log.Info("checking the catalogs' indexes", "phase", "catalog_check")
 
 	// postgres comes first, because it includes the shared catalogs.
+	var failures []error
 	for _, name := range []string{"postgres", postgres.Database} {
 		b := &builder{Reindexer: r, database: name}
-		if err := b.repairCatalogs(ctx); err != nil {
-			return fmt.Errorf("check the catalogs' indexes in database %s: %w", name, err)
+		err := b.repairCatalogs(ctx)
+		if err == nil {
+			continue
+		}
+
+		failures = append(failures, fmt.Errorf("check the catalogs' indexes in database %s: %w", name, err))
+		if !errors.Is(err, scrub.ErrUnsettled) {
+			break
 		}
 	}
-	return nil
+	return errors.Join(failures...)
 }
 
 func (b *builder) repairCatalogs(ctx context.Context) error {
@@ -51,27 +60,37 @@ func (b *builder) repairCatalogs(ctx context.Context) error {
 	})
 }
 
+// rebuildMarked also rebuilds what an incomplete check has found, so that a busy catalog can't prevent
+// the repair of another one.
 func (b *builder) rebuildMarked(ctx context.Context) error {
-	marked, err := b.scrubber.MarkedCatalogIndexes(ctx, b.database)
-	if err != nil || len(marked) == 0 {
-		return err
+	marked, checkErr := b.scrubber.MarkedCatalogIndexes(ctx, b.database)
+	if len(marked) == 0 {
+		return checkErr
 	}
-	indexes, err := b.listAll(ctx)
+
+	all, err := b.listAll(ctx)
 	if err != nil {
 		return err
 	}
+
 	// A build reads and writes other catalogs too.
-	indexes = slices.DeleteFunc(indexes, func(i index) bool { return !i.Catalog })
-	if err := b.checkHeaps(ctx, indexes); err != nil {
+	all = slices.DeleteFunc(all, func(i index) bool { return !i.Catalog })
+	if err := b.checkHeaps(ctx, all); err != nil {
 		return err
 	}
-	indexes = slices.DeleteFunc(indexes, func(i index) bool { return !slices.Contains(marked, i.File) })
-	return b.rebuildCatalogs(ctx, indexes)
+
+	if err := b.rebuildCatalogs(ctx, all, marked); err != nil {
+		return err
+	}
+	return checkErr
 }
 
-func (b *builder) rebuildCatalogs(ctx context.Context, indexes []index) error {
+// rebuildCatalogs takes all the catalogs' indexes, and the files of the marked ones.
+func (b *builder) rebuildCatalogs(ctx context.Context, all []index, marked []string) error {
+	indexes := slices.DeleteFunc(slices.Clone(all), func(i index) bool { return !slices.Contains(marked, i.File) })
 	for _, i := range indexes {
-		b.cfg.Log.Warn("rebuilding an index that marks a live row as dead", "database", b.database, "index", i.Name)
+		b.cfg.Log.Warn("rebuilding an index that marks a live row as dead", "phase", "catalog_rewrite",
+			"database", b.database, "index", i.Name)
 		// A rewrite reads large values through their TOAST index, despite ignore_system_indexes.
 		if isToast := i.HeapFile != i.TableFile; !isToast {
 			continue
@@ -80,12 +99,13 @@ func (b *builder) rebuildCatalogs(ctx context.Context, indexes []index) error {
 			return fmt.Errorf("index %s: %w", i.Name, err)
 		}
 	}
+
 	rewritten := map[uint32]bool{}
 	for _, i := range indexes {
 		if rewritten[i.Table] {
 			continue
 		}
-		if err := b.rewriteCatalog(ctx, i); err != nil {
+		if err := b.rewriteCatalog(ctx, i.Table, all); err != nil {
 			return fmt.Errorf("index %s: %w", i.Name, err)
 		}
 		rewritten[i.Table] = true
@@ -95,16 +115,29 @@ func (b *builder) rebuildCatalogs(ctx context.Context, indexes []index) error {
 
 // rewriteCatalog rebuilds a catalog with all its indexes. After a mere REINDEX, open sessions would still
 // have cached that the rows don't exist.
-func (b *builder) rewriteCatalog(ctx context.Context, i index) error {
-	if err := b.checkSpace(i); err != nil {
+func (b *builder) rewriteCatalog(ctx context.Context, oid uint32, all []index) error {
+	if err := b.checkSpace(filesOfTable(oid, all)...); err != nil {
 		return err
 	}
+
 	return b.session(ctx, catalogCommit, func(ctx context.Context, conn *pgconn.PgConn) error {
 		var table string
-		query := fmt.Sprintf("SELECT to_json(%d::regclass::text)", i.Table)
+		query := fmt.Sprintf("SELECT to_json(%d::regclass::text)", oid)
 		if _, err := pgsession.QueryJSON(ctx, conn, query, &table); err != nil {
 			return err
 		}
 		return pgsession.Execute(ctx, conn, "VACUUM FULL "+table)
 	})
+}
+
+// filesOfTable returns the first files of a table, of its TOAST table, and of their indexes.
+func filesOfTable(oid uint32, all []index) (files []string) {
+	for _, i := range all {
+		if i.Table == oid {
+			files = append(files, i.File, i.HeapFile)
+		}
+	}
+
+	slices.Sort(files)
+	return slices.Compact(files)
 }

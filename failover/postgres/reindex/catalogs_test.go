@@ -12,6 +12,7 @@ import (
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/scrub"
+	"kineshim/internal/fsutil"
 	"kineshim/testkit/deadmarks"
 	"kineshim/testkit/testenv"
 )
@@ -131,6 +132,22 @@ func TestRepairCatalogs_RefusesIfACatalogHasLostRows(t *testing.T) {
 	if setting, err := plainLogin(ctx, n); err == nil {
 		t.Errorf("a login works, and ignore_system_indexes is %s", setting)
 	}
+}
+
+func TestRepairCatalogs_NeedsSpaceForTheWholeCatalog(t *testing.T) {
+	ctx := Context(t)
+	n := soloPrimary(t, ctx)
+	promoteWithMarks(ctx, n, indexFiles(ctx, n, "pg_proc"), func() {})
+
+	// Beyond the reserve, that is enough for either index of pg_proc, but not for its rows.
+	n.Dir.Space = func(string) (fsutil.Usage, error) { return fsutil.Usage{Free: 66 << 20}, nil }
+	if err := n.RepairCatalogs(ctx); !errors.Is(err, postgres.ErrNoRoom) {
+		t.Errorf("RepairCatalogs() = %v, want %v", err, postgres.ErrNoRoom)
+	}
+
+	n.Dir.Space = fsutil.SpaceOf
+	Check(t, "repair", n.RepairCatalogs(ctx))
+	Check(t, "probe", n.Probe(ctx))
 }
 
 func TestPromoteToRepair_LeavesAServerThatCanBePromoted(t *testing.T) {

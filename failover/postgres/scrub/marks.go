@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -17,35 +18,49 @@ func RestsOnQuery(f damage.Finding) bool {
 	return f.Evidence == byServer || strings.HasPrefix(f.Evidence, byCatalog) || strings.HasPrefix(f.Evidence, byQuery)
 }
 
+// ErrUnsettled means that a catalog kept changing, so that some of its marks may have been missed.
+var ErrUnsettled = errors.New("some pages are too new to compare")
+
 // MarkedCatalogIndexes returns the files of the catalogs' indexes in a database that mark a live row as
 // dead. The shared catalogs count as part of postgres. It leaves any other fault in their files to Scrub.
+// With ErrUnsettled, it returns the files that it has found.
+//
+// WAL doesn't order the marks, so a row that was deleted during the checkpoint can add a healthy index
+// to the list. That justifies a rebuild, but never a verdict.
 func (s *Scrubber) MarkedCatalogIndexes(ctx context.Context, name string) (files []string, err error) {
-	r := s.newRun(damage.Request{})
-	r.reuseCheckpoint = true
-	report := r.complete(ctx, func(r *run, ctx context.Context) {
+	report := s.newRun(damage.Request{}).complete(ctx, func(r *run, ctx context.Context) {
 		r.files.Cached, r.files.ListMarks = true, true
 		for _, db := range r.databases {
 			if db.Name == name {
-				files = r.openDatabase(ctx, db).markedIndexes(ctx)
+				files, err = r.openDatabase(ctx, db).markedIndexes(ctx)
 			}
 		}
 	})
-	return files, reportError(report)
+
+	if failure := reportError(report); failure != nil {
+		return nil, failure
+	}
+	return files, err
 }
 
-func (c *databaseCheck) markedIndexes(ctx context.Context) (files []string) {
+func (c *databaseCheck) markedIndexes(ctx context.Context) ([]string, error) {
+	var files []string
+	var unsettled error
 	for _, t := range c.tables {
 		if t[0].OID >= firstUserOID {
 			continue
 		}
+
 		got, err := c.readSettled(ctx, t)
 		if err != nil {
-			c.unverified(c.db.scope(), fmt.Errorf("%s: %w", t[0].Title, err))
-			return nil
+			return nil, fmt.Errorf("%s: %w", t[0].Title, err)
+		}
+		if got.Skipped {
+			unsettled = fmt.Errorf("%s: %w", t[0].Title, ErrUnsettled)
 		}
 		files = append(files, got.Marked...)
 	}
-	return files
+	return files, unsettled
 }
 
 // readSettled reads a table again after a checkpoint, if some of its pages were too new to compare.

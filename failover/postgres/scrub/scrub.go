@@ -46,9 +46,7 @@ type run struct {
 	results
 	throttle
 	covers damage.Coverage
-	// reuseCheckpoint: any checkpoint since the promotion is recent enough.
-	reuseCheckpoint bool
-	child           *postmaster.Child
+	child  *postmaster.Child
 	// control is a session in the database postgres.
 	control   *session
 	files     *tablefiles.Checker

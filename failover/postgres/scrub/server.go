@@ -21,8 +21,6 @@ type server struct {
 	Standby      bool
 	Timeline     uint32
 	Redo         record.LSN
-	// SincePromotion: this is a primary, and the checkpoint is on its own timeline.
-	SincePromotion bool
 	// OldestXID: all earlier transactions had ended before Redo.
 	OldestXID uint32
 	// MayOmitPrepared: OldestXID may not apply to prepared transactions, which outlive a shutdown.
@@ -38,8 +36,6 @@ const serverQuery = `SELECT json_build_object('major', current_setting('server_v
 	'checksums', current_setting('data_checksums') = 'on',
 	'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
 	'standby', pg_is_in_recovery(), 'timeline', timeline_id, 'redo', redo_lsn,
-	'sincePromotion', CASE WHEN NOT pg_is_in_recovery()
-		THEN left(redo_wal_file, 8) = left(pg_walfile_name(pg_current_wal_lsn()), 8) END,
 	'mayOmitPrepared', oldest_active_xid = '0' AND current_setting('max_prepared_transactions') <> '0',
 	'frozenXID', (SELECT datfrozenxid::text::int8 FROM pg_database WHERE datconnlimit <> -2
 		ORDER BY age(datfrozenxid) DESC LIMIT 1),
@@ -82,9 +78,6 @@ func (r *run) begin(ctx context.Context) error {
 		return errors.New("the databases can't be listed")
 	} else if err != nil {
 		return err
-	}
-	if r.reuseCheckpoint && r.server.SincePromotion {
-		return nil
 	}
 	// Damage may be why a checkpoint fails, so the scrub continues.
 	if err := r.checkpoint(ctx); err != nil {
