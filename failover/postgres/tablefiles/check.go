@@ -23,14 +23,16 @@ import (
 type Layout string
 
 const (
-	// Unknown: the files may be incomplete, or vanish. Only their checksums are verified.
+	// Unknown is for files that may be incomplete, or vanish. Only their checksums are verified.
 	Unknown Layout = ""
 	// Opaque is like Unknown, but the files must exist.
 	Opaque Layout = "opaque"
 	// Headed is like Opaque, but the first page must exist: a sequence, or an index other than a btree.
 	Headed Layout = "headed"
-	Heap   Layout = "heap"
-	Btree  Layout = "btree"
+	// Heap is a table. Its pages are compared with its btrees, its visibility map and the commit log.
+	Heap Layout = "heap"
+	// Btree is an index whose pages are compared with each other, and with the table.
+	Btree Layout = "btree"
 )
 
 // Relation is a table, an index or a sequence.
@@ -38,41 +40,44 @@ type Relation struct {
 	// File is the first file of its main fork, relative to the data directory.
 	File   string
 	Layout Layout
-	// Partial: the index needn't have an entry for each row.
+	// Partial is true if the index needn't have an entry for each row.
 	Partial bool
 }
 
 // Checker reads the files of one server. It isn't safe for concurrent use.
 type Checker struct {
 	DataDir string
-	// Redo is that of a completed checkpoint or restartpoint.
+	// Redo is the redo position of a completed checkpoint or restartpoint.
 	Redo record.LSN
-	// OldestXID: all earlier transactions had ended before Redo.
+	// OldestXID is the oldest transaction that may have been running at Redo.
 	OldestXID uint32
 	// Logged are the transactions whose final status must be in the commit log's files.
 	Logged commitlog.Range
-	// NoChecksums: an operator has turned them off.
+
+	// NoChecksums is true if an operator has turned data checksums off.
 	NoChecksums bool
 	// ListMarks fills in Result.Marked, at the cost of one more read for each dead entry.
 	ListMarks bool
-	// AbortHints: a hint that a transaction has aborted, although it has committed, is a fault.
+	// AbortHints makes it a fault if a row's hint bits call a committed transaction aborted.
 	AbortHints bool
 	// Cached reads what PostgreSQL would, instead of dropping each file from the page cache first.
 	Cached bool
+
 	// WALEnd returns a position that no page that has been read can exceed.
 	WALEnd func() (record.LSN, error)
 	// Pause is called after each read. Its error ends the check.
 	Pause func(bytes int) error
 
 	buffer []byte
+	// walEnd is the last result of WALEnd.
 	walEnd record.LSN
 }
 
 // Result is what one reading of the files has shown.
 type Result struct {
-	// Faults has at most one for each relation.
+	// Faults has at most one fault for each relation.
 	Faults []Fault
-	// Skipped: some pages weren't compared, because they weren't settled.
+	// Skipped is true if some pages weren't compared, because they weren't settled.
 	Skipped bool
 	// Pages is the size of a heap, and Blank lists its first pages that are all zeros.
 	Pages uint32
@@ -90,31 +95,37 @@ type Result struct {
 type check struct {
 	*Checker
 	Result
-	// heap is nil unless the table is one, and readable.
+	// heap is nil unless the table has the layout Heap, and was readable.
 	heap *heap
 	// hinted and unhinted look up the transactions of rows with and without hint bits. The former are
 	// many more, and would fill a shared cache.
 	hinted, unhinted *commitlog.Cache
 }
 
-// Check reads a relation and its valid indexes. With flags, it also compares the pages' all-visible
+// Check reads a relation and its valid indexes. With compareFlags, it also compares the pages' all-visible
 // flags with the visibility map; PostgreSQL itself only warns of such a difference.
-func (c *Checker) Check(table Relation, indexes []Relation, flags bool) (Result, error) {
-	k := &check{Checker: c, hinted: commitlog.NewCache(c.DataDir), unhinted: commitlog.NewCache(c.DataDir)}
+func (c *Checker) Check(table Relation, indexes []Relation, compareFlags bool) (Result, error) {
+	current := &check{Checker: c, hinted: commitlog.NewCache(c.DataDir), unhinted: commitlog.NewCache(c.DataDir)}
 	for _, rel := range append([]Relation{table}, indexes...) {
-		err := k.relation(rel, flags)
-		if f, ok := errors.AsType[Fault](err); ok { // it outranks the results of comparisons
-			k.Faults = slices.DeleteFunc(k.Faults, func(other Fault) bool { return other.File == f.File })
-			k.add(f)
-		} else if err != nil {
+		err := current.readRelation(rel, compareFlags)
+		if err == nil {
+			continue
+		}
+		f, isFault := errors.AsType[Fault](err)
+		if !isFault {
 			return Result{}, err
 		}
+
+		// A fault that ends the read, such as a wrong checksum, replaces one that a comparison has found.
+		current.Faults = slices.DeleteFunc(current.Faults, func(other Fault) bool { return other.File == f.File })
+		current.add(f)
 	}
-	return k.Result, nil
+	return current.Result, nil
 }
 
 func (c *check) faulty(file string) bool { return hasFaultIn(c.Faults, file) }
 
+// add records a fault. Only the first one in each relation is reported.
 func (c *check) add(f Fault) {
 	c.addSuspect(f)
 	if !c.faulty(f.File) {
@@ -122,29 +133,34 @@ func (c *check) add(f Fault) {
 	}
 }
 
-func (c *check) relation(rel Relation, flags bool) error {
-	if err := c.mainFork(rel); err != nil {
+// readRelation checks all forks of a relation. The error may be a Fault.
+func (c *check) readRelation(rel Relation, compareFlags bool) error {
+	if err := c.readMainFork(rel); err != nil {
 		return err
 	}
+
 	err := c.scan(rel, visibilityFork, func(block uint32, p *pgpage.Page, s state) error {
 		if rel.Layout == Heap && s == settled {
-			c.compareMap(block, p, flags)
+			c.compareMap(block, p, compareFlags)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
+	// The free space map is only a hint, so nothing is compared with it.
 	return c.scan(rel, freeSpaceFork, func(uint32, *pgpage.Page, state) error { return nil })
 }
 
-func (c *check) mainFork(rel Relation) error {
+func (c *check) readMainFork(rel Relation) error {
 	switch rel.Layout {
 	case Heap:
 		return c.readHeap(rel)
 	case Btree:
 		return c.readBtree(rel)
 	}
+
 	first := blank
 	err := c.scan(rel, mainFork, func(block uint32, _ *pgpage.Page, s state) error {
 		if block == 0 {

@@ -11,10 +11,15 @@ func (c *check) live(p *pgpage.Page, item int) bool {
 	if p.AllVisible() {
 		return true
 	}
+
 	row, ok := p.Undeleted(item)
-	if !ok || row.Frozen {
-		return ok
+	if !ok {
+		return false
 	}
+	if row.Frozen {
+		return true
+	}
+
 	ended := commitlog.Precedes(row.Inserter, c.OldestXID)
 	return ended && (row.Committed || c.unhinted.Status(row.Inserter) == commitlog.Committed)
 }
@@ -24,14 +29,17 @@ func (c *check) compareHints(file string, block uint32, p *pgpage.Page) {
 	if c.NoChecksums { // the read may have been torn
 		return
 	}
+
 	for item := 1; item <= p.Items(); item++ {
 		for _, hint := range p.Hints(item) {
 			if !c.Logged.Has(hint.XID) {
 				continue
 			}
+
 			status := c.hinted.Status(hint.XID)
 			switch {
 			case status == commitlog.Missing:
+				// There is no status to compare the hint with.
 			case hint.Committed && status != commitlog.Committed:
 				c.LostCommit = hint.XID
 			case !hint.Committed && status == commitlog.Committed && c.AbortHints:

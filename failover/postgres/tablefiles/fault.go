@@ -11,17 +11,17 @@ import (
 type Kind string
 
 const (
-	// Unreadable: a file is missing, or returns an I/O error.
+	// Unreadable means that a file is missing, or returns an I/O error.
 	Unreadable Kind = "unreadable"
-	// Invalid: a page has the wrong checksum, layout or LSN.
+	// Invalid means that a page has the wrong checksum, layout or LSN.
 	Invalid Kind = "invalid"
-	// Lost: a page that was in use is blank, or beyond the end of the file.
+	// Lost means that a page that was in use is blank, or beyond the end of the file.
 	Lost Kind = "lost"
-	// Stale: a heap page lacks a row that an index has seen later.
+	// Stale means that a heap page lacks a row that an index has seen later.
 	Stale Kind = "stale"
-	// Reverted: a row's hint bits undo a committed change, as after a read with a damaged commit log.
+	// Reverted means that a row's hint bits undo a committed change, as after a read with a damaged commit log.
 	Reverted Kind = "reverted"
-	// Inconsistent: an index or the visibility map contradicts the table, or itself.
+	// Inconsistent means that an index or the visibility map contradicts the table, or itself.
 	Inconsistent Kind = "inconsistent"
 )
 
@@ -49,7 +49,7 @@ func ParseEvidence(s string) (e Evidence, ok bool) {
 // Fault is a symptom. Intact files can have one too, if their relation was created, truncated or
 // dropped after the checkpoint.
 type Fault struct {
-	// File is the Relation's.
+	// File names the relation, as in Relation.File.
 	File string
 	Evidence
 	what string
@@ -62,7 +62,8 @@ type referrer struct {
 	file  string
 	fork  int
 	block uint32
-	redo  record.LSN
+	// redo is the position at which the page was settled.
+	redo record.LSN
 }
 
 func (f Fault) Error() string { return f.what }
@@ -118,22 +119,28 @@ func (c *Checker) Disproves(clean Result, file string, e Evidence) (bool, error)
 	case Inconsistent:
 		return !clean.Skipped, nil
 	}
+
 	p, err := c.readPage(file, e.Fork, e.Block)
 	if err != nil {
 		return false, err
 	}
-	if p == nil || p.Blank() { // PostgreSQL resets the pages of the other forks if they are invalid
+	if p == nil || p.Blank() {
+		// PostgreSQL itself resets invalid pages of the visibility map and the free space map.
 		return e.Fork != mainFork, nil
 	}
+
+	valid := c.valid(p, e.Block)
+	// Only a settled page has been compared with the indexes.
+	compared := valid && p.LSN() <= c.Redo
 	switch e.Kind {
 	case Invalid:
-		return c.valid(p, e.Block), nil
+		return valid, nil
 	case Lost:
-		return c.valid(p, e.Block) && p.LSN() <= c.Redo, nil
+		return compared, nil
 	case Stale:
-		return c.valid(p, e.Block) && p.LSN() <= c.Redo && p.Indexable(int(e.Item)), nil
+		return compared && p.Indexable(int(e.Item)), nil
 	case Reverted:
-		return c.valid(p, e.Block) && p.LSN() <= c.Redo && p.HasRow(int(e.Item)), nil
+		return compared && p.HasRow(int(e.Item)), nil
 	}
 	return false, nil
 }

@@ -42,17 +42,18 @@ func (c *Checker) open(name string) (*os.File, error) {
 // Empty reports whether a file is known to be missing or empty, as those of a dropped relation are.
 func (c *Checker) Empty(name string) bool {
 	info, err := os.Stat(filepath.Join(c.DataDir, name))
-	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0)
 }
 
-// ReadFile reads any file. Its dirty pages come from the page cache in any case, but they will
-// overwrite what the disk has.
+// ReadFile passes a file's content to each, in steps. Unless Cached is set, it reads from the disk.
+// Dirty pages come from the page cache in any case, but they will overwrite what the disk has.
 func (c *Checker) ReadFile(name string, each func([]byte) error) error {
 	f, err := c.open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	if !c.Cached {
 		if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
 			return err
@@ -61,6 +62,7 @@ func (c *Checker) ReadFile(name string, each func([]byte) error) error {
 	if c.buffer == nil {
 		c.buffer = make([]byte, stepBytes)
 	}
+
 	for offset := int64(0); ; offset += stepBytes {
 		n, err := f.ReadAt(c.buffer, offset)
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -83,6 +85,7 @@ func (c *Checker) readPage(first string, fork int, block uint32) (*pgpage.Page, 
 		defer f.Close()
 		_, err = f.ReadAt(p[:], int64(block%segmentPages)*pgpage.Size)
 	}
+
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF):
 		return nil, nil

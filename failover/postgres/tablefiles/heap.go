@@ -14,13 +14,15 @@ type heap struct {
 }
 
 type heapPage struct {
+	// bitmapAt is the offset of the page's bitmap in an itemSet.
 	bitmapAt uint32
-	// rows counts the items that are live.
+	// items counts the line pointers, and rows those that lead to a live row.
 	items, rows uint16
 	state       state
 	allVisible  bool
 }
 
+// readHeap checks a table, and keeps its summary for the comparisons that follow.
 func (c *check) readHeap(rel Relation) error {
 	h := &heap{file: rel.File}
 	err := c.scan(rel, mainFork, func(block uint32, p *pgpage.Page, s state) error {
@@ -33,22 +35,27 @@ func (c *check) readHeap(rel Relation) error {
 		c.summarize(h, p, s)
 		return nil
 	})
-	if err == nil {
-		c.heap, c.Pages = h, uint32(len(h.pages))
+	if err != nil {
+		return err
 	}
-	return err
+
+	c.heap, c.Pages = h, uint32(len(h.pages))
+	return nil
 }
 
+// summarize appends a page to the heap's summary.
 func (c *check) summarize(h *heap, p *pgpage.Page, s state) {
 	if s == settled && p.LSN() == 0 { // a new page is initialized without WAL, at any time
 		s = recent
 	}
+
 	page := heapPage{state: s, bitmapAt: uint32(len(h.indexable))}
 	if s == settled {
 		page.items, page.allVisible = uint16(p.Items()), p.AllVisible()
 		h.indexable = append(h.indexable, make([]byte, page.items/8+1)...)
 		h.live = append(h.live, make([]byte, page.items/8+1)...)
 	}
+
 	for item := uint16(1); item <= page.items; item++ {
 		if !p.Indexable(int(item)) {
 			continue
@@ -62,6 +69,7 @@ func (c *check) summarize(h *heap, p *pgpage.Page, s state) {
 	h.pages = append(h.pages, page)
 }
 
+// page returns a blank page for a block beyond the end of the table.
 func (h *heap) page(block uint32) heapPage {
 	if block >= uint32(len(h.pages)) {
 		return heapPage{}
@@ -79,17 +87,19 @@ func (s itemSet) has(page heapPage, item uint16) bool {
 }
 
 // compareMap checks the heap pages that a settled page of the visibility map marks.
-func (c *check) compareMap(mapBlock uint32, p *pgpage.Page, flags bool) {
+func (c *check) compareMap(mapBlock uint32, p *pgpage.Page, compareFlags bool) {
 	file := c.heap.file
 	for n := range uint32(pgpage.MapBlocks) {
 		block := mapBlock*pgpage.MapBlocks + n
 		if !p.MarksVisible(block) {
 			continue
 		}
-		switch page := c.heap.page(block); {
+
+		page := c.heap.page(block)
+		switch {
 		case page.state == blank:
 			c.addLost(file, block, referrer{file: file, fork: visibilityFork, block: mapBlock})
-		case flags && page.state == settled && !page.allVisible:
+		case compareFlags && page.state == settled && !page.allVisible:
 			evidence := Evidence{Kind: Inconsistent, Block: block}
 			c.add(fault(file, evidence, "page %d of file %s contradicts the visibility map", block, file))
 		}

@@ -13,10 +13,11 @@ import (
 type state uint8
 
 const (
-	// blank also stands for a page beyond the end.
+	// A blank page is all zeros, or beyond the end of its file.
 	blank state = iota
+	// A settled page hasn't changed since the checkpoint, so it can be compared with others.
 	settled
-	// recent: it was changed after the checkpoint.
+	// A recent page may have changed after the checkpoint, so it proves nothing.
 	recent
 )
 
@@ -38,12 +39,14 @@ func (c *check) scan(rel Relation, fork int, visit visitor) error {
 		case end-first >= segmentPages:
 			continue
 		case required && !c.Empty(fileOf(rel.File, fork, first+segmentPages)):
+			// Only the last segment may be short.
 			c.add(LostPage(rel.File, end))
 		}
 		return nil
 	}
 }
 
+// scanSegment reads the file that begins at a block, and returns the block after its last one.
 func (c *check) scanSegment(rel Relation, fork int, block uint32, visit visitor) (end uint32, err error) {
 	err = c.ReadFile(fileOf(rel.File, fork, block), func(b []byte) error {
 		for ; len(b) >= pgpage.Size; b = b[pgpage.Size:] {
@@ -52,7 +55,10 @@ func (c *check) scanSegment(rel Relation, fork int, block uint32, visit visitor)
 			if err != nil {
 				return err
 			}
-			c.Skipped = c.Skipped || s == recent && fork != freeSpaceFork
+			if s == recent && fork != freeSpaceFork {
+				c.Skipped = true
+			}
+
 			if err := visit(block, p, s); err != nil {
 				return err
 			}
@@ -65,36 +71,55 @@ func (c *check) scanSegment(rel Relation, fork int, block uint32, visit visitor)
 
 func (c *Checker) valid(p *pgpage.Page, block uint32) bool { return c.NoChecksums || p.Valid(block) }
 
-// verify ignores the checksum of a recent page, as a base backup does: a write or a copy may have
-// torn it, and the WAL has its image.
+// verify checks a page by itself, and returns its state. The error may be a Fault.
 func (c *check) verify(rel Relation, fork int, block uint32, p *pgpage.Page) (state, error) {
 	invalid := func(why string) (state, error) {
 		return recent, fault(rel.File, Evidence{Kind: Invalid, Fork: fork, Block: block},
 			"page %d of file %s %s", block%segmentPages, fileOf(rel.File, fork, block), why)
 	}
+
 	if p.Blank() {
 		return blank, nil
 	}
-	future, err := c.beyondWAL(p.LSN())
-	switch {
-	case err != nil || p.LSN() > c.Redo && !future:
+	beyondWAL, err := c.beyondWAL(p.LSN())
+	if err != nil {
 		return recent, err
-	case !c.valid(p, block):
+	}
+
+	// The checksum of a recent page is ignored, as in a base backup: a write or a copy may have torn the
+	// page, and the WAL has its image.
+	if p.LSN() > c.Redo && !beyondWAL {
+		return recent, nil
+	}
+
+	if !c.valid(p, block) {
 		again, err := c.readPage(rel.File, fork, block)
-		if again == nil || again.Blank() || c.valid(again, block) { // the read overlapped a write
+		if err != nil {
 			return recent, err
 		}
+		overlappedWrite := again == nil || again.Blank() || c.valid(again, block)
+		if overlappedWrite {
+			return recent, nil
+		}
 		return invalid("has the wrong checksum")
-	case future && (fork != mainFork || rel.Layout == Unknown): // as after a crash during an index build
-		return recent, nil
-	case future:
+	}
+
+	if beyondWAL {
+		mayPrecedeWAL := fork != mainFork || rel.Layout == Unknown // as after a crash during an index build
+		if mayPrecedeWAL {
+			return recent, nil
+		}
 		return invalid("has an LSN beyond the end of the WAL")
-	case fork == mainFork && (rel.Layout == Heap && !p.IsHeap() || rel.Layout == Btree && !p.IsBtree()):
+	}
+
+	wrongLayout := (rel.Layout == Heap && !p.IsHeap()) || (rel.Layout == Btree && !p.IsBtree())
+	if fork == mainFork && wrongLayout {
 		return invalid("belongs to another relation")
 	}
 	return settled, nil
 }
 
+// beyondWAL reports whether the WAL hasn't reached a position. It asks PostgreSQL only if it must.
 func (c *Checker) beyondWAL(lsn record.LSN) (beyond bool, err error) {
 	if lsn <= max(c.Redo, c.walEnd) {
 		return false, nil
