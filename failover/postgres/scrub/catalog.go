@@ -18,12 +18,25 @@ type relation struct {
 	OID uint32
 	// Title is for operators, as in "index public.orders_pkey".
 	Title string
-	// Old: its files were complete before the checkpoint.
+	// Old is true if the relation's files were complete before the checkpoint.
 	Old bool
 }
 
 // table is a relation that isn't an index, followed by its valid indexes.
 type table []relation
+
+// main returns the table itself, without its indexes.
+func (t table) main() relation { return t[0] }
+
+func (t table) indexes() []relation { return t[1:] }
+
+// unlisted reports whether only the directory shows the table, and not the catalogs.
+func (t table) unlisted() bool { return t.main().OID == 0 }
+
+// relation returns the table or the index with the given first file, which must be one of them.
+func (t table) relation(file string) relation {
+	return t[slices.IndexFunc(t, func(rel relation) bool { return rel.File == file })]
+}
 
 func (t table) sameFiles(other table) bool {
 	return slices.EqualFunc(t, other, func(a, b relation) bool { return a.Relation == b.Relation })
@@ -59,6 +72,7 @@ type catalog struct {
 	Classes []class
 }
 
+// class is a row of pg_class.
 type class struct {
 	relation
 	Name, Kind, Number string
@@ -70,6 +84,7 @@ func (c *databaseCheck) list(ctx context.Context) ([]table, error) {
 	// A session that stayed would keep the database from being dropped or restored.
 	s := c.session(c.db, catalogSettings)
 	defer s.close()
+
 	var all catalog
 	if err := s.query(ctx, fmt.Sprintf(catalogQuery, c.server.OldestXID), &all); err != nil {
 		return nil, err
@@ -77,35 +92,42 @@ func (c *databaseCheck) list(ctx context.Context) ([]table, error) {
 	if all.Database != c.db.OID {
 		return nil, fmt.Errorf("database %s was replaced", c.db.Name)
 	}
+
 	tables := all.tables()
-	if !slices.ContainsFunc(tables, func(t table) bool { return t[0].OID == pgClass }) {
+	if !slices.ContainsFunc(tables, func(t table) bool { return t.main().OID == pgClass }) {
 		return nil, damage.Mismatch("pg_class lacks its own row")
 	}
+
 	if c.db.Name == postgres.Database {
 		c.keyFiles = all.filesOf(tables, "kine", "kineshim_lease")
 	}
-	return slices.DeleteFunc(tables, func(t table) bool { return isShared(t[0].File) && !c.db.hasShared() }), nil
+	return slices.DeleteFunc(tables, func(t table) bool { return isShared(t.main().File) && !c.db.hasShared() }), nil
 }
 
+// pgClass is the OID of pg_class.
 const pgClass = 1259
 
+// tables groups the relations into tables. It leaves out invalid indexes.
 func (c catalog) tables() (tables []table) {
-	indexes, owners := map[uint32][]relation{}, map[uint32]string{}
+	indexes := map[uint32][]relation{} // by their table's OID
+	owners := map[uint32]string{}      // the tables' titles, by their TOAST table's OID
 	for _, class := range c.Classes {
 		rel := c.relation(class)
 		owners[class.Toast] = rel.Title
-		if i, valid := c.Indexes[rel.OID]; valid {
-			rel.Partial, rel.Old = i.Partial, rel.Old && i.Old
-			indexes[i.Table] = append(indexes[i.Table], rel)
+		if index, valid := c.Indexes[rel.OID]; valid {
+			rel.Partial = index.Partial
+			rel.Old = rel.Old && index.Old
+			indexes[index.Table] = append(indexes[index.Table], rel)
 		} else if class.Kind != "i" {
 			tables = append(tables, table{rel})
 		}
 	}
+
 	for n, t := range tables {
-		if owner, ok := owners[t[0].OID]; ok {
+		if owner, ok := owners[t.main().OID]; ok {
 			t[0].Title = "the TOAST table of " + owner
 		}
-		tables[n] = append(t, indexes[t[0].OID]...)
+		tables[n] = append(t, indexes[t.main().OID]...)
 	}
 	return tables
 }
@@ -118,9 +140,10 @@ func (c catalog) filesOf(tables []table, names ...string) (files []string) {
 			oids = append(oids, class.OID, class.Toast)
 		}
 	}
+
 	for _, t := range tables {
 		for _, rel := range t {
-			if slices.Contains(oids, t[0].OID) {
+			if slices.Contains(oids, t.main().OID) {
 				files = append(files, rel.File)
 			}
 		}

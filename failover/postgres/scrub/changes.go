@@ -20,6 +20,7 @@ func (c *databaseCheck) unexplained(
 	if err := c.refresh(ctx); err != nil {
 		return nil, err
 	}
+
 	for _, f := range faults {
 		explained, err := c.explainedByWAL(ctx, t, f, redo)
 		if err == nil && !explained {
@@ -35,31 +36,45 @@ func (c *databaseCheck) unexplained(
 	return left, nil
 }
 
-// explainedByWAL takes the redo position with which the fault was found.
+// explainedByWAL reports whether a change in the WAL since the checkpoint can have caused a fault. redo is
+// the position with which the fault was found.
 func (c *databaseCheck) explainedByWAL(
 	ctx context.Context, t table, f tablefiles.Fault, redo record.LSN,
 ) (bool, error) {
-	old := t.relation(f.File).Old
+	isNew := !t.relation(f.File).Old
+
 	switch f.Kind {
 	case tablefiles.Unreadable, tablefiles.Reverted:
 		return false, nil
+
 	case tablefiles.Invalid:
 		return false, c.ruleOutTorn(ctx, f, redo)
+
 	case tablefiles.Lost:
-		// A truncation reaches the disk at once, before the pages that pointed beyond the new end. And
-		// the pages of a new relation may be only in shared_buffers.
 		lost, err := c.files.StillLost(f)
 		if err != nil || !lost {
 			return true, err
 		}
+
+		// A truncation reaches the disk at once, before the pages that pointed beyond the new end. And
+		// the pages of a new relation may be only in shared_buffers.
 		change, err := c.changeOf(ctx, f.File)
-		return change == walsearch.Truncated || change == walsearch.Changed && !old, err
+		mayBeUnwritten := isNew && change == walsearch.Changed
+		return change == walsearch.Truncated || mayBeUnwritten, err
+
+	default:
+		if !isNew {
+			return false, nil
+		}
+		// A new index may have been incomplete at the checkpoint.
+		return c.mayHaveChanged(ctx, f.File, redo)
 	}
-	if old {
-		return false, nil
-	}
-	// The index may have been incomplete at the checkpoint.
-	change, err := c.changeOf(ctx, f.File)
+}
+
+// mayHaveChanged reports whether the WAL since redo may have changed a relation. After a later checkpoint
+// it always may have, because the search only begins there.
+func (c *databaseCheck) mayHaveChanged(ctx context.Context, file string, redo record.LSN) (bool, error) {
+	change, err := c.changeOf(ctx, file)
 	return change != walsearch.Untouched || redo != c.server.Redo, err
 }
 
@@ -69,8 +84,9 @@ func (c *databaseCheck) ruleOutTorn(ctx context.Context, f tablefiles.Fault, red
 	if redo >= record.LSN(c.child.RecoveredTo.Load()) {
 		return nil
 	}
-	change, err := c.changeOf(ctx, f.File)
-	if err != nil || change == walsearch.Untouched && redo == c.server.Redo {
+
+	changed, err := c.mayHaveChanged(ctx, f.File, redo)
+	if err != nil || !changed {
 		return err
 	}
 	return fmt.Errorf("can't tell damage from a torn write before the next restartpoint: %s", f.Error())
@@ -88,6 +104,7 @@ func (c *databaseCheck) changeOf(ctx context.Context, file string) (walsearch.Ch
 		}
 		c.wal, c.walFrom = walsearch.New(wal, c.server.Redo, files), c.server.Redo
 	}
+
 	var end record.LSN
 	err := c.control.query(ctx, walWrittenQuery, &end)
 	if err == nil {
@@ -102,8 +119,9 @@ func (c *databaseCheck) explainedByDDL(ctx context.Context, t table, f tablefile
 	switch {
 	case f.Kind == tablefiles.Invalid:
 		return false, nil
-	case t[0].OID == 0:
-		return t[0].Layout == tablefiles.Heap && c.files.Empty(f.File) && c.files.Empty(f.File+"_vm"), nil
+	case t.unlisted():
+		filesRemoved := c.files.Empty(f.File) && c.files.Empty(f.File+"_vm")
+		return t.main().Layout == tablefiles.Heap && filesRemoved, nil
 	}
 	return c.altered(ctx, t)
 }
@@ -114,8 +132,9 @@ func (c *databaseCheck) altered(ctx context.Context, t table) (bool, error) {
 	if c.relisted != nil && !slices.ContainsFunc(c.relisted, t.sameFiles) {
 		return true, nil
 	}
+
 	now, err := c.list(ctx)
-	if damage.IsSymptom(err) { // the damage itself
+	if damage.IsSymptom(err) { // damage in a catalog must not excuse its own fault
 		return false, nil
 	}
 	c.relisted = now

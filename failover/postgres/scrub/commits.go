@@ -12,7 +12,8 @@ import (
 // expectation is what is known about a transaction that had ended at the checkpoint.
 type expectation struct {
 	name, evidencePrefix string
-	statuses             []commitlog.Status
+	// statuses lists what the commit log may say about the transaction.
+	statuses []commitlog.Status
 }
 
 var (
@@ -28,6 +29,7 @@ func (e expectation) parse(evidence string) (xid uint32, ok bool) {
 	return xid, err == nil
 }
 
+// lost returns the symptom of a commit log that doesn't meet the expectation.
 func (e expectation) lost(xid uint32) error {
 	file, _ := commitlog.Locate(xid)
 	return damage.Mismatch("file %s has lost the %s of transaction %d", file, e.name, xid)
@@ -41,7 +43,8 @@ func commitLogPart(evidence string) damage.Finding {
 
 func inCommitLog(f damage.Finding) bool { return f.File == commitlog.Dir }
 
-// commitLogDamaged reports whether a query could mark committed rows as aborted, on both nodes.
+// commitLogDamaged reports whether this scrub has found damage in the commit log. No table may be queried
+// then: the query would mark committed rows as aborted, and WAL would carry that to the intact node.
 func (r *run) commitLogDamaged() bool { return slices.ContainsFunc(r.found, inCommitLog) }
 
 // checkCommitLog checks the status of each transaction that had ended at the checkpoint.
@@ -49,6 +52,8 @@ func (r *run) checkCommitLog(ctx context.Context) {
 	if !r.wants(commitlog.Dir) {
 		return
 	}
+
+	// A finding about one transaction is withdrawn only by looking up that transaction.
 	for _, f := range r.knownIn(commitlog.Dir) {
 		for _, want := range []expectation{hasCommit, hasOutcome} {
 			if xid, ok := want.parse(f.Evidence); ok {
@@ -56,6 +61,7 @@ func (r *run) checkCommitLog(ctx context.Context) {
 			}
 		}
 	}
+
 	var lost uint32
 	err := damage.Confirm(ctx, damage.Files, func() (err error) {
 		lost, err = r.scanCommitLog(ctx)
@@ -73,8 +79,10 @@ func (r *run) scanCommitLog(ctx context.Context) (lost uint32, err error) {
 	if err := r.refresh(ctx); err != nil { // a vacuum may have truncated the log
 		return 0, err
 	}
+
 	peer := &peerCommits{run: r}
 	defer peer.close()
+
 	for part := range r.files.Logged.ByPage() {
 		page, err := commitlog.Read(r.cfg.DataDir, part.First)
 		if err != nil {
@@ -87,6 +95,7 @@ func (r *run) scanCommitLog(ctx context.Context) (lost uint32, err error) {
 		if err := r.advance(ctx, len(page)); err != nil {
 			return 0, err
 		}
+
 		if page.AllDecided() {
 			continue
 		}
@@ -106,9 +115,10 @@ func (r *run) expectStatus(ctx context.Context, xid uint32, want expectation) {
 		if err := r.refresh(ctx); err != nil {
 			return err
 		}
-		if commitlog.Precedes(xid, r.server.FrozenXID) {
+		if commitlog.Precedes(xid, r.server.FrozenXID) { // no row depends on its status anymore
 			return nil
 		}
+
 		page, err := commitlog.Read(r.cfg.DataDir, xid)
 		if err != nil || slices.Contains(want.statuses, page.Status(xid)) {
 			return err

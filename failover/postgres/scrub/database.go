@@ -17,11 +17,13 @@ import (
 type databaseCheck struct {
 	*run
 	db database
-	// tables are those to check. relisted is a later list, or nil.
-	tables, relisted []table
+	// tables lists what to check.
+	tables []table
+	// relisted is a later list of the tables, which shows DDL since the first. It is nil until needed.
+	relisted []table
 	// listed has the first files of the relations in the catalogs. It is empty if those can't be read.
 	listed map[string]bool
-	// keyFiles are those that a restore of the keys replaces.
+	// keyFiles are the files that a restore of the keys replaces.
 	keyFiles []string
 	// clean has the results of our own tables whose files aren't damaged, by OID.
 	clean map[uint32]tablefiles.Result
@@ -30,29 +32,33 @@ type databaseCheck struct {
 	walFrom record.LSN
 }
 
+// openDatabase lists a database's tables, if it accepts a session.
 func (r *run) openDatabase(ctx context.Context, db database) *databaseCheck {
 	c := &databaseCheck{run: r, db: db, listed: map[string]bool{}, clean: map[uint32]tablefiles.Result{}}
 	if !db.connectable() {
 		return c
 	}
+
 	err := damage.Confirm(ctx, db.scope(), func() (err error) {
 		c.tables, err = c.list(ctx)
 		return err
 	})
 	c.note(db.part("the catalogs", "", byCatalog+db.OID), err)
+
 	for _, rel := range slices.Concat(c.tables...) {
 		c.listed[rel.File] = true
 	}
 	return c
 }
 
-// checkDatabase discards its results if the database is dropped or replaced meanwhile.
+// checkDatabase checks a database, and discards the results if it is dropped or replaced meanwhile.
 func (r *run) checkDatabase(ctx context.Context, db database) {
 	before := r.results
 	r.openDatabase(ctx, db).check(ctx)
 	if db.own() {
 		return
 	}
+
 	replaced, err := r.replaced(ctx, db)
 	if replaced || err != nil {
 		r.results = before
@@ -70,13 +76,12 @@ func (c *databaseCheck) check(ctx context.Context) {
 			c.checkTable(ctx, t)
 		}
 	}
+
 	// A query can spread the damage that it meets.
-	inFiles := func(f damage.Finding) bool {
-		return (c.db.has(f) || isShared(f.File) || inCommitLog(f)) && !strings.HasPrefix(f.Evidence, byQuery)
-	}
-	if c.db.own() && len(c.listed) > 0 && len(c.standing().Where(inFiles)) == 0 {
+	if c.db.own() && c.catalogsRead() && !c.filesDamaged() {
 		c.queryTables(ctx)
 	}
+
 	for i, f := range c.found {
 		if slices.Contains(c.keyFiles, f.File) {
 			c.found[i].OfKeys = true
@@ -84,18 +89,32 @@ func (c *databaseCheck) check(ctx context.Context) {
 	}
 }
 
+// catalogsRead reports whether the database's relations could be listed.
+func (c *databaseCheck) catalogsRead() bool { return len(c.listed) > 0 }
+
+// filesDamaged reports whether a query in this database could read a damaged file. A finding that a query
+// has made doesn't count, because only another query can withdraw it.
+func (c *databaseCheck) filesDamaged() bool {
+	return slices.ContainsFunc(c.standing(), func(f damage.Finding) bool {
+		reachable := c.db.has(f) || isShared(f.File) || inCommitLog(f)
+		return reachable && !strings.HasPrefix(f.Evidence, byQuery)
+	})
+}
+
 // needs reports whether checking a relation can change the report.
 func (c *databaseCheck) needs(rel relation) bool {
 	if len(c.knownIn(rel.File)) > 0 {
 		return true
 	}
+
 	// Repeating a query needs the files of the catalogs and the TOAST tables to be checked first.
-	return (c.db.own() || c.wants(rel.File)) && fits(c.found, c.db.part("", rel.File, "").Place)
+	covered := c.db.own() || c.wants(rel.File)
+	return covered && fits(c.found, c.db.part("", rel.File, "").Place)
 }
 
 // withdrawRemoved withdraws the findings in relations that have been dropped or rewritten.
 func (c *databaseCheck) withdrawRemoved() {
-	if c.db.connectable() && len(c.listed) == 0 {
+	if c.db.connectable() && !c.catalogsRead() {
 		return
 	}
 	c.withdraw(func(f damage.Finding) bool {
@@ -119,17 +138,20 @@ func (c *databaseCheck) addUnlisted(ctx context.Context) {
 		return err
 	})
 	c.note(c.db.part("the directory", "", byDirectory+c.db.OID), err)
+
 	exists := func(file string) bool {
 		_, ok := slices.BinarySearch(files, file)
 		return ok
 	}
 	for _, file := range files {
-		switch name := path.Base(file); {
+		name := path.Base(file)
+		unlogged := exists(file + "_init")
+		switch {
 		case !pagedFile.MatchString(name):
 			c.checkReadable(ctx, c.db.part("file "+file, file, byRead))
-		case firstFile.MatchString(name) && !c.listed[file] && !exists(file+"_init"):
+		case firstFile.MatchString(name) && !c.listed[file] && !unlogged:
 			rel := relation{Relation: tablefiles.Relation{File: file}, Title: "a relation"}
-			if len(c.listed) == 0 && exists(file+"_vm") {
+			if !c.catalogsRead() && exists(file+"_vm") { // only tables have a visibility map
 				rel.Layout, rel.Title = tablefiles.Heap, "a table"
 			}
 			c.tables = append(c.tables, table{rel})

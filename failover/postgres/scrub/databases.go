@@ -13,7 +13,7 @@ import (
 
 type database struct {
 	OID, Name string
-	// Open: it allows connections.
+	// Open is true if the database allows connections.
 	Open bool
 }
 
@@ -27,7 +27,8 @@ func (r *run) listDatabases(ctx context.Context) (all []database, err error) {
 	return all, err
 }
 
-// scope depends on the name, which only a role that may create databases can change.
+// scope returns what damage in the database affects. It depends on the name, which only a role that may
+// create databases can change.
 func (db database) scope() damage.Scope {
 	switch db.Name {
 	case "postgres", postgres.Database:
@@ -38,8 +39,10 @@ func (db database) scope() damage.Scope {
 	return damage.Applications
 }
 
+// own reports whether this is one of kineshim's own databases, which no application can change.
 func (db database) own() bool { return db.scope() == damage.Files }
 
+// hasShared reports whether the database's check includes the shared catalogs.
 func (db database) hasShared() bool { return db.Name == "postgres" }
 
 // connectable is false where a session would keep a database from being copied or renamed.
@@ -59,18 +62,20 @@ func (db database) part(what, file, evidence string) damage.Finding {
 
 func isShared(file string) bool { return path.Dir(file) == "global" }
 
-// has goes by the OID, because a restore gives the name to another database.
+// has reports whether a finding is in this database. It compares OIDs, because a restore gives the name
+// to another database.
 func (db database) has(f damage.Finding) bool {
-	return databaseOf(f) == db.OID || db.hasShared() && isShared(f.File)
+	return databaseOf(f) == db.OID || (db.hasShared() && isShared(f.File))
 }
 
 var databaseFile = regexp.MustCompile(`^(?:base|pg_tblspc/\d+/[^/]+)/(\d+)/`)
 
-// databaseOf returns an OID, or "".
+// databaseOf returns the OID of the database that a finding is in, or "".
 func databaseOf(f damage.Finding) string {
 	if m := databaseFile.FindStringSubmatch(f.File); m != nil {
 		return m[1]
 	}
+
 	for _, prefix := range []string{byCatalog, byCatalogQuery, byDirectory} {
 		if oid, ok := strings.CutPrefix(f.Evidence, prefix); ok {
 			return oid
@@ -79,11 +84,13 @@ func databaseOf(f damage.Finding) string {
 	return ""
 }
 
+// withdrawDropped withdraws the findings in dropped databases. The directory must be gone too, because
+// a damaged pg_database may have lost the database's row.
 func (r *run) withdrawDropped() {
 	r.withdraw(func(f damage.Finding) bool {
 		listed := slices.ContainsFunc(r.databases, func(db database) bool { return db.has(f) })
 		oid := databaseOf(f)
-		return oid != "" && !listed && r.files.Empty("base/"+oid) // or else pg_database may have lost it
+		return oid != "" && !listed && r.files.Empty("base/"+oid)
 	})
 }
 

@@ -21,10 +21,12 @@ func (s *Scrubber) CheckEpochCommits(ctx context.Context) error {
 	r := &run{Scrubber: s}
 	r.control = r.session(database{Name: postgres.Database}, nil)
 	defer r.control.close()
+
 	var epoch commitlog.Range
 	if err := r.control.query(ctx, epochQuery, &epoch); err != nil {
 		return fmt.Errorf("read the epoch: %w", err)
 	}
+
 	var xid uint32
 	err := damage.Confirm(ctx, damage.Files, func() (err error) {
 		xid, err = s.firstUndecided(ctx, epoch)
@@ -33,11 +35,13 @@ func (s *Scrubber) CheckEpochCommits(ctx context.Context) error {
 		}
 		return err
 	})
+
 	evidence := byStatuses
 	if xid != 0 {
 		evidence = hasOutcome.evidence(xid)
 	}
 	r.note(commitLogPart(evidence), err)
+
 	if len(r.found) > 0 {
 		return r.found.Worst()
 	}
@@ -55,6 +59,7 @@ func (s *Scrubber) firstUndecided(ctx context.Context, xids commitlog.Range) (ui
 		if err != nil {
 			return 0, err
 		}
+
 		if page.AllDecided() {
 			continue
 		}

@@ -36,6 +36,6 @@ func (s *Scrubber) ScrubTable(ctx context.Context, file string, known damage.Ver
 				once()
 			}
 		}
-		c.checkTable(ctx, c.tables[slices.IndexFunc(c.tables, func(t table) bool { return t[0].File == file })])
+		c.checkTable(ctx, c.tables[slices.IndexFunc(c.tables, func(t table) bool { return t.main().File == file })])
 	})
 }

@@ -24,6 +24,7 @@ func (r *run) filesOf(db database) (files []string, err error) {
 	if db.hasShared() {
 		dirs = append(dirs, "global")
 	}
+
 	for _, dir := range dirs {
 		entries, err := fs.ReadDir(data, dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -35,11 +36,12 @@ func (r *run) filesOf(db database) (files []string, err error) {
 			}
 		}
 	}
+
 	slices.Sort(files)
 	return files, nil
 }
 
-// sizeOf is an estimate, for the progress.
+// sizeOf estimates a database's size, for the progress report.
 func (r *run) sizeOf(db database) (bytes uint64) {
 	files, _ := r.filesOf(db) // checkDatabase reports it
 	for _, file := range files {
@@ -50,6 +52,7 @@ func (r *run) sizeOf(db database) (bytes uint64) {
 	return bytes
 }
 
+// sharedPart returns the finding that a check of a file outside the databases would make.
 func sharedPart(file, evidence string) damage.Finding {
 	return damage.Finding{Scope: damage.Files, What: "file " + file, Place: damage.Place{File: file}, Evidence: evidence}
 }
@@ -57,9 +60,11 @@ func sharedPart(file, evidence string) damage.Finding {
 // checkSharedFiles reads what belongs to no database, except the WAL.
 func (r *run) checkSharedFiles(ctx context.Context) {
 	r.withdraw(func(f damage.Finding) bool { return f.Evidence == byRead && r.files.Empty(f.File) })
+
 	_ = fs.WalkDir(os.DirFS(r.cfg.DataDir), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
+			// PostgreSQL has removed it meanwhile.
 		case err != nil:
 			r.unverified(damage.Files, err)
 		case d.IsDir() && slices.Contains([]string{"base", "global", "pg_tblspc", "pg_wal"}, name):
@@ -69,9 +74,16 @@ func (r *run) checkSharedFiles(ctx context.Context) {
 		}
 		return ctx.Err() // perform reports it
 	})
+
+	r.checkHistories(ctx)
+}
+
+// checkHistories checks the history of the current timeline, and those with a known finding.
+func (r *run) checkHistories(ctx context.Context) {
 	if r.covers != damage.KnownFindings {
 		r.checkHistory(ctx, r.server.Timeline, !r.server.Standby)
 	}
+
 	for _, f := range r.known {
 		number, ok := strings.CutPrefix(f.Evidence, byHistory)
 		if timeline, err := strconv.ParseUint(number, 10, 32); ok && err == nil {
@@ -85,6 +97,7 @@ func (r *run) checkReadable(ctx context.Context, part damage.Finding) {
 	if !r.wants(part.File) {
 		return
 	}
+
 	err := damage.Confirm(ctx, part.Scope, func() error {
 		return r.files.ReadFile(part.File, func([]byte) error { return nil })
 	})
@@ -98,10 +111,11 @@ func (r *run) checkHistory(ctx context.Context, timeline uint32, required bool) 
 	part := sharedPart(fmt.Sprintf("pg_wal/%08X.history", timeline), fmt.Sprint(byHistory, timeline))
 	r.note(part, damage.Confirm(ctx, damage.Files, func() error {
 		spans, err := r.history.History(timeline)
+		missing := err == nil && timeline > 1 && len(spans) == 1
 		switch {
 		case errors.Is(err, timelines.ErrBadHistory):
 			return damage.Mismatch("%v", err)
-		case err == nil && required && timeline > 1 && len(spans) == 1:
+		case missing && required:
 			return damage.Mismatch("the history of timeline %d is missing", timeline)
 		}
 		return err

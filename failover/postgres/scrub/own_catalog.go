@@ -5,9 +5,11 @@ type ownTable struct {
 	Toast uint32
 	// Name is qualified and quoted.
 	Name string
-	// Heap: it has rows that can be read by ctid. OneRow: it must have exactly one.
-	Heap, OneRow bool
-	Indexes      []index
+	// Heap is true if the relation has rows that can be read by ctid.
+	Heap bool
+	// OneRow is true if the relation must have exactly one row.
+	OneRow  bool
+	Indexes []index
 }
 
 // index is a btree index in which a query can look up a row.

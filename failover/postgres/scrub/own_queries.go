@@ -13,7 +13,7 @@ type tableQuery struct {
 	ownTable
 	session *session
 	pages   uint32
-	// values: its TOAST table is small enough to be read along with the rows.
+	// values is true if the TOAST table is small enough to be read along with the rows.
 	values bool
 }
 
@@ -23,7 +23,11 @@ func (t tableQuery) check(ctx context.Context) error {
 			return err
 		}
 	}
-	for from := uint32(0); t.Heap && from < t.pages; from += pagesPerQuery {
+	if !t.Heap {
+		return nil
+	}
+
+	for from := uint32(0); from < t.pages; from += pagesPerQuery {
 		if err := t.readRows(ctx, blocks(from, from+pagesPerQuery)); err != nil {
 			return err
 		}
@@ -36,15 +40,19 @@ func blocks(from, to uint32) string {
 	return fmt.Sprintf("ctid >= '(%d,0)' AND ctid < '(%d,0)'", from, to)
 }
 
+// readRows reads the rows that match a condition, and looks them up in the indexes.
 func (t tableQuery) readRows(ctx context.Context, where string) error {
 	what := "*"
 	if t.values {
 		what = "pg_column_size(r.*)"
 	}
 	checks := []string{fmt.Sprintf("(SELECT count(%s) >= 0 FROM ONLY %s r WHERE %s)", what, t.Name, where)}
+
 	for _, i := range t.Indexes {
-		// In any other index, each statement could read the same duplicates. Our partial index has few rows.
-		if t.pages <= pagesPerQuery || i.Unique || i.Predicate != "" {
+		// If a table takes several statements, each could read the same duplicate keys again.
+		oneStatement := t.pages <= pagesPerQuery
+		fewDuplicates := i.Unique || i.Predicate != "" // our partial index has few rows
+		if oneStatement || fewDuplicates {
 			checks = append(checks, t.indexed(i, where))
 		}
 	}

@@ -20,46 +20,56 @@ const pagesPerQuery = 128
 func (c *databaseCheck) queryTables(ctx context.Context) {
 	s := c.session(c.db, lookupSettings)
 	defer s.close()
+
 	var all map[uint32]ownTable
 	err := s.expect(ctx, catalogsAgree, "they lack rows about a relation")
 	if err == nil {
 		err = damage.Confirm(ctx, damage.Files, func() error { return s.query(ctx, ownTablesQuery, &all) })
 	}
 	c.note(c.db.part("the catalogs", "", byCatalogQuery+c.db.OID), err)
+
 	for _, t := range c.tables {
-		own, exists := all[t[0].OID]
-		files, clean := c.clean[t[0].OID]
-		if exists && clean && ctx.Err() == nil && c.wants(t[0].File) && c.needs(t[0]) {
-			toast, toastClean := c.clean[own.Toast]
-			q := tableQuery{ownTable: own, session: s, pages: files.Pages}
-			q.values = toastClean && toast.Pages > 0 && toast.Pages <= pagesPerQuery
-			c.queryTable(ctx, t, q)
+		own, exists := all[t.main().OID]
+		files, clean := c.clean[t.main().OID]
+		wanted := c.wants(t.main().File) && c.needs(t.main())
+		if !exists || !clean || !wanted || ctx.Err() != nil {
+			continue
 		}
+
+		toast, toastClean := c.clean[own.Toast]
+		q := tableQuery{ownTable: own, session: s, pages: files.Pages}
+		q.values = toastClean && toast.Pages > 0 && toast.Pages <= pagesPerQuery
+		c.queryTable(ctx, t, q)
 	}
 }
 
+// queryTable checks one table through SQL, and records the result, unless DDL has interfered.
 func (c *databaseCheck) queryTable(ctx context.Context, t table, q tableQuery) {
 	err := q.check(ctx)
-	if err == nil && q.Heap && t[0].Old {
-		err = c.checkBlank(ctx, t[0], q)
+	if err == nil && q.Heap && t.main().Old {
+		err = c.checkBlank(ctx, t.main(), q)
 	}
 	if err != nil {
 		altered, listErr := c.altered(ctx, t)
-		renamed := slices.Contains([]string{"42P01", "42703", "3F000"}, pgsession.SQLState(err))
+		renamed := slices.Contains([]string{unknownTable, unknownColumn, unknownSchema}, pgsession.SQLState(err))
 		if listErr == nil && (altered || renamed) {
 			return
 		}
 		err = cmp.Or(listErr, err)
 	}
+
 	if f, ok := errors.AsType[tablefiles.Fault](err); ok {
-		c.noteFault(t[0].Title, f)
+		c.noteFault(t.main().Title, f)
 		return
 	}
+
+	// A failure is recorded under this server's role. A pass on a primary withdraws the findings of both
+	// roles, but a pass on a standby only its own; see byPrimaryQuery.
 	if c.server.Standby || err == nil {
-		c.note(c.db.part(t[0].Title, t[0].File, byQuery), err)
+		c.note(c.db.part(t.main().Title, t.main().File, byQuery), err)
 	}
 	if !c.server.Standby {
-		c.note(c.db.part(t[0].Title, t[0].File, byPrimaryQuery), err)
+		c.note(c.db.part(t.main().Title, t.main().File, byPrimaryQuery), err)
 	}
 }
 
@@ -70,6 +80,7 @@ func (c *databaseCheck) checkBlank(ctx context.Context, rel relation, q tableQue
 		sql := fmt.Sprintf(`SELECT to_json(EXISTS (SELECT FROM ONLY %s WHERE %s AND tableoid = '%d'
 			AND age(xmin) > age('%d'::xid)))`, q.Name, blocks(block, block+1), rel.OID, c.server.OldestXID)
 		fault := tablefiles.LostPage(rel.File, block)
+
 		err := damage.Confirm(ctx, damage.Files, func() error {
 			var written bool
 			if err := q.session.query(ctx, sql, &written); err != nil || !written {
@@ -80,9 +91,11 @@ func (c *databaseCheck) checkBlank(ctx context.Context, rel relation, q tableQue
 			}
 			return fault
 		})
+
 		if damage.In(err).Scope != damage.None {
 			return fault
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -42,12 +42,14 @@ type peerCommits struct {
 	gaveUp bool
 }
 
-// firstCommitted takes transactions from a range on one page. It returns 0 if the peer knows of no
-// commit, or can't be asked: a solo primary's scrub must be able to pass, since repairs wait for it.
+// firstCommitted returns the first of some transactions that has committed according to the peer. They
+// must be in part, a range on one page. It returns 0 if there is none, or if the peer can't be asked: a
+// solo primary's scrub must be able to pass, since repairs wait for it.
 func (p *peerCommits) firstCommitted(ctx context.Context, part commitlog.Range, xids []uint32) uint32 {
 	if len(xids) == 0 || p.gaveUp {
 		return 0
 	}
+
 	xid, err := p.ask(ctx, part, xids)
 	if err != nil {
 		p.gaveUp = true
@@ -62,6 +64,7 @@ func (p *peerCommits) ask(ctx context.Context, part commitlog.Range, xids []uint
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
+
 	list := strings.Trim(fmt.Sprint(xids), "[]")
 	file, offset := commitlog.Locate(part.First)
 	query := fmt.Sprintf(peerCommitsQuery, list, file, offset, commitlog.PageBytes)
@@ -73,6 +76,7 @@ func (p *peerCommits) ask(ctx context.Context, part commitlog.Range, xids []uint
 	if _, err := pgsession.QueryJSON(ctx, p.conn, query, &answer); err != nil {
 		return 0, err
 	}
+
 	if answer.Standby == p.run.server.Standby { // a newly promoted peer may have reused the IDs
 		return 0, errNotReplicating
 	}
@@ -86,6 +90,7 @@ func (p *peerCommits) connect(ctx context.Context) (err error) {
 	if p.conn != nil {
 		return nil
 	}
+
 	var replicating bool
 	if err := p.run.control.query(ctx, replicatingQuery, &replicating); err != nil {
 		return err
@@ -93,6 +98,7 @@ func (p *peerCommits) connect(ctx context.Context) (err error) {
 	if !replicating {
 		return errNotReplicating
 	}
+
 	params := pgsession.GuardedSettings(p.run.server.Major, map[string]string{"application_name": applicationName})
 	p.conn, err = p.run.dialer.ConnectPeer(ctx, "postgres", params)
 	return err

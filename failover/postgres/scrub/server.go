@@ -21,17 +21,17 @@ type server struct {
 	Standby      bool
 	Timeline     uint32
 	Redo         record.LSN
-	// OldestXID: all earlier transactions had ended before Redo.
+	// OldestXID is the oldest transaction that may have been running at Redo.
 	OldestXID uint32
-	// MayOmitPrepared: OldestXID may not apply to prepared transactions, which outlive a shutdown.
+	// MayOmitPrepared is true if OldestXID may not apply to prepared transactions, which outlive a shutdown.
 	MayOmitPrepared bool
-	// FrozenXID: no row depends on an earlier transaction, so the commit log may have been truncated.
+	// FrozenXID is the oldest transaction that a row may depend on. The commit log may lack earlier ones.
 	FrozenXID uint32
 
 	readAt time.Time
 }
 
-// serverQuery allows for a shutdown checkpoint, which records no active transaction.
+// serverQuery returns a server. It allows for a shutdown checkpoint, which records no active transaction.
 const serverQuery = `SELECT json_build_object('major', current_setting('server_version_num')::int / 10000,
 	'checksums', current_setting('data_checksums') = 'on',
 	'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
@@ -65,6 +65,7 @@ func (r *run) newChecker(ctx context.Context) *tablefiles.Checker {
 	}
 }
 
+// begin lists the databases, reads the server's state, and requests a checkpoint.
 func (r *run) begin(ctx context.Context) error {
 	err := damage.Confirm(ctx, damage.Files, func() (err error) {
 		r.databases, err = r.listDatabases(ctx)
@@ -76,9 +77,11 @@ func (r *run) begin(ctx context.Context) error {
 	r.note(damage.Finding{Scope: damage.Files, What: "pg_control and pg_database", Evidence: byServer}, err)
 	if damage.In(err).Scope != damage.None {
 		return errors.New("the databases can't be listed")
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
+
 	// Damage may be why a checkpoint fails, so the scrub continues.
 	if err := r.checkpoint(ctx); err != nil {
 		r.unverified(damage.Files, err)
@@ -90,6 +93,7 @@ func (r *run) begin(ctx context.Context) error {
 func (r *run) refresh(ctx context.Context) error {
 	err := r.control.query(ctx, serverQuery, &r.server)
 	r.server.readAt = time.Now()
+
 	r.files.Redo, r.files.OldestXID = r.server.Redo, r.server.OldestXID
 	r.files.NoChecksums = !r.server.Checksums
 	r.files.Logged = commitlog.Range{First: r.server.FrozenXID, End: r.server.OldestXID}
@@ -99,18 +103,21 @@ func (r *run) refresh(ctx context.Context) error {
 	return err
 }
 
-// checkpoint brings the files up to date. A standby gets only as far as its primary's last one.
+// checkpoint brings the files up to date. A standby gets only as far as its primary's last checkpoint.
 func (r *run) checkpoint(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
 	defer cancel()
+
 	conn, err := r.process.ConnectToInspect(ctx, "postgres")
-	if err == nil {
-		defer pgsession.CloseSession(conn)
-		err = pgsession.Execute(ctx, conn, "CHECKPOINT")
-	}
 	if err != nil {
 		return fmt.Errorf("checkpoint: %w", err)
 	}
-	r.rested = time.Now()
+	defer pgsession.CloseSession(conn)
+
+	if err := pgsession.Execute(ctx, conn, "CHECKPOINT"); err != nil {
+		return fmt.Errorf("checkpoint: %w", err)
+	}
+
+	r.rested = time.Now() // the wait must not lengthen the next pause
 	return r.refresh(ctx)
 }

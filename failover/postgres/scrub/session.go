@@ -33,7 +33,7 @@ var settings = map[string]string{
 	"default_transaction_read_only": "on",
 	"lock_timeout":                  "100ms",
 	"statement_timeout":             "30s",
-	"lc_messages":                   "C", // classify reads some
+	"lc_messages":                   "C", // classify matches some messages
 }
 
 // catalogSettings keep a session from using the catalogs' indexes, which may point to lost pages.
@@ -59,6 +59,7 @@ type session struct {
 	conn   *pgconn.PgConn
 }
 
+// session returns a session that isn't connected yet. more adds to the common settings.
 func (r *run) session(db database, more map[string]string) *session {
 	params := pgsession.GuardedSettings(r.server.Major, settings)
 	maps.Copy(params, more)
@@ -108,27 +109,39 @@ func (s *session) query(ctx context.Context, sql string, out any) error {
 		if err == nil {
 			return s.run.rest(ctx)
 		}
-		if !isConflict(err) || attempt == maxAttempts || !timers.Sleep(ctx, retryPause) {
+
+		retry := isConflict(err) && attempt < maxAttempts
+		if !retry || !timers.Sleep(ctx, retryPause) {
 			return s.db.classify(err)
 		}
 	}
 }
 
+// attempt runs a statement once. scrub is the whole scrub's context.
 func (s *session) attempt(scrub context.Context, sql string, out any) (err error) {
 	ctx, cancel := context.WithTimeout(scrub, statementTimeout)
 	defer cancel()
+
 	if s.conn == nil || s.conn.IsClosed() {
 		if s.conn, err = s.connect(ctx); err != nil {
 			return err
 		}
 	}
+
 	pid := s.conn.PID()
 	_, err = pgsession.QueryJSONOnce(ctx, s.conn, sql, out)
-	if err != nil && ctx.Err() != nil && scrub.Err() == nil && s.db.own() && s.run.isStuck(scrub, pid) {
+	if err == nil {
+		return nil
+	}
+
+	timedOut := ctx.Err() != nil && scrub.Err() == nil
+	if timedOut && s.db.own() && s.run.isStuck(scrub, pid) {
 		return damage.Finding{Scope: damage.Files, What: "a read never ends, and PostgreSQL can't terminate it"}
 	}
+
 	// A statement that crashes its backend isn't repeated: with restart_after_crash off, the scrub ends.
-	if err != nil && ctx.Err() == nil && s.conn.IsClosed() && pgsession.SQLState(err) == "" {
+	disconnected := ctx.Err() == nil && s.conn.IsClosed() && pgsession.SQLState(err) == ""
+	if disconnected {
 		return fmt.Errorf("%w: %w", errDisconnected, err)
 	}
 	return err
@@ -140,17 +153,21 @@ func (s *session) attempt(scrub context.Context, sql string, out any) (err error
 func (r *run) isStuck(ctx context.Context, pid uint32) (stuck bool) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+
 	conn, err := r.control.connect(ctx)
 	if err != nil {
 		return false
 	}
 	defer pgsession.CloseSession(conn)
+
 	backend := fmt.Sprintf("FROM pg_stat_activity WHERE pid = %d AND state = 'active'", pid)
 	err = pgsession.Execute(ctx, conn,
 		fmt.Sprintf("SELECT pg_terminate_backend(pid, %d) %s", terminateTimeout.Milliseconds(), backend))
-	if err == nil {
-		_, err = pgsession.QueryJSON(ctx, conn,
-			"SELECT to_json(coalesce(wait_event_type, 'LWLock') = 'LWLock') "+backend, &stuck)
+	if err != nil {
+		return false
 	}
+
+	_, err = pgsession.QueryJSON(ctx, conn,
+		"SELECT to_json(coalesce(wait_event_type, 'LWLock') = 'LWLock') "+backend, &stuck)
 	return err == nil && stuck
 }

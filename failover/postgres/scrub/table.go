@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"kineshim/failover/postgres/tablefiles"
@@ -23,7 +22,7 @@ var errInconclusive = errors.New("inconclusive, because only one of two readings
 // reading is a Result without the faults that recent changes explain.
 type reading struct {
 	tablefiles.Result
-	// explained: there were such faults, so it disproves nothing.
+	// explained is true if a change has explained a fault. Such a reading withdraws no finding.
 	explained bool
 	// inconclusive has the faults that only one of two readings has shown.
 	inconclusive []tablefiles.Fault
@@ -35,13 +34,16 @@ func (c *databaseCheck) checkTable(ctx context.Context, t table) {
 	if got.LostCommit != 0 && !c.commitLogDamaged() {
 		c.expectStatus(ctx, got.LostCommit, hasCommit)
 	}
-	if err == nil && len(got.Faults) == 0 && len(got.inconclusive) == 0 {
+
+	clean := len(got.Faults) == 0 && len(got.inconclusive) == 0
+	if err == nil && clean {
 		err = c.pass(t, got)
 	}
 	if err != nil {
-		c.note(c.db.part(t[0].Title, t[0].File, ""), err)
+		c.note(c.db.part(t.main().Title, t.main().File, ""), err)
 		return
 	}
+
 	for _, f := range got.Faults {
 		c.noteFault(t.relation(f.File).Title, f)
 	}
@@ -51,10 +53,6 @@ func (c *databaseCheck) checkTable(ctx context.Context, t table) {
 	}
 }
 
-func (t table) relation(file string) relation {
-	return t[slices.IndexFunc(t, func(rel relation) bool { return rel.File == file })]
-}
-
 func (c *databaseCheck) noteFault(title string, f tablefiles.Fault) {
 	c.note(c.db.part(title, f.File, f.Encode()), damage.Finding{Scope: c.db.scope(), What: f.Error()})
 }
@@ -62,15 +60,22 @@ func (c *databaseCheck) noteFault(title string, f tablefiles.Fault) {
 // pass withdraws the findings that a reading without faults disproves.
 func (c *databaseCheck) pass(t table, got reading) error {
 	if c.db.own() {
-		c.clean[t[0].OID] = got.Result
+		c.clean[t.main().OID] = got.Result
 	}
-	got.Skipped = got.Skipped || t[0].OID == 0
+	if got.explained {
+		return nil
+	}
+	if t.unlisted() { // its indexes are unknown, so they weren't compared
+		got.Skipped = true
+	}
+
 	for _, rel := range t {
 		for _, known := range c.knownIn(rel.File) {
 			evidence, ok := tablefiles.ParseEvidence(known.Evidence)
-			if !ok || got.explained {
+			if !ok {
 				continue
 			}
+
 			gone, err := c.files.Disproves(got.Result, rel.File, evidence)
 			if err != nil {
 				return err
@@ -113,22 +118,26 @@ func (c *databaseCheck) readWithRetry(ctx context.Context, t table) (reading, er
 	return got, cmp.Or(ctx.Err(), err)
 }
 
+// read checks a table's files once, and drops the faults that recent changes explain.
 func (c *databaseCheck) read(ctx context.Context, t table) (reading, error) {
 	if time.Since(c.server.readAt) > refreshAfter {
 		if err := c.refresh(ctx); err != nil {
 			return reading{}, err
 		}
 	}
+
 	var indexes []tablefiles.Relation
-	for _, i := range t[1:] {
-		indexes = append(indexes, i.Relation)
+	for _, index := range t.indexes() {
+		indexes = append(indexes, index.Relation)
 	}
-	// In our own databases, the digests show whether such a row matters.
+
+	// In our own databases, the digests show whether a row with a wrong hint matters.
 	c.files.AbortHints = !c.db.own()
-	result, err := c.files.Check(t[0].Relation, indexes, c.db.own())
+	result, err := c.files.Check(t.main().Relation, indexes, c.db.own())
 	if err != nil || len(result.Faults) == 0 {
 		return reading{Result: result}, err
 	}
+
 	got := reading{Result: result}
 	got.Faults, err = c.unexplained(ctx, t, result.Faults)
 	got.explained = len(got.Faults) < len(result.Faults)

@@ -23,6 +23,7 @@ func newThrottle(req damage.Request) throttle {
 	return throttle{pace: req.Pace, progress: req.Progress, rested: time.Now()}
 }
 
+// advance counts bytes that were read, and pauses after each restBytes.
 func (t *throttle) advance(ctx context.Context, bytes int) error {
 	t.doneBytes += uint64(bytes)
 	if t.doneBytes-t.restedBytes < restBytes {
@@ -31,6 +32,7 @@ func (t *throttle) advance(ctx context.Context, bytes int) error {
 	return t.rest(ctx)
 }
 
+// rest reports the progress, and pauses in proportion to the time since the last pause.
 func (t *throttle) rest(ctx context.Context) error {
 	if t.progress != nil {
 		t.progress("checking tables", t.doneBytes, max(t.doneBytes, t.totalBytes))
