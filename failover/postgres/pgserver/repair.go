@@ -4,11 +4,43 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"kineshim/failover/postgres/pgsession"
 )
 
-// PromoteToRepair promotes the frozen standby only to run RepairCatalogs, and then stops it, whatever the
+// replicateRepairTimeout limits the wait for a standby to receive the rebuilt indexes. If it takes over
+// without them, it repeats the repair.
+const replicateRepairTimeout = time.Second
+
+// RepairCatalogs runs ReindexCatalogs, and stops PostgreSQL if that has rebuilt an index. Open sessions
+// have cached that the hidden rows don't exist, and nothing invalidates their cache of operator classes.
+// Their errors would then count as damage. Terminating only the sessions would make commits visible
+// that still wait for the standby.
+func (s *Server) RepairCatalogs(ctx context.Context) error {
+	child, err := s.Process.Current()
+	if err != nil {
+		return err
+	}
+
+	rebuilt, err := s.ReindexCatalogs(ctx)
+	if !rebuilt {
+		return err
+	}
+
+	replicate, cancel := context.WithTimeout(ctx, replicateRepairTimeout)
+	defer cancel()
+	_, _ = s.AwaitStandby(replicate) // there may be none
+
+	// StopImmediate could also stop the next postmaster, which the agent starts when this one exits.
+	s.log.Warn("restarting PostgreSQL after the repair of its catalogs")
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	s.Process.Quit(bounded, child)
+	return err
+}
+
+// PromoteToRepair promotes the frozen standby only to run ReindexCatalogs, and then stops it, whatever the
 // result. No session uses the catalogs' indexes meanwhile, because a wrong mark there can crash it.
 func (s *Server) PromoteToRepair(ctx context.Context, epoch uint64) error {
 	child, err := s.Process.Current()
@@ -24,7 +56,8 @@ func (s *Server) PromoteToRepair(ctx context.Context, epoch uint64) error {
 		if _, _, err := s.Promote(ctx, epoch); err != nil {
 			return err
 		}
-		return s.RepairCatalogs(ctx)
+		_, err := s.ReindexCatalogs(ctx)
+		return err
 	})
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

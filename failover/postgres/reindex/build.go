@@ -138,7 +138,7 @@ func (b *builder) rebuild(ctx context.Context, i index) error {
 		sql += "CONCURRENTLY "
 		more["lock_timeout"] = concurrentWait
 	}
-	if err := b.checkSpace(i.File); err != nil {
+	if err := b.checkSpace(i); err != nil {
 		return err
 	}
 	return b.execute(ctx, more, sql+i.Name)
@@ -150,20 +150,16 @@ func (b *builder) execute(ctx context.Context, more map[string]string, sql strin
 	})
 }
 
-// checkSpace takes the first files of the relations that a statement writes again, all in one directory.
-func (b *builder) checkSpace(relations ...string) error {
+func (b *builder) checkSpace(i index) error {
 	data := os.DirFS(b.cfg.DataDir)
+	segments, _ := fs.Glob(data, i.File+".*") // the pattern is valid
 	need := int64(reserveBytes)
-	for _, first := range relations {
-		segments, _ := fs.Glob(data, first+".*") // the pattern is valid
-		for _, file := range append(segments, first) {
-			if info, err := fs.Stat(data, file); err == nil {
-				need += spaceFactor * info.Size()
-			}
+	for _, file := range append(segments, i.File) {
+		if info, err := fs.Stat(data, file); err == nil {
+			need += spaceFactor * info.Size()
 		}
 	}
-
-	space, err := b.dir.Space(filepath.Join(b.cfg.DataDir, path.Dir(relations[0])))
+	space, err := b.dir.Space(filepath.Join(b.cfg.DataDir, path.Dir(i.File)))
 	if err == nil && space.Free < need {
 		return fmt.Errorf("%w: it needs %s, and %s are free", postgres.ErrNoRoom,
 			bytesize.Format(need), bytesize.Format(space.Free))

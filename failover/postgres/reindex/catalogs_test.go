@@ -63,7 +63,17 @@ func plainLogin(ctx context.Context, n *Node) (string, error) {
 	return Value(n.T, ctx, conn, "SHOW ignore_system_indexes"), nil
 }
 
-func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
+func repairAndRestart(ctx context.Context, n *Node) {
+	Check(n.T, "repair", n.RepairCatalogs(ctx))
+	if n.Running() {
+		n.T.Fatal("sessions from before the repair are still open")
+	}
+
+	n.StartPrimary(ctx, 3)
+	Check(n.T, "probe", n.Probe(ctx))
+}
+
+func TestReindexCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
 	for _, catalogs := range []string{"pg_database", "pg_authid", "pg_class", "pg_proc"} {
 		t.Run(catalogs, func(t *testing.T) {
 			ctx := Context(t)
@@ -74,7 +84,8 @@ func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
 				t.Fatal("the marks have no effect")
 			}
 
-			Check(t, "repair", n.RepairCatalogs(ctx))
+			_, err := n.ReindexCatalogs(ctx)
+			Check(t, "rebuild", err)
 			if setting, err := plainLogin(ctx, n); setting != "off" {
 				t.Errorf("ignore_system_indexes is %q: %v", setting, err)
 			}
@@ -83,7 +94,8 @@ func TestRepairCatalogs_RebuildsOnlyMarkedIndexes(t *testing.T) {
 					t.Errorf("%s rebuilt: %t", before[i], rebuilt)
 				}
 			}
-			Check(t, "connect solo", n.ConnectSolo(ctx))
+			Check(t, "stop", n.StopImmediate(ctx))
+			n.StartPrimary(ctx, 3)
 			Check(t, "pg_amcheck", n.Amcheck(ctx, postgres.Database))
 		})
 	}
@@ -97,8 +109,7 @@ func TestRepairCatalogs_FindsMarksOnUpdatedRows(t *testing.T) {
 	n.In(ctx, "postgres", update, update)
 	promoteWithMarks(ctx, n, indexFiles(ctx, n, "pg_database"), func() {})
 
-	Check(t, "repair", n.RepairCatalogs(ctx))
-	Check(t, "probe", n.Probe(ctx))
+	repairAndRestart(ctx, n)
 }
 
 func TestRepairCatalogs_LeavesAHealthyPrimaryAlone(t *testing.T) {
@@ -134,20 +145,18 @@ func TestRepairCatalogs_RefusesIfACatalogHasLostRows(t *testing.T) {
 	}
 }
 
-func TestRepairCatalogs_NeedsSpaceForTheWholeCatalog(t *testing.T) {
+func TestRepairCatalogs_SucceedsOnceThereIsSpace(t *testing.T) {
 	ctx := Context(t)
 	n := soloPrimary(t, ctx)
 	promoteWithMarks(ctx, n, indexFiles(ctx, n, "pg_proc"), func() {})
 
-	// Beyond the reserve, that is enough for either index of pg_proc, but not for its rows.
-	n.Dir.Space = func(string) (fsutil.Usage, error) { return fsutil.Usage{Free: 66 << 20}, nil }
+	n.Dir.Space = func(string) (fsutil.Usage, error) { return fsutil.Usage{Free: 1 << 20}, nil }
 	if err := n.RepairCatalogs(ctx); !errors.Is(err, postgres.ErrNoRoom) {
 		t.Errorf("RepairCatalogs() = %v, want %v", err, postgres.ErrNoRoom)
 	}
 
 	n.Dir.Space = fsutil.SpaceOf
-	Check(t, "repair", n.RepairCatalogs(ctx))
-	Check(t, "probe", n.Probe(ctx))
+	repairAndRestart(ctx, n)
 }
 
 func TestPromoteToRepair_LeavesAServerThatCanBePromoted(t *testing.T) {
