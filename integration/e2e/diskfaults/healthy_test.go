@@ -82,6 +82,8 @@ type healthyTrial struct {
 	healthyPlan
 	// lacking is the node without the package; "": both have it.
 	lacking string
+	// workloads run during each shimctl verify.
+	workloads []workload
 }
 
 func (c *healthyTrial) run() {
@@ -90,6 +92,7 @@ func (c *healthyTrial) run() {
 	c.sql(primary, shop, operatorSetup...)
 	c.compact(primary)
 	c.write(newRand(c.seed, 3), primary)
+	c.workloads = c.createWorkloads(newRand(c.seed, 4))
 	stopApplications := c.startApplications(c.seed)
 	var install func()
 	if c.missing != (osPackage{}) {
@@ -186,6 +189,9 @@ func (c *healthyTrial) scrubWhileArmed() {
 
 // scrub repeats shimctl verify until the nodes have verified all that their packages allow.
 func (c *healthyTrial) scrub(nodes ...string) {
+	stopWorkers := c.startWorkers(c.seed, c.workloads)
+	defer stopWorkers()
+
 	c.until("the scrubs finish", func() (why string) {
 		results, err := c.verifyVia(nodes[0])
 		c.must(err)
