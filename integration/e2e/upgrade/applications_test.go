@@ -13,7 +13,7 @@ import (
 
 func TestApplications_NewFormsNeedBothServers(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release Release) {
-		if release.before("0.3.0") || release.Name != "0.4.0" && !release.before("0.4.0") {
+		if release.before("0.3.0") || !release.before("0.5.0-dev") {
 			return // it has no cluster settings, or all forms
 		}
 		password := filepath.Join(t.TempDir(), "password")

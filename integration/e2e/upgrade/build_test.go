@@ -30,6 +30,16 @@ var Releases = []Release{
 	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3, 1},
 	{"ddf406c07556ddeabb6a14e2b05f6169c67d3478", "0.3.0", 3, 3},
 	{"43b6fcfe4a9d8f87cb88d44e4e102a7a07290579", "0.4.0", 3, 3},
+	{"2144ec93a3cb8f9eefd84ccb13b3ad6d5e541086", "0.5.0-dev", 3, 3},
+}
+
+// version is what the release's programs report. A development version includes its commit, because
+// the version under test may have the same name.
+func (r Release) version() string {
+	if strings.HasSuffix(r.Name, "-dev") {
+		return r.Name + "+" + r.Commit[:8]
+	}
+	return r.Name
 }
 
 // before reports whether r is older than the named release.
@@ -52,7 +62,7 @@ func (r Release) Build(ctx context.Context, module, dir string) (cluster.Binarie
 	}
 	// This matches the Makefile, except for the version. With -trimpath, all directories share the
 	// build cache.
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", versionFlags(r.Name),
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", versionFlags(r.version()),
 		"-o", bin+"/", "./cmd/kineshim", "./cmd/raftwitness", "./cmd/shimctl")
 	cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 	if out, err := cmd.CombinedOutput(); err != nil {

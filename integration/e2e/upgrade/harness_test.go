@@ -238,7 +238,7 @@ func (r *rig) runsOn(t *testing.T, release Release, want bool) {
 	for _, node := range cluster.DataNodes {
 		s, err := r.StatusOf(t.Context(), node)
 		must(t, err)
-		if v := cluster.Self(s).GetVersion(); (v == release.Name) != want {
+		if v := cluster.Self(s).GetVersion(); (v == release.version()) != want {
 			t.Fatalf("%s runs version %q; of release %s: want %t", node, v, release.Name, want)
 		}
 	}

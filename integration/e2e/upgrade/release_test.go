@@ -45,7 +45,7 @@ func TestBuild_ExplainsMissingRelease(t *testing.T) {
 func TestReleaseIsBuilt(t *testing.T) {
 	for _, release := range testedReleases() {
 		out, err := output(t.Context(), release.binaries(t).Kineshim, "--version")
-		if err != nil || strings.TrimSpace(out) != release.Name {
+		if err != nil || strings.TrimSpace(out) != release.version() {
 			t.Errorf("%s: %q, %v", release.Name, out, err)
 		}
 	}
