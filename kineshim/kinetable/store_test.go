@@ -353,8 +353,9 @@ func TestStore_PreservesUnusualKeys(t *testing.T) {
 				t.Fatalf("a missing row has length %v: %v", lengths, err)
 			}
 			for i, row := range rows {
-				if got := lengths[i+1]; got != int64(len(row.Value)) && row.Key != rowname.CompactKey { // with its version
-					t.Fatalf("the value of %q has length %d, want %d", row.Key, got, len(row.Value))
+				want := int64(len(row.Value) + len(row.OldValue))
+				if got := lengths[i+1]; got != want && row.Key != rowname.CompactKey { // with its version
+					t.Fatalf("the values of %q have length %d, want %d", row.Key, got, want)
 				}
 			}
 		})

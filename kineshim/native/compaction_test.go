@@ -147,3 +147,32 @@ func delaysThroughRestart(t *testing.T, d *delayed) {
 	d.churn(true)
 	d.expectRows(churnKeys)
 }
+
+// Commits wait behind a deletion's WAL, however much disk space is free.
+func TestCompact_LimitsTheBytesOfADeletion(t *testing.T) {
+	t.Parallel()
+	const keys, valueBytes, limitBytes = 60, 100_000, 4 << 20
+	d := openDelayed(t, pgtest.New(t), "large")
+	_, err := d.sql.Exec(t.Context(), `CREATE TABLE deleted (xact xid8, bytes int);
+		CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+			INSERT INTO deleted VALUES (pg_current_xact_id(), length(OLD.value) + coalesce(length(OLD.old_value), 0));
+			RETURN OLD; END$$;
+		CREATE TRIGGER note BEFORE DELETE ON kine FOR EACH ROW EXECUTE FUNCTION note()`)
+	must(t, err)
+
+	// The rows of the second round are large only because of their old values.
+	for _, size := range []int{valueBytes, 1, 1} {
+		must(t, d.Seq.Submit(t.Context(), nil, func(txn *sequencer.WriteTxn) error {
+			for n := range keys {
+				txn.Put(fmt.Sprint("large/", n), make([]byte, size), 0)
+			}
+			return nil
+		}))
+	}
+	d.churn(true)
+
+	largest := d.query(`SELECT sum(bytes) FROM deleted GROUP BY xact ORDER BY 1 DESC LIMIT 1`)
+	if largest < limitBytes || largest > limitBytes+valueBytes {
+		t.Errorf("the largest deletion has %d bytes, want %d and at most one more row", largest, limitBytes)
+	}
+}

@@ -9,11 +9,13 @@ import (
 )
 
 // Compaction and defragmentation write about as much WAL as the size of the rows, because of
-// full-page writes. While disk space is tight, they are throttled.
+// full-page writes. While disk space is tight, they also pause longer, and wait for the standby.
 const (
-	// tightDeleteBytes limits the values of one deletion, and maxTightPause the pause after it.
-	tightDeleteBytes = 2 << 20
-	maxTightPause    = time.Second
+	// deleteBytes limits the values of one deletion. Clients' commits queue behind its WAL, and if they
+	// wait too long, the primary goes solo. This much takes 0.35 s at 100 Mbit/s.
+	deleteBytes = 4 << 20
+	// maxTightPause limits the pause after a transaction.
+	maxTightPause = time.Second
 	// slotMargin is how much more WAL an absent standby's slot must be able to keep.
 	slotMargin = 256 << 20
 	// standbyGrace is enough for a reboot and a rewind. standbyPoll is the polling interval.
@@ -22,21 +24,27 @@ const (
 
 // deletionSize returns how many of the rows to delete in one transaction.
 func (c *Compactor) deletionSize(ctx context.Context, dead []mvcc.Outdated) (int, error) {
-	if len(dead) == 0 || !c.Space.Tight() {
+	if len(dead) == 0 {
 		return deleteAtOnce, nil
 	}
+
 	ids := make([]int64, min(len(dead), deleteAtOnce))
 	for n := range ids {
 		ids[n] = dead[n].ID
 	}
 	lengths, err := c.Store.ValueLengths(ctx, ids)
-	bytes := int64(0)
+	if err != nil {
+		return 0, err
+	}
+
+	var bytes int64
 	for n, length := range lengths {
-		if bytes += length; bytes >= tightDeleteBytes {
+		bytes += length
+		if bytes >= deleteBytes {
 			return n + 1, nil
 		}
 	}
-	return deleteAtOnce, err
+	return deleteAtOnce, nil
 }
 
 // pauseAfter returns the pause after a background transaction. If disk space is tight, checkpoints
