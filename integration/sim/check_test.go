@@ -35,9 +35,12 @@ type checker struct {
 	// by one, or with unverified WAL; what earlier epochs acknowledged may be lost.
 	mayForce bool
 	forced   uint64
-	// unsaved is the newest acknowledged write that an unverified promotion has lost, until the other
-	// node has saved it.
-	unsaved entry
+	// unsaved is the newest acknowledged write that only the standby has, until that has saved it. Then
+	// it becomes lastSaved. losses counts the promotions without such writes.
+	unsaved, lastSaved entry
+	losses             int
+	// lastSilent is when each data node was last unable to report its WAL to the other one.
+	lastSilent map[*machine]time.Duration
 	// movedIn is the epoch in which the cluster moved to a new database.
 	movedIn uint64
 }
@@ -61,7 +64,7 @@ func newChecker(w *world) checker {
 	return checker{
 		w: w, bad: new(atomic.Pointer[string]), lastWrite: map[*machine]time.Duration{}, revisions: map[int32]entry{},
 		timelines: map[timeline]entry{}, rec: &record.Record{}, records: map[uint64]*record.Record{},
-		voters: map[*process]*voterFacts{},
+		voters: map[*process]*voterFacts{}, lastSilent: map[*machine]time.Duration{},
 	}
 }
 
@@ -89,6 +92,7 @@ func (c *checker) facts(p *process) *voterFacts {
 // sample checks what must hold at every moment.
 func (c *checker) sample() {
 	c.readRecords()
+	c.sampleReports()
 	var leased, answers *machine
 	for _, m := range c.w.machines {
 		p := m.process
@@ -171,8 +175,7 @@ func (c *checker) recordChanged(old *record.Record) {
 			c.acceptLoss(m)
 		case (e.Kind == record.Promote || e.Kind == record.Force) && e.Notes().Unverified && !c.has(m):
 			c.must(m.pg.injured, "%s is promoted without acknowledged writes", m.name)
-			c.unsaved = c.floor
-			c.acceptLoss(m)
+			c.loses(m)
 		}
 	}
 }
@@ -216,6 +219,9 @@ func (c *checker) elected(p *process, term uint64) {
 func (c *checker) decided(p *process, plan decide.Plan) {
 	if plan.Raft.Command.Kind == record.Promote && p.m.pg.up {
 		c.must(!p.m.pg.follows, "%s proposes its promotion while it receives WAL", p.m.name)
+	}
+	if plan.Raft.Rule == "take-over" || plan.Raft.Rule == "restart-epoch" {
+		c.proposesPromotion(p.m, plan.Raft.Command)
 	}
 }
 
@@ -272,8 +278,9 @@ func (c *checker) promoted(p *process, epoch uint64) {
 	if epoch < max(c.forced, c.movedIn) {
 		return
 	}
-	c.must(c.w.wal.holds(d.tip, c.floor) || epoch < c.rec.Epoch,
-		"%s is promoted in epoch %d without revision %d", name, epoch, c.w.wal[c.floor].revision)
+	if !c.w.wal.holds(d.tip, c.floor) && epoch >= c.rec.Epoch {
+		c.resumesWithLoss(p.m)
+	}
 	c.must(d.system == c.rec.SystemID, "%s is promoted with a database that isn't the cluster's", name)
 	t := timeline{d.system, d.timeline}
 	_, begun := c.timelines[t]
@@ -297,8 +304,8 @@ func (c *checker) destroys(m *machine, by string) {
 
 // saved takes in that a node has saved the writes that only it has.
 func (c *checker) saved(m *machine) {
-	if c.w.wal.holds(m.pg.dir.tip, c.unsaved) {
-		c.unsaved = 0
+	if c.unsaved != 0 && c.w.wal.holds(m.pg.dir.tip, c.unsaved) {
+		c.unsaved, c.lastSaved = 0, c.unsaved
 	}
 }
 

@@ -34,6 +34,10 @@ const (
 	lostLastRow
 	// badCatalog: statements on the table fail with an error that isn't a symptom.
 	badCatalog
+	// failingQueries: PostgreSQL starts and replicates, but each observation fails, as after zeros in pg_xact.
+	failingQueries
+	// pagesBeyondWAL: pages are newer than the end of the WAL. Only the scrub of the files finds that.
+	pagesBeyondWAL
 	// missingWAL and badControlFile keep PostgreSQL from starting.
 	missingWAL
 	badControlFile
@@ -96,6 +100,7 @@ func (s server) Symptoms(ctx context.Context) (count int64, err error) {
 
 var scopeOfPage = map[defect]damage.Scope{
 	badPage: damage.Files, badApplicationPage: damage.Applications, badTemplatePage: damage.Templates,
+	pagesBeyondWAL: damage.Files,
 }
 
 func (s server) Scrub(ctx context.Context, q damage.Request) (r damage.Report) {
@@ -106,7 +111,12 @@ func (s server) Scrub(ctx context.Context, q damage.Request) (r damage.Report) {
 		r.Withdrawn = q.Known.Without(page).Where(covered)
 		return nil
 	})
+	s.noteScrub(r.OwnErr)
 	return r
+}
+
+func (s server) noteScrub(err error) {
+	s.m.w.locked(func() { s.db.scrubFailed = s.db.scrubFailed || err != nil })
 }
 
 func (s server) MarkDamaged(v damage.Verdict) error   { return s.mark(func() { s.db.dir.found = v }) }
@@ -121,7 +131,15 @@ func (s server) mark(write func()) error {
 	return nil
 }
 
-func (server) CheckEpochCommits(context.Context) error       { return nil }
+func (s server) CheckEpochCommits(ctx context.Context) error {
+	return s.query(ctx, 0, func() error {
+		if s.db.dir.damage == failingQueries {
+			return damage.Finding{Scope: damage.Files, What: "pg_xact has lost commits", Check: damage.FileScrub}
+		}
+		return nil
+	})
+}
+
 func (server) Reindex(context.Context, []damage.Place) error { return nil }
 
 func (server) RepairCatalogs(context.Context) error { return nil }

@@ -76,9 +76,11 @@ var machineFaults = map[string]injector{
 		m.killPostgres()
 		return counted(func(m *machine) *int { return &m.readOnly })(m, o, d)
 	},
-	"lose-raft-log": func(m, _ *machine, _ time.Duration) func() { return m.lose(true) },
-	"replace":       func(m, _ *machine, _ time.Duration) func() { return m.lose(false) },
-	"renew":         once((*machine).renewCertificate),
+	"stalled-disk":    func(m, _ *machine, d time.Duration) func() { return m.slowDisk(d) },
+	"blocked-inbound": func(m, _ *machine, _ time.Duration) func() { return m.blockInbound() },
+	"lose-raft-log":   func(m, _ *machine, _ time.Duration) func() { return m.lose(true) },
+	"replace":         func(m, _ *machine, _ time.Duration) func() { return m.lose(false) },
+	"renew":           once((*machine).renewCertificate),
 	"older-release": func(m, _ *machine, _ time.Duration) func() {
 		if !m.w.settled() || m.w.record().Level() > 1 || m.newestRecord().Level() > 1 {
 			return nil
@@ -90,32 +92,34 @@ var machineFaults = map[string]injector{
 
 // dataFaults apply to data nodes.
 var dataFaults = map[string]injector{
-	"kill-postgres": once((*machine).killPostgres),
-	"crash-backend": once(func(m *machine) { m.change(m.pg.crashBackend) }),
-	"freeze-postgres": func(m, o *machine, d time.Duration) func() {
-		if !m.pg.up {
-			return nil
-		}
-		return counted(func(m *machine) *int { return &m.pg.frozen })(m, o, d)
-	},
-	"no-resources":  counted(func(m *machine) *int { return &m.pg.noResources }),
-	"low-disk":      counted(func(m *machine) *int { return &m.lowDisk }),
-	"vip-down":      counted(func(m *machine) *int { return &m.vipDown }),
-	"stuck-writer":  once((*machine).stickWriter),
-	"pause-replay":  func(m, _ *machine, _ time.Duration) func() { return m.pauseReplay(false) },
-	"small-setting": once(func(m *machine) { m.pauseReplay(true) }),
-	"lose-slot":     once((*machine).loseSlot),
+	"kill-postgres":   once((*machine).killPostgres),
+	"crash-backend":   once(func(m *machine) { m.change(m.pg.crashBackend) }),
+	"freeze-postgres": whileUp(counted(func(m *machine) *int { return &m.pg.frozen })),
+	"hung-monitor":    whileUp(counted(func(m *machine) *int { return &m.pg.hungMonitor })),
+	"flaky-queries":   counted(func(m *machine) *int { return &m.pg.flakyQueries }),
+	"late-answers":    counted(func(m *machine) *int { return &m.pg.lateAnswers }),
+	"no-resources":    counted(func(m *machine) *int { return &m.pg.noResources }),
+	"low-disk":        counted(func(m *machine) *int { return &m.lowDisk }),
+	"vip-down":        counted(func(m *machine) *int { return &m.vipDown }),
+	"stuck-writer":    once((*machine).stickWriter),
+	"pause-replay":    func(m, _ *machine, _ time.Duration) func() { return m.pauseReplay(false) },
+	"small-setting":   once(func(m *machine) { m.pauseReplay(true) }),
+	"lose-slot":       once((*machine).loseSlot),
 
-	"wipe":                 dataLoss(func(_ *world, d *dataDir) { *d = dataDir{} }),
-	"old-copy":             dataLoss(restoreOldCopy),
-	"short-wal":            dataLoss(func(w *world, d *dataDir) { shortenWAL(w, d) }),
-	"missing-wal":          dataLoss(func(_ *world, d *dataDir) { d.damage = missingWAL }),
-	"bad-control":          dataLoss(func(_ *world, d *dataDir) { d.damage = badControlFile }),
-	"bad-table-page":       dataLoss(func(_ *world, d *dataDir) { d.damage = badTablePage }),
-	"bad-catalog":          dataLoss(func(_ *world, d *dataDir) { d.damage = badCatalog }),
-	"bad-page":             whileRunning(badPage),
-	"bad-application-page": whileRunning(badApplicationPage),
-	"unread-table-page":    whileRunning(badTablePage),
+	"wipe":                  dataLoss(func(_ *world, d *dataDir) { *d = dataDir{} }),
+	"old-copy":              dataLoss(restoreOldCopy),
+	"short-wal":             walLoss((*machine).powerOff, intact),
+	"crash-short-wal":       walLoss((*machine).killPostgres, intact),
+	"pages-beyond-wal":      walLoss((*machine).killPostgres, pagesBeyondWAL),
+	"failing-queries":       dataLoss(func(_ *world, d *dataDir) { d.damage = failingQueries }),
+	"missing-wal":           dataLoss(func(_ *world, d *dataDir) { d.damage = missingWAL }),
+	"bad-control":           dataLoss(func(_ *world, d *dataDir) { d.damage = badControlFile }),
+	"bad-table-page":        dataLoss(func(_ *world, d *dataDir) { d.damage = badTablePage }),
+	"bad-catalog":           dataLoss(func(_ *world, d *dataDir) { d.damage = badCatalog }),
+	"bad-page":              whileRunning(badPage),
+	"bad-application-page":  whileRunning(badApplicationPage),
+	"queries-begin-to-fail": whileRunning(failingQueries),
+	"unread-table-page":     whileRunning(badTablePage),
 
 	"switchover": once((*machine).promote),
 	"restore":    once((*machine).restoreSnapshot),
@@ -209,6 +213,17 @@ func (m *machine) isolate() (heal func()) {
 	return m.w.cut(links...)
 }
 
+// blockInbound drops what the others send, while the machine's own messages still arrive.
+func (m *machine) blockInbound() (heal func()) {
+	var links [][2]*machine
+	for _, o := range m.w.machines {
+		if o != m {
+			links = append(links, [2]*machine{o, m})
+		}
+	}
+	return m.w.cut(links...)
+}
+
 // lossy puts the member's Raft connections behind a slow link that loses packets.
 func lossy(m, _ *machine, _ time.Duration) (end func()) {
 	m.w.net.SetFar(m.name, memnet.FarLink{RoundTrip: m.w.random(200 * ms), Loss: 0.05})
@@ -292,11 +307,6 @@ func (m *machine) damage(f func(*world, *dataDir)) {
 		f(m.w, &m.pg.dir)
 		m.pg.injured = true
 	})
-}
-
-// shortenWAL drops the newest acknowledged write, as a disk with a volatile cache may.
-func shortenWAL(w *world, d *dataDir) {
-	d.tip = w.wal.at(d.tip, max(d.timelineStart(), w.wal[w.check.floor].depth-1))
 }
 
 // restoreOldCopy goes back before the last promotion. After a forced promotion, such a copy could be
@@ -386,7 +396,7 @@ func (w *world) heal() {
 }
 
 func (db *database) heal() {
-	db.frozen, db.noResources = 0, 0
+	db.frozen, db.noResources, db.queryFaults = 0, 0, queryFaults{}
 	if db.up && !db.settingTooSmall {
 		db.pausedAt = 0
 	}

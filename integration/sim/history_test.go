@@ -30,18 +30,34 @@ const (
 
 // totals sums up histories.
 type totals struct {
-	mu                                           sync.Mutex // guards the fields below
-	histories, writes, reads, failovers, serving int
-	epochs                                       uint64
-	simulated, slowestRepair                     time.Duration
+	mu                                                   sync.Mutex // guards the fields below
+	histories, writes, reads, failovers, serving, losses int
+	epochs                                               uint64
+	simulated, slowestRepair                             time.Duration
+}
+
+func (t *totals) add(w *world, repair time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.histories++
+	t.writes += w.check.writes
+	t.reads += w.check.reads
+	t.losses += w.check.losses
+	t.epochs += w.record().Epoch
+	t.failovers += w.failovers
+	t.serving += w.recoveries
+	t.simulated += w.now()
+	t.slowestRepair = max(t.slowestRepair, repair)
 }
 
 func (t *totals) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return fmt.Sprintf("%d histories, %.1f h simulated, %d epochs, %d writes, %d reads; %d armed primaries lost, "+
-		"%d checks of availability under faults; armed again after at most %v",
-		t.histories, t.simulated.Hours(), t.epochs, t.writes, t.reads, t.failovers, t.serving, t.slowestRepair.Round(ms))
+		"%d checks of availability under faults, %d permitted losses; armed again after at most %v",
+		t.histories, t.simulated.Hours(), t.epochs, t.writes, t.reads, t.failovers, t.serving, t.losses,
+		t.slowestRepair.Round(ms))
 }
 
 // runHistory runs the faults of a seed, with liveness checks in between, and then lets them heal.
@@ -66,12 +82,7 @@ func runHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) {
 		}
 		repair := w.awaitRepair()
 		w.await("a write in the end", time.Minute, w.writes())
-		sum.mu.Lock()
-		defer sum.mu.Unlock()
-		sum.histories++
-		sum.writes, sum.reads, sum.epochs = sum.writes+w.check.writes, sum.reads+w.check.reads, sum.epochs+w.record().Epoch
-		sum.failovers, sum.serving = sum.failovers+w.failovers, sum.serving+w.recoveries
-		sum.simulated, sum.slowestRepair = sum.simulated+w.now(), max(sum.slowestRepair, repair)
+		sum.add(w, repair)
 	})
 }
 
@@ -123,7 +134,7 @@ func TestSimulation(t *testing.T) {
 }
 
 // TestExplore is make sim: it runs one history after another, for SIM_MINUTES from the seed
-// SIM_FROM, or repeats the seed SIM_SEED.
+// SIM_FROM, or repeats the seed SIM_SEED. Each seed has a long and a short history.
 func TestExplore(t *testing.T) {
 	minutes := envNumber(t, "SIM_MINUTES", 0)
 	if minutes == 0 {
@@ -139,7 +150,10 @@ func TestExplore(t *testing.T) {
 		workers.Go(func() {
 			for time.Now().Before(end) && (!t.Failed() || os.Getenv("SIM_CONTINUE") != "") {
 				seed := cmp.Or(repeated, next.Add(1)-1)
-				t.Run(fmt.Sprint("SEED=", seed), func(t *testing.T) { runHistory(t, seed, nil, sum) })
+				t.Run(fmt.Sprint("SEED=", seed), func(t *testing.T) {
+					t.Run("short", func(t *testing.T) { runShortHistory(t, seed, nil, sum) })
+					t.Run("long", func(t *testing.T) { runHistory(t, seed, nil, sum) })
+				})
 				if finished.Add(1)%progressEvery == 0 {
 					fmt.Println(sum)
 				}

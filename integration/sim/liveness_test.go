@@ -43,7 +43,9 @@ func (w *world) checkArmedIsTrue() {
 		}
 		primary := w.primary()
 		standby := primary.other()
-		if standby.pg.dir.damage == badTablePage && standby.pg.unread {
+		undetected := standby.pg.dir.damage == badTablePage && standby.pg.unread
+		intermittent := standby.pg.flakyQueries > 0 || standby.pg.lateAnswers > 0
+		if undetected || intermittent {
 			return
 		}
 		w.say(faultLine, "%s reports armed, and loses power", primary.name)
@@ -87,7 +89,8 @@ func (w *world) canServe() bool {
 	}
 	for _, m := range w.machines[:2] {
 		db := m.pg
-		intact := w.check.has(m) && db.dir.damage == intact && db.frozen == 0 && db.noResources == 0
+		intact := w.check.has(m) && db.dir.damage == intact && db.frozen == 0 && db.noResources == 0 &&
+			!db.queryFaults.any()
 		allowed := w.record().InSyncHas(m.name) && (m == w.primary() || !w.record().Paused)
 		for _, o := range w.machines {
 			if o != m && intact && allowed && votes(m) && votes(o) && w.connected(m, o) {

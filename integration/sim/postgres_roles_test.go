@@ -33,8 +33,14 @@ func (s server) asStandby(ctx context.Context, f func()) error {
 }
 
 func (s server) Observe(ctx context.Context) (obs postgres.Observation, err error) {
+	if err := s.awaitMonitor(ctx); err != nil {
+		return obs, err
+	}
 	err = s.query(ctx, 0, func() error {
 		db, d := s.db, &s.db.dir
+		if d.damage == failingQueries {
+			return errNoFunction
+		}
 		obs = postgres.Observation{InRecovery: !db.primary, Timeline: d.timeline, SlotLost: db.slotLost}
 		if db.primary {
 			obs.FlushLSN = d.lsn(db.depth())

@@ -45,6 +45,11 @@ type database struct {
 	noSpaceForCopy, cloneFails bool
 	// noResources counts the faults that keep PostgreSQL from starting, whatever the data.
 	noResources int
+	queryFaults
+	// For the checker: the last start was at startedAt. Since then, a start or a scrub may have failed, or
+	// a fault may have made the copy unusable.
+	startedAt                             time.Duration
+	startFailed, scrubFailed, wasUnusable bool
 	// recordTakes is how long a thin link needs for each record to this standby; 0: no time. The next one
 	// arrives at nextRecord.
 	recordTakes, nextRecord time.Duration
@@ -65,6 +70,7 @@ func (db *database) depth() int32 { return db.w.wal[db.dir.tip].depth }
 
 func (db *database) start() {
 	db.up, db.exited, db.memory, db.unread = true, make(chan struct{}), newMemory(), false
+	db.startedAt, db.startFailed, db.scrubFailed = db.w.now(), false, false
 }
 
 // exit ends all of PostgreSQL's processes. Commits that wait are never acknowledged.
@@ -74,7 +80,7 @@ func (db *database) exit() {
 	}
 	db.w.say(db.m.name, "PostgreSQL exits")
 	db.endMemory()
-	db.up, db.frozen = false, 0
+	db.up, db.frozen, db.hungMonitor = false, 0, 0
 	close(db.exited)
 	db.m.notify()
 }
@@ -106,6 +112,10 @@ func (s server) query(ctx context.Context, d time.Duration, f func() error) erro
 
 // session is query for a statement that waits until try is done.
 func (s server) session(ctx context.Context, d time.Duration, try func() (bool, error)) error {
+	return s.withFaults(ctx, func() error { return s.reliableSession(ctx, d, try) })
+}
+
+func (s server) reliableSession(ctx context.Context, d time.Duration, try func() (bool, error)) error {
 	var connected *memory
 	if err := s.after(ctx, 0, func() error { connected = s.db.memory; return nil }); err != nil {
 		return err
@@ -137,6 +147,7 @@ func (s server) Start(ctx context.Context, _ func(postgres.Progress)) error {
 		return err
 	}
 	return s.after(ctx, startTakes, func() error {
+		s.db.startFailed = true
 		switch d := &s.db.dir; {
 		case s.db.up:
 			return postgres.ErrRunning
@@ -220,6 +231,7 @@ func (s server) copyPeer(ctx context.Context, d time.Duration, begin func(peer *
 		}
 		source = peer.memory
 		s.m.w.check.rebuilds(s.m)
+		s.m.w.check.copies(peer, s.db)
 		return begin(peer)
 	})
 	if err != nil {

@@ -115,6 +115,7 @@ func (db *database) connect(life *memory) {
 	c := &replication{from: up, to: db, pid: w.unique(), heard: w.now(), flushed: db.depth(), replied: w.now()}
 	db.receiver, up.sender, db.dir.newestTimeline = c, c, max(db.dir.newestTimeline, up.dir.timeline)
 	w.check.must(w.wal.holds(up.dir.tip, db.dir.tip), "%s follows %s, but has other WAL", db.m.name, up.m.name)
+	db.nextRecord = max(db.nextRecord, w.now()+w.catchUpTakes)
 	w.say(db.m.name, "streams from %s", up.m.name)
 	c.keepAlive()
 }
