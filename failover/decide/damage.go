@@ -48,8 +48,10 @@ func (in *Input) mayPromoteData() bool { return in.checked() && !in.keysWrong() 
 // node's. A table that has lost its last page matches its own digests, so a restarted primary also
 // waits to learn where the other one ends.
 func (in *Input) awaitsOther() bool {
-	return in.awaitsOtherWAL() || in.isPrimary() && in.Raft.Leader && in.Local.Role == Standby && in.walComparable() &&
-		in.Peer.TablePending && min(in.Local.UpFor, in.Raft.LeadsFor) < in.Timing.RestartWait
+	restartedPrimary := in.isPrimary() && in.Raft.Leader && in.Local.Role == Standby
+	extentIsComing := in.SharesTimeline() && in.Peer.TablePending
+	awaitsExtent := restartedPrimary && extentIsComing && in.waited() < in.Timing.RestartWait
+	return in.awaitsOtherWAL() || awaitsExtent
 }
 
 // mustDisown reports whether this node has taken over from a paired primary, has never served since,

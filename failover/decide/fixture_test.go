@@ -104,7 +104,7 @@ func pairedPrimary() *Input {
 	}
 	in.Peer = Peer{
 		Age: 50 * ms, Silent: 50 * ms, SinceLeader: true, Epoch: 1, Role: Standby, Timeline: 2, SystemID: systemID,
-		LSN: 1000, DataComplete: true, Streaming: true,
+		DataComplete: true, Streaming: true,
 	}
 	return in
 }
@@ -131,7 +131,7 @@ func pairedStandby() *Input {
 	in := newInput("b", "a", pairedRecord())
 	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 2, LSN: 1000, Streaming: true, Checked: true}
 	in.Peer = Peer{
-		Age: 50 * ms, Silent: 50 * ms, Epoch: 1, Role: Primary, Timeline: 2, SystemID: systemID, LSN: 1000,
+		Age: 50 * ms, Silent: 50 * ms, Epoch: 1, Role: Primary, Timeline: 2, SystemID: systemID,
 		DataComplete: true, GateOpen: true,
 	}
 	return in
@@ -177,7 +177,7 @@ func oldPrimary() *Input {
 	in := newInput("a", "b", failedOver())
 	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 2, LSN: 1000, MarkerEpoch: 1, MarkerTimeline: 2,
 		Frozen: true, NotStreaming: time.Second, Checked: true}
-	in.Peer = Peer{Age: 50 * ms, Silent: 50 * ms, Epoch: 2, Role: Primary, Timeline: 3, SystemID: systemID, LSN: 1500,
+	in.Peer = Peer{Age: 50 * ms, Silent: 50 * ms, Epoch: 2, Role: Primary, Timeline: 3, SystemID: systemID,
 		DataComplete: true, GateOpen: true}
 	return in
 }

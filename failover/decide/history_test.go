@@ -18,7 +18,7 @@ func longHistory() *Input {
 	in := newInput("b", "a", r)
 	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 5, LSN: 700, Streaming: true}
 	in.Peer = Peer{Age: 50 * ms, Silent: 50 * ms, Epoch: r.Epoch, Role: Primary, Timeline: 5, SystemID: systemID,
-		LSN: 700, DataComplete: true, GateOpen: true}
+		DataComplete: true, GateOpen: true}
 	return in
 }
 

@@ -34,6 +34,9 @@ const (
 	Primary Role = "primary"
 )
 
+// Runs reports whether PostgreSQL is running.
+func (r Role) Runs() bool { return r == Standby || r == Primary }
+
 // Never is the age of something that has not happened.
 const Never = time.Duration(1<<63 - 1)
 
@@ -52,6 +55,8 @@ type Input struct {
 	Raft    Raft
 	Local   Local
 	Peer    Peer
+	// WAL compares the two nodes while the local PostgreSQL is in recovery.
+	WAL     Comparison
 	Request OperatorRequest
 	Timing  Timing
 	// Delayed is how long each of Delays has lasted without progress. It affects only what is reported.
@@ -114,10 +119,10 @@ type Local struct {
 	// LSN is the end of the WAL that is safe on this disk: flushed on a primary; received and
 	// flushed, or replayed, on a standby.
 	LSN record.LSN
-	// Unverified: PostgreSQL was restarted, and LSN has not reached the Watermark since. UpFor is
-	// how long it has been running.
+	// Unverified is true until the last start of PostgreSQL is known to have cost no acknowledged write.
 	Unverified bool
-	UpFor      time.Duration
+	// UpFor is the time since that start.
+	UpFor time.Duration
 	// Checked: since PostgreSQL started, the table has been compared with its digests, and it isn't
 	// known to end before the other node's. CheckFailingFor is how long that has been impossible.
 	Checked         bool
@@ -232,11 +237,11 @@ type Peer struct {
 	Role     Role
 	Timeline uint32
 	SystemID uint64
-	// LSN is as in Local. On a standby it may be in the middle of a WAL record; ReplayLSN never is.
-	LSN, ReplayLSN record.LSN
-	// LSNOutdated: those positions may be from before the local PostgreSQL started. A node whose
-	// PostgreSQL hangs keeps reporting the last ones that it saw.
-	LSNOutdated bool
+	// PositionPending is true if its PostgreSQL runs, but hasn't reported a WAL position since the local
+	// one started.
+	PositionPending bool
+	// LacksFallbackWAL is true if it hasn't reported the WAL that the record requires of the fallback.
+	LacksFallbackWAL bool
 	// CannotStart: the last start of its PostgreSQL failed, or it is void and keeps PostgreSQL stopped.
 	CannotStart bool
 	// DataComplete: its data directory is complete.
@@ -352,6 +357,13 @@ func (in *Input) peerFresh() bool { return in.Peer.Age <= in.Timing.Silence && !
 func (in *Input) PeerServes() bool {
 	return in.otherIsPrimary() && in.peerFresh() && in.Peer.Role == Primary && in.Peer.Epoch == in.Record.Epoch &&
 		in.Record.Timeline != 0 && in.Peer.Timeline == in.Record.Timeline
+}
+
+// SharesTimeline reports whether the other node's PostgreSQL runs on this node's timeline, so that the
+// longer WAL includes the shorter one.
+func (in *Input) SharesTimeline() bool {
+	sameHistory := in.Peer.SystemID == in.Local.SystemID && in.Peer.Timeline == in.Local.Timeline
+	return in.peerFresh() && in.Peer.Role.Runs() && sameHistory
 }
 
 // standbyEligible reports whether the other node's PostgreSQL keeps up, so that commits may begin

@@ -112,9 +112,11 @@ var postgresRules = []rule{
 	{
 		name: "promote",
 		when: func(in *Input) bool {
-			return in.isPrimary() && in.Local.Role == Standby && in.Local.Frozen && in.Local.SystemID == in.Record.SystemID &&
-				!in.provisionalEpochFailed() && !in.Record.FallbackTooLate() && in.mayPromoteData() && !in.Local.Disowned &&
-				(in.Record.Timeline == 0 && (in.Raft.Leads() || in.Confirmed) || in.repromote())
+			recordIsCurrent := in.Raft.Leads() || in.Confirmed
+			mayUseEpoch := !in.needsNewEpoch() && !in.Record.FallbackTooLate() && !in.Local.Disowned
+			frozen := in.Local.Role == Standby && in.Local.Frozen
+			dataIsFit := in.Local.SystemID == in.Record.SystemID && in.mayPromoteData()
+			return in.isPrimary() && recordIsCurrent && mayUseEpoch && frozen && dataIsFit
 		},
 		do: do(Promote),
 		why: func(in *Input) string {
@@ -203,13 +205,4 @@ func (in *Input) defersStart() bool {
 		return l.MarkerEpoch != 0 && l.MarkerEpoch+1 == in.Record.Epoch && in.peerFresh() && !in.Peer.GateOpen
 	}
 	return false
-}
-
-// repromote reports whether a solo primary whose PostgreSQL was restarted may continue its epoch.
-// No other node can have taken over, so it need not ask a majority. If the cluster is moving to a
-// new database, it must ask, since the outcome may not be known here yet. So must a node that has lost
-// WAL, so that revisions jump ahead.
-func (in *Input) repromote() bool {
-	return in.Record.Timeline != 0 && in.Record.Solo() && in.Confirmed && !in.Pairing && !in.Request.Migrating &&
-		in.Local.Served && !in.walUnverified()
 }

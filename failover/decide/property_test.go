@@ -107,13 +107,14 @@ func randomInput(t *rapid.T) *Input {
 	in.Peer = Peer{
 		Age: age("peer"), Silent: age("peer silent"), SinceLeader: often("since"),
 		Refused: rapid.IntRange(0, 4).Draw(t, "refused") == 0, Epoch: epoch("peer epoch"), Role: role("peer role"),
-		Timeline: timeline("peer timeline"), SystemID: system("peer system"), LSN: lsn("peer lsn"),
+		Timeline: timeline("peer timeline"), SystemID: system("peer system"), LacksFallbackWAL: !often("fallback WAL"),
 		DataComplete: often("whole"), Streaming: often("peer streaming"), GateOpen: yes("open"),
 		Relief: yes("relief"), Leaving: rapid.IntRange(0, 4).Draw(t, "leaving") == 0, NotReadyFor: age("not ready"),
 	}
 	in.Local.Unverified, in.Local.UpFor, in.Local.TailChecked = yes("unverified"), age("up"), yes("tail checked")
 	in.Local.SetupFailingFor, in.Raft.LeadsFor, in.Raft.WitnessHearsOther = age("setup"), age("leads"), yes("hears")
-	in.Peer.LSNOutdated, in.Peer.HeardFor = yes("outdated"), age("heard for")
+	in.Peer.PositionPending, in.Peer.HeardFor = yes("outdated"), age("heard for")
+	in.WAL = rapid.SampledFrom([]Comparison{WALUnknown, HasAllWAL, LacksWAL}).Draw(t, "WAL")
 	scopes := rapid.SampledFrom([]scope.Scope{scope.None, scope.None, scope.None, scope.Applications, scope.Files,
 		scope.Keys})
 	in.Local.Disk.Damage, in.Peer.Disk.Damage = scopes.Draw(t, "damage"), scopes.Draw(t, "peer damage")

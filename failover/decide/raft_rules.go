@@ -73,9 +73,9 @@ var raftRules = []rule{
 	{
 		name: "restart-epoch",
 		when: func(in *Input) bool {
-			return in.isPrimary() && in.Raft.Leads() && (in.Record.Timeline != 0 || in.provisionalEpochFailed()) &&
-				!in.repromote() && in.notPromotableBecause() == "" && in.Local.Frozen && !in.Request.Stopping &&
-				!in.awaitsOther() && in.mayPromoteData()
+			dataIsFit := in.notPromotableBecause() == "" && in.mayPromoteData()
+			ready := in.Local.Frozen && !in.awaitsOther() && !in.Request.Stopping
+			return in.isPrimary() && in.Raft.Leads() && in.needsNewEpoch() && dataIsFit && ready
 		},
 		do:  promotion,
 		why: because("this primary was restarted: it serves again, alone, in a new epoch"),

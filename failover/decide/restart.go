@@ -2,114 +2,168 @@ package decide
 
 import (
 	"fmt"
+	"time"
 
 	"kineshim/internal/record"
 )
 
-// A power cut can shorten a node's WAL: the disk drops its cache, or one bad byte stops the replay.
-// The node can't detect that by itself. So before a restarted node is promoted:
+// Whenever PostgreSQL starts, its WAL may be shorter than before: the disk has dropped its cache, or one
+// bad byte stops the replay. A node can't detect that by itself, so its WAL is unverified after each
+// start. Before such a node is promoted:
 //
-//  1. It waits a limited time for the other node's WAL position (awaitsOtherWAL).
-//  2. A primary yields to a standby that has more (standbyIsAhead in takeover.go).
+//  1. It waits a limited time to compare its WAL with the other node's (awaitsOtherWAL).
+//  2. The node with more WAL serves (standbyIsAhead and primaryLockedOut in takeover.go).
 //  3. If it can't show that it has as much, the promotion is noted as unverified. Revisions then
-//     jump ahead, and the other node checks for lost writes before it is rebuilt (rejoin.go).
+//     jump ahead, and the other node checks for lost writes before it is rebuilt (lost_writes.go).
 //  4. Its epoch is provisional, so the other node can still take over until this one serves. See
 //     provisional.go in package record.
+
+// Comparison is how this node's WAL compares with the other node's. The rules never see the other node's
+// position, which may be old: package state decides what that proves.
+type Comparison int
+
+const (
+	// WALUnknown means that neither of the other results is proven.
+	WALUnknown Comparison = iota
+	// HasAllWAL means that this node has all the WAL that the other one had at some time after the local
+	// PostgreSQL started.
+	HasAllWAL
+	// LacksWAL means that the other node is reachable, and has reported WAL that this node doesn't have.
+	LacksWAL
+)
 
 // startingWaits is how many times Timing.RestartWait a node waits for the other one while that is
 // reachable and its PostgreSQL doesn't answer yet, since crash recovery on a slow disk takes a while.
 const startingWaits = 3
 
-// Watermark is the WAL position that a node must reach to be sure that a restart has cost it no
-// WAL. The zero value, for a process that has just started, knows no such position.
-type Watermark struct {
-	known bool
-	lsn   record.LSN
+// otherHasAllWrites reports whether, by the record, the other node has every acknowledged write.
+func (in *Input) otherHasAllWrites() bool {
+	return in.Record.Promotable(in.Other) || in.Record.TakeoverPending()
 }
 
-// Reached reports whether WAL that ends at lsn is known to be complete.
-func (w Watermark) Reached(lsn record.LSN) bool { return w.known && lsn >= w.lsn }
-
-// Note updates the watermark from an input.
-func (w *Watermark) Note(in *Input) {
-	switch l := &in.Local; {
-	case l.Role == Primary && l.LSN != 0, l.Role == Standby && (w.Reached(l.LSN) || in.hasAllOfOther()):
-		*w = Watermark{true, l.LSN}
-	// The primary's position may be lower after a rewind, or with a new database.
-	case l.Role == Standby && l.Streaming && in.knowsPrimaryLSN() && !w.Reached(in.Peer.LSN):
-		*w = Watermark{true, in.Peer.LSN}
+// ProvesWALComplete reports whether the input shows that the last start of PostgreSQL has cost this
+// node no acknowledged write. That then holds until the next start.
+func (in *Input) ProvesWALComplete() bool {
+	if in.WAL == HasAllWAL && in.otherHasAllWrites() {
+		return true
 	}
-}
-
-// knowsPrimaryLSN reports whether the primary's position includes all that this node had before its
-// PostgreSQL started.
-func (in *Input) knowsPrimaryLSN() bool {
-	return in.PeerServes() && in.Peer.LSN != 0 && !in.Peer.LSNOutdated
-}
-
-// walComparable reports whether both nodes' PostgreSQL are in recovery on the same timeline, so
-// that neither position grows and the greater one includes the other.
-func (in *Input) walComparable() bool {
-	l, p := &in.Local, &in.Peer
-	return in.peerFresh() && p.Role == Standby && p.SystemID == l.SystemID && p.Timeline == l.Timeline
-}
-
-// hasAllOfOther reports whether the other node is in sync and is seen to have no more WAL.
-func (in *Input) hasAllOfOther() bool {
-	return in.Record.Promotable(in.Other) && in.walComparable() && !in.Peer.LSNOutdated && in.Peer.LSN <= in.Local.LSN
-}
-
-// awaitsOtherWAL reports whether this leader delays its promotion until it learns the other node's
-// WAL position. It doesn't wait for an unreachable node that the record no longer relies on.
-func (in *Input) awaitsOtherWAL() bool {
-	if !in.Local.Unverified || in.Local.Role != Standby || !in.Raft.Leader {
+	if !in.Record.Provisional() && !in.Record.TakeoverPending() {
 		return false
 	}
-	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
-	reliedOn := in.Record.Promotable(in.Other)
-	starting := in.peerFresh() && in.Peer.Role == Stopped && !in.Peer.CannotStart
-	hangs := in.peerFresh() && in.Peer.Role == Standby && in.Peer.LSNOutdated
-	if reliedOn && (starting || hangs) {
-		return waited < startingWaits*in.Timing.RestartWait
+
+	// The old timeline has ended with a takeover, so it is enough to have the WAL up to that.
+	takeoverLSN := max(in.Record.FallbackNeeds(), in.Local.TookOverAt)
+	reachesTakeover := takeoverLSN != 0 && in.Local.LSN >= takeoverLSN
+	onNewTimeline := !in.timelineTaken()
+	return reachesTakeover || onNewTimeline
+}
+
+// unverified reports whether the last start of PostgreSQL may have cost this node acknowledged writes.
+func (in *Input) unverified() bool { return in.Local.Unverified && !in.ProvesWALComplete() }
+
+// awaitsOtherWAL reports whether this leader delays its promotion, because the other node may have more
+// WAL.
+func (in *Input) awaitsOtherWAL() bool {
+	mayBePromoted := in.Raft.Leader && in.Local.Role == Standby
+	return mayBePromoted && in.unverified() && in.waited() < in.waitLimit()
+}
+
+// waited returns how long this node has had both a running PostgreSQL and a majority.
+func (in *Input) waited() time.Duration { return min(in.Local.UpFor, in.Raft.LeadsFor) }
+
+// waitLimit returns how long a node with unverified WAL waits for the other node.
+func (in *Input) waitLimit() time.Duration {
+	peer, wait := &in.Peer, in.Timing.RestartWait
+	starting := in.peerFresh() && peer.Role == Stopped && !peer.CannotStart
+
+	// A solo primary is the only node that may serve, so it waits only for an answer that is coming.
+	if !in.otherHasAllWrites() {
+		if starting {
+			return wait
+		}
+		return 0
 	}
-	return (starting || reliedOn && !in.peerFresh()) && waited < in.Timing.RestartWait
+
+	couldServeInstead := in.Record.Promotable(in.Other) && peer.Disk.unfitToServe() == ""
+	switch {
+	case !in.peerFresh():
+		return wait
+	case starting, peer.PositionPending:
+		return startingWaits * wait
+	case in.WAL == LacksWAL && couldServeInstead:
+		return wait
+	}
+	return 0 // the other node has no usable copy of this timeline
 }
 
 // AwaitsOther returns what delays this node's promotion after a restart; "" if nothing does.
 func AwaitsOther(in *Input) string {
-	if !in.Record.Promotable(in.Self) || in.Record.Timeline == 0 && in.isPrimary() || !in.awaitsOther() {
+	promotionIsDecided := in.isPrimary() && in.Record.Timeline == 0 && !in.needsNewEpoch()
+	switch {
+	case !in.Record.Promotable(in.Self), promotionIsDecided:
 		return ""
+	case in.otherIsPrimary() && in.mayLackOthersWrites() && in.Raft.OtherSilent > voterLate:
+		return fmt.Sprintf("%s has restarted with less WAL than %s, whose Raft port is unreachable: open that port, "+
+			"or stop kineshim on %[2]s to continue without its newest writes", in.Self, in.Other)
+	case in.awaitsOther():
+		return fmt.Sprintf("%s has restarted and is waiting for %s, which may have more data (timing.restart_wait)",
+			in.Self, in.Other)
 	}
-	return fmt.Sprintf("%s has restarted and is waiting for %s, which may have more data (timing.restart_wait)",
-		in.Self, in.Other)
+	return ""
 }
 
-// walUnverified reports whether promoting this node may lose writes that the other node has.
-func (in *Input) walUnverified() bool {
-	l, p, r := &in.Local, &in.Peer, in.Record
-	switch {
-	case !r.Promotable(in.Other):
-		// A watermark is a moment old, so it doesn't show the loss of the very last commits.
-		return in.walComparable() && p.ReplayLSN > l.LSN
-	case !r.InSyncHas(in.Self) && r.FallbackNeeds() != 0:
-		return l.LSN < r.FallbackNeeds()
+// mayLackOthersWrites reports whether the other node is seen to have WAL that this node may have
+// acknowledged and lost. A verified standby often lacks WAL too, but none that was acknowledged.
+func (in *Input) mayLackOthersWrites() bool { return in.unverified() && in.WAL == LacksWAL }
+
+// promotionMayLoseWrites reports whether a promotion of this node must be noted as unverified.
+func (in *Input) promotionMayLoseWrites() bool {
+	// A solo primary has no copy to verify its WAL against. If "unknown" counted here, each of its
+	// restarts would need a majority, and make all clients relist.
+	if !in.otherHasAllWrites() {
+		return in.WAL == LacksWAL
 	}
-	return l.Unverified && !in.hasAllOfOther()
+	return in.unverified()
 }
 
 // promotion returns the proposal that makes this node the primary of a new epoch.
 func promotion(in *Input) Step {
-	c := record.Command{Kind: record.Promote, Node: in.Self, Timeline: in.Record.Timeline}
-	notes := record.Notes{Unverified: in.walUnverified()}
+	command := record.Command{Kind: record.Promote, Node: in.Self, Timeline: in.Record.Timeline}
+	notes := record.Notes{Unverified: in.promotionMayLoseWrites()}
+
+	// A verified standby may be taking over because the primary has less WAL, so it gets no fallback.
+	needsFallback := in.isPrimary() || notes.Unverified
 	switch {
 	case !in.Record.InSyncHas(in.Self):
-		c.Kind, notes.Fallback = record.Force, true
-	// A verified standby may be taking over because the primary has less, so it has no fallback.
-	case in.Record.Promotable(in.Other) && (in.isPrimary() || notes.Unverified):
+		command.Kind, notes.Fallback = record.Force, true
+	case needsFallback && in.Record.Promotable(in.Other):
 		notes.Provisional = true
 	}
-	c.Why = notes.Encode()
-	return Step{Action: Propose, Command: c}
+
+	command.Why = notes.Encode()
+	return Step{Action: Propose, Command: command}
+}
+
+// needsNewEpoch reports whether the primary must begin another epoch before PostgreSQL is promoted.
+func (in *Input) needsNewEpoch() bool {
+	if in.Record.Timeline != 0 {
+		return !in.mayResumeEpoch()
+	}
+
+	// An epoch that began with verified WAL must not be served with unverified WAL. Otherwise: node2
+	// commits its takeover, crashes before PostgreSQL is promoted, restarts with less WAL, and serves.
+	// Nothing tells node1 to check for lost writes, and it is rewound.
+	verificationIsOutdated := in.Record.TakeoverPending() && in.unverified()
+	return verificationIsOutdated || in.provisionalEpochFailed()
+}
+
+// mayResumeEpoch reports whether a solo primary whose PostgreSQL was restarted may continue its epoch.
+// No other node can have taken over, so it need not ask a majority. A node that has lost WAL must ask,
+// so that revisions jump ahead.
+func (in *Input) mayResumeEpoch() bool {
+	outcomePending := in.Pairing || in.Request.Migrating
+	certainlySolo := in.Record.Solo() && in.Confirmed && !outcomePending
+	return certainlySolo && in.Local.Served && !in.promotionMayLoseWrites()
 }
 
 // provisionalEpochFailed reports whether this node has used up the one promotion that a provisional
@@ -121,9 +175,8 @@ func (in *Input) provisionalEpochFailed() bool {
 // onRecordedTimeline reports whether a standby's timeline is the one on which it was last in sync.
 // The fallback may also have begun to follow the provisional one.
 func (in *Input) onRecordedTimeline(timeline uint32) bool {
-	r := in.Record
-	if r.Provisional() {
-		return timeline >= r.PairedTimeline()
+	if in.Record.Provisional() {
+		return timeline >= in.Record.PairedTimeline()
 	}
-	return timeline == r.Timeline
+	return timeline == in.Record.Timeline
 }

@@ -23,7 +23,7 @@ func afterPowerCut() *Input {
 	setRecord(in, pairedRecord())
 	in.Local.Unverified, in.Local.UpFor = true, time.Second
 	in.Peer = pairedPrimary().Peer
-	in.Peer.Streaming, in.Peer.ReplayLSN = false, in.Peer.LSN
+	in.Peer.Streaming, in.WAL = false, HasAllWAL
 	return in
 }
 
@@ -40,6 +40,7 @@ func provisionalPrimary() *Input {
 
 func otherUnreachable(in *Input) {
 	in.Peer, in.Raft.OtherHeard = Peer{Age: Never, Silent: time.Minute}, Never
+	in.WAL = WALUnknown
 }
 
 func waited(d time.Duration) func(*Input) { return func(in *Input) { in.Local.UpFor = d } }
@@ -140,22 +141,23 @@ var restartCases = []ruleCase{
 func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 	const waits, yields = "waits", "yields"
 	const verified, unverified = record.NoteProvisional, record.NoteUnverified + record.NoteProvisional
-	starting := func(in *Input) { in.Peer.Role = Stopped }
+	starting := func(in *Input) { in.Peer.Role, in.WAL = Stopped, WALUnknown }
 	solo := func(in *Input) { setRecord(in, soloRecord()) }
-	ahead := func(in *Input) { in.Peer.LSN, in.Peer.ReplayLSN = 1001, 1001 }
-	hangs := func(in *Input) { in.Peer.LSNOutdated = true }
+	ahead := func(in *Input) { in.WAL = LacksWAL }
+	unknown := func(in *Input) { in.WAL = WALUnknown }
+	hangs := func(in *Input) { in.Peer.PositionPending, in.WAL = true, WALUnknown }
 	pause := func(in *Input) { setRecord(in, paused(*in.Record)) }
 	for name, c := range map[string]struct {
 		set  []func(*Input)
 		want string // the promotion's notes, or what it does instead
 	}{
-		"same WAL":               {nil, verified},
-		"standby behind":         {[]func(*Input){func(in *Input) { in.Peer.LSN = 999 }}, verified},
-		"standby one byte ahead": {[]func(*Input){ahead}, yields},
+		"same WAL":                   {nil, verified},
+		"standby ahead, and leaving": {[]func(*Input){ahead, func(in *Input) { in.Peer.Leaving = true }}, waits},
+		"standby one byte ahead":     {[]func(*Input){ahead}, yields},
 		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) {
 			in.Peer.Disk.Damage = scope.Files
 		}}, unverified},
-		"standby without data":      {[]func(*Input){func(in *Input) { in.Peer.Role = Absent }}, unverified},
+		"standby without data":      {[]func(*Input){unknown, func(in *Input) { in.Peer.Role = Absent }}, unverified},
 		"standby down":              {[]func(*Input){otherUnreachable}, waits},
 		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
 		"standby hangs":             {[]func(*Input){hangs, waited(timing.RestartWait)}, waits},
@@ -165,10 +167,10 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.CannotStart = true }}, unverified},
 		"majority only just back": {[]func(*Input){otherUnreachable, waited(time.Hour),
 			func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
-		"only PostgreSQL restarted": {[]func(*Input){otherUnreachable,
+		"compared before the silence": {[]func(*Input){otherUnreachable,
 			func(in *Input) { in.Local.Unverified = false }}, verified},
 		"paused, standby ahead":       {[]func(*Input){pause, ahead}, waits},
-		"paused, half a record ahead": {[]func(*Input){pause, func(in *Input) { in.Peer.LSN = 1001 }}, unverified},
+		"paused, half a record ahead": {[]func(*Input){pause, unknown}, unverified},
 		"solo, standby down":          {[]func(*Input){solo, otherUnreachable}, ""},
 		"solo, standby hangs":         {[]func(*Input){solo, hangs}, ""},
 		"solo, standby starting":      {[]func(*Input){solo, starting}, waits},
@@ -202,8 +204,8 @@ func TestRestart_StandbyWaitsForThePrimary(t *testing.T) {
 // The wait counts from the election, so it would never end if the leadership moved back and forth.
 func TestRestart_StandbyKeepsTheLeadershipWhileItWaits(t *testing.T) {
 	in := leadingStandby()
-	in.Local.Unverified, in.Peer.Role, in.Peer.LSN, in.Peer.Relief = true, Standby, 900, true
-	in.Peer.LSNOutdated = true
+	in.Local.Unverified, in.Peer.Role, in.Peer.Relief = true, Standby, true
+	in.Peer.PositionPending = true
 	if s := Decide(in).Raft; s.Action != None {
 		t.Fatalf("rule %q", s.Rule)
 	}
@@ -215,7 +217,7 @@ func TestRestart_StandbyKeepsTheLeadershipWhileItWaits(t *testing.T) {
 // The primary may have yielded because it has lost writes, so it must not become the fallback.
 func TestRestart_StandbyWithMoreHasNoFallback(t *testing.T) {
 	in := leadingStandby()
-	in.Local.Unverified, in.Peer.Role, in.Peer.LSN, in.Peer.Relief = true, Standby, 900, true
+	in.Local.Unverified, in.Peer.Role, in.WAL, in.Peer.Relief = true, Standby, HasAllWAL, true
 	if c := Decide(in).Raft.Command; c.Kind != record.Promote || c.Why != WhyRelief {
 		t.Errorf("proposes %+v", c)
 	}
@@ -257,36 +259,20 @@ func TestFallback_TooLateIsNotPromoted(t *testing.T) {
 	}
 }
 
-func TestWatermark(t *testing.T) {
-	var w Watermark
-	in := pairedStandby()
-	note := func(local, primary record.LSN, streaming bool) {
-		in.Local.LSN, in.Peer.LSN, in.Local.Streaming = local, primary, streaming
-		w.Note(in)
-	}
-	expect := func(when string, from record.LSN) {
-		t.Helper()
-		if w.Reached(from-1) || !w.Reached(from) {
-			t.Errorf("%s: %+v, want %d", when, w, from)
+func TestTakeover_ComparisonStopsOnlyAnUnverifiedStandby(t *testing.T) {
+	for _, wal := range []Comparison{WALUnknown, HasAllWAL, LacksWAL} {
+		for _, unverified := range []bool{false, true} {
+			in := leadingStandby()
+			in.Raft.OtherSilent, in.Peer.HeardFor, in.Local.UpFor = time.Hour, time.Hour, time.Hour
+			in.WAL, in.Local.Unverified = wal, unverified
+
+			step := Decide(in).Raft
+			if got, want := step.Rule == "take-over", !unverified || wal != LacksWAL; got != want {
+				t.Errorf("WAL %v, unverified %v: takes over = %v; want %v", wal, unverified, got, want)
+			}
+			if got, want := step.Command.Notes().Unverified, unverified && wal == WALUnknown; got != want {
+				t.Errorf("WAL %v, unverified %v: labeled = %v; want %v", wal, unverified, got, want)
+			}
 		}
 	}
-	if note(500, 1000, false); w.Reached(1 << 40) {
-		t.Error("known before it streams")
-	}
-	in.Peer.LSNOutdated = true
-	if note(500, 400, true); w.Reached(1 << 40) {
-		t.Error("known from a position that the primary read before the restart")
-	}
-	in.Peer.LSNOutdated = false
-	note(500, 1000, true)
-	note(600, 2000, true)
-	expect("while it catches up, the first position counts", 1000)
-	note(1500, 2000, true)
-	note(1200, 2000, false)
-	expect("after a restart that lost WAL", 1500)
-	note(100, 200, true)
-	expect("after a clone of a new database", 200)
-	w = Watermark{}
-	w.Note(afterPowerCut())
-	expect("after comparing with the other node", 1000)
 }

@@ -24,7 +24,7 @@ func TestPrimary_ActsAsPairedBeforeProposing(t *testing.T) {
 	if p.Sync.Action == ConnectSolo || in.wantSolo() {
 		t.Errorf("rule %s: commits would continue without the standby", p.Sync.Rule)
 	}
-	if in.repromote() {
+	if in.mayResumeEpoch() {
 		t.Error("a restarted PostgreSQL would serve without a majority")
 	}
 	// It leads again, and first finds out the outcome. Then solo is certain, and commits may continue.
@@ -266,22 +266,19 @@ func TestSolo_WithoutQuorumEndsWithTheProcess(t *testing.T) {
 // The primary's data were replaced by an older copy of the same timeline, which the record can't
 // distinguish. The standby, in sync and reachable, has more WAL, so it takes over.
 func TestPrimary_YieldsToStandbyWithMoreWAL(t *testing.T) {
-	back := func(lsn record.LSN) *Input {
+	back := func(wal Comparison) *Input {
 		return with(pairedPrimary(), died, func(in *Input) {
-			in.Local.Role, in.Local.Frozen, in.Local.LSN = Standby, true, lsn
-			in.Peer.LSN = 10 << 20
+			in.Local.Role, in.Local.Frozen, in.WAL = Standby, true, wal
 		})
 	}
 	for name, c := range map[string]struct {
 		in   *Input
 		rule string
 	}{
-		"older":          {back(8 << 20), "relieve"},
-		"much older":     {back(1 << 10), "relieve"},
-		"a little older": {back(10<<20 - 100), "relieve"},
-		"as much":        {back(10 << 20), "restart-epoch"},
+		"older":   {back(LacksWAL), "relieve"},
+		"as much": {back(HasAllWAL), "restart-epoch"},
 		"older, and the standby is unreachable": {
-			with(back(8<<20), func(in *Input) { in.Peer.Age, in.Peer.Silent = time.Minute, time.Minute }), "restart-epoch",
+			with(back(WALUnknown), func(in *Input) { in.Peer.Age, in.Peer.Silent = time.Minute, time.Minute }), "restart-epoch",
 		},
 	} {
 		p := Decide(c.in)

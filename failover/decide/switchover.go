@@ -18,7 +18,7 @@ func (in *Input) CanHandOver() bool {
 func (in *Input) StandbyPromotable() bool {
 	return in.Record.Promotable(in.Other) && in.peerFresh() && !in.Peer.Leaving && in.Peer.Disk.unfitToServe() == "" &&
 		in.Peer.Role == Standby && in.Peer.DataComplete && in.Peer.SystemID == in.Record.SystemID &&
-		in.onRecordedTimeline(in.Peer.Timeline) && in.Peer.LSN >= in.Record.FallbackNeeds()
+		in.onRecordedTimeline(in.Peer.Timeline) && !in.Peer.LacksFallbackWAL
 }
 
 // reliefBecause returns why this primary asks the other node to take over; "" if it doesn't. A

@@ -56,15 +56,23 @@ func (in *Input) primaryGoneBecause() string {
 	return ""
 }
 
-// primaryLockedOut reports whether the primary's messages arrive while its voter doesn't answer this
-// leader, as when a firewall blocks its incoming connections. It may never get the leadership back. A
-// node that may have less WAL first gives the witness time to pass the leadership on.
+// primaryLockedOut reports whether this leader gives up on a primary whose messages arrive while its
+// voter doesn't answer, as when a firewall blocks its incoming connections. That primary may never get
+// the leadership back.
+//
+// A node must not do so while it sees WAL there that it may have lost. Otherwise: a power cut shortens
+// node2's WAL, node1 returns behind a firewall, and node2 serves without writes that node1 still has.
 func (in *Input) primaryLockedOut() bool {
-	patience := voterLate
-	if in.Local.Unverified {
-		patience = max(2*voterLate, in.Timing.RestartWait)
+	if in.Raft.OtherSilent <= voterLate || in.mayLackOthersWrites() {
+		return false
 	}
-	return in.Raft.OtherSilent > voterLate && in.Peer.HeardFor > patience
+	if !in.unverified() {
+		return in.Peer.HeardFor > voterLate
+	}
+
+	// The witness may still reach the primary, and pass the leadership on.
+	patience := max(2*voterLate, in.Timing.RestartWait)
+	return min(in.Peer.HeardFor, in.Local.UpFor) > patience
 }
 
 // notPromotableBecause returns why this node must not be promoted; "" if it may.
@@ -89,17 +97,12 @@ func (in *Input) notPromotableBecause() string {
 	return ""
 }
 
-// standbyIsAhead reports whether this node is the primary and its standby, in sync and reachable,
-// has more WAL of the same timeline. A standby never gets WAL that isn't on its primary's disk, so
-// WAL has been lost here, or else the standby has the first part of a record that a crash
-// truncated. Yielding is harmless then too. But while failover is paused it means an outage, so
-// only complete records count.
+// standbyIsAhead reports whether this node is the primary, and a standby that can take over has more
+// WAL. A standby never gets WAL that isn't on its primary's disk, so this node has lost some.
 func (in *Input) standbyIsAhead() bool {
-	ahead := in.Peer.LSN > in.Local.LSN
-	if in.Record.Paused {
-		ahead = in.Peer.ReplayLSN > in.Local.LSN
-	}
-	return ahead && in.isPrimary() && in.StandbyPromotable() && in.Local.Timeline == in.Record.Timeline
+	// After a takeover, the other node may have WAL that it wrote itself, and that was never acknowledged.
+	mayBeAcknowledged := in.Record.Timeline != 0 || in.unverified()
+	return in.isPrimary() && in.WAL == LacksWAL && mayBeAcknowledged && in.StandbyPromotable()
 }
 
 // mayNotTakeOver reports whether this standby would not take over even if the primary were gone.

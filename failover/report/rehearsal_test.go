@@ -26,8 +26,7 @@ func readyStandby() (nodetest.Node, *pb.VipState) {
 		Node: "a", Epoch: 1, Role: "primary", Timeline: 2, FlushLsn: 500, GateOpen: true,
 		Vips: []*pb.VipState{{Address: vip.Address}},
 	}, time.Now())
-	in := f.View().In
-	pg.Watermark.Note(&in)
+	pg.Verification.Done = true
 	return f, vip
 }
 

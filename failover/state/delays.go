@@ -14,9 +14,9 @@ type delays struct {
 	standbyLSN record.LSN
 }
 
-func (d *delays) note(in *decide.Input, now time.Time) {
-	if in.Peer.LSN != d.standbyLSN {
-		d.standbyLSN = in.Peer.LSN
+func (d *delays) note(in *decide.Input, standbyLSN record.LSN, now time.Time) {
+	if standbyLSN != d.standbyLSN {
+		d.standbyLSN = standbyLSN
 		d.since[decide.StandbyWAL] = time.Time{}
 	}
 	for i, late := range in.Delays() {

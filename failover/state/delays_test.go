@@ -5,16 +5,18 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
+	"kineshim/internal/record"
 )
 
 func TestDelays_CountOnlyWhileARunningStandbyStoresNothing(t *testing.T) {
+	var standbyLSN record.LSN
 	for name, c := range map[string]struct {
 		at   func(second int, p *decide.Peer)
 		want time.Duration
 	}{
 		"it stores nothing":     {func(int, *decide.Peer) {}, time.Minute},
 		"it keeps reconnecting": {func(s int, p *decide.Peer) { p.Streaming = s%5 < 4 }, time.Minute},
-		"it catches up":         {func(_ int, p *decide.Peer) { p.LSN++ }, time.Second},
+		"it catches up":         {func(int, *decide.Peer) { standbyLSN++ }, time.Second},
 		"it was down":           {func(s int, p *decide.Peer) { p.Refused = s > 0 && s < 57 }, 3 * time.Second},
 		"it was in recovery":    {func(s int, p *decide.Peer) { p.Streaming = s >= 57 }, 3 * time.Second},
 	} {
@@ -25,7 +27,7 @@ func TestDelays_CountOnlyWhileARunningStandbyStoresNothing(t *testing.T) {
 		now := time.Now()
 		for second := range 60 {
 			c.at(second, &in.Peer)
-			d.note(&in, now)
+			d.note(&in, standbyLSN, now)
 			now = now.Add(time.Second)
 			in.Delayed = d.input(now)
 		}

@@ -10,15 +10,17 @@ import (
 
 // Input returns everything that a decision may depend on.
 func (s *State) Input(env *Env) decide.Input {
-	return decide.Input{
+	in := decide.Input{
 		Self: s.Self, Other: s.Other, Witness: s.Witness, Founder: s.Founder, Timing: s.Timing,
 		Record: env.Record, Confirmed: env.Confirmed, Pairing: env.Pairing,
 		Raft:    s.Leadership.input(&env.Raft, &s.Setup, env.Now),
 		Local:   s.localInput(env),
-		Peer:    s.Peer.input(env.Now, s.Started, s.Leadership.Since, s.Postgres.UpSince),
+		Peer:    s.Peer.input(env.Now, s.Started, s.Leadership.Since),
 		Request: s.Requests.input(env.Now),
 		Delayed: s.delays.input(env.Now),
 	}
+	s.addWALComparison(&in)
+	return in
 }
 
 func (s *State) localInput(env *Env) decide.Local {
@@ -65,7 +67,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		in.UpstreamUnclear = in.UpstreamUnclear || pg.Obs.PeerMoved
 		in.Streaming, in.SettingsTooSmall = standby.UnstreamedSince.IsZero(), standby.Replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = Since(now, standby.UnstreamedSince), standby.WALRemoved
-		in.Unverified = !pg.Watermark.Reached(in.LSN)
+		in.Unverified = !pg.Verification.Done
 	case decide.Primary:
 		if primary.Timeline != 0 {
 			in.Timeline = primary.Timeline

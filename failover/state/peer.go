@@ -104,6 +104,9 @@ func (p *Peer) heardSince(t time.Time) bool {
 	return !t.IsZero() && (p.AskedAt.After(t) || p.PushedAt.Sub(t) > maxInTransit)
 }
 
+// lsn returns the end of the WAL in the last message. On a standby it may be in the middle of a record.
+func (p *Peer) lsn() record.LSN { return record.LSN(p.Last.GetFlushLsn()) }
+
 // dateLSN updates lsnAt for a message that is about to replace Last. Only a response proves a time,
 // since a pushed message may have been delayed. What it proves also holds for a greater position.
 func (p *Peer) dateLSN(m *pb.NodeState, asked time.Time) {
@@ -115,7 +118,7 @@ func (p *Peer) dateLSN(m *pb.NodeState, asked time.Time) {
 	}
 }
 
-func (p *Peer) input(now, started, leaderSince, postgresSince time.Time) decide.Peer {
+func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 	m := p.Last
 	if m == nil {
 		return decide.Peer{Age: decide.Never, Silent: now.Sub(started), Refused: p.Refused}
@@ -124,8 +127,7 @@ func (p *Peer) input(now, started, leaderSince, postgresSince time.Time) decide.
 		Age: now.Sub(p.At), Silent: now.Sub(p.At), HeardFor: p.At.Sub(p.heardFrom), Refused: p.Refused,
 		SinceLeader: p.heardSince(leaderSince), NotReadyFor: Since(now, p.notReadySince),
 		Role: decide.Role(m.Role), Epoch: m.Epoch, Timeline: m.Timeline, SystemID: m.SystemId,
-		LSN: record.LSN(m.FlushLsn), ReplayLSN: record.LSN(m.ReplayLsn), Replay: m.ReplayTrouble,
-		LSNOutdated:  !p.lsnAt.After(postgresSince),
+		Replay:       m.ReplayTrouble,
 		DataComplete: m.DataComplete, Streaming: m.Streaming, CannotStart: m.StartFailed || m.Void != "",
 		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving,
 		Unready: Reasons(m.TakeoverProblems), VIPsDown: p.vips.down,

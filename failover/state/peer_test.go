@@ -70,7 +70,7 @@ func TestPeer_NotReadySinceFirstReport(t *testing.T) {
 	}
 }
 
-func TestPeer_LSNOutdated(t *testing.T) {
+func TestPeer_PositionPending(t *testing.T) {
 	type message struct {
 		pushed bool
 		lsn    uint64
@@ -98,7 +98,7 @@ func TestPeer_LSNOutdated(t *testing.T) {
 			}
 			f.receive(&pb.NodeState{Node: "b", Role: "standby", FlushLsn: m.lsn, FlushLsnAgeMs: m.ageMs}, asked)
 		}
-		if got := f.input().Peer.LSNOutdated; got != c.outdated {
+		if got := f.input().Peer.PositionPending; got != c.outdated {
 			t.Errorf("%s: outdated is %v", name, got)
 		}
 	}

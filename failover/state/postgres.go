@@ -37,8 +37,7 @@ type Postgres struct {
 	// and promotion.
 	Obs             postgres.Observation
 	ObsBegan, ObsAt time.Time
-	// Watermark shows whether a restart has cost WAL.
-	Watermark decide.Watermark
+	Verification    Verification
 	// ReplicaEpoch is the epoch in which this process began its in-memory replica; 0: it has none.
 	ReplicaEpoch uint64
 
@@ -103,7 +102,7 @@ func (s *State) PostgresStarted(now time.Time) {
 	pg := &s.Postgres
 	pg.Up, pg.Stopping, pg.DownSince, pg.UpSince = true, false, time.Time{}, now
 	pg.StatisticsAt, pg.CollationsDue = time.Time{}, time.Time{}
-	pg.Table = Table{}
+	pg.Table, pg.Verification = Table{}, Verification{}
 	s.Scrubs.ScrubBy(now.Add(scrubAfterStart))
 	pg.forgetFailedStarts()
 	pg.forgetObservation()

@@ -97,11 +97,11 @@ type Changes struct {
 
 // Decide replaces Plan, and advances everything that depends on it.
 func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
-	s.Postgres.Watermark.Note(in)
+	s.verifyWAL(in)
 	plan := decide.Decide(in)
 	c.Relief = plan.Relief != s.Plan.Relief
 	s.Plan, s.NotArmed = plan, decide.NotArmed(in)
-	s.delays.note(in, now)
+	s.delays.note(in, s.Peer.lsn(), now)
 	s.Primary.notePlan(&plan, in)
 	s.Failovers.countRecorded(in.Record, s.Self)
 
@@ -120,8 +120,10 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 // Calm reports whether the cluster is armed and there is nothing to do, so that polling can slow
 // down.
 func (s *State) Calm(in *decide.Input) bool {
-	return len(s.NotArmed) == 0 && s.Plan.Nothing() && in.Request == decide.OperatorRequest{} &&
-		in.Peer.Age <= in.Timing.Silence
+	idle := s.Plan.Nothing() && in.Request == decide.OperatorRequest{}
+	// A calm node may stop sending requests, and only a response verifies its WAL.
+	armed := len(s.NotArmed) == 0 && !in.Local.Unverified
+	return idle && armed && in.Peer.Age <= in.Timing.Silence
 }
 
 // Since returns the time since t; 0 for the zero time, and more than 0 for any other.

@@ -346,10 +346,7 @@ func (w *world) primaryLosesWrites() {
 // shortenWALBehindHungStandby restarts a without a write that b's PostgreSQL received after it last
 // answered a query.
 func (w *world) shortenWALBehindHungStandby(hangs time.Duration) {
-	w.catch("b has not observed an acknowledged write", func() bool {
-		observed := w.b.process.agent.State().Postgres
-		return observed.Received() < w.b.pg.dir.lsn(w.wal[w.check.floor].depth)
-	})
+	w.awaitUnobservedWrite(w.b)
 	w.b.suffer("freeze-postgres", hangs)
 	off(w.a)
 	w.a.damage(shortenWAL)

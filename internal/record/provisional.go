@@ -101,7 +101,32 @@ func (r *Record) TimelinesToSkip() uint32 {
 	if r.Timeline != 0 {
 		return 0
 	}
-	return fallbackAfter(r.History[:max(0, r.forceAt())]).timelines
+
+	// A fallback that restarts before its promotion begins further epochs.
+	for i, e := range slices.Backward(r.History) {
+		if e.Kind == Force {
+			return fallbackAfter(r.History[:i]).timelines
+		}
+		if e.Kind != Promote && !e.isAdministrative() {
+			break
+		}
+	}
+	return 0
+}
+
+// TakeoverPending reports whether this epoch has no timeline yet, and began with verified WAL while
+// both nodes had every acknowledged write.
+func (r *Record) TakeoverPending() bool {
+	if r.Timeline != 0 || r.UnverifiedSincePairing() {
+		return false
+	}
+
+	for _, e := range slices.Backward(r.History) {
+		if e.Kind != Promote && !e.isAdministrative() {
+			return e.Kind == Pair || e.Notes().Fallback || r.Provisional()
+		}
+	}
+	return false
 }
 
 // FallbackTooLate reports whether this epoch began with a fallback that was committed after the

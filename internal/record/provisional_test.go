@@ -38,6 +38,7 @@ func TestProvisional_DerivedFromTheHistory(t *testing.T) {
 		"fallback":                     {[]Command{pair, provisional, fallback}, state{skip: 1}},
 		"fallback after two attempts":  {[]Command{pair, provisional, provisional, fallback, pause}, state{skip: 2}},
 		"operator forces the fallback": {[]Command{pair, provisional, force}, state{skip: 1}},
+		"the fallback restarts":        {[]Command{pair, provisional, fallback, takeover}, state{skip: 1}},
 		"fallback too late":            {[]Command{pair, provisional, timeline, fallback}, state{late: true}},
 		"unverified":                   {[]Command{pair, unverified, timeline, restart}, state{unverified: true}},
 		"paired again": {[]Command{pair, unverified, timeline,

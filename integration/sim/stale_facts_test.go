@@ -1,0 +1,152 @@
+package sim
+
+import "time"
+
+// In these scenarios, a node must not act on what it knew before a restart.
+var staleFactScenarios = []scenario{
+	{"the primary's PostgreSQL alone loses WAL while the standby hangs", func(w *world) {
+		w.awaitUnobservedWrite(w.a, w.b)
+		w.b.suffer("freeze-postgres", 10*second)
+		w.a.crashWithShortWAL()
+
+		w.sleep(second)
+		w.b.takesOver(20 * second)
+		w.requireNoLoss()
+	}},
+	{"the standby's PostgreSQL alone loses WAL while the primary loses power", func(w *world) {
+		w.awaitUnobservedWrite(w.b)
+		w.b.crashWithShortWAL()
+		w.a.suffer("power", 10*second)
+
+		w.a.takesOver(20 * second)
+		w.requireNoLoss()
+	}},
+	{"a standby with shortened WAL streams from a primary whose observations hang", func(w *world) {
+		w.a.suffer("hung-monitor", forever)
+		w.sleep(second)
+		w.locked(func() { w.catchUpTakes = 10 * second })
+		w.b.crashWithShortWAL()
+
+		w.sleep(30 * second)
+		w.requireNoLoss()
+	}},
+	{"a standby with shortened WAL doesn't replace a locked-out primary", func(w *world) {
+		openPort := w.lockOutPrimaryWithMoreWAL()
+		openPort()
+		w.a.takesOver(20 * second)
+		w.requireNoLoss()
+	}},
+	{"an operator stops a locked-out primary that has more WAL", func(w *world) {
+		w.lockOutPrimaryWithMoreWAL()
+		w.a.stop(forever)
+		w.b.takesOver(time.Minute)
+	}},
+	{"a standby loses WAL between its takeover and its promotion", func(w *world) {
+		off(w.a)
+		w.catch("b's takeover is committed", func() bool { return w.primary() == w.b })
+		w.b.crashWithShortWAL()
+		w.staysUnavailable(w.timing.RestartWait / 2)
+
+		on(w.a)
+		w.a.takesOver(20 * second)
+		w.requireNoLoss()
+	}},
+	{"a standby loses power and WAL between its takeover and its promotion", func(w *world) {
+		off(w.a)
+		w.catch("b's takeover is committed", func() bool { return w.primary() == w.b })
+		w.b.suffer("short-wal", second)
+		w.b.takesOver(2 * w.timing.RestartWait)
+
+		on(w.a)
+		w.a.savesLostWrites()
+	}},
+
+	// The common cases must not pay for those.
+	{"a verified standby takes over from a locked-out primary that has more WAL", func(w *world) {
+		w.b.change(func() { w.b.pg.nextRecord = w.now() + 10*second })
+		w.await("a has more WAL", second, func() bool { return w.a.pg.depth() > w.b.pg.depth() })
+		w.a.blockInbound()
+
+		w.b.takesOver(10 * second)
+		w.requireNoLoss()
+	}},
+	{"a solo primary resumes without a majority or a comparison", func(w *world) {
+		w.loseStandby()
+		off(w.w)
+		epoch := w.record().Epoch
+		w.a.killPostgres()
+
+		w.sleep(10 * ms)
+		w.a.takesOver(2 * second)
+		w.require(w.record().Epoch == epoch, "a has begun another epoch")
+	}},
+	{"a standby whose PostgreSQL has restarted is verified again", func(w *world) {
+		w.b.killPostgres()
+		w.sleep(3 * second)
+		w.await("armed", 10*second, w.armed)
+
+		off(w.a)
+		w.b.takesOver(2 * second)
+		w.requireNoLoss()
+	}},
+	{"an ordinary failover ends in a rewind without lost writes", func(w *world) {
+		heal := w.a.isolate()
+		w.b.takesOver(5 * second)
+		heal()
+
+		w.await("a is rewound", 20*second, w.a.wants("rebuild-by-rewind"))
+		w.b.rearms()
+		w.requireNoLoss()
+	}},
+}
+
+// awaitUnobservedWrite waits until no agent of the machines has seen the newest acknowledged write.
+func (w *world) awaitUnobservedWrite(machines ...*machine) {
+	w.catch("an acknowledged write is not observed yet", func() bool {
+		for _, m := range machines {
+			acknowledged := m.pg.dir.lsn(w.wal[w.check.floor].depth)
+			if m.process.agent.View().In.Local.LSN >= acknowledged {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func (m *machine) crashWithShortWAL() {
+	m.killPostgres()
+	m.damage(shortenWAL)
+}
+
+// lockOutPrimaryWithMoreWAL leaves the cluster unavailable, with advice on b.
+func (w *world) lockOutPrimaryWithMoreWAL() (openPort func()) {
+	w.blackout()
+	w.b.damage(shortenWAL)
+	openPort = w.a.blockInbound()
+	on(w.b, w.w)
+	w.await("b leads", 20*second, w.b.leads)
+
+	on(w.a)
+	w.staysUnavailable(4 * w.timing.RestartWait)
+	w.b.shows("open that port, or stop kineshim on a")
+	return openPort
+}
+
+// requireNoLoss requires that no write was lost, and that nothing says otherwise.
+func (w *world) requireNoLoss() {
+	w.require(w.check.losses == 0, "writes were lost")
+	for _, e := range w.record().History {
+		w.require(!e.Notes().Unverified, "revisions have jumped in epoch %d", e.Epoch)
+	}
+	for _, m := range w.machines[:2] {
+		w.require(m.process == nil || len(m.process.agent.LostWrites.Sets()) == 0, "%s reports lost writes", m.name)
+	}
+}
+
+// savesLostWrites requires that the primary loses a write, and that the machine saves it.
+func (m *machine) savesLostWrites() {
+	m.w.await("the primary loses a write", time.Minute, func() bool { return m.w.check.unsaved != 0 })
+	m.w.await(m.name+" saves it", 2*time.Minute, func() bool { return m.w.check.unsaved == 0 })
+	m.w.sleep(second)
+	m.w.require(len(m.process.agent.LostWrites.Sets()) > 0, "%s reports no lost writes", m.name)
+}
