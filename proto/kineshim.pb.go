@@ -1177,10 +1177,12 @@ type BeginRebuildRequest struct {
 	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Instance string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	Nonce    string                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// These are false before 0.5.0.
-	Damaged           bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
-	KnowsSourceDamage bool `protobuf:"varint,6,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
-	LostWrites        bool `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`                        // its data has committed writes that the primary lacks
+	// These are false or 0 before 0.5.0.
+	Damaged           bool   `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
+	KnowsSourceDamage bool   `protobuf:"varint,6,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
+	LostWrites        bool   `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`                        // its data has committed writes that the primary lacks
+	HasData           bool   `protobuf:"varint,8,opt,name=has_data,json=hasData,proto3" json:"has_data,omitempty"`                                 // its data directory is complete, whatever an overtaken state says
+	Timeline          uint32 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`                                              // the primary's timeline at the check for lost writes
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1262,6 +1264,20 @@ func (x *BeginRebuildRequest) GetLostWrites() bool {
 		return x.LostWrites
 	}
 	return false
+}
+
+func (x *BeginRebuildRequest) GetHasData() bool {
+	if x != nil {
+		return x.HasData
+	}
+	return false
+}
+
+func (x *BeginRebuildRequest) GetTimeline() uint32 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
 }
 
 type BeginRebuildResponse struct {
@@ -5336,7 +5352,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\tconflicts\x18\t \x01(\x04R\tconflicts\x12\x1c\n" +
 	"\ttakeovers\x18\n" +
 	" \x01(\x04R\ttakeovers\x12#\n" +
-	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\xdc\x01\n" +
+	"\rhook_failures\x18\v \x01(\x04R\fhookFailures\"\x93\x02\n" +
 	"\x13BeginRebuildRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
@@ -5345,7 +5361,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\adamaged\x18\x05 \x01(\bR\adamaged\x12.\n" +
 	"\x13knows_source_damage\x18\x06 \x01(\bR\x11knowsSourceDamage\x12\x1f\n" +
 	"\vlost_writes\x18\a \x01(\bR\n" +
-	"lostWrites\"H\n" +
+	"lostWrites\x12\x19\n" +
+	"\bhas_data\x18\b \x01(\bR\ahasData\x12\x1a\n" +
+	"\btimeline\x18\t \x01(\rR\btimeline\"H\n" +
 	"\x14BeginRebuildResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\bR\agranted\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x82\x01\n" +

@@ -6,16 +6,28 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
+	"kineshim/failover/decide"
 	"kineshim/failover/lostwrites"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	pb "kineshim/proto"
 )
 
-// checkTail saves the committed changes that this standby has and the primary lacks, before a
+// saveLostWrites saves the committed changes that this standby has and the primary lacks, before a
 // rewind or a clone destroys them. decide/restart.go explains how there can be any.
-func checkTail(ctx context.Context, n *datanode.Node) error {
-	rec, _ := n.Store.Record()
+//
+// It must use no earlier result or position. Otherwise: node2 passes the check and rejoins, or its
+// observations hang. It receives more writes, the solo primary restarts without them, and node2 is rewound.
+func saveLostWrites(ctx context.Context, n *datanode.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
+	defer cancel()
+
+	needed, err := needsCheck(ctx, n)
+	if err != nil || !needed {
+		return err
+	}
+
+	showProgress(n)(postgres.Progress{Step: "checking for lost writes"})
 	id, list, err := findLostWrites(ctx, n)
 	if err != nil {
 		return err
@@ -23,19 +35,40 @@ func checkTail(ctx context.Context, n *datanode.Node) error {
 	if err := n.LostWrites.Save(id, list); err != nil {
 		return err
 	}
-	if set := n.LostWrites.Set(id); set != nil {
-		n.Engine.DropReplica()
+
+	var previousID string
+	n.Update(func(s *state.State, _ time.Time) { previousID, s.Rebuild.TailID = s.Rebuild.TailID, id })
+	set := n.LostWrites.Set(id)
+	if set == nil {
+		return nil
+	}
+
+	n.Engine.DropReplica()
+	if id != previousID {
 		n.Log.Error("this node has committed writes that the primary lacks; run shimctl lost-writes list here",
 			"id", id, "changes", set.Changes, "incomplete", set.Incomplete)
 	}
-	n.Update(func(s *state.State, _ time.Time) { s.Standby.TailCheckedEpoch, s.Standby.TailID = rec.Epoch, id })
-	n.Push.Send()
 	return nil
+}
+
+// needsCheck reports whether the data may hold lost writes at this moment.
+func needsCheck(ctx context.Context, n *datanode.Node) (bool, error) {
+	if in := &n.View().In; in.Local.Role == decide.Standby && !in.OnPrimarysTimeline() {
+		if err := n.ObservePostgres(ctx); err != nil {
+			return false, err
+		}
+	}
+
+	in := &n.View().In
+	if in.MustStartToListWrites() { // PostgreSQL has exited since the decision
+		return false, state.ErrNotNow
+	}
+	return in.MayHoldLostWrites(), nil
 }
 
 // findLostWrites returns the name of this node's set of lost writes, and what lists them.
 func findLostWrites(ctx context.Context, n *datanode.Node) (id string, list lostwrites.Lister, err error) {
-	if pg := n.State().Postgres; !pg.Up {
+	if pg := n.State().Postgres; pg.FailedStarts > 0 {
 		id = fmt.Sprintf("%d-%X-unread", pg.Data.Timeline, uint64(pg.Data.MinRecovery))
 		return id, func(func(*pb.LostChange) error) (string, error) {
 			return "PostgreSQL doesn't start here, so it is unknown whether there are any changes", nil

@@ -25,15 +25,14 @@ type action struct {
 }
 
 var table = map[decide.Action]action{
-	decide.InitDB:    {do: initDB},
-	decide.Start:     {do: start},
-	decide.Stop:      {do: stop},
-	decide.Freeze:    {do: freeze, timeout: 10 * time.Second},
-	decide.Follow:    {do: follow, timeout: 10 * time.Second},
-	decide.Rewind:    {do: rebuildBy(rewind)},
-	decide.Clone:     {do: rebuildBy(clone)},
-	decide.CheckTail: {do: checkTail, timeout: engineTimeout},
-	decide.Adopt:     {do: adopt},
+	decide.InitDB: {do: initDB},
+	decide.Start:  {do: start},
+	decide.Stop:   {do: stop},
+	decide.Freeze: {do: freeze, timeout: 10 * time.Second},
+	decide.Follow: {do: follow, timeout: 10 * time.Second},
+	decide.Rewind: {do: rebuildBy(rewind)},
+	decide.Clone:  {do: rebuildBy(clone)},
+	decide.Adopt:  {do: adopt},
 
 	decide.Promote:     {do: promote, timeout: time.Minute, setup: true},
 	decide.OpenSession: {do: openSession, timeout: 30 * time.Second, setup: true},

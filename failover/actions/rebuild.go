@@ -13,32 +13,48 @@ import (
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
+	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
 
-// rebuildBy returns an action that replaces the local data by a rewind or a clone, once the primary
-// has permitted it. decide/rejoin.go has the reasons.
+// rebuildBy returns an action that replaces the local data by a rewind or a clone. decide/rejoin.go has
+// the reasons.
 func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context.Context, *datanode.Node) error {
 	return func(ctx context.Context, n *datanode.Node) error {
-		if n.State().Requests.UpgradeTo != 0 { // the upgrade may make this node the primary at any moment
-			return state.ErrNotNow
-		}
-		if err := stillUnusable(ctx, n); err != nil {
-			return err
-		}
 		nonce := rand.Text()
-		// Whatever the response was, the primary need not wait for this attempt any longer.
-		defer func() {
-			n.Update(func(s *state.State, _ time.Time) { s.Standby.Rebuilt, s.Postgres.Progress = nonce, postgres.Progress{} })
+		err := prepareRebuild(ctx, n, nonce)
+		if err == nil {
 			n.Push.Send()
-		}()
-		if err := askToRebuild(ctx, n, nonce); err != nil {
-			return err
+			err = replace(ctx, n)
+			err = errors.Join(err, n.Inspect(context.WithoutCancel(ctx)))
 		}
+
+		// Whatever the result is, the primary need not wait for this attempt any longer.
+		n.Update(func(s *state.State, now time.Time) {
+			s.Rebuild.Nonce, s.Postgres.Progress = nonce, postgres.Progress{}
+			if ctx.Err() == nil && !errors.Is(err, state.ErrNotNow) {
+				s.Rebuild.Attempts.Note(err, now)
+			}
+		})
 		n.Push.Send()
-		err := replace(ctx, n)
-		return errors.Join(err, n.Inspect(context.WithoutCancel(ctx)))
+		return err
 	}
+}
+
+// prepareRebuild returns nil once the lost writes are saved, and the primary has permitted the rebuild.
+func prepareRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
+	if n.State().Requests.UpgradeTo != 0 { // the upgrade may make this node the primary at any moment
+		return state.ErrNotNow
+	}
+	if err := stillUnusable(ctx, n); err != nil {
+		return err
+	}
+
+	checkedAgainst, _ := n.Store.Record()
+	if err := saveLostWrites(ctx, n); err != nil {
+		return fmt.Errorf("check for lost writes: %w", err)
+	}
+	return askToRebuild(ctx, n, checkedAgainst, nonce)
 }
 
 // stillUnusable returns ErrNotNow if data that were missing or incomplete have become usable: their
@@ -57,16 +73,17 @@ func stillUnusable(ctx context.Context, n *datanode.Node) error {
 	return nil
 }
 
-// askToRebuild returns nil if this node may destroy its data.
-func askToRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
+// askToRebuild returns nil if this node may destroy its data, and the primary still has the epoch and the
+// timeline of the given record.
+func askToRebuild(ctx context.Context, n *datanode.Node, rec *record.Record, nonce string) error {
 	ctx, cancel := context.WithTimeout(ctx, datanode.PeerTimeout)
 	defer cancel()
-	rec, _ := n.Store.Record()
+
 	s := n.State()
 	r, err := n.Peer.BeginRebuild(ctx, &pb.BeginRebuildRequest{
-		Node: n.Self, Epoch: rec.Epoch, Instance: n.Instance, Nonce: nonce,
+		Node: n.Self, Epoch: rec.Epoch, Timeline: rec.Timeline, Instance: n.Instance, Nonce: nonce,
 		Damaged: len(s.Postgres.Data.Damage) > 0, KnowsSourceDamage: s.Peer.Last.GetDataDamaged(),
-		LostWrites: n.LostWrites.Set(s.Standby.TailID) != nil,
+		HasData: s.Postgres.Data.Complete, LostWrites: n.LostWrites.Set(s.Rebuild.TailID) != nil,
 	})
 	if err != nil {
 		return fmt.Errorf("request the primary's permission: %w", err)
@@ -74,7 +91,8 @@ func askToRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
 	if !r.Granted {
 		return fmt.Errorf("the primary refused the rebuild: %s", r.Reason)
 	}
-	if now, _ := n.Store.Record(); now.Epoch != rec.Epoch || now.Promotable(n.Self) {
+
+	if now, _ := n.Store.Record(); now.Epoch != rec.Epoch || now.Timeline != rec.Timeline || now.Promotable(n.Self) {
 		return state.ErrNotNow
 	}
 	return nil
@@ -82,17 +100,20 @@ func askToRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
 
 // rewind takes the data back to where the primary's history left them.
 func rewind(ctx context.Context, n *datanode.Node) error {
-	if s := n.State(); s.MayOutdoPeer() { // learned since the decision
+	if v := n.View(); v.MayOutdoPeer() || v.KeepData { // learned since the decision: it needs a clone
 		return state.ErrNotNow
 	}
-	n.Transact(func(v *datanode.View) { v.Standby.RewoundEpoch = v.Record.Epoch })
+	n.Transact(func(v *datanode.View) { v.Rebuild.RewoundEpoch = v.Record.Epoch })
 	if err := Halt(ctx, n); err != nil {
 		return err
 	}
 	err := n.Postgres.Rewind(ctx, showProgress(n))
+	if err == nil {
+		n.Update(func(s *state.State, _ time.Time) { s.Rebuild.TailID = "" })
+	}
 	for _, notTried := range []error{postgres.ErrPrograms, postgres.ErrNoResources, postgres.ErrNoPeer} {
 		if errors.Is(err, notTried) {
-			n.Update(func(s *state.State, _ time.Time) { s.Standby.RewoundEpoch = 0 })
+			n.Update(func(s *state.State, _ time.Time) { s.Rebuild.RewoundEpoch = 0 })
 		}
 	}
 	return err
@@ -104,7 +125,7 @@ func clone(ctx context.Context, n *datanode.Node) error {
 		return err
 	}
 	v := n.View()
-	keepAt := n.LostWrites.Set(v.Standby.TailID).GetDataDirectory()
+	keepAt := n.LostWrites.Set(v.Rebuild.TailID).GetDataDirectory()
 	if keepAt == "" && v.MayOutdoPeer() {
 		keepAt = n.Postgres.NextSetAside()
 	}

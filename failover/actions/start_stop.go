@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/timers"
 )
 
 const (
@@ -19,6 +20,8 @@ const (
 	// no longer exists. A start that works reports something new with each WAL file, but syncing a
 	// large disk may take minutes without a report.
 	startStall = 10 * time.Minute
+	// observeRetry is the pause between attempts at the first observation.
+	observeRetry = 100 * time.Millisecond
 	// StopTimeout limits a shutdown of PostgreSQL.
 	StopTimeout = 20 * time.Second
 )
@@ -35,23 +38,57 @@ func initDB(ctx context.Context, n *datanode.Node) error {
 }
 
 // start starts PostgreSQL as a standby without an upstream.
+//
+// A start has succeeded only once PostgreSQL has reported its WAL position. So no rule meets a standby
+// without one, and a server that runs but fails our queries is handled like one that doesn't start.
 func start(ctx context.Context, n *datanode.Node) error {
 	defer showProgress(n)(postgres.Progress{})
-	if err := startAndReplay(ctx, n); err != nil {
+	failed := func(err error) error {
 		n.Update(func(s *state.State, _ time.Time) { s.Postgres.StartFailed(err) })
 		return errors.Join(err, n.Inspect(context.WithoutCancel(ctx)))
 	}
-	// Before any rule relies on the timeline and the LSN.
-	if err := datanode.WithTimeout(ctx, startStall, n.Inspect); err != nil {
-		return errors.Join(err, n.Postgres.StopImmediate(ctx))
+
+	if err := startAndReplay(ctx, n); err != nil {
+		return failed(err)
 	}
+	if err := datanode.WithTimeout(ctx, startStall, n.Inspect); err != nil {
+		return errors.Join(err, abortStart(ctx, n))
+	}
+
+	began := n.Now()
+	obs, err := firstObservation(ctx, n)
+	if err != nil {
+		return failed(errors.Join(err, abortStart(ctx, n)))
+	}
+
 	exited := n.Postgres.Exited()
-	n.Update((*state.State).PostgresStarted)
+	n.Update(func(s *state.State, now time.Time) {
+		s.PostgresStarted(now)
+		s.Observed(obs, began, now)
+	})
 	n.OnClosed(exited, func() { noteExit(n) })
-	n.ObservePostgres(ctx)
 	n.Check.Send()
 	n.Push.Send()
 	return nil
+}
+
+// firstObservation retries the errors that may pass, such as a timeout on a busy machine.
+func firstObservation(ctx context.Context, n *datanode.Node) (postgres.Observation, error) {
+	ctx, cancel := context.WithTimeout(ctx, decide.UnresponsiveLimit)
+	defer cancel()
+
+	for {
+		obs, err := n.Postgres.Observe(ctx)
+		final := err == nil || damage.IsRefusal(err) || errors.Is(err, postgres.ErrNotRunning)
+		if final || !timers.Sleep(ctx, observeRetry) {
+			return obs, err
+		}
+	}
+}
+
+// abortStart stops a PostgreSQL whose start has failed or was canceled.
+func abortStart(ctx context.Context, n *datanode.Node) error {
+	return datanode.WithTimeout(context.WithoutCancel(ctx), StopTimeout, n.Postgres.StopImmediate)
 }
 
 // startAndReplay returns when PostgreSQL has replayed its own WAL, or has stopped making progress.
@@ -79,7 +116,7 @@ func startAndReplay(ctx context.Context, n *datanode.Node) error {
 	}
 	if err == nil {
 		if err = pg.AwaitReplay(ctx, progress); err != nil {
-			err = errors.Join(err, datanode.WithTimeout(context.WithoutCancel(ctx), StopTimeout, pg.StopImmediate))
+			err = errors.Join(err, abortStart(ctx, n))
 		}
 	}
 	if err != nil {

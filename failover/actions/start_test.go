@@ -94,7 +94,7 @@ func TestRewind_IsRetriedIfPeerIsUnreachable(t *testing.T) {
 	if err := rewind(t.Context(), f.Node); err == nil {
 		t.Fatal("the rewind succeeded without a peer")
 	}
-	if f.S.Standby.RewoundEpoch != 0 {
+	if f.S.Rebuild.RewoundEpoch != 0 {
 		t.Error("the next attempt would be a clone")
 	}
 }

@@ -33,14 +33,11 @@ func freeze(ctx context.Context, n *datanode.Node) error {
 	if err != nil {
 		return err
 	}
-	var observed bool
+
 	n.Update(func(s *state.State, now time.Time) {
 		s.UpstreamChanged(state.Frozen, now)
-		s.Postgres.Obs.ReceiveLSN, observed = max(s.Postgres.Obs.ReceiveLSN, at), !s.Postgres.ObsAt.IsZero()
+		s.Postgres.Obs.ReceiveLSN = max(s.Postgres.Obs.ReceiveLSN, at)
 	})
-	if !observed {
-		n.ObservePostgres(ctx)
-	}
 	return nil
 }
 

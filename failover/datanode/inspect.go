@@ -12,25 +12,24 @@ import (
 // observeTimeout limits a query that a frozen PostgreSQL doesn't answer.
 const observeTimeout = 2 * time.Second
 
-// ObservePostgres queries the running PostgreSQL once.
-func (n *Node) ObservePostgres(ctx context.Context) {
+// ObservePostgres queries the running PostgreSQL once. It returns nil if the state has taken the result.
+func (n *Node) ObservePostgres(ctx context.Context) error {
 	began, life := n.Now(), n.State().Postgres.Life
 	query, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	obs, err := n.Postgres.Observe(query)
-	if err != nil && ctx.Err() == nil {
-		n.Log.Debug("observe PostgreSQL", "error", err)
-		n.NoteRefusal(err)
-	}
+	n.NoteRefusal(err)
 	n.Update(func(s *state.State, now time.Time) {
 		switch {
 		case !s.Postgres.Up || s.Postgres.Life != life: // the observation is out of date
+			err = state.ErrNotNow
 		case err != nil:
-			s.ObservationFailed(began, now)
+			s.ObservationFailed(err, began)
 		default:
 			s.Observed(obs, began, now)
 		}
 	})
+	return err
 }
 
 // Inspect reads the data directory. After an error it can't be read at the moment, and what was

@@ -134,7 +134,7 @@ func (n *Node) readEnv(now time.Time) state.Env {
 	env.Record, _ = n.Store.Record()
 	env.Confirmed = n.Gate.Confirmed.Load()
 	env.SessionAlive, env.Solo = n.sentinel != nil && n.sentinel.Alive(), n.Postgres.SoloConnected()
-	env.KeepData = n.LostWrites.Set(n.state.Standby.TailID).GetDataDirectory() != ""
+	env.KeepData = n.LostWrites.Set(n.state.Rebuild.TailID).GetDataDirectory() != ""
 	select {
 	case <-n.Engine.EngineFailed(): // nil, and so never ready, without an engine
 		env.EngineFailed = true

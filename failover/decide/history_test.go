@@ -82,7 +82,6 @@ func TestRejoin_FollowRewindOrClone(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			in := with(longHistory(), c.set)
-			in.Local.TailChecked = true // restart_test.go has the step before
 			if got := in.cloneNeeded(); (got == "") != (c.clone == "") || !strings.Contains(got, c.clone) {
 				t.Errorf("cloneNeeded = %q, want %q", got, c.clone)
 			}

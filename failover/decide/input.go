@@ -169,15 +169,16 @@ type Local struct {
 	// DownFor is how long PostgreSQL has been down. WritesFailingFor is how long write probes have
 	// failed.
 	DownFor, WritesFailingFor time.Duration
+	// UnresponsiveFor is how long each observation of PostgreSQL has failed or timed out.
+	UnresponsiveFor time.Duration
 	// SetupFailingFor is how long the steps from the promotion to a running engine have failed.
 	SetupFailingFor time.Duration
 	// StartFailures counts consecutive failed starts that the data may have caused. StartFailed: the
 	// last start failed, for whatever reason.
 	StartFailures int
 	StartFailed   bool
-	// TailChecked: in this epoch, the WAL that only this node has was checked for lost writes, and
-	// any were saved. KeepData: the data directory itself must be kept for that.
-	TailChecked, KeepData bool
+	// KeepData is true if the data directory must be kept, because its lost writes could not all be listed.
+	KeepData bool
 	// VIPsDown counts the virtual addresses that this node has been unable to hold for some seconds.
 	VIPsDown int
 	// WALMissing: the last start failed because WAL that recovery needs is missing.
@@ -307,6 +308,9 @@ const (
 	// hungAfter is when a hung PostgreSQL is killed and restarted because no other node can take
 	// over.
 	hungAfter = 15 * time.Second
+	// UnresponsiveLimit is how long a PostgreSQL in recovery may leave all observations unanswered. It
+	// allows for a stalled disk, because a restarted standby can't take over until it is verified again.
+	UnresponsiveLimit = 30 * time.Second
 	// deferStartFor is how long the start of PostgreSQL waits for the other node's promotion:
 	// several times what that takes.
 	deferStartFor = time.Second

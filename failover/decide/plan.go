@@ -18,8 +18,6 @@ const (
 	Promote Action = "promote"
 	Rewind  Action = "rewind"
 	Clone   Action = "clone"
-	// CheckTail saves the committed writes that only this node has, before it is rebuilt.
-	CheckTail Action = "check-tail"
 	// OpenSession opens the sentinel session on a primary.
 	OpenSession Action = "open-session"
 	// CommitEpoch commits the epoch's row, which is the barrier.
@@ -60,7 +58,7 @@ func Preempts(wanted, running Action) bool {
 		return wanted == ConnectSolo // commits are waiting
 	case ProveSync, CommitEpoch, OpenSession, StartEngine, Drain, StopWrites:
 		return wanted != None
-	case Clone, Rewind, CheckTail, Start, Promote, Freeze, Follow:
+	case Clone, Rewind, Start, Promote, Freeze, Follow:
 		return wanted == Stop
 	}
 	return false

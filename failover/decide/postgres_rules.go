@@ -46,23 +46,24 @@ var postgresRules = []rule{
 		why: because("this node initializes the cluster"),
 	},
 	{
-		name: "check-tail",
+		// It precedes the rebuilds, which need a current WAL position. If the restart doesn't help, the
+		// starts fail, and that leads to a clone.
+		name: "restart-unresponsive",
 		when: func(in *Input) bool {
-			return in.mayRebuild() && (in.Local.Role == Standby || in.Local.StartFailed) && in.mayHoldLostWrites() &&
-				(in.cloneNeeded() != "" || in.rewindNeeded() != "")
+			return in.Local.Role == Standby && in.Local.UnresponsiveFor > UnresponsiveLimit && !in.Request.Stopping
 		},
-		do:  do(CheckTail),
-		why: because("this node must be rebuilt, and may have acknowledged writes that the primary lacks"),
+		do:  do(Stop),
+		why: because("PostgreSQL is in recovery, and doesn't answer queries: restarting it"),
 	},
 	{
 		name: "rebuild-by-clone",
-		when: func(in *Input) bool { return in.mayRebuild() && !in.mayHoldLostWrites() && in.cloneNeeded() != "" },
+		when: func(in *Input) bool { return in.mayRebuild() && in.cloneNeeded() != "" },
 		do:   do(Clone),
 		why:  func(in *Input) string { return in.cloneNeeded() },
 	},
 	{
 		name: "rebuild-by-rewind",
-		when: func(in *Input) bool { return in.mayRebuild() && !in.mayHoldLostWrites() && in.rewindNeeded() != "" },
+		when: func(in *Input) bool { return in.mayRebuild() && in.rewindNeeded() != "" },
 		do:   do(Rewind),
 		why:  func(in *Input) string { return in.rewindNeeded() },
 	},

@@ -111,7 +111,7 @@ func randomInput(t *rapid.T) *Input {
 		DataComplete: often("whole"), Streaming: often("peer streaming"), GateOpen: yes("open"),
 		Relief: yes("relief"), Leaving: rapid.IntRange(0, 4).Draw(t, "leaving") == 0, NotReadyFor: age("not ready"),
 	}
-	in.Local.Unverified, in.Local.UpFor, in.Local.TailChecked = yes("unverified"), age("up"), yes("tail checked")
+	in.Local.Unverified, in.Local.UpFor, in.Local.UnresponsiveFor = yes("unverified"), age("up"), age("unresponsive")
 	in.Local.SetupFailingFor, in.Raft.LeadsFor, in.Raft.WitnessHearsOther = age("setup"), age("leads"), yes("hears")
 	in.Peer.PositionPending, in.Peer.HeardFor = yes("outdated"), age("heard for")
 	in.WAL = rapid.SampledFrom([]Comparison{WALUnknown, HasAllWAL, LacksWAL}).Draw(t, "WAL")
@@ -213,7 +213,7 @@ func TestDecide_SafeForRandomInputs(t *testing.T) {
 
 var actionsOf = map[string][]Action{
 	"postgres": {InitDB, Start, Stop, Freeze, Follow, Promote, Rewind, Clone, OpenSession, CommitEpoch,
-		StartEngine, Drain, StopWrites, Adopt, CheckTail},
+		StartEngine, Drain, StopWrites, Adopt},
 	"sync": {ConnectSolo, DisconnectSolo, ProveSync, EnsureSlot, DropStale},
 	"raft": {Propose, HandOver, Settle},
 }

@@ -11,21 +11,13 @@ import (
 // own databases, unless there is nothing usable here. The agent asks that primary once more before it
 // destroys anything.
 func (in *Input) mayRebuild() bool {
-	empty := in.Local.Role == Absent || in.Local.Role == Broken
-	return in.otherIsPrimary() && !in.Record.InSyncHas(in.Self) && in.PeerServes() && in.Peer.GateOpen &&
-		(empty || in.Peer.Disk.Damage <= scope.Applications) && !in.Request.Stopping
-}
+	excluded := in.otherIsPrimary() && !in.Record.InSyncHas(in.Self)
+	primaryServes := in.PeerServes() && in.Peer.GateOpen
 
-// mayHoldLostWrites reports whether the data here must be checked for acknowledged writes that the
-// primary lacks. A former primary's unreplicated WAL was normally never acknowledged, but it may
-// have been if its successor's WAL was unverified. A former standby's extra WAL was on the primary's
-// disk once. If PostgreSQL doesn't start, the check keeps the whole data directory.
-func (in *Input) mayHoldLostWrites() bool {
-	l := &in.Local
-	if l.Role != Standby && l.Role != Stopped || l.TailChecked || l.SystemID != in.Record.SystemID {
-		return false
-	}
-	return in.Record.UnverifiedSincePairing() || in.diverged() && l.MarkerTimeline != l.Timeline
+	empty := in.Local.Role == Absent || in.Local.Role == Broken
+	sourceIsFit := empty || in.Peer.Disk.Damage <= scope.Applications
+
+	return excluded && primaryServes && sourceIsFit && !in.MustStartToListWrites() && !in.Request.Stopping
 }
 
 // cloneNeeded returns why none of the local data are usable; "" if some are, or might be.

@@ -47,46 +47,16 @@ func waited(d time.Duration) func(*Input) { return func(in *Input) { in.Local.Up
 
 var restartCases = []ruleCase{
 	{
-		rule: "check-tail", name: "a former standby has WAL beyond the fork", in: oldPrimary, action: CheckTail,
-		why: "primary lacks",
-		set: func(in *Input) { in.Local.LSN, in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1001, 0, 0 },
+		rule: "restart-unresponsive", name: "a standby", in: pairedStandby, action: Stop, why: "doesn't answer",
+		set: func(in *Input) { in.Local.UnresponsiveFor = UnresponsiveLimit + 1 },
 		not: map[string]func(*Input){
-			"it wrote that WAL as the primary": func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1, 2 },
-			"it has been checked":              func(in *Input) { in.Local.TailChecked = true },
-			"the primary is unreachable":       otherUnreachable,
-		},
-	},
-	{
-		rule: "check-tail", name: "a former primary's successor was unverified", in: oldPrimary, action: CheckTail,
-		why: "primary lacks",
-		set: func(in *Input) {
-			c := promotionOf("b", 2)
-			c.Why = record.NoteUnverified
-			setRecord(in, after(pairedRecord(), c, timelineOf("b", 3, 1000)))
-			in.Local.LSN = 1001
-		},
-		not: map[string]func(*Input){
-			"the successor was verified": func(in *Input) { setRecord(in, failedOver()) },
-			"it can just follow":         func(in *Input) { in.Local.LSN = 1000 },
-			"PostgreSQL is down":         func(in *Input) { in.Local.Role = Stopped },
-		},
-	},
-	{
-		rule: "check-tail", name: "PostgreSQL doesn't start", in: oldPrimary, action: CheckTail, why: "primary lacks",
-		set: func(in *Input) {
-			c := promotionOf("b", 2)
-			c.Why = record.NoteUnverified
-			setRecord(in, after(pairedRecord(), c, timelineOf("b", 3, 1000)))
-			in.Local.Role, in.Local.StartFailed, in.Local.StartFailures = Stopped, true, startAttempts
-		},
-		not: map[string]func(*Input){
-			"the successor was verified": func(in *Input) { setRecord(in, failedOver()) },
-			"it may start yet":           func(in *Input) { in.Local.StartFailures = 1 },
+			"its disk may only have stalled": func(in *Input) { in.Local.UnresponsiveFor = UnresponsiveLimit },
+			"it is the primary":              func(in *Input) { in.Local.Role = Primary },
 		},
 	},
 	{
 		rule: "rebuild-by-clone", name: "the data directory must be kept", in: oldPrimary, action: Clone, why: "set aside",
-		set: func(in *Input) { in.Local.LSN, in.Local.TailChecked, in.Local.KeepData = 1001, true, true },
+		set: func(in *Input) { in.Local.LSN, in.Local.KeepData = 1001, true },
 		not: map[string]func(*Input){"all its writes were saved": func(in *Input) { in.Local.KeepData = false }},
 	},
 	{

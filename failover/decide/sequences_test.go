@@ -61,7 +61,7 @@ func TestRebuild_OnlyWhileExcludedByTheRecord(t *testing.T) {
 		"gone":        func(in *Input) { in.Local = Local{Role: Absent, DownFor: time.Minute} },
 		"half made":   func(in *Input) { in.Local = Local{Role: Broken, DownFor: time.Minute} },
 		"other data":  func(in *Input) { in.Local.SystemID = 8 },
-		"a tail":      func(in *Input) { in.Local.Timeline, in.Local.LSN, in.Local.TailChecked = 1, 200, true },
+		"a tail":      func(in *Input) { in.Local.Timeline, in.Local.LSN = 1, 200 },
 		"unstartable": func(in *Input) { in.Local.Role, in.Local.StartFailures = Stopped, 100 },
 		"unfollowing": func(in *Input) { in.Local.Streaming, in.Local.NotStreaming = false, time.Hour },
 		"foreign":     func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 1, 2 },

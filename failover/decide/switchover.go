@@ -43,6 +43,8 @@ func (in *Input) reliefBecause() string {
 		return in.notPromotableBecause()
 	case l.Role == Primary && l.WritesFailingFor > writesFailingAfter:
 		return "its PostgreSQL is not writable"
+	case l.Role == Primary && l.UnresponsiveFor > hungAfter:
+		return "its PostgreSQL does not answer queries"
 	case !l.Engine && max(l.SetupFailingFor, l.CheckFailingFor) > writesFailingAfter:
 		return WhyDatabase + "failing to load"
 	}

@@ -17,6 +17,8 @@ const (
 	// observeEvery is how often PostgreSQL is observed, and observeCalm while the node is calm. It
 	// limits how late a stalled standby is noticed.
 	observeEvery, observeCalm = 100 * time.Millisecond, 300 * time.Millisecond
+	// observeWarnAfter is longer than a shutdown of PostgreSQL, during which it refuses sessions.
+	observeWarnAfter = 12 * time.Second
 	// probeEvery is how often a new connection and a local commit are tried, and probeCalm while the
 	// node is calm: they cost more than all observations.
 	probeEvery, probeCalm, probeTimeout = time.Second, 3 * time.Second, 2 * time.Second
@@ -63,13 +65,23 @@ func watchPostgres(ctx context.Context, n *datanode.Node) {
 		case <-n.Observe:
 		}
 		if n.State().Postgres.Up {
-			n.ObservePostgres(ctx)
+			observePostgres(ctx, n)
 		}
 		pause := observeEvery
 		if n.Calm.Load() {
 			pause = observeCalm
 		}
 		t.Reset(timers.Align(pause))
+	}
+}
+
+// observePostgres warns only of a lasting failure: one is normal whenever PostgreSQL stops.
+func observePostgres(ctx context.Context, n *datanode.Node) {
+	err := n.ObservePostgres(ctx)
+	if err == nil || state.Since(n.Now(), n.State().Postgres.Observing.Since) > observeWarnAfter {
+		n.LogFailure(ctx, "observe PostgreSQL", err)
+	} else {
+		n.Log.Debug("observe PostgreSQL", "error", err)
 	}
 }
 

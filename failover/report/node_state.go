@@ -29,7 +29,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		FlushLsn: uint64(l.LSN), ReplayLsn: uint64(v.Postgres.Obs.ReplayLSN), Streaming: l.Streaming,
 		FlushLsnAgeMs: lsnAgeMs(v),
 		DataComplete:  l.Role != decide.Absent && l.Role != decide.Broken, StartFailed: l.StartFailed,
-		Progress: Progress(v.Postgres.Progress), Rebuilt: v.Standby.Rebuilt, LostWrites: node.LostWrites.Summary(),
+		Progress: Progress(v.Postgres.Progress), Rebuilt: v.Rebuild.Nonce, LostWrites: node.LostWrites.Summary(),
 
 		GateOpen: v.Admits || v.Draining(), GateReason: v.Plan.Closed, WriteTrouble: v.Primary.WriteTrouble,
 		StandbyGates: l.Proven && !l.Solo && l.Role == decide.Primary, UnknownOutcomes: node.Engine.UnknownOutcomes(),
@@ -107,16 +107,23 @@ func unixMilli(t time.Time) int64 {
 func roleText(v *datanode.View) (role, why string) {
 	lane, pg := &v.Lanes[state.PostgresLane], &v.Postgres
 	failure := lane.LastFailure(v.Now)
+	if err := v.Rebuild.Attempts.Last; failure == "" && err != nil && v.Record.Primary == v.Other {
+		failure = err.Error() // the lane forgets it when PostgreSQL is started between two attempts
+	}
+	failure = strings.ToValidUTF8(failure, "?") // it may quote damaged data
+
+	step := pg.Progress.Step
+	if failure != "" {
+		step = strings.TrimPrefix(step+"; the last attempt failed: "+failure, "; ")
+	}
+
 	switch lane.Running {
 	case decide.InitDB, decide.Start:
-		if failure != "" {
-			return "starting", pg.Progress.Step + "; the last attempt failed: " + failure
-		}
-		return "starting", pg.Progress.Step
+		return "starting", step
 	case decide.Clone:
-		return "cloning", pg.Progress.Step
+		return "cloning", step
 	case decide.Rewind:
-		return "rewinding", pg.Progress.Step
+		return "rewinding", step
 	case decide.Stop:
 		return "stopping", ""
 	case decide.Promote:

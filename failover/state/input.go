@@ -42,8 +42,8 @@ func (s *State) localInput(env *Env) decide.Local {
 		LostWAL:  len(pg.Data.Damage.Of(damage.LostWAL)) > 0,
 		Disowned: rec.Initialized() && primary.disownedEpoch == rec.Epoch,
 
-		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: standby.RewoundEpoch,
-		TailChecked: rec.Initialized() && standby.TailCheckedEpoch == rec.Epoch, KeepData: env.KeepData,
+		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: s.Rebuild.RewoundEpoch,
+		KeepData: env.KeepData, UnresponsiveFor: Since(now, pg.Observing.Since),
 
 		PromotedEpoch: primary.Epoch, PromotedLSN: primary.SwitchLSN, Granted: primary.Granted(),
 		Served:           rec.Initialized() && primary.ServedEpoch == rec.Epoch,

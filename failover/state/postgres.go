@@ -2,6 +2,7 @@ package state
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"kineshim/failover/decide"
@@ -37,7 +38,9 @@ type Postgres struct {
 	// and promotion.
 	Obs             postgres.Observation
 	ObsBegan, ObsAt time.Time
-	Verification    Verification
+	// Observing tracks the observations that have failed since then.
+	Observing    Failure
+	Verification Verification
 	// ReplicaEpoch is the epoch in which this process began its in-memory replica; 0: it has none.
 	ReplicaEpoch uint64
 
@@ -79,6 +82,7 @@ func (p *Postgres) forgetFailedStarts() { p.FailedStarts, p.dataFailures, p.walM
 
 func (p *Postgres) forgetObservation() {
 	p.Obs, p.ObsBegan, p.ObsAt = postgres.Observation{}, time.Time{}, time.Time{}
+	p.Observing = Failure{}
 }
 
 // Role returns the state of the local PostgreSQL.
@@ -135,15 +139,17 @@ func (s *State) Promoted(epoch uint64, timeline uint32, switchLSN record.LSN) {
 // Cloned notes that the data directory has been replaced by a copy of the primary's.
 func (s *State) Cloned() {
 	s.Postgres.forgetFailedStarts()
-	s.Standby.TailID, s.Postgres.Data.Damage = "", nil
+	s.Rebuild.TailID, s.Postgres.Data.Damage = "", nil
 }
 
 // Observed takes an observation of PostgreSQL.
 func (s *State) Observed(obs postgres.Observation, began, now time.Time) {
 	s.Postgres.Obs, s.Postgres.ObsBegan, s.Postgres.ObsAt = obs, began, now
+	s.Postgres.Observing = Failure{}
 	if obs.InRecovery {
 		s.Standby.Replay.note(obs, now)
 		s.Standby.noteStreaming(obs.WalReceiver, now)
+		s.noteRejoined()
 		if s.Streams() {
 			s.Primary.failedPromotions = 0
 		}
@@ -152,15 +158,21 @@ func (s *State) Observed(obs postgres.Observation, began, now time.Time) {
 	}
 }
 
-// hungStandbyAfter is how long a standby's PostgreSQL may leave all queries unanswered.
-const hungStandbyAfter = 30 * time.Second
-
 // ObservationFailed notes that PostgreSQL didn't answer a query.
-func (s *State) ObservationFailed(began, now time.Time) {
-	switch promoted := s.Primary.Epoch != 0; {
-	case promoted && s.Primary.WritesFailingSince.IsZero():
+func (s *State) ObservationFailed(err error, began time.Time) {
+	s.Postgres.Observing.Note(err, began)
+	if s.Primary.Epoch != 0 && s.Primary.WritesFailingSince.IsZero() {
 		s.Primary.WritesFailingSince = began
-	case !promoted && s.Standby.UnstreamedSince.IsZero() && Since(now, s.Postgres.ObsAt) > hungStandbyAfter:
-		s.Standby.UnstreamedSince = s.Postgres.ObsAt // or it would count as streaming forever
 	}
+}
+
+// unresponsivePrimary returns a reason for operators if this primary can't pair, because it can't
+// observe its standby. It isn't restarted while its writes succeed: it might not start again.
+func (s *State) unresponsivePrimary(in *decide.Input) []string {
+	if in.Local.Role != decide.Primary || in.Local.UnresponsiveFor < decide.DiagnoseAfter {
+		return nil
+	}
+	return []string{fmt.Sprintf("the primary %s can't query its PostgreSQL (%q). If that can't be fixed, stop kineshim "+
+		"there, and on %s run shimctl promote %[3]s --force (first shows what would be lost)",
+		s.Self, s.Postgres.Observing.Last, s.Other)}
 }

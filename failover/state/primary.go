@@ -197,6 +197,8 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 		return "the record relies on that node's data, or may soon"
 	case s.Role() != decide.Primary || s.Primary.Epoch != rec.Epoch:
 		return "PostgreSQL is not serving here"
+	case q.Timeline != 0 && q.Timeline != s.Primary.Timeline:
+		return "PostgreSQL has restarted here since the check for lost writes"
 	case s.Primary.ServedEpoch != rec.Epoch:
 		return "this node has not served in its epoch, so its data may be unusable"
 	}

@@ -107,10 +107,12 @@ func (s *State) unfitAsSource(q *pb.BeginRebuildRequest, now time.Time) string {
 	own, peer := s.Postgres.Data.Damage.Scope(), s.Peer.Last
 	knownDamage := own != damage.None || q.Damaged || peer.GetDataDamaged()
 	switch {
-	case peer != nil && !peer.DataComplete:
+	case !q.HasData && peer != nil && !peer.DataComplete:
 		return ""
 	case own > damage.Applications, own != damage.None && !q.KnowsSourceDamage:
 		return "the data here is damaged, and must not replace another copy"
+	case s.Postgres.Observing.Last != nil: // a copy might fail the same queries
+		return "PostgreSQL does not answer queries here"
 	// Lost writes call for a scrub too. A primary that has lost WAL may have kept pages that were
 	// written after it, and then the standby has the only intact copy.
 	case !knownDamage && !q.LostWrites:

@@ -22,15 +22,19 @@ type Standby struct {
 	Replay     Replay
 	// Prepare tracks the rehearsal of the steps after a promotion.
 	Prepare Failure
+}
 
+// Rebuild is what the node knows about its attempts to rewind or clone.
+type Rebuild struct {
 	// RewoundEpoch is the epoch of the last rewind, until the standby streams again.
 	RewoundEpoch uint64
-	// TailCheckedEpoch is the epoch in which the data were checked for lost writes. TailID names the
-	// set in which any were saved, until the data directory is replaced.
-	TailCheckedEpoch uint64
-	TailID           string
-	// Rebuilt is the nonce of the last attempt to rewind or clone, once that is over.
-	Rebuilt string
+	// TailID names the set with this data directory's lost writes, until that directory is rebuilt. It
+	// says where a clone must keep the directory, and never replaces a check.
+	TailID string
+	// Nonce identifies the last attempt, once that is over.
+	Nonce string
+	// Attempts tracks the failures, until a rebuild has succeeded or is no longer needed.
+	Attempts Failure
 }
 
 // Upstream is the state of a standby's walreceiver.
@@ -61,13 +65,24 @@ func (b *Standby) noteStreaming(r postgres.WalReceiver, now time.Time) {
 	switch {
 	case streams && r.PID == b.receiverPID:
 		b.UnstreamedSince, b.WALRemoved = time.Time{}, false
-		b.RewoundEpoch = 0 // the rewind, if there was one, has worked
 	case !streams && b.UnstreamedSince.IsZero():
 		b.UnstreamedSince = now
 	}
 	b.receiverPID = 0
 	if streams {
 		b.receiverPID = r.PID
+	}
+}
+
+// noteRejoined forgets the rebuilds of a standby that streams.
+func (s *State) noteRejoined() {
+	if !s.Standby.UnstreamedSince.IsZero() {
+		return
+	}
+
+	s.Rebuild.RewoundEpoch = 0
+	if len(s.Postgres.Data.Damage) == 0 {
+		s.Rebuild.Attempts = Failure{}
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 func TestStandby_StreamingNeedsSameWalreceiverTwice(t *testing.T) {
 	f := newFixture("b", recordtest.Solo())
 	began := f.Now.Add(-time.Minute)
-	f.Standby.UnstreamedSince, f.Standby.RewoundEpoch = began, 1
+	f.Standby.UnstreamedSince, f.Rebuild.RewoundEpoch = began, 1
 	observe := func(pid int, status string) {
 		f.Standby.noteStreaming(postgres.WalReceiver{PID: pid, Status: status}, f.Now)
 	}
@@ -27,13 +27,13 @@ func TestStandby_StreamingNeedsSameWalreceiverTwice(t *testing.T) {
 			observe(0, "")
 		}
 	}
-	if f.Standby.UnstreamedSince != began || f.Standby.RewoundEpoch != 1 {
+	if f.Standby.UnstreamedSince != began || f.Rebuild.RewoundEpoch != 1 {
 		t.Errorf("walreceivers that exit immediately count as streaming: %v, rewound in epoch %d",
-			f.Standby.UnstreamedSince, f.Standby.RewoundEpoch)
+			f.Standby.UnstreamedSince, f.Rebuild.RewoundEpoch)
 	}
 	observe(20, "streaming")
 	observe(20, "streaming")
-	if !f.Standby.UnstreamedSince.IsZero() || f.Standby.RewoundEpoch != 0 {
+	if !f.Standby.UnstreamedSince.IsZero() || f.Rebuild.RewoundEpoch != 0 {
 		t.Error("a lasting walreceiver does not count")
 	}
 	observe(20, "streaming")

@@ -38,6 +38,7 @@ type State struct {
 	Failovers  Failovers
 	Scrubs     Scrubs
 	Repairs    Repairs
+	Rebuild    Rebuild
 	Reindexing Reindexing
 	delays     delays
 
@@ -100,7 +101,7 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	s.verifyWAL(in)
 	plan := decide.Decide(in)
 	c.Relief = plan.Relief != s.Plan.Relief
-	s.Plan, s.NotArmed = plan, decide.NotArmed(in)
+	s.Plan, s.NotArmed = plan, append(s.unresponsivePrimary(in), decide.NotArmed(in)...)
 	s.delays.note(in, s.Peer.lsn(), now)
 	s.Primary.notePlan(&plan, in)
 	s.Failovers.countRecorded(in.Record, s.Self)

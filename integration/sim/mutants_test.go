@@ -18,7 +18,7 @@ const (
 // Patches that several mutants need.
 var (
 	soloUnchecked = inside(inState, "func (s *State) BeginSolo(env *Env) bool {", "return true")
-	grantIgnored  = inside(inActions, "nonce string) error {", "return nil")
+	grantIgnored  = inside(inActions, "rec *record.Record, nonce string) error {", "return nil")
 	neverForfeits = skip(inElection, "l.forfeited = max(l.forfeited, term)")
 )
 
@@ -184,10 +184,10 @@ var mutants = []mutant{
 		byScenario("a primary with shortened WAL waits for a hung"),
 		always(inState, "s.Peer.lsnAt.After(s.Postgres.UpSince)")),
 	broken("tail-unchecked", "after an unverified promotion, the other node saves its writes before it is rebuilt",
-		byScenario("a late standby saves"), inside(inDecide, "func (in *Input) mayHoldLostWrites() bool {", "return false")),
+		byScenario("a late standby saves"), inside(inDecide, "func (in *Input) MayHoldLostWrites() bool {", "return false")),
 	broken("unreadable-tail-deleted", "a node that can't list such writes keeps its data directory",
 		byScenario("a late standby that doesn't start"),
-		inside(inDecide, "func (in *Input) mayHoldLostWrites() bool {", "if in.Local.StartFailed { return false }")),
+		inside(inDecide, "func (in *Input) MayHoldLostWrites() bool {", "if in.Local.StartFailed { return false }")),
 	broken("setup-failure-ignored", "a restarted primary that can't load its table yields to the standby",
 		byScenario("a restarted primary that can't load"),
 		never(inDecide, "max(l.SetupFailingFor, l.CheckFailingFor) > writesFailingAfter")),

@@ -251,7 +251,8 @@ var recoveryScenarios = []scenario{
 		w.require(w.check.forced == 0, "writes were lost")
 	}},
 	{"a standby that hangs for too long saves the writes that the primary lost", func(w *world) {
-		w.shortenWALBehindHungStandby(4 * w.timing.RestartWait)
+		w.shortenWALBehindHungStandby(forever)
+		w.b.suffer("no-resources", 3*w.timing.RestartWait) // or its restart would end the hang
 		w.await("an unverified promotion", 4*w.timing.RestartWait, func() bool { return w.check.unsaved != 0 })
 		w.await("b saves the writes", time.Minute, func() bool { return w.check.unsaved == 0 })
 		w.a.rearms()

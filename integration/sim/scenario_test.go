@@ -15,7 +15,7 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return slices.Concat(labScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
-		damageScenarios, repairScenarios, staleFactScenarios)
+		damageScenarios, repairScenarios, staleFactScenarios, waitScenarios)
 }
 
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {

@@ -60,6 +60,41 @@ var staleFactScenarios = []scenario{
 		on(w.a)
 		w.a.savesLostWrites()
 	}},
+	{"a hung standby saves the writes that a solo primary lost", func(w *world) {
+		w.loseWitness()
+		w.awaitUnobservedWrite(w.b)
+		w.b.suffer("freeze-postgres", forever)
+		off(w.a)
+		w.a.damage(shortenWAL)
+		on(w.a)
+
+		w.b.savesLostWrites()
+	}},
+	{"a standby saves lost writes twice in one epoch", func(w *world) {
+		w.primaryLosesWrites()
+		on(w.b)
+		w.a.rearms()
+		epoch := w.record().Epoch
+
+		w.loseWitness()
+		w.a.suffer("cut", 5*second)
+		w.a.suffer("no-resources", second)
+		w.a.crashWithShortWAL()
+
+		w.b.savesLostWrites()
+		w.require(w.record().Epoch == epoch, "a has begun another epoch")
+	}},
+	{"a standby that doesn't start keeps the writes that a solo primary lost", func(w *world) {
+		w.loseWitness()
+		off(w.b)
+		w.b.spoil(badControlFile)
+		w.a.suffer("no-resources", second)
+		w.a.crashWithShortWAL()
+		w.sleep(3 * second)
+
+		on(w.b)
+		w.b.savesLostWrites()
+	}},
 
 	// The common cases must not pay for those.
 	{"a verified standby takes over from a locked-out primary that has more WAL", func(w *world) {

@@ -14,6 +14,8 @@ import (
 const (
 	// repairShownFor is how long the status mentions a repair: long enough for a weekly check.
 	repairShownFor = 7 * 24 * time.Hour
+	// slowCheck is how long a repair may wait for a recheck or a scrub before the status names it.
+	slowCheck = 10 * time.Minute
 	// verifyOverdue is when a copy has missed two daily scrubs.
 	verifyOverdue = 48 * time.Hour
 )
@@ -40,7 +42,11 @@ func (v view) intact(n *pb.NodeStatus) health.Condition {
 	c := health.Fail(health.DataDamaged, name, "The data on %s is damaged (%s).", name, disk).
 		Because(fmt.Sprintf("DATA IS DAMAGED on %s (%s): %s", name, disk, cmp.Or(i.GetDamage(), "see its postgres.log")))
 	if primary := v.Member(v.GetPrimary()); primary != nil {
-		c = c.Do(v.damageRemedies(primary, v.Member(v.OtherData(primary.Name)))...)
+		standby := v.Member(v.OtherData(primary.Name))
+		c = c.Do(v.damageRemedies(primary, standby)...)
+		if step := slowCheckAdvice(standby, primary); step != "" {
+			c = c.IfLasting(slowCheck, step)
+		}
 	}
 	return c.Do(CheckDisk(name, i))
 }

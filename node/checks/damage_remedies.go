@@ -66,8 +66,21 @@ func standbyRepair(primary, standby *pb.NodeStatus) []string {
 		return afterFailure(p+" must first rebuild the indexes of what is damaged on "+s, source)
 	case source.GetRepairObstacle() == pb.RepairUnverified:
 		return afterFailure(p+" must pass a scrub before its data replaces the copy on "+s, source)
+	case rejoinFailure(standby) != "":
+		return []string{fixRejoin(s, rejoinFailure(standby))}
 	}
 	return []string{fmt.Sprintf("wait: the damaged data on %s is replaced automatically by a copy from %s", s, p)}
+}
+
+// slowCheckAdvice names the first of the nodes whose check delays a repair; "" if none does.
+func slowCheckAdvice(nodes ...*pb.NodeStatus) string {
+	for _, n := range nodes {
+		if n.GetReachable() && n.GetState().GetIntegrity().GetRepairObstacle() == pb.RepairChecking {
+			return fmt.Sprintf("the repair still waits for a check of the data on %s: sudo shimctl verify shows its "+
+				"progress or its error. If it makes no progress, the disk there is hung (dmesg)", n.GetName())
+		}
+	}
+	return ""
 }
 
 func afterFailure(what string, i *pb.Integrity) []string {

@@ -55,6 +55,11 @@ func (v view) current(n *pb.NodeStatus) health.Condition {
 func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	name, s := n.GetName(), n.GetState()
 	role, p := s.GetRole(), s.GetProgress()
+	if failure := rejoinFailure(n); role == "standby" && failure != "" && name != v.GetPrimary() && !v.isArmed() {
+		return health.Fail(health.PostgresNotReady, name, "PostgreSQL on %s can't rejoin yet.", name).
+			Because(name+": "+failure).
+			Wait(health.PhraseWait+name+" retries automatically", fixRejoin(name, failure), "")
+	}
 	if role == "primary" || role == "standby" || v.isArmed() {
 		return health.Pass(health.PostgresNotReady, name)
 	}
@@ -63,7 +68,7 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	wait := fmt.Sprintf("PostgreSQL on %s is %s", name, role)
 	switch {
 	case (role == "absent" || role == "stopped") && s.GetRoleReason() != "", role == "starting" && s.GetStartFailed():
-		return c.Do(readLog + ": it retries automatically and logs each failure")
+		return c.Because(name + ": " + s.GetRoleReason()).Do(readLog + ": it retries automatically and logs each failure")
 	case role == "absent":
 		wait = name + " gets its data as soon as there is a primary"
 	case role == "broken":
@@ -77,6 +82,22 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 		stuck += ", and check its disks and mounts (dmesg)"
 	}
 	return c.Wait(health.PhraseWait+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
+}
+
+// rejoinFailure returns the error that keeps a standby from starting, streaming or being repaired; "" if
+// there is none.
+func rejoinFailure(n *pb.NodeStatus) string {
+	s := n.GetState()
+	needsRebuild := s.GetRole() == "standby" && (!s.GetStreaming() || s.GetDataDamaged())
+	failsToStart := s.GetStartFailed() && (s.GetRole() == "stopped" || s.GetRole() == "starting")
+	if needsRebuild || failsToStart {
+		return s.GetRoleReason()
+	}
+	return ""
+}
+
+func fixRejoin(node, failure string) string {
+	return fmt.Sprintf("fix what keeps %s from rejoining, which it retries automatically: %s", node, failure)
 }
 
 func (v view) takeover(n *pb.NodeStatus) health.Condition {

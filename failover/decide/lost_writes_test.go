@@ -1,0 +1,49 @@
+package decide
+
+import (
+	"testing"
+
+	"kineshim/internal/record"
+)
+
+func TestMayHoldLostWrites(t *testing.T) {
+	type changes = []func(*Input)
+	diverged := func(in *Input) { in.Local.LSN = 1001 }
+	wasStandby := func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 0, 0 }
+	followed := func(in *Input) { in.Local.Timeline = 3 }
+	stopped := func(in *Input) { in.Local.Role = Stopped }
+	restarted := func(in *Input) { setRecord(in, after(*in.Record, timelineOf("b", 4, 2000))) }
+	paired := func(in *Input) { setRecord(in, after(*in.Record, pairOf("b", "a", 4))) }
+	unverified := func(in *Input) {
+		c := promotionOf("b", 2)
+		c.Why = record.NoteUnverified
+		setRecord(in, after(pairedRecord(), c, timelineOf("b", 3, 1000)))
+	}
+
+	for name, c := range map[string]struct {
+		set  changes
+		want bool
+	}{
+		"a former primary":                         {changes{diverged}, false},
+		"a former primary that is stopped":         {changes{stopped, restarted}, false},
+		"a former standby":                         {changes{wasStandby}, false},
+		"a former standby beyond the fork":         {changes{wasStandby, diverged}, true},
+		"an unverified successor":                  {changes{unverified, diverged}, true},
+		"an unverified successor, and stopped":     {changes{unverified, stopped}, true},
+		"an unverified successor that it followed": {changes{unverified, followed, stopped}, false},
+		"stopped, and the primary has restarted":   {changes{followed, stopped, restarted}, true},
+		"stopped, and paired since that restart":   {changes{followed, stopped, restarted, paired}, false},
+		"no data":                                  {changes{unverified, func(in *Input) { in.Local.Role = Broken }}, false},
+		"another database":                         {changes{unverified, func(in *Input) { in.Local.SystemID = 8 }}, false},
+	} {
+		in := with(oldPrimary(), c.set...)
+		if got := in.MayHoldLostWrites(); got != c.want {
+			t.Errorf("%s: MayHoldLostWrites() = %v; want %v", name, got, c.want)
+		}
+	}
+
+	in := with(oldPrimary(), unverified, stopped, func(in *Input) { in.Local.KeepData = true })
+	if got := Decide(in).Postgres.Action; got != Start {
+		t.Errorf("a stopped node that may hold lost writes does %q; want a start", got)
+	}
+}
