@@ -189,7 +189,7 @@ func (a *Agent) applyGate(v *datanode.View) {
 	default:
 		a.Log.Info("gate open: this node answers clients", "phase", "gate_open", "epoch", rec.Epoch,
 			"timeline", v.In.Local.Timeline, "mode", rec.Mode())
-		a.Update(func(s *state.State, _ time.Time) { s.Primary.ServedEpoch = rec.Epoch })
+		a.Update(func(s *state.State, _ time.Time) { s.Tenure.ServedEpoch = rec.Epoch })
 	}
 	a.Push.Send()
 }

@@ -189,8 +189,9 @@ func TestAgent_PeerVIPs(t *testing.T) {
 
 func TestAgent_StandbyLife(t *testing.T) {
 	a, f := newAgent("b", recordtest.Solo())
-	f.Following(2).S.Postgres.Life = 4
-	if life, ok := a.StandbyLife(); life != 4 || !ok || f.S.Postgres.ReplicaEpoch != 1 {
+	f.S.UpstreamChanged(state.Following, f.Now())
+	f.Following(2)
+	if life, ok := a.StandbyLife(); life != uint64(f.Token()) || !ok || f.S.Postgres.ReplicaEpoch != 1 {
 		t.Errorf("life %d, ok %v, replica from epoch %d", life, ok, f.S.Postgres.ReplicaEpoch)
 	}
 	f.Store.Set(recordtest.FailedOver())

@@ -28,7 +28,7 @@ func (a *Agent) Started() time.Time { return a.State().Started }
 func (a *Agent) StandbyLife() (life uint64, ok bool) {
 	a.Update(func(s *state.State, _ time.Time) {
 		rec, _ := a.Store.Record()
-		life, ok = s.Postgres.Life, s.ReadStandby(rec)
+		life, ok = uint64(s.Token()), s.ReadStandby(rec)
 	})
 	return life, ok
 }

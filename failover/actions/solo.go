@@ -18,6 +18,7 @@ import (
 
 // connectSolo lets commits through without the standby.
 func connectSolo(ctx context.Context, n *datanode.Node) error {
+	token := n.Token()
 	var allowed bool
 	if n.Transact(func(v *datanode.View) { allowed = v.BeginSolo(&v.Env) }); !allowed {
 		return state.ErrNotNow
@@ -25,17 +26,18 @@ func connectSolo(ctx context.Context, n *datanode.Node) error {
 	if err := n.Postgres.ConnectSolo(ctx); err != nil {
 		return err
 	}
-	n.Update(func(s *state.State, now time.Time) { s.SoloConnected(now) })
+	n.Apply(token, func(s *state.State, now time.Time) { s.SoloConnected(now) })
 	n.OnClosed(n.Postgres.SoloLost(), n.Decide.Send)
 	return nil
 }
 
 // disconnectSolo makes commits wait for the standby.
 func disconnectSolo(ctx context.Context, n *datanode.Node) error {
+	token := n.Token()
 	if err := n.Postgres.DisconnectSolo(ctx); err != nil {
 		return err
 	}
-	n.Update(func(s *state.State, now time.Time) { s.Primary.SoloDisconnected(now) })
+	n.Apply(token, func(s *state.State, now time.Time) { s.Primary.SoloDisconnected(now) })
 	return nil
 }
 
@@ -55,10 +57,11 @@ func proveSync(ctx context.Context, n *datanode.Node) error {
 
 // ensureSlot creates the standby's replication slot.
 func ensureSlot(ctx context.Context, n *datanode.Node) error {
+	token := n.Token()
 	if err := n.Postgres.EnsureSlot(ctx); err != nil {
 		return err
 	}
-	n.Update(func(s *state.State, _ time.Time) { s.Primary.Session.Slot, s.Postgres.Obs.SlotLost = true, false })
+	n.Apply(token, func(s *state.State, _ time.Time) { s.Primary.Session.Slot, s.Run.Obs.SlotLost = true, false })
 	return nil
 }
 

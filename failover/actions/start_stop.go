@@ -131,7 +131,7 @@ func noteExit(n *datanode.Node) {
 	n.Update(func(s *state.State, now time.Time) {
 		if s.Primary.Epoch != 0 {
 			n.Gate.End("PostgreSQL has exited")
-			crashed = !s.Postgres.Stopping
+			crashed = !s.Run.Stopping
 		}
 		s.PostgresExited(now)
 	})
@@ -159,7 +159,7 @@ func stop(ctx context.Context, n *datanode.Node) error {
 	n.Gate.End("PostgreSQL is being stopped")
 	var lostWAL bool
 	n.Update(func(s *state.State, _ time.Time) {
-		s.Postgres.Stopping, lostWAL, s.Primary.LostWAL = true, s.Primary.LostWAL, false
+		s.Run.Stopping, lostWAL, s.Tenure.LostWAL = true, s.Tenure.LostWAL, false
 	})
 	// At the same time: if the engine's commits wait for a lost standby, it stops only when
 	// PostgreSQL does.

@@ -36,7 +36,7 @@ func freeze(ctx context.Context, n *datanode.Node) error {
 
 	n.Update(func(s *state.State, now time.Time) {
 		s.UpstreamChanged(state.Frozen, now)
-		s.Postgres.Obs.ReceiveLSN = max(s.Postgres.Obs.ReceiveLSN, at)
+		s.Run.Obs.ReceiveLSN = max(s.Run.Obs.ReceiveLSN, at)
 	})
 	return nil
 }
@@ -50,8 +50,8 @@ func promote(ctx context.Context, n *datanode.Node) error {
 	if err := n.Postgres.SkipTimelines(ctx, rec.TimelinesToSkip()); err != nil {
 		return err
 	}
-	n.Update(func(s *state.State, _ time.Time) { s.Primary.Promoting = true })
-	if s := n.State(); s.Primary.PromotionsKeepFailing() {
+	n.Update(func(s *state.State, _ time.Time) { s.PromotionBegins() })
+	if s := n.State(); s.PromotionsKeepFailing() {
 		return promoteToRepair(ctx, n, rec.Epoch)
 	}
 	n.Engine.AnnounceEngine() // both take time
@@ -61,7 +61,7 @@ func promote(ctx context.Context, n *datanode.Node) error {
 		err = errors.Join(err, stop(ctx, n))
 	}
 	n.Update(func(s *state.State, now time.Time) {
-		s.Primary.PromotionEnded(err, now)
+		s.PromotionEnded(err, now)
 		if err == nil {
 			s.Promoted(rec.Epoch, timeline, switchLSN)
 		} else if errors.Is(err, postgres.ErrNotFrozen) {
@@ -80,7 +80,7 @@ func promoteToRepair(ctx context.Context, n *datanode.Node, epoch uint64) error 
 	n.Log.Warn("PostgreSQL keeps failing when it is promoted: checking its catalogs, and restarting it",
 		"phase", "promote_to_repair")
 	err := n.Postgres.PromoteToRepair(ctx, epoch)
-	n.Update(func(s *state.State, _ time.Time) { s.Primary.RepairEnded() })
+	n.Update(func(s *state.State, _ time.Time) { s.RepairEnded() })
 	return cmp.Or(err, state.ErrNotNow)
 }
 
@@ -136,7 +136,7 @@ func startEngine(ctx context.Context, n *datanode.Node) error {
 		return err
 	}
 	if salvages { // only now, so that a crash doesn't skip the jump
-		n.Update(func(s *state.State, _ time.Time) { s.Postgres.Table = state.Table{} })
+		n.Update(func(s *state.State, _ time.Time) { s.Run.Table = state.Table{} })
 		n.TableReplaced()
 	}
 	n.Log.Info("the engine is ready", "phase", "engine_ready", "epoch", s.Epoch) // before the gate opens

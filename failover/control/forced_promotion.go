@@ -65,7 +65,7 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 			"Bring the witness back, then try again", n.Other, in.TheWitness())
 	}
 	r := &pb.PreviewForceResponse{Possible: true, PrimarySilentMs: -1}
-	if t := v.Postgres.Obs.NewestCommit; !t.IsZero() {
+	if t := v.Run.Obs.NewestCommit; !t.IsZero() {
 		r.NewestUnixMilli = t.UnixMilli()
 	}
 	if p != nil {

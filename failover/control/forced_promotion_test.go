@@ -23,7 +23,7 @@ func TestPreviewForce_LossUnknownWithoutPrimaryPosition(t *testing.T) {
 		f := nodetest.New("b", recordtest.Solo())
 		f.Store.Raft.Leader, f.Store.Raft.Barrier = true, true
 		f.S.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2}
-		f.S.Postgres.Up, f.S.Postgres.Obs, f.S.Postgres.ObsAt = true, postgres.Observation{InRecovery: true, Timeline: 2,
+		f.S.Run.Up, f.S.Run.Obs, f.S.Run.ObsAt = true, postgres.Observation{InRecovery: true, Timeline: 2,
 			ReceiveLSN: 1000, ReplayLSN: 1000}, time.Now()
 		f.Receive(&pb.NodeState{Node: "a", Role: "primary", Epoch: 1, FlushLsn: c.reported}, time.Now())
 		f.S.Peer.At = time.Now().Add(-time.Minute)

@@ -31,7 +31,7 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 		"this node is not the primary": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
 			f.Store.Set(recordtest.FailedOver())
 		},
-		"this node has never served": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Primary.ServedEpoch = 0 },
+		"this node has never served": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Tenure.ServedEpoch = 0 },
 		"the keys here are damaged": func(f nodetest.Node, r *pb.BeginRebuildRequest) {
 			f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}}
 			r.KnowsSourceDamage = true
@@ -45,14 +45,14 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 		"stale epoch":                     func(_ nodetest.Node, r *pb.BeginRebuildRequest) { r.Epoch = 0 },
 		"another may be the primary":      func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.Store.SetLease(0) },
 		"unknown node":                    func(_ nodetest.Node, r *pb.BeginRebuildRequest) { r.Node = "c" },
-		"PostgreSQL is not serving":       func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Postgres.Up = false },
+		"PostgreSQL is not serving":       func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Run.Up = false },
 		"PostgreSQL serves another epoch": func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.S.Primary.Epoch = 9 },
 	} {
 		f := joining()
 		r := &pb.BeginRebuildRequest{Node: ask.Node, Epoch: ask.Epoch, Instance: ask.Instance, Nonce: ask.Nonce}
 		set(f, r)
 		got, err := PeerServer{Node: f.Node}.BeginRebuild(t.Context(), r)
-		if err != nil || got.Granted || got.Reason == "" || f.S.Primary.Granted() {
+		if err != nil || got.Granted || got.Reason == "" || f.S.Tenure.Granted() {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}

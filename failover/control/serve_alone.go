@@ -72,7 +72,7 @@ func previewAlone(n *datanode.Node, loner SoleMember) (*pb.PreviewAloneResponse,
 				Address: loner.Address(m.Name)})
 		}
 	}
-	if t := v.Postgres.Obs.NewestCommit; !t.IsZero() {
+	if t := v.Run.Obs.NewestCommit; !t.IsZero() {
 		r.NewestUnixMilli = t.UnixMilli()
 	}
 	aloneLoss(v, &known, r)

@@ -31,8 +31,27 @@ func (n *Node) NoteDamage(err error) {
 	n.Revise(damage.Verdict{}.With(damage.In(err)), nil)
 }
 
+// ApplyDamage is NoteDamage for the result of a query, which it may discard as Apply does.
+func (n *Node) ApplyDamage(t state.Token, err error) {
+	if !n.DeferFinding(err) {
+		n.ApplyFindings(t, damage.Verdict{}.With(damage.In(err)), nil)
+	}
+}
+
+// ApplyFindings is Revise for the result of a check, which it may discard as Apply does.
+func (n *Node) ApplyFindings(t state.Token, found, passed damage.Verdict) {
+	if s := n.State(); s.Current(t) { // an outdated result isn't logged either
+		n.revise(func(event func(*state.State, time.Time)) { n.Apply(t, event) }, found, passed)
+	}
+}
+
 // Revise records findings, and withdraws those whose checks have passed, in one step.
-func (n *Node) Revise(found, passed damage.Verdict) {
+func (n *Node) Revise(found, passed damage.Verdict) { n.revise(n.Update, found, passed) }
+
+// updater is Update, or Apply with a token.
+type updater func(event func(*state.State, time.Time))
+
+func (n *Node) revise(update updater, found, passed damage.Verdict) {
 	revise := func(v damage.Verdict) damage.Verdict { return v.Without(passed...).With(found...) }
 	known := n.State().Postgres.Data.Damage
 	// First, so that the alarm about the disk is sent even if the process dies in between.
@@ -49,11 +68,13 @@ func (n *Node) Revise(found, passed damage.Verdict) {
 		n.Log.Warn("a finding is withdrawn, because its check passes now: check the disk", "found", f.What,
 			"dir", n.DataDir)
 	}
-	n.changeVerdict(revise)
+	n.changeVerdict(update, revise)
 }
 
 // ClearDamage forgets all findings, because the data has been replaced.
-func (n *Node) ClearDamage() { n.changeVerdict(func(damage.Verdict) damage.Verdict { return nil }) }
+func (n *Node) ClearDamage() {
+	n.changeVerdict(n.Update, func(damage.Verdict) damage.Verdict { return nil })
+}
 
 // TableReplaced notes that the table has new files, so its keys are right.
 func (n *Node) TableReplaced() {
@@ -67,7 +88,7 @@ func (n *Node) Remedied(dealtWith func(damage.Finding) bool) {
 	if len(n.State().Postgres.Data.Damage) == 0 {
 		return
 	}
-	n.changeVerdict(func(v damage.Verdict) damage.Verdict {
+	n.changeVerdict(n.Update, func(v damage.Verdict) damage.Verdict {
 		gone := v.Where(dealtWith)
 		rest := damage.Finding{Scope: min(gone.Scope(), damage.Files), What: gone.Worst().What, Check: damage.Remedied}
 		return v.Without(gone...).With(rest)
@@ -76,9 +97,9 @@ func (n *Node) Remedied(dealtWith func(damage.Finding) bool) {
 }
 
 // changeVerdict applies a change at once, and then stores it.
-func (n *Node) changeVerdict(change func(damage.Verdict) damage.Verdict) {
+func (n *Node) changeVerdict(update updater, change func(damage.Verdict) damage.Verdict) {
 	var before, after damage.Verdict
-	n.Update(func(s *state.State, _ time.Time) {
+	update(func(s *state.State, _ time.Time) {
 		before = s.Postgres.Data.Damage
 		after = change(before)
 		s.SetVerdict(after)

@@ -12,24 +12,28 @@ import (
 // observeTimeout limits a query that a frozen PostgreSQL doesn't answer.
 const observeTimeout = 2 * time.Second
 
-// ObservePostgres queries the running PostgreSQL once. It returns nil if the state has taken the result.
+// ObservePostgres queries the running PostgreSQL once. It returns state.ErrNotNow if the result was out of
+// date when it arrived.
 func (n *Node) ObservePostgres(ctx context.Context) error {
-	began, life := n.Now(), n.State().Postgres.Life
-	query, cancel := context.WithTimeout(ctx, observeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
-	obs, err := n.Postgres.Observe(query)
+
+	began, token := n.Now(), n.Token()
+	obs, err := n.Postgres.Observe(ctx)
 	n.NoteRefusal(err)
-	n.Update(func(s *state.State, now time.Time) {
+
+	result := state.ErrNotNow
+	n.Apply(token, func(s *state.State, now time.Time) {
 		switch {
-		case !s.Postgres.Up || s.Postgres.Life != life: // the observation is out of date
-			err = state.ErrNotNow
 		case err != nil:
 			s.ObservationFailed(err, began)
-		default:
+			result = err
+		case s.SameUpstream(token):
 			s.Observed(obs, began, now)
+			result = nil
 		}
 	})
-	return err
+	return result
 }
 
 // Inspect reads the data directory. After an error it can't be read at the moment, and what was
@@ -45,7 +49,7 @@ func (n *Node) Inspect(ctx context.Context) error {
 		switch pg := &s.Postgres; {
 		case err == nil:
 			// The markers may be unwritable, or a finding may just have been withdrawn.
-			if pg.Up {
+			if s.Run.Up {
 				data.Damage = nil
 			}
 			data.Damage = pg.Data.Damage.With(data.Damage...)

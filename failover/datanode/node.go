@@ -16,7 +16,7 @@ import (
 	pb "kineshim/proto"
 )
 
-// Node is safe for concurrent use. The functions passed to Update and Transact run under its lock:
+// Node is safe for concurrent use. The functions passed to Update, Apply and Transact run under its lock:
 // they must not block, or call any of its methods.
 type Node struct {
 	Config
@@ -86,6 +86,22 @@ func (n *Node) Update(event func(s *state.State, now time.Time)) {
 	}
 }
 
+// Token returns the token for a query of PostgreSQL that begins now.
+func (n *Node) Token() (t state.Token) {
+	n.Update(func(s *state.State, _ time.Time) { t = s.Token() })
+	return t
+}
+
+// Apply is Update for the result of such a query. It discards the result if PostgreSQL has exited, or was
+// started or promoted, since the token was taken.
+func (n *Node) Apply(t state.Token, result func(s *state.State, now time.Time)) {
+	n.Update(func(s *state.State, now time.Time) {
+		if s.Current(t) {
+			result(s, now)
+		}
+	})
+}
+
 // View is the state together with its environment at one moment.
 type View struct {
 	*state.State
@@ -151,14 +167,14 @@ func (n *Node) readEnv(now time.Time) state.Env {
 func (n *Node) BeginSession(sentinel Sentinel) (ok bool) {
 	var token gate.Token
 	n.Update(func(s *state.State, _ time.Time) {
-		if ok = s.Postgres.Up && s.Primary.Epoch != 0; !ok {
+		if ok = s.Run.Up && s.Primary.Epoch != 0; !ok {
 			sentinel.Close()
 			return
 		}
 		if n.sentinel != nil {
 			n.sentinel.Close()
 		}
-		s.Primary.SessionOpened()
+		s.SessionOpened()
 		n.sentinel, token = sentinel, gate.Token{Epoch: s.Primary.Epoch, Generation: s.Primary.Generation}
 	})
 	if ok {

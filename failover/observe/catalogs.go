@@ -25,7 +25,7 @@ func repairCatalogs(ctx context.Context, n *datanode.Node) {
 	err := datanode.WithTimeout(ctx, state.CatalogRepairTimeout, n.Postgres.RepairCatalogs)
 	n.LogFailure(ctx, "repair the catalogs' indexes", err)
 
-	n.Update(func(s *state.State, now time.Time) { s.Primary.Catalogs.End(before.Primary.Catalogs, err, now) })
+	n.Apply(before.Token(), func(s *state.State, now time.Time) { s.Primary.Catalogs.End(err, now) })
 }
 
 // deferLookupFailures removes the new findings from a scrub's report that marks in the catalogs' indexes

@@ -14,7 +14,7 @@ import (
 
 func justPromoted() nodetest.Node {
 	f := nodetest.New("a", recordtest.Solo()).Serving(1)
-	f.S.Primary.PromotionEnded(nil, f.Now())
+	f.S.PromotionEnded(nil, f.Now())
 	return f
 }
 

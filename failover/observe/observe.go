@@ -64,7 +64,7 @@ func watchPostgres(ctx context.Context, n *datanode.Node) {
 		case <-t.C:
 		case <-n.Observe:
 		}
-		if n.State().Postgres.Up {
+		if n.State().Run.Up {
 			observePostgres(ctx, n)
 		}
 		pause := observeEvery
@@ -78,7 +78,7 @@ func watchPostgres(ctx context.Context, n *datanode.Node) {
 // observePostgres warns only of a lasting failure: one is normal whenever PostgreSQL stops.
 func observePostgres(ctx context.Context, n *datanode.Node) {
 	err := n.ObservePostgres(ctx)
-	if err == nil || state.Since(n.Now(), n.State().Postgres.Observing.Since) > observeWarnAfter {
+	if err == nil || state.Since(n.Now(), n.State().Run.Observing.Since) > observeWarnAfter {
 		n.LogFailure(ctx, "observe PostgreSQL", err)
 	} else {
 		n.Log.Debug("observe PostgreSQL", "error", err)
@@ -104,7 +104,7 @@ func (p *prober) probe(ctx context.Context, n *datanode.Node) {
 	n.Transact(func(v *datanode.View) { v.WritesWaited(n.Engine.WritesStalledFor(), v.Solo) })
 	s, now := n.State(), n.Now()
 	// Not during a switchover: this write would be WAL that only this node has.
-	if !s.Postgres.Up || s.Primary.Epoch == 0 || !s.Primary.Session.EpochCommitted || s.Requests.SwitchTo != "" {
+	if !s.Run.Up || s.Primary.Epoch == 0 || !s.Primary.Session.EpochCommitted || s.Requests.SwitchTo != "" {
 		return
 	}
 	healthy := s.Primary.WriteTrouble == "" && s.Primary.WritesFailingSince.IsZero()
@@ -122,8 +122,8 @@ func (p *prober) probe(ctx context.Context, n *datanode.Node) {
 	if ctx.Err() != nil {
 		return
 	}
-	n.Update(func(after *state.State, _ time.Time) {
-		if after.Postgres.Up && after.Primary.Generation == s.Primary.Generation && after.Primary.Probed(err, now) {
+	n.Apply(s.Token(), func(after *state.State, _ time.Time) {
+		if after.Primary.Probed(err, now) {
 			n.Log.Warn("write probe failed", "error", err)
 		}
 	})
@@ -142,8 +142,8 @@ func checkUpstream(ctx context.Context, n *datanode.Node) {
 		return
 	}
 	n.Log.Warn("the primary no longer has the WAL that this standby needs next: rebuilding the standby", "error", err)
-	n.Update(func(s *state.State, _ time.Time) {
-		if s.Postgres.Life == v.Postgres.Life {
+	n.Apply(v.Token(), func(s *state.State, _ time.Time) {
+		if s.SameUpstream(v.Token()) {
 			s.Standby.WALRemoved = true
 		}
 	})
@@ -153,7 +153,7 @@ func checkUpstream(ctx context.Context, n *datanode.Node) {
 // prepareTakeover keeps the sessions for a takeover open on a streaming standby, so that clients
 // don't wait for them.
 func prepareTakeover(ctx context.Context, n *datanode.Node) {
-	began := n.Now()
+	began, token := n.Now(), n.Token()
 	var err error
 	if s := n.State(); s.Streams() {
 		n.Postgres.Prewarm()
@@ -161,9 +161,9 @@ func prepareTakeover(ctx context.Context, n *datanode.Node) {
 		n.LogFailure(ctx, "prepare for a takeover", err)
 	}
 	loaded := n.Engine.ReplicaLoaded()
-	n.Update(func(s *state.State, _ time.Time) {
+	n.Apply(token, func(s *state.State, _ time.Time) {
 		s.Standby.Prepare.Note(err, began)
-		if t := &s.Postgres.Table; loaded || !s.Streams() {
+		if t := &s.Run.Table; loaded || !s.Streams() {
 			t.UnloadedSince = time.Time{}
 		} else if t.UnloadedSince.IsZero() {
 			t.UnloadedSince = began

@@ -33,7 +33,7 @@ func start(t *testing.T, f nodetest.Node) string {
 func TestSearchCollations_RunsAgainAfterRestart(t *testing.T) {
 	f := nodetest.New("b", recordtest.FailedOver())
 	f.WithDatabase(t)
-	f.S.Postgres.StaleCollations, f.S.Postgres.CollationsDue = stale, time.Now().Add(time.Hour)
+	f.S.Postgres.StaleCollations, f.S.Run.CollationsDue = stale, time.Now().Add(time.Hour)
 	if failure := start(t, f); failure != "" {
 		t.Fatal(failure)
 	}
@@ -44,7 +44,7 @@ func TestSearchCollations_RunsAgainAfterRestart(t *testing.T) {
 	if got := report.NodeState(f.Node, f.View()).GetDiskTrouble(); got != "" {
 		t.Errorf("after a search, it shows %q", got)
 	}
-	if next := time.Until(f.State().Postgres.CollationsDue); next < collationsEvery/2 {
+	if next := time.Until(f.State().Run.CollationsDue); next < collationsEvery/2 {
 		t.Errorf("the next search is in %v", next)
 	}
 }
@@ -53,11 +53,11 @@ func TestSearchCollations_RunsAgainAfterRestart(t *testing.T) {
 func TestSearchCollations_FailureKeepsResult(t *testing.T) {
 	f := nodetest.New("b", recordtest.FailedOver())
 	f.WithDatabase(t) // which isn't running
-	f.S.Postgres.Up, f.S.Postgres.StaleCollations = true, stale
+	f.S.Run.Up, f.S.Postgres.StaleCollations = true, stale
 	searchCollations(t.Context(), f.Node)
 	got := report.NodeState(f.Node, f.View()).GetDiskTrouble()
-	if !strings.Contains(got, "sort order") || f.S.Postgres.CollationsDue.IsZero() {
-		t.Errorf("it shows %q; the next search is at %v", got, f.S.Postgres.CollationsDue)
+	if !strings.Contains(got, "sort order") || f.S.Run.CollationsDue.IsZero() {
+		t.Errorf("it shows %q; the next search is at %v", got, f.S.Run.CollationsDue)
 	}
 }
 

@@ -28,11 +28,11 @@ func recheck(ctx context.Context, n *datanode.Node) {
 	passed, err := recheckTable(ctx, n, &before)
 	passed, err = slices.Concat(passed, r.Withdrawn), errors.Join(err, r.OwnErr)
 	// A check that crashes PostgreSQL must not delay the repair again.
-	if now := n.State(); !now.Postgres.RunsSince(&before.Postgres) {
+	if now := n.State(); !now.Current(before.Token()) {
 		err = errRestarted
 	} else {
 		deferLookupFailures(n, &r)
-		n.Revise(r.Found, passed)
+		n.ApplyFindings(before.Token(), r.Found, passed)
 	}
 	n.LogFailure(ctx, "repeat the checks that have found damage", err)
 	n.Update(func(s *state.State, now time.Time) { s.EndRecheck(&before, err, now) })

@@ -22,7 +22,7 @@ const (
 
 // checkSymptoms notices failed reads of any session, such as an application's or autovacuum's.
 func checkSymptoms(ctx context.Context, n *datanode.Node) {
-	if !n.State().Postgres.Up {
+	if !n.State().Run.Up {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, symptomsTimeout)
@@ -64,34 +64,41 @@ func runScrubs(ctx context.Context, n *datanode.Node) {
 	}
 }
 
-var errRestarted = errors.New("PostgreSQL was restarted during the scrub")
+var errRestarted = errors.New("PostgreSQL was restarted or promoted during the scrub")
 
 // scrub reads this node's data, and records the result.
 func scrub(ctx context.Context, n *datanode.Node, q damage.Request) {
 	ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool { return s.ScrubMustStop(q.Pace, n.Now()) })
 	defer cancel()
+
 	before, began := n.State(), n.Now()
 	r, hasDigests := readData(ctx, n, q, before.Postgres.Data.Damage)
-	if now := n.State(); !now.Postgres.RunsSince(&before.Postgres) {
+
+	gaveWay := ctx.Err() != nil
+	if after := n.State(); !after.Current(before.Token()) {
+		// A restart counts as a failure, because the scrub may have caused it. A promotion doesn't.
 		r = damage.Report{OwnErr: errRestarted}
+		promoted := after.Primary.Promoting || after.Primary.Epoch != 0
+		gaveWay = before.Primary.Epoch == 0 && promoted
 	}
+
 	awaitsCatalogs := deferLookupFailures(n, &r)
-	n.Revise(r.Found, r.Withdrawn)
-	interrupted := ctx.Err() != nil && !errors.Is(r.OwnErr, errRestarted)
-	if interrupted || awaitsCatalogs {
+	n.ApplyFindings(before.Token(), r.Found, r.Withdrawn)
+	if gaveWay || awaitsCatalogs {
 		n.Update(func(s *state.State, now time.Time) { s.Scrubs.GaveWay(now) })
 		return
 	}
+
 	n.LogFailure(ctx, "the scrub could not finish", errors.Join(r.OwnErr, r.OthersErr))
-	if q.Covers == damage.Everything && r.OwnErr == nil && r.Found.Scope() <= damage.Applications {
+	ownDataPassed := r.OwnErr == nil && r.Found.Scope() <= damage.Applications
+	if q.Covers == damage.Everything && ownDataPassed {
 		noteOwnDataPassed(ctx, n, r, hasDigests, began)
 	}
-	n.Update(func(s *state.State, now time.Time) {
-		s.EndScrub(q, r, began, now)
-		if damage.IsRefusal(r.OwnErr) { // the check shows whether a takeover would be refused too
-			s.Postgres.Table.Checked = false
-		}
-	})
+
+	if damage.IsRefusal(r.OwnErr) { // the table's check shows whether a takeover would be refused too
+		n.Apply(before.Token(), func(s *state.State, _ time.Time) { s.Run.Table.Checked = false })
+	}
+	n.Update(func(s *state.State, now time.Time) { s.EndScrub(q, r, began, now) })
 	n.Push.Send()
 }
 

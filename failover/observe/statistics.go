@@ -21,8 +21,8 @@ const (
 )
 
 func readStatistics(ctx context.Context, n *datanode.Node) {
-	before := n.State().Postgres
-	if !before.Up || n.Now().Sub(before.StatisticsAt) < statisticsEvery {
+	before := n.State()
+	if !before.Run.Up || n.Now().Sub(before.Run.StatisticsAt) < statisticsEvery {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, statisticsTimeout)
@@ -32,16 +32,14 @@ func readStatistics(ctx context.Context, n *datanode.Node) {
 		n.Log.Debug("read PostgreSQL's statistics", "error", err)
 		return
 	}
-	n.Update(func(s *state.State, now time.Time) {
-		if s.Postgres.Life == before.Life {
-			s.Postgres.Statistics, s.Postgres.StatisticsAt = statistics, now
-		}
+	n.Apply(before.Token(), func(s *state.State, now time.Time) {
+		s.Run.Statistics, s.Run.StatisticsAt = statistics, now
 	})
 }
 
 func searchCollations(ctx context.Context, n *datanode.Node) {
-	before := n.State().Postgres
-	if !before.Up || !n.Now().After(before.CollationsDue) {
+	before := n.State()
+	if !before.Run.Up || !n.Now().After(before.Run.CollationsDue) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, collationsTimeout)
@@ -52,22 +50,19 @@ func searchCollations(ctx context.Context, n *datanode.Node) {
 	if err != nil {
 		n.Log.Debug("search for stale collations", "error", err)
 		pause = collationsRetry
-		for _, known := range before.StaleCollations { // the search may not have reached them
+		for _, known := range before.Postgres.StaleCollations { // the search may not have reached them
 			if !slices.ContainsFunc(found, func(c postgres.StaleCollation) bool { return same(c, known) }) {
 				found = append(found, known)
 			}
 		}
 	}
-	n.Update(func(s *state.State, now time.Time) {
-		if s.Postgres.Life != before.Life {
-			return
-		}
-		if !slices.EqualFunc(found, before.StaleCollations, same) {
+	n.Apply(before.Token(), func(s *state.State, now time.Time) {
+		if !slices.EqualFunc(found, before.Postgres.StaleCollations, same) {
 			for _, c := range found {
 				n.Log.Warn("indexes don't match this machine's sort order, so searches may miss rows: run shimctl doctor",
 					"collation", c.String(), "indexes", len(c.Indexes))
 			}
 		}
-		s.Postgres.StaleCollations, s.Postgres.CollationsDue = found, now.Add(pause)
+		s.Postgres.StaleCollations, s.Run.CollationsDue = found, now.Add(pause)
 	})
 }

@@ -48,21 +48,19 @@ func watchTable(ctx context.Context, n *datanode.Node) {
 	}
 }
 
-// noteDamage records the finding of a read, unless PostgreSQL has been restarted since before.
-func noteDamage(n *datanode.Node, before *state.State, err error) {
-	if now := n.State(); now.Postgres.RunsSince(&before.Postgres) {
-		n.NoteDamage(err)
+// logCheckFailure leaves out the failure of a check under which PostgreSQL was stopped, as in each rewind.
+func logCheckFailure(ctx context.Context, n *datanode.Node, before *state.State, what string, err error) {
+	now := n.State()
+	stopped := !now.Current(before.Token()) || now.Run.Stopping || now.Rebuilds()
+	if !stopped {
+		n.LogFailure(ctx, what, err)
 	}
 }
 
-// updateTable applies the result of a read, unless PostgreSQL has been restarted since before.
+// updateTable applies the result of a read that began in the state before.
 func updateTable(n *datanode.Node, before *state.State, err error, apply func(*state.Table)) {
-	noteDamage(n, before, err) // first, or a decision could see the table as checked
-	n.Update(func(s *state.State, _ time.Time) {
-		if s.Postgres.RunsSince(&before.Postgres) {
-			apply(&s.Postgres.Table)
-		}
-	})
+	n.ApplyDamage(before.Token(), err) // first, or a decision could see the table as checked
+	n.Apply(before.Token(), func(s *state.State, _ time.Time) { apply(&s.Run.Table) })
 	n.Decide.Send()
 }
 
@@ -72,8 +70,8 @@ func compareExtent(ctx context.Context, n *datanode.Node) {
 	s := n.State()
 	rec, _ := n.Store.Record()
 	pg := &s.Postgres
-	due := n.Now().Sub(pg.Table.ExtentAt) >= extentEvery || s.ExtentPending() || s.PeerExtentIsNewer(rec)
-	if !due || pg.ObsAt.IsZero() || pg.Data.Damage.Scope() == damage.Keys {
+	due := n.Now().Sub(s.Run.Table.ExtentAt) >= extentEvery || s.ExtentPending() || s.PeerExtentIsNewer(rec)
+	if !due || s.Run.ObsAt.IsZero() || pg.Data.Damage.Scope() == damage.Keys {
 		return
 	}
 	if err := readExtent(ctx, n, &s); err != nil {
@@ -87,7 +85,7 @@ func compareExtent(ctx context.Context, n *datanode.Node) {
 // readExtent records the extent, or what is wrong with it.
 func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
 	rec, _ := n.Store.Record()
-	other, replayed := s.PeerExtent(rec), s.Postgres.Obs.ReplayLSN
+	other, replayed := s.PeerExtent(rec), s.Run.Obs.ReplayLSN
 	var own state.Extent
 	read := func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, extentTimeout)
@@ -122,17 +120,17 @@ func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
 func checkCommitLog(ctx context.Context, n *datanode.Node, before *state.State) {
 	err := datanode.WithTimeout(ctx, commitLogTimeout, n.Postgres.CheckEpochCommits)
 	if damage.In(err).Scope == damage.None {
-		n.LogFailure(ctx, "verify the commit log", err)
+		logCheckFailure(ctx, n, before, "verify the commit log", err)
 		return
 	}
-	noteDamage(n, before, err)
+	n.ApplyDamage(before.Token(), err)
 }
 
 // checkTable compares a standby's table with its digests, unless that is done.
 func checkTable(ctx context.Context, n *datanode.Node) {
 	s := n.State()
 	pg := &s.Postgres
-	if s.Role() != decide.Standby || s.Primary.Promoting || pg.Table.Checked || pg.Data.Damage.Scope() == damage.Keys {
+	if s.Role() != decide.Standby || s.Primary.Promoting || s.Run.Table.Checked || pg.Data.Damage.Scope() == damage.Keys {
 		return
 	}
 	checkCommitLog(ctx, n, &s)
@@ -141,11 +139,11 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 		return n.Engine.CheckTable(ctx, pg.Data.Verified.Keys)
 	})
 	if v := n.View(); damage.IsRefusal(err) && v.Streams() && v.In.Peer.GateOpen &&
-		state.Since(began, pg.Table.Check.Since) > refusedFor {
+		state.Since(began, s.Run.Table.Check.Since) > refusedFor {
 		err = damage.Finding{Scope: damage.Keys,
 			What: fmt.Sprintf("the table can't be read here, unlike on %s: %v", n.Other, err)}
 	}
-	n.LogFailure(ctx, "verify the table", err)
+	logCheckFailure(ctx, n, &s, "verify the table", err)
 	updateTable(n, &s, damage.FoundBy(damage.TableLoad, err), func(t *state.Table) {
 		t.Checked = err == nil
 		t.Check.Note(err, n.Now())

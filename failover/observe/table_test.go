@@ -35,9 +35,9 @@ func TestReadExtent_MissingTableIsNoDamageDuringAPromotion(t *testing.T) {
 		f.WithDatabase(t)
 		f.Node.Engine = fixedExtent{row: c.row}
 		pg := &f.S.Postgres
-		pg.Up, pg.Obs.InRecovery, pg.Obs.ReplayLSN = true, true, 100
+		f.S.Run.Up, f.S.Run.Obs.InRecovery, f.S.Run.Obs.ReplayLSN = true, true, 100
 		f.S.Peer.Last = &pb.NodeState{
-			SystemId: pg.Data.SystemID, Timeline: pg.Obs.Timeline, Integrity: &pb.Integrity{TableRow: 7, TableLsn: 100},
+			SystemId: pg.Data.SystemID, Timeline: f.S.Run.Obs.Timeline, Integrity: &pb.Integrity{TableRow: 7, TableLsn: 100},
 		}
 		before := f.State()
 		f.S.Primary.Promoting = c.promoting

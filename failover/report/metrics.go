@@ -62,8 +62,8 @@ func Collect(node *datanode.Node) *Metrics {
 		At: v.Now, Status: Status(node, v), LagSeconds: lag.Seconds(), LagKnown: lagKnown,
 		PeerHeard: in.Peer.Age, WitnessHeard: decide.Never,
 		AcknowledgesItself: in.Local.Solo && in.Local.Role == decide.Primary,
-		PostgresUp:         pg.Up, StartFailures: pg.FailedStarts, DamageFound: pg.DamageFound,
-		Postgres: pg.Statistics, PostgresAt: pg.StatisticsAt, Disk: v.Disk, Failovers: v.Failovers.ByCause(),
+		PostgresUp:         v.Run.Up, StartFailures: pg.FailedStarts, DamageFound: pg.DamageFound,
+		Postgres: v.Run.Statistics, PostgresAt: v.Run.StatisticsAt, Disk: v.Disk, Failovers: v.Failovers.ByCause(),
 	}
 	if in.Raft.Leader {
 		m.WitnessHeard = in.Raft.WitnessSilent

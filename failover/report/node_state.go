@@ -26,7 +26,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		WitnessContactMs: -1, WitnessReachable: raft.Probes[v.Witness].Reachable,
 
 		PostgresMajor: uint32(node.Postgres.Major()), SystemId: l.SystemID, Timeline: l.Timeline,
-		FlushLsn: uint64(l.LSN), ReplayLsn: uint64(v.Postgres.Obs.ReplayLSN), Streaming: l.Streaming,
+		FlushLsn: uint64(l.LSN), ReplayLsn: uint64(v.Run.Obs.ReplayLSN), Streaming: l.Streaming,
 		FlushLsnAgeMs: lsnAgeMs(v),
 		DataComplete:  l.Role != decide.Absent && l.Role != decide.Broken, StartFailed: l.StartFailed,
 		Progress: Progress(v.Postgres.Progress), Rebuilt: v.Rebuild.Nonce, LostWrites: node.LostWrites.Summary(),
@@ -67,15 +67,15 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 
 // lsnAgeMs returns the age of the reported WAL position, rounded up; -1 before the first observation.
 func lsnAgeMs(v *datanode.View) int64 {
-	if v.Postgres.ObsBegan.IsZero() {
+	if v.Run.ObsBegan.IsZero() {
 		return -1
 	}
-	return v.Now.Sub(v.Postgres.ObsBegan).Milliseconds() + 1
+	return v.Now.Sub(v.Run.ObsBegan).Milliseconds() + 1
 }
 
 // integrity returns what is known about this node's copy of the data.
 func integrity(node *datanode.Node, v *datanode.View) *pb.Integrity {
-	d, table := &v.Postgres.Data, &v.Postgres.Table
+	d, table := &v.Postgres.Data, &v.Run.Table
 	i := &pb.Integrity{
 		DamageScope: d.Damage.Scope().String(), Damage: d.Damage.Worst().What, Disk: node.DiskName,
 		VerifiedUnixMilli: unixMilli(d.Verified.At), KeysVerified: d.Verified.Keys,

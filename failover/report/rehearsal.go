@@ -56,7 +56,7 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 	check(rs.Probes[self].Problem != "", NeedOwnVote, "the standby %s could not be elected: %s", self,
 		rs.Probes[self].Problem)
 	if in.Local.Role == decide.Standby {
-		silent := state.Since(view.Now, view.Postgres.ObsAt)
+		silent := state.Since(view.Now, view.Run.ObsAt)
 		advice := ""
 		if silent > decide.DiagnoseAfter {
 			advice = ": check its disk and its log"
@@ -84,7 +84,7 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 
 // dataProblem returns why a standby's data can't be relied on; "" if it can.
 func dataProblem(v *datanode.View) string {
-	switch t := &v.Postgres.Table; {
+	switch t := &v.Run.Table; {
 	case v.Postgres.Data.Damage.Scope() > damage.Applications:
 		return "has damaged data: " + v.Postgres.Data.Damage.Worst().What
 	case t.Check.Last != nil:

@@ -20,13 +20,13 @@ func readyStandby() (nodetest.Node, *pb.VipState) {
 	f.Store.Raft.Probes = map[string]state.Probe{"w": {Reachable: true}, "b": {Reachable: true}}
 	pg := &f.S.Postgres
 	pg.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2}
-	pg.Up, pg.Table.Checked, f.S.Standby.UnstreamedSince = true, true, time.Time{}
-	pg.Obs, pg.ObsAt = postgres.Observation{InRecovery: true, Timeline: 2, ReplayLSN: 500}, time.Now()
+	f.S.Run.Up, f.S.Run.Table.Checked, f.S.Standby.UnstreamedSince = true, true, time.Time{}
+	f.S.Run.Obs, f.S.Run.ObsAt = postgres.Observation{InRecovery: true, Timeline: 2, ReplayLSN: 500}, time.Now()
 	f.Receive(&pb.NodeState{
 		Node: "a", Epoch: 1, Role: "primary", Timeline: 2, FlushLsn: 500, GateOpen: true,
 		Vips: []*pb.VipState{{Address: vip.Address}},
 	}, time.Now())
-	pg.Verification.Done = true
+	f.S.Run.Verification.Done = true
 	return f, vip
 }
 
@@ -52,12 +52,12 @@ func TestRehearsal_EachFailedPreconditionDisarms(t *testing.T) {
 			f.Store.Raft.Probes["b"] = state.Probe{Reachable: true, Problem: "too slow"}
 		}},
 		"PostgreSQL hangs": {NeedPostgres, "doesn't respond",
-			func(f nodetest.Node, _ *pb.VipState) { f.S.Postgres.ObsAt = longAgo }},
+			func(f nodetest.Node, _ *pb.VipState) { f.S.Run.ObsAt = longAgo }},
 		"no session": {NeedPostgres, nodetest.ErrInjected.Error(), func(f nodetest.Node, _ *pb.VipState) {
 			f.S.Standby.Prepare.Note(nodetest.ErrInjected, longAgo)
 		}},
 		"WAL lost in a restart": {NeedWAL, "caught up", func(f nodetest.Node, _ *pb.VipState) {
-			f.S.Postgres.Obs.ReplayLSN = 400
+			f.S.Run.Obs.ReplayLSN, f.S.Run.Verification = 400, state.Verification{}
 		}},
 		"interface renamed": {NeedVIP, "no eth0", func(_ nodetest.Node, v *pb.VipState) {
 			v.Unusable, v.Problem = true, "no eth0"

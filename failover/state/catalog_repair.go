@@ -36,16 +36,14 @@ func (c *CatalogRepair) awaited(now time.Time) bool {
 	return c.pending() && c.failures < awaitedCatalogRepairs && now.Sub(c.suspectedAt) < CatalogRepairTimeout
 }
 
-// End takes the result of an attempt, and what c was when the attempt began.
-func (c *CatalogRepair) End(before CatalogRepair, err error, now time.Time) {
-	switch {
-	case !c.promotedAt.Equal(before.promotedAt): // PostgreSQL has been restarted
-	case err != nil:
+// End takes the result of an attempt.
+func (c *CatalogRepair) End(err error, now time.Time) {
+	if err != nil {
 		c.failures++
 		c.retry.failed(err, catalogRepairRetry, now)
-	default:
-		c.passedAt = now
+		return
 	}
+	c.passedAt = now
 }
 
 // SuspectCatalogs takes a symptom, such as a failed login or lookup, and requests the repair. It

@@ -11,7 +11,7 @@ import (
 
 func justPromoted() *fixture {
 	f := serving()
-	f.Primary.PromotionEnded(nil, f.Now)
+	f.PromotionEnded(nil, f.Now)
 	return f
 }
 
@@ -36,8 +36,8 @@ func TestCatalogRepair_NeedsASymptom(t *testing.T) {
 	f.wantCatalogRepair(t, "after a failure of the engine", true)
 
 	f = serving()
-	f.Primary.PromotionEnded(postgres.ErrUnknownOutcome, f.Now)
-	f.Primary.PromotionEnded(nil, f.Now)
+	f.PromotionEnded(postgres.ErrUnknownOutcome, f.Now)
+	f.PromotionEnded(nil, f.Now)
 	f.wantCatalogRepair(t, "after a failed promotion", true)
 }
 
@@ -48,7 +48,7 @@ func TestCatalogRepair_IgnoresSymptomsInRecovery(t *testing.T) {
 		t.Error("a standby's finding is deferred")
 	}
 
-	f.Primary.PromotionEnded(nil, f.Now)
+	f.PromotionEnded(nil, f.Now)
 	f.wantCatalogRepair(t, "after the promotion", false)
 }
 
@@ -61,20 +61,18 @@ func TestCatalogRepair_IsRetriedUntilItPasses(t *testing.T) {
 	f.wantCatalogRepair(t, "during a switchover", false)
 	f.Requests.SwitchTo = ""
 
-	repair.End(*repair, errors.New("lock timeout"), f.Now)
+	repair.End(errors.New("lock timeout"), f.Now)
 	f.wantCatalogRepair(t, "right after a failure", false)
 	f.wait(catalogRepairRetry)
 	f.wantCatalogRepair(t, "after the pause", true)
 
-	running := *repair
 	f.PostgresExited(f.Now)
 	f.wantCatalogRepair(t, "without PostgreSQL", false)
 	f.PostgresStarted(f.Now)
-	f.Primary.PromotionEnded(nil, f.Now)
-	repair.End(running, nil, f.Now)
-	f.wantCatalogRepair(t, "after the result for an earlier promotion", true)
+	f.PromotionEnded(nil, f.Now)
+	f.wantCatalogRepair(t, "after the next promotion", true)
 
-	repair.End(*repair, nil, f.Now)
+	repair.End(nil, f.Now)
 	if !f.Primary.SuspectCatalogs(f.Now) {
 		t.Error("a lookup counts although it may have failed before the repair")
 	}
@@ -84,12 +82,12 @@ func TestCatalogRepair_IsRetriedUntilItPasses(t *testing.T) {
 func TestCatalogRepair_EveryWaitEnds(t *testing.T) {
 	for name, outcome := range map[string]func(*fixture){
 		"passes": func(f *fixture) {
-			f.Primary.Catalogs.End(f.Primary.Catalogs, nil, f.Now)
+			f.Primary.Catalogs.End(nil, f.Now)
 			f.wait(lateErrorWithin)
 		},
 		"keeps failing": func(f *fixture) {
 			for range awaitedCatalogRepairs {
-				f.Primary.Catalogs.End(f.Primary.Catalogs, errors.New("damaged"), f.Now)
+				f.Primary.Catalogs.End(errors.New("damaged"), f.Now)
 			}
 		},
 		"hangs while the symptoms continue": func(f *fixture) {

@@ -18,41 +18,43 @@ const (
 )
 
 // PromotionEnded takes the result of an attempt.
-func (p *Primary) PromotionEnded(err error, now time.Time) {
-	p.Promoting = false
+func (s *State) PromotionEnded(err error, now time.Time) {
+	s.Primary.Promoting = false
 
 	switch {
+	case err == nil && !s.Run.Up: // it has crashed at once
+		s.Tenure.failedPromotions++
 	case err == nil:
-		p.Catalogs.promotedAt = now
-		if p.failedPromotions > 0 {
-			p.SuspectCatalogs(now)
+		s.Primary.Catalogs.promotedAt = now
+		if s.Tenure.failedPromotions > 0 {
+			s.Primary.SuspectCatalogs(now)
 		}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // as in a long replay
 	case errors.Is(err, postgres.ErrUnknownOutcome):
-		p.failedPromotions++
+		s.Tenure.failedPromotions++
 	}
 }
 
-// noteExit counts an exit of PostgreSQL as a failed promotion if marks in the catalogs may have caused it.
-func (p *Primary) noteExit(requested bool, now time.Time) {
-	repair := &p.Catalogs
+// countExit counts an exit of PostgreSQL as a failed promotion if marks in the catalogs may have caused it.
+func (s *State) countExit(now time.Time) {
+	repair := &s.Primary.Catalogs
 	if repair.promotedAt.IsZero() {
 		return
 	}
 
-	crashedOrHung := !requested || !p.WritesFailingSince.IsZero()
+	crashedOrHung := !s.Run.Stopping || !s.Primary.WritesFailingSince.IsZero()
 	onTrial := now.Sub(repair.promotedAt) < promotionTrial
 
 	switch {
 	case !repair.passedAt.IsZero():
-		p.failedPromotions = 0
+		s.Tenure.failedPromotions = 0
 	case crashedOrHung && (onTrial || repair.pending()):
-		p.failedPromotions++
+		s.Tenure.failedPromotions++
 	}
 }
 
 // PromotionsKeepFailing reports whether the next promotion should only repair the catalogs.
-func (p *Primary) PromotionsKeepFailing() bool { return p.failedPromotions >= maxFailedPromotions }
+func (s *State) PromotionsKeepFailing() bool { return s.Tenure.failedPromotions >= maxFailedPromotions }
 
 // RepairEnded notes the end of such a promotion.
-func (p *Primary) RepairEnded() { p.Promoting, p.failedPromotions = false, 0 }
+func (s *State) RepairEnded() { s.Primary.Promoting, s.Tenure.failedPromotions = false, 0 }

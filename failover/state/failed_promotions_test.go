@@ -9,19 +9,19 @@ import (
 )
 
 func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
-	fails := func(f *fixture) { f.Primary.PromotionEnded(postgres.ErrUnknownOutcome, f.Now) }
-	isRefused := func(f *fixture) { f.Primary.PromotionEnded(postgres.ErrNotFrozen, f.Now) }
-	crashes := func(f *fixture) { f.Primary.PromotionEnded(nil, f.Now) }
+	fails := func(f *fixture) { f.PromotionEnded(postgres.ErrUnknownOutcome, f.Now) }
+	isRefused := func(f *fixture) { f.PromotionEnded(postgres.ErrNotFrozen, f.Now) }
+	crashes := func(f *fixture) { f.PromotionEnded(nil, f.Now) }
 	isStopped := func(f *fixture) {
-		f.Primary.PromotionEnded(nil, f.Now)
-		f.Postgres.Stopping = true
+		f.PromotionEnded(nil, f.Now)
+		f.Run.Stopping = true
 	}
 	hangs := func(f *fixture) {
 		isStopped(f)
 		f.Primary.WritesFailingSince = f.Now
 	}
 	timesOut := func(f *fixture) {
-		f.Primary.PromotionEnded(errors.Join(postgres.ErrUnknownOutcome, context.DeadlineExceeded), f.Now)
+		f.PromotionEnded(errors.Join(postgres.ErrUnknownOutcome, context.DeadlineExceeded), f.Now)
 	}
 	streams := func(f *fixture) {
 		f.UpstreamChanged(Following, f.Now)
@@ -29,14 +29,14 @@ func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
 			f.Now, f.Now)
 	}
 	passes := func(f *fixture) {
-		f.Primary.PromotionEnded(nil, f.Now)
-		f.Primary.Catalogs.End(f.Primary.Catalogs, nil, f.Now)
+		f.PromotionEnded(nil, f.Now)
+		f.Primary.Catalogs.End(nil, f.Now)
 	}
 	crashesLater := func(f *fixture) {
-		f.Primary.PromotionEnded(nil, f.Now)
+		f.PromotionEnded(nil, f.Now)
 		f.wait(promotionTrial)
 	}
-	repairs := func(f *fixture) { f.Primary.RepairEnded() }
+	repairs := func(f *fixture) { f.RepairEnded() }
 	type starts []func(*fixture)
 	for name, c := range map[string]struct {
 		starts
@@ -57,7 +57,7 @@ func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {
 			run(f)
 			f.PostgresExited(f.Now)
 		}
-		if got := f.Primary.PromotionsKeepFailing(); got != c.want {
+		if got := f.PromotionsKeepFailing(); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

@@ -30,50 +30,50 @@ func (s *State) localInput(env *Env) decide.Local {
 	in := decide.Local{
 		Role: s.Role(), SystemID: pg.Data.SystemID, Timeline: pg.Data.Timeline, LSN: pg.Data.MinRecovery,
 		MarkerEpoch: pg.Data.Promotion.Epoch, MarkerTimeline: pg.Data.Promotion.Timeline, Successor: pg.Successor,
-		UpFor: Since(now, pg.UpSince), DownFor: Since(now, pg.DownSince),
+		UpFor: Since(now, s.Run.UpSince), DownFor: Since(now, pg.DownSince),
 		StartFailed: pg.FailedStarts > 0, StartFailures: pg.dataFailures, WALMissing: pg.walMissing,
 		Disk: decide.Disk{
 			Low: env.Disk.Low, Roomy: env.Disk.Roomy, Full: env.Disk.Full, Failing: env.Disk.Failing != "",
 			Damage: pg.Data.Damage.Scope(),
 		},
 		VIPsDown: s.VIPs.down,
-		Checked:  pg.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, pg.Table.Check.Since),
+		Checked:  s.Run.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, s.Run.Table.Check.Since),
 		DelaysRepair: obstacle != "", MayOutdoPeer: s.MayOutdoPeer(), HandedOverRecently: s.handedOverRecently(now),
 		LostWAL:  len(pg.Data.Damage.Of(damage.LostWAL)) > 0,
-		Disowned: rec.Initialized() && primary.disownedEpoch == rec.Epoch,
+		Disowned: rec.Initialized() && s.Tenure.disownedEpoch == rec.Epoch,
 
 		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: s.Rebuild.RewoundEpoch,
-		KeepData: env.KeepData, UnresponsiveFor: Since(now, pg.Observing.Since),
+		KeepData: env.KeepData, UnresponsiveFor: Since(now, s.Run.Observing.Since),
 
-		PromotedEpoch: primary.Epoch, PromotedLSN: primary.SwitchLSN, Granted: primary.Granted(),
-		Served:           rec.Initialized() && primary.ServedEpoch == rec.Epoch,
+		PromotedEpoch: primary.Epoch, PromotedLSN: primary.SwitchLSN, Granted: s.Tenure.Granted(),
+		Served:           rec.Initialized() && s.Tenure.ServedEpoch == rec.Epoch,
 		WritesFailingFor: Since(now, primary.WritesFailingSince), SetupFailingFor: Since(now, primary.Setup.Since),
 
 		Session: env.SessionAlive, EpochCommitted: session.EpochCommitted, Engine: session.Engine,
 		Solo: env.Solo, Proven: session.Proven, JoinBackoff: now.Before(session.noJoinUntil),
-		Slot: session.Slot, SlotLost: pg.Obs.SlotLost,
+		Slot: session.Slot, SlotLost: s.Run.Obs.SlotLost,
 	}
-	if primary.tookOverEpoch == rec.Epoch {
-		in.TookOverAt = primary.tookOverAt
+	if s.Tenure.tookOverEpoch == rec.Epoch {
+		in.TookOverAt = s.Tenure.tookOverAt
 	}
-	if !pg.ObsAt.IsZero() {
-		in.Timeline = pg.Obs.Timeline
+	if !s.Run.ObsAt.IsZero() {
+		in.Timeline = s.Run.Obs.Timeline
 	}
 	switch in.Role {
 	case decide.Standby:
-		if !pg.ObsAt.IsZero() {
-			in.LSN = pg.Received()
+		if !s.Run.ObsAt.IsZero() {
+			in.LSN = s.Run.Received()
 		}
-		in.UpstreamUnclear = in.UpstreamUnclear || pg.Obs.PeerMoved
+		in.UpstreamUnclear = in.UpstreamUnclear || s.Run.Obs.PeerMoved
 		in.Streaming, in.SettingsTooSmall = standby.UnstreamedSince.IsZero(), standby.Replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = Since(now, standby.UnstreamedSince), standby.WALRemoved
-		in.Unverified = !pg.Verification.Done
+		in.Unverified = !s.Run.Verification.Done
 	case decide.Primary:
 		if primary.Timeline != 0 {
 			in.Timeline = primary.Timeline
 		}
-		in.LSN = pg.Obs.FlushLSN
-		addReplication(&in, &pg.Obs, Since(now, session.StalledSince))
+		in.LSN = s.Run.Obs.FlushLSN
+		addReplication(&in, &s.Run.Obs, Since(now, session.StalledSince))
 		in.HeldUp = session.HeldUp
 	}
 	return in
@@ -99,7 +99,7 @@ func addReplication(in *decide.Local, obs *postgres.Observation, stalled time.Du
 func (s *State) ReplicationLag(in *decide.Input, now time.Time) (lag time.Duration, known bool) {
 	switch {
 	case in.Local.Role == decide.Primary && in.Local.StandbyStreams:
-		sender, _ := walsenderOf(&s.Postgres.Obs)
+		sender, _ := walsenderOf(&s.Run.Obs)
 		return s.Primary.Session.lag.behind(sender.FlushLSN, now), true
 	case in.Local.Role == decide.Standby && in.Local.Streaming && in.Peer.Age <= in.Timing.Silence:
 		return s.Peer.lag.behind(in.Local.LSN, now), true

@@ -44,7 +44,7 @@ type Table struct {
 func (s *State) PeerExtent(rec *record.Record) Extent {
 	m, pg := s.Peer.Last, &s.Postgres
 	if s.Role() != decide.Standby || m.GetDataDamaged() || m.GetSystemId() != pg.Data.SystemID ||
-		m.GetTimeline() != pg.Obs.Timeline {
+		m.GetTimeline() != s.Run.Obs.Timeline {
 		return Extent{}
 	}
 	// After a forced promotion, two histories can have a timeline with the same number.
@@ -57,22 +57,21 @@ func (s *State) PeerExtent(rec *record.Record) Extent {
 
 // LacksPeersRows reports whether the last extent is short of the other node's.
 func (s *State) LacksPeersRows(rec *record.Record) bool {
-	t := &s.Postgres.Table
+	t := &s.Run.Table
 	return t.ExtentKnown && t.Extent.Lacks(s.PeerExtent(rec), t.Replayed)
 }
 
 // PeerExtentIsNewer reports whether the other node has more rows, in WAL that is replayed by now, than
 // this one had at its last read.
 func (s *State) PeerExtentIsNewer(rec *record.Record) bool {
-	pg := &s.Postgres
-	return pg.Table.ExtentKnown && pg.Table.Extent.Lacks(s.PeerExtent(rec), max(pg.Table.Replayed, pg.Obs.ReplayLSN))
+	return s.Run.Table.ExtentKnown && s.Run.Table.Extent.Lacks(s.PeerExtent(rec), max(s.Run.Table.Replayed, s.Run.Obs.ReplayLSN))
 }
 
 // ExtentPending reports whether a standby that receives no more WAL has yet to read its final extent.
 func (s *State) ExtentPending() bool {
 	pg := &s.Postgres
 	return s.Role() == decide.Standby && !s.Streams() && pg.Data.Damage.Scope() != damage.Keys &&
-		(pg.Table.ExtentAt.IsZero() || pg.Table.Replayed < pg.Obs.ReplayLSN)
+		(s.Run.Table.ExtentAt.IsZero() || s.Run.Table.Replayed < s.Run.Obs.ReplayLSN)
 }
 
 // DamageOf returns the scope of the damage that a node reports.
@@ -97,7 +96,7 @@ func (s *State) SetVerdict(v damage.Verdict) {
 		s.Repairs.SpaceChecked = false
 	}
 	if pg.Data.Damage.Scope() == damage.Keys && v.Scope() < damage.Keys {
-		pg.Table.Checked, pg.Table.Check = false, Failure{} // or an old failure would let a promotion skip the check
+		s.Run.Table.Checked, s.Run.Table.Check = false, Failure{} // or an old failure would let a promotion skip the check
 	}
 	pg.Data.Damage = v
 }

@@ -66,13 +66,13 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 	case p.notReadySince.IsZero() || old != nil && old.Instance != m.Instance:
 		p.notReadySince = now
 	}
-	there, here := record.LSN(m.FlushLsn), s.Postgres.Received()
+	there, here := record.LSN(m.FlushLsn), s.Run.Received()
 	if there != 0 && there <= here {
 		p.CaughtUpAt = now
 	}
 	p.lag.note(there, here, now)
-	if s.Primary.Granted() && s.Primary.grant.over(m, asked) {
-		s.Primary.grant = grant{}
+	if s.Tenure.Granted() && s.Tenure.grant.over(m, asked) {
+		s.Tenure.grant = grant{}
 	}
 	leads := s.Leadership.Since
 	changed = old == nil || old.Role != m.Role || old.GateOpen != m.GateOpen || old.WantsRelief != m.WantsRelief ||

@@ -4,10 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
 	"kineshim/internal/record"
-	pb "kineshim/proto"
 )
 
 const (
@@ -35,22 +33,12 @@ type Primary struct {
 	Epoch     uint64
 	Timeline  uint32
 	SwitchLSN record.LSN
-	// ServedEpoch is the last epoch in which the gate was open.
-	ServedEpoch uint64
-	// tookOverEpoch is the last epoch that this process has proposed for itself, with WAL up to
-	// tookOverAt. It has decided never to serve in disownedEpoch.
-	tookOverEpoch, disownedEpoch uint64
-	tookOverAt                   record.LSN
-	// LostWAL: the standby was ahead, and that has yet to be recorded as damage.
-	LostWAL bool
 	// Setup tracks the steps from the promotion to a running engine.
 	Setup Failure
-	// Generation counts the sessions.
+	// Generation identifies the session, for the gate.
 	Generation uint64
 	Session    Session
 	Catalogs   CatalogRepair
-	// failedPromotions counts the promotions in a row that failed, or whose PostgreSQL did soon after.
-	failedPromotions int
 
 	// WritesFailingSince is when write probes began to fail; zero: the last one succeeded.
 	WritesFailingSince time.Time
@@ -58,7 +46,6 @@ type Primary struct {
 	WriteTrouble string
 
 	walsenderPID int
-	grant        grant
 }
 
 // Session is the state for one lifetime of PostgreSQL's shared memory.
@@ -79,27 +66,10 @@ type Session struct {
 	source                  sourceScrub
 }
 
-// end forgets the promotion.
-func (p *Primary) end() {
-	p.Epoch, p.Timeline, p.SwitchLSN, p.WriteTrouble, p.Session = 0, 0, 0, "", Session{}
-	p.Catalogs = CatalogRepair{}
-}
-
-// notePlan is part of the decision, so that the gate can't open between that and its actions.
-func (p *Primary) notePlan(plan *decide.Plan, in *decide.Input) {
-	p.LostWAL = p.LostWAL || plan.Postgres.Rule == decide.RuleBehindStandby
-	switch step := plan.Raft; {
-	case step.Rule == decide.RuleDisown:
-		p.disownedEpoch = in.Record.Epoch
-	case step.Action == decide.Propose && step.Command.Kind == record.Promote && in.Record.Primary != in.Self:
-		p.tookOverEpoch, p.tookOverAt = in.Record.Epoch+1, in.Local.LSN
-	}
-}
-
 // SessionOpened begins the next generation.
-func (p *Primary) SessionOpened() {
-	p.Generation++
-	p.Session = Session{Open: true}
+func (s *State) SessionOpened() {
+	s.Primary.Generation = uint64(s.nextToken())
+	s.Primary.Session = Session{Open: true}
 }
 
 // SoloConnected notes that commits no longer wait for the standby. One that was stopped cleanly
@@ -167,48 +137,6 @@ func walsenderOf(obs *postgres.Observation) (best postgres.Standby, found bool) 
 	return best, found
 }
 
-// grant is the standby's permission to destroy its data.
-type grant struct {
-	instance, nonce string
-	at              time.Time
-}
-
-// over reports whether the standby has finished the attempt for which it got the permission. Its
-// state names only the last attempt. If the state with this one was lost, the proof is a later state
-// in which the node is a standby that isn't being rebuilt.
-func (g grant) over(s *pb.NodeState, asked time.Time) bool {
-	return s.Instance != g.instance || s.Rebuilt == g.nonce || asked.After(g.at) && decide.Role(s.Role) == decide.Standby
-}
-
-// Granted reports whether the standby may be destroying its data.
-func (p *Primary) Granted() bool { return p.grant != grant{} }
-
-// GrantRebuild permits the standby to destroy its data, or returns why not.
-func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal string) {
-	switch rec := env.Record; {
-	case q.Node != s.Other:
-		return "not a node of this cluster"
-	case rec.Primary != s.Self || rec.Epoch != q.Epoch:
-		return "this node is not the primary of that epoch"
-	// This node's record may be older than a forced promotion of the very node that asks.
-	case env.Raft.LeaseLeft <= 0:
-		return "this node has no contact with a majority: another may have been promoted"
-	case rec.Promotable(q.Node) || env.Pairing || s.Requests.Migrating:
-		return "the record relies on that node's data, or may soon"
-	case s.Role() != decide.Primary || s.Primary.Epoch != rec.Epoch:
-		return "PostgreSQL is not serving here"
-	case q.Timeline != 0 && q.Timeline != s.Primary.Timeline:
-		return "PostgreSQL has restarted here since the check for lost writes"
-	case s.Primary.ServedEpoch != rec.Epoch:
-		return "this node has not served in its epoch, so its data may be unusable"
-	}
-	if why := s.unfitAsSource(q, env.Now); why != "" {
-		return why
-	}
-	s.Primary.grant, s.Primary.Session.Proven = grant{q.Instance, q.Nonce, env.Now}, false
-	return ""
-}
-
 // BeginSolo checks once more, at the last moment, that commits may continue without the standby. It
 // also prevents a pairing meanwhile: that needs a new proof, which waits for the running action.
 func (s *State) BeginSolo(env *Env) bool {
@@ -221,5 +149,5 @@ func (s *State) BeginSolo(env *Env) bool {
 
 // MayPair checks once more, at the last moment, that the standby is verified to be in sync.
 func (s *State) MayPair(env *Env) bool {
-	return !s.Primary.Granted() && s.Primary.Session.Proven && !env.Solo && env.Raft.LeaseLeft > 0
+	return !s.Tenure.Granted() && s.Primary.Session.Proven && !env.Solo && env.Raft.LeaseLeft > 0
 }

@@ -37,9 +37,9 @@ func TestGrant_EndsWithRebuildOrProcess(t *testing.T) {
 		if c.asked != 0 {
 			asked = given.Add(c.asked)
 		}
-		f.Primary.grant = grant{"i1", "n1", given}
+		f.Tenure.grant = grant{"i1", "n1", given}
 		f.receive(c.state, asked)
-		if over := !f.Primary.Granted(); over != c.over {
+		if over := !f.Tenure.Granted(); over != c.over {
 			t.Errorf("%s: grant ended %v", c.name, over)
 		}
 	}

@@ -61,7 +61,7 @@ func (s *State) notePeerDamage(env *Env) {
 		s.Primary.Session.source = sourceScrub{}
 		s.planReindex(env.Record)
 	}
-	if reported.scope <= s.Postgres.Data.Damage.Scope() || !s.Primary.Session.Engine || s.Primary.Granted() {
+	if reported.scope <= s.Postgres.Data.Damage.Scope() || !s.Primary.Session.Engine || s.Tenure.Granted() {
 		return
 	}
 	// The first scrub runs even if no clone can follow, because this is the only good copy now.
@@ -111,7 +111,7 @@ func (s *State) unfitAsSource(q *pb.BeginRebuildRequest, now time.Time) string {
 		return ""
 	case own > damage.Applications, own != damage.None && !q.KnowsSourceDamage:
 		return "the data here is damaged, and must not replace another copy"
-	case s.Postgres.Observing.Last != nil: // a copy might fail the same queries
+	case s.Run.Observing.Last != nil: // a copy might fail the same queries
 		return "PostgreSQL does not answer queries here"
 	// Lost writes call for a scrub too. A primary that has lost WAL may have kept pages that were
 	// written after it, and then the standby has the only intact copy.

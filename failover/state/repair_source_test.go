@@ -13,7 +13,7 @@ import (
 
 func serving() *fixture {
 	f := newFixture("a", recordtest.Solo())
-	f.Postgres.Up, f.Primary.Epoch, f.Primary.Session.Engine = true, 1, true
+	f.Run.Up, f.Primary.Epoch, f.Primary.Session.Engine = true, 1, true
 	return f
 }
 

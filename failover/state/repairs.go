@@ -55,7 +55,7 @@ func (s *State) RetryRepairs() {
 
 // CanRecheck reports whether PostgreSQL is in recovery, or serves.
 func (s *State) CanRecheck() bool {
-	recovers := s.Role() == decide.Standby && !s.Primary.Promoting && !s.Postgres.ObsAt.IsZero()
+	recovers := s.Role() == decide.Standby && !s.Primary.Promoting && !s.Run.ObsAt.IsZero()
 	return (recovers || s.Primary.Session.Engine) && !s.Requests.yielding()
 }
 

@@ -12,10 +12,10 @@ func TestSetVerdict_CountsCopiesAndRestartsTheCheck(t *testing.T) {
 	f := streaming()
 	f.SetVerdict(damage.Verdict{{Scope: damage.Applications}})
 	f.SetVerdict(damage.Verdict{{Scope: damage.Keys}})
-	f.Postgres.Table.Check.Note(damage.ErrMismatch, f.Now)
+	f.Run.Table.Check.Note(damage.ErrMismatch, f.Now)
 	f.SetVerdict(nil)
 	if in := f.input().Local; in.Checked || in.CheckFailingFor > 0 || f.Postgres.DamageFound != 1 {
-		t.Errorf("%+v, found %d times", f.Postgres.Table, f.Postgres.DamageFound)
+		t.Errorf("%+v, found %d times", f.Run.Table, f.Postgres.DamageFound)
 	}
 }
 

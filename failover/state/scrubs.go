@@ -70,7 +70,7 @@ func (s *State) CannotScrub() string {
 		return ""
 	case s.Postgres.Data.Damage.Scope() > damage.Applications:
 		return "the data is known to be damaged"
-	case !s.Streams() || !s.Postgres.Table.Checked:
+	case !s.Streams() || !s.Run.Table.Checked:
 		return "the node is neither a serving primary nor a streaming standby"
 	}
 	return ""

@@ -13,6 +13,8 @@ import (
 type Standby struct {
 	// Frozen and UpstreamUnclear: see Upstream.
 	Frozen, UpstreamUnclear bool
+	// upstreamFrom is the first token since the walreceiver was last stopped or started.
+	upstreamFrom Token
 	// UnstreamedSince is when it stopped streaming; zero: it streams.
 	UnstreamedSince time.Time
 	// receiverPID is the walreceiver that was streaming at the last observation; 0: none was.
@@ -54,7 +56,7 @@ func (s *State) UpstreamChanged(u Upstream, now time.Time) {
 	b := &s.Standby
 	b.Frozen, b.UpstreamUnclear = u == Frozen, u == Unclear
 	b.UnstreamedSince, b.receiverPID, b.WALRemoved = now, 0, false
-	s.Postgres.Life++
+	b.upstreamFrom = s.nextToken()
 }
 
 // noteStreaming notes whether the standby streams. A walreceiver also reports streaming for a
@@ -96,7 +98,7 @@ func (s *State) Streams() bool {
 // primary's history. A standby that has just started may hold, and show, WAL that the primary
 // lacks. It must also have passed its check.
 func (s *State) ReadStandby(rec *record.Record) bool {
-	if !s.followsRecord(rec) || !s.Postgres.Table.Checked || s.Postgres.Data.Damage.Scope() > damage.Applications {
+	if !s.followsRecord(rec) || !s.Run.Table.Checked || s.Postgres.Data.Damage.Scope() > damage.Applications {
 		return false
 	}
 	if s.Postgres.ReplicaEpoch == 0 {
@@ -109,5 +111,5 @@ func (s *State) ReadStandby(rec *record.Record) bool {
 // followsRecord reports whether PostgreSQL streams from the recorded primary on the recorded timeline.
 func (s *State) followsRecord(rec *record.Record) bool {
 	return s.Streams() && !s.Standby.Frozen && !s.Standby.UpstreamUnclear &&
-		rec.Primary == s.Other && rec.Timeline != 0 && s.Postgres.Obs.WalReceiver.Timeline == rec.Timeline
+		rec.Primary == s.Other && rec.Timeline != 0 && s.Run.Obs.WalReceiver.Timeline == rec.Timeline
 }

@@ -19,7 +19,8 @@ func TestStandby_StreamingNeedsSameWalreceiverTwice(t *testing.T) {
 	began := f.Now.Add(-time.Minute)
 	f.Standby.UnstreamedSince, f.Rebuild.RewoundEpoch = began, 1
 	observe := func(pid int, status string) {
-		f.Standby.noteStreaming(postgres.WalReceiver{PID: pid, Status: status}, f.Now)
+		receiver := postgres.WalReceiver{PID: pid, Status: status}
+		f.Observed(postgres.Observation{InRecovery: true, WalReceiver: receiver}, f.Now, f.Now)
 	}
 	for pid := 10; pid < 20; pid++ {
 		observe(pid, "streaming")
@@ -80,7 +81,7 @@ func TestStandby_FollowTimeoutRunsOnlyWhilePrimaryServes(t *testing.T) {
 func streaming() *fixture {
 	f := newFixture("b", recordtest.Solo())
 	f.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2}
-	f.Postgres.Up, f.Postgres.Table.Checked = true, true
+	f.Run.Up, f.Run.Table.Checked = true, true
 	f.observeStreaming()
 	return f
 }
@@ -94,17 +95,17 @@ func (f *fixture) observeStreaming() {
 
 func TestState_ReadStandbyOnlyWhileStreamingFromRecordedPrimary(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
-		"PostgreSQL is down":  func(f *fixture) { f.Postgres.Up = false },
+		"PostgreSQL is down":  func(f *fixture) { f.Run.Up = false },
 		"frozen":              func(f *fixture) { f.UpstreamChanged(Frozen, f.Now) },
 		"upstream unclear":    func(f *fixture) { f.UpstreamChanged(Unclear, f.Now) },
 		"just reconnected":    func(f *fixture) { f.UpstreamChanged(Following, f.Now) },
-		"not checked yet":     func(f *fixture) { f.Postgres.Table.Checked = false },
+		"not checked yet":     func(f *fixture) { f.Run.Table.Checked = false },
 		"damaged":             func(f *fixture) { f.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}} },
 		"being promoted":      func(f *fixture) { f.Primary.Promoting = true },
 		"promoted":            func(f *fixture) { f.Primary.Epoch = 1 },
 		"not streaming":       func(f *fixture) { f.Standby.noteStreaming(postgres.WalReceiver{}, f.Now) },
-		"an earlier timeline": func(f *fixture) { f.Postgres.Obs.WalReceiver.Timeline = 1 },
-		"a later timeline":    func(f *fixture) { f.Postgres.Obs.WalReceiver.Timeline = 3 },
+		"an earlier timeline": func(f *fixture) { f.Run.Obs.WalReceiver.Timeline = 1 },
+		"a later timeline":    func(f *fixture) { f.Run.Obs.WalReceiver.Timeline = 3 },
 		"recorded as primary": func(f *fixture) { f.Record = recordtest.FailedOver() },
 		"no cluster":          func(f *fixture) { f.Record = &record.Record{} },
 		"no timeline recorded": func(f *fixture) {
@@ -127,10 +128,10 @@ func TestState_LifeChangesWithWalreceiver(t *testing.T) {
 		"PostgreSQL restarted":  func(f *fixture) { f.PostgresStarted(f.Now) },
 	} {
 		f := streaming()
-		before := f.Postgres.Life
+		before := f.Token()
 		change(f)
-		if f.observeStreaming(); f.Postgres.Life == before {
-			t.Errorf("%s: Life is unchanged", name)
+		if f.observeStreaming(); f.Token() == before {
+			t.Errorf("%s: the token is unchanged", name)
 		}
 	}
 }

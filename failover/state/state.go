@@ -27,9 +27,10 @@ type State struct {
 	Started time.Time
 
 	Postgres Postgres
-	// Standby and Primary apply to the local PostgreSQL in those roles.
-	Standby Standby
-	Primary Primary
+	Run
+	Tenure Tenure
+	// token is the newest one.
+	token Token
 
 	Peer       Peer
 	Leadership Leadership
@@ -103,7 +104,7 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	c.Relief = plan.Relief != s.Plan.Relief
 	s.Plan, s.NotArmed = plan, append(s.unresponsivePrimary(in), decide.NotArmed(in)...)
 	s.delays.note(in, s.Peer.lsn(), now)
-	s.Primary.notePlan(&plan, in)
+	s.Tenure.notePlan(&plan, in)
 	s.Failovers.countRecorded(in.Record, s.Self)
 
 	silent := in.Peer.Silent > in.Timing.Silence

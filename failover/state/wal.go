@@ -13,7 +13,7 @@ import (
 // Without this check: node2 acknowledges a write, and its PostgreSQL hangs before the next observation.
 // node1 restarts without that write, has reached the position that node2 keeps reporting, and serves.
 func (s *State) peerPositionIsCurrent() bool {
-	return s.Peer.lsn() != 0 && s.Peer.lsnAt.After(s.Postgres.UpSince)
+	return s.Peer.lsn() != 0 && s.Peer.lsnAt.After(s.Run.UpSince)
 }
 
 // addWALComparison completes an input that has everything else.
@@ -60,7 +60,7 @@ func (s *State) verifyWAL(in *decide.Input) {
 	if in.Local.Role != decide.Standby {
 		return
 	}
-	v := &s.Postgres.Verification
+	v := &s.Run.Verification
 
 	followsPrimary := in.Local.Streaming && in.PeerServes()
 	if !followsPrimary {

@@ -65,7 +65,7 @@ var mutants = []mutant{
 	broken("restart-unconfirmed", "a restarted node confirms the record with a majority before it serves",
 		byScenario("53c only a solo primary"),
 		before(inDatanode, "env.Confirmed = n.Gate.Confirmed.Load()",
-			"n.Gate.Confirmed.Store(true); n.state.Primary.ServedEpoch = env.Record.Epoch")),
+			"n.Gate.Confirmed.Store(true); n.state.Tenure.ServedEpoch = env.Record.Epoch")),
 
 	// Who answers.
 	broken("epoch-row-skipped", "the epoch's row is the barrier before the first response",
@@ -182,7 +182,7 @@ var mutants = []mutant{
 		byScenario("a standby with shortened WAL waits"), never(inState, "!pg.Verification.Done")),
 	broken("outdated-position-trusted", "a position from before the restart doesn't verify a node's WAL",
 		byScenario("a primary with shortened WAL waits for a hung"),
-		always(inState, "s.Peer.lsnAt.After(s.Postgres.UpSince)")),
+		always(inState, "s.Peer.lsnAt.After(s.Run.UpSince)")),
 	broken("tail-unchecked", "after an unverified promotion, the other node saves its writes before it is rebuilt",
 		byScenario("a late standby saves"), inside(inDecide, "func (in *Input) MayHoldLostWrites() bool {", "return false")),
 	broken("unreadable-tail-deleted", "a node that can't list such writes keeps its data directory",

@@ -55,15 +55,15 @@ func Wrap(n *datanode.Node) Node {
 // Serving makes it the primary of the epoch, whose commits are proven to wait for the standby.
 func (f Node) Serving(epoch uint64) Node {
 	f.S.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2}
-	f.S.Postgres.Up, f.S.Primary.Epoch, f.S.Primary.Timeline, f.S.Primary.Session.Proven = true, epoch, 2, true
-	f.S.Primary.ServedEpoch = epoch
+	f.S.Run.Up, f.S.Primary.Epoch, f.S.Primary.Timeline, f.S.Primary.Session.Proven = true, epoch, 2, true
+	f.S.Tenure.ServedEpoch = epoch
 	return f
 }
 
 // Following makes it a standby that streams on the timeline.
 func (f Node) Following(timeline uint32) Node {
 	f.S.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: timeline}
-	f.S.Postgres.Up, f.S.Postgres.Table.Checked = true, true
+	f.S.Run.Up, f.S.Run.Table.Checked = true, true
 	receiver := postgres.WalReceiver{PID: 9, Status: "streaming", Timeline: timeline}
 	obs := postgres.Observation{InRecovery: true, Timeline: timeline, WalReceiver: receiver}
 	for range 2 { // the same walreceiver twice

@@ -82,11 +82,11 @@ func TestMigrate_AbortsWithoutProposal(t *testing.T) {
 		why string
 	}{
 		"the standby is lost": {nil, &fakeStandby{}, "not completed"},
-		"PostgreSQL has died since": {func(f nodetest.Node) { f.S.Postgres.Up = false }, &fakeStandby{completes: 9},
+		"PostgreSQL has died since": {func(f nodetest.Node) { f.S.Run.Up = false }, &fakeStandby{completes: 9},
 			"PostgreSQL has exited"},
 		"sessions can't be terminated": {func(f nodetest.Node) { f.S.Requests.WritesStopped = false },
 			&fakeStandby{completes: 9}, "could not be stopped"},
-		"PostgreSQL has restarted": {func(f nodetest.Node) { f.S.Primary.Epoch = 0; f.S.Postgres.Up = false },
+		"PostgreSQL has restarted": {func(f nodetest.Node) { f.S.Primary.Epoch = 0; f.S.Run.Up = false },
 			&fakeStandby{completes: 9}, "PostgreSQL has exited"},
 	} {
 		t.Run(name, func(t *testing.T) {
