@@ -157,6 +157,8 @@ func Halt(ctx context.Context, n *datanode.Node) error {
 // stop shuts PostgreSQL down immediately, and the engine with it.
 func stop(ctx context.Context, n *datanode.Node) error {
 	n.Gate.End("PostgreSQL is being stopped")
+	noteFinalPosition(ctx, n)
+
 	var lostWAL bool
 	n.Update(func(s *state.State, _ time.Time) {
 		s.Run.Stopping, lostWAL, s.Tenure.LostWAL = true, s.Tenure.LostWAL, false

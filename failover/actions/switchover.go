@@ -19,6 +19,8 @@ const (
 	drainRequests = 300 * time.Millisecond
 	// drainTimeout limits the wait for the standby during a switchover.
 	drainTimeout = 2 * time.Second
+	// finalPositionTimeout is short, because WAL that is written meanwhile must be rewound.
+	finalPositionTimeout = 100 * time.Millisecond
 	// handOverTimeout includes the other voter's election, on a slow disk.
 	handOverTimeout = 6 * time.Second
 )
@@ -52,6 +54,25 @@ func drain(ctx context.Context, n *datanode.Node) error {
 		"engine", stopped.Sub(began)-requests, "standby", n.Now().Sub(stopped), "lsn", at.String())
 	n.Update(func(s *state.State, _ time.Time) { s.Requests.Drained = true })
 	return nil
+}
+
+// noteFinalPosition reads where the WAL ends, once a primary that steps down answers no client anymore. If
+// the switchover fails, that position verifies the WAL after the restart, without the other node.
+func noteFinalPosition(ctx context.Context, n *datanode.Node) {
+	before := n.State()
+	if !before.Requests.Drained || before.Primary.Epoch == 0 {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, finalPositionTimeout)
+	defer cancel()
+	obs, err := n.Postgres.Observe(ctx)
+	if err != nil {
+		n.Log.Debug("read the final WAL position", "error", err) // a restart then waits, as after a crash
+		return
+	}
+
+	n.Apply(before.Token(), func(s *state.State, _ time.Time) { s.SteppedDown(obs.FlushLSN) })
 }
 
 // stopWrites stops everything that writes to this primary.

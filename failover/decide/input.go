@@ -141,6 +141,9 @@ type Local struct {
 	// Disowned: it has decided never to serve in that epoch.
 	TookOverAt record.LSN
 	Disowned   bool
+	// SteppedDownAt is where the WAL ended when this node stopped PostgreSQL for a switchover in the record's
+	// epoch. It is 0 if it didn't, or has been promoted since.
+	SteppedDownAt record.LSN
 	// MarkerEpoch and MarkerTimeline are the last timeline that this node itself began, and its
 	// epoch; 0: none. An epoch without a timeline is an interrupted promotion.
 	MarkerEpoch    uint64

@@ -47,6 +47,9 @@ func (in *Input) ProvesWALComplete() bool {
 	if in.WAL == HasAllWAL && in.otherHasAllWrites() {
 		return true
 	}
+	if in.Local.SteppedDownAt != 0 && in.Local.LSN >= in.Local.SteppedDownAt {
+		return true
+	}
 	if !in.Record.Provisional() && !in.Record.TakeoverPending() {
 		return false
 	}

@@ -53,6 +53,9 @@ func (s *State) localInput(env *Env) decide.Local {
 		Solo: env.Solo, Proven: session.Proven, JoinBackoff: now.Before(session.noJoinUntil),
 		Slot: session.Slot, SlotLost: s.Run.Obs.SlotLost,
 	}
+	if s.Tenure.steppedDownEpoch == rec.Epoch {
+		in.SteppedDownAt = s.Tenure.steppedDownAt
+	}
 	if s.Tenure.tookOverEpoch == rec.Epoch {
 		in.TookOverAt = s.Tenure.tookOverAt
 	}

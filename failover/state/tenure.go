@@ -15,6 +15,10 @@ type Tenure struct {
 	// tookOverEpoch is the last epoch in which this process has proposed to take over, with WAL up to tookOverAt.
 	tookOverEpoch uint64
 	tookOverAt    record.LSN
+	// steppedDownAt is where the WAL ended when this node had answered its last client for a switchover in
+	// steppedDownEpoch. The next promotion clears it.
+	steppedDownEpoch uint64
+	steppedDownAt    record.LSN
 	// disownedEpoch is an epoch in which this process has decided never to serve.
 	disownedEpoch uint64
 	// LostWAL is true if the standby was ahead, and that has yet to be recorded as damage.
@@ -38,6 +42,11 @@ func (t *Tenure) notePlan(plan *decide.Plan, in *decide.Input) {
 	case proposesPromotion && in.Record.Primary != in.Self:
 		t.tookOverEpoch, t.tookOverAt = in.Record.Epoch+1, in.Local.LSN
 	}
+}
+
+// SteppedDown takes a position that includes every write that this primary has acknowledged.
+func (s *State) SteppedDown(at record.LSN) {
+	s.Tenure.steppedDownEpoch, s.Tenure.steppedDownAt = s.Primary.Epoch, at
 }
 
 // grant is the standby's permission to destroy its data.

@@ -119,6 +119,7 @@ var raceScenarios = []scenario{
 		w.catch("a has offered its leadership", func() bool { return w.a.process.voter.Status().Forfeited })
 		w.b.powerOff()
 		w.await("a serves again", 20*second, w.a.writes())
+		w.requireNoLoss()
 	}},
 	{"the news of a death arrives during the next life", func(w *world) {
 		w.soloWithCurrentLogs()
