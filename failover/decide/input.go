@@ -142,7 +142,7 @@ type Local struct {
 	TookOverAt record.LSN
 	Disowned   bool
 	// SteppedDownAt is where the WAL ended when this node stopped PostgreSQL for a switchover in the record's
-	// epoch. It is 0 if it didn't, or has been promoted since.
+	// epoch. It is 0 if it didn't, or may have served since.
 	SteppedDownAt record.LSN
 	// MarkerEpoch and MarkerTimeline are the last timeline that this node itself began, and its
 	// epoch; 0: none. An epoch without a timeline is an interrupted promotion.
@@ -254,6 +254,8 @@ type Peer struct {
 	GateOpen     bool
 	// Relief: it is the primary and asks this node to take over.
 	Relief bool
+	// Switchover is true if that request is a planned one, which ends by itself if it isn't followed.
+	Switchover bool
 	// Leaving: it is being stopped.
 	Leaving bool
 	Disk    Disk

@@ -91,6 +91,8 @@ func (in *Input) waitLimit() time.Duration {
 	switch {
 	case !in.peerFresh():
 		return wait
+	case peer.Switchover: // it may have been drained before this restart, and is never worth a lost write
+		return Never
 	case starting, peer.PositionPending:
 		return startingWaits * wait
 	case in.WAL == LacksWAL && couldServeInstead:

@@ -129,7 +129,7 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 		Role: decide.Role(m.Role), Epoch: m.Epoch, Timeline: m.Timeline, SystemID: m.SystemId,
 		Replay:       m.ReplayTrouble,
 		DataComplete: m.DataComplete, Streaming: m.Streaming, CannotStart: m.StartFailed || m.Void != "",
-		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving,
+		GateOpen: m.GateOpen, Relief: m.WantsRelief, Leaving: m.Leaving, Switchover: m.ReliefReason == decide.WhySwitchover,
 		Unready: Reasons(m.TakeoverProblems), VIPsDown: p.vips.down,
 		TablePending: m.GetIntegrity().GetTablePending(), DelaysRepair: m.GetIntegrity().GetRepairObstacle() != "",
 		Disk: decide.Disk{

@@ -70,6 +70,7 @@ type Session struct {
 func (s *State) SessionOpened() {
 	s.Primary.Generation = uint64(s.nextToken())
 	s.Primary.Session = Session{Open: true}
+	s.Tenure.steppedDownAt = 0
 }
 
 // SoloConnected notes that commits no longer wait for the standby. One that was stopped cleanly

@@ -79,7 +79,6 @@ func (s *State) PostgresExited(now time.Time) {
 // PromotionBegins notes that PostgreSQL may be read-write from now on.
 func (s *State) PromotionBegins() {
 	s.Primary.Promoting = true
-	s.Tenure.steppedDownAt = 0
 	s.Run.validFrom = s.nextToken()
 }
 

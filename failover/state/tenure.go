@@ -16,7 +16,7 @@ type Tenure struct {
 	tookOverEpoch uint64
 	tookOverAt    record.LSN
 	// steppedDownAt is where the WAL ended when this node had answered its last client for a switchover in
-	// steppedDownEpoch. The next promotion clears it.
+	// steppedDownEpoch. The next session clears it.
 	steppedDownEpoch uint64
 	steppedDownAt    record.LSN
 	// disownedEpoch is an epoch in which this process has decided never to serve.

@@ -41,6 +41,8 @@ type checker struct {
 	losses             int
 	// lastSilent is when each data node was last unable to report its WAL to the other one.
 	lastSilent map[*machine]time.Duration
+	// lastInSync is when both last reported the same WAL to each other.
+	lastInSync time.Duration
 	// movedIn is the epoch in which the cluster moved to a new database.
 	movedIn uint64
 }

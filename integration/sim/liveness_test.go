@@ -92,6 +92,7 @@ func (w *world) canServe() bool {
 		intact := w.check.has(m) && db.dir.damage == intact && db.frozen == 0 && db.noResources == 0 &&
 			!db.queryFaults.any()
 		allowed := w.record().InSyncHas(m.name) && (m == w.primary() || !w.record().Paused)
+		allowed = allowed && !m.awaitsLockedOutPrimary()
 		for _, o := range w.machines {
 			if o != m && intact && allowed && votes(m) && votes(o) && w.connected(m, o) {
 				return true
@@ -99,6 +100,15 @@ func (w *world) canServe() bool {
 		}
 	}
 	return false
+}
+
+// awaitsLockedOutPrimary reports whether this standby hears of more WAL on a primary that it can't reach,
+// and has had no time to catch up since its restart. docs/understand/failures.md lists that outage.
+func (m *machine) awaitsLockedOutPrimary() bool {
+	w, primary := m.w, m.other()
+	lockedOut := primary == w.primary() && primary.runs() && w.linked(primary, m) && !w.linked(m, primary)
+	caughtUp := w.check.lastInSync > m.pg.startedAt+w.catchUpTakes+2*reportArrivesWithin
+	return lockedOut && primary.pg.depth() > m.pg.depth() && !caughtUp
 }
 
 // awaitRepair requires that a cluster whose faults have healed is armed in time, and then stays so.

@@ -39,6 +39,10 @@ func (c *checker) sampleReports() {
 			c.lastSilent[m] = c.w.now()
 		}
 	}
+
+	if a, b := c.w.a, c.w.b; c.reportsWAL(a) && c.reportsWAL(b) && a.pg.dir.tip == b.pg.dir.tip {
+		c.lastInSync = c.w.now()
+	}
 }
 
 // reportsWAL reports whether the other node has had the time to learn this one's WAL position.

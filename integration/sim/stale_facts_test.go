@@ -60,6 +60,15 @@ var staleFactScenarios = []scenario{
 		on(w.a)
 		w.a.savesLostWrites()
 	}},
+	{"a standby loses WAL after the primary has drained for a switchover", func(w *world) {
+		w.timing.RestartWait = second // on b, from its restart
+		w.b.promote()
+		w.catch("a has drained", w.a.wants("relieve"))
+		w.b.suffer("short-wal", 100*ms)
+
+		w.sleep(30 * second)
+		w.require(w.check.losses == 0, "writes were lost")
+	}},
 	{"a hung standby saves the writes that a solo primary lost", func(w *world) {
 		w.loseWitness()
 		w.awaitUnobservedWrite(w.b)
