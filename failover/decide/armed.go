@@ -26,13 +26,13 @@ const (
 
 // Delays returns which delays a primary sees at this moment.
 func (in *Input) Delays() [NumDelays]bool {
-	r := &in.Raft
+	raft := &in.Raft
 	connected := in.Peer.Streaming || in.Delayed[StandbyWAL] > 0 // a stalled connection times out and is reopened
 	return [NumDelays]bool{
 		StandbyWAL:    in.peerFresh() && in.Peer.Role == Standby && connected && in.Local.StandbyStalled > 0,
-		standbyVoter:  r.Leader && in.peerFresh() && r.OtherHeard > voterLate && in.Peer.Disk.unfitToServe() == "",
-		witnessRecord: r.answersButLags(r.WitnessHeard, r.WitnessFollowed),
-		standbyRecord: r.answersButLags(r.OtherHeard, r.OtherFollowed),
+		standbyVoter:  raft.Leader && in.peerFresh() && raft.OtherHeard > voterLate && in.Peer.Disk.unfitToServe() == "",
+		witnessRecord: raft.answersButLags(raft.WitnessHeard, raft.WitnessFollowed),
+		standbyRecord: raft.answersButLags(raft.OtherHeard, raft.OtherFollowed),
 	}
 }
 
@@ -48,6 +48,7 @@ func (in *Input) lateVoters() (why []string) {
 			why = append(why, who+early)
 		}
 	}
+
 	const (
 		behind = " has not received the latest cluster record yet"
 		stuck  = " responds, but doesn't store the cluster record: check its disk and its log"
@@ -62,7 +63,7 @@ func (in *Input) lateVoters() (why []string) {
 // NotArmed returns why a failover would not succeed at this moment, as the primary sees it; nil if
 // it would.
 func NotArmed(in *Input) []string {
-	r := in.Record
+	rec := in.Record
 	var why []string
 	add := func(cond bool, s string) {
 		if cond {
@@ -72,39 +73,29 @@ func NotArmed(in *Input) []string {
 	if in.Raft.Void != "" {
 		return []string{"this node is out of the cluster: " + in.Raft.Void}
 	}
-	if !r.Initialized() {
+	if !rec.Initialized() {
 		return []string{"the cluster is not initialized yet"}
 	}
-	if r.Paused {
+	if rec.Paused {
 		why = append(why, "an operator has paused automatic failover (shimctl resume)")
 	}
+
 	n := len(why)
 	if in.isPrimary() {
 		// A standby that has not been paired yet has more basic problems, which follow.
-		unready := r.Paired() && in.peerFresh() && len(in.Peer.Unready) > 0
+		unready := rec.Paired() && in.peerFresh() && len(in.Peer.Unready) > 0
 		add(unready, strings.Join(in.Peer.Unready, "; "))
 		witness := WitnessCannotVote(in)
 		add(witness != "" && !(unready && slices.Contains(in.Peer.Unready, witness)), witness)
 	}
-	if r.Paired() && (!in.isPrimary() || in.CanHandOver() && in.Peer.Streaming) {
+
+	standbyIsReady := in.CanHandOver() && in.Peer.Streaming
+	if rec.Paired() && (!in.isPrimary() || standbyIsReady) {
 		return why
 	}
+
 	if in.isPrimary() {
-		p := &in.Peer
-		add(!in.peerFresh(), "the standby "+in.Other+" is not reachable")
-		if in.peerFresh() {
-			add(p.Role == Absent || p.Role == Broken, "the standby "+in.Other+" has no complete copy of the data yet")
-			add(p.Role == Stopped, "PostgreSQL on the standby "+in.Other+" is not running")
-			add(p.Leaving, "the standby "+in.Other+" is being stopped")
-			add(in.standbyUnfitForSync() != "", "commits can't wait for the standby "+in.Other+": "+in.standbyUnfitForSync())
-			add(p.Role == Standby && !p.Streaming, "the standby "+in.Other+" is not streaming from the primary yet")
-			stalled := p.Streaming && in.Delays()[StandbyWAL] && in.Delayed[StandbyWAL] > DiagnoseAfter
-			add(stalled, "the standby "+in.Other+" is connected, but has stored nothing for "+
-				in.Delayed[StandbyWAL].Round(time.Second).String()+
-				": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both data nodes")
-			add(p.Role == Standby && p.Streaming && !stalled && in.Local.LagBytes > joinLagBytes,
-				"the standby "+in.Other+" is still catching up")
-		}
+		why = append(why, in.standbyProblems()...)
 		add(in.Raft.Leader && in.Raft.WitnessHeard > voterLate, in.TheWitness()+" is not reachable")
 		why = append(why, in.lateVoters()...)
 		add(!in.Raft.Leader, "this primary has no contact with a majority")
@@ -112,6 +103,34 @@ func NotArmed(in *Input) []string {
 	if len(why) == n {
 		why = append(why, "verifying that the standby is in sync")
 	}
+	return why
+}
+
+// standbyProblems returns what keeps the primary from pairing with the other node.
+func (in *Input) standbyProblems() (why []string) {
+	peer, standby := &in.Peer, "the standby "+in.Other
+	if !in.peerFresh() {
+		return []string{standby + " is not reachable"}
+	}
+
+	add := func(applies bool, problem string) {
+		if applies {
+			why = append(why, problem)
+		}
+	}
+
+	add(peer.Role == Absent || peer.Role == Broken, standby+" has no complete copy of the data yet")
+	add(peer.Role == Stopped, "PostgreSQL on "+standby+" is not running")
+	add(peer.Leaving, standby+" is being stopped")
+	add(in.standbyUnfitForSync() != "", "commits can't wait for "+standby+": "+in.standbyUnfitForSync())
+	add(peer.Role == Standby && !peer.Streaming, standby+" is not streaming from the primary yet")
+
+	stalled := peer.Streaming && in.Delays()[StandbyWAL] && in.Delayed[StandbyWAL] > DiagnoseAfter
+	add(stalled, standby+" is connected, but has stored nothing for "+in.Delayed[StandbyWAL].Round(time.Second).String()+
+		": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both data nodes")
+
+	lags := peer.Role == Standby && peer.Streaming && in.Local.LagBytes > joinLagBytes
+	add(lags && !stalled, standby+" is still catching up")
 	return why
 }
 

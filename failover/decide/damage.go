@@ -57,13 +57,14 @@ func (in *Input) awaitsOther() bool {
 // mustDisown reports whether this node has taken over from a paired primary, has never served since,
 // and isn't about to.
 func (in *Input) mustDisown() bool {
-	l, r := &in.Local, in.Record
-	if l.TookOverAt == 0 || l.Served || !in.isPrimary() {
+	local, rec := &in.Local, in.Record
+	if local.TookOverAt == 0 || local.Served || !in.isPrimary() {
 		return false
 	}
-	down := l.Role != Primary && l.Role != Standby
-	fails := !l.Engine && (in.keysWrong() || l.SetupFailingFor > writesFailingAfter || down)
-	return (l.Disowned || fails && in.beganFewTimelines()) && r.MayDisown()
+
+	setupFails := in.keysWrong() || local.SetupFailingFor > writesFailingAfter || !local.Role.Runs()
+	givesUp := !local.Engine && setupFails && in.beganFewTimelines()
+	return (local.Disowned || givesUp) && rec.MayDisown()
 }
 
 // beganFewTimelines reports whether the fallback would skip all timelines of this epoch. Two more than

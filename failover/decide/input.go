@@ -4,12 +4,13 @@
 //
 // Decide evaluates three tables of rules, one for each kind of action: postgresRules, syncRules and
 // raftRules. In each, the first rule that applies wins. Their conditions are in takeover.go,
-// switchover.go, solo.go, restart.go and rejoin.go; gate.go decides whether clients are served, and
-// armed.go explains to operators why a failover would not succeed.
+// switchover.go, solo.go, restart.go, rejoin.go and lost_writes.go; gate.go decides whether clients
+// are served, and armed.go explains to operators why a failover would not succeed.
 //
-// Safety doesn't depend on these rules. It rests on the cluster record's own checks, on
-// PostgreSQL's synchronous replication and on the gate. The rules provide liveness, and never ask
-// for anything that the record would have to refuse.
+// With intact disks, safety doesn't depend on these rules. It rests on the cluster record's own checks,
+// on PostgreSQL's synchronous replication and on the gate. The rules provide liveness, and never ask
+// for anything that the record would have to refuse. Only restart.go, lost_writes.go and damage.go
+// protect against a disk that loses data.
 package decide
 
 import (
@@ -291,103 +292,4 @@ type OperatorRequest struct {
 	Migrating, WritesStopped bool
 	// Stopping: this process is about to exit.
 	Stopping bool
-}
-
-// Timing holds the configured timeouts.
-type Timing struct {
-	// Silence is how long the other data node may be silent before it counts as gone. Raft's voters
-	// promise their leader the same time.
-	Silence time.Duration
-	// ReplicationStall is how long commits may wait for a standby.
-	ReplicationStall time.Duration
-	// WitnessLostAfter is how long the witness may be silent before the record stops relying on it.
-	WitnessLostAfter time.Duration
-	// RestartWait is how long a restarted node waits for the other one before it is promoted.
-	RestartWait time.Duration
-}
-
-const (
-	// writesFailingAfter is how long write probes must fail before the primary gives up its role:
-	// longer than a slow checkpoint.
-	writesFailingAfter = 3 * time.Second
-	// hungAfter is when a hung PostgreSQL is killed and restarted because no other node can take
-	// over.
-	hungAfter = 15 * time.Second
-	// UnresponsiveLimit is how long a PostgreSQL in recovery may leave all observations unanswered. It
-	// allows for a stalled disk, because a restarted standby can't take over until it is verified again.
-	UnresponsiveLimit = 30 * time.Second
-	// deferStartFor is how long the start of PostgreSQL waits for the other node's promotion:
-	// several times what that takes.
-	deferStartFor = time.Second
-	// startGrace is how long a primary's PostgreSQL may take to start before the other node is
-	// asked to take over.
-	startGrace = 3 * time.Second
-	// notReadyGrace is how long a leader waits for the recorded primary's PostgreSQL before it
-	// takes over.
-	notReadyGrace = time.Second
-	// followTimeout is how long a standby tries to stream from a serving primary before it is
-	// rewound or cloned.
-	followTimeout = 10 * time.Second
-	// startAttempts is how many times a standby's PostgreSQL may fail to start before it is cloned.
-	startAttempts = 5
-	// voterFresh is how recently both other voters must have answered for the cluster to be paired,
-	// since any two of the three must be able to form a majority.
-	voterFresh = time.Second
-	// voterLate is how long a voter may be silent before that is reported. It allows for a write to a
-	// slow disk, or a lost packet on a slow link.
-	voterLate = 3 * time.Second
-	// witnessRemembers is a little more than how long the witness reports a data node as heard.
-	witnessRemembers = 6 * time.Second
-	// joinLagBytes is how far behind the standby may be when commits begin to wait for it.
-	joinLagBytes = 1 << 20
-)
-
-func (in *Input) isPrimary() bool {
-	return in.Record.Initialized() && in.Record.Primary == in.Self
-}
-
-func (in *Input) otherIsPrimary() bool {
-	return in.Record.Initialized() && in.Record.Primary == in.Other
-}
-
-// serves reports whether PostgreSQL runs read-write in the record's epoch.
-func (in *Input) serves() bool {
-	return in.isPrimary() && in.Local.Role == Primary && in.Local.PromotedEpoch == in.Record.Epoch && in.Raft.Void == ""
-}
-
-// forces reports whether an operator's forced promotion continues. It doesn't if the primary serves
-// again: the operator accepted losing the earlier writes, not those acknowledged from then on.
-func (in *Input) forces() bool { return in.Request.Force && !(in.peerFresh() && in.Peer.GateOpen) }
-
-// peerFresh reports whether the other node has responded recently.
-func (in *Input) peerFresh() bool { return in.Peer.Age <= in.Timing.Silence && !in.Peer.Refused }
-
-// PeerServes reports whether the other node is a primary that can be followed and copied.
-func (in *Input) PeerServes() bool {
-	return in.otherIsPrimary() && in.peerFresh() && in.Peer.Role == Primary && in.Peer.Epoch == in.Record.Epoch &&
-		in.Record.Timeline != 0 && in.Peer.Timeline == in.Record.Timeline
-}
-
-// SharesTimeline reports whether the other node's PostgreSQL runs on this node's timeline, so that the
-// longer WAL includes the shorter one.
-func (in *Input) SharesTimeline() bool {
-	sameHistory := in.Peer.SystemID == in.Local.SystemID && in.Peer.Timeline == in.Local.Timeline
-	return in.peerFresh() && in.Peer.Role.Runs() && sameHistory
-}
-
-// standbyEligible reports whether the other node's PostgreSQL keeps up, so that commits may begin
-// to wait for it.
-func (in *Input) standbyEligible() bool {
-	l, p := &in.Local, &in.Peer
-	return in.peerFresh() && !p.Leaving && in.standbyUnfitForSync() == "" && p.Role == Standby && p.DataComplete &&
-		p.Epoch == in.Record.Epoch && p.SystemID == in.Record.SystemID &&
-		p.Streaming && p.Timeline == l.Timeline && in.Record.Timeline == l.Timeline && l.Timeline != 0 &&
-		l.StandbyStreams && l.StandbyStalled == 0 && l.LagBytes <= joinLagBytes && !l.Granted && !l.StandbyAhead
-}
-
-// timelineTaken reports whether this epoch's timeline is not newer than all recorded ones, in which
-// case the record would refuse it.
-func (in *Input) timelineTaken() bool {
-	n := len(in.Record.Forks)
-	return n > 0 && in.Local.Timeline <= in.Record.Forks[n-1].Timeline
 }

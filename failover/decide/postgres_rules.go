@@ -9,7 +9,7 @@ var postgresRules = []rule{
 		name: "void",
 		when: func(in *Input) bool { return in.Raft.Void != "" },
 		do: func(in *Input) Step {
-			if in.Local.Role == Primary || in.Local.Role == Standby {
+			if in.Local.Role.Runs() {
 				return Step{Action: Stop}
 			}
 			return Step{}
@@ -29,8 +29,9 @@ var postgresRules = []rule{
 		// place, it counts as broken.
 		name: "adopt",
 		when: func(in *Input) bool {
-			return in.isPrimary() && in.Local.Role != Primary && in.Local.Successor == in.Record.SystemID &&
-				(in.Local.SystemID != in.Record.SystemID || in.Local.Role == Broken) && !in.Request.Stopping
+			hasSuccessor := in.Local.Successor == in.Record.SystemID
+			inPlace := in.Local.SystemID == in.Record.SystemID && in.Local.Role != Broken
+			return in.isPrimary() && in.Local.Role != Primary && hasSuccessor && !inPlace && !in.Request.Stopping
 		},
 		do:  do(Adopt),
 		why: because("the cluster has moved to the new database that was created here"),
@@ -38,9 +39,9 @@ var postgresRules = []rule{
 	{
 		name: "found",
 		when: func(in *Input) bool {
-			// Only after a barrier: a restarted founder doesn't know its cluster either until it has reached
-			// a majority.
-			return !in.Record.Initialized() && (in.Raft.Leads() || in.Confirmed) && in.Founder && in.Local.Role == Absent
+			// A restarted founder doesn't know its cluster either, until it has reached a majority.
+			clusterIsNew := !in.Record.Initialized() && in.recordIsConfirmed()
+			return clusterIsNew && in.Founder && in.Local.Role == Absent
 		},
 		do:  do(InitDB),
 		why: because("this node initializes the cluster"),
@@ -70,8 +71,8 @@ var postgresRules = []rule{
 	{
 		name: "start",
 		when: func(in *Input) bool {
-			return in.Local.Role == Stopped && (in.Record.Initialized() || in.Founder) && !in.Request.Stopping &&
-				!in.defersStart()
+			knowsCluster := in.Record.Initialized() || in.Founder
+			return in.Local.Role == Stopped && knowsCluster && !in.Request.Stopping && !in.defersStart()
 		},
 		do:  do(Start),
 		why: because("PostgreSQL is not running yet; it always starts as a standby, whatever its role will be"),
@@ -113,11 +114,10 @@ var postgresRules = []rule{
 	{
 		name: "promote",
 		when: func(in *Input) bool {
-			recordIsCurrent := in.Raft.Leads() || in.Confirmed
 			mayUseEpoch := !in.needsNewEpoch() && !in.Record.FallbackTooLate() && !in.Local.Disowned
 			frozen := in.Local.Role == Standby && in.Local.Frozen
 			dataIsFit := in.Local.SystemID == in.Record.SystemID && in.mayPromoteData()
-			return in.isPrimary() && recordIsCurrent && mayUseEpoch && frozen && dataIsFit
+			return in.isPrimary() && in.recordIsConfirmed() && mayUseEpoch && frozen && dataIsFit
 		},
 		do: do(Promote),
 		why: func(in *Input) string {
@@ -127,8 +127,9 @@ var postgresRules = []rule{
 	{
 		name: "freeze",
 		when: func(in *Input) bool {
-			return in.Local.Role == Standby && !in.Local.Frozen &&
-				(in.isPrimary() || in.otherIsPrimary() && (in.takeOverBecause() != "" || in.forces()))
+			takesOver := in.otherIsPrimary() && (in.takeOverBecause() != "" || in.forces())
+			promotionIsNext := in.isPrimary() || takesOver
+			return in.Local.Role == Standby && !in.Local.Frozen && promotionIsNext
 		},
 		do:  do(Freeze),
 		why: because("replication must stop before a promotion"),
@@ -136,8 +137,10 @@ var postgresRules = []rule{
 	{
 		name: "follow",
 		when: func(in *Input) bool {
-			return in.otherIsPrimary() && in.Local.Role == Standby && (in.Local.Frozen || in.Local.UpstreamUnclear) &&
-				!in.Raft.Leader && !in.forces() && !in.foreignTimeline() && !in.Local.LostWAL
+			detached := in.Local.Frozen || in.Local.UpstreamUnclear
+			mayBePromoted := in.Raft.Leader || in.forces()
+			mayHaveOtherWAL := in.foreignTimeline() || in.Local.LostWAL
+			return in.otherIsPrimary() && in.Local.Role == Standby && detached && !mayBePromoted && !mayHaveOtherWAL
 		},
 		do:  do(Follow),
 		why: because("the other node is the primary"),
@@ -173,7 +176,9 @@ var postgresRules = []rule{
 		// Whatever the standby didn't receive would have to be rewound here.
 		name: "step-down",
 		when: func(in *Input) bool {
-			return in.serves() && in.Request.SwitchTo == in.Other && in.Request.Drained && (in.Raft.Forfeited || !in.Raft.Leader)
+			drained := in.Request.SwitchTo == in.Other && in.Request.Drained
+			offeredLeadership := in.Raft.Forfeited || !in.Raft.Leader
+			return in.serves() && drained && offeredLeadership
 		},
 		do:  do(Stop),
 		why: because("the other node may take over from now on, so nothing more may be written here"),
@@ -181,8 +186,8 @@ var postgresRules = []rule{
 	{
 		name: "start-engine",
 		when: func(in *Input) bool {
-			return in.serves() && in.Local.Session && in.Local.EpochCommitted && !in.Local.Engine &&
-				in.Request.SwitchTo == "" && !in.Request.Migrating && !in.Request.Stopping && !in.Local.Disowned
+			ready := in.Local.Session && in.Local.EpochCommitted
+			return in.serves() && ready && !in.Local.Engine && !in.givesUpRole() && !in.Local.Disowned
 		},
 		do:  do(StartEngine),
 		why: because("PostgreSQL is ready in this epoch"),
@@ -194,16 +199,19 @@ var postgresRules = []rule{
 // data directory when it starts. If the nodes share a disk, as virtual machines may, that would
 // delay the promotion that clients are waiting for.
 func (in *Input) defersStart() bool {
-	switch l := &in.Local; {
-	case l.DownFor >= deferStartFor:
+	local := &in.Local
+	peerIsNotServingYet := in.peerFresh() && !in.Peer.GateOpen
+
+	switch {
+	case local.DownFor >= deferStartFor:
 		return false
-	// This node has not learned of that epoch through Raft yet.
-	case in.isPrimary() && in.Peer.Epoch > in.Record.Epoch:
-		return l.Served && in.peerFresh() && !in.Peer.GateOpen
+	case in.isPrimary() && in.Peer.Epoch > in.Record.Epoch: // Raft has yet to bring that epoch here
+		return local.Served && peerIsNotServingYet
 	case in.isPrimary():
-		return l.Served && in.reliefBecause() != ""
+		return local.Served && in.reliefBecause() != ""
 	case in.otherIsPrimary():
-		return l.MarkerEpoch != 0 && l.MarkerEpoch+1 == in.Record.Epoch && in.peerFresh() && !in.Peer.GateOpen
+		hadPreviousEpoch := local.MarkerEpoch != 0 && local.MarkerEpoch+1 == in.Record.Epoch
+		return hadPreviousEpoch && peerIsNotServingYet
 	}
 	return false
 }

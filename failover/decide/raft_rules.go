@@ -29,9 +29,9 @@ var raftRules = []rule{
 	{
 		name: "force",
 		when: func(in *Input) bool {
-			return in.forces() && in.otherIsPrimary() && in.Raft.Leads() &&
-				in.Local.Role == Standby && in.Local.Frozen &&
-				(in.Local.SystemID == in.Record.SystemID || in.HasFormer())
+			frozen := in.Local.Role == Standby && in.Local.Frozen
+			hasClustersData := in.Local.SystemID == in.Record.SystemID || in.HasFormer()
+			return in.forces() && in.otherIsPrimary() && in.Raft.Leads() && frozen && hasClustersData
 		},
 		do: func(in *Input) Step {
 			c := record.Command{Kind: record.Force, Node: in.Self}
@@ -54,9 +54,10 @@ var raftRules = []rule{
 	{
 		name: "record-timeline",
 		when: func(in *Input) bool {
-			return in.serves() && in.Raft.Leads() && in.Record.Solo() && in.Record.Timeline != in.Local.Timeline &&
-				!in.timelineTaken() &&
-				(in.Local.Engine || !in.Record.Provisional())
+			unrecorded := in.Record.Timeline != in.Local.Timeline && !in.timelineTaken()
+			// Recording ends the fallback, so the engine must first show that this node can serve.
+			needsFallback := in.Record.Provisional() && !in.Local.Engine
+			return in.serves() && in.Raft.Leads() && in.Record.Solo() && unrecorded && !needsFallback
 		},
 		do: func(in *Input) Step {
 			return Step{Action: Propose, Command: record.Command{Kind: record.Timeline, Timeline: in.Local.Timeline,
@@ -123,8 +124,10 @@ var raftRules = []rule{
 			// A primary that asks to be relieved would transfer the leadership again, and each election
 			// restarts the wait.
 			keepsWaiting := in.Peer.Relief && in.awaitsOtherWAL()
-			return in.Raft.Leads() && in.otherIsPrimary() && in.peerFresh() && in.Peer.SinceLeader &&
-				in.primaryReady() && in.takeOverBecause() == "" && !keepsWaiting && !in.forces()
+			needsLeadership := in.takeOverBecause() != "" || in.forces() || keepsWaiting
+
+			primaryIsReady := in.peerFresh() && in.Peer.SinceLeader && in.Peer.Role.Runs()
+			return in.Raft.Leads() && in.otherIsPrimary() && primaryIsReady && !needsLeadership
 		},
 		do: func(in *Input) Step {
 			if in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther { // only the witness can reach it
@@ -139,9 +142,12 @@ var raftRules = []rule{
 		// no voter hears the primary, this node keeps the leadership for a forced promotion.
 		name: "hand-back-unreachable",
 		when: func(in *Input) bool {
-			return in.Raft.Leads() && in.otherIsPrimary() && !in.peerFresh() && !in.Peer.Refused && !in.forces() &&
-				in.mayNotTakeOver() &&
-				(in.Raft.OtherHeard <= in.Timing.Silence || in.Raft.WitnessHearsOther && in.Raft.LeadsFor > witnessRemembers)
+			unreachable := !in.peerFresh() && !in.Peer.Refused
+			heardByWitness := in.Raft.WitnessHearsOther && in.Raft.LeadsFor > witnessRemembers
+			running := in.Raft.OtherHeard <= in.Timing.Silence || heardByWitness
+
+			staysStandby := in.mayNotTakeOver() && !in.forces()
+			return in.Raft.Leads() && in.otherIsPrimary() && unreachable && running && staysStandby
 		},
 		do: func(in *Input) Step {
 			if in.Raft.OtherHeard <= in.Timing.Silence {
@@ -172,16 +178,18 @@ var raftRules = []rule{
 	},
 }
 
-// primaryReady reports whether the other node, the primary, can make use of the leadership.
-func (in *Input) primaryReady() bool { return in.Peer.Role == Primary || in.Peer.Role == Standby }
-
 // mayPair reports whether all three members are healthy, and commits wait for the standby.
 func (in *Input) mayPair() bool {
-	return in.serves() && in.Raft.Leads() && in.Raft.LeaseLeft > 0 && in.Record.Solo() && !in.Pairing &&
-		!in.Local.Solo && in.Local.Proven && in.Local.EpochCommitted && in.Local.Engine && in.standbyEligible() &&
-		in.Raft.WitnessHeard <= voterFresh && in.Raft.OtherHeard <= voterFresh && !in.Raft.WitnessUnwritable &&
-		in.Raft.WitnessFollowed <= voterFresh && in.Raft.OtherFollowed <= voterFresh && in.Request.SwitchTo == "" &&
-		in.Request.Replace == "" && !in.Request.Migrating && !in.Request.Stopping
+	local, raft := &in.Local, &in.Raft
+	serving := in.serves() && local.EpochCommitted && local.Engine
+	mayPropose := raft.Leads() && raft.LeaseLeft > 0 && in.Record.Solo() && !in.Pairing
+	commitsWait := !local.Solo && local.Proven && in.standbyEligible()
+
+	witnessCanVote := max(raft.WitnessHeard, raft.WitnessFollowed) <= voterFresh && !raft.WitnessUnwritable
+	standbyCanVote := max(raft.OtherHeard, raft.OtherFollowed) <= voterFresh
+	busy := in.givesUpRole() || in.Request.Replace != ""
+
+	return serving && mayPropose && commitsWait && witnessCanVote && standbyCanVote && !busy
 }
 
 // belowStartLevel reports whether the cluster is new, and no member is known to lack its next level.

@@ -22,31 +22,34 @@ func (in *Input) mayRebuild() bool {
 
 // cloneNeeded returns why none of the local data are usable; "" if some are, or might be.
 func (in *Input) cloneNeeded() string {
-	l, r := &in.Local, in.Record
+	local, rec := &in.Local, in.Record
+	failsToStart := local.Role == Stopped && local.StartFailures > 0
+	cannotRejoin := in.diverged() || in.cannotFollow() || failsToStart
+
 	switch {
-	case l.Role == Absent:
+	case local.Role == Absent:
 		return "there is no data directory"
-	case l.Role == Broken:
+	case local.Role == Broken:
 		return "a clone or a rewind was interrupted"
-	case l.SystemID != r.SystemID:
+	case local.SystemID != rec.SystemID:
 		return "the database here is not the cluster's"
-	case l.KeepData:
+	case local.KeepData:
 		return "the database here has writes that the primary lacks, so it is set aside"
-	case l.WALRemoved && l.Role == Standby && !l.Streaming:
+	case local.WALRemoved && local.Role == Standby && !local.Streaming:
 		return "the primary has removed WAL that this node still needs"
-	case in.repairCanStart(in.Peer.Disk, l.Disk):
+	case in.repairCanStart(in.Peer.Disk, local.Disk):
 		return "the data here is damaged"
-	case l.Unstartable() != "":
-		return l.Unstartable()
-	case l.Timeline > r.Timeline:
+	case local.Unstartable() != "":
+		return local.Unstartable()
+	case local.Timeline > rec.Timeline:
 		return "the database here is on a timeline that is unknown to the cluster"
 	case in.foreignTimeline():
 		return "the database here has a timeline ID that another node has used too"
-	case l.Timeline < r.Timeline && !in.knowsFork():
+	case local.Timeline < rec.Timeline && !in.knowsFork():
 		return "the database here is older than the cluster's history"
-	case l.RewoundEpoch == r.Epoch && (in.diverged() || in.cannotFollow() || l.Role == Stopped && l.StartFailures > 0):
+	case local.RewoundEpoch == rec.Epoch && cannotRejoin:
 		return "the rewind did not help"
-	case l.MayOutdoPeer && in.rewindNeeded() != "":
+	case local.MayOutdoPeer && in.rewindNeeded() != "":
 		return "a rewind could overwrite the only good copy of an application's data, so the data here is set aside"
 	}
 	return ""
@@ -74,20 +77,22 @@ func (in *Input) cannotFollow() bool {
 // another node began it, or it was never recorded. PostgreSQL can't tell two timelines with one
 // number apart.
 func (in *Input) foreignTimeline() bool {
-	l := &in.Local
-	if l.MarkerEpoch == 0 {
+	local := &in.Local
+	if local.MarkerEpoch == 0 {
 		return false
 	}
-	if l.MarkerTimeline == 0 { // interrupted: the next timeline may or may not have begun
+	if local.MarkerTimeline == 0 { // interrupted: the next timeline may or may not have begun
 		return true
 	}
-	if l.MarkerTimeline != l.Timeline { // it has followed other nodes since
+	if local.MarkerTimeline != local.Timeline { // it has followed other nodes since
 		return false
 	}
-	f, ok := in.Record.ForkOf(l.MarkerTimeline)
-	return !ok || f.Epoch != l.MarkerEpoch || f.Primary != in.Self
+
+	f, ok := in.Record.ForkOf(local.MarkerTimeline)
+	return !ok || f.Epoch != local.MarkerEpoch || f.Primary != in.Self
 }
 
+// knowsFork reports whether the record still says where the primary's history left this node's timeline.
 func (in *Input) knowsFork() bool {
 	if len(in.Record.Forks) == 0 {
 		return false
@@ -98,27 +103,27 @@ func (in *Input) knowsFork() bool {
 
 // diverged reports whether this node holds WAL that is not part of the primary's history.
 func (in *Input) diverged() bool {
-	l := &in.Local
-	if l.Role != Standby || l.Timeline == in.Record.Timeline {
+	local := &in.Local
+	if local.Role != Standby || local.Timeline == in.Record.Timeline {
 		return false
 	}
-	f, ok := in.Record.FirstForkAfter(l.Timeline)
-	return ok && l.LSN > f.SwitchLSN
+	f, ok := in.Record.FirstForkAfter(local.Timeline)
+	return ok && local.LSN > f.SwitchLSN
 }
 
 // HasFormer reports whether this node has only the database from before the cluster moved to a new
 // one, and not the new one beside it. An operator may have the cluster return to it.
 func (in *Input) HasFormer() bool {
-	r, l := in.Record, &in.Local
-	return r.FormerSystemID != 0 && l.SystemID == r.FormerSystemID && l.Successor != r.SystemID
+	rec, local := in.Record, &in.Local
+	return rec.FormerSystemID != 0 && local.SystemID == rec.FormerSystemID && local.Successor != rec.SystemID
 }
 
 // Unstartable returns why the data here keeps PostgreSQL from starting; "" if it isn't known to.
-func (l *Local) Unstartable() string {
+func (local *Local) Unstartable() string {
 	switch {
-	case l.WALMissing && l.Role == Stopped:
+	case local.WALMissing && local.Role == Stopped:
 		return "WAL that recovery needs is missing"
-	case l.StartFailures >= startAttempts:
+	case local.StartFailures >= startAttempts:
 		return "PostgreSQL does not start"
 	}
 	return ""

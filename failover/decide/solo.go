@@ -9,7 +9,10 @@ import "fmt"
 // soloBecause returns why the record must stop relying on the standby or the witness; "" if it need
 // not.
 func (in *Input) soloBecause() string {
-	l := &in.Local
+	local := &in.Local
+	// A primary whose own writes fail may be the cause of a stall, and must not exclude its successor.
+	mayBeAtFault := local.WritesFailingFor > 0 && in.CanHandOver() && !in.Record.Paused
+
 	switch {
 	case in.Request.Replace != "":
 		return "an operator is replacing " + in.Request.Replace
@@ -19,11 +22,9 @@ func (in *Input) soloBecause() string {
 		return "commits can't wait for the standby: " + in.standbyUnfitForSync()
 	case in.Peer.Silent > in.Timing.ReplicationStall:
 		return fmt.Sprintf("the standby has been silent for %v", in.Timing.ReplicationStall)
-	// Otherwise it isn't clear which node is at fault.
-	case l.StandbyStalled > in.Timing.ReplicationStall &&
-		!(l.WritesFailingFor > 0 && in.CanHandOver() && !in.Record.Paused):
+	case local.StandbyStalled > in.Timing.ReplicationStall && !mayBeAtFault:
 		return fmt.Sprintf("the standby has acknowledged nothing for %v", in.Timing.ReplicationStall)
-	case l.HeldUp:
+	case local.HeldUp:
 		return "the standby is so far behind that writes wait for seconds"
 	case in.Raft.WitnessSilent > in.Timing.WitnessLostAfter:
 		return fmt.Sprintf("the witness has been silent for %v", in.Timing.WitnessLostAfter)
@@ -46,12 +47,16 @@ func (in *Input) wantSolo() bool {
 	if in.Record.Paired() || in.Pairing {
 		return false
 	}
-	l := &in.Local
+
+	local := &in.Local
 	// Commits wait for the standby. Keep it that way as long as the standby keeps up.
-	if !l.Solo {
-		return l.StandbyStalled > in.Timing.ReplicationStall || !l.StandbyStreams && l.StandbyStalled > 0 ||
-			l.HeldUp || !l.EpochCommitted && !in.standbyEligible()
+	if !local.Solo {
+		stalled := local.StandbyStalled > in.Timing.ReplicationStall
+		disconnected := !local.StandbyStreams && local.StandbyStalled > 0
+		blocksBarrier := !local.EpochCommitted && !in.standbyEligible()
+		return stalled || disconnected || local.HeldUp || blocksBarrier
 	}
-	join := l.EpochCommitted && l.Engine && in.standbyEligible() && !l.JoinBackoff
+
+	join := local.EpochCommitted && local.Engine && in.standbyEligible() && !local.JoinBackoff
 	return !join
 }

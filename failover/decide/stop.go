@@ -9,16 +9,16 @@ const returnsWithin = 5 * time.Second
 // MayHandOverSoon reports whether a primary that is asked to stop, and can't hand over yet, should
 // keep serving for now: its standby is restarting or catching up.
 func (in *Input) MayHandOverSoon() bool {
-	l, p := &in.Local, &in.Peer
+	local, peer := &in.Local, &in.Peer
 	switch {
-	case !in.isPrimary() || in.Raft.Void != "" || l.Role != Primary && l.Role != Standby || in.Request.Replace != "":
+	case !in.isPrimary() || in.Raft.Void != "" || !local.Role.Runs() || in.Request.Replace != "":
 		return false
 	// Pairing needs the witness.
 	case !in.Record.Paired() && (in.Raft.WitnessSilent > returnsWithin || in.Raft.WitnessUnwritable):
 		return false
 	// Without the leadership, both others are gone, as when the whole site shuts down.
 	case !in.peerFresh():
-		return in.Raft.Leader && p.Silent < returnsWithin
+		return in.Raft.Leader && peer.Silent < returnsWithin
 	}
-	return !p.CannotStart && p.Disk.unfitForSync() == ""
+	return !peer.CannotStart && peer.Disk.unfitForSync() == ""
 }

@@ -16,36 +16,40 @@ func (in *Input) CanHandOver() bool {
 // StandbyPromotable reports whether the other node has every acknowledged write and may be
 // promoted, even if that takes long.
 func (in *Input) StandbyPromotable() bool {
-	return in.Record.Promotable(in.Other) && in.peerFresh() && !in.Peer.Leaving && in.Peer.Disk.unfitToServe() == "" &&
-		in.Peer.Role == Standby && in.Peer.DataComplete && in.Peer.SystemID == in.Record.SystemID &&
-		in.onRecordedTimeline(in.Peer.Timeline) && !in.Peer.LacksFallbackWAL
+	peer := &in.Peer
+	available := in.peerFresh() && !peer.Leaving && peer.Disk.unfitToServe() == ""
+	hasData := peer.Role == Standby && peer.DataComplete && peer.SystemID == in.Record.SystemID
+	hasHistory := in.onRecordedTimeline(peer.Timeline) && !peer.LacksFallbackWAL
+
+	return in.Record.Promotable(in.Other) && available && hasData && hasHistory
 }
 
 // reliefBecause returns why this primary asks the other node to take over; "" if it doesn't. A
 // switchover ends with such a request too.
 func (in *Input) reliefBecause() string {
-	l := &in.Local
+	local := &in.Local
 	if !in.isPrimary() || !in.StandbyPromotable() {
 		return ""
 	}
+
 	switch {
 	case in.Request.SwitchTo == in.Other && in.Request.Drained:
 		return WhySwitchover
 	case in.Record.Paused:
 		return ""
-	case l.Disk.Damage > in.Peer.Disk.Damage && !l.Engine && in.Request.SwitchTo == "":
+	case local.Disk.Damage > in.Peer.Disk.Damage && !local.Engine && in.Request.SwitchTo == "":
 		return whyKeysWrong
-	case l.Role != Primary && l.Role != Standby && l.Served, in.provisionalEpochFailed():
+	case !local.Role.Runs() && local.Served, in.provisionalEpochFailed():
 		return "its PostgreSQL has died"
-	case l.Role != Primary && l.Role != Standby && l.DownFor > startGrace:
+	case !local.Role.Runs() && local.DownFor > startGrace:
 		return "its PostgreSQL does not start"
-	case l.Role == Standby && in.notPromotableBecause() != "":
+	case local.Role == Standby && in.notPromotableBecause() != "":
 		return in.notPromotableBecause()
-	case l.Role == Primary && l.WritesFailingFor > writesFailingAfter:
+	case local.Role == Primary && local.WritesFailingFor > writesFailingAfter:
 		return "its PostgreSQL is not writable"
-	case l.Role == Primary && l.UnresponsiveFor > hungAfter:
+	case local.Role == Primary && local.UnresponsiveFor > hungAfter:
 		return "its PostgreSQL does not answer queries"
-	case !l.Engine && max(l.SetupFailingFor, l.CheckFailingFor) > writesFailingAfter:
+	case !local.Engine && max(local.SetupFailingFor, local.CheckFailingFor) > writesFailingAfter:
 		return WhyDatabase + "failing to load"
 	}
 	return ""

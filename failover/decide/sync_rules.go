@@ -24,11 +24,11 @@ var syncRules = []rule{
 	{
 		name: "make-slot",
 		when: func(in *Input) bool {
-			l := &in.Local
+			local := &in.Local
 			// A lost slot is replaced only once the standby has a new copy. Until then it would retain WAL
 			// needlessly.
-			lost := l.SlotLost && in.peerFresh() && in.Peer.Role == Standby
-			return in.serves() && l.EpochCommitted && l.Engine && (!l.Slot || lost)
+			lost := local.SlotLost && in.peerFresh() && in.Peer.Role == Standby
+			return in.serves() && local.EpochCommitted && local.Engine && (!local.Slot || lost)
 		},
 		do:  do(EnsureSlot),
 		why: because("the standby needs a replication slot"),

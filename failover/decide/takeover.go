@@ -19,38 +19,39 @@ const (
 // primary; "" if it must not. The rule "freeze" in postgres_rules.go acts on it first, and then
 // "take-over" in raft_rules.go. actions/takeover.go describes the whole sequence.
 func (in *Input) takeOverBecause() string {
-	if !in.otherIsPrimary() || !in.Raft.Leads() || in.Request.Stopping || in.notPromotableBecause() != "" ||
-		in.Local.Disk.unfitToServe() != "" {
+	leadsAsStandby := in.otherIsPrimary() && in.Raft.Leads() && !in.Request.Stopping
+	fit := in.notPromotableBecause() == "" && in.Local.Disk.unfitToServe() == ""
+	if !leadsAsStandby || !fit {
 		return ""
 	}
-	if in.awaitsOtherWAL() && !in.primaryLockedOut() {
+
+	waits := in.awaitsOtherWAL() && !in.primaryLockedOut()
+	paused := in.Record.Paused && !in.Peer.Relief
+	if waits || paused {
 		return ""
 	}
-	gone := in.primaryGoneBecause()
-	if in.Record.Paused && !in.Peer.Relief {
-		return ""
-	}
-	return gone
+
+	return in.primaryGoneBecause()
 }
 
 // primaryGoneBecause returns why the other node, the primary, can't serve anymore; "" if it can, or
 // if that isn't certain yet.
 func (in *Input) primaryGoneBecause() string {
-	p := &in.Peer
+	peer := &in.Peer
 	switch {
-	case p.Refused:
+	case peer.Refused:
 		return WhyProcess
-	case p.Age > in.Timing.Silence && in.Raft.Regained:
+	case peer.Age > in.Timing.Silence && in.Raft.Regained:
 		return ""
-	case p.Age > in.Timing.Silence:
+	case peer.Age > in.Timing.Silence:
 		return WhySilent
 	case in.primaryLockedOut():
 		return WhyLockedOut
-	case !p.SinceLeader:
+	case !peer.SinceLeader:
 		return ""
-	case p.Relief:
+	case peer.Relief:
 		return WhyRelief
-	case p.Role != Standby && p.Role != Primary && p.NotReadyFor > notReadyGrace:
+	case !peer.Role.Runs() && peer.NotReadyFor > notReadyGrace:
 		return "the primary's PostgreSQL is not running"
 	}
 	return ""
@@ -77,19 +78,22 @@ func (in *Input) primaryLockedOut() bool {
 
 // notPromotableBecause returns why this node must not be promoted; "" if it may.
 func (in *Input) notPromotableBecause() string {
-	l, r := &in.Local, in.Record
+	local, rec := &in.Local, in.Record
+	behindTimeline := local.Timeline < rec.Timeline || local.LSN < rec.SwitchLSN
+	behindTakeover := !rec.InSyncHas(in.Self) && local.LSN < rec.FallbackNeeds()
+
 	switch {
-	case !r.Promotable(in.Self) || r.FallbackTooLate():
+	case !rec.Promotable(in.Self) || rec.FallbackTooLate():
 		return WhyMayLack
-	case l.Role != Standby:
-		return "its PostgreSQL is " + string(l.Role)
+	case local.Role != Standby:
+		return "its PostgreSQL is " + string(local.Role)
 	case in.keysWrong():
 		return whyKeysWrong
-	case l.SystemID != r.SystemID:
+	case local.SystemID != rec.SystemID:
 		return WhyDatabase + "not the cluster's"
-	case r.Primary != in.Self && !in.onRecordedTimeline(l.Timeline):
+	case rec.Primary != in.Self && !in.onRecordedTimeline(local.Timeline):
 		return WhyDatabase + "on another timeline"
-	case l.Timeline < r.Timeline || l.LSN < r.SwitchLSN || !r.InSyncHas(in.Self) && l.LSN < r.FallbackNeeds():
+	case behindTimeline || behindTakeover:
 		return WhyDatabase + "older than the cluster's history"
 	case in.standbyIsAhead():
 		return WhyDatabase + "older than the standby's"

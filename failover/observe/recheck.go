@@ -17,6 +17,7 @@ func recheck(ctx context.Context, n *datanode.Node) {
 	if !before.RecheckDue(n.Now()) {
 		return
 	}
+
 	ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool { return !s.CanRecheck() })
 	defer cancel()
 	var r damage.Report
@@ -25,6 +26,7 @@ func recheck(ctx context.Context, n *datanode.Node) {
 			Covers: damage.KnownFindings, Pace: damage.Urgent, Progress: scrubProgress(n), Known: known,
 		})
 	}
+
 	passed, err := recheckTable(ctx, n, &before)
 	passed, err = slices.Concat(passed, r.Withdrawn), errors.Join(err, r.OwnErr)
 	// A check that crashes PostgreSQL must not delay the repair again.
@@ -34,6 +36,7 @@ func recheck(ctx context.Context, n *datanode.Node) {
 		deferLookupFailures(n, &r)
 		n.ApplyFindings(before.Token(), r.Found, passed)
 	}
+
 	n.LogFailure(ctx, "repeat the checks that have found damage", err)
 	n.Update(func(s *state.State, now time.Time) { s.EndRecheck(&before, err, now) })
 	n.Push.Send()
@@ -46,6 +49,7 @@ func recheckTable(ctx context.Context, n *datanode.Node, s *state.State) (passed
 	if len(data.Damage.Of(damage.TableEnd, damage.TableLoad, damage.TableRows)) == 0 {
 		return nil, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	note := func(check damage.Check, err error) {
@@ -55,6 +59,7 @@ func recheckTable(ctx context.Context, n *datanode.Node, s *state.State) (passed
 			open = err
 		}
 	}
+
 	// In any case, because the extent isn't compared with the other node's while the keys are damaged.
 	note(damage.TableEnd, readExtent(ctx, n, s))
 	for _, check := range []damage.Check{damage.TableLoad, damage.TableRows} {

@@ -25,6 +25,7 @@ func checkSymptoms(ctx context.Context, n *datanode.Node) {
 	if !n.State().Run.Up {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, symptomsTimeout)
 	defer cancel()
 	count, err := n.Postgres.Symptoms(ctx)
@@ -32,6 +33,7 @@ func checkSymptoms(ctx context.Context, n *datanode.Node) {
 		n.Log.Debug("check for failed reads", "error", err)
 		return
 	}
+
 	var before int64
 	n.Update(func(s *state.State, _ time.Time) { before, s.Scrubs.Symptoms = s.Scrubs.Symptoms, count })
 	if count != before && count != 0 {
@@ -98,6 +100,7 @@ func scrub(ctx context.Context, n *datanode.Node, q damage.Request) {
 	if damage.IsRefusal(r.OwnErr) { // the table's check shows whether a takeover would be refused too
 		n.Apply(before.Token(), func(s *state.State, _ time.Time) { s.Run.Table.Checked = false })
 	}
+
 	n.Update(func(s *state.State, now time.Time) { s.EndScrub(q, r, began, now) })
 	n.Push.Send()
 }
@@ -109,12 +112,14 @@ func noteOwnDataPassed(ctx context.Context, n *datanode.Node, r damage.Report, h
 	if data.Repair.Clones > 0 && readAllItCan(r) && data.Damage.Scope() <= state.DamageOf(s.Peer.Last) {
 		n.ChangeRepair(func(r *postgres.Repair) { r.Clones = 0 })
 	}
+
 	intact := r.OthersErr == nil && len(data.Damage) == 0
 	verified := postgres.Verified{At: data.Verified.At, Keys: hasDigests}
 	if intact {
 		verified.At = n.Now().UTC()
 		n.Log.Info("the data is intact", "keysVerified", hasDigests, "took", n.Now().Sub(began).Round(time.Millisecond))
 	}
+
 	n.LogFailure(ctx, "record the scrub", n.Postgres.MarkVerified(verified))
 	n.Update(func(s *state.State, _ time.Time) { s.Postgres.Data.Verified = verified })
 	if intact && !s.PreviousMayBeOnlyCopy() {

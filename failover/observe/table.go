@@ -108,6 +108,7 @@ func readExtent(ctx context.Context, n *datanode.Node, s *state.State) error {
 		return damage.Short("the table ends at row %d with version %d of the users, but %s has had %d and %d",
 			own.Row, own.Access, n.Other, other.Row, other.Access)
 	}
+
 	err := damage.FoundBy(damage.TableEnd, damage.Confirm(ctx, damage.Keys, read))
 	updateTable(n, s, err, func(t *state.Table) {
 		t.Extent, t.ExtentAt, t.Replayed, t.ExtentKnown = own, n.Now(), replayed, err == nil
@@ -133,6 +134,7 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 	if s.Role() != decide.Standby || s.Primary.Promoting || s.Run.Table.Checked || pg.Data.Damage.Scope() == damage.Keys {
 		return
 	}
+
 	checkCommitLog(ctx, n, &s)
 	began := n.Now()
 	err := datanode.WithTimeout(ctx, checkTimeout, func(ctx context.Context) error {
@@ -143,6 +145,7 @@ func checkTable(ctx context.Context, n *datanode.Node) {
 		err = damage.Finding{Scope: damage.Keys,
 			What: fmt.Sprintf("the table can't be read here, unlike on %s: %v", n.Other, err)}
 	}
+
 	logCheckFailure(ctx, n, &s, "verify the table", err)
 	updateTable(n, &s, damage.FoundBy(damage.TableLoad, err), func(t *state.Table) {
 		t.Checked = err == nil

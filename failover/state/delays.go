@@ -19,6 +19,7 @@ func (d *delays) note(in *decide.Input, standbyLSN record.LSN, now time.Time) {
 		d.standbyLSN = standbyLSN
 		d.since[decide.StandbyWAL] = time.Time{}
 	}
+
 	for i, late := range in.Delays() {
 		if !late {
 			d.since[i] = time.Time{}

@@ -93,6 +93,7 @@ func (f *Failovers) countRecorded(rec *record.Record, self string) {
 	if rec.Epoch == f.epoch && rec.Primary == self {
 		f.count[slices.Index(causes[:], f.cause)]++
 	}
+
 	f.cause = ""
 }
 

@@ -38,7 +38,8 @@ func forcedSince(r *record.Record, epoch uint64) bool {
 
 func mayLoseWrites(e record.Event) bool {
 	notes := e.Notes()
-	return e.Kind == record.Force && !notes.Fallback || e.Kind == record.Alone || notes.Unverified
+	forced := e.Kind == record.Force && !notes.Fallback
+	return forced || e.Kind == record.Alone || notes.Unverified
 }
 
 // LastForced returns the epoch of the last such promotion that the record still has, or 0.

@@ -19,6 +19,7 @@ func (s *State) Input(env *Env) decide.Input {
 		Request: s.Requests.input(env.Now),
 		Delayed: s.delays.input(env.Now),
 	}
+
 	s.addWALComparison(&in)
 	return in
 }
@@ -62,6 +63,7 @@ func (s *State) localInput(env *Env) decide.Local {
 	if !s.Run.ObsAt.IsZero() {
 		in.Timeline = s.Run.Obs.Timeline
 	}
+
 	switch in.Role {
 	case decide.Standby:
 		if !s.Run.ObsAt.IsZero() {
@@ -93,8 +95,11 @@ func addReplication(in *decide.Local, obs *postgres.Observation, stalled time.Du
 	if !in.StandbyStreams && in.StandbyStalled == 0 {
 		in.StandbyStalled = time.Nanosecond
 	}
+
 	for _, w := range obs.Standbys {
-		in.StaleWalsender = in.StaleWalsender || w.AppName == postgres.StandbyName && w.ReplyAge > StaleWalsender
+		if w.AppName == postgres.StandbyName && w.ReplyAge > StaleWalsender {
+			in.StaleWalsender = true
+		}
 	}
 }
 

@@ -47,10 +47,12 @@ func (s *State) PeerExtent(rec *record.Record) Extent {
 		m.GetTimeline() != s.Run.Obs.Timeline {
 		return Extent{}
 	}
+
 	// After a forced promotion, two histories can have a timeline with the same number.
 	if !s.followsRecord(rec) && forcedSince(rec, lastServed(rec)) {
 		return Extent{}
 	}
+
 	i := m.GetIntegrity()
 	return Extent{Row: i.GetTableRow(), Access: i.GetTableAccess(), LSN: record.LSN(i.GetTableLsn())}
 }
@@ -64,14 +66,17 @@ func (s *State) LacksPeersRows(rec *record.Record) bool {
 // PeerExtentIsNewer reports whether the other node has more rows, in WAL that is replayed by now, than
 // this one had at its last read.
 func (s *State) PeerExtentIsNewer(rec *record.Record) bool {
-	return s.Run.Table.ExtentKnown && s.Run.Table.Extent.Lacks(s.PeerExtent(rec), max(s.Run.Table.Replayed, s.Run.Obs.ReplayLSN))
+	table := &s.Run.Table
+	replayed := max(table.Replayed, s.Run.Obs.ReplayLSN)
+	return table.ExtentKnown && table.Extent.Lacks(s.PeerExtent(rec), replayed)
 }
 
 // ExtentPending reports whether a standby that receives no more WAL has yet to read its final extent.
 func (s *State) ExtentPending() bool {
-	pg := &s.Postgres
-	return s.Role() == decide.Standby && !s.Streams() && pg.Data.Damage.Scope() != damage.Keys &&
-		(s.Run.Table.ExtentAt.IsZero() || s.Run.Table.Replayed < s.Run.Obs.ReplayLSN)
+	walHasEnded := s.Role() == decide.Standby && !s.Streams()
+	readable := s.Postgres.Data.Damage.Scope() != damage.Keys
+	outdated := s.Run.Table.ExtentAt.IsZero() || s.Run.Table.Replayed < s.Run.Obs.ReplayLSN
+	return walHasEnded && readable && outdated
 }
 
 // DamageOf returns the scope of the damage that a node reports.
@@ -98,5 +103,6 @@ func (s *State) SetVerdict(v damage.Verdict) {
 	if pg.Data.Damage.Scope() == damage.Keys && v.Scope() < damage.Keys {
 		s.Run.Table.Checked, s.Run.Table.Check = false, Failure{} // or an old failure would let a promotion skip the check
 	}
+
 	pg.Data.Damage = v
 }

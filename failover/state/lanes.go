@@ -71,13 +71,17 @@ func (l *Lane) Offer(s decide.Step, now time.Time) Verdict {
 	if s.Action != l.last.Action || s.Rule != l.last.Rule {
 		l.Failures, l.notUntil = 0, time.Time{}
 	}
-	if now.Before(l.notUntil) || s.Action == decide.Clone && now.Before(l.noSpaceUntil) {
+
+	awaitsSpace := s.Action == decide.Clone && now.Before(l.noSpaceUntil)
+	if now.Before(l.notUntil) || awaitsSpace {
 		return Wait
 	}
+
 	verdict := Start
 	if l.Failures > 0 && s.Why == l.last.Why {
 		verdict = Retry
 	}
+
 	l.Running, l.last = s.Action, s
 	return verdict
 }
@@ -97,6 +101,7 @@ func (l *Lane) Finish(err error, canceled bool, now time.Time) {
 			l.noSpace, l.noSpaceUntil = l.failure, now.Add(noSpaceRetry)
 		}
 	}
+
 	l.Running = decide.None
 }
 

@@ -49,10 +49,12 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 	if p.overtaken(m, asked) {
 		return false, false
 	}
+
 	p.VIPConnections, m.VipConnections = m.VipConnections, nil // not part of the status
 	if old == nil || now.Sub(p.At) > s.Timing.Silence {
 		p.heardFrom = now
 	}
+
 	p.dateLSN(m, asked)
 	p.Last, p.At, p.Refused = m, now, false
 	if asked.IsZero() {
@@ -60,26 +62,41 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 	} else {
 		p.AskedAt = asked
 	}
-	switch role := decide.Role(m.Role); {
-	case role == decide.Standby || role == decide.Primary || m.Role == "promoting":
+
+	restarted := old != nil && old.Instance != m.Instance
+	switch {
+	case decide.Role(m.Role).Runs() || m.Role == "promoting":
 		p.notReadySince = time.Time{}
-	case p.notReadySince.IsZero() || old != nil && old.Instance != m.Instance:
+	case p.notReadySince.IsZero() || restarted:
 		p.notReadySince = now
 	}
+
 	there, here := record.LSN(m.FlushLsn), s.Run.Received()
 	if there != 0 && there <= here {
 		p.CaughtUpAt = now
 	}
+
 	p.lag.note(there, here, now)
 	if s.Tenure.Granted() && s.Tenure.grant.over(m, asked) {
 		s.Tenure.grant = grant{}
 	}
-	leads := s.Leadership.Since
-	changed = old == nil || old.Role != m.Role || old.GateOpen != m.GateOpen || old.WantsRelief != m.WantsRelief ||
-		old.Epoch != m.Epoch || old.Streaming != m.Streaming || old.Leaving != m.Leaving || old.Instance != m.Instance ||
-		old.GetIntegrity().GetTablePending() != m.GetIntegrity().GetTablePending() ||
-		!leads.IsZero() && asked.After(leads) && asked.Sub(leads) < ExchangeEvery
-	return changed, m.WantsRelief && (!old.GetWantsRelief() || old.ReliefReason != m.ReliefReason)
+
+	electedAt := s.Leadership.Since
+	answersNewLeader := !electedAt.IsZero() && asked.After(electedAt) && asked.Sub(electedAt) < ExchangeEvery
+	sameRelief := old.GetWantsRelief() && old.ReliefReason == m.ReliefReason
+	return needsDecision(old, m) || answersNewLeader, m.WantsRelief && !sameRelief
+}
+
+// needsDecision reports whether the other node's state has changed in a way that clients may be waiting for.
+func needsDecision(old, m *pb.NodeState) bool {
+	if old == nil || old.Instance != m.Instance {
+		return true
+	}
+
+	roleChanged := old.Role != m.Role || old.Epoch != m.Epoch || old.GateOpen != m.GateOpen
+	intentChanged := old.WantsRelief != m.WantsRelief || old.Leaving != m.Leaving
+	extentChanged := old.GetIntegrity().GetTablePending() != m.GetIntegrity().GetTablePending()
+	return roleChanged || intentChanged || extentChanged || old.Streaming != m.Streaming
 }
 
 // overtaken reports whether a message is from an earlier epoch than one that came before it. After
@@ -110,10 +127,13 @@ func (p *Peer) lsn() record.LSN { return record.LSN(p.Last.GetFlushLsn()) }
 // dateLSN updates lsnAt for a message that is about to replace Last. Only a response proves a time,
 // since a pushed message may have been delayed. What it proves also holds for a greater position.
 func (p *Peer) dateLSN(m *pb.NodeState, asked time.Time) {
-	switch old := p.Last; {
+	old := p.Last
+	sameHistory := m.Instance == old.GetInstance() && m.Timeline == old.GetTimeline()
+
+	switch {
 	case m.FlushLsnAgeMs >= 0 && !asked.IsZero():
 		p.lsnAt = asked.Add(-time.Duration(m.FlushLsnAgeMs) * time.Millisecond)
-	case m.Instance != old.GetInstance() || m.Timeline != old.GetTimeline() || m.FlushLsn < old.GetFlushLsn():
+	case !sameHistory || m.FlushLsn < old.GetFlushLsn():
 		p.lsnAt = time.Time{}
 	}
 }
@@ -123,6 +143,7 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 	if m == nil {
 		return decide.Peer{Age: decide.Never, Silent: now.Sub(started), Refused: p.Refused}
 	}
+
 	in := decide.Peer{
 		Age: now.Sub(p.At), Silent: now.Sub(p.At), HeardFor: p.At.Sub(p.heardFrom), Refused: p.Refused,
 		SinceLeader: p.heardSince(leaderSince), NotReadyFor: Since(now, p.notReadySince),
@@ -136,6 +157,7 @@ func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 			Low: m.DiskLow, Roomy: m.DiskRoomy, Full: m.DiskFull, Failing: m.DiskFailing, Damage: DamageOf(m),
 		},
 	}
+
 	switch m.Role {
 	case "promoting":
 		in.Role = decide.Standby

@@ -49,6 +49,7 @@ func (p *Postgres) StartFailed(err error) {
 			return
 		}
 	}
+
 	p.dataFailures++
 	p.walMissing = errors.Is(err, postgres.ErrWALMissing)
 }
@@ -58,8 +59,12 @@ func (p *Postgres) forgetFailedStarts() { p.FailedStarts, p.dataFailures, p.walM
 // Role returns the state of the local PostgreSQL.
 func (s *State) Role() decide.Role {
 	pg := &s.Postgres
+	seenReadWrite := !s.Run.ObsAt.IsZero() && !s.Run.Obs.InRecovery
+	// Without an epoch, an operator has promoted it, or a promotion that seemed to fail.
+	promoted := s.Primary.Epoch != 0 || (seenReadWrite && !s.Primary.Promoting)
+
 	switch {
-	case s.Run.Up && (s.Primary.Epoch != 0 || !s.Primary.Promoting && !s.Run.ObsAt.IsZero() && !s.Run.Obs.InRecovery):
+	case s.Run.Up && promoted:
 		return decide.Primary
 	case s.Run.Up:
 		return decide.Standby

@@ -91,7 +91,9 @@ func (s *State) WritesWaited(waited time.Duration, solo bool) {
 	p := &s.Primary
 	lags := !solo && p.Session.flushed > p.Session.standbyFlushed+laggingBytes
 	p.WriteTrouble, p.Session.HeldUp = "", lags && waited >= heldUpAfter && s.Requests.Restores == 0
-	if waited >= writesStalledAfter && p.Session.Engine && !lags && (p.Session.StalledSince.IsZero() || solo) {
+
+	standbyStalls := !solo && !p.Session.StalledSince.IsZero()
+	if waited >= writesStalledAfter && p.Session.Engine && !lags && !standbyStalls {
 		p.WriteTrouble = fmt.Sprintf("writes are stalled: none has completed for %v, "+
 			"because PostgreSQL is hung or waiting for a lock", waited.Round(time.Second))
 	}
@@ -113,9 +115,11 @@ func (p *Primary) Probed(err error, began time.Time) (first bool) {
 func (p *Primary) noteStandby(obs *postgres.Observation, now time.Time) {
 	s := &p.Session
 	sender, found := walsenderOf(obs)
+	replies := found && sender.State == "streaming" && sender.ReplyAge < StaleWalsender
+	advances := sender.FlushLSN > s.standbyFlushed || sender.FlushLSN >= s.flushed
+
 	switch {
-	case found && sender.State == "streaming" && sender.ReplyAge < StaleWalsender &&
-		(sender.FlushLSN > s.standbyFlushed || sender.FlushLSN >= s.flushed):
+	case replies && advances:
 		s.StalledSince = time.Time{}
 	case s.StalledSince.IsZero():
 		s.StalledSince = now
@@ -123,6 +127,7 @@ func (p *Primary) noteStandby(obs *postgres.Observation, now time.Time) {
 	if !found || sender.PID != p.walsenderPID || sender.FlushLSN < s.standbyFlushed {
 		s.Proven = false // a restarted standby may have lost what it had before
 	}
+
 	s.lag.note(obs.FlushLSN, sender.FlushLSN, now)
 	p.walsenderPID, s.standbyFlushed, s.flushed = sender.PID, sender.FlushLSN, obs.FlushLSN
 }
@@ -130,8 +135,10 @@ func (p *Primary) noteStandby(obs *postgres.Observation, now time.Time) {
 // walsenderOf picks the standby's walsender; if there are several, the one that replied last.
 func walsenderOf(obs *postgres.Observation) (best postgres.Standby, found bool) {
 	for _, s := range obs.Standbys {
-		better := s.State == "streaming" && best.State != "streaming" || s.State == best.State && s.ReplyAge < best.ReplyAge
-		if s.AppName == postgres.StandbyName && (!found || better) {
+		onlyOneStreaming := s.State == "streaming" && best.State != "streaming"
+		repliedLater := s.State == best.State && s.ReplyAge < best.ReplyAge
+		better := !found || onlyOneStreaming || repliedLater
+		if s.AppName == postgres.StandbyName && better {
 			best, found = s, true
 		}
 	}

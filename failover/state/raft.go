@@ -72,6 +72,7 @@ func (l *Leadership) note(s *RaftStatus, heartbeatTimeout time.Duration, now tim
 		}
 		l.LeaderSeenAt = now
 	}
+
 	switch {
 	case !s.Leader:
 		l.Since = time.Time{}
@@ -87,6 +88,7 @@ func (l *Leadership) input(s *RaftStatus, setup *Setup, now time.Time) decide.Ra
 		Leader: s.Leader, Barrier: s.Barrier, Forfeited: s.Forfeited, LeaseLeft: s.LeaseLeft, Void: s.Void,
 		WitnessHeard: decide.Never, OtherHeard: decide.Never, WitnessFollowed: decide.Never, OtherFollowed: decide.Never,
 	}
+
 	r.CommonLevel = min(s.Programs[setup.Self].Level, s.Programs[setup.Other].Level, s.Programs[setup.Witness].Level)
 	if witness := s.Probes[setup.Witness]; witness.Reachable {
 		r.WitnessProblem, r.WitnessUnwritable = witness.Problem, witness.Unwritable
@@ -95,6 +97,7 @@ func (l *Leadership) input(s *RaftStatus, setup *Setup, now time.Time) decide.Ra
 	if !s.Leader {
 		return r
 	}
+
 	r.LeadsFor, r.Regained = now.Sub(l.Since), now.Sub(l.regainedAt) < regainGrace
 	r.WitnessSilent, r.OtherSilent = r.LeadsFor, r.LeadsFor
 	if age, ok := s.Heard[setup.Witness]; ok {

@@ -24,9 +24,10 @@ const (
 // Repairs is about getting rid of this node's own damage: by a recheck, which repeats the checks that
 // found it, or else by a clone.
 type Repairs struct {
-	// SpaceChecked: since the damage was found. NoSpace is why a clone doesn't fit; nil: it does.
+	// SpaceChecked is true if the free space was checked after the damage was found.
 	SpaceChecked bool
-	NoSpace      error
+	// NoSpace is why a clone doesn't fit, or nil.
+	NoSpace error
 	// SetAside lists the data directories that only an operator may delete.
 	SetAside []string
 
@@ -34,7 +35,7 @@ type Repairs struct {
 	// count, or a finding that only shows after a promotion would cause one promotion after another.
 	requests, answered uint64
 	recheck, clone     backoff
-	// extraClone: an operator allows one beyond maxRepairClones.
+	// extraClone is true if an operator allows one clone beyond maxRepairClones.
 	extraClone bool
 }
 
@@ -48,6 +49,7 @@ func (s *State) RetryRepairs() {
 	if len(data.Damage) == 0 {
 		return
 	}
+
 	r.requests++
 	r.clone = backoff{}
 	r.extraClone = data.Repair.Clones >= maxRepairClones
@@ -75,6 +77,7 @@ func (s *State) EndRecheck(before *State, err error, now time.Time) {
 		r.recheck = backoff{}
 		return
 	}
+
 	r.recheck.failed(err, recheckRetry, now)
 }
 
@@ -129,8 +132,8 @@ func (s *State) PreviousMayBeOnlyCopy() bool {
 	return !s.Clones() && data.Repair.Clones < maxRepairClones && slices.ContainsFunc(both, inApplication)
 }
 
-// PreviousIsExpendable reports whether that data may be deleted for its space, before a scrub has
-// verified everything.
+// PreviousIsExpendable reports whether the data that a clone has replaced may be deleted for its space,
+// before a scrub has verified everything.
 func (s *State) PreviousIsExpendable() bool {
 	pg := &s.Postgres
 	known := !pg.Inspecting && pg.Unread == "" && pg.Data.Complete && !s.Clones()

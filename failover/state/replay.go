@@ -41,12 +41,14 @@ func (r *Replay) note(obs postgres.Observation, now time.Time) {
 	if obs.ReplayLSN != r.at || received == obs.ReplayLSN || r.moved.IsZero() {
 		r.at, r.moved = obs.ReplayLSN, now
 	}
+
 	r.lag.note(received, obs.ReplayLSN, now)
 	behind, backlog := r.lag.behind(obs.ReplayLSN, now), uint64(received-obs.ReplayLSN)
 	streams := obs.WalReceiver.Status == "streaming"
 	if !streams { // the rest may be a partial record that will never be completed
 		behind = 0
 	}
+
 	stuck := streams && now.Sub(r.moved) > replayStuckAfter
 	switch {
 	case obs.ReplayPaused || stuck || behind > replayLateAfter:
@@ -54,6 +56,7 @@ func (r *Replay) note(obs postgres.Observation, now time.Time) {
 	case behind <= replayFresh && backlog <= replayBacklog:
 		r.caughtUp = true
 	}
+
 	r.settingsTooSmall = obs.SettingTooSmall != ""
 	switch {
 	case r.settingsTooSmall:

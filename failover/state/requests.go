@@ -71,6 +71,7 @@ func (r *Requests) endSwitchover(in *decide.Input, now time.Time) (failed string
 	if r.SwitchTo == "" {
 		return ""
 	}
+
 	switch {
 	case in.CanHandOver():
 		r.unableSince = time.Time{}
@@ -83,6 +84,7 @@ func (r *Requests) endSwitchover(in *decide.Input, now time.Time) (failed string
 		}
 		failed = r.SwitchTo
 	}
+
 	r.SwitchTo, r.SwitchWhy, r.Drained, r.unableSince = "", "", false, time.Time{}
 	return failed
 }

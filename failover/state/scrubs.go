@@ -23,16 +23,16 @@ const (
 
 // Scrubs schedules the scrubs, and has the last one's result.
 type Scrubs struct {
-	// Due is when the next one starts. Urgent: it follows a symptom, or a repair waits for it.
+	// Due is when the next scrub starts. Urgent is true if it follows a symptom, or a repair waits for it.
 	Due    time.Time
 	Urgent bool
-	// Started counts them. Finished is the number of the last one that has read everything, or failed.
+	// Started counts the scrubs. Finished is the number of the last one that has read everything, or failed.
 	Started, Finished uint64
-	// Progress is the running one's.
+	// Progress is that of the running scrub.
 	Progress postgres.Progress
 	// Failure is why the last one couldn't finish; "": it did. Remedy is "" unless it needs an operator.
 	Failure, Remedy string
-	// Symptoms is PostgreSQL's last count of them.
+	// Symptoms is PostgreSQL's last count of failed reads.
 	Symptoms int64
 
 	retry          backoff
@@ -48,15 +48,16 @@ func (s *Scrubs) ScrubBy(at time.Time) {
 
 // Suspect takes a symptom, and reports whether it is the first that asks for the next scrub.
 func (s *State) Suspect(now time.Time) bool {
-	c := &s.Scrubs
-	if c.Urgent || s.Postgres.Data.Damage.Scope() > damage.Applications {
+	scrubs := &s.Scrubs
+	if scrubs.Urgent || s.Postgres.Data.Damage.Scope() > damage.Applications {
 		return false
 	}
-	c.Urgent = true
-	if now.Before(c.noUrgentBefore) {
-		c.ScrubBy(c.noUrgentBefore)
+
+	scrubs.Urgent = true
+	if now.Before(scrubs.noUrgentBefore) {
+		scrubs.ScrubBy(scrubs.noUrgentBefore)
 	} else {
-		c.ScrubBy(now)
+		scrubs.ScrubBy(now)
 	}
 	return true
 }
@@ -81,20 +82,25 @@ func (r *Requests) yielding() bool { return r.SwitchTo != "" || r.Migrating || r
 
 // BeginScrub starts a scrub if one is due.
 func (s *State) BeginScrub(now time.Time) (q damage.Request, ok bool) {
-	c := &s.Scrubs
-	if c.Due.IsZero() || now.Before(c.Due) || s.CannotScrub() != "" {
+	scrubs := &s.Scrubs
+	if scrubs.Due.IsZero() || now.Before(scrubs.Due) || s.CannotScrub() != "" {
 		return q, false
 	}
 	if s.Primary.Catalogs.awaited(now) || !s.ReindexDue(now).Empty() {
 		return q, false
 	}
+
 	q = damage.Request{Pace: damage.Gentle, Known: s.Postgres.Data.Damage.Of(damage.FileScrub)}
-	if c.Urgent {
+	if scrubs.Urgent {
 		q.Pace = damage.Urgent
 	}
-	c.Due, c.Urgent = now.Add(scrubEvery), false
-	c.Started++
-	if source := s.Primary.Session.source; source.hurried && (source.firstScrub == c.Started || source.err != nil) {
+
+	scrubs.Due, scrubs.Urgent = now.Add(scrubEvery), false
+	scrubs.Started++
+
+	source := s.Primary.Session.source
+	cloneWaits := source.firstScrub == scrubs.Started || source.err != nil
+	if source.hurried && cloneWaits {
 		q.Covers, q.Pace = damage.OwnDatabases, damage.Urgent
 	}
 	return q, true
@@ -102,14 +108,14 @@ func (s *State) BeginScrub(now time.Time) (q damage.Request, ok bool) {
 
 // ScrubMustStop reports whether a running scrub has to give way.
 func (s *State) ScrubMustStop(pace damage.Pace, now time.Time) bool {
-	c, source := &s.Scrubs, s.Primary.Session.source
-	urgentIsDue := c.Urgent && !now.Before(c.Due)
-	repairWaits := source.hurried && source.firstScrub > c.Started
+	scrubs, source := &s.Scrubs, s.Primary.Session.source
+	urgentIsDue := scrubs.Urgent && !now.Before(scrubs.Due)
+	repairWaits := source.hurried && source.firstScrub > scrubs.Started
 	tooSlow := urgentIsDue && pace != damage.Urgent
 	return s.CannotScrub() != "" || s.Primary.Catalogs.awaited(now) || repairWaits || tooSlow
 }
 
-// GaveWay ends such a scrub. It hasn't failed, and whoever waits for it gets the next one's result.
+// GaveWay ends a scrub that had to stop. It hasn't failed: whoever waits for it gets the next one's result.
 func (s *Scrubs) GaveWay(now time.Time) {
 	s.Progress = postgres.Progress{}
 	s.ScrubBy(now)
@@ -117,27 +123,31 @@ func (s *Scrubs) GaveWay(now time.Time) {
 
 // EndScrub takes a scrub's result, after its findings have been recorded.
 func (s *State) EndScrub(q damage.Request, r damage.Report, began, now time.Time) {
-	c := &s.Scrubs
-	c.Progress = postgres.Progress{}
-	s.Primary.Session.source.scrubEnded(c.Started, r, now)
+	scrubs := &s.Scrubs
+	scrubs.Progress = postgres.Progress{}
+	s.Primary.Session.source.scrubEnded(scrubs.Started, r, now)
 	if q.Covers == damage.OwnDatabases && r.OwnErr == nil {
-		c.ScrubBy(now) // the rest
+		scrubs.ScrubBy(now) // the rest
 		return
 	}
-	c.Finished, c.Failure, c.Remedy = c.Started, "", ""
+
+	scrubs.Finished, scrubs.Failure, scrubs.Remedy = scrubs.Started, "", ""
 	if q.Pace == damage.Urgent {
-		c.noUrgentBefore = now.Add(urgentPause + 10*now.Sub(began))
+		scrubs.noUrgentBefore = now.Add(urgentPause + 10*now.Sub(began))
 	}
+
 	err := cmp.Or(r.OwnErr, r.OthersErr)
 	if err == nil {
-		c.retry = backoff{}
+		scrubs.retry = backoff{}
 		return
 	}
-	c.Failure = err.Error()
+
+	scrubs.Failure = err.Error()
 	if cause, ok := errors.AsType[damage.Unverifiable](err); ok {
-		c.Remedy = cause.Remedy
+		scrubs.Remedy = cause.Remedy
 		return
 	}
-	c.retry.failed(err, scrubRetry, now)
-	c.ScrubBy(c.retry.until)
+
+	scrubs.retry.failed(err, scrubRetry, now)
+	scrubs.ScrubBy(scrubs.retry.until)
 }

@@ -70,6 +70,7 @@ func (b *Standby) noteStreaming(r postgres.WalReceiver, now time.Time) {
 	case !streams && b.UnstreamedSince.IsZero():
 		b.UnstreamedSince = now
 	}
+
 	b.receiverPID = 0
 	if streams {
 		b.receiverPID = r.PID

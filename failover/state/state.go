@@ -81,6 +81,7 @@ func (s *State) Note(env *Env) (elected bool) {
 		session.Engine, session.EpochCommitted = false, false
 		s.Primary.SuspectCatalogs(env.Now) // a failed lookup may be why a write has failed
 	}
+
 	s.notePeerDamage(env)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)
 }
@@ -113,6 +114,7 @@ func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	if !s.Standby.UnstreamedSince.IsZero() && !in.PeerServes() {
 		s.Standby.UnstreamedSince = now
 	}
+
 	c.SwitchoverFailed = s.Requests.endSwitchover(in, now)
 	c.SwitchoverBegan = plan.Switch != "" && s.Requests.beginAutomaticSwitchover(s.Other, plan.Switch, now)
 	c.HandoverCounted = c.SwitchoverBegan && s.countHandover(plan.Switch, now)

@@ -59,7 +59,9 @@ type grant struct {
 // state names only the last attempt. If the state with this one was lost, the proof is a later state
 // in which the node is a standby that isn't being rebuilt.
 func (g grant) over(s *pb.NodeState, asked time.Time) bool {
-	return s.Instance != g.instance || s.Rebuilt == g.nonce || asked.After(g.at) && decide.Role(s.Role) == decide.Standby
+	restarted := s.Instance != g.instance
+	standbyAgain := asked.After(g.at) && decide.Role(s.Role) == decide.Standby
+	return restarted || s.Rebuilt == g.nonce || standbyAgain
 }
 
 // Granted reports whether the standby may be destroying its data.
@@ -67,7 +69,8 @@ func (t *Tenure) Granted() bool { return t.grant != grant{} }
 
 // GrantRebuild permits the standby to destroy its data, or returns why not.
 func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal string) {
-	switch rec := env.Record; {
+	rec := env.Record
+	switch {
 	case q.Node != s.Other:
 		return "not a node of this cluster"
 	case rec.Primary != s.Self || rec.Epoch != q.Epoch:
@@ -87,6 +90,7 @@ func (s *State) GrantRebuild(q *pb.BeginRebuildRequest, env *Env) (refusal strin
 	if why := s.unfitAsSource(q, env.Now); why != "" {
 		return why
 	}
+
 	s.Tenure.grant, s.Primary.Session.Proven = grant{q.Instance, q.Nonce, env.Now}, false
 	return ""
 }

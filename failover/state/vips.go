@@ -27,7 +27,11 @@ func (h *VIPHealth) note(down int, now time.Time, worse, better time.Duration) {
 	if down != h.latest {
 		h.latest, h.changed = down, now
 	}
-	if lasted := now.Sub(h.changed); down > h.down && lasted >= worse || down < h.down && lasted >= better {
+
+	lasted := now.Sub(h.changed)
+	staysWorse := down > h.down && lasted >= worse
+	staysBetter := down < h.down && lasted >= better
+	if staysWorse || staysBetter {
 		h.down = down
 	}
 }
@@ -44,6 +48,7 @@ func (s *State) NoteVIPs(vips []*pb.VipState, ports int, now time.Time) {
 			there++
 		}
 	}
+
 	s.VIPs.note(here, now, vipDownAfter, 0)
 	if s.Peer.Last != nil {
 		s.Peer.vips.note(there, now, 0, vipUpAfter)

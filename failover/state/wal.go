@@ -60,6 +60,7 @@ func (s *State) verifyWAL(in *decide.Input) {
 	if in.Local.Role != decide.Standby {
 		return
 	}
+
 	v := &s.Run.Verification
 
 	followsPrimary := in.Local.Streaming && in.PeerServes()
