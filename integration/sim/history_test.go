@@ -22,7 +22,7 @@ const (
 	faultSpan, faultCount = 2 * time.Minute, 40
 	// livenessChecks is how often a history is interrupted for each kind of check.
 	livenessChecks = 2
-	// usualHistories is how many run in make test-all.
+	// usualHistories is how many seeds run in make test-all.
 	usualHistories = 8
 	// progressEvery is the number of histories between two reports of make sim.
 	progressEvery = 50
@@ -117,7 +117,8 @@ func TestSimulation(t *testing.T) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				ran.Add(1)
-				runHistory(t, seed, inputs, sum)
+				t.Run("short", func(t *testing.T) { runShortHistory(t, seed, inputs, sum) })
+				t.Run("long", func(t *testing.T) { runHistory(t, seed, inputs, sum) })
 			})
 		}
 	})

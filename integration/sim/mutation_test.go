@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -32,6 +33,11 @@ type killer struct {
 func byScenario(name string) killer {
 	return killer{pkg: "integration/sim", test: "TestSimulation/scenario/^" + strings.ReplaceAll(name, " ", "_")}
 }
+
+// byRandomHistories runs short histories with new seeds, or from SIM_FROM, for at most searchMinutes.
+var byRandomHistories = killer{pkg: "integration/sim", test: "TestExplore/./short"}
+
+const searchMinutes = 10
 
 // patch replaces the only occurrence of code in a package. In replacement, $0 is that code, and
 // MUTANT is true while the mutant is on. White space doesn't have to match.
@@ -105,10 +111,11 @@ func (o overlay) write(dir string) (flag string, err error) {
 	return "-overlay=" + filepath.Join(dir, "overlay.json"), os.WriteFile(filepath.Join(dir, "overlay.json"), index, 0o600)
 }
 
-// attempts is how many seeds a scenario gets to kill its mutant: its timing is partly random.
-const attempts = 6
+// scenarioAttempts is how many seeds a scenario gets to kill its mutant: its timing is partly random.
+const scenarioAttempts = 6
 
 func TestMutantsAreKilled(t *testing.T) {
+	mutants := slices.Concat(mutants, searchMutants)
 	files, dir := overlay{}, t.TempDir()
 	for _, m := range mutants {
 		for _, p := range m.patches {
@@ -149,10 +156,19 @@ var failure = regexp.MustCompile(`VIOLATION: .*|(?m:^\s+\w+_test\.go:\d+: .*)`)
 // kill requires that the killer fails with the mutant on. That it passes otherwise is checked by its
 // own run.
 func (m mutant) kill(t *testing.T, program string) {
+	attempts := scenarioAttempts
+	if m.killer == byRandomHistories {
+		attempts = 1
+	}
+
 	for seed := 1; seed <= attempts; seed++ {
 		run := exec.CommandContext(t.Context(), program, "-test.run", m.killer.test, "-test.failfast")
 		run.Dir = filepath.Join(root, m.killer.pkg)
 		run.Env = append(os.Environ(), "SIM_MUTANT="+m.name, fmt.Sprint("SIM_SEED=", seed))
+		if m.killer == byRandomHistories {
+			run.Env = append(run.Env, "SIM_SEED=", fmt.Sprint("SIM_MINUTES=", searchMinutes))
+		}
+
 		out, err := run.CombinedOutput()
 		if reason := failure.Find(out); err != nil && reason != nil {
 			t.Logf("killed at attempt %d: %s", seed, reason)
