@@ -153,6 +153,9 @@ func TestMutantsAreKilled(t *testing.T) {
 // failure finds the reason in the output of a failed test.
 var failure = regexp.MustCompile(`VIOLATION: .*|(?m:^\s+\w+_test\.go:\d+: .*)`)
 
+// lossOfWrites matches the violations that the search must find.
+var lossOfWrites = regexp.MustCompile(`acknowledged writes|only intact copy`)
+
 // kill requires that the killer fails with the mutant on. That it passes otherwise is checked by its
 // own run.
 func (m mutant) kill(t *testing.T, program string) {
@@ -171,6 +174,9 @@ func (m mutant) kill(t *testing.T, program string) {
 
 		out, err := run.CombinedOutput()
 		if reason := failure.Find(out); err != nil && reason != nil {
+			if m.killer == byRandomHistories && !lossOfWrites.Match(reason) {
+				t.Fatalf("the search has found something other than the mutant:\n%s", out)
+			}
 			t.Logf("killed at attempt %d: %s", seed, reason)
 			return
 		}

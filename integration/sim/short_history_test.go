@@ -35,8 +35,9 @@ type burst struct {
 	faults      []fault
 }
 
-func newBurst(r *rand.Rand) burst {
-	b := burst{witnessDown: r.IntN(5) < 2}
+// newBurst takes the share of bursts without a witness, and the primary's index.
+func newBurst(r *rand.Rand, soloShare float64, primary int) burst {
+	b := burst{witnessDown: r.Float64() < soloShare}
 	add := func(kinds []string, node int, lasts time.Duration) {
 		b.faults = append(b.faults, fault{kind: pick(r, kinds...), node: node, other: 1 - node, lasts: lasts})
 	}
@@ -46,6 +47,9 @@ func newBurst(r *rand.Rand) burst {
 	}
 
 	restarted := r.IntN(2)
+	if b.witnessDown && r.IntN(4) > 0 { // nothing relies on the standby's WAL then
+		restarted = primary
+	}
 	add(silences, 1-restarted, about(2*second, 10*second, 10*second, 35*second))
 	add(restarts, restarted, about(ms, 200*ms, 2*second))
 	add(slices.Concat(restarts, silences, complications), r.IntN(2), about(200*ms, 2*second, 10*second))
@@ -72,12 +76,13 @@ func runShortHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) {
 		clientEvery: pick(r, 60*ms, 200*ms), catchUpTakes: pick(r, 0, 0, second, 4*second),
 	}
 	o.timing.RestartWait, o.timing.WitnessLostAfter = 5*second, 4*second
+	soloShare := pick(r, 0, 0, 0.5, 1) // some bugs need two bursts in the same mode
 
 	simulate(t, o, inputs, func(w *world) {
 		w.poll = 50 * ms
 		var slowestRepair time.Duration
 		for range burstsPerHistory {
-			b := newBurst(r)
+			b := newBurst(r, soloShare, slices.Index(w.machines, w.primary()))
 			if b.witnessDown {
 				w.say(faultLine, "the witness is down")
 				off(w.w)
