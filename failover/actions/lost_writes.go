@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/decide"
 	"kineshim/failover/lostwrites"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
@@ -22,9 +21,12 @@ func saveLostWrites(ctx context.Context, n *datanode.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 
-	needed, err := needsCheck(ctx, n)
-	if err != nil || !needed {
-		return err
+	in := &n.View().In
+	if in.MustStartToListWrites() { // PostgreSQL has exited since the decision
+		return state.ErrNotNow
+	}
+	if !in.MayHoldLostWrites() {
+		return nil
 	}
 
 	showProgress(n)(postgres.Progress{Step: "checking for lost writes"})
@@ -49,21 +51,6 @@ func saveLostWrites(ctx context.Context, n *datanode.Node) error {
 			"id", id, "changes", set.Changes, "incomplete", set.Incomplete)
 	}
 	return nil
-}
-
-// needsCheck reports whether the data may hold lost writes at this moment.
-func needsCheck(ctx context.Context, n *datanode.Node) (bool, error) {
-	if in := &n.View().In; in.Local.Role == decide.Standby && !in.OnPrimarysTimeline() {
-		if err := n.ObservePostgres(ctx); err != nil {
-			return false, err
-		}
-	}
-
-	in := &n.View().In
-	if in.MustStartToListWrites() { // PostgreSQL has exited since the decision
-		return false, state.ErrNotNow
-	}
-	return in.MayHoldLostWrites(), nil
 }
 
 // findLostWrites returns the name of this node's set of lost writes, and what lists them.

@@ -12,8 +12,7 @@ import (
 // observeTimeout limits a query that a frozen PostgreSQL doesn't answer.
 const observeTimeout = 2 * time.Second
 
-// ObservePostgres queries the running PostgreSQL once. It returns state.ErrNotNow if the result was out of
-// date when it arrived.
+// ObservePostgres queries the running PostgreSQL once.
 func (n *Node) ObservePostgres(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
@@ -22,18 +21,14 @@ func (n *Node) ObservePostgres(ctx context.Context) error {
 	obs, err := n.Postgres.Observe(ctx)
 	n.NoteRefusal(err)
 
-	result := state.ErrNotNow
 	n.Apply(token, func(s *state.State, now time.Time) {
-		switch {
-		case err != nil:
+		if err != nil {
 			s.ObservationFailed(err, began)
-			result = err
-		case s.SameUpstream(token):
+		} else if s.SameUpstream(token) {
 			s.Observed(obs, began, now)
-			result = nil
 		}
 	})
-	return result
+	return err
 }
 
 // Inspect reads the data directory. After an error it can't be read at the moment, and what was

@@ -7,32 +7,30 @@ import (
 )
 
 // MayHoldLostWrites reports whether the data here must be checked for acknowledged writes that the
-// primary lacks. Each attempt to rewind or clone asks again, with a WAL position that it has just read.
-// If PostgreSQL doesn't start, the check keeps the whole data directory.
+// primary lacks. Each attempt to rewind or clone asks again. If PostgreSQL doesn't start, the check keeps
+// the whole data directory.
+//
+// The answer must not depend on WAL positions. This node's may be old, and the record lacks the forks of
+// timelines that a solo primary began without a majority. The check asks both PostgreSQL servers instead.
 func (in *Input) MayHoldLostWrites() bool {
 	local, rec := &in.Local, in.Record
 	hasData := local.Role == Standby || local.Role == Stopped
+	followedPrimary := local.Timeline == rec.Timeline && !in.foreignTimeline()
 	wroteItsTimeline := local.MarkerTimeline == local.Timeline
 
 	switch {
-	case !hasData, local.SystemID != rec.SystemID, in.OnPrimarysTimeline():
+	case !hasData, local.SystemID != rec.SystemID, followedPrimary:
 		return false
 	case rec.UnverifiedSincePairing():
 		return true
 	case wroteItsTimeline: // its successor was verified, so its extra WAL was never acknowledged
 		return false
-	case local.Role == Stopped: // the end of its WAL is unknown
+	case local.Role == Stopped: // it can't be asked, and keeping its data raises an alarm
 		return in.primaryRestartedSincePairing()
 	}
 
-	// A former standby's extra WAL was on the primary's disk once.
-	return in.diverged()
-}
-
-// OnPrimarysTimeline reports whether this node has followed the primary to its current timeline. All WAL
-// here is then part of the primary's history, wherever it ends.
-func (in *Input) OnPrimarysTimeline() bool {
-	return in.Local.Timeline == in.Record.Timeline && !in.foreignTimeline()
+	// Any extra WAL of a former standby was on the primary's disk once.
+	return local.Timeline < rec.Timeline
 }
 
 // MustStartToListWrites reports whether a rebuild waits for an attempt to start PostgreSQL, without

@@ -26,7 +26,8 @@ func TestMayHoldLostWrites(t *testing.T) {
 	}{
 		"a former primary":                         {changes{diverged}, false},
 		"a former primary that is stopped":         {changes{stopped, restarted}, false},
-		"a former standby":                         {changes{wasStandby}, false},
+		"a former standby":                         {changes{wasStandby}, true},
+		"a standby that has followed":              {changes{followed}, false},
 		"a former standby beyond the fork":         {changes{wasStandby, diverged}, true},
 		"an unverified successor":                  {changes{unverified, diverged}, true},
 		"an unverified successor, and stopped":     {changes{unverified, stopped}, true},

@@ -47,8 +47,8 @@ var postgresRules = []rule{
 		why: because("this node initializes the cluster"),
 	},
 	{
-		// It precedes the rebuilds, which need a current WAL position. If the restart doesn't help, the
-		// starts fail, and that leads to a clone.
+		// It precedes the rebuilds, whose check for lost writes needs answers. If the restart doesn't
+		// help, the starts fail, and that leads to a clone.
 		name: "restart-unresponsive",
 		when: func(in *Input) bool {
 			return in.Local.Role == Standby && in.Local.UnresponsiveFor > UnresponsiveLimit && !in.Request.Stopping

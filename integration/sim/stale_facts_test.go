@@ -93,6 +93,16 @@ var staleFactScenarios = []scenario{
 		w.b.savesLostWrites()
 		w.require(w.record().Epoch == epoch, "a has begun another epoch")
 	}},
+	{"a standby saves the writes that a solo primary lost at an unrecorded fork", func(w *world) {
+		w.loseWitness()
+		w.a.suffer("cut", 10*second)
+		w.a.suffer("no-resources", second)
+		w.a.crashWithShortWAL()
+		w.sleep(5 * second)
+		w.a.killPostgres()
+
+		w.b.savesLostWrites()
+	}},
 	{"a standby that doesn't start keeps the writes that a solo primary lost", func(w *world) {
 		w.loseWitness()
 		off(w.b)
