@@ -43,6 +43,8 @@ type checker struct {
 	lastSilent map[*machine]time.Duration
 	// lastInSync is when both last reported the same WAL to each other.
 	lastInSync time.Duration
+	// lastCut is when the link between them was last cut in either direction.
+	lastCut time.Duration
 	// movedIn is the epoch in which the cluster moved to a new database.
 	movedIn uint64
 }

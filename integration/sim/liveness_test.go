@@ -1,6 +1,11 @@
 package sim
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"kineshim/internal/health"
+)
 
 // Liveness is checked before the faults heal. The driver holds them as they are: none begins and
 // none ends.
@@ -73,11 +78,39 @@ func (w *world) checkServesIfItCan() {
 		w.say(faultLine, "the faults are held: the cluster must serve if it can")
 		written, limit := w.writes(), recoverWithin+3*w.timing.RestartWait
 		ended := w.run(limit, func() bool { return written() || !w.canServe() })
-		w.require(ended, "no write for %v, though an in-sync node and another voter can communicate and write", limit)
+		w.require(ended || w.stoppedWithRemedy(),
+			"no write for %v, though an in-sync node and another voter can communicate and write", limit)
 		if written() {
 			w.recoveries++
 		}
 	})
+}
+
+// stoppedWithRemedy reports whether the outage is one that docs/understand/failures.md allows for a
+// combination of faults: a primary whose PostgreSQL fails keeps the leadership, because it can't reach the
+// standby. The status must report both the outage and the link, whose repair awaitRepair then tests.
+func (w *world) stoppedWithRemedy() bool {
+	primary, standby := w.primary(), w.primary().other()
+	postgresFails := !primary.hasUsableCopy() || primary.pg.queryFaults.any()
+	if !postgresFails || !primary.leads() || w.connected(primary, standby) || !standby.runs() {
+		return false
+	}
+
+	failing := slices.Concat(primary.report(), standby.report()).Where(health.Condition.Fails)
+	reports := func(code health.Code) bool {
+		return slices.ContainsFunc(failing, func(c health.Condition) bool { return c.Code == code && len(c.Remedy) > 0 })
+	}
+	return reports(health.DatastoreUnavailable) && reports(health.MemberUnreachable)
+}
+
+// restoreIfInconsistent stands for the operator of a primary whose pages are newer than its WAL, and whose
+// standby can't follow it. The cluster must stay unarmed then, so that the intact copy survives.
+func (w *world) restoreIfInconsistent() {
+	primary := w.primary()
+	diverged := !w.wal.holds(primary.pg.dir.tip, primary.other().pg.dir.tip)
+	if primary.pg.dir.damage == pagesBeyondWAL && primary.hasVerdict() && diverged {
+		primary.restoreBackup()
+	}
 }
 
 // canServe reports whether an intact node that the record relies on has a majority.
@@ -122,6 +155,7 @@ func (w *world) awaitRepair() time.Duration {
 	w.await("armed after everything has healed", 2*time.Minute, func() bool {
 		w.a.verifyIfAdvised()
 		w.b.verifyIfAdvised()
+		w.restoreIfInconsistent()
 		return w.armed() && !w.busy()
 	})
 	return w.now() - healed

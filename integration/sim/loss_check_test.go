@@ -40,7 +40,11 @@ func (c *checker) sampleReports() {
 		}
 	}
 
-	if a, b := c.w.a, c.w.b; c.reportsWAL(a) && c.reportsWAL(b) && a.pg.dir.tip == b.pg.dir.tip {
+	a, b := c.w.a, c.w.b
+	if !c.w.connected(a, b) {
+		c.lastCut = c.w.now()
+	}
+	if c.reportsWAL(a) && c.reportsWAL(b) && a.pg.dir.tip == b.pg.dir.tip {
 		c.lastInSync = c.w.now()
 	}
 }
@@ -75,7 +79,7 @@ func (c *checker) resumesWithLoss(m *machine) {
 	c.must(m.pg.injured && !c.rec.Promotable(other.name),
 		"%s is promoted in epoch %d without revision %d", m.name, c.rec.Epoch, c.w.wal[c.floor].revision)
 
-	reachableSinceStart := c.lastSilent[other] < m.pg.startedAt-reportArrivesWithin
+	reachableSinceStart := max(c.lastSilent[other], c.lastCut) < m.pg.startedAt-reportArrivesWithin
 	sameTimeline := other.pg.dir.timeline == c.rec.Timeline && other.pg.up && other.pg.pausedAt == 0
 	c.loses(m)
 	c.must(c.unsaved == 0 || !reachableSinceStart || !sameTimeline,
