@@ -142,6 +142,8 @@ type Local struct {
 	// Disowned: it has decided never to serve in that epoch.
 	TookOverAt record.LSN
 	Disowned   bool
+	// Superseded is true if this primary has proposed its next epoch, which may be committed at any time.
+	Superseded bool
 	// SteppedDownAt is where the WAL ended when this node stopped PostgreSQL for a switchover in the record's
 	// epoch. It is 0 if it didn't, or may have served since.
 	SteppedDownAt record.LSN

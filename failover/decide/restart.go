@@ -151,6 +151,9 @@ func promotion(in *Input) Step {
 
 // needsNewEpoch reports whether the primary must begin another epoch before PostgreSQL is promoted.
 func (in *Input) needsNewEpoch() bool {
+	if in.Local.Superseded { // an unknown outcome is not a failure, even if the reason has passed
+		return true
+	}
 	if in.Record.Timeline != 0 {
 		return !in.mayResumeEpoch()
 	}

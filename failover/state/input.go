@@ -40,8 +40,9 @@ func (s *State) localInput(env *Env) decide.Local {
 		VIPsDown: s.VIPs.down,
 		Checked:  s.Run.Table.Checked && !s.LacksPeersRows(rec), CheckFailingFor: Since(now, s.Run.Table.Check.Since),
 		DelaysRepair: obstacle != "", MayOutdoPeer: s.MayOutdoPeer(), HandedOverRecently: s.handedOverRecently(now),
-		LostWAL:  len(pg.Data.Damage.Of(damage.LostWAL)) > 0,
-		Disowned: rec.Initialized() && s.Tenure.disownedEpoch == rec.Epoch,
+		LostWAL:    len(pg.Data.Damage.Of(damage.LostWAL)) > 0,
+		Disowned:   rec.Initialized() && s.Tenure.disownedEpoch == rec.Epoch,
+		Superseded: rec.Initialized() && s.Tenure.supersededEpoch == rec.Epoch,
 
 		Frozen: standby.Frozen, UpstreamUnclear: standby.UpstreamUnclear, RewoundEpoch: s.Rebuild.RewoundEpoch,
 		KeepData: env.KeepData, UnresponsiveFor: Since(now, s.Run.Observing.Since),

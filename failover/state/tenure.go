@@ -21,6 +21,8 @@ type Tenure struct {
 	steppedDownAt    record.LSN
 	// disownedEpoch is an epoch in which this process has decided never to serve.
 	disownedEpoch uint64
+	// supersededEpoch is an epoch of its own that this process has proposed to follow with another one.
+	supersededEpoch uint64
 	// LostWAL is true if the standby was ahead, and that has yet to be recorded as damage.
 	LostWAL bool
 	// failedPromotions counts the promotions in a row that failed, or whose PostgreSQL did soon after.
@@ -41,6 +43,8 @@ func (t *Tenure) notePlan(plan *decide.Plan, in *decide.Input) {
 		t.disownedEpoch = in.Record.Epoch
 	case proposesPromotion && in.Record.Primary != in.Self:
 		t.tookOverEpoch, t.tookOverAt = in.Record.Epoch+1, in.Local.LSN
+	case proposesPromotion:
+		t.supersededEpoch = in.Record.Epoch
 	}
 }
 

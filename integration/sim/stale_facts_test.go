@@ -69,6 +69,16 @@ var staleFactScenarios = []scenario{
 		w.sleep(30 * second)
 		w.require(w.check.losses == 0, "writes were lost")
 	}},
+	{"a solo primary with shortened WAL doesn't learn whether its next epoch has begun", func(w *world) {
+		w.loseWitness()
+		w.a.crashWithShortWAL()
+		w.catch("a proposes its next epoch", w.a.wants("restart-epoch"))
+		off(w.b)
+		w.staysUnavailable(10 * second)
+
+		on(w.b)
+		w.b.savesLostWrites()
+	}},
 	{"a hung standby saves the writes that a solo primary lost", func(w *world) {
 		w.loseWitness()
 		w.awaitUnobservedWrite(w.b)
