@@ -9,6 +9,7 @@
 package diskfaults
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,9 +36,13 @@ const (
 	requestWithin = 5 * time.Second
 )
 
+// With smallBuffers, PostgreSQL soon writes each page that changes. With largeBuffers, the files stay as the
+// last checkpoint has left them, so a scrub compares even the busiest pages.
+const smallBuffers, largeBuffers = "2MB", "64MB"
+
 // nodeSettings have small caches, so that reads reach the files.
 const nodeSettings = `native: {cache_bytes: 8388608}
-postgres: {settings: {shared_buffers: 2MB}}
+postgres: {settings: {shared_buffers: %s}}
 applications: {listen: ["127.0.0.1:%d"], accept_plain_text: true, databases: [%s]}
 `
 
@@ -58,6 +63,8 @@ var (
 type pool struct {
 	// ownPackages: each data node has its own locales and libraries, and there is a second application.
 	ownPackages bool
+	// sharedBuffers is PostgreSQL's setting. The default is smallBuffers.
+	sharedBuffers string
 
 	mu   sync.Mutex
 	rigs []*rig
@@ -167,7 +174,7 @@ func (p *pool) newRig(t *testing.T, dir string) *rig {
 	}
 	for _, node := range cluster.DataNodes {
 		r.shopPorts[node] = testenv.Port(t)
-		extra[node] = fmt.Sprintf(nodeSettings, r.shopPorts[node], databases)
+		extra[node] = fmt.Sprintf(nodeSettings, cmp.Or(p.sharedBuffers, smallBuffers), r.shopPorts[node], databases)
 	}
 	b, err := binaries()
 	if err = errors.Join(err, os.WriteFile(password, []byte(shopPassword+"\n"), 0o600)); err == nil {

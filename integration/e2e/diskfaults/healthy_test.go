@@ -14,15 +14,19 @@ import (
 	"kineshim/testkit/wait"
 )
 
-// healthySeeds cover a missing locale, a missing library and a failover.
+// healthySeeds cover a missing locale, a missing library, a failover, and both sizes of shared_buffers.
 var healthySeeds = []uint64{4, 6}
 
 // No application, missing package, failover or restart may cause a verdict.
 func TestHealthyDisks(t *testing.T) {
 	begin(t, false)
 	testenv.RootWith(t, testenv.SysAdmin)
-	clusters := &pool{ownPackages: true}
-	t.Cleanup(clusters.destroy)
+	pools := map[string]*pool{}
+	for _, size := range []string{smallBuffers, largeBuffers} {
+		pools[size] = &pool{ownPackages: true, sharedBuffers: size}
+		t.Cleanup(pools[size].destroy)
+	}
+
 	for _, seed := range seeds(t, healthySeeds) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			t.Parallel()
@@ -33,7 +37,7 @@ func TestHealthyDisks(t *testing.T) {
 			})
 			p := drawHealthyPlan(seed)
 			t.Logf("seed %d: %v", seed, p)
-			c := &healthyTrial{rig: clusters.armedRig(t), healthyPlan: p}
+			c := &healthyTrial{rig: pools[p.sharedBuffers()].armedRig(t), healthyPlan: p}
 			c.run()
 		})
 	}
@@ -62,8 +66,15 @@ type healthyPlan struct {
 	flushed bool
 }
 
+func (p healthyPlan) sharedBuffers() string {
+	if p.seed%3 == 0 {
+		return largeBuffers
+	}
+	return smallBuffers
+}
+
 func (p healthyPlan) String() string {
-	return fmt.Sprintf("%q, missing package %q", p.events, p.missing.name)
+	return fmt.Sprintf("%q, missing package %q, shared_buffers %s", p.events, p.missing.name, p.sharedBuffers())
 }
 
 func drawHealthyPlan(seed uint64) healthyPlan {

@@ -20,7 +20,10 @@ type workload struct {
 
 const (
 	// stepsPerSession is about a second of work.
-	stepsPerSession = 200
+	stepsPerSession = 500
+	// repeatStep takes a count and a step. It runs in the server, because a checkpoint in a test takes only
+	// milliseconds, and several steps must fall within it.
+	repeatStep = "DO $$BEGIN FOR i IN 1..%d LOOP %s; COMMIT; PERFORM pg_sleep(0.001); END LOOP; END$$"
 
 	createJobs = `SELECT setseed(0);
 		CREATE TABLE t (id serial PRIMARY KEY, due float8, done bool DEFAULT false, v text);
@@ -82,8 +85,11 @@ func (r *rig) runWorker(ctx context.Context, rng *rand.Rand, w workload) {
 	var steps int
 	var lastErr error
 	for ctx.Err() == nil {
-		session := script{fmt.Sprintf("SELECT setseed(%f)", rng.Float64())}
-		session = append(session, slices.Repeat(script{w.step}, stepsPerSession)...)
+		session := script{
+			fmt.Sprintf("SELECT setseed(%f)", rng.Float64()),
+			"SET synchronous_commit = local",
+			fmt.Sprintf(repeatStep, stepsPerSession, w.step),
+		}
 
 		if _, err := r.runScript(r.ctx, shop, w.schema, session); err != nil {
 			lastErr = err
