@@ -58,19 +58,32 @@ func TestCatalogMarks_OnAllRows(t *testing.T) {
 
 func takeOverWithMarks(t *testing.T, database, catalog string) {
 	r, a, b := remedyRig(t)
-	query := "SELECT pg_relation_filepath(indexrelid) FROM pg_index WHERE indrelid = '" + catalog + "'::regclass"
-	marked := r.sql(a, database, query)
-	r.checkpoint(a, b)
-	r.cutPower(b)
-	for _, file := range marked {
-		r.must(deadmarks.Set(filepath.Join(r.pgdata(b), file)))
-	}
-	r.must(r.Start(r.ctx, b))
-	r.armed()
+	wantRebuilt := r.markStandby(a, b, database, catalog)
+
 	r.must(r.KillNode(a))
 	r.recoversAlone(b, a)
-	if slices.Contains(r.sql(b, database, query), marked[0]) {
-		t.Errorf("%s wasn't rebuilt", marked[0])
+	wantRebuilt()
+}
+
+// markStandby marks all entries in a catalog's indexes as dead. The function that it returns checks that
+// they have been rebuilt since, without a verdict of damage.
+func (r *rig) markStandby(primary, standby, database, catalog string) (wantRebuilt func()) {
+	query := "SELECT pg_relation_filepath(indexrelid) FROM pg_index WHERE indrelid = '" + catalog + "'::regclass"
+	marked := r.sql(primary, database, query)
+	r.checkpoint(primary, standby)
+
+	r.cutPower(standby)
+	for _, file := range marked {
+		r.must(deadmarks.Set(filepath.Join(r.pgdata(standby), file)))
+	}
+	r.must(r.Start(r.ctx, standby))
+	r.armed()
+
+	return func() {
+		r.must(r.NoDamageFound())
+		if slices.Contains(r.sql(standby, database, query), marked[0]) {
+			r.t.Errorf("%s wasn't rebuilt", marked[0])
+		}
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -208,7 +209,8 @@ func (r *rig) use(t *testing.T) {
 		if t.Failed() {
 			r.keepEvidence()
 		}
-		if t.Failed() || r.spent {
+		// The next test may expect an automatic switchover, of which a server has only one a day.
+		if t.Failed() || r.spent || slices.ContainsFunc(cluster.DataNodes, r.hasHandedOver) {
 			r.destroy()
 			return
 		}
