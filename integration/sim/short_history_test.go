@@ -57,6 +57,7 @@ func newBurst(r *rand.Rand, soloShare float64, primary int) burst {
 	for i := range b.faults {
 		b.faults[i].at = upTo(r, pick(r, 0, 300*ms, second))
 	}
+	b.faults[1].at += pick(r, 0, 400*ms) // a position needs some writes to become stale
 	b.faults[2].at += upTo(r, pick(r, 0, 3*second))
 	return b
 }
@@ -73,7 +74,7 @@ func runShortHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) {
 	r := rand.New(rand.NewPCG(seed, 5))
 	o := options{
 		seed: seed, timing: defaultTiming, skew: 0.01, snapshotAfter: 256,
-		clientEvery: pick(r, 60*ms, 200*ms), catchUpTakes: pick(r, 0, 0, second, 4*second),
+		clientEvery: pick(r, 60*ms, 200*ms), catchUpTakes: pick(r, 0, 0, second, 10*second),
 	}
 	o.timing.RestartWait, o.timing.WitnessLostAfter = 5*second, 4*second
 	soloShare := pick(r, 0, 0, 0.5, 1) // some bugs need two bursts in the same mode
