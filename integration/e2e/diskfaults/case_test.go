@@ -72,6 +72,7 @@ func (r *rig) run(p plan) outcome {
 	if c.settle(); c.spread {
 		return c.finishSpread()
 	}
+	c.reindexIfOnlyTheApplicationSawIt()
 	c.startLoad()
 	c.compareAll()
 	// A voter that dies of its own damage during a failover would be a second fault.

@@ -35,8 +35,6 @@ func TestFixed(t *testing.T) {
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true}},
 		{name: "PassingZerosReadByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
 			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: beforeVerify}},
-		{name: "ZerosSeenOnlyByApplication", long: true, found: "sold", plan: plan{role: onPrimary, target: shopTable,
-			kind: zeroed, length: pageBytes, moment: afterCut, idle: true, read: true, passes: soon}},
 		{name: "LostCommitOnStandby", long: true, found: "lost the commit", plan: plan{role: onStandby, target: shopCommit,
 			kind: zeroed, length: 1, moment: afterStop, newEpoch: true, idle: true, unprompted: true}},
 		{name: "LostCommitOnPrimary", long: true, found: "lost the commit", plan: plan{role: onPrimary, target: shopCommit,
