@@ -87,12 +87,12 @@ func (w *world) checkServesIfItCan() {
 }
 
 // stoppedWithRemedy reports whether the outage is one that docs/understand/failures.md allows for a
-// combination of faults: a primary whose PostgreSQL fails keeps the leadership, because it can't reach the
+// combination of faults: a primary that is unable to serve keeps the leadership, because it can't reach the
 // standby. The status must report both the outage and the link, whose repair awaitRepair then tests.
 func (w *world) stoppedWithRemedy() bool {
 	primary, standby := w.primary(), w.primary().other()
-	postgresFails := !primary.hasUsableCopy() || primary.pg.queryFaults.any()
-	if !postgresFails || !primary.leads() || w.connected(primary, standby) || !standby.runs() {
+	cannotServe := !primary.hasUsableCopy() || primary.pg.injured || primary.pg.queryFaults.any()
+	if !cannotServe || !primary.leads() || w.connected(primary, standby) || !standby.runs() {
 		return false
 	}
 
