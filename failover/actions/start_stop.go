@@ -51,14 +51,16 @@ func start(ctx context.Context, n *datanode.Node) error {
 	if err := startAndReplay(ctx, n); err != nil {
 		return failed(err)
 	}
+
+	// Before any rule relies on the timeline and the LSN.
 	if err := datanode.WithTimeout(ctx, startStall, n.Inspect); err != nil {
-		return errors.Join(err, abortStart(ctx, n))
+		return errors.Join(err, stopImmediately(ctx, n))
 	}
 
 	began := n.Now()
 	obs, err := firstObservation(ctx, n)
 	if err != nil {
-		return failed(errors.Join(err, abortStart(ctx, n)))
+		return failed(errors.Join(err, stopImmediately(ctx, n)))
 	}
 
 	exited := n.Postgres.Exited()
@@ -86,8 +88,8 @@ func firstObservation(ctx context.Context, n *datanode.Node) (postgres.Observati
 	}
 }
 
-// abortStart stops a PostgreSQL whose start has failed or was canceled.
-func abortStart(ctx context.Context, n *datanode.Node) error {
+// stopImmediately stops PostgreSQL, even if ctx is canceled.
+func stopImmediately(ctx context.Context, n *datanode.Node) error {
 	return datanode.WithTimeout(context.WithoutCancel(ctx), StopTimeout, n.Postgres.StopImmediate)
 }
 
@@ -116,7 +118,7 @@ func startAndReplay(ctx context.Context, n *datanode.Node) error {
 	}
 	if err == nil {
 		if err = pg.AwaitReplay(ctx, progress); err != nil {
-			err = errors.Join(err, abortStart(ctx, n))
+			err = errors.Join(err, stopImmediately(ctx, n))
 		}
 	}
 	if err != nil {
@@ -167,7 +169,7 @@ func stop(ctx context.Context, n *datanode.Node) error {
 	// PostgreSQL does.
 	var engine sync.WaitGroup
 	engine.Go(n.Engine.StopEngine)
-	err := datanode.WithTimeout(context.WithoutCancel(ctx), StopTimeout, n.Postgres.StopImmediate)
+	err := stopImmediately(ctx, n)
 	engine.Wait()
 	if lostWAL {
 		n.NoteDamage(damage.Finding{Scope: damage.Keys, Check: damage.LostWAL,
