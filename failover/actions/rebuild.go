@@ -30,10 +30,10 @@ func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context
 		}
 
 		// Whatever the result is, the primary need not wait for this attempt any longer.
-		n.Update(func(s *state.State, now time.Time) {
+		n.Update(func(s *state.State, _ time.Time) {
 			s.Rebuild.Nonce, s.Postgres.Progress = nonce, postgres.Progress{}
 			if ctx.Err() == nil && !errors.Is(err, state.ErrNotNow) {
-				s.Rebuild.Attempts.Note(err, now)
+				s.Rebuild.LastErr = err
 			}
 		})
 		n.Push.Send()

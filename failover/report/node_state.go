@@ -107,7 +107,7 @@ func unixMilli(t time.Time) int64 {
 func roleText(v *datanode.View) (role, why string) {
 	lane, pg := &v.Lanes[state.PostgresLane], &v.Postgres
 	failure := lane.LastFailure(v.Now)
-	if err := v.Rebuild.Attempts.Last; failure == "" && err != nil && v.Record.Primary == v.Other {
+	if err := v.Rebuild.LastErr; failure == "" && err != nil && v.Record.Primary == v.Other {
 		failure = err.Error() // the lane forgets it when PostgreSQL is started between two attempts
 	}
 	failure = strings.ToValidUTF8(failure, "?") // it may quote damaged data

@@ -35,8 +35,8 @@ type Rebuild struct {
 	TailID string
 	// Nonce identifies the last attempt, once that is over.
 	Nonce string
-	// Attempts tracks the failures, until a rebuild has succeeded or is no longer needed.
-	Attempts Failure
+	// LastErr is the last failure, until a rebuild has succeeded or is no longer needed.
+	LastErr error
 }
 
 // Upstream is the state of a standby's walreceiver.
@@ -85,7 +85,7 @@ func (s *State) noteRejoined() {
 
 	s.Rebuild.RewoundEpoch = 0
 	if len(s.Postgres.Data.Damage) == 0 {
-		s.Rebuild.Attempts = Failure{}
+		s.Rebuild.LastErr = nil
 	}
 }
 

@@ -19,7 +19,7 @@ var searchMutants = []mutant{
 			"if began.Sub(s.Run.ObsAt) > decide.UnresponsiveLimit { s.Standby.UnstreamedSince = s.Run.ObsAt }")),
 	broken("search-tail-checked-once", "each rebuild checks for lost writes, not one in each epoch",
 		byRandomHistories,
-		patch{inState, "Attempts Failure", "$0\nCheckedEpoch uint64"},
+		patch{inState, "LastErr error", "$0\nCheckedEpoch uint64"},
 		before(inActions, "if !in.MayHoldLostWrites() {",
 			"if v := n.View(); v.Rebuild.CheckedEpoch == v.Record.Epoch { return nil }"),
 		before(inActions, "var previousID string",
