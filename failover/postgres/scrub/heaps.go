@@ -37,9 +37,9 @@ func reportError(report damage.Report) error {
 
 func (c *databaseCheck) checkHeaps(ctx context.Context, files []string) {
 	for _, t := range c.tables {
-		if len(c.found) == 0 && (files == nil || slices.Contains(files, t[0].File)) {
+		if len(c.found) == 0 && (files == nil || slices.Contains(files, t.main().File)) {
 			c.checkTable(ctx, t)
-			c.found = c.found.Where(func(f damage.Finding) bool { return f.File == t[0].File || inCommitLog(f) })
+			c.found = c.found.Where(func(f damage.Finding) bool { return f.File == t.main().File || inCommitLog(f) })
 		}
 	}
 }

@@ -47,16 +47,16 @@ func (c *databaseCheck) markedIndexes(ctx context.Context) ([]string, error) {
 	var files []string
 	var unsettled error
 	for _, t := range c.tables {
-		if t[0].OID >= firstUserOID {
+		if t.main().OID >= firstUserOID {
 			continue
 		}
 
 		got, err := c.readSettled(ctx, t)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", t[0].Title, err)
+			return nil, fmt.Errorf("%s: %w", t.main().Title, err)
 		}
 		if got.Skipped {
-			unsettled = fmt.Errorf("%s: %w", t[0].Title, ErrUnsettled)
+			unsettled = fmt.Errorf("%s: %w", t.main().Title, ErrUnsettled)
 		}
 		files = append(files, got.Marked...)
 	}
