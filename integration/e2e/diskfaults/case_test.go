@@ -178,11 +178,14 @@ func (c *trial) damage() (stopAsking func()) {
 	return c.keepAsking()
 }
 
+func (r *rig) switchTo(node string) {
+	r.must(r.Switchover(r.ctx, node))
+	r.armed()
+}
+
 func (r *rig) switchOverAndBack(primary string) {
-	for _, node := range []string{cluster.Other(primary), primary} {
-		r.must(r.Switchover(r.ctx, node))
-		r.armed()
-	}
+	r.switchTo(cluster.Other(primary))
+	r.switchTo(primary)
 }
 
 func (c *trial) isVoterTarget() bool { return c.role == onWitness || c.target == ownFile }

@@ -16,7 +16,7 @@ import (
 
 // logged counts the lines of a phase in a node's log.
 func (r *rig) logged(node, phase string) int {
-	return bytes.Count(readIfExists(r.LogPath(node)), []byte(`"phase":"`+phase+`"`))
+	return bytes.Count(r.readLog(node), []byte(`"phase":"`+phase+`"`))
 }
 
 func readIfExists(path string) []byte {

@@ -34,11 +34,6 @@ func (r *rig) handsOver(old string) {
 	r.endsHealthy()
 }
 
-func (r *rig) switchBack(to string) {
-	r.must(r.Switchover(r.ctx, to))
-	r.armed()
-}
-
 // awaitsOperator expects a damaged primary to keep serving, and to report the limit to both nodes.
 func (r *rig) awaitsOperator(primary string) {
 	r.staysArmed(primary)
@@ -63,7 +58,7 @@ func TestHandoverLimit_SecondFindingNeedsTheAdvisedSwitchover(t *testing.T) {
 	r.cutPower(a)
 	r.must(r.Start(r.ctx, a))
 	r.armed()
-	r.switchBack(a)
+	r.switchTo(a)
 	r.damagePrimary(a, shop, "sold")
 	r.awaitsOperator(a)
 
@@ -71,7 +66,7 @@ func TestHandoverLimit_SecondFindingNeedsTheAdvisedSwitchover(t *testing.T) {
 	r.handsOver(a)
 
 	// It doesn't apply to our own databases.
-	r.switchBack(a)
+	r.switchTo(a)
 	r.damagePrimary(a, kubernetes, "kine")
 	r.handsOver(a)
 	r.compare(a, b)
@@ -85,7 +80,7 @@ func TestHandoverLimit_HoldsWithoutItsFileAndAllowsAFailover(t *testing.T) {
 	r.damagePrimary(a, shop, "sold")
 	r.handsOver(a)
 
-	r.switchBack(a)
+	r.switchTo(a)
 	r.damagePrimary(a, shop, "sold")
 	r.awaitsOperator(a)
 
