@@ -42,6 +42,13 @@ func TestBeginRebuild_GrantedOnlyIfStandbyIsDispensable(t *testing.T) {
 		"it doesn't know of the damage here": func(f nodetest.Node, _ *pb.BeginRebuildRequest) {
 			f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Applications}}
 		},
+		"it has data, although its last state had none": func(f nodetest.Node, r *pb.BeginRebuildRequest) {
+			f.S.Postgres.Data.Damage = damage.Verdict{{Scope: damage.Files}}
+			f.S.Peer.Last, r.HasData = &pb.NodeState{DataComplete: false}, true
+		},
+		"it has checked for lost writes on another timeline": func(f nodetest.Node, r *pb.BeginRebuildRequest) {
+			f.S.Primary.Timeline, r.Timeline = 3, 2
+		},
 		"stale epoch":                     func(_ nodetest.Node, r *pb.BeginRebuildRequest) { r.Epoch = 0 },
 		"another may be the primary":      func(f nodetest.Node, _ *pb.BeginRebuildRequest) { f.Store.SetLease(0) },
 		"unknown node":                    func(_ nodetest.Node, r *pb.BeginRebuildRequest) { r.Node = "c" },
