@@ -3,6 +3,7 @@ package checks
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kineshim/internal/health"
 	pb "kineshim/proto"
@@ -96,6 +97,26 @@ func TestAdvice_Damage(t *testing.T) {
 		}
 		if n := len(Report(st).Get(health.DataDamaged, "a").Remedy); n > 4 {
 			t.Errorf("%s: an alarm can't hold %d entries", name, n)
+		}
+	}
+}
+
+func TestAdvice_NamesASlowCheckAfterTenMinutes(t *testing.T) {
+	checking := &pb.Integrity{DamageScope: "files", RepairObstacle: pb.RepairChecking}
+	st := &pb.StatusResponse{Primary: "a", Leader: "a", Nodes: []*pb.NodeStatus{
+		{Name: "a", Reachable: true, InSync: true, State: &pb.NodeState{Role: "primary", DataComplete: true}},
+		{Name: "b", Reachable: true, State: &pb.NodeState{Role: "standby", DataDamaged: true, Integrity: checking}},
+	}}
+	members := []health.Member{{Name: "a", Server: true, Primary: true}, {Name: "b", Server: true}}
+	collector, began := health.Collector{Self: "a"}, time.Now()
+
+	for minutes := range 12 {
+		now := began.Add(time.Duration(minutes) * time.Minute)
+		remedy := collector.Collect(now, Datastore(st, now), members).Get(health.DataDamaged, "b").Remedy
+
+		named := strings.Contains(strings.Join(remedy, "\n"), "waits for a check of the data on b")
+		if want := minutes >= 10; named != want {
+			t.Errorf("after %d minutes: named = %v; want %v: %q", minutes, named, want, remedy)
 		}
 	}
 }
