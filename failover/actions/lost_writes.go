@@ -16,7 +16,8 @@ import (
 // rewind or a clone destroys them. decide/restart.go explains how there can be any.
 //
 // It must use no earlier result or position. Otherwise: node2 passes the check and rejoins, or its
-// observations hang. It receives more writes, the solo primary restarts without them, and node2 is rewound.
+// observations hang. It receives more writes, the solo primary restarts without them, and node2 is
+// rewound.
 func saveLostWrites(ctx context.Context, n *datanode.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()

@@ -17,8 +17,8 @@ import (
 	pb "kineshim/proto"
 )
 
-// rebuildBy returns an action that replaces the local data by a rewind or a clone. decide/rejoin.go has
-// the reasons.
+// rebuildBy returns an action that replaces the local data by a rewind or a clone. decide/rejoin.go
+// has the reasons.
 func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context.Context, *datanode.Node) error {
 	return func(ctx context.Context, n *datanode.Node) error {
 		nonce := rand.Text()
@@ -41,7 +41,8 @@ func rebuildBy(replace func(context.Context, *datanode.Node) error) func(context
 	}
 }
 
-// prepareRebuild returns nil once the lost writes are saved, and the primary has permitted the rebuild.
+// prepareRebuild returns nil once the lost writes are saved, and the primary has permitted the
+// rebuild.
 func prepareRebuild(ctx context.Context, n *datanode.Node, nonce string) error {
 	if n.State().Requests.UpgradeTo != 0 { // the upgrade may make this node the primary at any moment
 		return state.ErrNotNow
@@ -73,8 +74,8 @@ func stillUnusable(ctx context.Context, n *datanode.Node) error {
 	return nil
 }
 
-// askToRebuild returns nil if this node may destroy its data, and the primary still has the epoch and the
-// timeline of the given record.
+// askToRebuild returns nil if this node may destroy its data, and the primary still has the epoch
+// and the timeline of the given record.
 func askToRebuild(ctx context.Context, n *datanode.Node, rec *record.Record, nonce string) error {
 	ctx, cancel := context.WithTimeout(ctx, datanode.PeerTimeout)
 	defer cancel()

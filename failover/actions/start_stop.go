@@ -39,8 +39,9 @@ func initDB(ctx context.Context, n *datanode.Node) error {
 
 // start starts PostgreSQL as a standby without an upstream.
 //
-// A start has succeeded only once PostgreSQL has reported its WAL position. So no rule meets a standby
-// without one, and a server that runs but fails our queries is handled like one that doesn't start.
+// A start has succeeded only once PostgreSQL has reported its WAL position. So no rule meets a
+// standby without one, and a server that runs but fails our queries is handled like one that
+// doesn't start.
 func start(ctx context.Context, n *datanode.Node) error {
 	defer showProgress(n)(postgres.Progress{})
 	failed := func(err error) error {

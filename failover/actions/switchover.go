@@ -56,8 +56,9 @@ func drain(ctx context.Context, n *datanode.Node) error {
 	return nil
 }
 
-// noteFinalPosition reads where the WAL ends, once a primary that steps down answers no client anymore. If
-// the switchover fails, that position verifies the WAL after the restart, without the other node.
+// noteFinalPosition reads where the WAL ends, once a primary that steps down answers no client
+// anymore. If the switchover fails, that position verifies the WAL after the restart, without the
+// other node.
 func noteFinalPosition(ctx context.Context, n *datanode.Node) {
 	before := n.State()
 	if !before.Requests.Drained || before.Primary.Epoch == 0 {

@@ -23,8 +23,8 @@ func (n *Node) SuspectCatalogs(symptom error) (marksMayExplain bool) {
 	return marksMayExplain
 }
 
-// NoteRefusal takes the result of one of our own logins or statements. If PostgreSQL has refused it,
-// that is a symptom of marks in the catalogs' indexes. A timeout or a lost connection isn't.
+// NoteRefusal takes the result of one of our own logins or statements. If PostgreSQL has refused
+// it, that is a symptom of marks in the catalogs' indexes. A timeout or a lost connection isn't.
 func (n *Node) NoteRefusal(err error) {
 	if damage.IsRefusal(err) {
 		n.SuspectCatalogs(err)

@@ -125,7 +125,8 @@ func (n *Node) ChangeRepair(change func(*postgres.Repair)) {
 	n.StoreRepair()
 }
 
-// StoreRepair stores the record of how damage has ended. If that fails, it lasts until the process exits.
+// StoreRepair stores the record of how damage has ended. If that fails, it lasts until the process
+// exits.
 func (n *Node) StoreRepair() {
 	n.marking.Lock()
 	defer n.marking.Unlock()

@@ -16,8 +16,8 @@ import (
 	pb "kineshim/proto"
 )
 
-// Node is safe for concurrent use. The functions passed to Update, Apply and Transact run under its lock:
-// they must not block, or call any of its methods.
+// Node is safe for concurrent use. The functions passed to Update, Apply and Transact run under its
+// lock: they must not block, or call any of its methods.
 type Node struct {
 	Config
 	Gate *gate.Gate
@@ -92,8 +92,8 @@ func (n *Node) Token() (t state.Token) {
 	return t
 }
 
-// Apply is Update for the result of such a query. It discards the result if PostgreSQL has exited, or was
-// started or promoted, since the token was taken.
+// Apply is Update for the result of such a query. It discards the result if PostgreSQL has exited,
+// or was started or promoted, since the token was taken.
 func (n *Node) Apply(t state.Token, result func(s *state.State, now time.Time)) {
 	n.Update(func(s *state.State, now time.Time) {
 		if s.Current(t) {

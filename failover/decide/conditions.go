@@ -37,8 +37,8 @@ func (in *Input) PeerServes() bool {
 	return in.otherIsPrimary() && in.peerFresh() && promoted && timelineIsRecorded
 }
 
-// SharesTimeline reports whether the other node's PostgreSQL runs on this node's timeline, so that the
-// longer WAL includes the shorter one.
+// SharesTimeline reports whether the other node's PostgreSQL runs on this node's timeline, so that
+// the longer WAL includes the shorter one.
 func (in *Input) SharesTimeline() bool {
 	sameHistory := in.Peer.SystemID == in.Local.SystemID && in.Peer.Timeline == in.Local.Timeline
 	return in.peerFresh() && in.Peer.Role.Runs() && sameHistory

@@ -7,10 +7,10 @@
 // switchover.go, solo.go, restart.go, rejoin.go and lost_writes.go; gate.go decides whether clients
 // are served, and armed.go explains to operators why a failover would not succeed.
 //
-// With intact disks, safety doesn't depend on these rules. It rests on the cluster record's own checks,
-// on PostgreSQL's synchronous replication and on the gate. The rules provide liveness, and never ask
-// for anything that the record would have to refuse. Only restart.go, lost_writes.go and damage.go
-// protect against a disk that loses data.
+// With intact disks, safety doesn't depend on these rules. It rests on the cluster record's own
+// checks, on PostgreSQL's synchronous replication and on the gate. The rules provide liveness, and
+// never ask for anything that the record would have to refuse. Only restart.go, lost_writes.go and
+// damage.go protect against a disk that loses data.
 package decide
 
 import (
@@ -120,7 +120,8 @@ type Local struct {
 	// LSN is the end of the WAL that is safe on this disk: flushed on a primary; received and
 	// flushed, or replayed, on a standby.
 	LSN record.LSN
-	// Unverified is true until the last start of PostgreSQL is known to have cost no acknowledged write.
+	// Unverified is true until the last start of PostgreSQL is known to have cost no acknowledged
+	// write.
 	Unverified bool
 	// UpFor is the time since that start.
 	UpFor time.Duration
@@ -142,10 +143,11 @@ type Local struct {
 	// Disowned: it has decided never to serve in that epoch.
 	TookOverAt record.LSN
 	Disowned   bool
-	// Superseded is true if this primary has proposed its next epoch, which may be committed at any time.
+	// Superseded is true if this primary has proposed its next epoch, which may be committed at any
+	// time.
 	Superseded bool
-	// SteppedDownAt is where the WAL ended when this node stopped PostgreSQL for a switchover in the record's
-	// epoch. It is 0 if it didn't, or may have served since.
+	// SteppedDownAt is where the WAL ended when this node stopped PostgreSQL for a switchover in the
+	// record's epoch. It is 0 if it didn't, or may have served since.
 	SteppedDownAt record.LSN
 	// MarkerEpoch and MarkerTimeline are the last timeline that this node itself began, and its
 	// epoch; 0: none. An epoch without a timeline is an interrupted promotion.
@@ -183,7 +185,8 @@ type Local struct {
 	// last start failed, for whatever reason.
 	StartFailures int
 	StartFailed   bool
-	// KeepData is true if the data directory must be kept, because its lost writes could not all be listed.
+	// KeepData is true if the data directory must be kept, because its lost writes could not all be
+	// listed.
 	KeepData bool
 	// VIPsDown counts the virtual addresses that this node has been unable to hold for some seconds.
 	VIPsDown int
@@ -244,8 +247,8 @@ type Peer struct {
 	Role     Role
 	Timeline uint32
 	SystemID uint64
-	// PositionPending is true if its PostgreSQL runs, but hasn't reported a WAL position since the local
-	// one started.
+	// PositionPending is true if its PostgreSQL runs, but hasn't reported a WAL position since the
+	// local one started.
 	PositionPending bool
 	// LacksFallbackWAL is true if it hasn't reported the WAL that the record requires of the fallback.
 	LacksFallbackWAL bool

@@ -7,11 +7,12 @@ import (
 )
 
 // MayHoldLostWrites reports whether the data here must be checked for acknowledged writes that the
-// primary lacks. Each attempt to rewind or clone asks again. If PostgreSQL doesn't start, the check keeps
-// the whole data directory.
+// primary lacks. Each attempt to rewind or clone asks again. If PostgreSQL doesn't start, the check
+// keeps the whole data directory.
 //
-// The answer must not depend on WAL positions. This node's may be old, and the record lacks the forks of
-// timelines that a solo primary began without a majority. The check asks both PostgreSQL servers instead.
+// The answer must not depend on WAL positions. This node's may be old, and the record lacks the
+// forks of timelines that a solo primary began without a majority. The check asks both PostgreSQL
+// servers instead.
 func (in *Input) MayHoldLostWrites() bool {
 	local, rec := &in.Local, in.Record
 	hasData := local.Role == Standby || local.Role == Stopped

@@ -92,7 +92,8 @@ func (in *Input) foreignTimeline() bool {
 	return !ok || f.Epoch != local.MarkerEpoch || f.Primary != in.Self
 }
 
-// knowsFork reports whether the record still says where the primary's history left this node's timeline.
+// knowsFork reports whether the record still says where the primary's history left this node's
+// timeline.
 func (in *Input) knowsFork() bool {
 	if len(in.Record.Forks) == 0 {
 		return false

@@ -7,9 +7,9 @@ import (
 	"kineshim/internal/record"
 )
 
-// Whenever PostgreSQL starts, its WAL may be shorter than before: the disk has dropped its cache, or one
-// bad byte stops the replay. A node can't detect that by itself, so its WAL is unverified after each
-// start. Before such a node is promoted:
+// Whenever PostgreSQL starts, its WAL may be shorter than before: the disk has dropped its cache,
+// or one bad byte stops the replay. A node can't detect that by itself, so its WAL is unverified
+// after each start. Before such a node is promoted:
 //
 //  1. It waits a limited time to compare its WAL with the other node's (awaitsOtherWAL).
 //  2. The node with more WAL serves (standbyIsAhead and primaryLockedOut in takeover.go).
@@ -18,17 +18,18 @@ import (
 //  4. Its epoch is provisional, so the other node can still take over until this one serves. See
 //     provisional.go in package record.
 
-// Comparison is how this node's WAL compares with the other node's. The rules never see the other node's
-// position, which may be old: package state decides what that proves.
+// Comparison is how this node's WAL compares with the other node's. The rules never see the other
+// node's position, which may be old: package state decides what that proves.
 type Comparison int
 
 const (
 	// WALUnknown means that neither of the other results is proven.
 	WALUnknown Comparison = iota
-	// HasAllWAL means that this node has all the WAL that the other one had at some time after the local
-	// PostgreSQL started.
+	// HasAllWAL means that this node has all the WAL that the other one had at some time after the
+	// local PostgreSQL started.
 	HasAllWAL
-	// LacksWAL means that the other node is reachable, and has reported WAL that this node doesn't have.
+	// LacksWAL means that the other node is reachable, and has reported WAL that this node doesn't
+	// have.
 	LacksWAL
 )
 
@@ -61,11 +62,12 @@ func (in *Input) ProvesWALComplete() bool {
 	return reachesTakeover || onNewTimeline
 }
 
-// unverified reports whether the last start of PostgreSQL may have cost this node acknowledged writes.
+// unverified reports whether the last start of PostgreSQL may have cost this node acknowledged
+// writes.
 func (in *Input) unverified() bool { return in.Local.Unverified && !in.ProvesWALComplete() }
 
-// awaitsOtherWAL reports whether this leader delays its promotion, because the other node may have more
-// WAL.
+// awaitsOtherWAL reports whether this leader delays its promotion, because the other node may have
+// more WAL.
 func (in *Input) awaitsOtherWAL() bool {
 	mayBePromoted := in.Raft.Leader && in.Local.Role == Standby
 	return mayBePromoted && in.unverified() && in.waited() < in.waitLimit()
@@ -165,9 +167,9 @@ func (in *Input) needsNewEpoch() bool {
 	return verificationIsOutdated || in.provisionalEpochFailed()
 }
 
-// mayResumeEpoch reports whether a solo primary whose PostgreSQL was restarted may continue its epoch.
-// No other node can have taken over, so it need not ask a majority. A node that has lost WAL must ask,
-// so that revisions jump ahead.
+// mayResumeEpoch reports whether a solo primary whose PostgreSQL was restarted may continue its
+// epoch. No other node can have taken over, so it need not ask a majority. A node that has lost WAL
+// must ask, so that revisions jump ahead.
 func (in *Input) mayResumeEpoch() bool {
 	outcomePending := in.Pairing || in.Request.Migrating
 	certainlySolo := in.Record.Solo() && in.Confirmed && !outcomePending

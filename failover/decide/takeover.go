@@ -57,12 +57,13 @@ func (in *Input) primaryGoneBecause() string {
 	return ""
 }
 
-// primaryLockedOut reports whether this leader gives up on a primary whose messages arrive while its
-// voter doesn't answer, as when a firewall blocks its incoming connections. That primary may never get
-// the leadership back.
+// primaryLockedOut reports whether this leader gives up on a primary whose messages arrive while
+// its voter doesn't answer, as when a firewall blocks its incoming connections. That primary may
+// never get the leadership back.
 //
-// A node must not do so while it sees WAL there that it may have lost. Otherwise: a power cut shortens
-// node2's WAL, node1 returns behind a firewall, and node2 serves without writes that node1 still has.
+// A node must not do so while it sees WAL there that it may have lost. Otherwise: a power cut
+// shortens node2's WAL, node1 returns behind a firewall, and node2 serves without writes that node1
+// still has.
 func (in *Input) primaryLockedOut() bool {
 	if in.Raft.OtherSilent <= voterLate || in.mayLackOthersWrites() {
 		return false
@@ -101,10 +102,11 @@ func (in *Input) notPromotableBecause() string {
 	return ""
 }
 
-// standbyIsAhead reports whether this node is the primary, and a standby that can take over has more
-// WAL. A standby never gets WAL that isn't on its primary's disk, so this node has lost some.
+// standbyIsAhead reports whether this node is the primary, and a standby that can take over has
+// more WAL. A standby never gets WAL that isn't on its primary's disk, so this node has lost some.
 func (in *Input) standbyIsAhead() bool {
-	// After a takeover, the other node may have WAL that it wrote itself, and that was never acknowledged.
+	// After a takeover, the other node may have WAL that it wrote itself, and that was never
+	// acknowledged.
 	mayBeAcknowledged := in.Record.Timeline != 0 || in.unverified()
 	return in.isPrimary() && in.WAL == LacksWAL && mayBeAcknowledged && in.StandbyPromotable()
 }

@@ -23,7 +23,8 @@ const (
 	// over.
 	hungAfter = 15 * time.Second
 	// UnresponsiveLimit is how long a PostgreSQL in recovery may leave all observations unanswered. It
-	// allows for a stalled disk, because a restarted standby can't take over until it is verified again.
+	// allows for a stalled disk, because a restarted standby can't take over until it is verified
+	// again.
 	UnresponsiveLimit = 30 * time.Second
 	// deferStartFor is how long the start of PostgreSQL waits for the other node's promotion:
 	// several times what that takes.

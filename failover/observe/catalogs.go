@@ -28,8 +28,9 @@ func repairCatalogs(ctx context.Context, n *datanode.Node) {
 	n.Apply(before.Token(), func(s *state.State, now time.Time) { s.Primary.Catalogs.End(err, now) })
 }
 
-// deferLookupFailures removes the new findings from a scrub's report that marks in the catalogs' indexes
-// may explain. It reports whether the scrub must be repeated after the repair of those indexes.
+// deferLookupFailures removes the new findings from a scrub's report that marks in the catalogs'
+// indexes may explain. It reports whether the scrub must be repeated after the repair of those
+// indexes.
 func deferLookupFailures(n *datanode.Node, report *damage.Report) (repeat bool) {
 	known := n.State().Postgres.Data.Damage
 	lookups := report.Found.Without(known...).Where(func(f damage.Finding) bool {

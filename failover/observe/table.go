@@ -48,7 +48,8 @@ func watchTable(ctx context.Context, n *datanode.Node) {
 	}
 }
 
-// logCheckFailure leaves out the failure of a check under which PostgreSQL was stopped, as in each rewind.
+// logCheckFailure leaves out the failure of a check under which PostgreSQL was stopped, as in each
+// rewind.
 func logCheckFailure(ctx context.Context, n *datanode.Node, before *state.State, what string, err error) {
 	now := n.State()
 	stopped := !now.Current(before.Token()) || now.Run.Stopping || now.Rebuilds()

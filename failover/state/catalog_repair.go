@@ -2,10 +2,10 @@ package state
 
 import "time"
 
-// A primary that reads a lost page of a catalog marks the index entries of its rows as dead, and WAL
-// carries the marks to the standby. PostgreSQL ignores them in recovery. After a promotion they hide
-// intact rows, so that logins and lookups fail on the only good copy. That must lead to a repair of
-// the indexes, and not to a verdict of damage.
+// A primary that reads a lost page of a catalog marks the index entries of its rows as dead, and
+// WAL carries the marks to the standby. PostgreSQL ignores them in recovery. After a promotion they
+// hide intact rows, so that logins and lookups fail on the only good copy. That must lead to a
+// repair of the indexes, and not to a verdict of damage.
 
 const (
 	// catalogRepairRetry is short, because the node may be unable to serve meanwhile.

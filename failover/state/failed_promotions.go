@@ -35,7 +35,8 @@ func (s *State) PromotionEnded(err error, now time.Time) {
 	}
 }
 
-// countExit counts an exit of PostgreSQL as a failed promotion if marks in the catalogs may have caused it.
+// countExit counts an exit of PostgreSQL as a failed promotion if marks in the catalogs may have
+// caused it.
 func (s *State) countExit(now time.Time) {
 	repair := &s.Primary.Catalogs
 	if repair.promotedAt.IsZero() {

@@ -8,8 +8,8 @@ import (
 )
 
 // handoverInterval is the least time between a server's automatic switchovers for findings in
-// applications' databases. Each one closes all applications' sessions, and a finding that appears on
-// whichever server is the primary would move the role back and forth forever.
+// applications' databases. Each one closes all applications' sessions, and a finding that appears
+// on whichever server is the primary would move the role back and forth forever.
 const handoverInterval = 24 * time.Hour
 
 // countHandover takes an automatic switchover that has just begun, and reports whether the limit
@@ -30,7 +30,8 @@ func (s *State) handedOverRecently(now time.Time) bool {
 	return now.Sub(s.Postgres.Data.Repair.HandedOverAt).Abs() < handoverInterval
 }
 
-// needsManualHandover reports whether the limit keeps this primary from handing over to a better copy.
+// needsManualHandover reports whether the limit keeps this primary from handing over to a better
+// copy.
 func (s *State) needsManualHandover(now time.Time) bool {
 	own := s.Postgres.Data.Damage.Scope()
 	staysPrimary := s.Primary.Session.Engine && s.Requests.SwitchTo == ""

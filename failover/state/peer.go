@@ -87,7 +87,8 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 	return needsDecision(old, m) || answersNewLeader, m.WantsRelief && !sameRelief
 }
 
-// needsDecision reports whether the other node's state has changed in a way that clients may be waiting for.
+// needsDecision reports whether the other node's state has changed in a way that clients may be
+// waiting for.
 func needsDecision(old, m *pb.NodeState) bool {
 	if old == nil || old.Instance != m.Instance {
 		return true
@@ -121,7 +122,8 @@ func (p *Peer) heardSince(t time.Time) bool {
 	return !t.IsZero() && (p.AskedAt.After(t) || p.PushedAt.Sub(t) > maxInTransit)
 }
 
-// lsn returns the end of the WAL in the last message. On a standby it may be in the middle of a record.
+// lsn returns the end of the WAL in the last message. On a standby it may be in the middle of a
+// record.
 func (p *Peer) lsn() record.LSN { return record.LSN(p.Last.GetFlushLsn()) }
 
 // dateLSN updates lsnAt for a message that is about to replace Last. Only a response proves a time,

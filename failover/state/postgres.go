@@ -8,7 +8,8 @@ import (
 	"kineshim/failover/postgres"
 )
 
-// Postgres is what the node knows about its PostgreSQL's data and starts. Unlike Run, it survives a restart.
+// Postgres is what the node knows about its PostgreSQL's data and starts. Unlike Run, it survives a
+// restart.
 type Postgres struct {
 	Data postgres.DataState
 	// Unread is why Data may be out of date: the last attempt to read it failed. "": it succeeded.

@@ -37,10 +37,10 @@ type Reindexing struct {
 
 // planReindex schedules the indexes of what is damaged on the other node, in two cases:
 //
-//   - That node has been the primary. If it read a lost page, it marked the page's index entries as dead.
-//     WAL has brought the marks here, where they take effect with the promotion.
-//   - Its clone was damaged too. Only a standby reads entries that are marked as dead, so a stale index
-//     page may pass the scrub here, and fail it in every clone.
+//   - That node has been the primary. If it read a lost page, it marked the page's index entries as
+//     dead. WAL has brought the marks here, where they take effect with the promotion.
+//   - Its clone was damaged too. Only a standby reads entries that are marked as dead, so a stale
+//     index page may pass the scrub here, and fail it in every clone.
 func (s *State) planReindex(rec *record.Record) {
 	wasPrimary := slices.ContainsFunc(rec.Forks, func(f record.Fork) bool { return f.Primary == s.Other })
 	cloneWasDamaged := s.Peer.Last.GetIntegrity().DamagedAgain()
@@ -61,8 +61,8 @@ func (s *State) planReindex(rec *record.Record) {
 	}
 }
 
-// ReindexWithdrawn takes findings that are withdrawn. While a fault lasted, this node may have marked
-// index entries as dead itself.
+// ReindexWithdrawn takes findings that are withdrawn. While a fault lasted, this node may have
+// marked index entries as dead itself.
 func (s *State) ReindexWithdrawn(withdrawn damage.Verdict) {
 	if s.Postgres.Data.Promotion.Epoch == 0 {
 		return

@@ -7,16 +7,18 @@ import (
 	pb "kineshim/proto"
 )
 
-// A copy must never be replaced by a worse one. Otherwise: node2 finds a damaged page in a template, and is
-// cloned from node1, whose keys are damaged without its knowledge. The only intact keys are gone.
+// A copy must never be replaced by a worse one. Otherwise: node2 finds a damaged page in a
+// template, and is cloned from node1, whose keys are damaged without its knowledge. The only intact
+// keys are gone.
 //
-// So before a primary is the source of a repair, it rebuilds the indexes that the standby's damage may have
-// affected (reindex.go), and then scrubs its own databases.
+// So before a primary is the source of a repair, it rebuilds the indexes that the standby's damage
+// may have affected (reindex.go), and then scrubs its own databases.
 
 // sourceScrubValidFor is how long a passed scrub permits a clone that has to wait.
 const sourceScrubValidFor = time.Hour
 
-// peerDamage summarizes the other node's damage. It changes with each of that node's findings and clones.
+// peerDamage summarizes the other node's damage. It changes with each of that node's findings and
+// clones.
 type peerDamage struct {
 	scope      damage.Scope
 	findings   int
@@ -25,10 +27,11 @@ type peerDamage struct {
 
 // sourceScrub tracks the primary's scrub that a clone waits for.
 type sourceScrub struct {
-	// firstScrub is the number of the first scrub that starts after the request. It is 0 without a request.
+	// firstScrub is the number of the first scrub that starts after the request. It is 0 without a
+	// request.
 	firstScrub uint64
-	// hurried is true if there is no failover until the clone. The scrub then reads only our own databases,
-	// at full speed.
+	// hurried is true if there is no failover until the clone. The scrub then reads only our own
+	// databases, at full speed.
 	hurried bool
 	// passedAt is when a scrub found our own databases intact. It is zero until then.
 	passedAt time.Time
@@ -52,7 +55,8 @@ func (s *sourceScrub) scrubEnded(number uint64, report damage.Report, now time.T
 	}
 }
 
-// notePeerDamage prepares this node to be the source of a repair, if the other node reports worse damage.
+// notePeerDamage prepares this node to be the source of a repair, if the other node reports worse
+// damage.
 func (s *State) notePeerDamage(env *Env) {
 	integrity := s.Peer.Last.GetIntegrity()
 	reported := peerDamage{DamageOf(s.Peer.Last), len(integrity.GetFindings()), integrity.GetRepairedUnixMilli()}

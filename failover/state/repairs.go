@@ -132,8 +132,8 @@ func (s *State) PreviousMayBeOnlyCopy() bool {
 	return !s.Clones() && data.Repair.Clones < maxRepairClones && slices.ContainsFunc(both, inApplication)
 }
 
-// PreviousIsExpendable reports whether the data that a clone has replaced may be deleted for its space,
-// before a scrub has verified everything.
+// PreviousIsExpendable reports whether the data that a clone has replaced may be deleted for its
+// space, before a scrub has verified everything.
 func (s *State) PreviousIsExpendable() bool {
 	pg := &s.Postgres
 	known := !pg.Inspecting && pg.Unread == "" && pg.Data.Complete && !s.Clones()

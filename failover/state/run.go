@@ -9,10 +9,11 @@ import (
 	"kineshim/internal/record"
 )
 
-// Run is everything that the node knows about the running PostgreSQL. Each start and each exit replaces
-// the whole value, so none of these facts can outlive the server that it describes.
+// Run is everything that the node knows about the running PostgreSQL. Each start and each exit
+// replaces the whole value, so none of these facts can outlive the server that it describes.
 type Run struct {
-	// Up is true from a successful start until the exit. Stopping is true once a rule has asked for that exit.
+	// Up is true from a successful start until the exit. Stopping is true once a rule has asked for
+	// that exit.
 	Up, Stopping bool
 	UpSince      time.Time
 	// validFrom is the oldest token whose results still count.
@@ -40,18 +41,19 @@ type Run struct {
 // Received is the end of a standby's WAL.
 func (r *Run) Received() record.LSN { return max(r.Obs.ReceiveLSN, r.Obs.ReplayLSN) }
 
-// Token orders a query against the events that outdate its result. Take one before the query, and pass it
-// to datanode.Node.Apply with the result.
+// Token orders a query against the events that outdate its result. Take one before the query, and
+// pass it to datanode.Node.Apply with the result.
 type Token uint64
 
 // Token returns the token for a query that begins now.
 func (s *State) Token() Token { return s.token }
 
-// Current reports whether PostgreSQL has run without an exit or a promotion since the token was taken.
+// Current reports whether PostgreSQL has run without an exit or a promotion since the token was
+// taken.
 func (s *State) Current(t Token) bool { return s.Run.Up && t >= s.Run.validFrom }
 
-// SameUpstream reports whether the walreceiver hasn't been stopped or started since the token was taken.
-// Only results about replication need that in addition.
+// SameUpstream reports whether the walreceiver hasn't been stopped or started since the token was
+// taken. Only results about replication need that in addition.
 func (s *State) SameUpstream(t Token) bool { return t >= s.Standby.upstreamFrom }
 
 func (s *State) nextToken() Token {

@@ -23,10 +23,12 @@ const (
 
 // Scrubs schedules the scrubs, and has the last one's result.
 type Scrubs struct {
-	// Due is when the next scrub starts. Urgent is true if it follows a symptom, or a repair waits for it.
+	// Due is when the next scrub starts. Urgent is true if it follows a symptom, or a repair waits for
+	// it.
 	Due    time.Time
 	Urgent bool
-	// Started counts the scrubs. Finished is the number of the last one that has read everything, or failed.
+	// Started counts the scrubs. Finished is the number of the last one that has read everything, or
+	// failed.
 	Started, Finished uint64
 	// Progress is that of the running scrub.
 	Progress postgres.Progress
@@ -115,7 +117,8 @@ func (s *State) ScrubMustStop(pace damage.Pace, now time.Time) bool {
 	return s.CannotScrub() != "" || s.Primary.Catalogs.awaited(now) || repairWaits || tooSlow
 }
 
-// GaveWay ends a scrub that had to stop. It hasn't failed: whoever waits for it gets the next one's result.
+// GaveWay ends a scrub that had to stop. It hasn't failed: whoever waits for it gets the next one's
+// result.
 func (s *Scrubs) GaveWay(now time.Time) {
 	s.Progress = postgres.Progress{}
 	s.ScrubBy(now)

@@ -94,7 +94,8 @@ type Changes struct {
 	SwitchoverFailed string
 	// SwitchoverBegan: for the reason in Plan.Switch.
 	SwitchoverBegan bool
-	// HandoverCounted is true if that switchover has changed Postgres.Data.Repair, which must be stored.
+	// HandoverCounted is true if that switchover has changed Postgres.Data.Repair, which must be
+	// stored.
 	HandoverCounted bool
 }
 

@@ -8,20 +8,23 @@ import (
 	pb "kineshim/proto"
 )
 
-// Tenure is what this process has done and promised as the primary. A restart of PostgreSQL undoes none of it.
+// Tenure is what this process has done and promised as the primary. A restart of PostgreSQL undoes
+// none of it.
 type Tenure struct {
 	// ServedEpoch is the last epoch in which the gate was open.
 	ServedEpoch uint64
-	// tookOverEpoch is the last epoch in which this process has proposed to take over, with WAL up to tookOverAt.
+	// tookOverEpoch is the last epoch in which this process has proposed to take over, with WAL up to
+	// tookOverAt.
 	tookOverEpoch uint64
 	tookOverAt    record.LSN
-	// steppedDownAt is where the WAL ended when this node had answered its last client for a switchover in
-	// steppedDownEpoch. The next session clears it.
+	// steppedDownAt is where the WAL ended when this node had answered its last client for a
+	// switchover in steppedDownEpoch. The next session clears it.
 	steppedDownEpoch uint64
 	steppedDownAt    record.LSN
 	// disownedEpoch is an epoch in which this process has decided never to serve.
 	disownedEpoch uint64
-	// supersededEpoch is an epoch of its own that this process has proposed to follow with another one.
+	// supersededEpoch is an epoch of its own that this process has proposed to follow with another
+	// one.
 	supersededEpoch uint64
 	// LostWAL is true if the standby was ahead, and that has yet to be recorded as damage.
 	LostWAL bool
@@ -31,7 +34,8 @@ type Tenure struct {
 	grant grant
 }
 
-// notePlan is part of the decision, so that the gate can't open between the decision and its actions.
+// notePlan is part of the decision, so that the gate can't open between the decision and its
+// actions.
 func (t *Tenure) notePlan(plan *decide.Plan, in *decide.Input) {
 	if plan.Postgres.Rule == decide.RuleBehindStandby {
 		t.LostWAL = true
@@ -60,8 +64,8 @@ type grant struct {
 }
 
 // over reports whether the standby has finished the attempt for which it got the permission. Its
-// state names only the last attempt. If the state with this one was lost, the proof is a later state
-// in which the node is a standby that isn't being rebuilt.
+// state names only the last attempt. If the state with this one was lost, the proof is a later
+// state in which the node is a standby that isn't being rebuilt.
 func (g grant) over(s *pb.NodeState, asked time.Time) bool {
 	restarted := s.Instance != g.instance
 	standbyAgain := asked.After(g.at) && decide.Role(s.Role) == decide.Standby

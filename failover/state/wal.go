@@ -5,13 +5,15 @@ import (
 	"kineshim/internal/record"
 )
 
-// This file is the only place that draws conclusions for the rules from the other node's WAL position.
+// This file is the only place that draws conclusions for the rules from the other node's WAL
+// position.
 
-// peerPositionIsCurrent reports whether the other node has read its position since the local PostgreSQL
-// started. Only such a position includes all that this node had before.
+// peerPositionIsCurrent reports whether the other node has read its position since the local
+// PostgreSQL started. Only such a position includes all that this node had before.
 //
-// Without this check: node2 acknowledges a write, and its PostgreSQL hangs before the next observation.
-// node1 restarts without that write, has reached the position that node2 keeps reporting, and serves.
+// Without this check: node2 acknowledges a write, and its PostgreSQL hangs before the next
+// observation. node1 restarts without that write, has reached the position that node2 keeps
+// reporting, and serves.
 func (s *State) peerPositionIsCurrent() bool {
 	return s.Peer.lsn() != 0 && s.Peer.lsnAt.After(s.Run.UpSince)
 }
@@ -29,9 +31,9 @@ func (s *State) compareWAL(in *decide.Input) decide.Comparison {
 		return decide.WALUnknown
 	}
 
-	// A standby may have the first part of a record that a crash has truncated on the primary. Yielding
-	// to it is harmless. But if it may not take over, "lacks" causes an outage or a jump of the revisions,
-	// so only complete records count.
+	// A standby may have the first part of a record that a crash has truncated on the primary.
+	// Yielding to it is harmless. But if it may not take over, "lacks" causes an outage or a jump of
+	// the revisions, so only complete records count.
 	provenEnd := s.Peer.lsn()
 	if in.Peer.Role == decide.Standby && (in.Record.Paused || !in.Record.Promotable(in.Other)) {
 		provenEnd = record.LSN(s.Peer.Last.GetReplayLsn())

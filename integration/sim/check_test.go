@@ -35,8 +35,8 @@ type checker struct {
 	// by one, or with unverified WAL; what earlier epochs acknowledged may be lost.
 	mayForce bool
 	forced   uint64
-	// unsaved is the newest acknowledged write that only the standby has, until that has saved it. Then
-	// it becomes lastSaved. losses counts the promotions without such writes.
+	// unsaved is the newest acknowledged write that only the standby has, until that has saved it.
+	// Then it becomes lastSaved. losses counts the promotions without such writes.
 	unsaved, lastSaved entry
 	losses             int
 	// lastSilent is when each data node was last unable to report its WAL to the other one.

@@ -34,7 +34,8 @@ const (
 	lostLastRow
 	// badCatalog: statements on the table fail with an error that isn't a symptom.
 	badCatalog
-	// failingQueries: PostgreSQL starts and replicates, but each observation fails, as after zeros in pg_xact.
+	// failingQueries: PostgreSQL starts and replicates, but each observation fails, as after zeros in
+	// pg_xact.
 	failingQueries
 	// pagesBeyondWAL: pages are newer than the end of the WAL. Only the scrub of the files finds that.
 	pagesBeyondWAL

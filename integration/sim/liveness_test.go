@@ -87,8 +87,9 @@ func (w *world) checkServesIfItCan() {
 }
 
 // stoppedWithRemedy reports whether the outage is one that docs/understand/failures.md allows for a
-// combination of faults: a primary that is unable to serve keeps the leadership, because it can't reach the
-// standby. The status must report both the outage and the link, whose repair awaitRepair then tests.
+// combination of faults: a primary that is unable to serve keeps the leadership, because it can't
+// reach the standby. The status must report both the outage and the link, whose repair awaitRepair
+// then tests.
 func (w *world) stoppedWithRemedy() bool {
 	primary, standby := w.primary(), w.primary().other()
 	cannotServe := !primary.hasUsableCopy() || primary.pg.injured || primary.pg.queryFaults.any()
@@ -103,8 +104,9 @@ func (w *world) stoppedWithRemedy() bool {
 	return reports(health.DatastoreUnavailable) && reports(health.MemberUnreachable)
 }
 
-// restoreIfInconsistent stands for the operator of a primary whose pages are newer than its WAL, and whose
-// standby can't follow it. The cluster must stay unarmed then, so that the intact copy survives.
+// restoreIfInconsistent stands for the operator of a primary whose pages are newer than its WAL,
+// and whose standby can't follow it. The cluster must stay unarmed then, so that the intact copy
+// survives.
 func (w *world) restoreIfInconsistent() {
 	primary := w.primary()
 	diverged := !w.wal.holds(primary.pg.dir.tip, primary.other().pg.dir.tip)
@@ -135,8 +137,9 @@ func (w *world) canServe() bool {
 	return false
 }
 
-// awaitsLockedOutPrimary reports whether this standby hears of more WAL on a primary that it can't reach,
-// and has had no time to catch up since its restart. docs/understand/failures.md lists that outage.
+// awaitsLockedOutPrimary reports whether this standby hears of more WAL on a primary that it can't
+// reach, and has had no time to catch up since its restart. docs/understand/failures.md lists that
+// outage.
 func (m *machine) awaitsLockedOutPrimary() bool {
 	w, primary := m.w, m.other()
 	lockedOut := primary == w.primary() && primary.runs() && w.linked(primary, m) && !w.linked(m, primary)

@@ -86,7 +86,8 @@ func (c *checker) resumesWithLoss(m *machine) {
 		"%s reuses revisions, although %s was reachable when it started", m.name, other.name)
 }
 
-// loses accepts that the primary continues without writes. The other node must save those that it has.
+// loses accepts that the primary continues without writes. The other node must save those that it
+// has.
 func (c *checker) loses(primary *machine) {
 	log, survivor := c.w.wal, &primary.other().pg.dir
 	newest := c.floor

@@ -34,7 +34,8 @@ func byScenario(name string) killer {
 	return killer{pkg: "integration/sim", test: "TestSimulation/scenario/^" + strings.ReplaceAll(name, " ", "_")}
 }
 
-// byRandomHistories runs short histories with new seeds, or from SIM_FROM, for at most searchMinutes.
+// byRandomHistories runs short histories with new seeds, or from SIM_FROM, for at most
+// searchMinutes.
 var byRandomHistories = killer{pkg: "integration/sim", test: "TestExplore/./short"}
 
 const searchMinutes = 10
@@ -111,7 +112,8 @@ func (o overlay) write(dir string) (flag string, err error) {
 	return "-overlay=" + filepath.Join(dir, "overlay.json"), os.WriteFile(filepath.Join(dir, "overlay.json"), index, 0o600)
 }
 
-// scenarioAttempts is how many seeds a scenario gets to kill its mutant: its timing is partly random.
+// scenarioAttempts is how many seeds a scenario gets to kill its mutant: its timing is partly
+// random.
 const scenarioAttempts = 6
 
 func TestMutantsAreKilled(t *testing.T) {

@@ -46,8 +46,8 @@ type database struct {
 	// noResources counts the faults that keep PostgreSQL from starting, whatever the data.
 	noResources int
 	queryFaults
-	// For the checker: the last start was at startedAt. Since then, a start or a scrub may have failed, or
-	// a fault may have made the copy unusable.
+	// For the checker: the last start was at startedAt. Since then, a start or a scrub may have
+	// failed, or a fault may have made the copy unusable.
 	startedAt                             time.Duration
 	startFailed, scrubFailed, wasUnusable bool
 	// recordTakes is how long a thin link needs for each record to this standby; 0: no time. The next one

@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// A short history has a few bursts of three faults, and the cluster recovers after each. Stale facts
-// show only if a node restarts while it can't learn the other one's state. Independent faults rarely
-// coincide like that, so each burst has a restart, a silence, and one fault of either or any other kind.
+// A short history has a few bursts of three faults, and the cluster recovers after each. Stale
+// facts show only if a node restarts while it can't learn the other one's state. Independent faults
+// rarely coincide like that, so each burst has a restart, a silence, and one fault of either or any
+// other kind.
 
 // burstsPerHistory lets a burst meet what earlier ones have left in the nodes' memory.
 const burstsPerHistory = 4

@@ -2,8 +2,8 @@ package sim
 
 import "time"
 
-// In these scenarios, a repair or a rejoin waits for something that doesn't come. It must proceed, or the
-// status must name the error and a remedy that works.
+// In these scenarios, a repair or a rejoin waits for something that doesn't come. It must proceed,
+// or the status must name the error and a remedy that works.
 var waitScenarios = []scenario{
 	{"the standby fails all queries after a power cut", func(w *world) {
 		w.blackout()

@@ -31,7 +31,8 @@ func walLoss(interrupt func(*machine), leaves defect) injector {
 	}
 }
 
-// mayLoseWAL keeps the fault within the manual's promises, which assume that only one disk loses data.
+// mayLoseWAL keeps the fault within the manual's promises, which assume that only one disk loses
+// data.
 func (m *machine) mayLoseWAL() bool {
 	w, other := m.w, m.other()
 	upgrades := m.pg.next.exists || other.pg.next.exists

@@ -38,8 +38,8 @@ type options struct {
 	snapshotAfter uint64
 	// clientEvery is a client's average pause between two requests.
 	clientEvery time.Duration
-	// catchUpTakes is how long a standby receives nothing new after it has connected, as on a slow link:
-	// streaming resumes at the beginning of a WAL segment.
+	// catchUpTakes is how long a standby receives nothing new after it has connected, as on a slow
+	// link: streaming resumes at the beginning of a WAL segment.
 	catchUpTakes time.Duration
 	// upgraded: the cluster is at level 1, because its witness ran 0.1.0 until it was first armed.
 	upgraded bool

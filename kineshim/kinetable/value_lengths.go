@@ -17,8 +17,8 @@ const (
 		FROM unnest($1::bigint[]) WITH ORDINALITY AS wanted(row, place) LEFT JOIN kine ON id = row ORDER BY place`
 )
 
-// ValueLengths returns roughly the length of each row's value plus its old value, in the order of ids;
-// 0 for a row that is missing.
+// ValueLengths returns roughly the length of each row's value plus its old value, in the order of
+// ids; 0 for a row that is missing.
 func (s *Store) ValueLengths(ctx context.Context, ids []int64) ([]int64, error) {
 	lengths := make([]int64, 0, len(ids))
 	err := s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {

@@ -84,8 +84,8 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	return c.Wait(health.PhraseWait+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
 }
 
-// rejoinFailure returns the error that keeps a standby from starting, streaming or being repaired; "" if
-// there is none.
+// rejoinFailure returns the error that keeps a standby from starting, streaming or being repaired;
+// "" if there is none.
 func rejoinFailure(n *pb.NodeStatus) string {
 	s := n.GetState()
 	needsRebuild := s.GetRole() == "standby" && (!s.GetStreaming() || s.GetDataDamaged())

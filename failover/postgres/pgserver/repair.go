@@ -9,14 +9,14 @@ import (
 	"kineshim/failover/postgres/pgsession"
 )
 
-// replicateRepairTimeout limits the wait for a standby to receive the rebuilt indexes. If it takes over
-// without them, it repeats the repair.
+// replicateRepairTimeout limits the wait for a standby to receive the rebuilt indexes. If it takes
+// over without them, it repeats the repair.
 const replicateRepairTimeout = time.Second
 
-// RepairCatalogs runs ReindexCatalogs, and stops PostgreSQL if that has rebuilt an index. Open sessions
-// have cached that the hidden rows don't exist, and nothing invalidates their cache of operator classes.
-// Their errors would then count as damage. Terminating only the sessions would make commits visible
-// that still wait for the standby.
+// RepairCatalogs runs ReindexCatalogs, and stops PostgreSQL if that has rebuilt an index. Open
+// sessions have cached that the hidden rows don't exist, and nothing invalidates their cache of
+// operator classes. Their errors would then count as damage. Terminating only the sessions would
+// make commits visible that still wait for the standby.
 func (s *Server) RepairCatalogs(ctx context.Context) error {
 	child, err := s.Process.Current()
 	if err != nil {
@@ -40,8 +40,9 @@ func (s *Server) RepairCatalogs(ctx context.Context) error {
 	return err
 }
 
-// PromoteToRepair promotes the frozen standby only to run ReindexCatalogs, and then stops it, whatever the
-// result. No session uses the catalogs' indexes meanwhile, because a wrong mark there can crash it.
+// PromoteToRepair promotes the frozen standby only to run ReindexCatalogs, and then stops it,
+// whatever the result. No session uses the catalogs' indexes meanwhile, because a wrong mark there
+// can crash it.
 func (s *Server) PromoteToRepair(ctx context.Context, epoch uint64) error {
 	child, err := s.Process.Current()
 	if err != nil {

@@ -12,9 +12,10 @@ import (
 	"kineshim/internal/damage"
 )
 
-// ReindexCatalogs rebuilds those indexes of our own databases' catalogs that mark a live row as dead. It
-// works even if such marks prevent every login, and needs no standby. It rebuilds nothing in a database
-// whose catalogs are damaged themselves. It reports whether it has rebuilt an index, also with an error.
+// ReindexCatalogs rebuilds those indexes of our own databases' catalogs that mark a live row as
+// dead. It works even if such marks prevent every login, and needs no standby. It rebuilds nothing
+// in a database whose catalogs are damaged themselves. It reports whether it has rebuilt an index,
+// also with an error.
 func (r *Reindexer) ReindexCatalogs(ctx context.Context) (rebuilt bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,8 +61,8 @@ func (b *builder) repairCatalogs(ctx context.Context) error {
 	})
 }
 
-// rebuildMarked also rebuilds what an incomplete check has found, so that a busy catalog can't prevent
-// the repair of another one.
+// rebuildMarked also rebuilds what an incomplete check has found, so that a busy catalog can't
+// prevent the repair of another one.
 func (b *builder) rebuildMarked(ctx context.Context) error {
 	marked, checkErr := b.scrubber.MarkedCatalogIndexes(ctx, b.database)
 	if len(marked) == 0 {

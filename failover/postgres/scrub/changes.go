@@ -36,8 +36,8 @@ func (c *databaseCheck) unexplained(
 	return left, nil
 }
 
-// explainedByWAL reports whether a change in the WAL since the checkpoint can have caused a fault. redo is
-// the position with which the fault was found.
+// explainedByWAL reports whether a change in the WAL since the checkpoint can have caused a fault.
+// redo is the position with which the fault was found.
 func (c *databaseCheck) explainedByWAL(
 	ctx context.Context, t table, f tablefiles.Fault, redo record.LSN,
 ) (bool, error) {
@@ -71,8 +71,8 @@ func (c *databaseCheck) explainedByWAL(
 	}
 }
 
-// mayHaveChanged reports whether the WAL since redo may have changed a relation. After a later checkpoint
-// it always may have, because the search only begins there.
+// mayHaveChanged reports whether the WAL since redo may have changed a relation. After a later
+// checkpoint it always may have, because the search only begins there.
 func (c *databaseCheck) mayHaveChanged(ctx context.Context, file string, redo record.LSN) (bool, error) {
 	change, err := c.changeOf(ctx, file)
 	return change != walsearch.Untouched || redo != c.server.Redo, err

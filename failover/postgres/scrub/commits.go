@@ -43,8 +43,9 @@ func commitLogPart(evidence string) damage.Finding {
 
 func inCommitLog(f damage.Finding) bool { return f.File == commitlog.Dir }
 
-// commitLogDamaged reports whether this scrub has found damage in the commit log. No table may be queried
-// then: the query would mark committed rows as aborted, and WAL would carry that to the intact node.
+// commitLogDamaged reports whether this scrub has found damage in the commit log. No table may be
+// queried then: the query would mark committed rows as aborted, and WAL would carry that to the
+// intact node.
 func (r *run) commitLogDamaged() bool { return slices.ContainsFunc(r.found, inCommitLog) }
 
 // checkCommitLog checks the status of each transaction that had ended at the checkpoint.

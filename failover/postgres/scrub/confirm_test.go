@@ -88,7 +88,8 @@ func TestStillLost_OutlastsAWriteToTheIndex(t *testing.T) {
 }
 
 const (
-	// createQueue fills about 170 pages with finished jobs, which no worker reads, and more with due ones.
+	// createQueue fills about 170 pages with finished jobs, which no worker reads, and more with due
+	// ones.
 	createQueue = `SELECT setseed(0);
 		CREATE TABLE jobs (id float8 PRIMARY KEY, due float8, done bool, args text) WITH (autovacuum_enabled = off);
 		INSERT INTO jobs SELECT random(), random(), n <= 5000, repeat('x', 200) FROM generate_series(1, 30000) n;

@@ -92,8 +92,8 @@ func (c *databaseCheck) check(ctx context.Context) {
 // catalogsRead reports whether the database's relations could be listed.
 func (c *databaseCheck) catalogsRead() bool { return len(c.listed) > 0 }
 
-// filesDamaged reports whether a query in this database could read a damaged file. A finding that a query
-// has made doesn't count, because only another query can withdraw it.
+// filesDamaged reports whether a query in this database could read a damaged file. A finding that a
+// query has made doesn't count, because only another query can withdraw it.
 func (c *databaseCheck) filesDamaged() bool {
 	return slices.ContainsFunc(c.standing(), func(f damage.Finding) bool {
 		reachable := c.db.has(f) || isShared(f.File) || inCommitLog(f)

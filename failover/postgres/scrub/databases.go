@@ -27,8 +27,8 @@ func (r *run) listDatabases(ctx context.Context) (all []database, err error) {
 	return all, err
 }
 
-// scope returns what damage in the database affects. It depends on the name, which only a role that may
-// create databases can change.
+// scope returns what damage in the database affects. It depends on the name, which only a role that
+// may create databases can change.
 func (db database) scope() damage.Scope {
 	switch db.Name {
 	case "postgres", postgres.Database:
@@ -62,8 +62,8 @@ func (db database) part(what, file, evidence string) damage.Finding {
 
 func isShared(file string) bool { return path.Dir(file) == "global" }
 
-// has reports whether a finding is in this database. It compares OIDs, because a restore gives the name
-// to another database.
+// has reports whether a finding is in this database. It compares OIDs, because a restore gives the
+// name to another database.
 func (db database) has(f damage.Finding) bool {
 	return databaseOf(f) == db.OID || (db.hasShared() && isShared(f.File))
 }
@@ -84,8 +84,8 @@ func databaseOf(f damage.Finding) string {
 	return ""
 }
 
-// withdrawDropped withdraws the findings in dropped databases. The directory must be gone too, because
-// a damaged pg_database may have lost the database's row.
+// withdrawDropped withdraws the findings in dropped databases. The directory must be gone too,
+// because a damaged pg_database may have lost the database's row.
 func (r *run) withdrawDropped() {
 	r.withdraw(func(f damage.Finding) bool {
 		listed := slices.ContainsFunc(r.databases, func(db database) bool { return db.has(f) })

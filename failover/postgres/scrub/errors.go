@@ -27,7 +27,8 @@ var catalogReaders = []string{"relmapper.c", "relcache.c", "lsyscache.c", "md.c"
 
 var quoted = regexp.MustCompile(`"([^"]+)"`)
 
-// classify translates a statement's error, so that it is a symptom only if it is about stored bytes.
+// classify translates a statement's error, so that it is a symptom only if it is about stored
+// bytes.
 func (db database) classify(err error) error {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {

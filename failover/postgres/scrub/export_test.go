@@ -21,8 +21,8 @@ func (s *Scrubber) ScrubDatabase(ctx context.Context, name string) damage.Report
 
 var ErrInconclusive = errInconclusive
 
-// ScrubTable scrubs the table in a file. It calls between once, after the first reading's last page and
-// before the second reading's first.
+// ScrubTable scrubs the table in a file. It calls between once, after the first reading's last page
+// and before the second reading's first.
 func (s *Scrubber) ScrubTable(ctx context.Context, file string, known damage.Verdict, between func()) damage.Report {
 	return s.newRun(damage.Request{Known: known}).complete(ctx, func(r *run, ctx context.Context) {
 		inFile := damage.Finding{Place: damage.Place{File: file}}

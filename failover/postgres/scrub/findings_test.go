@@ -130,8 +130,9 @@ func TestScrub_FindsDeadMarksInOwnIndexes(t *testing.T) {
 	recheck(t, ctx, a, found, 1)
 }
 
-// markAllDead leaves an application's index as a checkpoint can write that of a job queue: its entries are
-// marked as dead, while the table's file has their live rows. It returns the index's file.
+// markAllDead leaves an application's index as a checkpoint can write that of a job queue: its
+// entries are marked as dead, while the table's file has their live rows. It returns the index's
+// file.
 func markAllDead(t *testing.T, ctx context.Context, primary *Node, index string) string {
 	file := fileOf(t, ctx, primary, shop.Database, table(index))
 	primary.Restart(ctx, func() { Check(t, "mark", deadmarks.Set(filepath.Join(primary.Config.DataDir, file))) })
@@ -139,8 +140,8 @@ func markAllDead(t *testing.T, ctx context.Context, primary *Node, index string)
 	return file
 }
 
-// storedBy050Dev is a damaged.json of 0.5.0-dev, which took dead marks for damage, without the optional
-// checksum. It takes the files of an index and of a table.
+// storedBy050Dev is a damaged.json of 0.5.0-dev, which took dead marks for damage, without the
+// optional checksum. It takes the files of an index and of a table.
 const storedBy050Dev = `{"pages":0,"at":"2027-01-01T00:00:00Z","scope":"files","what":"the commit log","findings":[
 	{"scope":"files","what":"the commit log","check":"file_scrub","file":"pg_xact","evidence":"commit 3"},
 	{"scope":"applications","what":"page 1 of file %[1]s marks a live row as dead","check":"file_scrub",

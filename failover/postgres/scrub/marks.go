@@ -12,8 +12,8 @@ import (
 // firstUserOID is PostgreSQL's FirstNormalObjectId. The catalogs have lower ones.
 const firstUserOID = 16384
 
-// RestsOnQuery reports whether a scrub's finding comes from a login or a statement, which marks in the
-// catalogs' indexes can make fail. The other findings come from reading files.
+// RestsOnQuery reports whether a scrub's finding comes from a login or a statement, which marks in
+// the catalogs' indexes can make fail. The other findings come from reading files.
 func RestsOnQuery(f damage.Finding) bool {
 	return f.Evidence == byServer || strings.HasPrefix(f.Evidence, byCatalog) || strings.HasPrefix(f.Evidence, byQuery)
 }
@@ -25,8 +25,8 @@ var ErrUnsettled = errors.New("some pages are too new to compare")
 // dead. The shared catalogs count as part of postgres. It leaves any other fault in their files to Scrub.
 // With ErrUnsettled, it returns the files that it has found.
 //
-// WAL doesn't order the marks, so a row that was deleted during the checkpoint can add a healthy index
-// to the list. That justifies a rebuild, but never a verdict.
+// WAL doesn't order the marks, so a row that was deleted during the checkpoint can add a healthy
+// index to the list. That justifies a rebuild, but never a verdict.
 func (s *Scrubber) MarkedCatalogIndexes(ctx context.Context, name string) (files []string, err error) {
 	report := s.newRun(damage.Request{}).complete(ctx, func(r *run, ctx context.Context) {
 		r.files.Cached, r.files.ListMarks = true, true

@@ -63,8 +63,8 @@ func (c *databaseCheck) queryTable(ctx context.Context, t table, q tableQuery) {
 		return
 	}
 
-	// A failure is recorded under this server's role. A pass on a primary withdraws the findings of both
-	// roles, but a pass on a standby only its own; see byPrimaryQuery.
+	// A failure is recorded under this server's role. A pass on a primary withdraws the findings of
+	// both roles, but a pass on a standby only its own; see byPrimaryQuery.
 	if c.server.Standby || err == nil {
 		c.note(c.db.part(t.main().Title, t.main().File, byQuery), err)
 	}

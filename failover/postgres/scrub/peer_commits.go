@@ -42,9 +42,9 @@ type peerCommits struct {
 	gaveUp bool
 }
 
-// firstCommitted returns the first of some transactions that has committed according to the peer. They
-// must be in part, a range on one page. It returns 0 if there is none, or if the peer can't be asked: a
-// solo primary's scrub must be able to pass, since repairs wait for it.
+// firstCommitted returns the first of some transactions that has committed according to the peer.
+// They must be in part, a range on one page. It returns 0 if there is none, or if the peer can't be
+// asked: a solo primary's scrub must be able to pass, since repairs wait for it.
 func (p *peerCommits) firstCommitted(ctx context.Context, part commitlog.Range, xids []uint32) uint32 {
 	if len(xids) == 0 || p.gaveUp {
 		return 0

@@ -27,7 +27,8 @@ const (
 	byRead = "read"
 	// byHistory, followed by a timeline: its history file is missing or malformed.
 	byHistory = "history "
-	// byStatuses means that the commit log lacks a page, or has a status that no ended transaction can have.
+	// byStatuses means that the commit log lacks a page, or has a status that no ended transaction can
+	// have.
 	byStatuses = "statuses"
 	// byCommit, followed by a transaction: it has committed, but the commit log doesn't say so.
 	byCommit = "commit "
@@ -66,7 +67,8 @@ func (r *results) note(check damage.Finding, err error) {
 	}
 }
 
-// unverified records why a check has no result. It keeps the first error, but prefers one that has a remedy.
+// unverified records why a check has no result. It keeps the first error, but prefers one that has
+// a remedy.
 func (r *results) unverified(scope damage.Scope, err error) {
 	kept := &r.othersErr
 	if scope >= damage.Files {

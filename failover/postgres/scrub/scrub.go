@@ -5,8 +5,8 @@
 //
 //  1. It requests a checkpoint (server.go).
 //  2. It reads the files that belong to no database (files.go), and the commit log (commits.go).
-//  3. For each database (database.go), it lists the tables (catalog.go), and checks their files with
-//     package tablefiles (table.go). A fault becomes a finding if no recent change explains it
+//  3. For each database (database.go), it lists the tables (catalog.go), and checks their files
+//     with package tablefiles (table.go). A fault becomes a finding if no recent change explains it
 //     (changes.go), and a second reading confirms it.
 //  4. In kineshim's own databases, it also reads the rows through SQL (own_tables.go).
 //
@@ -69,7 +69,8 @@ func (s *Scrubber) newRun(req damage.Request) *run {
 	return &run{Scrubber: s, covers: req.Covers, results: results{known: req.Known}, throttle: newThrottle(req)}
 }
 
-// complete runs a check, and returns its report. If the check is cut short, all that it covers is unverified.
+// complete runs a check, and returns its report. If the check is cut short, all that it covers is
+// unverified.
 func (r *run) complete(ctx context.Context, check func(*run, context.Context)) damage.Report {
 	if err := r.perform(ctx, check); err != nil {
 		err = fmt.Errorf("scrub: %w", err)
@@ -81,7 +82,8 @@ func (r *run) complete(ctx context.Context, check func(*run, context.Context)) d
 	return r.report()
 }
 
-// perform prepares the run, and calls check. It returns an error if that didn't finish, as when PostgreSQL exits.
+// perform prepares the run, and calls check. It returns an error if that didn't finish, as when
+// PostgreSQL exits.
 func (r *run) perform(ctx context.Context, check func(*run, context.Context)) (err error) {
 	r.child, err = r.process.Current()
 	if err != nil {

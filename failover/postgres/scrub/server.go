@@ -23,15 +23,18 @@ type server struct {
 	Redo         record.LSN
 	// OldestXID is the oldest transaction that may have been running at Redo.
 	OldestXID uint32
-	// MayOmitPrepared is true if OldestXID may not apply to prepared transactions, which outlive a shutdown.
+	// MayOmitPrepared is true if OldestXID may not apply to prepared transactions, which outlive a
+	// shutdown.
 	MayOmitPrepared bool
-	// FrozenXID is the oldest transaction that a row may depend on. The commit log may lack earlier ones.
+	// FrozenXID is the oldest transaction that a row may depend on. The commit log may lack earlier
+	// ones.
 	FrozenXID uint32
 
 	readAt time.Time
 }
 
-// serverQuery returns a server. It allows for a shutdown checkpoint, which records no active transaction.
+// serverQuery returns a server. It allows for a shutdown checkpoint, which records no active
+// transaction.
 const serverQuery = `SELECT json_build_object('major', current_setting('server_version_num')::int / 10000,
 	'checksums', current_setting('data_checksums') = 'on',
 	'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
@@ -103,7 +106,8 @@ func (r *run) refresh(ctx context.Context) error {
 	return err
 }
 
-// checkpoint brings the files up to date. A standby gets only as far as its primary's last checkpoint.
+// checkpoint brings the files up to date. A standby gets only as far as its primary's last
+// checkpoint.
 func (r *run) checkpoint(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
 	defer cancel()

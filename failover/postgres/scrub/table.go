@@ -88,8 +88,8 @@ func (c *databaseCheck) pass(t table, got reading) error {
 	return nil
 }
 
-// readTwice reads a table again, after another checkpoint, if it has faults. It returns the last reading,
-// with only the confirmed ones in Faults.
+// readTwice reads a table again, after another checkpoint, if it has faults. It returns the last
+// reading, with only the confirmed ones in Faults.
 func (c *databaseCheck) readTwice(ctx context.Context, t table) (reading, error) {
 	first, err := c.readWithRetry(ctx, t)
 	if err != nil || len(first.Faults) == 0 {

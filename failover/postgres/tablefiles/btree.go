@@ -110,8 +110,8 @@ func (b *btree) page(block uint32) btreePage {
 	return b.pages[block]
 }
 
-// compareLinks checks that the metapage and all linked pages exist, and that siblings link back. One WAL
-// record changes both directions of such a link, so settled siblings always agree.
+// compareLinks checks that the metapage and all linked pages exist, and that siblings link back.
+// One WAL record changes both directions of such a link, so settled siblings always agree.
 func (b *btree) compareLinks() {
 	if b.page(0).state == blank {
 		b.add(LostPage(b.File, 0))

@@ -5,9 +5,9 @@
 // isn't after that position is as it was at that position. Such pages are called settled here.
 // Together they are part of one snapshot, and must agree with each other.
 //
-// Hints are the exception: PostgreSQL can set one after the redo position without changing the page's
-// LSN (MarkBufferDirtyHint). So a settled index page can mark an entry as dead while a settled heap page
-// still has its live row, and that is no fault.
+// Hints are the exception: PostgreSQL can set one after the redo position without changing the
+// page's LSN (MarkBufferDirtyHint). So a settled index page can mark an entry as dead while a
+// settled heap page still has its live row, and that is no fault.
 package tablefiles
 
 import (
@@ -102,8 +102,8 @@ type check struct {
 	hinted, unhinted *commitlog.Cache
 }
 
-// Check reads a relation and its valid indexes. With compareFlags, it also compares the pages' all-visible
-// flags with the visibility map; PostgreSQL itself only warns of such a difference.
+// Check reads a relation and its valid indexes. With compareFlags, it also compares the pages'
+// all-visible flags with the visibility map; PostgreSQL itself only warns of such a difference.
 func (c *Checker) Check(table Relation, indexes []Relation, compareFlags bool) (Result, error) {
 	current := &check{Checker: c, hinted: commitlog.NewCache(c.DataDir), unhinted: commitlog.NewCache(c.DataDir)}
 	for _, rel := range append([]Relation{table}, indexes...) {

@@ -26,9 +26,10 @@ func (r *Result) addSuspect(f Fault) {
 // Confirm compares a reading that has faults with a later reading of the same table. It returns the
 // faults that are damage, and those on which the readings disagree.
 //
-// A comparison between pages must fail at the same page both times. Otherwise a race with PostgreSQL's
-// writes, which hits another page each time, would confirm itself. An I/O or checksum error needs no
-// such match, because a failing disk may return it anywhere. It is dropped if the second reading passes.
+// A comparison between pages must fail at the same page both times. Otherwise a race with
+// PostgreSQL's writes, which hits another page each time, would confirm itself. An I/O or checksum
+// error needs no such match, because a failing disk may return it anywhere. It is dropped if the
+// second reading passes.
 func Confirm(first, second Result) (confirmed, inconclusive []Fault) {
 	for _, f := range second.Faults {
 		if f.isReadError() || first.supports(second, f.File) {
@@ -56,8 +57,8 @@ func (r Result) supports(later Result, file string) bool {
 		return true
 	}
 
-	// Any common page counts. In a busy table, each reading skips other pages as too recent, so the same
-	// damage may show first at different ones.
+	// Any common page counts. In a busy table, each reading skips other pages as too recent, so the
+	// same damage may show first at different ones.
 	for page := range r.suspects {
 		if page.file == file && later.suspects[page] {
 			return true
@@ -66,7 +67,8 @@ func (r Result) supports(later Result, file string) bool {
 	return false
 }
 
-// isReadError reports whether a file or a page is faulty by itself, without a comparison with another.
+// isReadError reports whether a file or a page is faulty by itself, without a comparison with
+// another.
 func (f Fault) isReadError() bool { return f.Kind == Unreadable || f.Kind == Invalid }
 
 func hasFaultIn(faults []Fault, file string) bool {

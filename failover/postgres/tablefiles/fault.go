@@ -19,7 +19,8 @@ const (
 	Lost Kind = "lost"
 	// Stale means that a heap page lacks a row that an index has seen later.
 	Stale Kind = "stale"
-	// Reverted means that a row's hint bits undo a committed change, as after a read with a damaged commit log.
+	// Reverted means that a row's hint bits undo a committed change, as after a read with a damaged
+	// commit log.
 	Reverted Kind = "reverted"
 	// Inconsistent means that an index or the visibility map contradicts the table, or itself.
 	Inconsistent Kind = "inconsistent"
@@ -85,8 +86,8 @@ func (c *check) addLost(file string, block uint32, by referrer) {
 	c.add(f)
 }
 
-// StillLost reports whether a Lost fault also holds for the current Redo, which may have advanced since
-// the Check began.
+// StillLost reports whether a Lost fault also holds for the current Redo, which may have advanced
+// since the Check began.
 func (c *Checker) StillLost(f Fault) (bool, error) {
 	lost, err := c.readPage(f.File, mainFork, f.Block)
 	if err != nil {
@@ -96,7 +97,8 @@ func (c *Checker) StillLost(f Fault) (bool, error) {
 		return false, nil
 	}
 
-	// What an index pointed to at Redo stays true when its page is written again, as in any busy table.
+	// What an index pointed to at Redo stays true when its page is written again, as in any busy
+	// table.
 	by := f.referrer
 	indexedAtRedo := by.fork == mainFork && by.redo == c.Redo
 	if by.file == "" || indexedAtRedo {

@@ -86,8 +86,8 @@ func (c *check) verify(rel Relation, fork int, block uint32, p *pgpage.Page) (st
 		return recent, err
 	}
 
-	// The checksum of a recent page is ignored, as in a base backup: a write or a copy may have torn the
-	// page, and the WAL has its image.
+	// The checksum of a recent page is ignored, as in a base backup: a write or a copy may have torn
+	// the page, and the WAL has its image.
 	if p.LSN() > c.Redo && !beyondWAL {
 		return recent, nil
 	}

@@ -282,8 +282,8 @@ func (c *trial) failOver() {
 }
 
 // takesOver waits until the standby serves. It returns false only for the limit that
-// docs/reference/damage-checks.md states under "A standby's WAL": an armed standby may lack a WAL file,
-// and the cluster then waits for the primary.
+// docs/reference/damage-checks.md states under "A standby's WAL": an armed standby may lack a WAL
+// file, and the cluster then waits for the primary.
 func (c *trial) takesOver(standby string) (serves bool) {
 	lacksWAL := standby == c.victim && !c.repaired && c.kind == deleted && walSegment.MatchString(c.file)
 	c.untilStatus(standby, standby+" serves", func(s *proto.StatusResponse) bool {

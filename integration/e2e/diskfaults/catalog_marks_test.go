@@ -65,8 +65,8 @@ func takeOverWithMarks(t *testing.T, database, catalog string) {
 	wantRebuilt()
 }
 
-// markStandby marks all entries in a catalog's indexes as dead. The function that it returns checks that
-// they have been rebuilt since, without a verdict of damage.
+// markStandby marks all entries in a catalog's indexes as dead. The function that it returns checks
+// that they have been rebuilt since, without a verdict of damage.
 func (r *rig) markStandby(primary, standby, database, catalog string) (wantRebuilt func()) {
 	query := "SELECT pg_relation_filepath(indexrelid) FROM pg_index WHERE indrelid = '" + catalog + "'::regclass"
 	marked := r.sql(primary, database, query)

@@ -168,8 +168,9 @@ func (r *rig) repairSteps(node, dir string) []repairStep {
 	}
 }
 
-// watchRelationMap returns a function that counts the entries in a directory's relation map that have
-// changed since. The rebuild of an index of pg_class or pg_database commits by changing its entry.
+// watchRelationMap returns a function that counts the entries in a directory's relation map that
+// have changed since. The rebuild of an index of pg_class or pg_database commits by changing its
+// entry.
 func watchRelationMap(dir string) (changed func() int) {
 	const headerBytes, entryBytes, maxEntries = 8, 8, 62 // from relmapper.c
 	path := filepath.Join(dir, "pg_filenode.map")

@@ -7,14 +7,16 @@ import (
 	"testing"
 )
 
-// docs/reference/damage-checks.md states a limit: if only an application has read a lost page, nothing
-// finds the index entries that it has marked as dead. reindexShop is the remedy that it gives.
+// docs/reference/damage-checks.md states a limit: if only an application has read a lost page,
+// nothing finds the index entries that it has marked as dead. reindexShop is the remedy that it
+// gives.
 func (r *rig) reindexShop() {
 	_, err := execute(r.ctx, r.shopDSN(r.primary()), "REINDEX DATABASE "+shop)
 	r.must(err)
 }
 
-// reindexIfOnlyTheApplicationSawIt applies that remedy to a generated case that falls under the limit.
+// reindexIfOnlyTheApplicationSawIt applies that remedy to a generated case that falls under the
+// limit.
 func (c *trial) reindexIfOnlyTheApplicationSawIt() {
 	readWrongPage := c.read && c.mayPassChecksums()
 	if readWrongPage && c.passes == soon && c.found == "" {

@@ -37,8 +37,8 @@ const (
 	requestWithin = 5 * time.Second
 )
 
-// With smallBuffers, PostgreSQL soon writes each page that changes. With largeBuffers, the files stay as the
-// last checkpoint has left them, so a scrub compares even the busiest pages.
+// With smallBuffers, PostgreSQL soon writes each page that changes. With largeBuffers, the files
+// stay as the last checkpoint has left them, so a scrub compares even the busiest pages.
 const smallBuffers, largeBuffers = "2MB", "64MB"
 
 // nodeSettings have small caches, so that reads reach the files.

@@ -14,7 +14,8 @@ import (
 	"kineshim/testkit/wait"
 )
 
-// healthySeeds cover a missing locale, a missing library, a failover, and both sizes of shared_buffers.
+// healthySeeds cover a missing locale, a missing library, a failover, and both sizes of
+// shared_buffers.
 var healthySeeds = []uint64{4, 6}
 
 // No application, missing package, failover or restart may cause a verdict.

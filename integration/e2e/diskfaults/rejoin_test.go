@@ -26,8 +26,9 @@ func (r *rig) readLog(node string) []byte {
 	return log
 }
 
-// hideFunction returns a function that damages a stopped node, so that its PostgreSQL starts and accepts
-// logins, but lacks a function that each observation calls. Zeros in pg_xact can have that effect too.
+// hideFunction returns a function that damages a stopped node, so that its PostgreSQL starts and
+// accepts logins, but lacks a function that each observation calls. Zeros in pg_xact can have that
+// effect too.
 func (r *rig) hideFunction(primary string) (damage func(node string)) {
 	const database = "postgres"
 	r.sql(primary, database, "ALTER FUNCTION pg_control_checkpoint() COST 2") // moves it away from the others
@@ -70,7 +71,8 @@ func TestRejoin_ServerThatFailsOurQueriesIsCloned(t *testing.T) {
 	}
 }
 
-// The old primary has an application's commit that the standby lacks, but has never acknowledged it.
+// The old primary has an application's commit that the standby lacks, but has never acknowledged
+// it.
 func TestRejoin_OrdinaryFailoverEndsInARewind(t *testing.T) {
 	begin(t, true)
 	r, a, b := spentRig(t)

@@ -21,8 +21,8 @@ type workload struct {
 const (
 	// stepsPerSession is about a second of work.
 	stepsPerSession = 500
-	// repeatStep takes a count and a step. It runs in the server, because a checkpoint in a test takes only
-	// milliseconds, and several steps must fall within it.
+	// repeatStep takes a count and a step. It runs in the server, because a checkpoint in a test takes
+	// only milliseconds, and several steps must fall within it.
 	repeatStep = "DO $$BEGIN FOR i IN 1..%d LOOP %s; COMMIT; PERFORM pg_sleep(0.001); END LOOP; END$$"
 
 	createJobs = `SELECT setseed(0);

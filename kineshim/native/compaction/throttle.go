@@ -11,8 +11,8 @@ import (
 // Compaction and defragmentation write about as much WAL as the size of the rows, because of
 // full-page writes. While disk space is tight, they also pause longer, and wait for the standby.
 const (
-	// deleteBytes limits the values of one deletion. Clients' commits queue behind its WAL, and if they
-	// wait too long, the primary goes solo. This much takes 0.35 s at 100 Mbit/s.
+	// deleteBytes limits the values of one deletion. Clients' commits queue behind its WAL, and if
+	// they wait too long, the primary goes solo. This much takes 0.35 s at 100 Mbit/s.
 	deleteBytes = 4 << 20
 	// maxTightPause limits the pause after a transaction.
 	maxTightPause = time.Second
