@@ -138,10 +138,7 @@ func (n *Node) StoreRepair() {
 // RequestScrub starts a scrub as soon as one can run. It returns the count that Scrubs.Finished has
 // reached when that one is over.
 func (n *Node) RequestScrub() (number uint64) {
-	n.Update(func(s *state.State, now time.Time) {
-		s.Scrubs.ScrubBy(now)
-		number = s.Scrubs.Started + 1
-	})
+	n.Update(func(s *state.State, now time.Time) { number = s.Scrubs.Request(now) })
 	n.Scrub.Send()
 	return number
 }

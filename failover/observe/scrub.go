@@ -74,7 +74,9 @@ func scrub(ctx context.Context, n *datanode.Node, q damage.Request) {
 	defer cancel()
 
 	before, began := n.State(), n.Now()
-	r, hasDigests := readData(ctx, n, q, before.Postgres.Data.Damage)
+	reading := q
+	reading.Pace = before.ReadingPace(q.Pace)
+	r, hasDigests := readData(ctx, n, reading, before.Postgres.Data.Damage)
 
 	gaveWay := ctx.Err() != nil
 	if after := n.State(); !after.Current(before.Token()) {

@@ -37,6 +37,8 @@ type Scrubs struct {
 	// Symptoms is PostgreSQL's last count of failed reads.
 	Symptoms int64
 
+	// requested is the number of the first scrub that answers the latest request.
+	requested      uint64
 	retry          backoff
 	noUrgentBefore time.Time
 }
@@ -46,6 +48,13 @@ func (s *Scrubs) ScrubBy(at time.Time) {
 	if s.Due.IsZero() || at.Before(s.Due) {
 		s.Due = at
 	}
+}
+
+// Request makes a scrub due. It returns the count that Finished has reached when that one is over.
+func (s *Scrubs) Request(now time.Time) (number uint64) {
+	s.ScrubBy(now)
+	s.requested = s.Started + 1
+	return s.requested
 }
 
 // Suspect takes a symptom, and reports whether it is the first that asks for the next scrub.
@@ -106,6 +115,16 @@ func (s *State) BeginScrub(now time.Time) (q damage.Request, ok bool) {
 		q.Covers, q.Pace = damage.OwnDatabases, damage.Urgent
 	}
 	return q, true
+}
+
+// ReadingPace returns the pace at which a scrub that has just begun reads. UnpacedScrubs changes only
+// that: the scheduled pace still decides when the scrub gives way, and how soon the next may start.
+func (s *State) ReadingPace(scheduled damage.Pace) damage.Pace {
+	requestWaits := s.Scrubs.Finished < s.Scrubs.requested
+	if s.UnpacedScrubs && requestWaits {
+		return damage.Urgent
+	}
+	return scheduled
 }
 
 // ScrubMustStop reports whether a running scrub has to give way.

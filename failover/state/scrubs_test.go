@@ -32,6 +32,29 @@ func TestScrubs_AfterEachStartAndThenDaily(t *testing.T) {
 	}
 }
 
+func TestScrubs_AreUnpacedOnlyIfConfiguredAndRequested(t *testing.T) {
+	for unpaced, requestedPace := range map[bool]damage.Pace{false: damage.Gentle, true: damage.Urgent} {
+		f := streaming()
+		f.UnpacedScrubs = unpaced
+		begin := func(which string, want damage.Pace) damage.Request {
+			t.Helper()
+			q, due := f.BeginScrub(f.Now)
+			if got := f.ReadingPace(q.Pace); !due || got != want {
+				t.Errorf("UnpacedScrubs %t, %s scrub: due %t, pace %d; want pace %d", unpaced, which, due, got, want)
+			}
+			return q
+		}
+
+		f.Scrubs.Request(f.Now)
+		begin("requested", requestedPace)
+		f.Scrubs.GaveWay(f.Now)
+		f.EndScrub(begin("repeated", requestedPace), damage.Report{}, f.Now, f.Now)
+
+		f.Now = f.Now.Add(scrubEvery)
+		begin("daily", damage.Gentle)
+	}
+}
+
 func TestScrubs_SymptomsThatNoScrubConfirmsAreRateLimited(t *testing.T) {
 	f := streaming()
 	if !f.Suspect(f.Now) || !f.scrubs(0, nil) {

@@ -19,6 +19,9 @@ type Setup struct {
 	// Founder: this node creates the cluster's first database.
 	Founder bool
 	Timing  decide.Timing
+	// UnpacedScrubs makes requested scrubs read without pauses. It is only for tests: on saturated
+	// cores, such a scrub can delay replication enough to disarm failover.
+	UnpacedScrubs bool
 }
 
 // State is a data node's knowledge.

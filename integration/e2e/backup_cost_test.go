@@ -26,7 +26,7 @@ func startForCost(t *testing.T) (*backedUp, *benchmark.Server) {
 	if os.Getenv("KINESHIM_COST") != "1" {
 		t.Skip("a measurement: make backup-test and make damage-test run it with COST=1")
 	}
-	r, _ := ownCluster(t, func(*cluster.Options) {})
+	r, _ := ownCluster(t, func(o *cluster.Options) { o.UnpacedScrubs = false })
 	server, err := benchmark.Dial(strings.TrimPrefix(r.ClientURL(r.primary(t)), "http://"))
 	must(t, err)
 	t.Cleanup(server.Close)

@@ -187,7 +187,7 @@ func newRig(t *testing.T, change ...func(*cluster.Options)) *rig {
 	defer cancel()
 	buildOnce(ctx, t)
 	log := &testLog{t: t}
-	options := cluster.Options{Binaries: shared.binaries, Engine: engine(), JSONLogs: true,
+	options := cluster.Options{Binaries: shared.binaries, Engine: engine(), JSONLogs: true, UnpacedScrubs: true,
 		Log: slog.New(slog.NewTextHandler(log, nil))}
 	for _, f := range change {
 		f(&options)
@@ -213,6 +213,7 @@ func (r *rig) verify(t *testing.T) {
 	t.Helper()
 	r.waitArmed(t)
 	must(t, r.Verify(t.Context()))
+	r.waitArmed(t) // an unpaced scrub may have disarmed failover
 }
 
 // keepEvidence keeps the logs and the requests.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -91,6 +92,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 				Silence: n.id.Promise, ReplicationStall: n.cfg.Timing.ReplicationStall,
 				WitnessLostAfter: n.cfg.Timing.WitnessLostAfter, RestartWait: n.cfg.Timing.RestartWait,
 			},
+			UnpacedScrubs: os.Getenv("KINESHIM_TEST_UNPACED_SCRUBS") == "1",
 		},
 		ServerID: n.id.ServerID, ClusterID: n.id.ClusterID, Members: n.id.Members(), Version: version.Version,
 		Store: voterstore.Store{Node: n.raft}, Postgres: datanode.Server{Server: n.pg}, LostWrites: lost,

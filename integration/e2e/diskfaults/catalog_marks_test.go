@@ -17,7 +17,7 @@ import (
 func TestCatalogMarks_FromALogin(t *testing.T) {
 	begin(t, true)
 	r, a, b := remedyRig(t)
-	r.until("both copies are intact", r.verify) // so that no scrub finds the page first
+	r.verifyAndArm() // so that no scrub finds the page first
 	file := r.settledFile(a, "postgres", "pg_database")
 	r.sql(a, "postgres", "UPDATE pg_database SET datconnlimit = datconnlimit") // HOT chains, as after a GRANT
 	r.sql(a, "postgres", "SELECT count(*) FROM pg_database")                   // a later hint would rewrite the page

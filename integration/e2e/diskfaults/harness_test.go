@@ -66,6 +66,8 @@ type pool struct {
 	ownPackages bool
 	// sharedBuffers is PostgreSQL's setting. The default is smallBuffers.
 	sharedBuffers string
+	// pacedScrubs keeps the pauses of requested scrubs, for tests in which failover must stay armed.
+	pacedScrubs bool
 
 	mu   sync.Mutex
 	rigs []*rig
@@ -180,7 +182,7 @@ func (p *pool) newRig(t *testing.T, dir string) *rig {
 	b, err := binaries()
 	if err = errors.Join(err, os.WriteFile(password, []byte(shopPassword+"\n"), 0o600)); err == nil {
 		r.Cluster, err = cluster.New(t.Context(), dir,
-			cluster.Options{Binaries: b, JSONLogs: true, Extra: extra, Mounts: mounts})
+			cluster.Options{Binaries: b, JSONLogs: true, Extra: extra, Mounts: mounts, UnpacedScrubs: !p.pacedScrubs})
 	}
 	if err != nil {
 		t.Fatal(errors.Join(err, os.RemoveAll(dir)))

@@ -24,7 +24,7 @@ func TestHealthyDisks(t *testing.T) {
 	testenv.RootWith(t, testenv.SysAdmin)
 	pools := map[string]*pool{}
 	for _, size := range []string{smallBuffers, largeBuffers} {
-		pools[size] = &pool{ownPackages: true, sharedBuffers: size}
+		pools[size] = &pool{ownPackages: true, sharedBuffers: size, pacedScrubs: true}
 		t.Cleanup(pools[size].destroy)
 	}
 

@@ -65,6 +65,7 @@ func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
 	begin(t, true)
 	r, a, b := spentRig(t)
 	r.settle(a)
+	r.armed()
 	r.must(r.FreezePostgres(b))
 	r.must(r.Signal(b, "walreceiver", syscall.SIGCONT))
 	_, damageWAL := r.writeDoomed(a)
@@ -88,6 +89,7 @@ func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 	begin(t, true)
 	r, a, b := spentRig(t)
 	r.settle(a)
+	r.armed()
 	_, damageWAL := r.writeDoomed(a)
 	if n := r.doomedKeys(b); n != lostKeys {
 		t.Fatalf("the replica has %d of %d keys", n, lostKeys)

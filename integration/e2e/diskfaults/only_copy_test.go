@@ -107,8 +107,7 @@ func TestOnlyCopy_WrongKeysAreServedOnlyAfterAcceptLoss(t *testing.T) {
 		t.Fatalf("AcceptLoss: %v, %v", accepted, err)
 	}
 	r.armed()
-	r.until("both copies are intact", r.verify)
-	r.armed()
+	r.verifyAndArm()
 	var lists [2][]entry
 	for i, node := range []string{a, b} {
 		resp, err := r.clients[node].Get(r.ctx, dataPrefix, clientv3.WithPrefix())

@@ -81,7 +81,7 @@ func (r *rig) endsHealthy() {
 			return checks.Report(s).Where(notAboutTmpfs).Healthy()
 		})
 	}
-	r.until("both copies are intact", r.verify)
+	r.verifyAndArm()
 	r.must(r.askShop(r.ctx, r.primary()))
 }
 

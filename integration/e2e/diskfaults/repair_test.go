@@ -228,6 +228,14 @@ func (c *trial) replaceVictim() {
 	c.replaced, c.found = true, cmp.Or(c.found, "the voter's state is damaged")
 }
 
+// verifyAndArm waits until both copies pass a scrub, and then until failover is armed: an unpaced
+// scrub may have disarmed it.
+func (r *rig) verifyAndArm() {
+	r.t.Helper()
+	r.until("both copies are intact", r.verify)
+	r.armed()
+}
+
 // verify scrubs both copies. It returns "" if both are intact.
 func (r *rig) verify() string {
 	results, err := r.verifyVia(cmp.Or(r.Primary(r.ctx), cluster.A))

@@ -18,7 +18,7 @@ func TestTakeover_YieldsIfItCannotServe(t *testing.T) {
 	r := armedRig(t)
 	a := r.primary()
 	b := cluster.Other(a)
-	r.until("the scrubs that follow a start are over", r.verify)
+	r.verifyAndArm() // so that the scrubs that follow a start are over
 	damagePage := r.settledPage(a, leaseTable)
 	r.put(a, "last", "acknowledged")
 	r.evictBuffers(b)

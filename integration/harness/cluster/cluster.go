@@ -61,6 +61,9 @@ type Options struct {
 	Extra map[string]string
 	// Env is added to the environment of the nodes' processes, by node.
 	Env map[string][]string
+	// UnpacedScrubs makes requested scrubs read without pauses. On saturated cores, that can disarm
+	// failover for a moment. Releases before 0.5.0 ignore it.
+	UnpacedScrubs bool
 	// OnDisk makes NewTemp use /var/tmp, because /tmp may be in memory.
 	OnDisk bool
 	// Cgroups are the directories of the cgroups in which nodes run, by node.

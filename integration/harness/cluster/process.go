@@ -61,6 +61,10 @@ func (c *Cluster) Start(ctx context.Context, node string) error {
 		return fmt.Errorf("start %s: %w", node, err)
 	}
 	cmd.Dir, cmd.Env = c.dir, append(os.Environ(), c.opts.Env[node]...)
+	if c.opts.UnpacedScrubs {
+		cmd.Env = append(cmd.Env, "KINESHIM_TEST_UNPACED_SCRUBS=1")
+	}
+
 	p, err := program.StartLogged(cmd, c.LogPath(node), func() error { return c.enterService(node) })
 	if err != nil {
 		return fmt.Errorf("start %s: %w", node, err)
