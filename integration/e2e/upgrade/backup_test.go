@@ -25,9 +25,12 @@ import (
 func TestBackup_OfReleaseIsRestored(t *testing.T) {
 	t.Parallel()
 	for _, release := range testedReleases() {
-		if !release.before("0.3.0") { // the first with backups
-			t.Run(release.Name, func(t *testing.T) { restoreBackupOf(t, release) })
-		}
+		t.Run(release.Name, func(t *testing.T) {
+			if release.before("0.3.0") {
+				t.Skip("this release has no backups")
+			}
+			restoreBackupOf(t, release)
+		})
 	}
 }
 

@@ -14,25 +14,6 @@ import (
 	"kineshim/integration/harness/cluster"
 )
 
-// Release is a released version.
-type Release struct {
-	Commit, Name string
-	// Level is the newest level of the cluster record that it supports.
-	Level uint32
-	// InitialLevel is the level of a cluster that it creates.
-	InitialLevel uint32
-}
-
-// Releases are the released versions whose clusters must keep working under this one, oldest first.
-// `make upgrade-test` tests all of them, and CI the newest. Add each new release here.
-var Releases = []Release{
-	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "0.1.0", 1, 1},
-	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3, 1},
-	{"ddf406c07556ddeabb6a14e2b05f6169c67d3478", "0.3.0", 3, 3},
-	{"43b6fcfe4a9d8f87cb88d44e4e102a7a07290579", "0.4.0", 3, 3},
-	{"2144ec93a3cb8f9eefd84ccb13b3ad6d5e541086", "0.5.0-dev", 3, 3},
-}
-
 // version is what the release's programs report. A development version includes its commit, because
 // the version under test may have the same name.
 func (r Release) version() string {

@@ -15,14 +15,6 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-// orders are all orders in which three members can be upgraded.
-var orders = [][]string{
-	{cluster.A, cluster.B, cluster.Witness}, {cluster.A, cluster.Witness, cluster.B},
-	{cluster.B, cluster.A, cluster.Witness},
-	{cluster.B, cluster.Witness, cluster.A}, {cluster.Witness, cluster.A, cluster.B},
-	{cluster.Witness, cluster.B, cluster.A},
-}
-
 func eachRelease(t *testing.T, try func(t *testing.T, release Release)) {
 	t.Helper()
 	testenv.Long(t, "upgrade-test")
@@ -36,7 +28,7 @@ func eachRelease(t *testing.T, try func(t *testing.T, release Release)) {
 // acknowledged write is lost, and everything stored is still there.
 func TestUpgrade_EveryOrderWithFailovers(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release Release) {
-		for _, order := range orders {
+		for _, order := range release.Orders() {
 			t.Run(strings.Join(order, " "), func(t *testing.T) {
 				r := createdBy(t, release) // a new one: the record keeps its last 200 events only
 				s := r.store(t)
@@ -201,7 +193,7 @@ func TestSnapshot_RestoredByBothVersions(t *testing.T) {
 func TestDowngrade_AfterFinishedUpgradeIsExcluded(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release Release) {
 		if release.Level == record.NewestLevel {
-			t.Skip("the release supports the newest level, so it can always participate")
+			t.Skip("this release supports the newest level, so it can always participate")
 		}
 		r := createdBy(t, release)
 		s := r.store(t)

@@ -27,6 +27,10 @@ func (r *rig) finishUpgrade(t *testing.T) {
 // variable, it takes the same steps to its own version.
 func TestPostgresUpgrade_OfReleasedCluster(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release Release) {
+		if os.Getenv("KINESHIM_UPGRADE_TO") != "" && release.Name != Stable {
+			t.Skip("this release is tested with the installed PostgreSQL only")
+		}
+
 		r := createdBy(t, release)
 		s := r.store(t)
 		l := r.startLoad(t)

@@ -41,7 +41,6 @@ func TestBuild_ExplainsMissingRelease(t *testing.T) {
 	}
 }
 
-// Run alone, this also fills the build cache for the tests that need the releases.
 func TestReleaseIsBuilt(t *testing.T) {
 	for _, release := range testedReleases() {
 		out, err := output(t.Context(), release.binaries(t).Kineshim, "--version")

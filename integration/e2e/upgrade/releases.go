@@ -1,0 +1,36 @@
+package upgrade
+
+import "kineshim/integration/harness/cluster"
+
+// Release is a released version.
+type Release struct {
+	Commit, Name string
+	// Level is the newest level of the cluster record that it supports.
+	Level uint32
+	// InitialLevel is the level of a cluster that it creates.
+	InitialLevel uint32
+}
+
+// Releases are the released versions whose clusters must keep working under this one, oldest first.
+// `make upgrade-test` tests all of them. Add each new release here.
+var Releases = []Release{
+	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "0.1.0", 1, 1},
+	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3, 1},
+	{"ddf406c07556ddeabb6a14e2b05f6169c67d3478", "0.3.0", 3, 3},
+	{"43b6fcfe4a9d8f87cb88d44e4e102a7a07290579", "0.4.0", 3, 3},
+	{"2144ec93a3cb8f9eefd84ccb13b3ad6d5e541086", "0.5.0-dev", 3, 3},
+}
+
+// Stable names the release that users run. The tests that have many variants run all of them only
+// with this one.
+const Stable = "0.4.0"
+
+// Orders returns the orders in which the members are upgraded from the release, and rolled back:
+// all six for the stable release, and otherwise the manual's.
+func (r Release) Orders() [][]string {
+	const a, b, w = cluster.A, cluster.B, cluster.Witness
+	if r.Name != Stable {
+		return [][]string{{w, b, a}}
+	}
+	return [][]string{{a, b, w}, {a, w, b}, {b, a, w}, {b, w, a}, {w, a, b}, {w, b, a}}
+}
