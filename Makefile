@@ -16,6 +16,11 @@ export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 # A plain go test skips the slow tests. Each target selects its own.
 export KINESHIM_SLOW := 1
 
+# What we ship, and the tests of it, use a Go with the current security fixes, which Go downloads if
+# necessary. GOTOOLCHAIN=local overrides that. All other targets use the installed Go.
+SHIPPING := cross packages repository image vulncheck release-check packages-test image-test site-test site workloads-bench
+$(SHIPPING): export GOTOOLCHAIN ?= go1.27.3
+
 VERSION := $(or $(shell scripts/version.sh),$(error scripts/version.sh failed))
 # -buildvcs=false: the version is stamped here, and a checkout that belongs to another user must build too.
 GOBUILD := go build -buildvcs=false -ldflags "-s -w -X kineshim/internal/version.Version=$(VERSION)"
