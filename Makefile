@@ -41,9 +41,6 @@ quote = '$(subst ','\'',$(1))'
 PACKAGING = $(foreach name,VERSION ARCHS FORMATS MAINTAINER PREFIX DESTDIR BIN URL KEY PASSPHRASE_FILE,$(name)=$(call quote,$($(name)))) \
 	DIST="$$(realpath -m $(call quote,$(DIST)))" NFPM=$(TOOLS)/nfpm MANUAL=$(MANUAL)
 
-# The product, and the modules of tests that need more than it may link.
-MODULES := . integration/engine/oracle integration/engine/kubernetes integration/e2e/controlplane integration/engine/kinereleases integration/e2e/browser integration/site/csi deploy/oci
-
 .PHONY: help help-all
 help: LISTED := Makefile
 help-all: LISTED = $(MAKEFILE_LIST)
@@ -68,8 +65,8 @@ test: setup ## the quick tests, in about 5 minutes: units, the engine on Postgre
 	@scripts/in-memory.sh scripts/test.sh $(TESTFLAGS)
 
 .PHONY: test-all
-test-all: setup-all test ## what CI runs: make test, the other tests with servers, the race detector, and a sample of the cluster tests; as root, it installs what they need
-	@scripts/in-memory.sh scripts/test-rest.sh $(TESTFLAGS)
+test-all: setup-all ## what CI runs: make test without -short, the tests of the harnesses, and a sample of the cluster tests; as root, it installs what they need
+	@$(MAKE) --no-print-directory test FULL=1
 
 # Without a cache, staticcheck collects garbage for three quarters of its time if it may.
 .PHONY: lint
@@ -78,7 +75,7 @@ lint: setup-lint $(TOOLS)/staticcheck ## gofmt, wording, line length, shellcheck
 	@scripts/shellcheck.sh
 	@go mod tidy -diff || { echo "go mod tidy -diff failed; if it printed a diff, run go mod tidy" >&2; exit 1; }
 	@bad=$$(gofmt -l .); if [[ -n $$bad ]]; then echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; fi
-	@for module in $(MODULES); do echo "go vet $$module/..."; go -C $$module vet ./... || exit 1; done
+	@$(MAKE) --no-print-directory vet
 	@echo "staticcheck ./..."; GOGC=off GOMEMLIMIT=2GiB $(TOOLS)/staticcheck ./...
 
 # Under sudo, which usually has no Go on its PATH, it takes the programs from an earlier make build.

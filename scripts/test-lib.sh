@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# What test.sh and test-rest.sh share: the split between them, the programs under test, background
-# jobs, and the report. Source it from the repository's root.
+# The functions of test.sh: timed steps, the programs under test, background jobs, and the report.
+# Source it from the repository's root.
 
 root=$PWD
 began=$SECONDS
@@ -20,25 +20,27 @@ touch "$bin/results" "$bin/reasons"
 # Each package has its own test binary. Without debug information, linking takes half as long.
 export GOFLAGS="${GOFLAGS:-} '-ldflags=-s -w'"
 
-# The quick tier runs these packages in full, and all others with -short.
-in_full=(kineshim/kineshim/native kineshim/failover/postgres/replication)
-# It also runs this test of a whole cluster, and the simulation's fixed scenarios.
-main_job=TestMainJob_FailoverSwitchoverBackupRestore
-simulation=kineshim/integration/sim
-
 # except PACKAGE... prints the lines of its input that aren't among the arguments.
 except() { grep -vxF -f <(printf '%s\n' "$@"); }
 
-# step TEXT announces a step, with the time since the start.
-step() { printf '== %d:%02d %s\n' $(((SECONDS - began) / 60)) $(((SECONDS - began) % 60)) "$1"; }
+# step TEXT COMMAND... announces a step, runs it, and records its time for the report.
+step() {
+	local text=$1 start=$SECONDS code=0
+	shift
+	echo "== $(minutes $((start - began))) $text"
+	"$@" || code=$?
+	printf '%8s    %s\n' "$(minutes $((SECONDS - start)))" "$text" >>"$bin/steps"
+	return "$code"
+}
+
+minutes() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
 
 # compile COMMAND... runs a build. Compilers exit before garbage collection pays off.
 compile() { GOGC=off GOMEMLIMIT=1GiB "$@"; }
 
 # build_programs [PACKAGE...] builds the product, and those commands, once for all tests.
 build_programs() {
-	step "build"
-	compile make --no-print-directory build BIN="$bin" DEMO="$*" MANUAL= LICENSES=
+	step "build" compile make --no-print-directory build BIN="$bin" DEMO="$*" MANUAL= LICENSES=
 	export KINESHIM_BIN_DIR=$bin
 }
 
@@ -68,9 +70,11 @@ join() {
 	return "$code"
 }
 
-# report STATUS prints the slowest tests (SLOWEST=n of them), the failed ones with their last
-# messages, and the counts.
+# report STATUS prints each step's time, the slowest tests (SLOWEST=n of them), the failed ones with
+# their last messages, and the counts.
 report() {
+	echo "the steps, in minutes:"
+	cat "$bin/steps"
 	echo "the slowest tests:"
 	sort -t $'\t' -k 2,2rn "$bin/results" |
 		awk -F '\t' -v most="${SLOWEST:-5}" 'NR <= most { printf "%8.1f s  %s %s\n", $2, $3, $4 }'

@@ -1,21 +1,22 @@
 #!/usr/bin/env bash
-# test-packages.sh SET prints packages that have tests. Each is in one of the first three sets:
+# test-packages.sh SET prints packages that have tests. Each is in one of the first four sets:
 #
 #   quick       the product, and the checks of its layers, its compatibility and its manual
 #   clusters    tests with clusters of real processes, which need the machine to themselves
-#   tools       the rest: harnesses, fixtures, the simulation, and comparisons of engines
-#   shortened   those of quick in which -short skips tests, or runs fewer random cases
+#   engines     the engine under faults of its database, and its handovers to kine
+#   tools       the rest: harnesses, fixtures and the simulation
 #   concurrent  those of quick that use goroutines or synchronization, for the race detector
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# members SET prints one of the first three sets.
+# members SET prints one of the first four sets.
 members() {
 	local package set
 	go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | while read -r package; do
 		case ${package#kineshim/} in
 		testkit/surface | integration/checks/*) set=quick ;;
 		integration/e2e | integration/e2e/* | integration/lab | integration/nemesis) set=clusters ;;
+		integration/engine/*) set=engines ;;
 		integration/* | testkit/*) set=tools ;;
 		*) set=quick ;;
 		esac
@@ -35,24 +36,11 @@ containing() {
 	done
 }
 
-# using_postgres prints the packages of its input whose tests link pgtest, as all fixtures for it do.
-using_postgres() {
-	xargs go list -test -f '{{.ImportPath}} {{join .Deps " "}} ' |
-		sed -n 's|^\([^ ]*\)\.test .*kineshim/testkit/pgtest .*|\1|p'
-}
-
 case ${1:-} in
-quick | clusters | tools) members "$1" ;;
-shortened)
-	quick=$(members quick)
-	{
-		using_postgres <<<"$quick"
-		containing 'testenv\.Slow|"pgregory.net/rapid"' <<<"$quick"
-	} | sort -u
-	;;
+quick | clusters | engines | tools) members "$1" ;;
 concurrent) members quick | containing '^\s*go [a-zA-Z(]|\.Go\(|AfterFunc|\bchan\b|"sync(/atomic)?"' ;;
 *)
-	echo "usage: test-packages.sh quick|clusters|tools|shortened|concurrent" >&2
+	echo "usage: test-packages.sh quick|clusters|engines|tools|concurrent" >&2
 	exit 2
 	;;
 esac

@@ -20,10 +20,19 @@ setup-long:
 setup-lint:
 	@scripts/setup.sh lint
 
+# These modules are separate because they need more than the product may link.
+OTHER_MODULES := integration/engine/oracle integration/engine/kubernetes integration/e2e/controlplane integration/engine/kinereleases integration/e2e/browser integration/site/csi deploy/oci
+changed = $(shell git diff --quiet $(call quote,$(VET_SINCE)) -- $(1) 2>/dev/null || echo $(1))
+
+.PHONY: vet
+vet: ## go vet on all modules; VET_SINCE=commit leaves out the separate modules that haven't changed since
+	@for module in . $(foreach module,$(OTHER_MODULES),$(if $(VET_SINCE),$(call changed,$(module)),$(module))); do \
+		echo "go vet $$module/..."; go -C $$module vet ./... || exit 1; done
+
 # Not part of make lint: its result changes without a commit, and it needs the network.
 .PHONY: vulncheck
-vulncheck: ## report known vulnerabilities in the code that the programs call (needs vuln.go.dev)
-	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(PRODUCTS)
+vulncheck: ## report known vulnerabilities in the code that the programs call (needs vuln.go.dev, or DB=file:///a/copy)
+	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(if $(DB),-db $(call quote,$(DB))) $(PRODUCTS)
 
 .PHONY: proto
 proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc: apt-get install protobuf-compiler)

@@ -25,7 +25,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("lab", flag.ContinueOnError)
 	numbers := flags.String("rows", "", "the rows to run, such as 19,53a; empty: all that can be run")
 	quick := flags.Bool("quick", false, "run the rows of the quick selection only")
-	check := flags.Bool("check", false, "only check whether this machine can run the lab")
 	clean := flags.Bool("clean", false, "only remove what killed labs left behind")
 	keep := flags.String("out", filepath.Join(os.TempDir(), "kineshim-lab"),
 		"directory for reports, and for the logs of rows that fail")
@@ -39,7 +38,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 		return err
 	}
-	if err := testnet.Supported(); err != nil || *check {
+	if err := testnet.Supported(); err != nil {
 		return err
 	}
 	rows, err := lab.Choose(*numbers, *quick)
