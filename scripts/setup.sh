@@ -5,9 +5,9 @@
 # and the network is not used if everything is present.
 #
 # setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
-# runs as root; only root can create them. setup.sh all adds the rest for `make test-all`, and
-# setup.sh long for `make long-test` and `make cluster-test`. setup.sh lint installs only what
-# `make lint` needs.
+# runs as root; only root can create them. setup.sh all adds the rest for `make test-all`,
+# setup.sh long for `make long-test` and `make cluster-test`, and setup.sh release for
+# `make release-check`. setup.sh lint installs only what `make lint` needs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -129,6 +129,22 @@ install_long() {
 	install_for "the status page, the fencing recipes and reflinks" "${missing[@]}"
 }
 
+# install_release installs what `make release-check` needs in addition. It stops at once for what it
+# can't install, and not hours later.
+install_release() {
+	local program missing=()
+	command -v micromamba >/dev/null || die "the release check needs micromamba (https://mamba.readthedocs.io)"
+	# Its package starts a server that listens on all addresses, so that is left to the user.
+	[[ -x /usr/sbin/sshd ]] || die "the release check needs sshd: apt-get install openssh-server"
+
+	for program in debootstrap lintian gpg rpm skopeo umoci runc; do
+		command -v "$program" >/dev/null || missing+=("$program")
+	done
+	command -v apt-ftparchive >/dev/null || missing+=(apt-utils)
+	command -v createrepo_c >/dev/null || missing+=(createrepo-c)
+	install_for "the tests of the packages and the image" "${missing[@]}"
+}
+
 check_go() {
 	local want have
 	want=$(sed -nE 's/^go ([0-9.]+).*/\1/p' go.mod)
@@ -158,4 +174,8 @@ case ${1:-} in
 lab) install_lab ;;
 all) install_lab && install_rest ;;
 long) install_lab && install_rest && install_long ;;
+release)
+	((EUID == 0)) || die "run the release check as root"
+	install_release && install_lab && install_rest && install_long
+	;;
 esac

@@ -5,7 +5,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # These are older than the check. Remove a script from the list once it passes, and add none.
 exempt=(
-	.ci/run
 	deploy/ansible/roles/kineshim/files/inspect.sh
 	deploy/fence/fence_plug
 	deploy/oci/test.sh
@@ -24,7 +23,6 @@ exempt=(
 	integration/engine/kubernetes/run.sh
 	integration/site/get-k3s.sh
 	integration/site/host.sh
-	scripts/backup-test.sh
 	scripts/build-commit.sh
 	scripts/clean.sh
 	scripts/fuzz.sh
@@ -37,8 +35,6 @@ exempt=(
 	scripts/site-files.sh
 	scripts/site-test.sh
 	scripts/test-lib.sh
-	scripts/test-rest.sh
-	scripts/test.sh
 	scripts/version.sh
 	scripts/wording.sh
 )

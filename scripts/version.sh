@@ -15,7 +15,7 @@ stamp='$Format:%H %ct$' # git archive fills this in: see .gitattributes
 dirty=
 if [[ $stamp == '$'* ]]; then
 	if [[ -e .git ]] && stamp=$(git log -1 --no-show-signature --format='%H %ct'); then
-		dirty=$(git status --porcelain --untracked-files=no)
+		dirty=$(git status --porcelain --untracked-files=no -- ':!scripts/releasecheck/results.tsv')
 	else
 		stamp="unknown $(stat -c %Y VERSION)" # a plain copy of the files, or there is no git
 	fi

@@ -25,4 +25,5 @@ build first "$@"
 (umask 077; export TZ=Asia/Tokyo; build second "$@")
 diff -r "$work/first" "$work/second" || { echo "the image is not reproducible" >&2; exit 1; }
 
-KINESHIM_IMAGE_DIR=$work/first go test ./integration/e2e/image -count=1 -v
+read -ra flags <<<"${TESTFLAGS:-}"
+KINESHIM_IMAGE_DIR=$work/first go test ./integration/e2e/image -count=1 -v "${flags[@]}"

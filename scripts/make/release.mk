@@ -10,7 +10,7 @@ cross: $(LICENSES) ## build the programs for ARCHS="amd64 arm64 armv7 armv6" int
 	@for arch in $(ARCHS); do \
 		goarch=$$arch; goarm=; \
 		if [[ $$arch == armv* ]]; then goarch=arm; goarm=$${arch#armv}; fi; \
-		echo "build $(VERSION) for linux-$$arch"; \
+		echo "build $(VERSION) for linux-$$arch, with $$(go env GOVERSION)"; \
 		mkdir -p "$(DIST)/linux-$$arch"; \
 		GOOS=linux GOARCH=$$goarch GOARM=$$goarm $(GOBUILD) -o "$(DIST)/linux-$$arch/" $(PRODUCTS); \
 		GOOS=linux GOARCH=$$goarch GOARM=$$goarm $(LICENSES) "$(DIST)/linux-$$arch" $(PRODUCTS); \
@@ -28,8 +28,11 @@ image: $(TOOLS)/oci ## build the container image of raftwitness in dist/, withou
 	@$(TOOLS)/oci -dist "$(DIST)" -version "$(VERSION)" -created "$$(scripts/version.sh --time)" $(ARCHS)
 
 .PHONY: release-check
-release-check: ## as root, run every suite that hasn't passed on this commit, and print one table: ONLY="lab sim" runs those again, ONLY=none only prints; results and logs in OUT=dist/release-check
-	@scripts/releasecheck/run.sh scripts/releasecheck/suites.txt $(call quote,$(or $(OUT),$(DIST)/release-check)) $(ONLY)
+release-check: ## as root, run the long tests that have no result yet, or have failed: PART=core, breadth or soak; ONLY="areas, suites or tests", or ONLY=none for just the report; SINCE=commit repeats older results; MINUTES=n; logs in OUT=dist/release-check
+	@go build -buildvcs=false -o $(TOOLS)/releasecheck ./scripts/releasecheck
+	@KINESHIM_TEST_STRICT=1 KINESHIM_BIN_DIR="$(abspath $(BIN))/release-check" $(TOOLS)/releasecheck \
+		-part $(call quote,$(PART)) -only $(call quote,$(ONLY)) -since $(call quote,$(SINCE)) \
+		-minutes $(call quote,$(or $(MINUTES),0)) -out $(call quote,$(or $(OUT),$(DIST)/release-check))
 
 .PHONY: surface
 surface: ## for RELEASE=1.2.0, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away

@@ -7,7 +7,7 @@ LONG_TEST = KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 scripts/in-memo
 .PHONY: long-test
 long-test: setup-long build ## the tests without clusters, with the cases that CI leaves out, such as slow voters and the fencing recipes
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/engineserver
-	@$(LONG_TEST) -skip '$(ENDURANCE)|^TestEveryReleaseOfKine' $(TESTFLAGS) $$(scripts/test-packages.sh quick) $$(scripts/test-packages.sh tools)
+	@$(LONG_TEST) -skip '$(ENDURANCE)|^TestEveryReleaseOfKine' $(TESTFLAGS) $$(for set in quick engines tools; do scripts/test-packages.sh $$set; done)
 	@go -C integration/engine/oracle test -count=1 -timeout 1h $(TESTFLAGS) ./...
 
 .PHONY: cluster-test
@@ -74,7 +74,7 @@ kine-releases: setup ## hand the table over between kineshim and nine releases o
 	@KINESHIM_LONG=1 go test ./integration/engine/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
 
 .PHONY: upgrade-test
-upgrade-test: setup build ## clusters of released versions change to this one and back: every order, failovers between, under load (a part of it is in `make test-all`)
+upgrade-test: setup build ## clusters of released versions change to this one and back: under load, with failovers between, and in every order from the stable release
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/e2e/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
 
 .PHONY: damage-test
@@ -103,7 +103,8 @@ backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (
 ifneq ($(filter-out 0,$(COST)),)
 	@KINESHIM_COST=1 go test -p 1 ./backup ./volumes/capture ./integration/e2e -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
-	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/backup-test.sh $(TESTFLAGS)
+	@scripts/with-backup-servers.sh go test -count=1 -timeout 20m $(TESTFLAGS) ./integration/harness/backupservers ./volumes/restic ./volumes ./volumes/backups
+	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/with-backup-servers.sh go test -count=1 -timeout 3h -run '^TestBackup(_|Servers_)' $(TESTFLAGS) ./integration/e2e
 endif
 
 .PHONY: packages-test

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# backup-test.sh [go test's flags]: tests the stores, and then whole clusters, against SeaweedFS,
-# rclone and OpenSSH, on loopback.
+# with-backup-servers.sh COMMAND... runs tests that start SeaweedFS, rclone or OpenSSH, on loopback.
 #
 # SeaweedFS and rclone come from conda-forge and stay in /var/tmp/kineshim-backup-servers, for the
 # next run. BACKUP_SERVERS names a prefix that already has bin/weed and bin/rclone.
@@ -8,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 die() {
-	echo "backup-test: $*" >&2
+	echo "with-backup-servers: $*" >&2
 	exit 1
 }
 
@@ -17,7 +16,7 @@ if [[ ! -x $prefix/bin/weed || ! -x $prefix/bin/rclone ]]; then
 	[[ -z ${BACKUP_SERVERS:-} ]] || die "$prefix lacks bin/weed or bin/rclone"
 	command -v micromamba >/dev/null ||
 		die "SeaweedFS and rclone come from conda-forge: install micromamba (https://mamba.readthedocs.io)"
-	echo "backup-test: SeaweedFS and rclone from conda-forge, into $prefix" >&2
+	echo "with-backup-servers: SeaweedFS and rclone from conda-forge, into $prefix" >&2
 	cache=$(mktemp -d "$prefix.XXXXXX")
 	trap 'rm -rf "$cache"' EXIT
 	rm -rf "$prefix"
@@ -30,5 +29,4 @@ fi
 sshd=$(PATH=$PATH:/usr/sbin command -v sshd) || die "sshd is missing: apt-get install openssh-server"
 
 export KINESHIM_WEED=$prefix/bin/weed KINESHIM_RCLONE=$prefix/bin/rclone KINESHIM_SSHD=$sshd KINESHIM_LONG=1
-go test -count=1 -timeout 20m "$@" ./integration/harness/backupservers ./volumes/restic ./volumes ./volumes/backups
-go test -count=1 -timeout 3h -run '^TestBackup(_|Servers_)' "$@" ./integration/e2e
+"$@"
