@@ -117,8 +117,8 @@ func (s *State) BeginScrub(now time.Time) (q damage.Request, ok bool) {
 	return q, true
 }
 
-// ReadingPace returns the pace at which a scrub that has just begun reads. UnpacedScrubs changes only
-// that: the scheduled pace still decides when the scrub gives way, and how soon the next may start.
+// ReadingPace returns the pace at which a scrub that has just begun reads. UnpacedScrubs changes
+// only that: the scheduled pace still decides when the scrub gives way, and when the next starts.
 func (s *State) ReadingPace(scheduled damage.Pace) damage.Pace {
 	requestWaits := s.Scrubs.Finished < s.Scrubs.requested
 	if s.UnpacedScrubs && requestWaits {
