@@ -38,6 +38,7 @@ func (t *Trial) Break(kind string, targets ...string) error {
 			t.Lives.End(target)
 		}
 		t.broken = append(t.broken, fault{kind, target})
+		t.injected = append(t.injected, fault{kind, target})
 		go func() { struck <- k.strike(t, target) }()
 	}
 	var errs []error
@@ -92,6 +93,12 @@ func (t *Trial) lasts(target string, such func(faultKind) bool) bool {
 // Down reports whether a fault keeps a node's processes down.
 func (t *Trial) Down(node string) bool {
 	return t.lasts(node, func(k faultKind) bool { return k.down })
+}
+
+// HadDiskFault reports whether a fault has hit the host's disk in this trial. A power cut counts,
+// because the disk fails just before the processes die.
+func (t *Trial) HadDiskFault(host string) bool {
+	return slices.ContainsFunc(t.injected, func(f fault) bool { return f.target == host && kinds[f.kind].disk })
 }
 
 // Start starts a node that has exited.

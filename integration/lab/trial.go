@@ -35,6 +35,7 @@ type Trial struct {
 	stalls     stalls.Detector
 	failures   []string
 	broken     []fault        // what hasn't been healed, in the order in which it broke
+	injected   []fault        // all faults, healed or not
 	asked      sync.WaitGroup // operators' requests in progress
 	// lossy: an operator forced a promotion that may lose writes, so the record can't be checked.
 	lossy bool

@@ -19,8 +19,9 @@ const logAtMost = 16 << 20
 // JSON, for a violated guarantee.
 var alarms = []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", `"level":"ERROR"`}
 
-// excused are errors that a fault explains: a member with a broken disk.
-var excused = []string{
+// diskErrors are excused only on a member whose own disk had a fault in the same burst. Log entries
+// have no codes, so these are phrases.
+var diskErrors = []string{
 	"the disk is not writable", "the disk is still not writable", "its disk is not writable",
 	"input/output error", "Input/output error", // Go's spelling, and PostgreSQL's
 }
@@ -31,7 +32,7 @@ type logs map[string]int
 // alarms returns new lines in the nodes' logs that must not be there.
 func (l logs) alarms(t *lab.Trial) (found []string) {
 	for _, node := range cluster.Nodes {
-		lines, err := l.look(t.LogPath(node))
+		lines, err := l.look(t.LogPath(node), t.HadDiskFault(node))
 		t.Must(err)
 		found = append(found, lines...)
 	}
@@ -40,14 +41,15 @@ func (l logs) alarms(t *lab.Trial) (found []string) {
 
 // look reads new lines, and returns those with alarms. It empties large logs: the processes append,
 // so they continue at the beginning.
-func (l logs) look(path string) (found []string, err error) {
+func (l logs) look(path string, hadDiskFault bool) (found []string, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	for line := range bytes.Lines(b[l[path]:]) {
 		has := func(text string) bool { return strings.Contains(string(line), text) }
-		if slices.ContainsFunc(alarms, has) && !slices.ContainsFunc(excused, has) {
+		excused := hadDiskFault && slices.ContainsFunc(diskErrors, has)
+		if slices.ContainsFunc(alarms, has) && !excused {
 			found = append(found, fmt.Sprintf("%s says: %s", filepath.Base(path), bytes.TrimSpace(line)))
 		}
 	}

@@ -107,10 +107,10 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l := logs{}
+	l, hadDiskFault := logs{}, true
 	expect := func(want int) {
 		t.Helper()
-		found, err := l.look(path)
+		found, err := l.look(path, hadDiskFault)
 		if err != nil || len(found) != want {
 			t.Errorf("found %v, %v, not %d", found, err, want)
 		}
@@ -123,6 +123,12 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 	expect(0)
 	write(damaged + `invalid page in block 8 (SQLSTATE XX001)"}` + "\n")
 	expect(1)
+
+	hadDiskFault = false
+	write(damaged + `could not read block 8: Input/output error (SQLSTATE 58030)"}` + "\n")
+	write(`{"level":"ERROR","msg":"the disk is not writable: this voter cannot vote"}` + "\n")
+	expect(2)
+
 	write(`{"level":"ERROR","msg":"command refused"}` + "\nWARNING: DATA RACE\n")
 	expect(2)
 	expect(0)
