@@ -86,17 +86,16 @@ func (m *manyApps) waitPrinted(t *testing.T, node string, parts ...string) {
 func (m *manyApps) waitApplied(t *testing.T) {
 	t.Helper()
 	m.waitArmed(t)
-	ctx, cancel := context.WithTimeout(t.Context(), checkWithin)
-	defer cancel()
-	must(t, m.WaitStatus(ctx, m.primary(t), "the settings are in effect", func(s *proto.StatusResponse) string {
-		for _, c := range s.GetConditions() {
-			code := health.Code(c.GetCode())
-			if (code == health.RestartNeeded || code == health.SettingsUnapplied) && c.GetStatus() != string(health.OK) {
-				return c.String()
-			}
+
+	m.reports(t, m.primary(t), func(s *proto.StatusResponse) (why string) {
+		for _, node := range cluster.Nodes {
+			why += cluster.Passing(health.SettingsUnapplied, m.Name(node))(s)
 		}
-		return ""
-	}))
+		for _, node := range cluster.DataNodes {
+			why += cluster.Passing(health.RestartNeeded, m.Name(node))(s)
+		}
+		return why
+	})
 }
 
 func (m *manyApps) restartInOrder(t *testing.T, nodes ...string) {

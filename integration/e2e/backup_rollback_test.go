@@ -84,7 +84,7 @@ func (r *rig) waitDiverged(ctx context.Context, t *testing.T, want health.Status
 	defer cancel()
 	for _, node := range []string{cluster.A, cluster.B} {
 		must(t, r.WaitStatus(ctx, node, fmt.Sprint("backup_diverged is ", want), func(s *proto.StatusResponse) string {
-			c = proto.ReportOf(s.GetConditions()).Get(health.BackupDiverged, "")
+			c = cluster.Condition(s, health.BackupDiverged, "")
 			if c.Status != want {
 				return fmt.Sprintf("%+v; %v", c, s.GetBackup())
 			}

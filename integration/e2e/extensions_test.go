@@ -112,8 +112,8 @@ func TestExtensions_MissingPackagesStopNothingElse(t *testing.T) {
 	run(b, "shop", `TABLE pg_stat_statements; ALTER TABLE sold REPLICA IDENTITY FULL`)
 	status, err := r.Status(ctx, b)
 	must(t, err)
-	for _, c := range status.GetConditions() {
-		if c.GetCode() == string(health.PackageMissing) && c.GetStatus() == string(health.Failing) {
+	for _, node := range cluster.DataNodes {
+		if c := cluster.Condition(status, health.PackageMissing, node); c.Fails() {
 			t.Errorf("after the remedy: %v", c)
 		}
 	}

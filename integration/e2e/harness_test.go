@@ -208,6 +208,14 @@ func (r *rig) destroy() {
 	}
 }
 
+// reports waits until a node's status passes a check.
+func (r *rig) reports(t *testing.T, via string, check cluster.Check) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), checkWithin)
+	defer cancel()
+	must(t, r.WaitStatus(ctx, via, "the status of "+via+" is as expected", check))
+}
+
 // verify requires that both copies pass a scrub.
 func (r *rig) verify(t *testing.T) {
 	t.Helper()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
 	"kineshim/proto"
 	"kineshim/testkit/livedir"
 	"kineshim/testkit/testenv"
@@ -32,23 +33,6 @@ func (r *rig) raftDir(t *testing.T, node string) string {
 	dir, err := r.RaftDir(node)
 	must(t, err)
 	return dir
-}
-
-// waitHealth waits until one node's status reports this about another's health.
-func (r *rig) waitHealth(t *testing.T, via, of, want string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), failoverWithin)
-	defer cancel()
-	must(t, r.WaitStatus(ctx, via, fmt.Sprintf("%s says %q of %s", via, want, of), func(s *proto.StatusResponse) string {
-		for _, n := range s.GetNodes() {
-			if n.GetName() == of && strings.Contains(n.GetHealth(), want) {
-				return ""
-			} else if n.GetName() == of {
-				return "health: " + n.GetHealth()
-			}
-		}
-		return "no such node"
-	}))
 }
 
 func (r *rig) replace(t *testing.T, node string, alive bool) {
@@ -99,7 +83,7 @@ func TestWitness_WipedIsReplaced(t *testing.T) {
 		must(t, r.KillNode(cluster.Witness))
 		must(t, cluster.Wipe(r.raftDir(t, cluster.Witness)))
 		r.start(t, cluster.Witness)
-		r.waitHealth(t, p, cluster.Witness, "shimctl witness replace")
+		r.reports(t, p, cluster.HealthSays(cluster.Witness, "shimctl witness replace"))
 		control, err := r.Control(p)
 		must(t, err)
 		if resp, err := control.Replace(t.Context(), &proto.ReplaceRequest{Node: p, Check: true}); err != nil ||
@@ -133,8 +117,8 @@ func TestDataNode_ReplacedWithoutRaftLogKeepsData(t *testing.T) {
 		must(t, r.KillNode(standby))
 		must(t, os.RemoveAll(r.raftDir(t, standby)))
 		r.start(t, standby)
-		r.waitHealth(t, standby, standby, "out of the cluster")
-		r.waitHealth(t, standby, standby, "shimctl node replace "+standby)
+		r.reports(t, standby, cluster.Failing(health.MemberExcluded, standby))
+		r.reports(t, standby, cluster.HealthSays(standby, "shimctl node replace "+standby))
 		r.waitMode(t, p, "solo", failoverWithin)
 		seen := r.logSize(t, standby)
 		must(t, inside(t.Context()))
@@ -181,7 +165,7 @@ func TestCopiedWitness_IsRefused(t *testing.T) {
 			}
 			return nil
 		})
-		r.waitHealth(t, p, cluster.Witness, "ok")
+		r.reports(t, p, cluster.HealthSays(cluster.Witness, "ok"))
 		must(t, livedir.Archive(copied, r.DataDir(cluster.Witness)))
 
 		r.setPaused(t, p, true) // something that all three agree on
@@ -190,7 +174,7 @@ func TestCopiedWitness_IsRefused(t *testing.T) {
 		must(t, r.KillNode(cluster.Witness))
 		must(t, livedir.Archive(r.DataDir(cluster.Witness), copied))
 		r.start(t, cluster.Witness)
-		r.waitHealth(t, p, cluster.Witness, "was restored")
+		r.reports(t, p, cluster.HealthSays(cluster.Witness, "was restored"))
 		l.waitWrite(t, p, failoverWithin)
 		r.replace(t, cluster.Witness, false)
 		r.waitArmed(t)

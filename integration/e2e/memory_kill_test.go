@@ -38,9 +38,9 @@ func TestMemoryKill_NamesTheDatabase(t *testing.T) {
 	reported := func(node string) (summaries string) {
 		status, err := r.Status(ctx, node)
 		must(t, err)
-		for _, c := range status.GetConditions() {
-			if c.GetCode() == string(health.OutOfMemory) && c.GetStatus() == string(health.Failing) {
-				summaries += c.GetSummary()
+		for _, server := range cluster.DataNodes {
+			if c := cluster.Condition(status, health.OutOfMemory, server); c.Fails() {
+				summaries += c.Summary
 			}
 		}
 		return summaries

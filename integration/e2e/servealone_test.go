@@ -129,7 +129,7 @@ func TestNodeGivenUp_ServesAloneAsLastResort(t *testing.T) {
 	r.serveAlone(t, last, false)
 	r.create(t, last, "/void/lost")
 	r.start(t, p)
-	r.waitHealth(t, p, p, "abandoned this voter")
+	r.reports(t, p, cluster.HealthSays(p, "abandoned this voter"))
 	r.eventually(t, "the void node sees that the other one is there", func(context.Context) error {
 		if why := r.refusedAlone(t, p); !strings.Contains(why, "shimctl node replace "+p) {
 			return errors.New(why)
@@ -174,7 +174,7 @@ func TestMembersGivenUp_ServeNothingOnReturn(t *testing.T) {
 	r.create(t, last, "/fenced/after")
 	gates := r.WatchGates()
 	r.start(t, cluster.Witness, p)
-	r.waitHealth(t, p, p, "abandoned this voter")
+	r.reports(t, p, cluster.HealthSays(p, "abandoned this voter"))
 	time.Sleep(3 * time.Second) // as long as it takes to elect, promote and serve several times
 	if s, err := r.StatusOf(t.Context(), p); err != nil || cluster.Self(s).GetVoid() == "" ||
 		cluster.Self(s).GetRole() == "primary" {

@@ -57,10 +57,15 @@ func (t *Trial) untilTrue(what string, within time.Duration, so func() bool) {
 }
 
 // untilStatus waits until check finds nothing wrong with a node's status.
-func (t *Trial) untilStatus(via, what string, within time.Duration, check func(*proto.StatusResponse) string) {
+func (t *Trial) untilStatus(via, what string, within time.Duration, check cluster.Check) {
 	ctx, cancel := context.WithTimeout(t.ctx, within)
 	defer cancel()
 	t.Must(t.WaitStatus(ctx, via, what, check))
+}
+
+// reports waits until a node's status passes a check.
+func (t *Trial) reports(via string, check cluster.Check) {
+	t.untilStatus(via, "the status of "+via+" is as expected", serveWithin, check)
 }
 
 // status is what the node reports.
@@ -252,21 +257,8 @@ func (t *Trial) changesNothing(link string) {
 
 // says waits until one node's status contains all the words about another's health.
 func (t *Trial) says(via, of string, words ...string) {
-	t.untilStatus(via, fmt.Sprintf("%s says of %s: %v", via, of, words),
-		serveWithin, func(s *proto.StatusResponse) string {
-			return missing(s, of, words...)
-		})
+	t.reports(via, cluster.HealthSays(of, words...))
 	t.Logf("%s says of %s: %v", via, of, words)
-}
-
-// missing returns the node's health in the status, if it lacks one of the words.
-func missing(s *proto.StatusResponse, of string, words ...string) string {
-	for _, n := range s.GetNodes() {
-		if n.GetName() == of {
-			return lacks(n.GetHealth(), words)
-		}
-	}
-	return "no such node"
 }
 
 // lacks describes the first of the words that the text doesn't contain, or returns "".
@@ -294,6 +286,7 @@ func (t *Trial) isDown(node string, words ...string) {
 }
 
 // unarmedFor waits until the node's status contains the words as a reason why failover isn't armed.
+// It is for causes that no code distinguishes.
 func (t *Trial) unarmedFor(node, words string) {
 	t.untilStatus(node, "the status of "+node+" says: "+words, armWithin, func(s *proto.StatusResponse) string {
 		return lacks(strings.Join(s.GetNotArmed(), "; "), []string{words})

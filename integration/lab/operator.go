@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
 	"kineshim/proto"
 )
 
@@ -123,7 +124,8 @@ func (t *Trial) serveAlone(node string, force bool, shown ...string) {
 func (t *Trial) fenced(alone string) {
 	old := cluster.Other(alone)
 	t.PowerOn(t.W, old)
-	t.says(old, old, "abandoned this voter")
+	t.reports(old, cluster.Failing(health.MemberExcluded, old))
+	t.says(old, old, "abandoned this voter") // no code names the cause
 	t.OnlyServes(alone, severalLeases)
 	t.logs(t.W, "this voter is void")
 	if st := t.state(old); st.GetVoid() == "" || st.GetGateOpen() || st.GetRole() == "primary" {

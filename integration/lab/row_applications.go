@@ -99,12 +99,10 @@ func (t *Trial) leaveForApplications(node string, bytes int64) {
 
 func (t *Trial) reportsReadOnly(node string, words ...string) {
 	t.untilStatus(node, "the status explains it", serveWithin, func(s *proto.StatusResponse) string {
-		for _, c := range s.GetConditions() {
-			if c.GetCode() == string(health.DatabasesReadOnly) && c.GetSubject() == node {
-				return lacks(fmt.Sprint(c.GetDetails()), words)
-			}
+		if why := cluster.Failing(health.DatabasesReadOnly, node)(s); why != "" {
+			return why
 		}
-		return "no condition"
+		return lacks(fmt.Sprint(cluster.Condition(s, health.DatabasesReadOnly, node).Details), words)
 	})
 }
 

@@ -7,8 +7,10 @@ import (
 	"syscall"
 	"time"
 
+	takeover "kineshim/failover/report"
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
+	"kineshim/internal/health"
 )
 
 const (
@@ -23,13 +25,13 @@ const (
 var armedRows = []Row{
 	{"87", "B can't reach W; then A's PostgreSQL dies",
 		"not armed, with the cause; B still takes over, with A's vote", "B", func(t *Trial) {
-			t.disarmedSince(t.Fault("cut", t.B+"-"+t.W), "can't reach the witness")
+			t.disarmedSince(t.Fault("cut", t.B+"-"+t.W), cluster.TakeoverLacks(t.B, takeover.NeedWitnessLink))
 			t.Fault("kill-postmaster", t.A)
 			t.Serves(t.B)
 		}},
 	{"88", "W's disk turns read-only in an idle cluster; then B is lost",
 		"not armed, with the cause; A goes solo in time", "A", func(t *Trial) {
-			t.disarmedSince(t.Fault("disk-read-only", t.W), "")
+			t.disarmedSince(t.Fault("disk-read-only", t.W), cluster.Failing(health.FailoverNotArmed, ""))
 			t.unarmedFor(t.A, "not writable")
 			t.solo(t.A)
 			t.servesWithout(t.B, t.A)
@@ -50,11 +52,11 @@ var armedRows = []Row{
 	}},
 }
 
-// disarmedSince checks that both data nodes say "not armed" soon after a fault, with the words.
-func (t *Trial) disarmedSince(began time.Time, words string) {
+// disarmedSince checks that both data nodes report "not armed" soon after a fault, and its cause.
+func (t *Trial) disarmedSince(began time.Time, cause cluster.Check) {
 	for _, node := range []string{t.A, t.B} {
 		t.untilTrue(node+" says that failover isn't armed", armWithin, func() bool { return !t.status(node).GetArmed() })
-		t.unarmedFor(node, words)
+		t.untilStatus(node, node+" reports the cause", armWithin, cause)
 	}
 	if took := time.Since(began); took > noticedWithin+t.stalls.Since(began) {
 		t.Failf("the status showed the fault after %s", took)
@@ -93,7 +95,7 @@ func clientLinksFail(t *Trial) {
 			return err
 		})
 	}
-	t.disarmedSince(cable(t.B, "down"), "could not take the virtual address")
+	t.disarmedSince(cable(t.B, "down"), cluster.TakeoverLacks(t.B, takeover.NeedVIP))
 	cable(t.B, "up")
 	t.Armed()
 	began := cable(t.A, "down")
@@ -120,7 +122,7 @@ func writerStalls(t *Trial) {
 	t.Logf("DO a session on B locks the table indefinitely")
 	const lock = "BEGIN; LOCK kine IN SHARE MODE; SELECT pg_sleep(600)"
 	t.asked.Go(func() { _, _ = t.SQL(t.B, lock) }) // fails with the restart
-	t.unarmedFor(t.B, "writes are stalled")
+	t.untilStatus(t.B, "B reports stalled writes", armWithin, cluster.Failing(health.WritesStalled, ""))
 	t.Run(aWhile)
 	t.Serves(t.B)
 }

@@ -78,9 +78,8 @@ var dataRows = []Row{
 		t.Armed()
 
 		t.PowerOff(t.W)
-		t.untilStatus(t.A, "A warns of W's certificate", certificateLife+serveWithin, func(s *proto.StatusResponse) string {
-			return missing(s, t.W, "its certificate expired on")
-		})
+		t.untilStatus(t.A, "A warns of W's certificate", certificateLife+serveWithin,
+			cluster.HealthSays(t.W, "its certificate expired on"))
 		t.PowerOn(t.W)
 		t.Logf("W is rejected: its certificate has expired")
 		t.OnlyServes(t.A, aWhile)

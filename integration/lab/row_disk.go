@@ -13,13 +13,15 @@ import (
 
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
+	"kineshim/proto"
 )
 
 var diskRows = []Row{
 	{"30", "disk nearly full on A", "warn, then switch over before PostgreSQL panics", "B", func(t *Trial) {
 		began := t.Fault("disk-nearly-full", t.A)
 		t.Serves(t.B)
-		t.says(t.B, t.A, "nearly full")
+		t.reports(t.B, diskNearlyFull(t.A))
 		t.PauseAtMost(began, stallAtMost)
 		t.noErrorsSince(began)
 		t.OnlyServes(t.B, severalLeases)
@@ -40,7 +42,7 @@ var diskRows = []Row{
 	{"31", "disk full on B", "solo, alarm", soloA, func(t *Trial) {
 		began := t.Fault("disk-full", t.B)
 		t.Mode(t.A, "solo")
-		t.says(t.A, t.B, "disk is full")
+		t.reports(t.A, diskIsFull(t.B))
 		t.OnlyServes(t.A, 2*severalLeases)
 		t.Mode(t.A, "solo")
 		t.PauseAtMost(began, stallAtMost)
@@ -163,7 +165,7 @@ func inodesRunOut(t *Trial) {
 		t.Do("no inodes are left at "+host, func() error { return t.Net.Disk(host).FillInodes(0) })
 	}
 	t.refusesWrites(began)
-	t.says(t.B, t.B, "disk is full")
+	t.reports(t.B, diskIsFull(t.B))
 	if _, err := t.SQL(t.B, "CHECKPOINT"); err != nil { // it creates files, and PostgreSQL exits if it can't
 		t.Failf("checkpoint: %v", err)
 	}
@@ -177,4 +179,18 @@ func inodesRunOut(t *Trial) {
 	}
 	t.AnyServes()
 	t.Armed()
+}
+
+func diskNearlyFull(node string) cluster.Check { return lacksSpace(node, false) }
+func diskIsFull(node string) cluster.Check     { return lacksSpace(node, true) }
+
+// lacksSpace requires that disk_trouble fails for a data node because of its free space alone.
+func lacksSpace(node string, full bool) cluster.Check {
+	return func(s *proto.StatusResponse) string {
+		state := s.Member(node).GetState()
+		if state.GetDiskFailing() || state.GetDiskFull() != full {
+			return fmt.Sprintf("the disk of %s: %q; want full: %t", node, state.GetDiskTrouble(), full)
+		}
+		return cluster.Failing(health.DiskTrouble, node)(s)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
 	"kineshim/proto"
 )
 
@@ -39,7 +40,10 @@ var restartRows = []Row{
 			t.Heal("kill-node", t.A, t.B)
 			t.Serves(t.B)
 			t.armedWith(t.B)
-			t.logs(t.A, "damaged data was replaced")
+			t.reports(t.A, cluster.Failing(health.DataRepaired, t.A))
+			if t.state(t.A).GetIntegrity().GetRepairedUnixMilli() == 0 {
+				t.Failf("A has withdrawn its finding, and was not cloned")
+			}
 		}},
 	{"86", "the same, but B returns only after A has found the damage and died",
 		"A starts no epoch; B takes over without an operator", "B", func(t *Trial) {

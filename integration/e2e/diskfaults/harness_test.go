@@ -293,6 +293,14 @@ func (r *rig) untilStatus(node, what string, holds func(*proto.StatusResponse) b
 	return s
 }
 
+// reports waits until a node's status passes a check.
+func (r *rig) reports(node string, check cluster.Check) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.ctx, stepWithin)
+	defer cancel()
+	r.must(r.WaitStatus(ctx, node, "the status of "+node+" is as expected", check))
+}
+
 func (r *rig) status(node string) *proto.StatusResponse {
 	r.t.Helper()
 	s, err := r.StatusOf(r.ctx, node)

@@ -5,7 +5,6 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
-	"kineshim/node/checks"
 	"kineshim/proto"
 	"kineshim/testkit/wait"
 )
@@ -56,7 +55,5 @@ func (c *trial) recoversAlone() {
 	if !c.withdrawn {
 		c.t.Fatalf("the finding is gone without a record: %s", c.found)
 	}
-	c.untilStatus(c.victim, "the status asks to check the disk", func(s *proto.StatusResponse) bool {
-		return checks.Report(s).Get(health.DataRepaired, c.victim).Fails()
-	})
+	c.reports(c.victim, cluster.Failing(health.DataRepaired, c.victim))
 }

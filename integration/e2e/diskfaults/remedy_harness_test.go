@@ -1,6 +1,7 @@
 package diskfaults
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -56,7 +57,7 @@ func (r *rig) runVerify(node string) string {
 	return out
 }
 
-// findsDamage requires that shimctl verify reports each of the nodes as damaged.
+// findsDamage requires that a requested scrub reports each of the nodes as damaged.
 func (r *rig) findsDamage(nodes ...string) {
 	r.t.Helper()
 	for _, node := range nodes {
@@ -64,11 +65,17 @@ func (r *rig) findsDamage(nodes ...string) {
 			if isDamaged(r.status(node)) {
 				return ""
 			}
-			if out := r.runVerify(node); !strings.Contains(out, r.Name(node)+": DAMAGED") {
-				return out
+
+			results, err := r.verifyVia(node)
+			if v := results[r.Name(node)]; v.GetResult() != proto.VerifyDamaged {
+				return fmt.Sprintf("verify: %v, error %v", v, err)
 			}
 			return ""
 		})
+	}
+
+	if r.NoDamageFound() == nil {
+		r.t.Error("NoDamageFound misses this verdict, so it would miss false ones in other tests")
 	}
 }
 

@@ -280,7 +280,7 @@ func statusText(s *proto.StatusResponse) []string {
 	return slices.Concat(checks.Report(s).Why(), s.GetWarnings(), checks.Report(s).Do())
 }
 
-// names waits until the node's status has all the words.
+// names waits until the node's status has all the words. It is for tests of the advice's wording.
 func (r *rig) names(node string, words ...string) {
 	r.t.Helper()
 	r.untilStatus(node, fmt.Sprintf("the status names %q", words), func(s *proto.StatusResponse) bool {

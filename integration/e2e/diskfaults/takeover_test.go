@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kineshim/failover/report"
 	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
@@ -53,8 +54,7 @@ func TestStandby_IsNotArmedIfItWouldRefuseWrites(t *testing.T) {
 	r, leaveFree := smallStandbyRig(t)
 	leaveFree(leaveBytes)
 	for _, node := range cluster.DataNodes {
-		r.untilStatus(node, "failover is not armed", func(s *proto.StatusResponse) bool { return !s.GetArmed() })
-		r.names(node, "would refuse writes")
+		r.reports(node, cluster.TakeoverLacks(cluster.B, report.NeedSpace))
 	}
 	leaveFree(500 << 20)
 	r.armed()

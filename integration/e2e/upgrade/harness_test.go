@@ -244,7 +244,8 @@ func (r *rig) runsOn(t *testing.T, release Release, want bool) {
 	}
 }
 
-// waitStatus waits until the node's status is as wanted.
+// waitStatus waits until the node's status is as wanted. Releases before 0.4.0 report no condition
+// codes, so these tests read the other fields.
 func (r *rig) waitStatus(t *testing.T, via, what string, wanted func(*proto.StatusResponse) bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), askWithin)

@@ -119,7 +119,7 @@ func (c *Cluster) WaitPrimary(ctx context.Context) (string, error) {
 }
 
 // WaitStatus waits until check finds nothing wrong with the node's status.
-func (c *Cluster) WaitStatus(ctx context.Context, via, what string, check func(*proto.StatusResponse) string) error {
+func (c *Cluster) WaitStatus(ctx context.Context, via, what string, check Check) error {
 	return wait.Until(ctx, what, func() string {
 		s, err := c.Status(ctx, via)
 		if err != nil {

@@ -34,6 +34,9 @@ func (c *Cluster) Verify(ctx context.Context) error {
 
 // NoDamageFound returns an error if a node has ever logged that its data is damaged. In a test that
 // damages nothing, that is a false verdict.
+//
+// It matches the log's message, because a condition shows only the present, and releases before
+// 0.4.0 have none. The tests in diskfaults check that it recognizes real damage.
 func (c *Cluster) NoDamageFound() error {
 	for _, node := range DataNodes {
 		log, _ := os.ReadFile(c.LogPath(node)) // a node that never ran has found nothing
