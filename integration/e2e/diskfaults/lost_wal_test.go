@@ -2,6 +2,8 @@ package diskfaults
 
 import (
 	"context"
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
 	"kineshim/proto"
 )
 
@@ -74,6 +77,7 @@ func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
 	r.must(r.Start(r.ctx, a))
 	r.untilStatus(a, a+" waits or serves", func(s *proto.StatusResponse) bool {
 		self := cluster.Self(s)
+		// No code distinguishes this wait from the other steps of a start.
 		return self.GetGateOpen() || strings.Contains(self.GetGateReason(), "is waiting for "+b)
 	})
 
@@ -159,28 +163,58 @@ func TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby(t *testing.T) {
 	t.Run("with a power cut", func(t *testing.T) { sparesStandby(t, true) })
 }
 
+// writePageAhead changes a table's first page, and writes only that page to the disk, as an
+// eviction would. It returns the table's file.
+func (r *rig) writePageAhead(primary, table string) (file string) {
+	// A scrub recognizes the page only until the primary's new WAL has passed it.
+	const leadBytes = 2 << 20
+	r.sql(primary, kubernetes, fmt.Sprintf("SELECT pg_logical_emit_message(false, 'test', repeat('x', %d))", leadBytes),
+		"INSERT INTO "+table+" DEFAULT VALUES")
+
+	buffer := "get_raw_page('" + table + "', 0)"
+	page, err := hex.DecodeString(r.sql(primary, kubernetes, "SELECT encode("+buffer+", 'hex')")[0])
+	r.must(err)
+
+	const checksumOffset = 8
+	checksum := r.numbers(primary, kubernetes, "SELECT page_checksum("+buffer+", 0)")[0]
+	binary.NativeEndian.PutUint16(page[checksumOffset:], uint16(checksum))
+
+	file = r.sql(primary, kubernetes, "SELECT pg_relation_filepath('"+table+"')")[0]
+	r.must(overwrite(filepath.Join(r.pgdata(primary), file), 0, page))
+	return file
+}
+
+// The standby is only at risk if the primary serves without knowing of its damage. So the page
+// belongs to a table that only a scrub reads, and large buffers keep all other pages off the disk.
 func sparesStandby(t *testing.T, powerCut bool) {
-	r, a, b := remedyRig(t)
-	r.sql(a, kubernetes, "CREATE EXTENSION pg_prewarm")
+	clusters := &pool{sharedBuffers: largeBuffers}
+	r, a, b := clusters.newRig(t, clusterDir(t)).spend()
+	r.sql(a, kubernetes, "CREATE EXTENSION IF NOT EXISTS pageinspect", "CREATE TABLE IF NOT EXISTS unread AS SELECT 1")
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)
 	r.settle(a)
+
 	_, damageWAL := r.writeDoomed(a)
-	for range 3 { // the catalog is several times the size of shared_buffers
-		r.sql(a, kubernetes, "SELECT sum(pg_prewarm(oid)) FROM pg_class WHERE relnamespace = 'pg_catalog'::regnamespace "+
-			"AND relkind IN ('r', 'i')")
-	}
+	file := r.writePageAhead(a, "unread")
 	r.awaitReplay(a, b)
 	damageWAL()
 	r.must(r.KillPostgres(a))
-	// The primary may find the damage before it serves, and then the standby has nothing to save.
-	r.untilStatus(b, b+" has saved the lost writes, or "+a+" is damaged", func(s *proto.StatusResponse) bool {
-		return hasLostWrites(s) || s.Member(r.Name(a)).GetState().GetDataDamaged()
-	})
+
+	// The standby saves its lost writes just before it asks for permission to rewind.
+	r.reports(b, cluster.Failing(health.WritesLost, r.Name(b)))
 	if powerCut {
 		r.cutPower(a, b)
+		if r.NoDamageFound() != nil {
+			t.Fatal("the power cut came after the verdict, so it tests nothing")
+		}
 	}
 	r.must(r.StartAll(r.ctx))
+
+	found := cluster.Self(r.untilStatus(a, a+" finds the damage", isDamaged)).GetIntegrity().GetDamage()
+	r.logf("%s has found: %s", a, found)
+	if !strings.Contains(found, file) {
+		t.Errorf("the finding is not about %s", file)
+	}
 
 	r.forceAsAdvised(b)
 	r.armed()
