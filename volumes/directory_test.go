@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/fstest"
 )
@@ -20,17 +21,35 @@ func TestHost_OpensOnlyRealDirectoriesBelowStorage(t *testing.T) {
 	if err := errors.Join(err, loadErr); err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string]bool{
-		"storage/a": true, "storage/a/b/": true, "linked/a": true,
-		"storage": false, "storage/.": false, "storage2/a": false, "storage/../storage2/a": false, "storage/a/b/file": false,
-		"storage/out": false, "storage/out/a": false, "storage/in": false, "storage/in/b": false, "storage/missing": false,
+
+	for path, want := range map[string]error{
+		"storage/a":             nil,
+		"storage/a/b/":          nil,
+		"linked/a":              nil,
+		"storage":               ErrNotAllowed,
+		"storage/.":             ErrNotAllowed,
+		"storage2/a":            ErrNotAllowed,
+		"storage/../storage2/a": ErrNotAllowed,
+		"storage/a/b/file":      syscall.ENOTDIR,
+		"storage/out":           syscall.ENOTDIR,
+		"storage/out/a":         syscall.ENOTDIR,
+		"storage/in":            syscall.ENOTDIR,
+		"storage/in/b":          syscall.ENOTDIR,
+		"storage/missing":       syscall.ENOENT,
 	} {
+		// A dangling link would be refused even if Open followed links.
+		mustResolve := want != syscall.ENOENT
+		if _, err := os.Stat(root + "/" + path); mustResolve && err != nil {
+			t.Fatalf("Stat(%s) = %v, want a path that resolves", path, err)
+		}
+
 		dir, err := h.Open(root + "/" + path)
-		if (err == nil) != want {
-			t.Errorf("%s: got error %v, want success: %t", path, err, want)
+		if !errors.Is(err, want) {
+			t.Errorf("Open(%s) = %v, want %v", path, err, want)
 		}
 		dir.Close()
 	}
+
 	for _, line := range []string{"/", "mnt", "/mnt/.."} {
 		if err := os.WriteFile(root+AllowedFile, []byte(line), 0o600); err != nil {
 			t.Fatal(err)

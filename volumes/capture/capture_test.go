@@ -209,9 +209,21 @@ func TestRun_KeepsDiskReserve(t *testing.T) {
 
 func TestRun_RefusesDeletedVolume(t *testing.T) {
 	r := newRig(t, 0)
+	r.backUp("") // while the directory exists, its backup succeeds
+
 	check(os.Remove(r.dir))
-	if _, err := Run(t.Context(), r.Source, func(context.Context, string, Result) error { return nil }); err == nil {
-		t.Error("a deleted directory was backed up")
+	var stat unix.Stat_t
+	check(unix.Fstat(int(r.Dir.Fd()), &stat))
+	if stat.Nlink != 0 {
+		t.Fatalf("the open directory has %d links, want 0", stat.Nlink)
+	}
+
+	_, err := Run(t.Context(), r.Source, func(context.Context, string, Result) error {
+		t.Error("a deleted directory was uploaded")
+		return nil
+	})
+	if !errors.Is(err, errDeleted) {
+		t.Errorf("Run() = %v, want %v", err, errDeleted)
 	}
 }
 

@@ -46,6 +46,8 @@ type scan struct {
 	changed string // the first path that changed during the scan
 }
 
+var errDeleted = errors.New("the volume's directory was deleted")
+
 // next scans the volume again, and reuses what is still valid.
 func (s *scan) next(ctx context.Context, cgroups []freezer.Cgroup, frozen bool) (n *scan, err error) {
 	n = &scan{
@@ -62,7 +64,7 @@ func (s *scan) next(ctx context.Context, cgroups []freezer.Cgroup, frozen bool) 
 		return nil, err
 	}
 	if n.root == nil || n.root.stat.Nlink == 0 {
-		return nil, errors.New("the volume's directory was deleted")
+		return nil, errDeleted
 	}
 	n.previous = nil
 	n.staging.keepOnly(n.files)

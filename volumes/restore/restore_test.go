@@ -162,8 +162,19 @@ func TestRestore_Scenarios(t *testing.T) {
 		w.writeFiles()
 		p, err := w.Plan(w.t.Context(), release)
 		must(w.t, err)
+		key := volumes.CatalogPrefix + w.Backups[0].UID
+		entry := string(k3stest.Keys(w.t, kv)[key])
+
+		planned := w.pvs["data"].UID
 		w.pvs["data"].UID = "moved"
-		w.want("refused", w.Run(w.t.Context(), p) != nil, true)
+		w.want("the plan's PV", p.Items[0].PV.UID, planned)
+
+		const why = "PersistentVolume data has been recreated"
+		if err := w.Run(w.t.Context(), p); err == nil || !strings.Contains(err.Error(), why) {
+			w.t.Fatalf("Run() = %v, want %q", err, why)
+		}
+		w.want("the catalog's entry", string(k3stest.Keys(w.t, kv)[key]), entry)
+		w.want("files and new pods", []any{w.read("*"), w.started}, "[present present []]")
 	})
 	run("a repeat keeps what the restored pods have written", "node1", func(w *world) {
 		w.afterEffect = func() {
