@@ -28,6 +28,9 @@ const (
 	maxListed = 5
 )
 
+// hostRoot is the root directory of this server's files. Only tests change it.
+var hostRoot = "/"
+
 // session is a connection to the local server.
 type session struct {
 	app  *command.App
@@ -65,7 +68,7 @@ func newCommand(a *command.App, use, short string, run func(session, context.Con
 }
 
 func (s session) enable(ctx context.Context) error {
-	if _, err := kubeconfig.K3sClient("/"); err != nil {
+	if _, err := kubeconfig.K3sClient(hostRoot); err != nil {
 		return fmt.Errorf("pulling images needs k3s on this server: %w", err)
 	}
 	switch id, err := identity.Load(ctx, s.kv); {
@@ -118,7 +121,7 @@ func (s session) pullIfEnabled(ctx context.Context, backOff bool) (missing []str
 	case !enabled:
 		return nil, errDisabled
 	}
-	admin, err := kubeconfig.K3sClient("/")
+	admin, err := kubeconfig.K3sClient(hostRoot)
 	if err != nil {
 		return nil, err
 	}
