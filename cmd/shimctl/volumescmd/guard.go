@@ -27,12 +27,15 @@ const (
 	daemonAttempts = 120
 )
 
+// loadMachine is a variable so that tests can describe another machine.
+var loadMachine = k3shost.Load
+
 func newGuard(a *command.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "guard", Short: "for k3s.service: block volumes that have a backup, but no files", Args: command.NoArgs,
 		Example: "  sudo shimctl volumes guard",
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
-			machine, err := k3shost.Load(a, config.DefaultNodeFile)
+			machine, err := loadMachine(a, config.DefaultNodeFile)
 			if err != nil || !k3smove.UsesNode(machine.K3s, machine.Config) {
 				return nil // the package alone must not stop k3s; doctor reports a configuration that can't be read
 			}
@@ -52,12 +55,12 @@ func newGuard(a *command.App) *cobra.Command {
 }
 
 func hasVolumeState() bool {
-	_, err := os.Stat(volumes.StateDir)
+	_, err := os.Stat(stateDir())
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 func guardStart(ctx context.Context, a *command.App, first bool) error {
-	host, err := volumes.LoadHost("/")
+	host, err := volumes.LoadHost(hostRoot)
 	if err != nil {
 		return err
 	}
@@ -112,7 +115,7 @@ func (s *session) retire(ctx context.Context) error {
 	if !hasVolumeState() {
 		return nil
 	}
-	host, err := volumes.LoadHost("/")
+	host, err := volumes.LoadHost(hostRoot)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,11 @@ import (
 	"kineshim/workloads/kubeconfig"
 )
 
+// hostRoot is the root directory of this server's files. Only tests change it.
+var hostRoot = "/"
+
+func stateDir() string { return filepath.Join(hostRoot, volumes.StateDir) }
+
 // session is a connection to the local server.
 type session struct {
 	app  *command.App
@@ -61,10 +66,10 @@ func withSession(a *command.App, f handler) command.RunE {
 }
 
 func (s *session) findK3s() (err error) {
-	if s.kube, err = kubeconfig.K3sClient("/"); err != nil {
+	if s.kube, err = kubeconfig.K3sClient(hostRoot); err != nil {
 		return fmt.Errorf("backups of volumes need k3s on this server: %w", err)
 	}
-	s.host, err = volumes.LoadHost("/")
+	s.host, err = volumes.LoadHost(hostRoot)
 	return err
 }
 
@@ -103,7 +108,7 @@ func (s *session) settings(ctx context.Context, flags *backupflags.Destination) 
 		return o, err
 	}
 	o.Destination.Versions = flags.Versions
-	o.CacheDir = filepath.Join(volumes.StateDir, "cache")
+	o.CacheDir = filepath.Join(stateDir(), "cache")
 	o.DataDir = filepath.Dir(s.node.Address) // only its owner matters
 	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
 	defer cancel()
