@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kineshim/internal/health"
 )
 
 // All machines boot behind another router.
@@ -15,7 +17,7 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
 	s.Node1.Deploy()
-	s.Node2.Until("shimctl workloads --wide", "If node1 fails", "If node2 fails")
+	s.Node2.awaitForecasts()
 
 	hosts := []*Host{s.Node1, s.Node2, s.Witness}
 	for i, h := range hosts {
@@ -37,7 +39,9 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	}
 	s.Node1.Run(page.Block("--for available"))
 	s.Node1.Run(page.Command("config get"), "There are no cluster settings", newVIP)
-	s.Node1.Until("shimctl status || true", "NOT ARMED", "shimctl witness replace")
+	s.Node1.AwaitStatus("the witness must be replaced", func(st Status) bool {
+		return st.Conditions.Get(health.FailoverNotArmed, "").Fails() && st.Advises("shimctl witness replace")
+	})
 	s.Witness.Run(joinCommand(t, s.Node1.Run(page.Block("witness replace"))))
 
 	s.Logf("a new node-ip alone doesn't start k3s")

@@ -77,7 +77,7 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	psql := "PGPASSWORD=" + s.Node1.Run("cat /etc/kineshim/shop.password") + " " + applications.Command("psql")
 	s.Node1.Run(psql + " -c 'CREATE TABLE sold AS SELECT 4711'")
 	uid := s.Node1.Run(clusterUID)
-	s.Node1.Until("shimctl workloads", "Pods move")
+	s.Node1.awaitForecasts()
 	awaitShop()
 
 	s.mountNAS()
@@ -145,7 +145,8 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	}
 	awaitShop()
 	s.Node1.Run(psql+" -c 'TABLE sold'", "4711", "815")
-	s.Node2.Until("shimctl workloads", "Pods move", "shop/prices")
+	s.Node2.awaitForecasts()
+	s.Node2.Until("shimctl workloads", "shop/prices")
 	s.Node1.Run("test ! -e /var/lib/kineshim/recovery; test -s /etc/kineshim/kineshim.yaml.from-backup")
 	s.Node2.Run(page.Command("backup verify"), "Verified")
 	if list := s.Node1.Run(page.Command("backup list"), "current"); strings.Count(list, "History ") != 3 {

@@ -1,9 +1,6 @@
 package site
 
-import (
-	"regexp"
-	"strings"
-)
+import "regexp"
 
 // The steps in this file set up what a test starts from. The quickstart's own test takes them from
 // the docs instead.
@@ -48,13 +45,18 @@ func (s *Site) Join(initOutput string) {
 	if len(joins) != 2 {
 		s.t.Fatalf("init has printed %d join commands, not 2", len(joins))
 	}
-	Wait(s.Node2.Start(joins[0], "Automatic failover is armed"), s.Witness.Start(joins[1]))
+
+	server, witness := s.Node2.Start(joins[0]), s.Witness.Start(joins[1])
+	server()
+	s.Node2.RequireArmed()
+	witness()
 }
 
 // Primary returns the server that is the primary, and the other one, once failover is armed.
 func (s *Site) Primary() (primary, standby *Host) {
 	s.t.Helper()
-	if out := s.Node1.until("shimctl status"); strings.Contains(out, " "+s.Node1.Name+" is the primary. Automatic") {
+	st := awaitJSON(s.Node1, "shimctl status -o json", "failover is armed", func(st Status) bool { return st.Armed })
+	if st.Primary == s.Node1.Name {
 		return s.Node1, s.Node2
 	}
 	return s.Node2, s.Node1

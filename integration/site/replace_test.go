@@ -3,6 +3,8 @@ package site
 import (
 	"strings"
 	"testing"
+
+	"kineshim/internal/health"
 )
 
 // joinCommand returns the join command in the output of a replace command.
@@ -35,7 +37,7 @@ func TestReplace_EachMachine(t *testing.T) {
 
 	s.Witness.Reinstall()
 	Wait(s.Witness.Install("raftwitness"))
-	s.Node2.Until("shimctl status || true", "the witness is not reachable")
+	s.Node2.AwaitCondition(health.MemberUnreachable, s.Witness.Name, health.Failing)
 	s.Witness.Run(joinCommand(t, s.Node2.Run(page.Command("witness replace"))))
 	s.Primary()
 
@@ -44,7 +46,8 @@ func TestReplace_EachMachine(t *testing.T) {
 		named := func(fragment string) string { return strings.ReplaceAll(page.Command(fragment), "node2", name) }
 		Wait(machine.Install("kineshim"))
 		replaced := survivor.Until(named("node replace")) // it refuses a server that was heard seconds ago
-		machine.Run(joinCommand(t, replaced), "Automatic failover is armed", "k3s is configured")
+		machine.Run(joinCommand(t, replaced), "k3s is configured")
+		machine.RequireArmed()
 		survivor.Until(named("delete node"))
 		machine.Run(page.Command("install-command"))
 		s.AwaitNodes(machine)
@@ -62,7 +65,7 @@ func TestReplace_EachMachine(t *testing.T) {
 	s.Node1.Run(process, before)
 
 	s.Node1.Reinstall()
-	s.Spare.Until("shimctl status || true", "node2 is the primary")
+	s.Spare.AwaitStatus("it has taken over", func(st Status) bool { return st.Serving && st.Primary == "node2" })
 	replaceServer("node1", s.Spare, s.Node1)
 	s.Node1.Run("shimctl promote node1 && shimctl wait && test ! -e node1.json")
 	// TestReplace_KeepsMachinesAndData runs the commands with files, and TestVolumeBackup those for volumes.

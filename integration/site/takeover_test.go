@@ -2,7 +2,6 @@ package site
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -159,20 +158,8 @@ func (s *shop) breakAndFix(need brokenNeed) {
 func (s *shop) awaitCondition(code health.Code, subject *Host, want health.Status) (advice string) {
 	s.t.Helper()
 	s.recheck()
-	s.await(fmt.Sprintf("%s of %s is %s", code, subject.Name, want), func() string {
-		time.Sleep(retryEvery)
-		var status struct{ Conditions health.Report }
-		if err := json.Unmarshal([]byte(s.Node1.until("shimctl status -o json || true")), &status); err != nil {
-			return err.Error()
-		}
-		c := status.Conditions.Get(code, subject.Name)
-		if c.Status != want {
-			return fmt.Sprintf("%+v", c)
-		}
-		advice = strings.Join(c.Remedy, "\n")
-		return ""
-	})
-	return advice
+	time.Sleep(retryEvery) // for the checks to run
+	return strings.Join(s.Node1.AwaitCondition(code, subject.Name, want).Remedy, "\n")
 }
 
 func TestHealthy_QuietThroughARebootOfEachMember(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -182,7 +183,17 @@ func (s *bank) setUp() {
 	s.t.Helper()
 	s.recoveryKey = regexp.MustCompile(`AGE-SECRET-KEY-\S+`).FindString(s.Node1.Run(setUpVolumes, "Verified"))
 	s.Node1.Run(runUnit + "; journalctl -u kineshim-volumes")
-	s.Node2.Until("shimctl volumes && ! shimctl volumes | grep never")
+	s.awaitBackups(s.Node2)
+}
+
+// awaitBackups waits until a server lists a backup of each cashier's volume.
+func (s *bank) awaitBackups(h *Host) {
+	s.t.Helper()
+	type volume struct{ LastBackup time.Time }
+	awaitJSON(h, "shimctl volumes -o json", "all volumes have a backup", func(list struct{ Volumes []volume }) bool {
+		lacksBackup := slices.ContainsFunc(list.Volumes, func(v volume) bool { return v.LastBackup.IsZero() })
+		return len(list.Volumes) == len(s.cashiers()) && !lacksBackup
+	})
 }
 
 // audit returns a command that prints the number of transfers in a copy of a volume, if that is intact.

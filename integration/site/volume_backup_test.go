@@ -25,7 +25,7 @@ func TestVolumeBackup_IsOnePointInTime(t *testing.T) {
 	h.Run(page.Command("volumes disable"))
 	h.Run(page.Command("install restic"), "already the newest")
 	h.Run(page.Block("setup --volumes"), s.vault.claim(), s.books.claim())
-	h.Until("shimctl volumes && ! shimctl volumes | grep never") // only the timer starts these
+	s.awaitBackups(h) // only the timer starts these
 
 	s.Logf("the audit detects what plain restic does to both databases")
 	const plain = "RESTIC_PASSWORD=plain restic -q -r /root/plain "

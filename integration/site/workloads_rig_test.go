@@ -67,8 +67,7 @@ func newShop(t *testing.T) *shop {
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
-	s.Node2.Until("! shimctl workloads --wide | grep 'has no node' && shimctl workloads --wide",
-		"If node1 fails", "If node2 fails")
+	s.Node2.awaitForecasts()
 	s.Node1.Write("/root/apps.yaml", fmt.Sprintf(workloadFormat, "Deployment", "web", 2, webPort, "stateless", "60")+
 		fmt.Sprintf(workloadFormat, "Deployment", "till", 1, tillPort, "stateless", "60")+
 		fmt.Sprintf(workloadFormat, "StatefulSet", "db", 1, dbPort, "exclusive", "0.2"))
