@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -92,15 +93,19 @@ func (s *Site) Share() string { return filepath.Join(s.Net.Dir(), "lab/share") }
 
 // createLabDir collects what hosts see in /lab.
 func (s *Site) createLabDir() error {
-	// /lab/nas is like the share, but on another file system than the hosts' disks.
-	nas, err := os.MkdirTemp("/dev/shm", "kineshim-site-")
-	if err != nil {
+	// /lab/nas is like the share, but on another file system than the hosts' disks. It is unmounted
+	// with the network's directory, also after this process was killed.
+	nas := filepath.Join(s.Net.Dir(), "lab/nas")
+	if err := os.MkdirAll(nas, 0o755); err != nil {
 		return err
 	}
-	s.t.Cleanup(func() { s.must(os.RemoveAll(nas)) })
-	err = os.MkdirAll(s.Share(), 0o755)
+	if err := syscall.Mount("nas", nas, "tmpfs", 0, "mode=700"); err != nil {
+		return fmt.Errorf("mount %s: %w", nas, err)
+	}
+
+	err := os.MkdirAll(s.Share(), 0o755)
 	for name, target := range map[string]string{
-		"files": s.files, "bin": filepath.Join(s.build, "bin"), "dist": filepath.Join(s.build, "dist"), "nas": nas,
+		"files": s.files, "bin": filepath.Join(s.build, "bin"), "dist": filepath.Join(s.build, "dist"),
 	} {
 		err = errors.Join(err, os.Symlink(target, filepath.Join(s.Net.Dir(), "lab", name)))
 	}
