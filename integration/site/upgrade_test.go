@@ -8,6 +8,7 @@ import (
 
 // buildRelease builds 0.2.0's packages with its own scripts into $1, unless they are there.
 const buildRelease = `[[ ! -d $1 ]] || exit 0
+make bin/tools/nfpm
 nfpm=$PWD/bin/tools/nfpm work=$(mktemp -d "$1.XXXXXX") arch=$(go env GOARCH)
 trap 'rm -rf "$work"' EXIT
 git archive 5280d9ede38d91ae27854c3e3d2df7461b7306f1 | tar -x -C "$work"
