@@ -9,6 +9,8 @@
 #   addons/      Traefik and CoreDNS, from conda-forge
 #   applications/  Gitea with git, and pgvector, from conda-forge; Miniflux, from Debian 13
 #   gitea/       an image layer with that Gitea, laid out as its rootless image is
+#   generation   changes whenever one of those is created, which invalidates the saved disks
+#   stages/      the disks that tests have saved
 set -euo pipefail
 
 die() {
@@ -30,7 +32,7 @@ flock "$lock"
 once() {
 	[[ ! -d $dir/$1 ]] || return 0
 	echo "site-files: creating $dir/$1" >&2
-	rm -rf "$dir/$1.new"
+	rm -rf "$dir/$1.new" "$dir/generation"
 	mkdir "$dir/$1.new"
 	"make_$1" "$dir/$1.new" >"$dir/$1.log" 2>&1 &
 	wait $! || die "that failed: see $dir/$1.log" # in the background, so that set -e applies to it
@@ -142,3 +144,4 @@ once kubernetes
 once addons
 once applications
 once gitea
+[[ -s $dir/generation ]] || date +%s.%N >"$dir/generation"

@@ -12,12 +12,8 @@ import (
 func TestAddresses_ChangeAll(t *testing.T) {
 	const newVIP = "10.78.0.50"
 	page := ReadSection(t, "docs/operate/maintenance.md", "Change IP addresses")
-	s := New(t, WithPostgres)
-	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Servers()...)
+	s := NewFrom(t, K3s)
 	s.Node1.Deploy()
-	s.Node2.awaitForecasts()
 
 	hosts := []*Host{s.Node1, s.Node2, s.Witness}
 	for i, h := range hosts {
@@ -116,10 +112,7 @@ spec:
 func TestAddresses_WebsitesSeeTheClient(t *testing.T) {
 	const request = "curl -sf -m 2 http://" + VIP + "/cgi-bin/client"
 	page := ReadSection(t, "docs/set-up/address.md", "Keep the client's address")
-	s := New(t, WithPostgres)
-	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Servers()...)
+	s := NewFrom(t, K3s)
 	s.Node1.Write("/root/ingress.yaml", ingressBehindServiceLB)
 	s.Node1.Run("k3s kubectl -n kube-system apply -f /root/ingress.yaml")
 	s.Witness.Until(request, "from 10.42.")

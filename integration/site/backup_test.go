@@ -63,10 +63,7 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	page := ReadPage(t, "docs/set-up/backup.md")
 	applications := ReadSection(t, "docs/set-up/applications.md", "Settings")
 	restore := ReadPage(t, "docs/recover/restore.md")
-	s := New(t, WithPostgres)
-	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Servers()...)
+	s := NewFrom(t, K3s)
 	s.Node1.Write("/root/shop.yaml", shopNamespace)
 	s.Node1.Run("k3s kubectl apply -f /root/shop.yaml")
 	awaitShop := func() {

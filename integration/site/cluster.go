@@ -62,6 +62,14 @@ func (s *Site) Primary() (primary, standby *Host) {
 	return s.Node2, s.Node1
 }
 
+// makePrimary switches over to a server, unless it is the primary.
+func (s *Site) makePrimary(h *Host) {
+	s.t.Helper()
+	if primary, _ := s.Primary(); primary != h {
+		h.Run("shimctl promote " + h.Name + "; shimctl wait")
+	}
+}
+
 // InstallK3s runs k3s's installer on each host in turn, and waits until their nodes are ready.
 func (s *Site) InstallK3s(hosts ...*Host) {
 	s.t.Helper()

@@ -44,12 +44,17 @@ Gateway=` + router + `
 LinkLocalAddressing=no
 `
 
+// A host's CA bundle, and the router's certificate, from which update-ca-certificates rebuilds it.
+const (
+	trustedCAs = "/etc/ssl/certs/ca-certificates.crt"
+	routerCA   = "/usr/local/share/ca-certificates/lab.crt"
+)
+
 // newDisk installs the image, with the host's name and address.
 func (h *Host) newDisk() error {
 	base := filepath.Join(h.site.files, "debian")
 	layers := map[Image]string{Bare: base, WithPostgres: filepath.Join(h.site.files, "postgres") + ":" + base}
-	const trusted = "/etc/ssl/certs/ca-certificates.crt"
-	cas, err := os.ReadFile(base + trusted)
+	cas, err := os.ReadFile(base + trustedCAs)
 	err = errors.Join(err, os.RemoveAll(h.dir), os.MkdirAll(h.dir+"/work", 0o755), os.MkdirAll(h.dir+"/root", 0o755))
 	for name, content := range map[string]string{
 		"layers":               layers[h.image],
@@ -58,15 +63,28 @@ func (h *Host) newDisk() error {
 		"disk/etc/hosts": fmt.Sprintf("127.0.0.1 localhost\n127.0.1.1 %s\n%s %s\n",
 			h.Name, router, strings.Join(webSites, " ")),
 		// containerd's shims ignore SIGTERM, which would delay each reboot by 90 s.
-		"disk/etc/systemd/system.conf.d/lab.conf":      "[Manager]\nDefaultTimeoutStopSec=10s\n",
-		"disk/etc/systemd/network/eth0.network":        fmt.Sprintf(networkFormat, h.Address),
-		"disk/usr/local/share/ca-certificates/lab.crt": string(h.site.ca),
-		"disk" + trusted: string(cas) + string(h.site.ca),
+		"disk/etc/systemd/system.conf.d/lab.conf": "[Manager]\nDefaultTimeoutStopSec=10s\n",
+		"disk/etc/systemd/network/eth0.network":   fmt.Sprintf(networkFormat, h.Address),
+		"disk" + routerCA:                         string(h.site.ca),
+		"disk" + trustedCAs:                       string(cas) + string(h.site.ca),
 	} {
 		path := filepath.Join(h.dir, name)
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644))
 	}
 	return err
+}
+
+// trustRouter adds this site's certificate to a disk that another site has saved.
+func (h *Host) trustRouter() error {
+	disk := filepath.Join(h.dir, "disk")
+	cas, err := os.ReadFile(disk + trustedCAs)
+	if err != nil {
+		return err
+	}
+
+	return errors.Join(
+		os.WriteFile(disk+trustedCAs, append(cas, h.site.ca...), 0o644),
+		os.WriteFile(disk+routerCA, h.site.ca, 0o644))
 }
 
 // PowerOn boots the hosts, and waits until their networks are up.

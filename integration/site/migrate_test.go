@@ -26,14 +26,6 @@ func (h *Host) fails(code int, command string, prints ...string) {
 	h.site.must(contains(out, prints))
 }
 
-// makePrimary switches over to a server, unless it is the primary.
-func (s *Site) makePrimary(h *Host) {
-	s.t.Helper()
-	if primary, _ := s.Primary(); primary != h {
-		h.Run("shimctl promote " + h.Name + "; shimctl wait")
-	}
-}
-
 // requireK3sPassesDoctor ignores doctor's other findings, such as the lab's slow disks.
 func (h *Host) requireK3sPassesDoctor() {
 	h.site.t.Helper()

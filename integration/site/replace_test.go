@@ -29,10 +29,7 @@ func refuses(t *testing.T, h *Host, command, text string) {
 // address, and the primary after it has failed.
 func TestReplace_EachMachine(t *testing.T) {
 	page := ReadPage(t, "docs/operate/replace.md")
-	s := New(t, WithPostgres)
-	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Node1, s.Node2)
+	s := NewFrom(t, K3s)
 	s.Node1.Deploy()
 
 	s.Witness.Reinstall()

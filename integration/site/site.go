@@ -67,6 +67,14 @@ const (
 // New boots three hosts. They are removed when the test ends.
 func New(t *testing.T, image Image) *Site {
 	t.Helper()
+	s := newSwitchedOff(t, image)
+	s.PowerOn(s.members()...)
+	s.WatchHealth(healthcheck.Source{})
+	return s
+}
+
+func newSwitchedOff(t *testing.T, image Image) *Site {
+	t.Helper()
 	s := &Site{t: t, began: time.Now(), files: os.Getenv("SITE_FILES"), build: os.Getenv("SITE_BUILD")}
 	if s.files == "" || s.build == "" {
 		t.Skip("make site-test runs it")
@@ -81,8 +89,6 @@ func New(t *testing.T, image Image) *Site {
 	s.Witness, s.Spare = s.newHost("witness", Bare), s.newHost("spare", image)
 	t.Cleanup(s.close)
 	s.Logf("for a shell on a host: %s node1", s.script())
-	s.PowerOn(s.Node1, s.Node2, s.Witness)
-	s.WatchHealth(healthcheck.Source{})
 	return s
 }
 
@@ -114,6 +120,8 @@ func (s *Site) createLabDir() error {
 
 // Servers returns Node1 and Node2.
 func (s *Site) Servers() []*Host { return []*Host{s.Node1, s.Node2} }
+
+func (s *Site) members() []*Host { return []*Host{s.Node1, s.Node2, s.Witness} }
 
 // Laptop runs a shell command with this machine's programs, on the site's network.
 func (s *Site) Laptop(command string) (string, error) {

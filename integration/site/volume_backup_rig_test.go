@@ -98,18 +98,25 @@ type bank struct {
 	recoveryKey  string
 }
 
+// bankStage has no cashiers yet, because tests require that their containers have never restarted.
+var bankStage = Stage{
+	Name: "bank",
+	Build: func(s *Site) {
+		s.addImage("sqlite", cashierImage, runsBusybox)
+		K3s.Build(s)
+		Wait(s.Node1.equip(), s.Node2.equip())
+	},
+	Await: K3s.Await,
+}
+
 // newBank starts both cashiers on node1.
 func newBank(t *testing.T) *bank {
 	s := &bank{
-		shop:  &shop{Site: New(t, WithPostgres)},
+		shop:  &shop{Site: NewFrom(t, bankStage)},
 		vault: &cashier{name: "vault", kind: "Deployment", journal: "wal", port: "30091", source: "local: {path: $dir}"},
 		books: &cashier{name: "books", kind: "StatefulSet", journal: "delete", port: "30092",
 			source: "hostPath: {path: $dir, type: DirectoryOrCreate}"},
 	}
-	s.addImage("sqlite", cashierImage, runsBusybox)
-	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Servers()...)
 	s.receiveAlarms()
 	h := s.Node1
 	h.Write("/root/cashier.sh", cashierScript)
@@ -122,7 +129,6 @@ func newBank(t *testing.T) *bank {
 		h.Write("/root/provision", fill(provision))
 		h.Run("kubectl create -f cashier.yaml; . provision")
 	}
-	Wait(s.Node1.equip(), s.Node2.equip())
 	for _, c := range s.cashiers() {
 		c.created, _ = s.ask(h, c)
 	}

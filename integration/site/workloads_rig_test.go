@@ -63,11 +63,7 @@ type shop struct {
 }
 
 func newShop(t *testing.T) *shop {
-	s := &shop{Site: New(t, WithPostgres)}
-	s.InstallPackages()
-	s.CreateCluster("--k3s --vip " + VIP)
-	s.InstallK3s(s.Servers()...)
-	s.Node2.awaitForecasts()
+	s := &shop{Site: NewFrom(t, K3s)}
 	s.Node1.Write("/root/apps.yaml", fmt.Sprintf(workloadFormat, "Deployment", "web", 2, webPort, "stateless", "60")+
 		fmt.Sprintf(workloadFormat, "Deployment", "till", 1, tillPort, "stateless", "60")+
 		fmt.Sprintf(workloadFormat, "StatefulSet", "db", 1, dbPort, "exclusive", "0.2"))
