@@ -110,7 +110,8 @@ func (c *check) command(s *suite, flags ...string) *exec.Cmd {
 	return shell(s.command, flags...)
 }
 
-// makeVariables are meant for the check. To the make targets that it calls, they mean something else.
+// makeVariables are meant for the check. To the make targets that it calls, they mean something
+// else.
 var makeVariables = []string{"MAKEFLAGS", "MAKEOVERRIDES", "MINUTES", "ONLY", "OUT"}
 
 // shell leaves the command in our process group, so that Ctrl-C stops it too.
@@ -123,8 +124,8 @@ func shell(command string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// follow runs the command, logs its output as text, and passes each event to handle. After an error,
-// it still lets the command finish, so that the tests remove their clusters.
+// follow runs the command, logs its output as text, and passes each event to handle. After an
+// error, it still lets the command finish, so that the tests remove their clusters.
 func follow(cmd *exec.Cmd, log io.Writer, handle func(event) error) (succeeded bool, err error) {
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {

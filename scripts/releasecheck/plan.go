@@ -132,7 +132,8 @@ var notInCI = []string{
 	"integration/engine/oracle", "integration/harness/backupservers",
 }
 
-// longPackages returns the packages of which CI may leave something out, and that no other suite runs.
+// longPackages returns the packages of which CI may leave something out, and that no other suite
+// runs.
 func longPackages(src testSources) []string {
 	elsewhere := slices.Clone(runByCommand)
 	for _, s := range clusterSuites() {

@@ -2,7 +2,8 @@ package main
 
 import "kineshim/integration/e2e/upgrade"
 
-// The core has one real test of each promise. Where a name doesn't state the promise, a comment does.
+// The core has one real test of each promise. Where a name doesn't state the promise, a comment
+// does.
 
 var coreOfCluster = []string{
 	"TestMainJob_FailoverSwitchoverBackupRestore",

@@ -101,7 +101,8 @@ func (c *check) printFailures(tests []test) (blocking int) {
 	return blocking
 }
 
-// printOrphans lists the failures of tests that are no longer in the plan, and returns their number.
+// printOrphans lists the failures of tests that are no longer in the plan, and returns their
+// number.
 func (c *check) printOrphans() (orphans int) {
 	planned := map[key]bool{}
 	for _, s := range c.suites {

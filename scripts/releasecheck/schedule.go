@@ -101,8 +101,8 @@ func (c *check) needsRun(t test) bool {
 	return !hasRun || !c.history.counts(r.commit)
 }
 
-// pending returns the tests that this run has yet to try: failed ones, new ones, and then those with
-// the oldest results, so that short runs take turns through all tests.
+// pending returns the tests that this run has yet to try: failed ones, new ones, and then those
+// with the oldest results, so that short runs take turns through all tests.
 func (c *check) pending() []test {
 	tests := slices.DeleteFunc(c.selected(), func(t test) bool { return c.tried[t] || !c.needsRun(t) })
 
