@@ -25,14 +25,20 @@ type Status struct {
 
 // String leaves out the conditions that pass.
 func (st Status) String() string {
-	notOK := st.Conditions.Where(func(c health.Condition) bool { return c.Status != health.OK })
-	return fmt.Sprintf("primary %q, armed %v, serving %v: %+v", st.Primary, st.Armed, st.Serving, notOK)
+	lines := []string{fmt.Sprintf("primary %q, armed %v, serving %v", st.Primary, st.Armed, st.Serving)}
+	for _, c := range st.Conditions {
+		if c.Status != health.OK {
+			lines = append(lines, fmt.Sprintf("%s(%s) is %s: %s %q %q",
+				c.Code, c.Subject, c.Status, c.Summary, c.Details, c.Remedy))
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
-// Advises reports whether the remedy of a failing condition contains a command or a link.
-func (st Status) Advises(remedy string) bool {
+// Advises reports whether a failing condition names a command, with a cause or as its remedy.
+func (st Status) Advises(command string) bool {
 	return slices.ContainsFunc(st.Conditions, func(c health.Condition) bool {
-		return c.Fails() && strings.Contains(strings.Join(c.Remedy, "\n"), remedy)
+		return c.Fails() && strings.Contains(strings.Join(slices.Concat(c.Details, c.Remedy), "\n"), command)
 	})
 }
 
