@@ -63,7 +63,7 @@ var coreOfReleases = []string{
 var coreOfSite = []string{
 	"TestQuickstart_AndFailoverTest",
 	"TestTutorial_PowerCutAndRestore",
-	"TestMigrate",
+	"TestMigrate_FromAServerWithOptionsAndAnAgent",
 	"TestUpgrade_FromPackagesOfPreviousRelease",
 	"TestWorkloads_ExclusivePodRunsOnceInPartitions",
 	"TestVolumeBackup_SurvivesTheLossOfAServer",
