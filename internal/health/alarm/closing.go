@@ -107,7 +107,7 @@ func (n *Notifier) hasRecovered(a announcement, v View) bool {
 		(n.state.Conditions[k].Open || n.state.firingAgain(k) || n.state.Targets[n.targetFor(a).name][k].Open) {
 		return false
 	}
-	return a.isOver(v)
+	return a.isOver(v) && !v.contradictsRecovery(k)
 }
 
 func (a announcement) isOver(v View) bool {

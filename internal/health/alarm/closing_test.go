@@ -236,3 +236,19 @@ func TestClosing_FlappingOutageIsMerged(t *testing.T) {
 		t.Errorf("%q, and last:\n%s", w.got, m.Text)
 	}
 }
+
+func TestClosing_WaitsForAMemberThatJustFellSilent(t *testing.T) {
+	w := newWorld(t, "a")
+	w.kill("b")
+	w.pass(10 * time.Minute)
+	w.expect("a not_armed wrong")
+
+	w.revive("b")
+	w.members["w"].silent = true
+	w.pass(2 * clearAfter)
+	w.expect()
+
+	w.members["w"].silent = false
+	w.pass(10 * time.Second)
+	w.expect("a not_armed well")
+}

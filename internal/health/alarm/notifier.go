@@ -179,6 +179,9 @@ func (n *Notifier) sendDue(ctx context.Context, v View, now time.Time) {
 	for _, x := range n.targets {
 		if !now.Before(x.retryAt) {
 			due[x], later[x] = n.state.due(x.name, now)
+			due[x] = slices.DeleteFunc(due[x], func(k Kind) bool {
+				return !n.state.Conditions[k].Open && v.contradictsRecovery(k)
+			})
 		}
 	}
 	n.sending, n.later = n.state.toAskAbout(due), n.state.toAskAbout(later)

@@ -92,6 +92,16 @@ func (v View) conditions(k Kind, self string) health.Report {
 	})
 }
 
+// contradictsRecovery reports whether the other members' answers disprove that this kind of problem
+// is over. They are fetched just before a closing message, whereas the report takes several seconds
+// to call a silent member unreachable.
+func (v View) contradictsRecovery(k Kind) bool {
+	return k == NotArmed && slices.ContainsFunc(v.Others, func(o Other) bool {
+		isReportedReachable := v.Report.Get(health.MemberUnreachable, o.Name).Status == health.OK
+		return isReportedReachable && !o.Answered && !v.isAbandoned(o.Name)
+	})
+}
+
 func (v View) isAbandoned(member string) bool {
 	return slices.ContainsFunc(v.Record.Members, func(m record.Member) bool { return m.Lost && m.Name == member })
 }

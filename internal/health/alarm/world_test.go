@@ -40,6 +40,7 @@ type simulated struct {
 	dead      bool
 	disk      bool // its disk is full
 	isolated  bool // it reaches no other member
+	silent    bool // it has stopped answering, and no report shows that yet
 	offline   bool // its messages don't get out
 	serves    bool
 	data      []health.Condition // of its own copy
@@ -109,7 +110,7 @@ func (s *simulated) ask() (all []Other) {
 			if s.reaches(o) {
 				answer = o.Answer()
 			}
-			other := NewOther(o.self, s.reaches(o), answer)
+			other := NewOther(o.self, s.reaches(o) && !o.silent, answer)
 			if o.released {
 				other.Answer.Journal = ""
 			}
