@@ -154,11 +154,19 @@ func buildWithSkew(ctx context.Context, dir string, o *cluster.Options) error {
 	if err := os.Mkdir(tools, 0o755); err != nil {
 		return err
 	}
-	overlay, err := cluster.Overlay(strings.TrimSpace(string(root)), tools,
+
+	// Go refuses overlays for paths in the module cache, where a downloaded toolchain is.
+	goroot := filepath.Join(tools, "go")
+	if err := os.Symlink(strings.TrimSpace(string(root)), goroot); err != nil {
+		return err
+	}
+	overlay, err := cluster.Overlay(goroot, tools,
 		cluster.Replacement{File: "src/time/time.go", Old: now, New: now + "	sec += labShift.Load()\n"},
 		cluster.Replacement{File: "src/time/time.go", Old: lastImport + ")\n", New: lastImport + skewSource})
-	if err == nil {
-		o.Binaries, err = cluster.Build(ctx, tools, "-overlay", overlay)
+	if err != nil {
+		return err
 	}
+
+	o.Binaries, err = cluster.BuildWithRoot(ctx, goroot, tools, "-overlay", overlay)
 	return err
 }

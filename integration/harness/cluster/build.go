@@ -43,6 +43,15 @@ func Source(ctx context.Context) (string, error) {
 // Build takes the binaries from the directory that the environment names, or else builds them into
 // dir. With flags for go build it always builds, and leaves out shimctl.
 func Build(ctx context.Context, dir string, flags ...string) (Binaries, error) {
+	return build(ctx, "go", nil, dir, flags)
+}
+
+// BuildWithRoot is Build with the toolchain in goroot.
+func BuildWithRoot(ctx context.Context, goroot, dir string, flags ...string) (Binaries, error) {
+	return build(ctx, filepath.Join(goroot, "bin", "go"), []string{"GOROOT=" + goroot, "GOTOOLCHAIN=local"}, dir, flags)
+}
+
+func build(ctx context.Context, goCommand string, env []string, dir string, flags []string) (Binaries, error) {
 	programs := []string{"./cmd/kineshim", "./cmd/raftwitness"}
 	if flags == nil {
 		if built := os.Getenv(BinDirEnv); built != "" {
@@ -55,8 +64,8 @@ func Build(ctx context.Context, dir string, flags ...string) (Binaries, error) {
 		return Binaries{}, err
 	}
 	args := slices.Concat([]string{"build", "-buildvcs=false", "-o", dir + "/"}, flags, programs)
-	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0")
+	cmd := exec.CommandContext(ctx, goCommand, args...)
+	cmd.Dir, cmd.Env = source, slices.Concat(os.Environ(), env, []string{"CGO_ENABLED=0"})
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return Binaries{}, fmt.Errorf("build: %w\n%s", err, out)
 	}
