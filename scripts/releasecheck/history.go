@@ -9,7 +9,7 @@ import (
 
 const (
 	// sources is git's name for all files but the results, whose commits change nothing under test.
-	sources = ":!" + resultsPath + "*"
+	sources = ":!" + resultsPath
 	// fixesPrefix starts a line of a commit message that names the tests or suites that it fixes.
 	fixesPrefix = "Fixes:"
 	hashLength  = 8

@@ -195,7 +195,7 @@ func commandSuites(src testSources) []*suite {
 		name: "cross", areas: "install", guess: 4 * time.Minute, tests: words("arm64 armv7 armv6"),
 		command: `make cross ARCHS="$TEST" DIST=bin/cross`,
 	}, {
-		name: "packages", areas: "install", guess: 8 * time.Minute, tests: words("apt-dnf-zypper"),
+		name: "packages", areas: "install", guess: 8 * time.Minute, tests: words("apt-dnf-zypper"), part: core,
 		command: inMemory + "make packages-test DIST=bin/cross",
 	}, {
 		// This also builds the witness for the smallest Raspberry Pi.

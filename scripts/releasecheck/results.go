@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"kineshim/internal/fsutil"
 )
 
 const (
@@ -135,8 +137,5 @@ func (all results) save() error {
 		text = fmt.Appendln(text, strings.TrimSpace(line))
 	}
 
-	if err := os.WriteFile(resultsPath+".new", text, 0o644); err != nil {
-		return err
-	}
-	return os.Rename(resultsPath+".new", resultsPath)
+	return fsutil.WriteDurably(resultsPath, text, 0o644)
 }
