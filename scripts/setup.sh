@@ -111,7 +111,6 @@ install_lab() {
 # install_rest installs what the remaining tests of `make test-all` need.
 install_rest() {
 	local missing=()
-	command -v gcc >/dev/null || missing+=(gcc libc6-dev) # for the race detector
 	command -v git >/dev/null || missing+=(git)
 	command -v curl >/dev/null || missing+=(curl)
 	command -v shellcheck >/dev/null || missing+=(shellcheck) # CI runs make lint beside the tests
@@ -142,7 +141,8 @@ install_release() {
 	done
 	command -v apt-ftparchive >/dev/null || missing+=(apt-utils)
 	command -v createrepo_c >/dev/null || missing+=(createrepo-c)
-	install_for "the tests of the packages and the image" "${missing[@]}"
+	command -v gcc >/dev/null || missing+=(gcc libc6-dev)
+	install_for "the race detector, and the tests of the packages and the image" "${missing[@]}"
 }
 
 check_go() {

@@ -38,9 +38,9 @@ minutes() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
 # compile COMMAND... runs a build. Compilers exit before garbage collection pays off.
 compile() { GOGC=off GOMEMLIMIT=1GiB "$@"; }
 
-# build_programs [PACKAGE...] builds the product, and those commands, once for all tests.
+# build_programs builds the product once for all tests.
 build_programs() {
-	step "build" compile make --no-print-directory build BIN="$bin" DEMO="$*" MANUAL= LICENSES=
+	step "build" compile make --no-print-directory build BIN="$bin" DEMO= MANUAL= LICENSES=
 	export KINESHIM_BIN_DIR=$bin
 }
 

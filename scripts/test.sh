@@ -19,7 +19,6 @@ unit_flags=(-short)
 simulation_flags=(-run '^TestSimulation$/^scenario$')
 clusters=(./integration/e2e)
 sample=(TestMainJob_FailoverSwitchoverBackupRestore)
-programs=()
 
 if [[ ${FULL:-} == 1 ]]; then
 	sets+=(tools)
@@ -30,7 +29,6 @@ if [[ ${FULL:-} == 1 ]]; then
 	# `make release-check` runs the other cluster tests.
 	clusters+=(./integration/e2e/diskfaults ./integration/nemesis)
 	sample+=(TestFixed TestNemesis_ClientsNoticeNoFailure)
-	programs+=(./integration/cmd/engineserver)
 
 	# Root can have everything that a test needs, so a test that lacks something fails.
 	if ((EUID == 0)); then
@@ -75,7 +73,7 @@ run_sample() {
 
 main() {
 	local status=0
-	build_programs "${programs[@]}"
+	build_programs
 
 	if [[ ${LINT:-} == 1 ]]; then
 		background lint step "lint, beside the unit tests and the simulation" lint
