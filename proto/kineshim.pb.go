@@ -2058,13 +2058,14 @@ func (x *MigrateResponse) GetReason() string {
 }
 
 type UpgradePostgresRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	To            uint32                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`            // the major version
-	Check         bool                   `protobuf:"varint,2,opt,name=check,proto3" json:"check,omitempty"`      // only check whether it is possible
-	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the history
-	Solo          bool                   `protobuf:"varint,4,opt,name=solo,proto3" json:"solo,omitempty"`        // allow it even if the primary lacks that version, and can't become the standby yet
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	To                   uint32                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`                                                                   // the major version
+	Check                bool                   `protobuf:"varint,2,opt,name=check,proto3" json:"check,omitempty"`                                                             // only check whether it is possible
+	Operator             string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`                                                        // the operator's name, for the history
+	Solo                 bool                   `protobuf:"varint,4,opt,name=solo,proto3" json:"solo,omitempty"`                                                               // allow it even if the primary lacks that version, and can't become the standby yet
+	AcceptBlockedUpdates bool                   `protobuf:"varint,5,opt,name=accept_blocked_updates,json=acceptBlockedUpdates,proto3" json:"accept_blocked_updates,omitempty"` // tables without a primary key may reject UPDATE and DELETE meanwhile
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *UpgradePostgresRequest) Reset() {
@@ -2125,14 +2126,22 @@ func (x *UpgradePostgresRequest) GetSolo() bool {
 	return false
 }
 
+func (x *UpgradePostgresRequest) GetAcceptBlockedUpdates() bool {
+	if x != nil {
+		return x.AcceptBlockedUpdates
+	}
+	return false
+}
+
 type UpgradePostgresResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Progress *Progress              `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The last message has done or reason.
-	Done          bool   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                   // the reason for a refusal, and what to do
-	Epoch         uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                    // the new one
-	PauseMs       int64  `protobuf:"varint,5,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"` // how long clients had to wait
+	Done          bool     `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	Reason        string   `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                   // the reason for a refusal, and what to do
+	Epoch         uint64   `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                    // the new one
+	PauseMs       int64    `protobuf:"varint,5,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"` // how long clients had to wait
+	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`                     // what the operator should know beforehand; sent once, with a progress
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2200,6 +2209,13 @@ func (x *UpgradePostgresResponse) GetPauseMs() int64 {
 		return x.PauseMs
 	}
 	return 0
+}
+
+func (x *UpgradePostgresResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 type ReplaceRequest struct {
@@ -5416,18 +5432,20 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x0fMigrateResponse\x12\x18\n" +
 	"\astopped\x18\x01 \x01(\bR\astopped\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"n\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa4\x01\n" +
 	"\x16UpgradePostgresRequest\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\rR\x02to\x12\x14\n" +
 	"\x05check\x18\x02 \x01(\bR\x05check\x12\x1a\n" +
 	"\boperator\x18\x03 \x01(\tR\boperator\x12\x12\n" +
-	"\x04solo\x18\x04 \x01(\bR\x04solo\"\xa9\x01\n" +
+	"\x04solo\x18\x04 \x01(\bR\x04solo\x124\n" +
+	"\x16accept_blocked_updates\x18\x05 \x01(\bR\x14acceptBlockedUpdates\"\xbf\x01\n" +
 	"\x17UpgradePostgresResponse\x121\n" +
 	"\bprogress\x18\x01 \x01(\v2\x15.kineshim.v1.ProgressR\bprogress\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x19\n" +
-	"\bpause_ms\x18\x05 \x01(\x03R\apauseMs\"\xc5\x01\n" +
+	"\bpause_ms\x18\x05 \x01(\x03R\apauseMs\x12\x14\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\"\xc5\x01\n" +
 	"\x0eReplaceRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x18\n" +

@@ -25,6 +25,8 @@ const (
 	Staging = "kineshim-staging"
 	// Exchanged is that database's name while it takes the place of the application's.
 	Exchanged = "kineshim-new"
+	// UpgradePublication is the publication through which a major upgrade follows a database.
+	UpgradePublication = "kineshim_upgrade"
 	// StandbyName is the walreceiver's application_name and the name of its slot.
 	StandbyName = "kineshim_standby"
 	// SoloName is the application_name under which kineshim acknowledges commits itself.
