@@ -139,7 +139,8 @@ type Copies interface {
 
 // Copy is one such copy; see pgupgrade.Successor.
 type Copy interface {
-	Check(ctx context.Context) error
+	AcceptBlockedUpdates()
+	Check(ctx context.Context) (notes []string, err error)
 	Fill(ctx context.Context, report func(postgres.Progress)) error
 	Rehearse(ctx context.Context) error
 	Compare(ctx context.Context) (pgupgrade.Compared, error)

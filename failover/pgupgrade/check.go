@@ -21,7 +21,7 @@ import (
 type Refusals []string
 
 func (r Refusals) Error() string {
-	return "the databases can't be copied to another version without changes: " + strings.Join(r, "; ")
+	return "the upgrade has these obstacles:\n  - " + strings.Join(r, "\n  - ")
 }
 
 // source describes the primary's databases.
@@ -39,13 +39,17 @@ type database struct {
 	// Tables are the tables that hold rows, quoted and with their schemas. They include partitions,
 	// but not partitioned tables.
 	Tables []string
+	// Keyless are those of the tables that have no replica identity, such as a primary key.
+	Keyless []string
 }
 
-// Check examines the primary and changes nothing. Refusals lists what can't be copied.
-func (u *Successor) Check(ctx context.Context) error {
-	_, err := u.look(ctx)
+// Check examines the primary and changes nothing. Refusals lists what can't be copied. The notes are
+// for the operator, and may come with Refusals.
+func (u *Successor) Check(ctx context.Context) (notes []string, _ error) {
+	s, err := u.look(ctx)
 	var refused Refusals
 	if err == nil || errors.As(err, &refused) {
+		notes = u.notes(s)
 		for _, a := range u.cfg.Node.Applications {
 			for _, missing := range u.server.Conf.Packages().Missing(ctx, a) {
 				refused = append(refused, missing.Error())
@@ -58,9 +62,9 @@ func (u *Successor) Check(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("check for the upgrade: %w", err)
+		return notes, fmt.Errorf("check for the upgrade: %w", err)
 	}
-	return nil
+	return notes, nil
 }
 
 func (u *Successor) look(ctx context.Context) (source, error) {
@@ -109,12 +113,15 @@ func (u *Successor) look(ctx context.Context) (source, error) {
 	replicated := 0
 	for i := range s.databases {
 		d := &s.databases[i]
-		var found struct{ Tables, Refused []string }
+		var found struct{ Tables, Keyless, Refused []string }
 		err := in(ctx, u.onSource, d.Name, func(conn *pgconn.PgConn) error { return query(ctx, conn, databaseQuery, &found) })
 		if err != nil {
 			return s, err
 		}
-		d.Tables = found.Tables
+		d.Tables, d.Keyless = found.Tables, found.Keyless
+		if len(d.Keyless) > 0 && !u.acceptsBlockedUpdates {
+			refused = append(refused, d.blockedUpdates()+": to accept that, add --accept-blocked-updates")
+		}
 		if len(d.Tables) > 0 {
 			replicated++
 		}
@@ -177,12 +184,8 @@ const databaseQuery = `WITH t AS MATERIALIZED (
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.oid >= 16384
 ), r AS (
-	SELECT 'table ' || name || ' has no primary key, which replication needs to find changed rows: '
-		|| 'add one, or ALTER TABLE ' || name
-		|| ' REPLICA IDENTITY FULL if it is small' AS r FROM t WHERE key IS NULL AND NOT whole
-	UNION ALL SELECT 'table ' || name || ' has REPLICA IDENTITY FULL, but values in column ' || quote_ident(attname)
-		|| ' can''t be compared: add a primary key, '
-		|| 'and ALTER TABLE ' || name || ' REPLICA IDENTITY DEFAULT'
+	SELECT 'table ' || name || ' has REPLICA IDENTITY FULL, but values in column ' || quote_ident(attname)
+		|| ' can''t be compared: ALTER TABLE ' || name || ' REPLICA IDENTITY DEFAULT' AS r
 		FROM t JOIN pg_attribute a ON a.attrelid = t.oid JOIN pg_type y ON y.oid = a.atttypid
 		WHERE whole AND attnum > 0 AND NOT attisdropped AND y.typtype = 'b' AND y.typcategory <> 'A' AND NOT EXISTS (
 			SELECT FROM pg_opclass o WHERE o.opcdefault AND (o.opcintype = y.oid OR EXISTS (
@@ -200,8 +203,6 @@ const databaseQuery = `WITH t AS MATERIALIZED (
 		FROM t JOIN pg_trigger ON tgrelid = t.oid WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal
 			AND tgname <> 'kineshim_guard'
 	UNION ALL SELECT 'table ' || name || ' has row-level security forced on its owner, '
-		|| ''
-		|| ''
 		|| 'the role that applies replicated rows: ALTER TABLE ' || name
 		|| ' NO FORCE ROW LEVEL SECURITY until the upgrade is done' FROM t WHERE forced
 	UNION ALL SELECT count(*) || ' large objects, which are not replicated: '
@@ -209,6 +210,7 @@ const databaseQuery = `WITH t AS MATERIALIZED (
 		FROM pg_largeobject_metadata HAVING count(*) > 0
 )
 SELECT json_build_object('tables', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t),
+	'keyless', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE key IS NULL AND NOT whole),
 	'refused', (SELECT coalesce(json_agg(r ORDER BY r), '[]') FROM r))`
 
 // fits checks that the new version has the needed extensions, and that the disk has space for the

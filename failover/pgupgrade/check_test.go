@@ -32,7 +32,7 @@ func TestCheckSpace_KeepsReserve(t *testing.T) {
 // After the cutover, no node could serve the new database.
 func TestCheck_RefusesMountPoint(t *testing.T) {
 	u := Successor{cfg: Config{Node: postgres.Config{DataDir: "/proc"}}} // always a mount point
-	if err := u.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "mount point") {
+	if _, err := u.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "mount point") {
 		t.Error(err)
 	}
 }

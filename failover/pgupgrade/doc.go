@@ -55,6 +55,9 @@
 // session that needs that table waits behind it. So the primary's node aborts the copy after a few
 // seconds of that; see TerminateBlockers.
 //
+// A published table without a replica identity rejects UPDATE and DELETE; see AcceptBlockedUpdates.
+// Giving it an identity would change the application's schema, and a crash could leave that behind.
+//
 // A copy belongs to one timeline of one primary. After a failover or a switchover, Fill starts
 // again.
 package pgupgrade

@@ -47,7 +47,9 @@ func (u *Successor) tools(ctx context.Context, source identity) (*tools, error) 
 				source.Major, major, source.Major, pgexec.InstallCommand(source.Major))
 		}
 	}
-	t.here, t.src, err = u.server.SuperuserConninfo(ctx, mark)
+
+	here, src, err := u.server.SuperuserConninfo(ctx, mark)
+	t.here, t.src = here+sessionOptions(major), src+sessionOptions(source.Major)
 	return t, err
 }
 
@@ -62,11 +64,6 @@ func (t *tools) dumping(database string, more ...string) pgexec.Program {
 	return pgexec.Program{Dir: t.dir, Name: "pg_dump", Args: append(args, more...)}
 }
 
-// sessionOptions override the defaults of a database or role. The copy must be able to write, and
-// must not wait for a standby, because it has none.
-const sessionOptions = "-c synchronous_commit=local -c default_transaction_read_only=off -c statement_timeout=0 " +
-	"-c lock_timeout=0 -c client_min_messages=warning"
-
 // restoring returns the command that executes a dump here and stops at the first error.
 func (t *tools) restoring(in io.Reader) pgexec.Program {
 	return pgexec.Program{
@@ -74,8 +71,7 @@ func (t *tools) restoring(in io.Reader) pgexec.Program {
 		Name: "psql",
 		In:   in,
 		Out:  io.Discard,
-		Args: []string{"-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-",
-			"-d", t.here + " dbname=template1 options=" + pgconf.ConninfoQuote(sessionOptions)},
+		Args: []string{"-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-", "-d", t.here + " dbname=template1"},
 	}
 }
 

@@ -70,10 +70,10 @@ func Clean(ctx context.Context, connect Connect) error {
 	return nil
 }
 
+// clean drops the publications first, because they may block applications' updates, and a slot can
+// be stuck. A copy that misses changes meanwhile can't take over: the publication is one of the
+// definitions that Finish compares.
 func clean(ctx context.Context, connect Connect, conn *pgconn.PgConn) error {
-	if err := dropSlots(ctx, conn, mark+"%"); err != nil {
-		return err
-	}
 	var databases []string
 	if err := query(ctx, conn, `SELECT coalesce(json_agg(datname), '[]') FROM pg_database WHERE datallowconn`,
 		&databases); err != nil {
@@ -85,6 +85,8 @@ func clean(ctx context.Context, connect Connect, conn *pgconn.PgConn) error {
 			return pgsession.Execute(ctx, conn, `DROP PUBLICATION IF EXISTS `+mark)
 		}))
 	}
+
+	errs = append(errs, dropSlots(ctx, conn, mark+"%"))
 	return errors.Join(errs...)
 }
 
@@ -144,9 +146,10 @@ type moment struct {
 
 // begin creates a slot. The publication must exist already, because decoding uses the catalog as it
 // was at that time.
-func (u *Successor) begin(ctx context.Context, database, slot string) (*moment, error) {
-	settings := map[string]string{"application_name": mark, "replication": "database"}
-	conn, err := u.onSource(ctx, database, settings)
+func (f *filling) begin(ctx context.Context, database, slot string) (*moment, error) {
+	settings := sessionSettings(f.source.Major)
+	settings["replication"] = "database"
+	conn, err := f.onSource(ctx, database, settings)
 	if err != nil {
 		return nil, err
 	}

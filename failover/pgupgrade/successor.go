@@ -22,7 +22,7 @@ import (
 const (
 	// mark begins the names of everything created on the primary, and of the sessions there. It
 	// must not be the name of a synchronous standby.
-	mark = "kineshim_upgrade"
+	mark = postgres.UpgradePublication
 	// dirSuffix is appended to the node's data directory to get the successor's.
 	dirSuffix = ".next"
 	// stateName is the directory for the successor's state inside the node's.
@@ -51,6 +51,8 @@ type Successor struct {
 	server *pgserver.Server
 	dir    string // its data directory
 	state  string // the state file
+
+	acceptsBlockedUpdates bool
 }
 
 // New checks the configuration and starts nothing.
@@ -260,16 +262,6 @@ func (u *Successor) Remove(ctx context.Context) error {
 // error, call it again, or Clean on the primary.
 func (u *Successor) Abandon(ctx context.Context) error {
 	return errors.Join(u.Remove(ctx), Clean(ctx, u.onSource))
-}
-
-// Connect opens a superuser session on a database.
-type Connect func(ctx context.Context, database string, settings map[string]string) (*pgconn.PgConn, error)
-
-// session opens a session with the settings that all of this package's sessions need. Nothing that
-// they commit needs to wait for the standby.
-func session(ctx context.Context, connect Connect, database string) (*pgconn.PgConn, error) {
-	return connect(ctx, database,
-		map[string]string{"application_name": mark, "synchronous_commit": "local", "search_path": "pg_catalog"})
 }
 
 // onSource and here open sessions on the two sides.

@@ -119,7 +119,8 @@ func TestSuccessor_TakesOver(t *testing.T) {
 	check(t, "follow", standby.Follow(ctx))
 	check(t, "pair", p.DisconnectSolo(ctx))
 	stop := engine(t, ctx, p)
-	check(t, "check", u.Check(ctx))
+	_, err = u.Check(ctx)
+	check(t, "check", err)
 	var steps []string
 	check(t, "fill", u.Fill(ctx, func(g postgres.Progress) { steps = append(steps, g.Step) }))
 	t.Logf("steps: %s", strings.Join(steps, ", "))
@@ -233,14 +234,14 @@ func TestCheck_ListsAllRefusals(t *testing.T) {
 		`CREATE SUBSCRIPTION elsewhere CONNECTION 'dbname=x' PUBLICATION x WITH (connect = false)`)
 	sql(t, ctx, p.Server, "shop", `BEGIN; INSERT INTO public.watched VALUES (1); PREPARE TRANSACTION 'half'`)
 	u := p.successor(func(c *postgres.Config) { c.Settings = map[string]string{"only_other_versions_have_this": "1"} })
-	err := u.Check(ctx)
+	_, err := u.Check(ctx)
 	var refused Refusals
 	if !errors.As(err, &refused) {
 		t.Fatalf("not refused: %v", err)
 	}
 	t.Log(strings.Join(refused, "\n"))
 	for _, want := range []string{
-		"table public.plain has no primary key", "column j can't be compared", "generated column m in its key",
+		"without a primary key (public.plain)", "column j can't be compared", "generated column m in its key",
 		"trigger audit of table public.watched", "1 large objects", "public.guarded has row-level security",
 		"template1 has 1 tables", "database shut does not allow connections", "subscription elsewhere", "prepared " +
 			"transaction 'half'",
@@ -250,8 +251,8 @@ func TestCheck_ListsAllRefusals(t *testing.T) {
 			t.Errorf("missing refusal: %s", want)
 		}
 	}
-	if len(refused) != 11 {
-		t.Errorf("%d refusals, want 11", len(refused))
+	if lines := strings.Count(refused.Error(), "\n"); len(refused) != 11 || lines != 11 {
+		t.Errorf("%d refusals in %d lines, want 11", len(refused), lines)
 	}
 	if err := u.Fill(ctx, nil); !errors.As(err, &refused) {
 		t.Errorf("filled anyway: %v", err)

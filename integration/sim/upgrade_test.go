@@ -106,11 +106,12 @@ func (u *successor) Remove(ctx context.Context) error {
 	})
 }
 
-func (u *successor) Abandon(ctx context.Context) error { return u.Remove(ctx) }
-func (*successor) Check(context.Context) error         { return nil }
-func (*successor) Rehearse(context.Context) error      { return nil }
-func (*successor) Dir() string                         { return "" }
-func (*successor) Forget() error                       { return nil }
+func (u *successor) Abandon(ctx context.Context) error     { return u.Remove(ctx) }
+func (*successor) AcceptBlockedUpdates()                   {}
+func (*successor) Check(context.Context) ([]string, error) { return nil, nil }
+func (*successor) Rehearse(context.Context) error          { return nil }
+func (*successor) Dir() string                             { return "" }
+func (*successor) Forget() error                           { return nil }
 
 // Adopt takes three steps, and the process may die between them.
 func (s server) Adopt(ctx context.Context, _ string, systemID uint64) error {

@@ -46,6 +46,8 @@ the old version in the same way. With the current version, upgrade rebuilds all 
 	upgrade.Flags().BoolVar(&q.Check, "check", false, "only check whether the upgrade is possible")
 	upgrade.Flags().BoolVar(&q.Solo, "solo", false,
 		"upgrade even if the primary lacks the new version; there is no standby until it is installed")
+	upgrade.Flags().BoolVar(&q.AcceptBlockedUpdates, "accept-blocked-updates", false,
+		"upgrade although tables without a primary key reject UPDATE and DELETE until it ends")
 	return command.Group("postgres", "upgrade PostgreSQL", upgrade)
 }
 
@@ -86,6 +88,7 @@ func upgradePostgres(ctx context.Context, a *command.App, q *proto.UpgradePostgr
 		case m.GetReason() != "":
 			return exitcode.Errorf(exitcode.Unsafe, "not upgraded, and the primary keeps its role: %s", m.GetReason())
 		case m.GetDone() && q.Check:
+			show.Clear()
 			fmt.Fprintf(a.Stdout, "The upgrade to PostgreSQL %d is possible.\n", q.To)
 			return nil
 		case m.GetDone():
@@ -93,6 +96,11 @@ func upgradePostgres(ctx context.Context, a *command.App, q *proto.UpgradePostgr
 				"The other node becomes the standby automatically: see shimctl status\n",
 				n.Status.GetNode(), q.To, m.GetEpoch(), render.Millis(m.GetPauseMs()))
 			return nil
+		}
+
+		for _, note := range m.GetNotes() {
+			show.Clear()
+			fmt.Fprintf(a.Stderr, "Note: %s.\n", note)
 		}
 		show.Say(render.Step(m.GetProgress()))
 	}

@@ -44,6 +44,8 @@ type source struct {
 	// dirty: a copy may have left something here, perhaps on an earlier primary.
 	dirty bool
 	epoch uint64
+	// announced is true if the standby's last report had a copy, at the previous check.
+	announced bool
 }
 
 // clean keeps a copy from blocking this primary's clients. Once no copy is being made, it terminates
@@ -51,7 +53,11 @@ type source struct {
 func (c *source) clean(ctx context.Context) {
 	n := c.node
 	copying, s := PeerCopies(n), n.State()
-	c.dirty, c.epoch = c.dirty || copying || s.Primary.Epoch != c.epoch, s.Primary.Epoch
+
+	// A standby may begin a copy and die between two checks.
+	announced := s.Peer.Last.GetUpgradingTo() != 0
+	c.dirty = c.dirty || copying || announced != c.announced || s.Primary.Epoch != c.epoch
+	c.announced, c.epoch = announced, s.Primary.Epoch
 	if !c.dirty || s.Role() != decide.Primary {
 		return
 	}
@@ -71,7 +77,7 @@ func (c *source) clean(ctx context.Context) {
 		n.Log.Info("terminated the sessions of an abandoned copy", "sessions", sessions)
 	}
 	n.LogFailure(ctx, "cleanup after the standby's copy failed; retrying", err)
-	c.dirty = err != nil
+	c.dirty = err != nil || sessions > 0 // one of them may still have committed a publication
 }
 
 // removeLeftovers removes the data that a new database has replaced. It also removes copies that

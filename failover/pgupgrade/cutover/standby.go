@@ -59,6 +59,10 @@ func Upgrade(n *datanode.Node, q *pb.UpgradePostgresRequest, stream pb.Control_U
 	if err != nil {
 		return refuse(err.Error())
 	}
+	if q.AcceptBlockedUpdates {
+		successor.AcceptBlockedUpdates()
+	}
+
 	m := &upgradeAttempt{Node: n, successor: successor, request: q, stream: stream}
 	epoch, paused, err := m.run(stream.Context())
 	var refused pgupgrade.Refusals
@@ -127,7 +131,7 @@ func (m *upgradeAttempt) run(ctx context.Context) (epoch uint64, paused time.Dur
 		return 0, 0, err
 	}
 	peer.Exchange(ctx, m.Node) // the primary admits the copy's sessions from now on
-	if err := m.successor.Check(ctx); err != nil || m.request.Check {
+	if err := m.check(ctx); err != nil || m.request.Check {
 		return 0, 0, err
 	}
 	if err := m.awaitRebuild(ctx); err != nil {
@@ -172,6 +176,17 @@ func (m *upgradeAttempt) run(ctx context.Context) (epoch uint64, paused time.Dur
 		}
 		m.Log.Info("bringing the copy up to date again", "why", err)
 	}
+}
+
+// check looks for obstacles, and sends the notes to the operator.
+func (m *upgradeAttempt) check(ctx context.Context) error {
+	notes, err := m.successor.Check(ctx)
+	if len(notes) == 0 {
+		return err
+	}
+
+	step := report.Progress(postgres.Progress{What: "upgrade", Step: "checking the databases"})
+	return errors.Join(err, m.stream.Send(&pb.UpgradePostgresResponse{Progress: step, Notes: notes}))
 }
 
 // awaitRebuild waits for a clone or a rewind that is in progress, because the record must never name a
