@@ -64,9 +64,10 @@ func silentHelper(port string) {
 // waitingHelper connects to each address, prints its own end of the connection, waits, and prints
 // how it ended.
 func waitingHelper(arg string) {
+	dialer := net.Dialer{Timeout: 10 * time.Second, KeepAlive: -1} // a keep-alive would cause a reset too
 	addresses, port, _ := strings.Cut(arg, " ")
 	for _, a := range strings.Split(addresses, ",") {
-		conn, err := net.DialTimeout("tcp", net.JoinHostPort(a, port), 10*time.Second)
+		conn, err := dialer.Dial("tcp", net.JoinHostPort(a, port))
 		if err != nil {
 			panic(err)
 		}
@@ -81,17 +82,23 @@ func waitingHelper(arg string) {
 
 // tickleHelper notifies the clients, as the new holder of the addresses.
 func tickleHelper(clients string) {
-	var k Kernel
+	all := map[netip.Addr][]Connection{}
 	for _, c := range strings.Split(clients, ",") {
 		client := netip.MustParseAddrPort(c)
 		at := vip4
 		if client.Addr().Is6() {
 			at = vip6
 		}
-		if err := k.Tickle(at, []Connection{{netip.AddrPortFrom(at, 7778), client}}); err != nil {
+		all[at] = append(all[at], Connection{netip.AddrPortFrom(at, 7778), client})
+	}
+
+	var k Kernel
+	for at, connections := range all {
+		if err := k.Tickle(at, connections); err != nil {
 			panic(err)
 		}
 	}
+	fmt.Println("sent")
 }
 
 // This includes connections of other programs, and those that have not been accepted yet.

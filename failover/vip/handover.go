@@ -65,19 +65,38 @@ func (k *keeper) release(now time.Time) {
 	k.report("")
 }
 
-// tickle runs after the first announcement, because the clients' responses must arrive here.
-func (k *keeper) tickle() {
-	if k.peerConns == nil || !k.held {
+// tickleAt is when the old holder's clients are tickled, after the address was taken. Any packet may
+// be lost, and a client may have missed the first announcements. A live connection is unaffected.
+var tickleAt = []time.Duration{0, time.Second, 5 * time.Second, announceEvery + 5*time.Second}
+
+// oldClients are the connections that the other data node had when this one took the address.
+type oldClients struct {
+	connections []Connection
+	since       time.Time
+	tickled     int // how many of tickleAt are done
+}
+
+func (k *keeper) noteOldClients(now time.Time) {
+	if k.peerConns == nil {
 		return
 	}
-	addr := k.vip.Address.Addr()
-	clients := slices.DeleteFunc(k.peerConns(), func(c Connection) bool { return c.At.Addr() != addr })
-	if len(clients) == 0 {
+
+	elsewhere := func(c Connection) bool { return c.At.Addr() != k.vip.Address.Addr() }
+	k.oldClients = oldClients{connections: slices.DeleteFunc(k.peerConns(), elsewhere), since: now}
+}
+
+// tickle runs after an announcement, because the clients' responses must arrive here.
+func (k *keeper) tickle(now time.Time) {
+	old := &k.oldClients
+	due := old.tickled < len(tickleAt) && now.Sub(old.since) >= tickleAt[old.tickled]
+	if !due || len(old.connections) == 0 {
 		return
 	}
-	if err := k.host.Tickle(addr, clients); err != nil {
+
+	old.tickled++
+	if err := k.host.Tickle(k.vip.Address.Addr(), old.connections); err != nil {
 		k.log.Warn("clients of the old holder may take seconds to reconnect", "error", err)
-		return
+	} else if old.tickled == 1 {
+		k.log.Info("prompted clients of the old holder to reconnect", "clients", len(old.connections))
 	}
-	k.log.Info("prompted clients of the old holder to reconnect", "clients", len(clients))
 }

@@ -95,6 +95,8 @@ type keeper struct {
 	lookedAt    time.Time // the last check while idle
 	askedAt     time.Time // the last probe while idle
 
+	oldClients oldClients
+
 	foreign   string // the MAC of a foreign host that claims the address; "": none does
 	foreignAt time.Time
 	peerAt    time.Time // when the other data node last answered for it
@@ -331,9 +333,8 @@ func (k *keeper) acquire(now time.Time) time.Duration {
 	k.status.Takeovers++
 	k.mu.Unlock()
 	k.announceAnew(now)
-	next := k.hold(now)
-	k.tickle()
-	return next
+	k.noteOldClients(now)
+	return k.hold(now)
 }
 
 // put adds or renews the address, and checks the role again afterwards. This process may have been
@@ -384,6 +385,7 @@ func (k *keeper) hold(now time.Time) time.Duration {
 	} else if k.held && !now.Before(k.muteUntil) {
 		k.reportHeld()
 	}
+	k.tickle(now)
 	return min(k.putAt.Add(renewEvery).Sub(now), max(k.nextAnnouncement().Sub(now), k.muteUntil.Sub(now)))
 }
 

@@ -523,6 +523,11 @@ func TestKeeper_TicklesAfterAnnouncement(t *testing.T) {
 			r.host.log()); diff != "" {
 			t.Error(diff)
 		}
+
+		r.after(2 * time.Minute)
+		if got, want := r.host.count("tickle 2 clients"), len(tickleAt)-1; got != want {
+			t.Errorf("%d repetitions, want %d", got, want)
+		}
 	}, func(c *Config) {
 		c.PeerConnections = func() []Connection {
 			return []Connection{to(testVIP + ":7443"), to("192.0.2.51:7443"), to(testVIP + ":2379")}

@@ -46,24 +46,39 @@ func (c *Connections) Open() []Connection {
 // Tickle lets the clients notice that their connections to the address are dead. This machine must
 // have the address.
 func (k *Kernel) Tickle(addr netip.Addr, all []Connection) error {
-	network := "ip4:tcp"
-	if addr.Is6() {
-		network = "ip6:tcp"
-	}
-	conn, err := net.ListenIP(network, &net.IPAddr{IP: addr.AsSlice()})
-	if err != nil {
-		return explain("notify the clients of "+addr.String(), err)
-	}
-	defer conn.Close()
 	var failed []error
 	for _, c := range all {
-		if _, err := conn.WriteTo(tickle.Segment(c.At, c.Client, tickle.ACK),
-			&net.IPAddr{IP: c.Client.Addr().AsSlice(), Zone: c.Client.Addr().Zone()}); err != nil {
+		if err := c.tickle(); err != nil {
 			failed = append(failed, err)
 		}
 	}
+
 	if len(failed) > 0 {
 		return fmt.Errorf("notify %d of %d clients of %s: %w", len(failed), len(all), addr, failed[0])
 	}
 	return nil
+}
+
+// tickle uses its own socket. Packets for dead hosts wait seconds for ARP, and would fill a shared
+// socket's buffer, so that none could be sent to the other clients.
+func (c Connection) tickle() error {
+	network := "ip4:tcp"
+	if c.At.Addr().Is6() {
+		network = "ip6:tcp"
+	}
+	conn, err := net.ListenIP(network, &net.IPAddr{IP: c.At.Addr().AsSlice()})
+	if err != nil {
+		return explain("open a raw socket", err)
+	}
+	defer conn.Close()
+
+	// A strict firewall on this machine passes only the ACK, with which conntrack adopts an unknown
+	// connection. Masquerading translates only the SYN-ACK, whose window conntrack doesn't check.
+	client := &net.IPAddr{IP: c.Client.Addr().AsSlice(), Zone: c.Client.Addr().Zone()}
+	_, ackErr := conn.WriteTo(tickle.Segment(c.At, c.Client, tickle.ACK), client)
+	_, synErr := conn.WriteTo(tickle.Segment(c.At, c.Client, tickle.SYN|tickle.ACK), client)
+	if ackErr == nil {
+		return nil
+	}
+	return synErr
 }
