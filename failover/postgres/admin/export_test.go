@@ -2,10 +2,11 @@ package admin
 
 import (
 	"context"
+	"time"
 )
 
 type WALLimit = walLimit
 
-func (ad *Admin) AdjustWAL(ctx context.Context, l *WALLimit) error {
-	return ad.adjustWAL(ctx, l)
+func (ad *Admin) AdjustWAL(ctx context.Context, l *WALLimit, now time.Time) error {
+	return ad.adjustWAL(ctx, l, now)
 }

@@ -27,7 +27,7 @@ func TestWALLimit_FollowsTheFreeSpace(t *testing.T) {
 		want string
 	}{{50 << 20, "32MB"}, {100 << 30, pgconf.DefaultMaxWALSize}} {
 		a.Dir.Space = func(string) (fsutil.Usage, error) { return fsutil.Usage{Free: step.free}, nil }
-		Check(t, "adjust", a.AdjustWAL(ctx, &l))
+		Check(t, "adjust", a.AdjustWAL(ctx, &l, time.Now()))
 		Check(t, "reload", awaitSetting(ctx, a.Server, "max_wal_size", step.want))
 	}
 }

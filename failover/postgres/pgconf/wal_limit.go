@@ -34,8 +34,9 @@ func NextWALBudget(current, available int64) int64 {
 	return min(fitting(available), max(current, fitting(available/5*4)))
 }
 
-// RenderWALLimit returns the settings that exceed their share of the budget; "" if none does.
-func (w *Writer) RenderWALLimit(budget int64) string {
+// RenderWALLimit returns the settings that exceed their part of the budget or the share; ""
+// if none does.
+func (w *Writer) RenderWALLimit(budget int64, share WALShare) string {
 	configured := map[string]string{"max_wal_size": DefaultMaxWALSize, "max_slot_wal_keep_size": w.cfg.SlotKeep}
 	for _, kv := range defaultSettings {
 		configured[kv[0]] = kv[1]
@@ -43,22 +44,27 @@ func (w *Writer) RenderWALLimit(budget int64) string {
 	for name, value := range w.settings() {
 		configured[strings.ToLower(name)] = value
 	}
+	configuredKeep, keepKnown := parseWALSize(configured["wal_keep_size"])
+	configuredSlot, _ := parseWALSize(configured["max_slot_wal_keep_size"])
+	sharedWAL, sharedSlot := share.limits(configuredKeep, configuredSlot)
+
 	// Segments kept for wal_keep_size and those recycled for max_wal_size add up.
 	maxWAL, keep := budget/2, budget/2
-	if configuredKeep, ok := parseWALSize(configured["wal_keep_size"]); ok && budget <= rewindOnlyBudget {
+	if keepKnown && budget <= rewindOnlyBudget {
 		// A rewind needs the new primary's WAL back to the last common checkpoint, and only
 		// wal_keep_size retains that. Half of it leaves a margin for a checkpoint that is late.
 		maxWAL = max(min(keep, configuredKeep)/2, minWALBudget/2)
 	}
+
 	var b strings.Builder
 	for _, limit := range []struct {
 		name  string
 		bytes int64
 	}{
-		{"max_wal_size", maxWAL}, {"wal_keep_size", keep},
+		{"max_wal_size", min(maxWAL, sharedWAL)}, {"wal_keep_size", keep},
 		// A slot is only invalidated at the next checkpoint. A disconnected standby then needs a
 		// clone.
-		{"max_slot_wal_keep_size", max(budget/4*3, minWALBudget)},
+		{"max_slot_wal_keep_size", min(max(budget/4*3, minWALBudget), sharedSlot)},
 	} {
 		if bytes, ok := parseWALSize(configured[limit.name]); ok && bytes > limit.bytes {
 			fmt.Fprintf(&b, "%s = %dMB\n", limit.name, limit.bytes>>20)

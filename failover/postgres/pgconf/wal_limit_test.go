@@ -21,7 +21,7 @@ func TestWALLimit_NeverRaisesASetting(t *testing.T) {
 	s := &Writer{
 		cfg: &postgres.Config{SlotKeep: "64MB", Settings: map[string]string{"max_wal_size": "48", "wal_keep_size": "1GB"}},
 	}
-	if got := s.RenderWALLimit(256 << 20); got != "wal_keep_size = 128MB\n" {
+	if got := s.RenderWALLimit(256<<20, WALShare{}); got != "wal_keep_size = 128MB\n" {
 		t.Errorf("%q", got)
 	}
 }
@@ -29,8 +29,35 @@ func TestWALLimit_NeverRaisesASetting(t *testing.T) {
 func TestWALLimit_KeepsACheckpointCycleOnAFullDisk(t *testing.T) {
 	s := &Writer{cfg: &postgres.Config{SlotKeep: "64MB"}}
 	for budget, want := range map[int64]string{2 << 30: "", 1 << 30: "max_wal_size = 32MB\n"} {
-		if got := s.RenderWALLimit(budget); got != want {
+		if got := s.RenderWALLimit(budget, WALShare{}); got != want {
 			t.Errorf("budget %d: %q, want %q", budget, got, want)
+		}
+	}
+}
+
+func TestWALShare_FitsAboveItsMinimums(t *testing.T) {
+	const keep, slotKeep = 64 << 20, 2 << 30
+	for available := int64(-3 << 30); available < 8<<30; available += 7 << 20 {
+		bytes := NextWALShare(0, available)
+		maxWAL, slot := WALShare{Bytes: bytes, SlotBytes: bytes}.limits(keep, slotKeep)
+
+		fits := maxWAL+min(slot, slotKeep) <= max(available, 2*MinSpareWAL)
+		slotIsLast := slot >= slotKeep || maxWAL == MinSpareWAL
+		if !fits || !slotIsLast || min(maxWAL, slot) < MinSpareWAL {
+			t.Fatalf("%d MB available: limits() = %d MB, %d MB", available>>20, maxWAL>>20, slot>>20)
+		}
+	}
+}
+
+func TestWALShare_LowersOnlySpareWAL(t *testing.T) {
+	s := &Writer{cfg: &postgres.Config{SlotKeep: "2GB", Settings: map[string]string{"wal_keep_size": "1GB"}}}
+	for share, want := range map[WALShare]string{
+		{Bytes: 3 << 30, SlotBytes: 3 << 30}: "",
+		{Bytes: 1}:                           "max_wal_size = 256MB\n",
+		{Bytes: 1, SlotBytes: 1}:             "max_wal_size = 256MB\nmax_slot_wal_keep_size = 256MB\n",
+	} {
+		if got := s.RenderWALLimit(4<<30, share); got != want {
+			t.Errorf("RenderWALLimit(%+v) = %q, want %q", share, got, want)
 		}
 	}
 }

@@ -26,8 +26,9 @@ const (
 
 // Spare is a WAL file without WAL.
 type Spare struct {
-	path   string
-	number uint64
+	path     string
+	timeline uint32
+	number   uint64
 }
 
 // Spares returns the spare segments of a standby that receives no WAL, up to the given timeline. Its
@@ -53,7 +54,7 @@ func (s *Store) Spares(timeline uint32, end record.LSN, segmentBytes uint64) ([]
 		case address >= at:
 			last = max(last, at/segmentBytes)
 		case fileTimeline <= timeline:
-			spares = append(spares, Spare{path: path, number: at / segmentBytes})
+			spares = append(spares, Spare{path: path, timeline: fileTimeline, number: at / segmentBytes})
 		}
 	}
 	return slices.DeleteFunc(spares, func(spare Spare) bool { return spare.number <= last }), nil

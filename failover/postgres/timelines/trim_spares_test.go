@@ -1,0 +1,35 @@
+package timelines
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestSpare_SurvivesIfWrittenDuringRemoval(t *testing.T) {
+	for name, writtenAtCheck := range map[string]int{"before the rename": 1, "after the rename": 2} {
+		dir := t.TempDir()
+		spare := Spare{path: filepath.Join(dir, "segment")}
+		write := func(content string) {
+			if err := os.WriteFile(spare.path, []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write("spare")
+
+		checks := 0
+		removed, err := spare.removeIf(func() bool {
+			checks++
+			if checks == writtenAtCheck {
+				write("commits")
+			}
+			return checks == 1
+		})
+
+		content, _ := os.ReadFile(spare.path)
+		files, _ := os.ReadDir(dir)
+		if removed || err != nil || string(content) != "commits" || len(files) != 1 {
+			t.Errorf("%s: removeIf() = %v, %v, and left %q in %v; want only the commits", name, removed, err, content, files)
+		}
+	}
+}
