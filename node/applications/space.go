@@ -3,7 +3,6 @@ package applications
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -13,7 +12,6 @@ import (
 	"kineshim/failover/disk"
 	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres/admin"
-	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
@@ -27,8 +25,9 @@ const (
 	// measureTimeout limits a measurement of the databases. While writes are stopped, there is one
 	// every measureEvery, and whenever the free space has changed by slackBytes.
 	measureTimeout, measureEvery = 2 * time.Second, 5 * time.Second
-	// namedDatabases is how many of the largest databases the condition lists.
-	namedDatabases = 3
+	// settleFor is how long a disk must stay above its stop mark for writes to resume below its resume
+	// mark. It may have been between the two before the shortage.
+	settleFor = time.Minute
 )
 
 // spaceGuard stops applications before they fill a disk. It only closes and restricts connections in
@@ -39,6 +38,7 @@ type spaceGuard struct {
 	disks     func() map[string]disk.State
 	primary   func() bool
 	usages    func(context.Context) ([]admin.DatabaseUsage, error)
+	ownUsage  func(context.Context) (admin.OwnUsage, error)
 	tempFiles func() (map[int]int64, error)
 	relay     *pgproxy.Relay
 	log       *slog.Logger
@@ -48,6 +48,10 @@ type spaceGuard struct {
 	input sync.RWMutex
 	// failing is nil unless writes are stopped.
 	failing atomic.Pointer[health.Condition]
+
+	mu sync.Mutex // guards shortAt
+	// shortAt is when each server's disk was last below its stop mark.
+	shortAt map[string]time.Time
 
 	// Only run uses the fields below.
 
@@ -68,7 +72,8 @@ type spaceGuard struct {
 func (s *Server) newSpaceGuard(relay *pgproxy.Relay) *spaceGuard {
 	return &spaceGuard{
 		self: s.Config.Name, disks: s.Machines.Disks, primary: s.Gate.Admits, usages: s.Postgres.DatabaseUsages,
-		tempFiles: s.Postgres.TempFiles, relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute),
+		ownUsage: s.Postgres.OwnUsage, tempFiles: s.Postgres.TempFiles,
+		relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute), shortAt: map[string]time.Time{},
 	}
 }
 
@@ -97,13 +102,25 @@ func (g *spaceGuard) run(ctx context.Context) {
 
 func (g *spaceGuard) stopped() bool { return g.failing.Load() != nil }
 
+// lack describes what a server's disk lacks; "": nothing. Only a disk that has recently been short
+// must reach its resume mark.
+func (g *spaceGuard) lack(name string, d disk.State) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	if d.StopsApplications(false) != "" {
+		g.shortAt[name] = time.Now()
+	}
+	return d.StopsApplications(g.stopped() && time.Since(g.shortAt[name]) < settleFor)
+}
+
 // shortages describes the disks that lack space, even if this server's gets some bytes back.
 func (g *spaceGuard) shortages(returning int64) (all []string) {
 	for name, d := range g.disks() {
 		if name == g.self && !d.Low {
 			d.Free += returning
 		}
-		if lack := d.StopsApplications(g.stopped()); lack != "" {
+		if lack := g.lack(name, d); lack != "" {
 			all = append(all, name+" has "+lack)
 		}
 	}
@@ -190,25 +207,6 @@ func (g *spaceGuard) restrict(ctx context.Context, short []string) {
 		}
 	}
 	g.relay.Restrict(&pgproxy.Restriction{Refused: g.refused})
-	c := g.describe(short, all)
+	c := g.describe(ctx, short, all)
 	g.failing.Store(&c)
-}
-
-// describe gives sizes and blames no database, because something else may have filled the disk.
-func (g *spaceGuard) describe(short []string, all []admin.DatabaseUsage) health.Condition {
-	c := health.Fail(health.DatabasesReadOnly, g.self, "Applications' databases are read-only: disk space is low.").
-		Because(short...)
-	for i, d := range all {
-		size := fmt.Sprintf("database %s has %s", d.Name, bytesize.Format(d.Bytes))
-		switch {
-		case slices.Contains(g.refused, d.Name):
-			c = c.Because(size + ", and kept growing, so its connections are refused")
-		case slices.Contains(g.writers, d.Name):
-			c = c.Because(size + ", and was writing")
-		case i < namedDatabases:
-			c = c.Because(size)
-		}
-	}
-	return c.Do("free space on that disk, or enlarge it. Writes resume automatically",
-		"to shrink a database, use TRUNCATE or DROP TABLE in: sudo shimctl database psql NAME")
 }

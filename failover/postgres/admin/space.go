@@ -64,6 +64,27 @@ func (ad *Admin) DatabaseUsages(ctx context.Context) (all []DatabaseUsage, err e
 	return all, err
 }
 
+// OwnUsage is how the primary uses the disk, apart from applications' databases.
+type OwnUsage struct {
+	DatastoreBytes, WALBytes int64
+	// RetainedBytes is the part of the WAL that replication slots need.
+	RetainedBytes int64
+}
+
+const ownUsageQuery = `SELECT json_build_object(
+	'datastoreBytes', pg_database_size('` + postgres.Database + `'),
+	'walBytes', (SELECT sum(size) FROM pg_ls_waldir()),
+	'retainedBytes', (SELECT max(pg_current_wal_lsn() - restart_lsn) FROM pg_replication_slots))`
+
+// OwnUsage measures the datastore and the WAL of a primary.
+func (ad *Admin) OwnUsage(ctx context.Context) (own OwnUsage, err error) {
+	err = ad.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
+		_, err := pgsession.QueryJSON(ctx, conn, ownUsageQuery, &own)
+		return err
+	})
+	return own, err
+}
+
 // TempFiles returns the size of each session's temporary files, by its process ID. It runs no
 // query, which would wait for the CPU behind the statements that write them. pg_ls_tmpdir would
 // also miss the directories that parallel workers share.
