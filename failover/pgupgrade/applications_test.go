@@ -1,6 +1,7 @@
 package pgupgrade
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -73,7 +74,20 @@ func TestSuccessor_TakesApplicationsAsTheyAre(t *testing.T) {
 		t.Error("the copy was finished without the last updates")
 	}
 
-	check(t, "fill again", u.Fill(ctx, nil))
+	// A table appears after Fill has listed the tables, and before it copies them.
+	check(t, "fill again", u.Fill(ctx, func(step postgres.Progress) {
+		if step.Step == "starting" {
+			on(t, ctx, application, `CREATE TABLE public.late (id int PRIMARY KEY)`)
+		}
+	}))
+	on(t, ctx, application, `INSERT INTO public.late VALUES (1)`)
+	if _, err := u.Finish(ctx); !errors.Is(err, ErrChanged) {
+		t.Fatalf("Finish() with a table that isn't published = %v; want ErrChanged", err)
+	}
+	check(t, "fill with the new table", u.Fill(ctx, nil))
+	_, err = u.Compare(ctx)
+	check(t, "compare with the new table", err)
+
 	check(t, "abandon", u.Abandon(ctx))
 	on(t, ctx, application, strings.Join(blocked, ";"))
 }

@@ -41,6 +41,9 @@ type database struct {
 	Tables []string
 	// Keyless are those of the tables that have no replica identity, such as a primary key.
 	Keyless []string
+	// Unpublished are those that our publication lacks. A table that was created between this list and
+	// the copy's snapshot is in the copy and its digest, but gets no later changes.
+	Unpublished []string
 }
 
 // Check examines the primary and changes nothing. Refusals lists what can't be copied. The notes are
@@ -113,12 +116,12 @@ func (u *Successor) look(ctx context.Context) (source, error) {
 	replicated := 0
 	for i := range s.databases {
 		d := &s.databases[i]
-		var found struct{ Tables, Keyless, Refused []string }
+		var found struct{ Tables, Keyless, Unpublished, Refused []string }
 		err := in(ctx, u.onSource, d.Name, func(conn *pgconn.PgConn) error { return query(ctx, conn, databaseQuery, &found) })
 		if err != nil {
 			return s, err
 		}
-		d.Tables, d.Keyless = found.Tables, found.Keyless
+		d.Tables, d.Keyless, d.Unpublished = found.Tables, found.Keyless, found.Unpublished
 		if len(d.Keyless) > 0 && !u.acceptsBlockedUpdates {
 			refused = append(refused, d.blockedUpdates()+": to accept that, add --accept-blocked-updates")
 		}
@@ -211,6 +214,8 @@ const databaseQuery = `WITH t AS MATERIALIZED (
 )
 SELECT json_build_object('tables', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t),
 	'keyless', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE key IS NULL AND NOT whole),
+	'unpublished', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE oid NOT IN (
+		SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = '` + mark + `')),
 	'refused', (SELECT coalesce(json_agg(r ORDER BY r), '[]') FROM r))`
 
 // fits checks that the new version has the needed extensions, and that the disk has space for the

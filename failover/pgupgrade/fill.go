@@ -152,7 +152,7 @@ func (f *filling) fillRoles(ctx context.Context) error {
 // definitions.
 func (f *filling) isCurrent(ctx context.Context, d database) (bool, error) {
 	have, ok := f.whole.Databases[d.Name]
-	if !ok || have.Schema == "" {
+	if !ok || have.Schema == "" || len(d.Unpublished) > 0 {
 		return false, nil
 	}
 	f.step("comparing the definitions of "+d.Name, 0, 0)

@@ -146,6 +146,9 @@ func (p progress) covers(s source) error {
 		if _, ok := p.Databases[d.Name]; !ok {
 			return fmt.Errorf("%w: database %s is not copied yet", ErrChanged, d.Name)
 		}
+		if len(d.Unpublished) > 0 {
+			return fmt.Errorf("%w: table %s in database %s is not replicated", ErrChanged, d.Unpublished[0], d.Name)
+		}
 	}
 	if len(p.Databases) > len(s.databases) {
 		return fmt.Errorf("%w: a database was dropped", ErrChanged)
