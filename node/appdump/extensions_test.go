@@ -30,6 +30,15 @@ var atlas = map[string]string{
 	"legend--1.sql":   `CREATE VIEW symbols AS TABLE maps;`,
 	"vchord.control":  "default_version = '1'\n",
 	"vchord--1.sql":   `SELECT 1 / strpos(current_setting('shared_preload_libraries'), 'vchord');`,
+
+	// Like PostGIS's geocoder, compass uses the session's initial search path, and then the database's.
+	"compass.control": "default_version = '1'\nrequires = atlas\nschema = compass\n",
+	"compass--1.sql": `SELECT set_config(name, reset_val, false) FROM pg_settings WHERE name = 'search_path';
+		CREATE VIEW compass.initial AS SELECT upper('one'::varchar) FROM edition;
+		SELECT set_config('search_path', split_part(s, '=', 2), false) FROM pg_db_role_setting, unnest(setconfig) s
+			WHERE s LIKE 'search_path=%' AND setrole = 0;
+		CREATE VIEW compass.stored AS SELECT upper('two'::varchar);
+		GRANT SELECT ON compass.initial, compass.stored TO PUBLIC;`,
 }
 
 // primaryWithAtlas returns a primary with its own installation.
