@@ -24,6 +24,12 @@ const (
 // Create implements Databases. The password is stored with the entry, before the role exists, so a
 // call after an interruption returns the same one.
 func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.DatabaseLogin, error) {
+	return p.create(ctx, r, p.await)
+}
+
+func (p *Primary) create(
+	ctx context.Context, r *pb.CreateDatabaseRequest, await func(ctx context.Context, name string) error,
+) (*pb.DatabaseLogin, error) {
 	if err := postgres.ValidateApplicationName(r.Name); err != nil {
 		return nil, err
 	}
@@ -41,7 +47,10 @@ func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
+
+	var previous []string
 	notes, err := p.edit(ctx, func(s *section) error {
+		previous = extensionsOf(s.Databases, r.Name)
 		return cmp.Or(s.setAccess(r, len(p.Current().VIPs) > 0), s.setEntry(r, user, verifier))
 	})
 	if err != nil {
@@ -50,16 +59,26 @@ func (p *Primary) Create(ctx context.Context, r *pb.CreateDatabaseRequest) (*pb.
 	if before.GetExists() {
 		notes = append(notes, "The database already existed, and keeps its data.")
 	}
-	if err := p.await(ctx, r.Name); err != nil {
-		return nil, oneLine(fmt.Errorf("the entry is stored, but the database isn't ready: %w. "+
-			"See shimctl status, and run this again", err))
+
+	if err := await(ctx, r.Name); err != nil {
+		return nil, oneLine(p.withdrawRejected(ctx, r, previous, err))
 	}
+	inEffect := extensionsOf(p.Data.Applications(), r.Name)
+	if !slices.Equal(inEffect, withExtensions(inEffect, r.Extensions)) {
+		return nil, notReady(errors.New("its new extensions aren't in effect"))
+	}
+
 	login, err := p.Login(ctx, &pb.DatabaseRequest{Name: r.Name})
 	if err != nil {
 		return nil, err
 	}
 	login.Notes = append(notes, login.Notes...)
 	return login, nil
+}
+
+func notReady(cause error) error {
+	return fmt.Errorf("the entry is stored, but the database isn't ready: %w. See shimctl status, and run this again",
+		cause)
 }
 
 // await waits until the database has been set up. Failures of other databases don't count.
@@ -87,8 +106,8 @@ func (s *section) setAccess(r *pb.CreateDatabaseRequest, hasVIP bool) error {
 		return errors.New("without a certificate, queries and results (but not passwords) can be read on the network. " +
 			"Add --accept-plain-text, or first set applications.cert_file and key_file with shimctl config edit")
 	}
-	if r.Listen != "" {
-		s.Listen = union(s.Listen, r.Listen)
+	if r.Listen != "" && !slices.Contains(s.Listen, r.Listen) {
+		s.Listen = append(slices.Clip(s.Listen), r.Listen)
 	}
 	if s.Port != 0 || len(s.Listen) > 0 {
 		return nil
@@ -117,7 +136,7 @@ func (s *section) setEntry(r *pb.CreateDatabaseRequest, user, verifier string) e
 	}
 	entry.Locale = cmp.Or(r.Locale, entry.Locale)
 	entry.Connections = cmp.Or(int(r.Connections), entry.Connections)
-	entry.Extensions = union(entry.Extensions, r.Extensions...)
+	entry.Extensions = withExtensions(entry.Extensions, r.Extensions)
 	if r.NewPassword {
 		s.newPassword = rand.Text()
 		for i, d := range s.Databases {
@@ -127,13 +146,4 @@ func (s *section) setEntry(r *pb.CreateDatabaseRequest, user, verifier string) e
 		}
 	}
 	return nil
-}
-
-func union(list []string, more ...string) []string {
-	for _, item := range more {
-		if !slices.Contains(list, item) {
-			list = append(slices.Clip(list), item)
-		}
-	}
-	return list
 }

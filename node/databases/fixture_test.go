@@ -2,11 +2,13 @@ package databases
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
 
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/admin"
 	"kineshim/failover/postgres/pgfixture"
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
@@ -39,6 +41,8 @@ type fixture struct {
 	ctx     context.Context
 	pg      *pgfixture.Node
 	current config.Node
+	// rejection is the error of the last reload, if it was about an extension.
+	rejection error
 }
 
 type faults struct {
@@ -98,10 +102,17 @@ func (f *fixture) apply(context.Context) {
 	}
 
 	f.current, _ = f.Settings.Store.Snapshot().Override(f.File()) // check has accepted the settings
+	f.rejection = nil
 	for _, entry := range f.current.Applications.Databases {
 		password, err := entry.ReadPassword()
 		pgfixture.Check(f.t, "read the password", err)
-		pgfixture.Check(f.t, "create "+entry.Name, f.pg.EnsureApplication(f.ctx, applications.Postgres(entry), password))
+
+		err = f.pg.EnsureApplication(f.ctx, applications.Postgres(entry), password)
+		if _, rejected := errors.AsType[admin.RejectedExtension](err); rejected {
+			f.rejection = errors.Join(f.rejection, err)
+		} else {
+			pgfixture.Check(f.t, "create "+entry.Name, err)
+		}
 	}
 }
 
