@@ -142,7 +142,10 @@ install_release() {
 	command -v apt-ftparchive >/dev/null || missing+=(apt-utils)
 	command -v createrepo_c >/dev/null || missing+=(createrepo-c)
 	command -v gcc >/dev/null || missing+=(gcc libc6-dev)
-	install_for "the race detector, and the tests of the packages and the image" "${missing[@]}"
+	local version
+	version=$(major "$dir")
+	[[ -e /usr/share/postgresql/$version/extension/postgis.control ]] || missing+=("postgresql-$version-postgis-3")
+	install_for "the race detector, and the tests of PostGIS, the packages and the image" "${missing[@]}"
 }
 
 check_go() {

@@ -44,9 +44,10 @@ var refusedExtension = regexp.MustCompile(
 	`(?:create extension "|Command was: CREATE EXTENSION IF NOT EXISTS "?)([\w-]+)`)
 
 // explainExtension adds the remedy to the error of a load that couldn't create an extension.
-func explainExtension(err error) error {
+func explainExtension(err error, database string) error {
 	if m := refusedExtension.FindStringSubmatch(fmt.Sprint(err)); m != nil {
-		return fmt.Errorf("%w. Add %s to the database's extensions with shimctl config edit, and try again", err, m[1])
+		return fmt.Errorf("%w. Add %s to the database's extensions, and try again: "+
+			"shimctl database create %s --extension %[2]s", err, m[1], database)
 	}
 	return err
 }

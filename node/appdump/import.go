@@ -24,6 +24,9 @@ const paceBytes = 512 << 10
 // archiveStart matches the first 8 bytes of pg_dump's custom and tar formats.
 var archiveStart = regexp.MustCompile(`^(PGDMP|toc\.dat\x00)`)
 
+// damagedByTerminal matches an archive's first entry once a terminal has turned each LF into CRLF.
+var damagedByTerminal = regexp.MustCompile(`SET client_encoding = '\w+';\r\n`)
+
 // Import is Restore for a dump from another server, in any format that is one file. Every error is
 // fatal, and the database keeps its locale. It returns notes for the operator. pace may delay the load.
 func (d Databases) Import(
@@ -55,9 +58,16 @@ func (d Databases) Import(
 		}
 		return n, err
 	})
-	err = d.Postgres.ReplaceDatabase(ctx, a, nil, d.Disconnect, func(conninfo string) (err error) {
-		if notes, err = loadScript(ctx, conninfo+" role="+a.User, paced, r.Source); err != nil {
-			return fmt.Errorf("nothing was changed: %w", explainExtension(err))
+
+	err = d.Postgres.ReplaceDatabase(ctx, a, nil, d.Disconnect, func(conninfo string) error {
+		loaded, err := loadScript(ctx, conninfo+" role="+a.User, paced, r.Source)
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", explainExtension(err, r.Name))
+		}
+
+		notes = loaded.Notes
+		if note := sortOrderNote(loaded.CreateDatabase, a); note != "" {
+			notes = append(notes, note)
 		}
 		return d.mayImport(ctx, r) // the application may have started meanwhile
 	})
@@ -79,36 +89,43 @@ func (d Databases) mayImport(ctx context.Context, r *pb.ImportDatabaseRequest) e
 }
 
 // loadScript doesn't wait for the standby, because the exchange of the databases does that for all commits.
-func loadScript(ctx context.Context, conninfo string, script io.Reader, source string) ([]string, error) {
+func loadScript(ctx context.Context, conninfo string, script io.Reader, source string) (sqlscript.Result, error) {
 	conn, err := pgconn.Connect(ctx, conninfo+" synchronous_commit=off statement_timeout=0")
 	if err != nil {
-		return nil, err
+		return sqlscript.Result{}, err
 	}
 	defer pgsession.CloseSession(conn)
-	notes, err := sqlscript.Load(ctx, conn, script, source)
+
+	loaded, err := sqlscript.Load(ctx, conn, script, source)
 	if err != nil {
-		return nil, err
+		return sqlscript.Result{}, err
 	}
-	return notes, pgsession.Execute(ctx, conn, "ANALYZE")
+	return loaded, pgsession.Execute(ctx, conn, "ANALYZE")
 }
 
 // asScript converts an archive to SQL. The script ends with io.EOF only if the whole dump was read.
 func (d Databases) asScript(ctx context.Context, dump io.Reader) (script io.Reader, stop func(), _ error) {
-	in := bufio.NewReader(dump)
-	start, err := in.Peek(8)
+	in := bufio.NewReaderSize(dump, headerBytes)
+	start, err := in.Peek(headerBytes)
 	if err != nil && err != io.EOF {
 		return nil, nil, err
 	}
 	if !archiveStart.Match(start) {
 		return in, func() {}, nil
 	}
+	if damagedByTerminal.Match(start) {
+		return nil, nil, errors.New("nothing was changed, because a terminal has altered the archive's line endings: " +
+			"dump again without -t in docker exec or kubectl exec")
+	}
+
 	output, out, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
+	// With --create, the script names the database's locale and settings.
 	exited := d.start(ctx, out, pgexec.Program{
-		Name: "pg_restore", In: in, Out: out, LowPriority: true, Args: []string{"--file=-"},
+		Name: "pg_restore", In: in, Out: out, LowPriority: true, Args: []string{"--create", "--file=-"},
 	})
 	wait := sync.OnceValue(func() error { return <-exited })
 	end := readerFunc(func([]byte) (int, error) {

@@ -9,11 +9,16 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
+	"kineshim/failover/postgres/pgsession"
+	"kineshim/node/sqlscript"
 	pb "kineshim/proto"
 )
 
@@ -36,7 +41,7 @@ func (d Databases) Restore(
 	a, dump, err := d.prepare(r.GetName(), dump)
 	if err == nil {
 		err = d.Postgres.ReplaceDatabase(ctx, a, r.GetSettings(), d.Disconnect, func(conninfo string) (err error) {
-			if skipped, err = d.load(ctx, conninfo, a.User, dump, true); err != nil {
+			if skipped, err = d.load(ctx, conninfo, a, dump, true); err != nil {
 				return err
 			}
 			if len(skipped) > 0 && !r.GetAllowPartial() {
@@ -80,7 +85,7 @@ func (d Databases) Try(
 	a, dump, err := d.prepare(r.GetName(), dump)
 	if err == nil {
 		err = d.Postgres.TryDatabase(ctx, a, func(conninfo string) (err error) {
-			result.Skipped, err = d.load(ctx, conninfo, a.User, dump, !r.GetSchemaOnly())
+			result.Skipped, err = d.load(ctx, conninfo, a, dump, !r.GetSchemaOnly())
 			_, exited := errors.AsType[*exec.ExitError](err)
 			if exited && ctx.Err() == nil && !interrupted.MatchString(err.Error()) {
 				result.Failure, err = err.Error(), nil
@@ -123,14 +128,16 @@ func (d Databases) prepare(name string, dump io.Reader) (a postgres.Application,
 // load creates the tables and their rows, where any error is fatal, and then the rest, where it
 // returns the statements that fail. pg_restore sends the SQL to the server itself, unlike psql, which
 // would also run backslash commands.
-func (d Databases) load(ctx context.Context, conninfo, user string, dump io.Reader, rows bool) ([]string, error) {
+func (d Databases) load(
+	ctx context.Context, conninfo string, a postgres.Application, dump io.Reader, rows bool,
+) ([]string, error) {
 	// The last step needs only the table of contents, which is what a listing reads.
 	var contents bytes.Buffer
 	if err := d.pgRestore(ctx, io.TeeReader(dump, &contents), nil, "--list"); err != nil {
 		return nil, err
 	}
 	into := []string{
-		"--no-password", "--role=" + user, "--no-owner", "--no-privileges", "--no-tablespaces", "--no-subscriptions",
+		"--no-password", "--role=" + a.User, "--no-owner", "--no-privileges", "--no-tablespaces", "--no-subscriptions",
 		"--dbname=" + conninfo,
 	}
 	first := append([]string{"--exit-on-error", "--section=pre-data"}, into...)
@@ -138,19 +145,36 @@ func (d Databases) load(ctx context.Context, conninfo, user string, dump io.Read
 		first = append(first, "--section=data")
 	}
 	if err := d.pgRestore(ctx, io.MultiReader(bytes.NewReader(contents.Bytes()), dump), nil, first...); err != nil {
-		return nil, explainExtension(err)
+		return nil, explainExtension(err, a.Database)
 	}
 	if rows { // a reader may report a failed authentication only at its end
 		if _, err := io.Copy(io.Discard, dump); err != nil {
 			return nil, fmt.Errorf("read the dump: %w", err)
 		}
 	}
+
 	var failed failedStatements
 	err := d.pgRestore(ctx, &contents, failed.add, append(into, "--section=post-data")...)
 	if err != nil && (!failed.finished || failed.interrupted || len(failed.all) == 0) {
 		return nil, err
 	}
-	return failed.all, nil
+
+	if err := dropUpgradePublication(ctx, conninfo); err != nil {
+		return nil, fmt.Errorf("drop the upgrade's publication: %w", err)
+	}
+	return slices.DeleteFunc(failed.all, sqlscript.IsUpgradePublication), nil
+}
+
+// dropUpgradePublication cleans up after a dump that was taken during a major upgrade. pg_restore's
+// --no-publications would omit the application's own too.
+func dropUpgradePublication(ctx context.Context, conninfo string) error {
+	conn, err := pgconn.Connect(ctx, conninfo)
+	if err != nil {
+		return err
+	}
+	defer pgsession.CloseSession(conn)
+
+	return pgsession.Execute(ctx, conn, `DROP PUBLICATION IF EXISTS `+postgres.UpgradePublication)
 }
 
 // failedStatements collects them from pg_restore's messages.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 )
 
@@ -40,7 +41,23 @@ var (
 	copyFrom = regexp.MustCompile(`(?is)^COPY\b.*\bFROM\s+stdin\b`)
 	connect  = regexp.MustCompile(`^\\c(?:onnect)? +(?:-reuse-previous=on "dbname='(.*)'"|"(.*)"|([^\s;]+);?)$`)
 	harmless = regexp.MustCompile(`^\\((un)?restrict \w+|encoding SQL_ASCII|set ON_ERROR_STOP \w+)$`)
+
+	createDatabase     = regexp.MustCompile(`^CREATE DATABASE (?:"([^"]+)"|(\S+))`)
+	upgradePublication = regexp.MustCompile(`^(CREATE|ALTER|COMMENT ON) PUBLICATION "?` +
+		postgres.UpgradePublication + `"? `)
 )
+
+// IsUpgradePublication reports whether a dump's statement is about the publication of a major
+// upgrade. A loaded database must not have it: it blocks UPDATE and DELETE on tables without a key.
+func IsUpgradePublication(sql string) bool { return upgradePublication.MatchString(sql) }
+
+// Result describes a script that has been loaded.
+type Result struct {
+	// Notes list what was skipped.
+	Notes []string
+	// CreateDatabase is the skipped statement that defines the loaded database; "" if there is none.
+	CreateDatabase string
+}
 
 type loader struct {
 	conn   *pgconn.PgConn
@@ -53,12 +70,12 @@ type loader struct {
 	// unfinished counts pg_dump's headers that haven't had their trailer.
 	unfinished int
 	created    bool
-	notes      []string
+	result     Result
 }
 
-// Load runs the script, and returns notes on what it has skipped. Of the output of pg_dumpall, it
-// runs the part about the database source. After an error, the database must be discarded.
-func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source string) ([]string, error) {
+// Load runs the script. Of the output of pg_dumpall, it runs the part about the database source.
+// After an error, the database must be discarded.
+func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source string) (Result, error) {
 	conn.Frontend().SetMaxBodyLen(maxStatement)
 	escapes := func() bool { return conn.ParameterStatus("standard_conforming_strings") == "off" }
 	l := loader{conn: conn, script: newScanner(script, escapes), source: source}
@@ -66,9 +83,9 @@ func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source str
 		text, err := l.script.next()
 		switch {
 		case err == io.EOF:
-			return l.notes, l.checkComplete()
+			return l.result, l.checkComplete()
 		case err != nil:
-			return nil, err
+			return Result{}, err
 		case strings.HasPrefix(text, "--"):
 			l.comment(text)
 		case strings.HasPrefix(text, `\`):
@@ -77,7 +94,7 @@ func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source str
 			err = l.statement(ctx, text)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("line %d, %.80q: %w", l.script.start, text, err)
+			return Result{}, fmt.Errorf("line %d, %.80q: %w", l.script.start, text, err)
 		}
 	}
 }
@@ -100,7 +117,7 @@ func (l *loader) comment(text string) {
 		l.cluster = true
 		l.elsewhere = true
 		l.unfinished++
-		l.notes = append(l.notes, "Skipped the roles, and all databases except "+l.source+".")
+		l.result.Notes = append(l.result.Notes, "Skipped the roles, and all databases except "+l.source+".")
 	case "-- PostgreSQL database dump":
 		l.unfinished++
 	case "-- PostgreSQL database dump complete", "-- PostgreSQL database cluster dump complete":
@@ -129,14 +146,19 @@ func (l *loader) command(text string) error {
 }
 
 func (l *loader) statement(ctx context.Context, sql string) error {
+	if m := createDatabase.FindStringSubmatch(sql); m != nil && (!l.cluster || m[1]+m[2] == l.source) {
+		l.result.CreateDatabase = sql
+	}
+
 	switch {
 	case copyFrom.MatchString(sql):
 		return l.copy(ctx, sql)
-	case l.elsewhere, foreign.MatchString(sql):
+	case l.elsewhere, foreign.MatchString(sql), IsUpgradePublication(sql):
 		return nil
 	case reported.MatchString(sql):
-		if len(l.notes) < maxNotes {
-			l.notes = append(l.notes, fmt.Sprintf("Skipped line %d: %.200q", l.script.start, reported.FindString(sql)))
+		if len(l.result.Notes) < maxNotes {
+			l.result.Notes = append(l.result.Notes,
+				fmt.Sprintf("Skipped line %d: %.200q", l.script.start, reported.FindString(sql)))
 		}
 		return nil
 	case l.unfinished > 0 && !l.created && cleanup.MatchString(sql):

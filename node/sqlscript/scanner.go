@@ -13,12 +13,17 @@ import (
 // maxStatement limits the memory for one statement. The rows of COPY have no limit.
 const maxStatement = 64 << 20
 
+// maxMessage limits how much of a stray message is quoted, in bytes.
+const maxMessage = 120
+
 var (
 	errTruncated = errors.New("the dump is incomplete: dump the database again")
 	errNotText   = errors.New("this is neither SQL nor an archive from pg_dump: " +
 		"decompress it first, or convert UTF-16 with iconv -f UTF-16 -t UTF-8")
 
 	dollarQuote = regexp.MustCompile(`^([\pL_][\pL\d_]*)?\$`)
+	// message matches the start of "WARNING:" in any language, "pg_dump:" or "Password:", but no SQL.
+	message = regexp.MustCompile(`^[\pL_]+ ?:[^\r\n]*`)
 )
 
 // scanner splits a script as psql does. No privilege depends on its being right.
@@ -104,6 +109,11 @@ func (s *scanner) next() (string, error) {
 	case s.accept("/*"):
 		s.blockComment()
 		s.text = s.text[:0]
+	case message.Match(s.peek(maxMessage)):
+		// Skipping it would be unsafe: further messages may be among the rows, where they look like data.
+		s.err = fmt.Errorf("line %d, %q, is a message, not SQL. A terminal mixes messages into a dump: "+
+			"dump again without -t in docker exec or kubectl exec, and without 2>&1. Or delete all such lines",
+			s.line, message.Find(s.peek(maxMessage)))
 	default:
 		s.statement()
 	}

@@ -54,3 +54,16 @@ func TestScanner_RowsEndOnlyAtTheStartOfALine(t *testing.T) {
 		t.Errorf("%d of %d bytes: %v", got.Len(), len(rows), err)
 	}
 }
+
+func TestScanner_RefusesMessagesOnlyBetweenStatements(t *testing.T) {
+	for _, line := range []string{"WARNING:  a", "ПРЕДУПРЕЖДЕНИЕ:  a", "ATTENTION :  a", "pg_dump: a", "Password:"} {
+		s := newScanner(strings.NewReader("SELECT $$;\n"+line+"$$::text;\n"+line+"\nSELECT 1;"), nil)
+		var err error
+		for err == nil {
+			_, err = s.next()
+		}
+		if want := `line 3, "` + line + `"`; !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("next() = %v, want an error about %s", err, want)
+		}
+	}
+}

@@ -181,6 +181,8 @@ func TestImport_CompletesOnlyWithWholeDump(t *testing.T) {
 			}
 		})
 	}
+
+	new(fakeDatabases).run(t, withoutTrailer+"12345678", "import shop").Expect(t, exitcode.Failed, "stderr: without -t")
 }
 
 const defaultCreate = "create shop plainText=false newPassword=false"

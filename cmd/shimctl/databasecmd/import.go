@@ -2,6 +2,7 @@ package databasecmd
 
 import (
 	"bufio"
+	"compress/flate"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -71,6 +72,15 @@ func decompress(dump io.Reader) (io.Reader, error) {
 	return in, nil
 }
 
+// explainGzip adds the usual cause to an error about damaged compressed data.
+func explainGzip(err error) error {
+	_, corrupt := errors.AsType[flate.CorruptInputError](err)
+	if corrupt || errors.Is(err, gzip.ErrChecksum) || errors.Is(err, gzip.ErrHeader) {
+		return fmt.Errorf("%w. If it passed through a terminal, dump again without -t in docker exec or kubectl exec", err)
+	}
+	return err
+}
+
 func (s session) upload(
 	ctx context.Context, first *proto.ImportDatabaseRequest, dump io.Reader,
 ) (*proto.DatabaseNotes, error) {
@@ -89,7 +99,7 @@ func (s session) upload(
 	var sent int64
 	for m := first; ; m = new(proto.ImportDatabaseRequest) {
 		if m.Data, err = io.ReadAll(io.LimitReader(dump, proto.DumpChunk)); err != nil {
-			return nil, fmt.Errorf("nothing was changed: read the dump: %w", err)
+			return nil, fmt.Errorf("nothing was changed: read the dump: %w", explainGzip(err))
 		}
 		if out.Send(m) != nil || len(m.Data) == 0 { // the stream's result has the reason
 			break
