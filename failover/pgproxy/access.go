@@ -9,6 +9,9 @@ import (
 	"net/netip"
 )
 
+// errOnlyOwnDatabases is for the database postgres, which no configuration can open to an account.
+var errOnlyOwnDatabases = errors.New("a user can connect only to its own databases")
+
 // access is the part of Config that can change while the relay runs.
 type access struct {
 	accounts    []Account
@@ -76,5 +79,18 @@ func (r *Relay) admit(params map[string]string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("user %q with database %q is not one of kineshim's configured %s", user, database, r.cfg.For)
+
+	err := fmt.Errorf("user %q with database %q is not one of kineshim's configured %s", user, database, r.cfg.For)
+	if database == "postgres" {
+		return fmt.Errorf("%w: %w", err, errOnlyOwnDatabases)
+	}
+	return err
+}
+
+// hint returns the remedy for an error of checkAccess.
+func (r *Relay) hint(refusal error) string {
+	if errors.Is(refusal, errOnlyOwnDatabases) {
+		return "Set the client's maintenance database to the user's own. No setting of kineshim changes this."
+	}
+	return r.cfg.Hint
 }

@@ -31,3 +31,15 @@ func TestRelay_UpdateClosesOnlyWhatItWouldRefuse(t *testing.T) {
 		})
 	}
 }
+
+func TestRelay_HintsAtConfigurationOnlyIfThatCanHelp(t *testing.T) {
+	r := &Relay{cfg: Config{Hint: "See the configuration."}}
+	r.access.Store(&access{accounts: []Account{{"shop", "clerk"}}})
+
+	for database, configurable := range map[string]bool{"wiki": true, "postgres": false} {
+		err := r.admit(map[string]string{"user": "clerk", "database": database})
+		if hint := r.hint(err); err == nil || (hint == r.cfg.Hint) != configurable {
+			t.Errorf("admit(%s) = %v, hint %q; want a refusal, with Config.Hint: %t", database, err, hint, configurable)
+		}
+	}
+}

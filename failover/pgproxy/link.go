@@ -215,7 +215,7 @@ func (l *link) admitted(packet []byte) bool {
 	err = l.checkAccess()
 	if err != nil {
 		l.relay.refused(l.client.RemoteAddr(), err)
-		l.refuse(invalidAuthorization, "kineshim: "+err.Error(), l.relay.cfg.Hint)
+		l.refuse(invalidAuthorization, "kineshim: "+err.Error(), l.relay.hint(err))
 	}
 	return err == nil
 }
