@@ -61,6 +61,43 @@ func TestSearchCollations_FailureKeepsResult(t *testing.T) {
 	}
 }
 
+func TestSearchCollations_NoticesRemedy(t *testing.T) {
+	failsIn := func(database string) error {
+		return &postgres.PartialSearchError{Databases: []string{database}, Err: os.ErrDeadlineExceeded}
+	}
+	for name, c := range map[string]struct {
+		search collationSearch
+		want   int
+	}{
+		"still stale":            {collationSearch{found: stale}, 1},
+		"its database fails":     {collationSearch{err: failsIn("shop")}, 1},
+		"another database fails": {collationSearch{err: failsIn("wiki")}, 0},
+	} {
+		f := nodetest.New("b", recordtest.FailedOver())
+		c.search.Postgres = f.Postgres
+		f.Postgres = c.search
+		f.S.Run.Up, f.S.Postgres.StaleCollations = true, stale
+
+		searchCollations(t.Context(), f.Node)
+
+		got, next := len(f.S.Postgres.StaleCollations), time.Until(f.S.Run.CollationsDue)
+		if got != c.want || next > time.Minute {
+			t.Errorf("%s: %d findings, next search in %v; want %d, within a minute", name, got, next, c.want)
+		}
+	}
+}
+
+// collationSearch is a PostgreSQL whose search has a fixed result.
+type collationSearch struct {
+	datanode.Postgres
+	found []postgres.StaleCollation
+	err   error
+}
+
+func (s collationSearch) StaleCollations(context.Context) ([]postgres.StaleCollation, error) {
+	return s.found, s.err
+}
+
 // A node may lack a program for weeks.
 func TestInspectUnusable_LogsFailureOnce(t *testing.T) {
 	f := nodetest.New("b", recordtest.FailedOver())

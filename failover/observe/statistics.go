@@ -2,6 +2,7 @@ package observe
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -17,6 +18,7 @@ const (
 	statisticsEvery, statisticsTimeout = 10 * time.Second, 5 * time.Second
 	// collationsEvery is how often the databases are searched for indexes that were sorted by another
 	// version of a collation. While PostgreSQL runs, only a newly created index can become one.
+	// collationsRetry applies after a failure, and while there is a finding, to notice its remedy.
 	collationsEvery, collationsRetry, collationsTimeout = time.Hour, time.Minute, 30 * time.Second
 )
 
@@ -46,16 +48,22 @@ func searchCollations(ctx context.Context, n *datanode.Node) {
 	defer cancel()
 	found, err := n.Postgres.StaleCollations(ctx)
 	same := func(x, y postgres.StaleCollation) bool { return x.String() == y.String() }
-	pause := collationsEvery
 	if err != nil {
 		n.Log.Debug("search for stale collations", "error", err)
-		pause = collationsRetry
-		for _, known := range before.Postgres.StaleCollations { // the search may not have reached them
-			if !slices.ContainsFunc(found, func(c postgres.StaleCollation) bool { return same(c, known) }) {
+		partial, isPartial := errors.AsType[*postgres.PartialSearchError](err)
+		for _, known := range before.Postgres.StaleCollations {
+			searched := isPartial && !slices.Contains(partial.Databases, known.Database)
+			if !searched {
 				found = append(found, known)
 			}
 		}
 	}
+
+	pause := collationsEvery
+	if err != nil || len(found) > 0 {
+		pause = collationsRetry
+	}
+
 	n.Apply(before.Token(), func(s *state.State, now time.Time) {
 		if !slices.EqualFunc(found, before.Postgres.StaleCollations, same) {
 			for _, c := range found {

@@ -20,7 +20,18 @@ type StaleCollation struct {
 	// machine doesn't have the collation.
 	Made, Here string
 	Indexes    []string
+	// OwnerCanFix means that the database's owner has the privileges for Remedy.
+	OwnerCanFix bool
 }
+
+// PartialSearchError is the error of a search for stale collations that failed only in some databases.
+type PartialSearchError struct {
+	Databases []string
+	Err       error
+}
+
+func (e *PartialSearchError) Error() string { return e.Err.Error() }
+func (e *PartialSearchError) Unwrap() error { return e.Err }
 
 func (c StaleCollation) String() string {
 	name, here := "collation "+c.Name, "has version "+c.Here

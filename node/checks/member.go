@@ -151,5 +151,6 @@ func (view) collation(n *pb.NodeStatus) health.Condition {
 		return health.Pass(health.CollationChanged, name)
 	}
 	return health.Fail(health.CollationChanged, name, "Applications' indexes don't match the sort order on %s.", name).
-		Do(fmt.Sprintf("on %s: sudo shimctl doctor prints the statements that rebuild them", name))
+		Do(fmt.Sprintf("on %s: sudo shimctl doctor prints the statements that rebuild them", name),
+			"if you have run those, this warning ends within two minutes")
 }

@@ -13,23 +13,26 @@ import (
 
 // staleCollationsQuery checks only collations that an index uses, since the catalog has hundreds.
 const staleCollationsQuery = `WITH sorted AS MATERIALIZED (
-		SELECT DISTINCT indexrelid::regclass AS index, unnest(indcollation::oid[]) AS sorter FROM pg_index
+		SELECT DISTINCT indexrelid::regclass AS index, unnest(indcollation::oid[]) AS sorter, relowner
+			FROM pg_index JOIN pg_class ON oid = indexrelid
 	), known AS MATERIALIZED (
-		SELECT oid, oid::regcollation::text AS name, collversion AS made, pg_collation_actual_version(oid) AS here
+		SELECT oid, oid::regcollation::text AS name, collversion AS made, pg_collation_actual_version(oid) AS here,
+				collowner
 			FROM pg_collation
 			WHERE collversion IS NOT NULL AND oid IN (SELECT sorter FROM sorted)
 		%s
 	)
 	SELECT coalesce(json_agg(json_build_object('name', name, 'made', made, 'here', coalesce(here, ''),
-		'indexes', indexes) ORDER BY name), '[]') FROM (
-		SELECT name, made, here, array_agg(index::text ORDER BY index::text) AS indexes
-			FROM known JOIN sorted ON sorter = oid
+		'indexes', indexes, 'ownerCanFix', owned) ORDER BY name), '[]') FROM (
+		SELECT name, made, here, array_agg(index::text ORDER BY index::text) AS indexes,
+				bool_and(relowner = datdba AND collowner = datdba) AS owned
+			FROM known JOIN sorted ON sorter = known.oid JOIN pg_database ON datname = current_database()
 			WHERE made IS DISTINCT FROM here GROUP BY 1, 2, 3) stale`
 
 // defaultCollation adds the database's default, whose version PostgreSQL has recorded since version
 // 15.
 const defaultCollation = `UNION ALL SELECT 'pg_catalog."default"'::regcollation, '', datcollversion,
-	pg_database_collation_actual_version(oid)
+	pg_database_collation_actual_version(oid), datdba
 			FROM pg_database WHERE datname = current_database() AND datcollversion IS NOT NULL`
 
 // StaleCollations searches the running server, primary or standby.
@@ -38,7 +41,7 @@ func (m *Monitor) StaleCollations(ctx context.Context) ([]postgres.StaleCollatio
 }
 
 // FindStaleCollations searches all databases of the kineshim PostgreSQL behind a socket. If some
-// fail, it returns the error together with what it found in the others.
+// fail, it returns a PartialSearchError together with what it found in the others.
 func FindStaleCollations(
 	ctx context.Context, socketDir string, port int, password string,
 ) ([]postgres.StaleCollation, error) {
@@ -61,6 +64,7 @@ func FindStaleCollations(
 		return nil, fmt.Errorf("search for stale collations: %w", err)
 	}
 	var all []postgres.StaleCollation
+	var failed []string
 	var errs []error
 	for _, database := range databases {
 		conn, err := session(database)
@@ -71,10 +75,15 @@ func FindStaleCollations(
 			pgsession.CloseSession(conn)
 		}
 		if err != nil {
+			failed = append(failed, database)
 			errs = append(errs, fmt.Errorf("search for stale collations in %s: %w", database, err))
 		}
 	}
-	return all, errors.Join(errs...)
+
+	if len(failed) > 0 {
+		return all, &postgres.PartialSearchError{Databases: failed, Err: errors.Join(errs...)}
+	}
+	return all, nil
 }
 
 func staleCollationsIn(ctx context.Context, conn *pgconn.PgConn, database string) ([]postgres.StaleCollation, error) {

@@ -18,11 +18,12 @@ func TestStaleCollations_FindsAffectedIndexes(t *testing.T) {
 	// version, but may have recorded one.
 	name := a.Value(ctx,
 		`SELECT collname FROM pg_collation WHERE collname IN ('en-x-icu', 'C.utf8') ORDER BY collname DESC LIMIT 1`)
-	a.SQL(ctx, `CREATE DATABASE "my-shop" TEMPLATE template0`)
+	a.SQL(ctx, `CREATE ROLE clerk`)
+	a.SQL(ctx, `CREATE DATABASE "my-shop" TEMPLATE template0 OWNER clerk`)
 	shop := a.Session(ctx, "my-shop")
 	Check(t, "table", pgsession.Execute(ctx, shop, `CREATE TABLE books (title text COLLATE "`+name+`", author text);
 		CREATE INDEX "by title" ON books (title); CREATE INDEX by_author ON books (author); CREATE INDEX by_c
-			ON books (author COLLATE "C")`))
+			ON books (author COLLATE "C"); ALTER TABLE books OWNER TO clerk`))
 	for _, n := range []*Node{a, b} {
 		if found, err := n.StaleCollations(ctx); len(found) != 0 || err != nil {
 			t.Errorf("before the change: %v, %v", found, err)
@@ -37,9 +38,9 @@ func TestStaleCollations_FindsAffectedIndexes(t *testing.T) {
 	if !strings.HasPrefix(Value(t, ctx, shop, `SHOW server_version`), "14") {
 		Check(t, "an older version",
 			pgsession.Execute(ctx, shop, `UPDATE pg_database SET datcollversion = '2.36' WHERE datname = 'my-shop'`))
-		want = append(
-			[]postgres.StaleCollation{{Database: "my-shop", Made: "2.36", Indexes: []string{"public.by_author"}}},
-			want...)
+		want = append([]postgres.StaleCollation{
+			{Database: "my-shop", Made: "2.36", Indexes: []string{"public.by_author"}, OwnerCanFix: true},
+		}, want...)
 	}
 	lsn, err := a.ProveSync(ctx)
 	Check(t, "prove synchronous", err)
@@ -51,6 +52,12 @@ func TestStaleCollations_FindsAffectedIndexes(t *testing.T) {
 		}
 	}
 	for _, c := range want {
+		role := "NONE"
+		if c.OwnerCanFix {
+			role = "clerk"
+		}
+		Check(t, "set the role", pgsession.Execute(ctx, shop, "SET ROLE "+role))
+
 		for _, sql := range c.Remedy() {
 			if c.Here == "" && strings.HasPrefix(sql, "ALTER") { // no version to refresh
 				continue
