@@ -54,9 +54,12 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 				t.Errorf("status --check exits with %d", exit)
 			}
 			if problem {
-				surfaces["shimctl wait"] = surface{shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--timeout",
-					"1ns").Stderr,
-					[]string{"timeout", healthtest.Detail}}
+				outcome := "timeout"
+				if check.Code == health.RestartNeeded { // scripts wait before the reboot that resolves it
+					outcome = "healthy, except that PostgreSQL needs a restart"
+				}
+				wait := shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--timeout", "1ns")
+				surfaces["shimctl wait"] = surface{wait.Stdout + wait.Stderr, []string{outcome, healthtest.Detail}}
 				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}
 			}
 			if check.Alarm != "" {

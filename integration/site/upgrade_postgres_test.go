@@ -1,6 +1,10 @@
 package site
 
-import "testing"
+import (
+	"testing"
+
+	"kineshim/internal/health"
+)
 
 // Both servers move from Debian 12 to 13 in place, and then the data from PostgreSQL 15 to 17 and back.
 func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
@@ -30,9 +34,15 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	}
 	check("created", "15")
 
+	for _, h := range s.Servers() { // as dpkg replaces a file
+		h.Run("cd /usr/lib/postgresql/15/bin && cp -p postgres new && mv new postgres")
+		h.AwaitCondition(health.RestartNeeded, h.Name, health.Failing)
+	}
 	primary, standby := s.Primary()
 	for _, h := range []*Host{standby, primary} {
-		h.Run(page.Block("systemctl restart kineshim"), "is healthy")
+		h.Run(wait)
+		h.Run(page.Block("systemctl restart kineshim"), "armed")
+		h.AwaitCondition(health.RestartNeeded, h.Name, health.OK)
 	}
 	check("restarted", "15")
 

@@ -6,8 +6,9 @@ const RestartNeeded Code = "restart_needed"
 
 var restartChecks = []Check{
 	{Code: RestartNeeded, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
-		Meaning: "The applications' databases need more connections, or a preloaded library.",
-		Remedy:  "[Restart kineshim](../operate/maintenance.md#restart-kineshim) on the standby, then on the primary."},
+		Meaning: "An update has replaced PostgreSQL's files, " +
+			"or the databases need more connections or a preloaded library.",
+		Remedy: "[Restart kineshim](../operate/maintenance.md#restart-kineshim) on the standby, then on the primary."},
 }
 
 // Restart returns the result of RestartNeeded for the server self.
@@ -23,4 +24,10 @@ func Restart(self, other string, primary bool, reasons []string) Condition {
 		return c.Do(first(self)).PassIfEmpty()
 	}
 	return c.Do(first(other), "then, on "+self+": sudo shimctl wait && sudo systemctl restart kineshim").PassIfEmpty()
+}
+
+// WithoutPendingRestarts returns the report for deciding whether a server may be restarted or
+// rebooted. That must not wait for a problem which only the restart resolves.
+func (r Report) WithoutPendingRestarts() Report {
+	return r.Where(func(c Condition) bool { return c.Code != RestartNeeded || !c.Fails() })
 }

@@ -67,6 +67,8 @@ type Condition struct {
 	Remedy  []string `json:"remedy,omitempty"`
 	// Applications are those that it keeps down, as namespace/name.
 	Applications []string `json:"applications,omitempty"`
+	// Updates are those that the Observer has the packages for, as DATABASE/EXTENSION@VERSION.
+	Updates []string `json:"updates,omitempty"`
 	// Waiting means that the remedy is to wait.
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.

@@ -10,6 +10,9 @@ import (
 // These limit what another member can add to a report.
 const maxConditions, maxLines, maxLineBytes, maxApplications = 200, 10, 1000, 100
 
+// MaxUpdates limits Condition.Updates.
+const MaxUpdates = 100
+
 // Encode returns what a member tells the others: its own observations. What it has from them counts as
 // unknown, so that no result can circulate.
 func (r Report) Encode(self string) []byte {
@@ -40,6 +43,7 @@ func (r Report) Sanitized() Report {
 		c.Summary = oneLine(c.Summary)
 		c.Details, c.Remedy = oneLineEach(c.Details, maxLines), oneLineEach(c.Remedy, maxLines)
 		c.Applications = oneLineEach(c.Applications, maxApplications)
+		c.Updates = oneLineEach(c.Updates, MaxUpdates)
 		r[i] = c
 	}
 	return r

@@ -25,18 +25,24 @@ const (
 	inspectEvery = time.Minute
 )
 
-// Packages checks that this server has the locales and extensions of the applications' databases.
+// Packages checks that this server has the locales and extensions of the applications' databases, and
+// notices updates of PostgreSQL's packages.
 type Packages struct {
 	Node     string
 	Postgres *pgserver.Server
 
-	last atomic.Pointer[health.Condition]
+	last     atomic.Pointer[health.Condition]
+	replaced atomic.Pointer[replacedFiles]
+	updates  atomic.Pointer[extensionUpdates]
 }
 
 // contents is what a database needs according to its catalog. Its owner or a restore may have added to its entry.
 type contents struct {
 	at         time.Time
 	extensions []string
+	// updates has NAME@VERSION for the extensions whose package is newer, if updatesKnown.
+	updates      []string
+	updatesKnown bool
 	// localeError is why PostgreSQL refuses sessions; "": it doesn't.
 	localeError string
 }
@@ -53,19 +59,36 @@ func (p *Packages) Condition() health.Condition {
 func (p *Packages) Run(ctx context.Context) {
 	known := map[string]contents{}
 	for ok := true; ok; ok = timers.Sleep(ctx, packagesEvery) {
-		c := health.Fail(health.PackageMissing, p.Node, "%s lacks a locale or an extension that a database needs.", p.Node).
-			Do("on " + p.Node + ", install what is missing. Until then, that database fails while it is the primary")
-		for _, a := range p.Postgres.Conf.Applications() {
-			known[a.Database] = p.inspect(ctx, a.Database, known[a.Database])
-			for _, err := range p.missing(ctx, a, known[a.Database]) {
-				c = c.Because(p.Node + ": " + err.Error())
-			}
-		}
-		p.last.Store(new(c.PassIfEmpty()))
+		p.check(ctx, known)
 	}
 }
 
-// inspect keeps the last result while PostgreSQL or the database is unavailable, which other checks report.
+// check updates the results, and what is known about each database.
+func (p *Packages) check(ctx context.Context, known map[string]contents) {
+	c := health.Fail(health.PackageMissing, p.Node, "%s lacks a locale or an extension that a database needs.", p.Node).
+		Do("on " + p.Node + ", install what is missing. Until then, that database fails while it is the primary")
+	if program := p.searchReplaced().uninstalled; program != "" {
+		c = health.Fail(health.PackageMissing, p.Node, "PostgreSQL on %s is running, but no longer installed.", p.Node).
+			Because(p.Node + ": " + program + " is missing").
+			Do("on " + p.Node + ", install that version of PostgreSQL again before any restart")
+	}
+
+	var updates extensionUpdates
+	for _, a := range p.Postgres.Conf.Applications() {
+		has := p.inspect(ctx, a.Database, known[a.Database])
+		known[a.Database] = has
+
+		updates.add(a.Database, has)
+		for _, err := range p.missing(ctx, a, has) {
+			c = c.Because(p.Node + ": " + err.Error())
+		}
+	}
+
+	p.updates.Store(&updates)
+	p.last.Store(new(c.PassIfEmpty()))
+}
+
+// inspect keeps the last needs while PostgreSQL or the database is unavailable, which other checks report.
 func (p *Packages) inspect(ctx context.Context, database string, last contents) contents {
 	if time.Since(last.at) < inspectEvery {
 		return last
@@ -74,8 +97,15 @@ func (p *Packages) inspect(ctx context.Context, database string, last contents) 
 	defer cancel()
 	names, err := p.Postgres.ExtensionsIn(ctx, database)
 	if err == nil {
-		return contents{at: time.Now(), extensions: names}
+		found := contents{at: time.Now(), extensions: names}
+		if len(names) > 0 {
+			found.updates, err = p.Postgres.ExtensionUpdates(ctx, database)
+		}
+		found.updatesKnown = err == nil
+		return found
 	}
+
+	last.updates, last.updatesKnown = nil, false
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && strings.Contains(refusal.Detail, "setlocale()") {
 		last.localeError = refusal.Detail
 	}

@@ -139,7 +139,7 @@ func (n *node) unservedPorts() []string {
 
 func (n *node) restartCondition() health.Condition {
 	rec, _ := n.raft.Record()
-	return health.Restart(n.cfg.Name, n.cfg.Other(), rec.Primary == n.cfg.Name, n.pg.Conf.RestartReasons())
+	return n.packages.RestartCondition(n.cfg.Other(), rec.Primary == n.cfg.Name)
 }
 
 // addReloadableParts registers the parts that change in place. It precedes the components that are

@@ -28,6 +28,10 @@ func (n *node) takeoverConditions() []health.Condition {
 		servers = b.States()
 	}
 	api := apiservers.Condition(n.config.Current(), servers, n.workloads.Enabled())
+
+	_, reports, _ := n.alarms.Health.Others()
+	updates := n.packages.UpdateCondition(reports[n.cfg.Other()])
+
 	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(),
-		[]health.Condition{api, n.packages.Condition(), n.restartCondition()})
+		[]health.Condition{api, n.packages.Condition(), n.restartCondition(), updates})
 }

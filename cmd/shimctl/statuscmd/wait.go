@@ -42,7 +42,8 @@ func NewWait(a *command.App) *cobra.Command {
 		Long: `wait returns as soon as automatic failover is armed: the datastore survives the loss of any member.
 It then prints open problems to standard error. Before a reboot, use --for healthy, which includes pods.
 With --for, it waits until the datastore is available, until a given server is the primary, or
-until the cluster is healthy: armed, with every check observed to be OK and no warning.
+until the cluster is healthy: armed, with every check observed to be OK and no warning other than
+restart_needed, which a reboot resolves.
 It also waits while kineshim is starting, and prints what it is waiting for to standard error.
 
 Only responses from after the start of the command count, so it is safe to run immediately after
@@ -68,10 +69,11 @@ unavailable, 1 no server is reachable. Other errors, such as an unknown server, 
 			if quiet {
 				progress = io.Discard
 			}
-			if err := waitUntil(ctx, a, until, timeout, progress); err != nil || quiet {
+			st, err := waitUntil(ctx, a, until, timeout, progress)
+			if err != nil || quiet {
 				return err
 			}
-			_, err := fmt.Fprintln(a.Stdout, until.reached())
+			_, err = fmt.Fprintln(a.Stdout, until.reached(st))
 			return err
 		}),
 	}
@@ -83,8 +85,10 @@ unavailable, 1 no server is reachable. Other errors, such as an unknown server, 
 }
 
 // waitUntil polls the nodes until the condition holds, and writes the reasons for waiting to
-// progress. A timeout of 0 means no limit.
-func waitUntil(ctx context.Context, a *command.App, until condition, timeout time.Duration, progress io.Writer) error {
+// progress. A timeout of 0 means no limit. It returns the last status.
+func waitUntil(
+	ctx context.Context, a *command.App, until condition, timeout time.Duration, progress io.Writer,
+) (*proto.StatusResponse, error) {
 	var n *client.Node
 	defer func() {
 		if n != nil {
@@ -98,30 +102,31 @@ func waitUntil(ctx context.Context, a *command.App, until condition, timeout tim
 		asked := time.Now()
 		st, err := a.Poll(ctx, &n)
 		if ctx.Err() != nil {
-			return errors.New("interrupted")
+			return nil, errors.New("interrupted")
 		}
 		why, code := "", exitcode.Failed
 		switch {
 		case err == nil:
 			if err := until.check(st); err != nil {
-				return err
+				return nil, err
 			}
 			if why = watch.observe(st, asked, time.Now()); why == "" {
 				printProblems(progress, st)
-				return nil
+				return st, nil
 			}
 			if code = exitcode.NotArmed; !st.GetServing() {
 				code = exitcode.NotServing
 			}
 		case client.IsRefusal(err):
-			return err
+			return nil, err
 		default:
 			watch.reset()
 			why = err.Error()
 		}
 		// A condition that is being confirmed may take a little longer, so that short timeouts work.
 		if timeout > 0 && time.Since(began) >= timeout+watch.grace() {
-			return exitcode.Errorf(code, "timeout after %v waiting until %s\n%s", timeout, until.describe(), render.Indent(why))
+			return nil, exitcode.Errorf(code, "timeout after %v waiting until %s\n%s",
+				timeout, until.describe(), render.Indent(why))
 		}
 		report.Show(why, time.Now())
 		timers.Sleep(ctx, waitPollEvery)

@@ -62,7 +62,11 @@ func (c *condition) describe() string {
 }
 
 // reached returns the message for a condition that holds.
-func (c *condition) reached() string {
+func (c *condition) reached(st *proto.StatusResponse) string {
+	if c.kind == untilHealthy && !checks.Report(st).Healthy() {
+		return "The cluster is healthy, except that PostgreSQL needs a restart."
+	}
+
 	text := c.describe() + "."
 	if c.kind == untilPrimary {
 		return text
@@ -95,7 +99,7 @@ func joinReasons(reasons []string) string {
 
 // unmet returns why the status doesn't satisfy the condition; "" if it does.
 func (c *condition) unmet(st *proto.StatusResponse) string {
-	report := checks.Report(st)
+	report := checks.Report(st).WithoutPendingRestarts()
 	reasons := joinReasons(report.Why())
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetReachable() && p.GetTotalBytes() > 0 {
