@@ -28,6 +28,7 @@ func (n *node) checkPostgres(ctx context.Context, p probe.Postgres, files access
 	if r, ok := p.(raisedSettings); ok && err == nil && found.DataMajor == found.Major {
 		n.evaluateRaised(ctx, &f, r, found.Dir)
 	}
+	n.evaluateRestarts(&f)
 	if u, ok := p.(systemUpgrades); ok {
 		n.evaluateUpgrades(ctx, &f, u)
 	}

@@ -39,7 +39,7 @@ func (n *node) checkDaemon(statusErr error, version string) []finding.Finding {
 	if report.Serving() && report.Armed() {
 		f.OK("%s", report.Get(health.FailoverNotArmed, "").Summary)
 	}
-	addConditions(&f, report.Where(func(c health.Condition) bool { return !isAboutBackup(c) }))
+	addConditions(&f, report.Where(func(c health.Condition) bool { return !isAboutBackup(c) && !isRestart(c) }))
 	for _, m := range n.status.GetNodes() {
 		if i := m.GetState().GetIntegrity(); i != nil && m.GetReachable() && !m.GetState().GetDataDamaged() {
 			f.OK("%s: data %s", m.GetName(), checks.Verification(i))

@@ -66,7 +66,9 @@ func TestDaemon_ShowsEveryCode(t *testing.T) {
 		n.status = runningStatus()
 		checks.Publish(n.status, healthtest.Report(check))
 		var got []finding.Finding
-		for _, f := range append(n.checkDaemon(nil, "v1"), n.checkBackup()...) {
+		var restarts finding.Group
+		n.evaluateRestarts(&restarts)
+		for _, f := range slices.Concat(n.checkDaemon(nil, "v1"), n.checkBackup(), restarts.All) {
 			if strings.Contains(f.Found, "["+string(check.Code)+"]") {
 				got = append(got, f)
 			}

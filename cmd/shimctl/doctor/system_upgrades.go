@@ -5,29 +5,33 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/failover/postgres"
+	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/proto"
 )
 
 // systemUpgrades finds out how operating system upgrades have affected the running PostgreSQL.
 type systemUpgrades interface {
-	// Replaced returns program files and libraries that the server still runs although they have
-	// been replaced.
-	Replaced(pgdata string) []string
 	// StaleCollations calls pgmonitor.FindStaleCollations with the password from the node's data
 	// directory.
 	StaleCollations(ctx context.Context, dataDir, socketDir string, port int) ([]postgres.StaleCollation, error)
 }
 
+// isRestart selects the conditions that belong to postgresCheck, where programs expect replaced files.
+func isRestart(c health.Condition) bool { return c.Code == health.RestartNeeded }
+
+// evaluateRestarts reports the restarts that the running kineshim asks for.
+func (n *node) evaluateRestarts(f *finding.Group) {
+	addConditions(f, proto.ReportOf(n.status.GetConditions()).Where(isRestart))
+}
+
 func (n *node) evaluateUpgrades(ctx context.Context, f *finding.Group, u systemUpgrades) {
-	if files := u.Replaced(filepath.Join(n.cfg.DataDir, "pgdata")); len(files) > 0 {
-		f.Warn("systemctl restart kineshim, the standby first; a primary hands over before it stops",
-			"an upgrade has replaced %s: PostgreSQL uses the old files, without their fixes, until it restarts",
-			strings.Join(files, ", "))
-	}
 	_, text, _ := net.SplitHostPort(n.self.postgres)
 	port, err := strconv.Atoi(text)
 	if err != nil {
@@ -39,8 +43,7 @@ func (n *node) evaluateUpgrades(ctx context.Context, f *finding.Group, u systemU
 		do := []string{
 			"first install the same operating system release on both nodes, because their libraries determine the sort order. " +
 				"shimctl doctor on " + n.other() + " shows its state",
-			"then, on the primary, with the password \"superuser\" of " + filepath.Join(n.cfg.DataDir, "secrets.json"),
-			fmt.Sprintf("  psql -h %s -p %d -U %s %s", n.cfg.Postgres.SocketDir, port, postgres.Superuser, c.Database),
+			n.psqlSteps(c, port),
 		}
 		for _, sql := range c.Remedy() {
 			do = append(do, "  "+sql)
@@ -48,4 +51,17 @@ func (n *node) evaluateUpgrades(ctx context.Context, f *finding.Group, u systemU
 		f.Warn(strings.Join(do, "\n"), "%s: %d indexes have a different sort order, so searches may miss rows, "+
 			"and unique indexes may accept duplicates", c, len(c.Indexes))
 	}
+}
+
+// psqlSteps returns how to open a session that may run the collation's remedy.
+func (n *node) psqlSteps(c postgres.StaleCollation, port int) string {
+	configured := slices.ContainsFunc(n.cfg.Applications.Databases, func(d config.Application) bool {
+		return d.Name == c.Database
+	})
+	if configured && c.OwnerCanFix {
+		return "then, on the primary\n  sudo shimctl database psql " + c.Database
+	}
+
+	return fmt.Sprintf("then, on the primary, with the password \"superuser\" of %s\n  psql -h %s -p %d -U %s %s",
+		filepath.Join(n.cfg.DataDir, "secrets.json"), n.cfg.Postgres.SocketDir, port, postgres.Superuser, c.Database)
 }

@@ -12,11 +12,9 @@ import (
 // upgradedPostgres runs on a machine whose packages have been upgraded.
 type upgradedPostgres struct {
 	fakePostgres
-	replaced []string
-	stale    []postgres.StaleCollation
+	stale []postgres.StaleCollation
 }
 
-func (p upgradedPostgres) Replaced(string) []string { return p.replaced }
 func (p upgradedPostgres) StaleCollations(context.Context, string, string, int) ([]postgres.StaleCollation, error) {
 	return p.stale, nil
 }
@@ -31,8 +29,6 @@ func TestSystemUpgrades_ReportsPendingSteps(t *testing.T) {
 		want []string
 	}{
 		"nothing": {upgradedPostgres{fakePostgres: found}, []string{fits, user, unknown}},
-		"a restart": {upgradedPostgres{fakePostgres: found, replaced: []string{"libssl.so.3", "postgres"}},
-			[]string{fits, user, "warn replaced libssl.so.3, postgres: // the standby first", unknown}},
 		"indexes": {upgradedPostgres{fakePostgres: found, stale: []postgres.StaleCollation{titles}},
 			[]string{fits, user, "warn shop: built with version 153.14, but this machine has version 153.121 // " +
 				"REINDEX INDEX CONCURRENTLY public.by_title;\n  ALTER COLLATION \"de-x-icu\" REFRESH VERSION;", unknown}},
