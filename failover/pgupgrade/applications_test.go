@@ -13,6 +13,7 @@ import (
 // upgrade's sessions.
 var chat = []string{
 	`CREATE EXTENSION hstore`,
+	`CREATE SCHEMA "it's \ -c no=such"`, `CREATE EXTENSION tcn SCHEMA "it's \ -c no=such"`,
 	`CREATE TABLE events (body json)`, `INSERT INTO events VALUES ('1'), ('1')`,
 	`CREATE TABLE seen (id int NOT NULL UNIQUE, n int)`, `INSERT INTO seen VALUES (1, 1)`,
 	`CREATE TABLE ranks (id int PRIMARY KEY DEFERRABLE)`, `CREATE TABLE version (v text)`,

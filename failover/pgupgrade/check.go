@@ -21,7 +21,7 @@ import (
 type Refusals []string
 
 func (r Refusals) Error() string {
-	return "the upgrade has these obstacles:\n  - " + strings.Join(r, "\n  - ")
+	return "the upgrade has these obstacles: " + strings.Join(r, "; ")
 }
 
 // source describes the primary's databases.
@@ -44,6 +44,10 @@ type database struct {
 	// Unpublished are those that our publication lacks. A table that was created between this list and
 	// the copy's snapshot is in the copy and its digest, but gets no later changes.
 	Unpublished []string
+	// ExtensionSchemas are the quoted schemas of its extensions.
+	ExtensionSchemas []string
+	// Refused are its obstacles.
+	Refused []string
 }
 
 // Check examines the primary and changes nothing. Refusals lists what can't be copied. The notes are
@@ -116,19 +120,17 @@ func (u *Successor) look(ctx context.Context) (source, error) {
 	replicated := 0
 	for i := range s.databases {
 		d := &s.databases[i]
-		var found struct{ Tables, Keyless, Unpublished, Refused []string }
-		err := in(ctx, u.onSource, d.Name, func(conn *pgconn.PgConn) error { return query(ctx, conn, databaseQuery, &found) })
+		err := in(ctx, u.onSource, d.Name, func(conn *pgconn.PgConn) error { return query(ctx, conn, databaseQuery, d) })
 		if err != nil {
 			return s, err
 		}
-		d.Tables, d.Keyless, d.Unpublished = found.Tables, found.Keyless, found.Unpublished
 		if len(d.Keyless) > 0 && !u.acceptsBlockedUpdates {
 			refused = append(refused, d.blockedUpdates()+": to accept that, add --accept-blocked-updates")
 		}
 		if len(d.Tables) > 0 {
 			replicated++
 		}
-		for _, r := range found.Refused {
+		for _, r := range d.Refused {
 			refused = append(refused, "database "+d.Name+": "+r)
 		}
 	}
@@ -216,6 +218,7 @@ SELECT json_build_object('tables', (SELECT coalesce(json_agg(name ORDER BY name)
 	'keyless', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE key IS NULL AND NOT whole),
 	'unpublished', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE oid NOT IN (
 		SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = '` + mark + `')),
+	'extensionSchemas', (SELECT json_agg(DISTINCT extnamespace::regnamespace::text) FROM pg_extension),
 	'refused', (SELECT coalesce(json_agg(r ORDER BY r), '[]') FROM r))`
 
 // fits checks that the new version has the needed extensions, and that the disk has space for the

@@ -26,6 +26,7 @@ type tools struct {
 	server    *pgserver.Server
 	dir       string
 	here, src string // connection strings without a database
+	major     int    // the copy's version
 	// back: the primary has the newer version, so this is a downgrade.
 	back bool
 }
@@ -39,7 +40,7 @@ func (u *Successor) tools(ctx context.Context, source identity) (*tools, error) 
 	if err != nil {
 		return nil, err
 	}
-	t := &tools{server: u.server, dir: u.cfg.BinDir, back: source.Major > major}
+	t := &tools{server: u.server, dir: u.cfg.BinDir, major: major, back: source.Major > major}
 	if t.back {
 		if t.dir = u.cfg.SourceBinDir; t.dir == "" {
 			return nil, fmt.Errorf(
@@ -49,7 +50,7 @@ func (u *Successor) tools(ctx context.Context, source identity) (*tools, error) 
 	}
 
 	here, src, err := u.server.SuperuserConninfo(ctx, mark)
-	t.here, t.src = here+sessionOptions(major), src+sessionOptions(source.Major)
+	t.here, t.src = here, src+sessionOptions(sessionSettings(source.Major))
 	return t, err
 }
 
@@ -64,19 +65,27 @@ func (t *tools) dumping(database string, more ...string) pgexec.Program {
 	return pgexec.Program{Dir: t.dir, Name: "pg_dump", Args: append(args, more...)}
 }
 
-// restoring returns the command that executes a dump here and stops at the first error.
-func (t *tools) restoring(in io.Reader) pgexec.Program {
+// restoring returns the command that executes a dump here and stops at the first error. A dump
+// empties the search path, but PostGIS's scripts return to the session's initial one, which must
+// have their schemas.
+func (t *tools) restoring(in io.Reader, extensionSchemas ...string) pgexec.Program {
+	settings := sessionSettings(t.major)
+	for _, schema := range extensionSchemas {
+		settings["search_path"] += "," + schema
+	}
+
 	return pgexec.Program{
 		Dir:  t.dir,
 		Name: "psql",
 		In:   in,
 		Out:  io.Discard,
-		Args: []string{"-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-", "-d", t.here + " dbname=template1"},
+		Args: []string{"-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-",
+			"-d", t.here + " dbname=template1" + sessionOptions(settings)},
 	}
 }
 
 // copy creates the database here, with its schema and its rows as of the snapshot.
-func (t *tools) copy(ctx context.Context, database, snapshot string, meter *meter) error {
+func (t *tools) copy(ctx context.Context, d database, snapshot string, meter *meter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, w := io.Pipe()
@@ -93,13 +102,13 @@ func (t *tools) copy(ctx context.Context, database, snapshot string, meter *mete
 	ended := make(chan struct{})
 	go func() { // exits with pg_dump, which is waited for
 		defer close(ended)
-		dump := t.dumping(database, "--snapshot="+snapshot)
+		dump := t.dumping(d.Name, "--snapshot="+snapshot)
 		dump.Out = w
 		err := t.server.Run(ctx, dump)
 		fail(err)
 		w.CloseWithError(err) // nil ends the stream
 	}()
-	err := t.server.Run(ctx, t.restoring(meter.through(t.compatibleDump(r))))
+	err := t.server.Run(ctx, t.restoring(meter.through(t.compatibleDump(r)), d.ExtensionSchemas...))
 	fail(err)
 	r.CloseWithError(errors.New("psql has exited"))
 	<-ended

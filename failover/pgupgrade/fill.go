@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/admin"
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgsession"
 )
@@ -226,10 +225,10 @@ func (f *filling) fillDatabase(ctx context.Context, d database) error {
 	if fresh.Schema, err = f.tools.schema(ctx, d.Name, m.snapshot); err != nil {
 		return err
 	}
-	if err := f.tools.copy(ctx, d.Name, m.snapshot, f.newMeter(ctx, d)); err != nil {
+	if err := f.tools.copy(ctx, d, m.snapshot, f.newMeter(ctx, d)); err != nil {
 		return err
 	}
-	if err := f.copyExtensionOwners(ctx, d.Name); err != nil {
+	if err := f.correctExtensions(ctx, d.Name); err != nil {
 		return err
 	}
 
@@ -246,18 +245,6 @@ func (f *filling) fillDatabase(ctx context.Context, d database) error {
 	}
 	f.whole.Databases[d.Name] = fresh
 	return f.write(f.whole)
-}
-
-func (f *filling) copyExtensionOwners(ctx context.Context, database string) error {
-	original, err := session(ctx, f.onSource, database)
-	if err != nil {
-		return err
-	}
-	defer pgsession.CloseSession(original)
-
-	return in(ctx, f.here, database, func(copied *pgconn.PgConn) error {
-		return admin.CopyExtensionOwners(ctx, original, copied)
-	})
 }
 
 // beginReplication creates the publication and then the slot. A database without tables needs only

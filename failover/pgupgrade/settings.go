@@ -3,6 +3,7 @@ package pgupgrade
 import (
 	"context"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -41,14 +42,14 @@ func session(ctx context.Context, connect Connect, database string) (*pgconn.PgC
 	return conn, nil
 }
 
-// sessionOptions returns sessionSettings as the end of a connection string, for PostgreSQL's
-// programs.
-func sessionOptions(major int) string {
-	settings := sessionSettings(major)
+// optionSeparator matches what must be escaped in a value within the parameter options.
+var optionSeparator = regexp.MustCompile(`[[:space:]\\]`)
 
+// sessionOptions returns settings as the end of a connection string, for PostgreSQL's programs.
+func sessionOptions(settings map[string]string) string {
 	var options []string
 	for _, setting := range slices.Sorted(maps.Keys(settings)) {
-		options = append(options, "-c "+setting+"="+strings.ReplaceAll(settings[setting], " ", `\ `))
+		options = append(options, "-c "+setting+"="+optionSeparator.ReplaceAllString(settings[setting], `\$0`))
 	}
 	return " options=" + pgconf.ConninfoQuote(strings.Join(options, " "))
 }

@@ -251,8 +251,8 @@ func TestCheck_ListsAllRefusals(t *testing.T) {
 			t.Errorf("missing refusal: %s", want)
 		}
 	}
-	if lines := strings.Count(refused.Error(), "\n"); len(refused) != 11 || lines != 11 {
-		t.Errorf("%d refusals in %d lines, want 11", len(refused), lines)
+	if len(refused) != 11 {
+		t.Errorf("%d refusals, want 11", len(refused))
 	}
 	if err := u.Fill(ctx, nil); !errors.As(err, &refused) {
 		t.Errorf("filled anyway: %v", err)
