@@ -2142,6 +2142,7 @@ type UpgradePostgresResponse struct {
 	Epoch         uint64   `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                    // the new one
 	PauseMs       int64    `protobuf:"varint,5,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"` // how long clients had to wait
 	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`                     // what the operator should know beforehand; sent once, with a progress
+	Obstacles     []string `protobuf:"bytes,7,rep,name=obstacles,proto3" json:"obstacles,omitempty"`             // with a reason: its parts, if the check has found any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2214,6 +2215,13 @@ func (x *UpgradePostgresResponse) GetPauseMs() int64 {
 func (x *UpgradePostgresResponse) GetNotes() []string {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *UpgradePostgresResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
 	}
 	return nil
 }
@@ -5438,14 +5446,15 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05check\x18\x02 \x01(\bR\x05check\x12\x1a\n" +
 	"\boperator\x18\x03 \x01(\tR\boperator\x12\x12\n" +
 	"\x04solo\x18\x04 \x01(\bR\x04solo\x124\n" +
-	"\x16accept_blocked_updates\x18\x05 \x01(\bR\x14acceptBlockedUpdates\"\xbf\x01\n" +
+	"\x16accept_blocked_updates\x18\x05 \x01(\bR\x14acceptBlockedUpdates\"\xdd\x01\n" +
 	"\x17UpgradePostgresResponse\x121\n" +
 	"\bprogress\x18\x01 \x01(\v2\x15.kineshim.v1.ProgressR\bprogress\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\bpause_ms\x18\x05 \x01(\x03R\apauseMs\x12\x14\n" +
-	"\x05notes\x18\x06 \x03(\tR\x05notes\"\xc5\x01\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\x12\x1c\n" +
+	"\tobstacles\x18\a \x03(\tR\tobstacles\"\xc5\x01\n" +
 	"\x0eReplaceRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x18\n" +

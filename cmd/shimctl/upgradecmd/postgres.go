@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -85,6 +86,9 @@ func upgradePostgres(ctx context.Context, a *command.App, q *proto.UpgradePostgr
 		case err != nil:
 			return fmt.Errorf("%w\nsee shimctl status: the copy is removed, unless the standby has taken over with it",
 				client.ExplainCallError(n.Address, err))
+		case len(m.GetObstacles()) > 0:
+			return exitcode.Errorf(exitcode.Unsafe, "not upgraded, and the primary keeps its role. The obstacles:\n%s",
+				render.Indent(strings.Join(m.GetObstacles(), "\n")))
 		case m.GetReason() != "":
 			return exitcode.Errorf(exitcode.Unsafe, "not upgraded, and the primary keeps its role: %s", m.GetReason())
 		case m.GetDone() && q.Check:

@@ -68,7 +68,7 @@ func Upgrade(n *datanode.Node, q *pb.UpgradePostgresRequest, stream pb.Control_U
 	var refused pgupgrade.Refusals
 	switch {
 	case errors.As(err, &refused):
-		return refuse(refused.Error())
+		return stream.Send(&pb.UpgradePostgresResponse{Reason: refused.Error(), Obstacles: refused})
 	case status.Code(err) == codes.Aborted: // it may still succeed
 		return err
 	case err != nil:
