@@ -54,12 +54,13 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 				t.Errorf("status --check exits with %d", exit)
 			}
 			if problem {
-				outcome := "timeout"
-				if check.Code == health.RestartNeeded { // scripts wait before the reboot that resolves it
-					outcome = "healthy, except that PostgreSQL needs a restart"
+				surfaces["shimctl wait"] = surface{shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--timeout",
+					"1ns").Stderr,
+					[]string{"timeout", healthtest.Detail}}
+				lenient := shimctl.Invoke(t, node, "", "wait", "--ignore-restart-needed", "--for", "healthy", "--timeout", "1ns")
+				if (lenient.Code == 0) != (check.Code == health.RestartNeeded) {
+					t.Errorf("wait --ignore-restart-needed exits with %d", lenient.Code)
 				}
-				wait := shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--timeout", "1ns")
-				surfaces["shimctl wait"] = surface{wait.Stdout + wait.Stderr, []string{outcome, healthtest.Detail}}
 				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}
 			}
 			if check.Alarm != "" {

@@ -40,10 +40,10 @@ func NewWait(a *command.App) *cobra.Command {
 		Use:   "wait",
 		Short: "wait until failover is armed, or for another condition",
 		Long: `wait returns as soon as automatic failover is armed: the datastore survives the loss of any member.
-It then prints open problems to standard error. Before a reboot, use --for healthy, which includes pods.
+It then prints open problems to standard error.
 With --for, it waits until the datastore is available, until a given server is the primary, or
-until the cluster is healthy: armed, with every check observed to be OK and no warning other than
-restart_needed, which a reboot resolves.
+until the cluster is healthy: armed, with every check observed to be OK and no warning.
+Before a reboot, use --for healthy, which includes pods, and --ignore-restart-needed.
 It also waits while kineshim is starting, and prints what it is waiting for to standard error.
 
 Only responses from after the start of the command count, so it is safe to run immediately after
@@ -78,6 +78,8 @@ unavailable, 1 no server is reachable. Other errors, such as an unknown server, 
 		}),
 	}
 	cmd.Flags().Var(&until, "for", "the `condition` to wait for: "+conditionNames)
+	cmd.Flags().BoolVar(&until.ignoreRestarts, "ignore-restart-needed", false,
+		"with --for healthy, accept that PostgreSQL needs a restart, which a reboot resolves")
 	// It replaces the global flag, because this is what users of kubectl wait expect.
 	cmd.Flags().DurationVar(&timeout, "timeout", defaultWaitTimeout, "how long to wait; 0 means no limit")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only errors")

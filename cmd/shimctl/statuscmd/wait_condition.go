@@ -33,6 +33,8 @@ const (
 type condition struct {
 	kind string
 	node string // for untilPrimary
+	// ignoreRestarts lets a cluster count as healthy although PostgreSQL needs a restart.
+	ignoreRestarts bool
 }
 
 // String, Set and Type implement pflag.Value.
@@ -43,7 +45,7 @@ func (c *condition) Set(s string) error {
 	if s != untilArmed && s != untilAvailable && s != untilHealthy && (kind != untilPrimary || node == "") {
 		return fmt.Errorf("unknown condition %q: %s", s, conditionNames)
 	}
-	*c = condition{kind, node}
+	c.kind, c.node = kind, node
 	return nil
 }
 
@@ -99,7 +101,11 @@ func joinReasons(reasons []string) string {
 
 // unmet returns why the status doesn't satisfy the condition; "" if it does.
 func (c *condition) unmet(st *proto.StatusResponse) string {
-	report := checks.Report(st).WithoutPendingRestarts()
+	report := checks.Report(st)
+	if c.ignoreRestarts {
+		report = report.WithoutPendingRestarts()
+	}
+
 	reasons := joinReasons(report.Why())
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetReachable() && p.GetTotalBytes() > 0 {

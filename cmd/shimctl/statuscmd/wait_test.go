@@ -34,8 +34,8 @@ func TestConditionWatch_IgnoresStaleStatus(t *testing.T) {
 		"the witness has just stopped": {armed, silent(2), never},
 		"the primary has just stopped": {condition{kind: untilAvailable}, silent(0), never},
 		"available needs no standby":   {condition{kind: untilAvailable}, silent(1), 0},
-		"the named node":               {condition{untilPrimary, "a"}, silent(2), 0},
-		"the other node":               {condition{untilPrimary, "b"}, silent(2), never},
+		"the named node":               {condition{kind: untilPrimary, node: "a"}, silent(2), 0},
+		"the other node":               {condition{kind: untilPrimary, node: "b"}, silent(2), never},
 		"armed by an old record": {armed, func(st *proto.StatusResponse, at time.Duration) {
 			st.Armed = at < 3*step || at >= 20*step
 		}, 20*step + armedFor},
