@@ -53,7 +53,7 @@ func IsUpgradePublication(sql string) bool { return upgradePublication.MatchStri
 
 // Result describes a script that has been loaded.
 type Result struct {
-	// Notes list what was skipped.
+	// Notes are messages about the skipped statements.
 	Notes []string
 	// CreateDatabase is the skipped statement that defines the loaded database; "" if there is none.
 	CreateDatabase string
