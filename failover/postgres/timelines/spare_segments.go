@@ -31,9 +31,9 @@ type Spare struct {
 	number   uint64
 }
 
-// Spares returns the spare segments of a standby that receives no WAL, up to the given timeline. Its
-// WAL reaches at least to end, and further while it replays what it had before its start. So each
-// file's header is checked too.
+// Spares returns the segments that are spare at the moment, up to the given timeline. The WAL reaches
+// at least to end, and further while a standby replays what it had before its start. So each file's
+// header is checked too.
 func (s *Store) Spares(timeline uint32, end record.LSN, segmentBytes uint64) ([]Spare, error) {
 	files, err := os.ReadDir(s.dir.WALDir())
 	if err != nil {
@@ -49,6 +49,7 @@ func (s *Store) Spares(timeline uint32, end record.LSN, segmentBytes uint64) ([]
 		path := filepath.Join(s.dir.WALDir(), f.Name())
 		address, err := firstPageAddress(path)
 		switch {
+		case errors.Is(err, fs.ErrNotExist): // trimmed or retired meanwhile
 		case err != nil:
 			return nil, err
 		case address >= at:
@@ -62,7 +63,11 @@ func (s *Store) Spares(timeline uint32, end record.LSN, segmentBytes uint64) ([]
 
 // Retire leaves the file to the next checkpoint. It needs no fsync.
 func (s Spare) Retire() error {
-	return fsutil.Rename(s.path, fmt.Sprintf("%08X%s", uint32(s.number), retiredSuffix))
+	err := fsutil.Rename(s.path, fmt.Sprintf("%08X%s", uint32(s.number), retiredSuffix))
+	if errors.Is(err, fs.ErrNotExist) { // trimmed meanwhile
+		return nil
+	}
+	return err
 }
 
 // PruneRetired deletes all but KeepRetired of the retired segments. A checkpoint may be running.

@@ -1,8 +1,7 @@
 package timelines
 
 import (
-	"errors"
-	"io/fs"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -12,9 +11,8 @@ import (
 	"kineshim/internal/record"
 )
 
-// trimmedName is a spare segment that is about to be deleted. PostgreSQL's crash recovery deletes
-// files with this prefix.
-const trimmedName = "xlogtemp.spare"
+// trimmedSuffix marks a spare segment that is about to be deleted. PostgreSQL ignores such a file.
+const trimmedSuffix = ".trimmed"
 
 // TrimSpares deletes the spare segments beyond the first keepBytes, and returns the bytes freed and
 // left. PostgreSQL never deletes one before it has filled it, whatever max_wal_size is. It may be
@@ -52,26 +50,26 @@ func (s *Store) TrimSpares(end record.LSN, segmentBytes, keepBytes int64) (freed
 
 // removeIf must never delete a file that PostgreSQL has begun to write. That could happen if this
 // process were frozen between a check and the deletion. So it checks again after a rename, from which
-// on PostgreSQL would create a new file.
+// on PostgreSQL would create a new file. If it has both written the old file and created a new one,
+// this server's WAL has a gap, as after a disk fault, and both files stay.
 func (s Spare) removeIf(unreached func() bool) (removed bool, err error) {
 	if !unreached() {
 		return false, nil
 	}
-	if err := fsutil.Rename(s.path, trimmedName); err != nil {
+	trimmed := s.path + trimmedSuffix
+	if err := fsutil.Rename(s.path, filepath.Base(trimmed)); err != nil {
 		return false, err
 	}
 
-	dir := filepath.Dir(s.path)
-	trimmed := filepath.Join(dir, trimmedName)
 	if unreached() {
 		return true, fsutil.Remove(trimmed)
 	}
 
 	// Unlike a rename, a link doesn't replace such a new file.
-	if err := os.Link(trimmed, s.path); err != nil && !errors.Is(err, fs.ErrExist) {
-		return false, err
+	if err := os.Link(trimmed, s.path); err != nil {
+		return false, fmt.Errorf("restore a WAL file that PostgreSQL may have reached: %w", err)
 	}
-	if err := fsutil.SyncDir(dir); err != nil {
+	if err := fsutil.SyncDir(filepath.Dir(s.path)); err != nil {
 		return false, err
 	}
 	return false, fsutil.Remove(trimmed)

@@ -28,8 +28,14 @@ func TestSpare_SurvivesIfWrittenDuringRemoval(t *testing.T) {
 
 		content, _ := os.ReadFile(spare.path)
 		files, _ := os.ReadDir(dir)
-		if removed || err != nil || string(content) != "commits" || len(files) != 1 {
-			t.Errorf("%s: removeIf() = %v, %v, and left %q in %v; want only the commits", name, removed, err, content, files)
+		if removed || string(content) != "commits" {
+			t.Errorf("%s: removeIf() = %v, %v, and left %q; want the commits", name, removed, err, content)
+		}
+
+		// Once PostgreSQL has created a second file, either may have WAL.
+		wantBoth := writtenAtCheck == 2
+		if (len(files) == 2) != wantBoth || (err != nil) != wantBoth {
+			t.Errorf("%s: removeIf() left %v, with the error %v", name, files, err)
 		}
 	}
 }
