@@ -28,6 +28,8 @@ const (
 type walState struct {
 	End                     record.LSN
 	SegmentBytes, KeepBytes int64
+	// RetainedBytes is the WAL that slots keep within their limit. No checkpoint frees that.
+	RetainedBytes int64
 	// StandbyAbsent is true if only a disconnected standby's slot retains WAL. PostgreSQL has one limit
 	// for all slots, which would also break a clone or a major upgrade.
 	StandbyAbsent bool
@@ -38,6 +40,8 @@ const walStateQuery = `SELECT json_build_object(
 		ELSE pg_current_wal_insert_lsn() END,
 	'segmentBytes', pg_size_bytes(current_setting('wal_segment_size')),
 	'keepBytes', pg_size_bytes(current_setting('wal_keep_size')),
+	'retainedBytes', (SELECT max(pg_current_wal_insert_lsn() - restart_lsn)::bigint FROM pg_replication_slots
+		WHERE wal_status IN ('reserved', 'extended') AND NOT pg_is_in_recovery()),
 	'standbyAbsent', (SELECT bool_and(slot_name = '` + postgres.StandbyName + `' AND NOT active)
 		FROM pg_replication_slots WHERE restart_lsn IS NOT NULL OR active))`
 
@@ -117,8 +121,9 @@ func (ad *Admin) reclaimWAL(ctx context.Context, l *walLimit, space walSpace, no
 		return nil
 	}
 
-	const partialSegments = 2 // at both ends of wal_keep_size
-	hasOldWAL := space.walBytes-left > max(pgconf.MinSpareWAL, state.KeepBytes+partialSegments*state.SegmentBytes)
+	const partialSegments = 2 // at both ends of what is needed
+	needed := max(state.KeepBytes, state.RetainedBytes) + partialSegments*state.SegmentBytes
+	hasOldWAL := space.walBytes-left > max(pgconf.MinSpareWAL, needed)
 	if !hasOldWAL || now.Sub(l.checkpointAt) < reclaimEvery {
 		return nil
 	}
