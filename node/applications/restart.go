@@ -58,13 +58,15 @@ func (p *Packages) RestartCondition(otherServer string, isPrimary bool) health.C
 			"; until then, it lacks their fixes, and extensions may fail")
 	}
 
+	// Root without CAP_SYS_PTRACE, as in a container, can never search. An alarm for one of the other
+	// reasons must still end there.
+	cannotSearch := errors.Is(replaced.err, fs.ErrPermission)
+
 	switch {
 	case replaced.uninstalled != "": // PackageMissing has the remedy
 		return health.Unsure(health.RestartNeeded, p.Node, "PostgreSQL is no longer installed.")
-	case len(reasons) > 0, replaced.err == nil:
+	case len(reasons) > 0, replaced.err == nil, cannotSearch:
 		return health.Restart(p.Node, otherServer, isPrimary, reasons)
-	case errors.Is(replaced.err, fs.ErrPermission): // as root without CAP_SYS_PTRACE, such as in a container
-		return health.NotSupported(health.RestartNeeded, p.Node)
 	}
 	return health.Unsure(health.RestartNeeded, p.Node, "The search for replaced files failed: "+replaced.err.Error())
 }
