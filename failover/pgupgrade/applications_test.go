@@ -89,6 +89,13 @@ func TestSuccessor_TakesApplicationsAsTheyAre(t *testing.T) {
 	_, err = u.Compare(ctx)
 	check(t, "compare with the new table", err)
 
-	check(t, "abandon", u.Abandon(ctx))
+	// A migration that locks the publication delays only its own database's cleanup.
+	on(t, ctx, application, `BEGIN; DROP TABLE public.late`)
+	err = u.Abandon(ctx)
+	if left := p.leftovers(ctx); err == nil || left != "chat: publication "+mark {
+		t.Errorf("Abandon() = %v, and left %q; want an error, and only that publication", err, left)
+	}
+	on(t, ctx, application, `ROLLBACK`)
+	check(t, "clean", Clean(ctx, p.Superuser))
 	on(t, ctx, application, strings.Join(blocked, ";"))
 }

@@ -19,6 +19,8 @@ const (
 	// cleanTimeout limits the wait for sessions that hold our slots to exit. They react to a signal
 	// within milliseconds.
 	cleanTimeout = 10 * time.Second
+	// cleanLockTimeout keeps one application's open transaction from delaying the others' cleanup.
+	cleanLockTimeout = time.Second
 	// publishLockTimeout limits the wait for a lock behind which applications' statements may queue
 	// up.
 	publishLockTimeout = 10 * time.Second
@@ -82,7 +84,7 @@ func clean(ctx context.Context, connect Connect, conn *pgconn.PgConn) error {
 	var errs []error
 	for _, name := range databases {
 		errs = append(errs, in(ctx, connect, name, func(conn *pgconn.PgConn) error {
-			return pgsession.Execute(ctx, conn, `DROP PUBLICATION IF EXISTS `+mark)
+			return unpublish(ctx, conn, cleanLockTimeout)
 		}))
 	}
 
@@ -126,15 +128,19 @@ const objectInUse = "55006"
 // publish creates the publication of a database's tables. It has a fixed list of tables, because an
 // application must still be able to update a table that it creates later, perhaps without a key.
 func publish(ctx context.Context, conn *pgconn.PgConn, tables []string) error {
-	if err := pgsession.Execute(ctx, conn,
-		fmt.Sprintf(`SET lock_timeout = %d; DROP PUBLICATION IF EXISTS %s`, publishLockTimeout.Milliseconds(),
-			mark)); err != nil {
+	if err := unpublish(ctx, conn, publishLockTimeout); err != nil {
 		return err
 	}
 	if len(tables) == 0 {
 		return nil
 	}
 	return pgsession.Execute(ctx, conn, `CREATE PUBLICATION `+mark+` FOR TABLE ONLY `+strings.Join(tables, ", ONLY "))
+}
+
+// unpublish drops the publication. The session keeps the lock timeout.
+func unpublish(ctx context.Context, conn *pgconn.PgConn, lockTimeout time.Duration) error {
+	return pgsession.Execute(ctx, conn,
+		fmt.Sprintf(`SET lock_timeout = %d; DROP PUBLICATION IF EXISTS %s`, lockTimeout.Milliseconds(), mark))
 }
 
 // moment is the point at which a replication slot begins.
