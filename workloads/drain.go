@@ -44,7 +44,7 @@ func (m *Manager) requireCopies(ctx context.Context, a *api) error {
 	}
 	if volumes, _ := c.OnlyOn(own.Name); len(volumes) > 0 {
 		return refuse("%s has the only good copy of volume %s. Wait until Longhorn has rebuilt the other: "+
-			"shimctl wait --for healthy. %s", m.cfg.Self, named(volumes), override)
+			"shimctl wait --for healthy --ignore-restart-needed. %s", m.cfg.Self, named(volumes), override)
 	}
 	return nil
 }
