@@ -181,6 +181,7 @@ func commandSuites(src testSources) []*suite {
 		command: `integration/e2e/controlplane/run.sh "$@"`,
 	}, {
 		name: "long", areas: "engine backup volumes workloads", guess: time.Minute, tests: longPackages(src),
+		core:    words("internal/netio/sharedport"), // HTTP clients work with the Go that we ship
 		command: withServers + `go -C "$TEST" test "$@" .`,
 	}, {
 		// Judged by its exit code: -short skips what needs servers.

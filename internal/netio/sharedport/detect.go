@@ -114,7 +114,11 @@ func (s *Server) routeHTTP2(c *routedConn, read *recorder) (*accept.Queue, error
 	frames.MaxHeaderListSize = maxBuffered
 	// The default size, which is valid until other settings are acknowledged.
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
-	if err := frames.WriteSettings(s.cfg.Settings...); err != nil {
+
+	// Since Go 1.27, the http.Server sends this setting. It must not change after a connection's first
+	// SETTINGS frame (RFC 9218, section 2.1), and curl enforces that.
+	settings := append([]http2.Setting{{ID: http2.SettingNoRFC7540Priorities, Val: 1}}, s.cfg.Settings...)
+	if err := frames.WriteSettings(settings...); err != nil {
 		return nil, err
 	}
 	_ = c.SetDeadline(time.Now().Add(http2Silence + rand.N(silenceJitter))) // if it fails, so does the next read
@@ -128,7 +132,7 @@ func (s *Server) routeHTTP2(c *routedConn, read *recorder) (*accept.Queue, error
 			return s.toGRPC, nil // the gRPC server reports the error to the client
 		default:
 			switch f := f.(type) {
-			case *http2.SettingsFrame, *http2.WindowUpdateFrame, *http2.PriorityFrame:
+			case *http2.SettingsFrame, *http2.WindowUpdateFrame, *http2.PriorityFrame, *http2.PriorityUpdateFrame:
 				continue
 			case *http2.MetaHeadersFrame:
 				if !f.Truncated && !isGRPC(f) {
