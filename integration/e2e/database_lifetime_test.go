@@ -34,8 +34,9 @@ const listOwners = `SELECT (pg_identify_object(tableoid, oid, 0)).identity COLLA
 
 var (
 	dumpedRows = regexp.MustCompile(`(?ms)^COPY [^\n]* FROM stdin;\n.*?^\\\.$`)
-	// dumpNoise are the server's version and a random key.
-	dumpNoise = regexp.MustCompile(`(?m)^(-- Dumped from |\\(un)?restrict ).*\n`)
+	// dumpNoise are the server's version, a random key, and an internal note that PostgreSQL 17.12
+	// keeps for each column.
+	dumpNoise = regexp.MustCompile(`(?m)^(-- Dumped from |\\(un)?restrict |ALTER .* SET \(pg_attver=\d+\);$).*\n`)
 )
 
 // lifetime is a cluster with generated databases.
