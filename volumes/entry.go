@@ -11,6 +11,8 @@ type Entry struct {
 	Claim
 	// Source is ahead of Last.Source between a restore and the next backup.
 	Source Source `json:"source"`
+	// Origin is zero for a claim's first source, and if an older release has written the entry.
+	Origin Origin `json:"origin,omitzero"`
 	// Last is nil before the first backup.
 	Last *Backup `json:"last,omitempty"`
 	Outcome
@@ -35,8 +37,13 @@ func (e *Entry) Merge(other Entry) {
 	}
 	if other.Source.Generation > e.Source.Generation {
 		e.Source = other.Source
+		e.Origin = other.Origin
 		e.Outcome = other.Outcome
 	}
+	if other.Source.Generation == e.Source.Generation && e.Origin.Operation == "" {
+		e.Origin = other.Origin
+	}
+
 	if other.Last != nil && (e.Last == nil || Compare(*other.Last, *e.Last) > 0) {
 		e.Last = other.Last
 	}
@@ -79,13 +86,16 @@ func (c Claim) Remedy() string {
 
 // Admit decides whether a backup that is about to be made may supersede the last one, and numbers it.
 func (e Entry) Admit(b Backup) (Backup, error) {
+	// A restore or a release is the operator's consent to the directory's content. A move isn't.
+	protected := e.Last != nil && (e.Last.Generation == e.Source.Generation || e.Origin.Operation == Move)
+
 	switch {
 	case e.Source.Generation == 0 && b.Files == 0:
 		return b, ErrUnused
 	case e.Source.Generation > 0 && !e.Source.Is(b.Source):
 		return b, fmt.Errorf("%s isn't the directory that had the claim's files on %s. %s",
 			b.Path, e.Source.Server, b.Remedy())
-	case b.Files == 0 && e.Last != nil && e.Last.Files > 0 && e.Last.Generation == e.Source.Generation:
+	case b.Files == 0 && protected && e.Last.Files > 0:
 		return b, fmt.Errorf("%w, so its last backup is kept", ErrUnused)
 	}
 	b.Generation = max(e.Source.Generation, 1)

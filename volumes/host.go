@@ -119,25 +119,6 @@ func (h Host) Forget(uid string) error {
 	return os.RemoveAll(path)
 }
 
-// Adopt makes a directory of this server the claim's source, in a new generation. known is from Known.
-// The caller holds the claim's lock.
-func (h Host) Adopt(ctx context.Context, kv etcdserverpb.KVClient, known Catalog, c Claim, path string) error {
-	dir, err := h.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	e := Entry{Claim: c, Last: known[c.UID].Last}
-	if e.Source, err = h.Identify(dir); err != nil {
-		return err
-	}
-	e.Source.Generation = known[c.UID].NextGeneration(time.Now())
-	if err := h.Record(e); err != nil {
-		return err
-	}
-	return Publish(ctx, kv, e)
-}
-
 // Lock excludes other backups and restores of a claim on this server, until the file is closed. It calls
 // waiting once if it has to wait.
 func (h Host) Lock(ctx context.Context, uid string, waiting func()) (*os.File, error) {

@@ -157,10 +157,5 @@ func Find(all []Volume, ref string) (Volume, error) {
 // Pods returns the pods that use the claim, on any node and in any phase.
 func (c Claim) Pods(ctx context.Context, client *kube.Client) ([]core.Pod, error) {
 	pods, err := kube.List[core.Pod](ctx, client, kube.Pods.In(c.Namespace), kube.Selector{})
-	return slices.DeleteFunc(pods, func(p core.Pod) bool {
-		return !slices.ContainsFunc(p.Spec.Volumes, func(v core.Volume) bool {
-			return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == c.Name ||
-				v.Ephemeral != nil && p.Name+"-"+v.Name == c.Name
-		})
-	}), err
+	return slices.DeleteFunc(pods, func(p core.Pod) bool { return !slices.Contains(ClaimsOf(p), c.Ref()) }), err
 }
