@@ -29,6 +29,8 @@ type Backup struct {
 	Sequence int64     `json:"sequence"`
 	Time     time.Time `json:"time"`
 	Bytes    int64     `json:"bytes"`
+	// DiskBytes is Bytes without holes. It is also 0 in a backup by an older release.
+	DiskBytes int64 `json:"diskBytes,omitempty"`
 	// Files counts regular files and mount points.
 	Files int64 `json:"files"`
 }

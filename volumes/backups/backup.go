@@ -118,6 +118,7 @@ func (j *job) upload(ctx context.Context, repo *restic.Repository, dir *os.File)
 	captured, err := capture.Run(ctx, source, func(ctx context.Context, view string, c capture.Result) (err error) {
 		b.Time = c.At.UTC().Truncate(time.Second)
 		b.Bytes = c.Bytes
+		b.DiskBytes = c.DiskBytes
 		b.Files = int64(c.Files + len(c.Mounts))
 		if b, err = j.result.Admit(b); err != nil {
 			return err

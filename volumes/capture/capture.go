@@ -52,6 +52,7 @@ type Result struct {
 	Pause              time.Duration // the longest one
 	Files              int
 	Bytes, StagedBytes int64
+	DiskBytes          int64 // Bytes without holes
 	Attempts           int
 	// Mounts are the mount points inside the volume, which are left out.
 	Mounts []string
@@ -117,6 +118,7 @@ func (r *run) attempt(ctx context.Context, upload Upload) (Result, error) {
 		if f.is(unix.S_IFREG) {
 			result.Files++
 			result.Bytes += f.stat.Size
+			result.DiskBytes += min(f.stat.Size, f.stat.Blocks*512)
 		}
 		if staging.copies[id] != nil {
 			result.StagedBytes += f.stat.Size

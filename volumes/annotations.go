@@ -1,0 +1,153 @@
+package volumes
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The annotations of a claim that have values. Whatever is invalid in them is ignored, so that the
+// claim keeps its hourly and complete backups. AnnotationErrors reports it.
+const (
+	IntervalAnnotation = "kineshim/backup-interval"
+	ExcludeAnnotation  = "kineshim/backup-exclude"
+)
+
+// DefaultInterval is that of a claim without a valid IntervalAnnotation.
+const DefaultInterval = time.Hour
+
+const (
+	// minInterval leaves gaps between backups, without which the repository is never pruned.
+	minInterval = 5 * time.Minute
+	maxInterval = 31 * 24 * time.Hour
+)
+
+var (
+	namedIntervals = map[string]string{"hourly": "1h", "daily": "1d", "weekly": "1w"}
+	intervalTerm   = regexp.MustCompile(`^(\d{1,7}(?:\.\d+)?) *([a-z]+) *`)
+	intervalUnits  = map[time.Duration][]string{
+		time.Second:        {"s", "sec", "secs", "second", "seconds"},
+		time.Minute:        {"m", "min", "mins", "minute", "minutes"},
+		time.Hour:          {"h", "hr", "hrs", "hour", "hours"},
+		24 * time.Hour:     {"d", "day", "days"},
+		7 * 24 * time.Hour: {"w", "week", "weeks"},
+	}
+)
+
+func (v Volume) annotation(key string) string {
+	if v.PVC == nil {
+		return ""
+	}
+	return strings.TrimSpace(v.PVC.Annotations[key])
+}
+
+// Interval returns the time between the volume's scheduled backups.
+func (v Volume) Interval() time.Duration {
+	interval, _ := parseInterval(v.annotation(IntervalAnnotation))
+	return interval
+}
+
+// parseInterval returns DefaultInterval with its error.
+func parseInterval(text string) (time.Duration, error) {
+	if text == "" {
+		return DefaultInterval, nil
+	}
+	invalid := fmt.Errorf("%s is %.40q, so the backups are hourly: use a duration from 5m to 31d, such as 6h",
+		IntervalAnnotation, text)
+
+	rest := strings.ToLower(text)
+	if named, found := namedIntervals[strings.TrimPrefix(rest, "@")]; found {
+		rest = named
+	}
+
+	var sum float64
+	for rest != "" {
+		term := intervalTerm.FindStringSubmatch(rest)
+		if term == nil || intervalUnit(term[2]) == 0 {
+			return DefaultInterval, invalid
+		}
+		count, _ := strconv.ParseFloat(term[1], 64) // intervalTerm only matches numbers
+		sum += count * float64(intervalUnit(term[2]))
+		rest = rest[len(term[0]):]
+	}
+
+	if sum < float64(minInterval) || sum > float64(maxInterval) {
+		return DefaultInterval, invalid
+	}
+	return time.Duration(sum), nil
+}
+
+func intervalUnit(name string) time.Duration {
+	for unit, names := range intervalUnits {
+		if slices.Contains(names, name) {
+			return unit
+		}
+	}
+	return 0
+}
+
+// ExcludedPaths returns what backups leave out, as patterns for path.Match that are relative to the
+// volume's root.
+func (v Volume) ExcludedPaths() []string {
+	patterns, _ := parseExcluded(v.annotation(ExcludeAnnotation))
+	return patterns
+}
+
+// parseExcluded splits at commas and line breaks, but not at spaces, which names may contain. It
+// returns no patterns with an error, because a list that was misread could exclude the wrong files.
+func parseExcluded(text string) (patterns []string, err error) {
+	isJSON := strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]")
+	if isJSON {
+		text = text[1 : len(text)-1]
+	}
+
+	for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
+		item = strings.Trim(strings.TrimPrefix(strings.TrimSpace(item), "- "), `"'`)
+		if item == "" {
+			continue
+		}
+
+		pattern := path.Clean(strings.TrimLeft(item, "/"))
+		if dir, found := strings.CutSuffix(pattern, "/**"); found {
+			pattern = dir + "/*"
+		}
+		if why := whyInvalid(item, pattern); why != "" {
+			return nil, fmt.Errorf("%s is ignored, because %.80q %s: list paths within the volume, such as cache,logs/*.gz",
+				ExcludeAnnotation, item, why)
+		}
+		patterns = append(patterns, pattern)
+	}
+	return patterns, nil
+}
+
+// whyInvalid returns "" for a usable item of ExcludeAnnotation. pattern is its normal form.
+func whyInvalid(item, pattern string) string {
+	_, syntaxErr := path.Match(pattern, "")
+	switch {
+	case slices.Contains(strings.Split(item, "/"), ".."):
+		return `contains ".."`
+	case pattern == "." || strings.Trim(pattern, "*/") == "":
+		return "would exclude everything"
+	case item == "true" || item == "false":
+		return "is not a path"
+	case syntaxErr != nil || strings.HasPrefix(item, "!") || strings.Contains(pattern, "**") ||
+		strings.ContainsAny(pattern, "{}"):
+		return "is not a supported pattern"
+	}
+	return ""
+}
+
+// AnnotationErrors describes the claim's annotations that are ignored because they are invalid.
+func (v Volume) AnnotationErrors() (all []error) {
+	if _, err := parseInterval(v.annotation(IntervalAnnotation)); err != nil {
+		all = append(all, err)
+	}
+	if _, err := parseExcluded(v.annotation(ExcludeAnnotation)); err != nil {
+		all = append(all, err)
+	}
+	return all
+}
