@@ -23,6 +23,8 @@ type Source struct {
 	Tags []string
 	// Progress, if set, gets the bytes transferred so far.
 	Progress func(bytes int64)
+	// Waiting, if set, is called once, when the backup starts to wait for the repository's lock.
+	Waiting func()
 }
 
 // Backup stores a directory, and creates the repository if necessary. Whatever fails or dies, the
@@ -58,6 +60,9 @@ func (r *Repository) Backup(ctx context.Context, s Source) (Snapshot, error) {
 	}
 	deadline := time.Now().Add(lockWait)
 	err := r.write(ctx, j)
+	if errors.Is(err, ErrLocked) && s.Waiting != nil {
+		s.Waiting()
+	}
 	for errors.Is(err, ErrLocked) && time.Now().Before(deadline) && sleep(ctx, lockPoll) == nil {
 		err = r.write(ctx, j)
 	}

@@ -1,7 +1,6 @@
 package restic
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -18,7 +17,6 @@ import (
 )
 
 const (
-	oldestMinor    = 14
 	exitIncomplete = 3
 	// lockedText is needed because only restic 0.17 and newer have an exit code for it.
 	lockedText = "unable to create lock in backend: repository is already locked"
@@ -26,20 +24,6 @@ const (
 	maxMessageBytes = 1000
 	headerTimeout   = time.Minute
 )
-
-// Installed returns an error that wraps ErrMissing unless a suitable restic is in PATH.
-func Installed(ctx context.Context) error {
-	out, err := exec.CommandContext(ctx, "restic", "version").Output()
-	if err != nil {
-		return cmp.Or(context.Cause(ctx), fmt.Errorf("%w (%w)", ErrMissing, err))
-	}
-	var major, minor int
-	_, err = fmt.Sscanf(string(out), "restic %d.%d", &major, &minor)
-	if err != nil || major == 0 && minor < oldestMinor {
-		return fmt.Errorf("%w (found %.40q)", ErrMissing, bytes.TrimSpace(out))
-	}
-	return nil
-}
 
 // job is a command of restic. All but args are optional.
 type job struct {

@@ -23,7 +23,7 @@ import (
 
 var (
 	// ErrMissing means that restic isn't installed, or is too old.
-	ErrMissing = errors.New("volume backups need restic 0.14 or newer: install the package restic")
+	ErrMissing = errors.New("volume backups need restic 0.14 or newer")
 	// ErrLocked means that another process, perhaps on the other server, is using the repository.
 	ErrLocked = errors.New("the repository is in use: try again later (a dead server's lock expires in 30 minutes)")
 	// ErrIncomplete means that restic couldn't read all files.
@@ -51,6 +51,7 @@ type Options struct {
 type Repository struct {
 	options Options
 	store   store.Tree
+	version version
 	// rejected has the snapshot of each directory whose last backup failed, as a *file.
 	rejected sync.Map
 }
@@ -66,14 +67,15 @@ type Snapshot struct {
 
 // Open returns a cluster's repository, without accessing the destination.
 func Open(ctx context.Context, o Options) (*Repository, error) {
-	if err := Installed(ctx); err != nil {
+	v, err := installedVersion(ctx)
+	if err != nil {
 		return nil, err
 	}
 	s, err := destination.OpenAsOwner(o.Destination, o.DataDir)
 	if err != nil {
 		return nil, err
 	}
-	return &Repository{options: o, store: s}, nil
+	return &Repository{options: o, store: s, version: v}, nil
 }
 
 // Close releases the connections, also those of the results of Of.
@@ -87,7 +89,7 @@ func (r *Repository) Of(cluster string) *Repository {
 	o := r.options
 	o.Cluster = cluster
 	o.ReadOnly = true
-	return &Repository{options: o, store: r.store}
+	return &Repository{options: o, store: r.store, version: r.version}
 }
 
 // Clusters returns the IDs of all that have a repository at the destination, sorted.
