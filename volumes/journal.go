@@ -1,0 +1,57 @@
+package volumes
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	core "k8s.io/api/core/v1"
+
+	"kineshim/internal/k3s/k3sdata"
+)
+
+// JournalPrefix is followed by a claim's UID. The journal is in the datastore, so that the other
+// server can take over, and a rollback leaves no claim without either its PV or a copy of it.
+const JournalPrefix = "/kineshim/volumes/restores/"
+
+// Journal exists from before an Operation changes a claim's PV until the new PV is bound. It is a
+// stored format.
+type Journal struct {
+	PV   *core.PersistentVolume `json:"pv"`
+	From string                 `json:"from"`
+	// Backup is the ID of the snapshot that is being installed, if there is one yet.
+	Backup string `json:"backup"`
+	// Target is the directory with the wanted files, before and after it is renamed. It has only a
+	// Server while a move waits for its snapshot.
+	Target Source `json:"target"`
+
+	// An older release's journal lacks the following fields.
+
+	Operation Operation `json:"operation,omitempty"`
+	Began     time.Time `json:"began,omitzero"`
+	// Application names the claims that change together. Their pod may not exist meanwhile.
+	Application []string `json:"application,omitempty"`
+}
+
+// LoadJournals returns the journals of all unfinished operations, by the UID of their claim.
+func LoadJournals(ctx context.Context, kv etcdserverpb.KVClient) (map[string]Journal, error) {
+	values, err := k3sdata.Values(ctx, kv, JournalPrefix)
+	if err != nil {
+		return nil, err
+	}
+
+	journals := map[string]Journal{}
+	for _, value := range values {
+		var j Journal
+		if err := json.Unmarshal(value, &j); err != nil {
+			return nil, fmt.Errorf("read a key below %s: %w", JournalPrefix, err)
+		}
+		if j.PV == nil || j.PV.Spec.ClaimRef == nil {
+			return nil, fmt.Errorf("a key below %s names no claim", JournalPrefix)
+		}
+		journals[string(j.PV.Spec.ClaimRef.UID)] = j
+	}
+	return journals, nil
+}
