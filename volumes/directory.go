@@ -11,29 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AllowedFile lists storage directories besides k3s's, one on each line. It isn't a cluster setting,
-// because the daemon's user can change those.
-const AllowedFile = "/etc/kineshim-volumes.conf"
-
-// ErrNotAllowed means that a path isn't below a storage directory.
-var ErrNotAllowed = errors.New("it isn't below a storage directory: add its parent to " + AllowedFile)
-
-func readAllowed(path string) (dirs []string, err error) {
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	for line := range strings.Lines(string(text)) {
-		switch line = strings.TrimSpace(line); {
-		case line == "" || line[0] == '#':
-		case !filepath.IsAbs(line) || filepath.Clean(line) == "/":
-			return nil, fmt.Errorf("%s: %q must be an absolute path, and not /", path, line)
-		default:
-			dirs = append(dirs, filepath.Clean(line))
-		}
-	}
-	return dirs, err
-}
+// ErrLink means that a volume's path has a symbolic link below the storage directory. A pod may have
+// created that link.
+var ErrLink = errors.New("it is a symbolic link. Links aren't followed")
 
 // Split returns the innermost storage directory that a path is below, and the rest of the path.
 func (h Host) Split(path string) (storage, below string, err error) {
@@ -44,7 +24,7 @@ func (h Host) Split(path string) (storage, below string, err error) {
 		}
 	}
 	if storage == "" {
-		return "", "", &fs.PathError{Op: "open", Path: path, Err: ErrNotAllowed}
+		return "", "", &fs.PathError{Op: "open", Path: path, Err: h.notAllowed()}
 	}
 	return storage, below, nil
 }
@@ -61,8 +41,12 @@ func (h Host) OpenParent(path string) (*os.File, error) {
 			break
 		}
 		parent := dir
-		dir, err = OpenIn(parent, name)
+		dir, err = openStep(parent, name)
 		parent.Close()
+	}
+
+	if errors.Is(err, ErrLink) {
+		return nil, fmt.Errorf("%w. If you created the link, add its path to %s on %s", err, AllowedFile, h.Server)
 	}
 	return dir, err
 }
@@ -74,7 +58,28 @@ func (h Host) Open(path string) (*os.File, error) {
 		return nil, err
 	}
 	defer parent.Close()
-	return OpenIn(parent, filepath.Base(filepath.Clean(path)))
+
+	dir, err := openStep(parent, filepath.Base(filepath.Clean(path)))
+	if errors.Is(err, ErrLink) {
+		return nil, fmt.Errorf("%w. On %s, stop the volume's pods, delete the link, and move the directory to its "+
+			"place. If the files must stay on another disk, bind-mount them there instead, also in /etc/fstab", err, h.Server)
+	}
+	return dir, err
+}
+
+// openStep is OpenIn, but distinguishes a link from a file, because their remedies differ.
+func openStep(parent *os.File, name string) (*os.File, error) {
+	dir, err := OpenIn(parent, name)
+	if !errors.Is(err, unix.ENOTDIR) {
+		return dir, err
+	}
+
+	var s unix.Stat_t
+	statErr := unix.Fstatat(int(parent.Fd()), name, &s, unix.AT_SYMLINK_NOFOLLOW)
+	if statErr == nil && s.Mode&unix.S_IFMT == unix.S_IFLNK {
+		return nil, &fs.PathError{Op: "open", Path: filepath.Join(parent.Name(), name), Err: ErrLink}
+	}
+	return nil, err
 }
 
 // OpenIn opens a subdirectory, unless it is a link.

@@ -3,7 +3,6 @@ package volumes
 import (
 	"errors"
 	"os"
-	"strings"
 	"syscall"
 	"testing"
 	"testing/fstest"
@@ -31,10 +30,10 @@ func TestHost_OpensOnlyRealDirectoriesBelowStorage(t *testing.T) {
 		"storage2/a":            ErrNotAllowed,
 		"storage/../storage2/a": ErrNotAllowed,
 		"storage/a/b/file":      syscall.ENOTDIR,
-		"storage/out":           syscall.ENOTDIR,
-		"storage/out/a":         syscall.ENOTDIR,
-		"storage/in":            syscall.ENOTDIR,
-		"storage/in/b":          syscall.ENOTDIR,
+		"storage/out":           ErrLink,
+		"storage/out/a":         ErrLink,
+		"storage/in":            ErrLink,
+		"storage/in/b":          ErrLink,
 		"storage/missing":       syscall.ENOENT,
 	} {
 		// A dangling link would be refused even if Open followed links.
@@ -48,14 +47,5 @@ func TestHost_OpensOnlyRealDirectoriesBelowStorage(t *testing.T) {
 			t.Errorf("Open(%s) = %v, want %v", path, err, want)
 		}
 		dir.Close()
-	}
-
-	for _, line := range []string{"/", "mnt", "/mnt/.."} {
-		if err := os.WriteFile(root+AllowedFile, []byte(line), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := LoadHost(root); err == nil || !strings.Contains(err.Error(), AllowedFile) {
-			t.Errorf("%q: got %v, want an error that names the file", line, err)
-		}
 	}
 }

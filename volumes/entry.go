@@ -78,10 +78,30 @@ func (s Source) Is(other Source) bool {
 // it may also lack its disk, so it neither becomes the claim's source nor supersedes a backup.
 var ErrUnused = errors.New("it has no files")
 
-// Remedy says what to do if the claim's directory doesn't have its files.
-func (c Claim) Remedy() string {
-	return fmt.Sprintf("Mount its disk, or run sudo shimctl volumes restore %s. "+
-		"To use it as it is, run sudo shimctl volumes release %[1]s", c.Ref())
+// Remedy says what to do if the volume's directory is missing or blocked.
+func (v Volume) Remedy() string { return v.remedyWithoutFiles(v.Server) }
+
+func (c Claim) remedyWithoutFiles(server string) string {
+	return fmt.Sprintf("Mount its disk, or run sudo shimctl volumes restore %s on %s. "+
+		"To do without its backup, run sudo shimctl volumes release %[1]s on %[2]s", c.Ref(), server)
+}
+
+// RemedyFor says what to do if the claim is bound to a directory that isn't its source. Advice that
+// keeps existing files comes first, because they may be newer than the backup.
+func (e Entry) RemedyFor(found Source, hasFiles bool) string {
+	remedy := e.remedyWithoutFiles(found.Server)
+	if hasFiles {
+		remedy = fmt.Sprintf("If this directory has the right files, as after a copy, keep them: "+
+			"run sudo shimctl volumes release %s on %s. If not, mount the right disk, or replace them with the backup: "+
+			"run sudo shimctl volumes restore %[1]s on %[2]s", e.Ref(), found.Server)
+	}
+
+	// A server that was only renamed still has the source's directory.
+	if e.Source.Server != found.Server && e.Source.Directory != found.Directory {
+		return fmt.Sprintf("If %s still has the current files, run sudo shimctl volumes release %s there, "+
+			"and nothing else. %s", e.Source.Server, e.Ref(), remedy)
+	}
+	return remedy
 }
 
 // Admit decides whether a backup that is about to be made may supersede the last one, and numbers it.
@@ -94,9 +114,10 @@ func (e Entry) Admit(b Backup) (Backup, error) {
 		return b, ErrUnused
 	case e.Source.Generation > 0 && !e.Source.Is(b.Source):
 		return b, fmt.Errorf("%s isn't the directory that had the claim's files on %s. %s",
-			b.Path, e.Source.Server, b.Remedy())
+			b.Path, e.Source.Server, e.RemedyFor(b.Source, b.Files > 0))
 	case b.Files == 0 && protected && e.Last.Files > 0:
-		return b, fmt.Errorf("%w, so its last backup is kept", ErrUnused)
+		return b, fmt.Errorf("%w, so its last backup is kept. If it should be empty, "+
+			"run sudo shimctl volumes release %s on %s", ErrUnused, b.Ref(), b.Server)
 	}
 	b.Generation = max(e.Source.Generation, 1)
 	b.Sequence = 1

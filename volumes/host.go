@@ -27,8 +27,10 @@ type Host struct {
 	// Server is the name of its Node.
 	Server   string
 	StateDir string
-	// Allowed are the storage directories. The first one is k3s's.
+	// Allowed are the storage directories. The first one is where k3s creates new volumes.
 	Allowed []string
+	// Warnings are about the lines of AllowedFile that were skipped.
+	Warnings []error
 }
 
 // LoadHost describes the machine below root, which is "/" except in tests. It writes nothing, and k3s
@@ -42,12 +44,15 @@ func LoadHost(root string) (Host, error) {
 	if h.Server, err = k.NodeName(); err != nil {
 		return h, err
 	}
-	storage := filepath.Join(filepath.Dir(k.ServerDir), "storage")
+
 	if path := k.Setting("default-local-storage-path"); path != "" {
-		storage = filepath.Join(root, path)
+		h.allow(filepath.Join(root, path))
 	}
-	more, err := readAllowed(filepath.Join(root, AllowedFile))
-	h.Allowed = append([]string{storage}, more...)
+	// Existing volumes stay in the default directories when k3s's settings change.
+	h.allow(filepath.Join(filepath.Dir(k.ServerDir), "storage"))
+	h.allow(filepath.Join(root, k3sconfig.DefaultDataDir, "storage"))
+
+	err = h.readAllowed(filepath.Join(root, AllowedFile))
 	return h, err
 }
 

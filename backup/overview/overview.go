@@ -149,7 +149,7 @@ func (o *Overview) Write(to io.Writer) error {
 		}
 		fmt.Fprintln(w)
 	}
-	fmt.Fprintf(w, "%d objects, %s. For volumes, see shimctl volumes.\n", o.Objects, bytesize.Format(o.Bytes))
+	fmt.Fprintf(w, "%d objects, %s. For volumes, see shimctl volumes backups.\n", o.Objects, bytesize.Format(o.Bytes))
 	return w.Flush()
 }
 

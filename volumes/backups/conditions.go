@@ -1,19 +1,24 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/volumes"
+	"kineshim/volumes/guard"
 	"kineshim/volumes/restic"
 )
 
 const (
-	// oldAfter allows for a missed backup and a slow upload.
-	oldAfter = 3 * time.Hour
+	// lateAfter is added to a claim's interval. It allows for retries and a slow upload.
+	lateAfter = 2 * time.Hour
+	// rebindTime is how long a move or restore may leave a claim without its PV.
+	rebindTime = 5 * time.Minute
 	// overdueAfter allows for two missed nights.
 	overdueAfter = 72 * time.Hour
 	// maxListed limits the volumes in a condition.
@@ -22,10 +27,14 @@ const (
 
 // Unobserved returns the conditions after an error of Observe.
 func Unobserved(err error) (all []health.Condition) {
-	for _, code := range []health.Code{health.VolumeBackupFailed, health.VolumeBackupOld, health.VolumeCheckFailed} {
-		c := health.Pass(code, "")
+	for _, check := range health.Checks {
+		if check.Unit != health.VolumesUnit {
+			continue
+		}
+
+		c := health.Pass(check.Code, "")
 		if !errors.Is(err, ErrOff) {
-			c = health.Unsure(code, "", "The backups of volumes can't be checked: "+shorten(err))
+			c = health.Unsure(check.Code, "", "The backups of volumes can't be checked: "+shorten(err))
 		}
 		all = append(all, c)
 	}
@@ -34,41 +43,117 @@ func Unobserved(err error) (all []health.Condition) {
 
 // Conditions judges the age of all servers' backups, because a lost server reports nothing.
 func (s Server) Conditions(ctx context.Context, st State) []health.Condition {
-	var failures, old []string
-	if err := restic.Installed(ctx); err != nil {
-		failures = append(failures, shorten(err))
+	var failures []string
+	resticErr := restic.Installed(ctx)
+	if resticErr != nil {
+		failures = append(failures, shorten(resticErr))
 	}
 	for _, v := range st.Volumes {
 		if problem := st.Known[v.UID].Problem; problem != "" && s.Covers(v) == nil {
 			failures = append(failures, v.Ref()+": "+problem)
 		}
-		if why := st.whyOld(v); why != "" {
-			old = append(old, why)
-		}
 	}
+
 	u := st.upkeep
 	if u.Problem == "" && !st.within(overdueAfter, u.Pruned) && !st.within(overdueAfter, u.Began) &&
 		!st.within(overdueAfter, st.EnabledAt) {
 		u.Problem = "That has not finished for three days. A running backup prevents it."
 	}
+
 	return []health.Condition{
 		health.Fail(health.VolumeBackupFailed, "", "%s can't back up all of its volumes.", s.Host.Server).
-			Because(failures[:min(len(failures), maxListed)]...).
+			Because(abridge(failures)...).
 			Do("Fix the cause, and retry on " + s.Host.Server + ": sudo shimctl volumes backup").PassIfEmpty(),
-		health.Fail(health.VolumeBackupOld, "", "There is no recent backup of %d of the volumes.", len(old)).
-			Because(old[:min(len(old), maxListed)]...).
-			Do("On the volume's server: sudo shimctl volumes backup",
-				"If that server is lost, on the other one: sudo shimctl volumes restore NAMESPACE/CLAIM").PassIfEmpty(),
+		s.backupAge(ctx, st),
 		health.Fail(health.VolumeCheckFailed, "", "The volumes' backups can't be checked and pruned.").
 			Because(u.Problem).Do("Fix the cause, and retry on the primary: sudo shimctl volumes check").PassIfEmpty(),
+		s.readiness(ctx, st, resticErr),
+		s.setAside(ctx, st),
 	}
+}
+
+// abridge keeps maxListed items, and counts the rest.
+func abridge(items []string) []string {
+	if len(items) <= maxListed {
+		return items
+	}
+	return append(slices.Clone(items[:maxListed]), fmt.Sprintf("and %d more", len(items)-maxListed))
+}
+
+func (s Server) setAside(ctx context.Context, st State) health.Condition {
+	leftovers, err := guard.Leftovers(ctx, s.Host, st.Volumes, st.Known)
+	if err != nil && len(leftovers) == 0 {
+		return health.Unsure(health.VolumeSetAside, "", "The storage directories can't be listed: "+shorten(err))
+	}
+
+	c := health.Fail(health.VolumeSetAside, "", "%s has directories that a restore or move has set aside.", s.Host.Server)
+	for _, l := range leftovers[:min(len(leftovers), maxListed)] {
+		c = c.Because(fmt.Sprintf("%q has %s", l.Path, l.Describe())).Do(l.Remedy())
+	}
+	if len(leftovers) > maxListed {
+		c = c.Do(fmt.Sprintf("To list all %d, run on %s: sudo shimctl volumes", len(leftovers), s.Host.Server))
+	}
+	return c.PassIfEmpty()
+}
+
+func (s Server) backupAge(ctx context.Context, st State) health.Condition {
+	journals, err := volumes.LoadJournals(ctx, s.KV)
+	if err != nil {
+		return health.Unsure(health.VolumeBackupOld, "", "Unfinished moves and restores can't be checked: "+shorten(err))
+	}
+	return st.backupAge(journals)
+}
+
+func (st State) backupAge(journals map[string]volumes.Journal) health.Condition {
+	var unbound, remedies, old []string
+	for _, v := range st.Volumes {
+		if remedy := st.rebindRemedy(v, journals); remedy != "" {
+			unbound = append(unbound, v.Ref()+" has lost its PersistentVolume")
+			remedies = append(remedies, remedy)
+		} else if why := st.whyOld(v); why != "" {
+			old = append(old, why)
+		}
+	}
+
+	details := slices.Concat(unbound, old)
+	c := health.Fail(health.VolumeBackupOld, "", "There is no recent backup of %d of the volumes.", len(details)).
+		Because(abridge(details)...).Do(remedies[:min(len(remedies), maxListed)]...)
+	if len(old) > 0 {
+		c = c.Do("On the volume's server: sudo shimctl volumes backup",
+			"If that server is lost, on the other one: sudo shimctl volumes restore NAMESPACE/CLAIM")
+	}
+	return c.PassIfEmpty()
+}
+
+// rebindRemedy returns "" unless a claim has lost its PV, for longer than a move or restore takes.
+func (st State) rebindRemedy(v volumes.Volume, journals map[string]volumes.Journal) string {
+	e := st.Known[v.UID]
+	j, unfinished := journals[v.UID]
+	isBackedUp := e.Last != nil && !v.Excluded()
+	// An operation may have finished, and deleted its journal, since the volumes were listed.
+	isRebinding := st.within(rebindTime, j.Began) || st.within(time.Minute, e.Origin.At)
+
+	switch {
+	case v.PV != nil || isRebinding:
+		return ""
+	case j.Operation == volumes.Move:
+		return fmt.Sprintf("Unless it is still running, repeat sudo shimctl volumes move %s on %s. "+
+			"Only if %s is lost, restore the volume instead: that loses the changes since its last backup",
+			v.Ref(), j.Target.Server, j.From)
+	case unfinished:
+		return fmt.Sprintf("Unless it is still running, repeat sudo shimctl volumes %s %s on %s, with the same options",
+			cmp.Or(j.Operation, volumes.Restore), v.Ref(), j.Target.Server)
+	case isBackedUp:
+		return fmt.Sprintf("Recreate the PersistentVolume of %s, if its files still exist. "+
+			"Otherwise recreate the claim, and run sudo shimctl volumes restore %[1]s", v.Ref())
+	}
+	return ""
 }
 
 // whyOld returns "" unless a volume should have had a backup by now.
 func (st State) whyOld(v volumes.Volume) string {
-	switch e := st.Known[v.UID]; {
-	case v.PV == nil && e.Last != nil && !v.Excluded():
-		return fmt.Sprintf("%s has lost its PersistentVolume: run or repeat sudo shimctl volumes restore %[1]s", v.Ref())
+	e := st.Known[v.UID]
+	switch {
 	case v.Uncovered != "" || st.isFresh(v):
 		return ""
 	case e.Last == nil:
@@ -81,9 +166,13 @@ func (st State) whyOld(v volumes.Volume) string {
 // isFresh reports whether a covered volume has a recent backup, or hasn't needed one for long.
 func (st State) isFresh(v volumes.Volume) bool {
 	e := st.Known[v.UID]
+	oldAfter := v.Interval() + lateAfter
 	if e.Last != nil {
 		return st.within(oldAfter, e.Last.Time) || st.within(oldAfter, e.UnusedAt)
 	}
-	return st.within(oldAfter, e.UnusedAt) || st.within(oldAfter, st.EnabledAt) ||
-		st.within(oldAfter, v.PV.CreationTimestamp.Time) || st.within(oldAfter, v.PVC.CreationTimestamp.Time)
+
+	// The first backup is due at once, whatever the interval.
+	const firstWithin = volumes.DefaultInterval + lateAfter
+	return st.within(oldAfter, e.UnusedAt) || st.within(firstWithin, st.EnabledAt) ||
+		st.within(firstWithin, v.PV.CreationTimestamp.Time) || st.within(firstWithin, v.PVC.CreationTimestamp.Time)
 }

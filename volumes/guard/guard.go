@@ -19,13 +19,26 @@ import (
 
 // Stored is volumes.List for when k3s is stopped.
 func Stored(ctx context.Context, kv etcdserverpb.KVClient) ([]volumes.Volume, error) {
+	stored, err := readObjects(ctx, kv)
+	return volumes.From(stored.claims, stored.pvs, stored.nodes), err
+}
+
+// objects are the Kubernetes objects that make up volumes.
+type objects struct {
+	claims []core.PersistentVolumeClaim
+	pvs    []core.PersistentVolume
+	nodes  []core.Node
+}
+
+func readObjects(ctx context.Context, kv etcdserverpb.KVClient) (objects, error) {
 	claims, claimsErr := k3sdata.Objects[core.PersistentVolumeClaim](ctx, kv, "/registry/persistentvolumeclaims/")
 	pvs, pvsErr := k3sdata.Objects[core.PersistentVolume](ctx, kv, "/registry/persistentvolumes/")
 	nodes, nodesErr := k3sdata.Objects[core.Node](ctx, kv, "/registry/minions/")
-	return volumes.From(claims, pvs, nodes), errors.Join(claimsErr, pvsErr, nodesErr)
+	return objects{claims, pvs, nodes}, errors.Join(claimsErr, pvsErr, nodesErr)
 }
 
-// Retire sets aside and blocks this server's directories whose claims have since been restored elsewhere.
+// Retire sets aside and blocks this server's directories whose claims have since been restored
+// elsewhere. It also unblocks the paths of deleted claims.
 func Retire(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, out io.Writer) error {
 	local, err := h.Local()
 	if err != nil {
@@ -37,7 +50,7 @@ func Retire(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, out i
 			err = errors.Join(err, retire(ctx, h, kv, e, out))
 		}
 	}
-	return err
+	return errors.Join(err, forgetDeleted(ctx, h, kv, local))
 }
 
 func retire(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, e volumes.Entry, out io.Writer) error {
@@ -134,6 +147,8 @@ func blockIfLost(h volumes.Host, path string, e volumes.Entry, recorded bool, al
 	if err := block(h, path, out); err != nil {
 		return fmt.Errorf("%s lacks its current files: %w. If that is a mount point, unmount it", e.Ref(), err)
 	}
-	fmt.Fprintf(out, "%s is blocked, because it lacks its current files. %s\n", e.Ref(), e.Remedy())
+
+	remedy := e.RemedyFor(volumes.Source{Server: h.Server}, false)
+	fmt.Fprintf(out, "%s is blocked, because it lacks its current files. %s\n", e.Ref(), remedy)
 	return nil
 }

@@ -34,7 +34,7 @@ func Inspect(h volumes.Host, path string) (Content, error) {
 		if info, err := os.Lstat(path); errors.Is(err, unix.ENOTDIR) || err == nil && info.Mode().IsRegular() {
 			return Content{Blocked: true}, nil
 		}
-		return Content{}, fmt.Errorf("%w. Links aren't followed: move the directory there", err)
+		return Content{}, fmt.Errorf("%w. Delete it, and move the directory there", err)
 	case err != nil:
 		return Content{}, err
 	}
@@ -108,7 +108,7 @@ func SetAside(h volumes.Host, path string, out io.Writer) error {
 			return nil
 		case err != nil:
 			return err
-		case s.Mode == unix.S_IFREG && s.Size == 0: // from block
+		case isBlocker(s):
 			return unix.Unlinkat(parent, name, 0)
 		}
 		aside := fmt.Sprintf(asidePrefix, name) + time.Now().UTC().Format("20060102T150405.000000Z")
@@ -136,4 +136,22 @@ func block(h volumes.Host, path string, out io.Writer) error {
 	return change(h, "block", path, func(parent int, name string) error {
 		return unix.Mknodat(parent, name, unix.S_IFREG, 0)
 	})
+}
+
+// isBlocker reports whether block has created a file.
+func isBlocker(s unix.Stat_t) bool { return s.Mode == unix.S_IFREG && s.Size == 0 }
+
+// unblock removes the file that block has created, and no other.
+func unblock(h volumes.Host, path string) error {
+	err := change(h, "unblock", path, func(parent int, name string) error {
+		var s unix.Stat_t
+		if err := unix.Fstatat(parent, name, &s, unix.AT_SYMLINK_NOFOLLOW); err != nil || !isBlocker(s) {
+			return err
+		}
+		return unix.Unlinkat(parent, name, 0)
+	})
+	if errors.Is(err, unix.ENOTDIR) { // the file is at a parent's path
+		return nil
+	}
+	return err
 }

@@ -64,6 +64,10 @@ func guardStart(ctx context.Context, a *command.App, first bool) error {
 	if err != nil {
 		return err
 	}
+	for _, warning := range host.Warnings {
+		fmt.Fprintln(a.Stderr, "shimctl: warning:", warning)
+	}
+
 	s, enabled, err := awaitDatastore(ctx, a, first)
 	if err != nil {
 		return errors.Join(err, guard.WithoutDatastore(host, a.Stdout))

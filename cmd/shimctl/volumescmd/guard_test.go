@@ -1,9 +1,12 @@
 package volumescmd
 
 import (
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	core "k8s.io/api/core/v1"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -18,7 +21,8 @@ func k3sHasRun(s *server)      { s.write(k3stest.ServerDir+"token", "token") }
 func hadVolume(s *server)      { k3stest.Must(s.t, s.host.Record(s.backup.Entry())) }
 func otherDatastore(s *server) { s.write(k3sconfig.DefaultFile, "node-name: node1") }
 func badK3sConfig(s *server)   { s.write(k3sconfig.DefaultFile, "{") }
-func badAllowedFile(s *server) { s.write(volumes.AllowedFile, "relative") }
+func badAllowedFile(s *server) { s.write(volumes.AllowedFile+"/file", "in a directory") }
+func badAllowedLine(s *server) { s.write(volumes.AllowedFile, "relative") }
 func badCatalog(s *server)     { s.store.Set(volumes.CatalogPrefix+"uid2", "{") }
 func daemonDown(s *server)     { s.socket = DeadSocket(s.t) }
 func daemonRestarts(s *server) { s.restarting.Store(true) }
@@ -48,6 +52,8 @@ func TestGuard_PreventsOnlyUncheckedFirstStart(t *testing.T) {
 			prepare: steps{badCatalog, disabled}, evidence: "stderr: " + volumes.CatalogPrefix},
 		"first start, bad storage list": {
 			prepare: steps{badAllowedFile}, code: exitcode.Failed, evidence: "stderr: " + volumes.AllowedFile},
+		"first start, bad line in the storage list": {
+			prepare: steps{badAllowedLine}, blocked: true, evidence: "stderr: " + volumes.AllowedFile},
 
 		"later start, no volume state": {prepare: steps{k3sHasRun}},
 		"later start, files lost":      {prepare: steps{k3sHasRun, hadVolume}, blocked: true},
@@ -66,10 +72,7 @@ func TestGuard_PreventsOnlyUncheckedFirstStart(t *testing.T) {
 
 			s.run("", "guard").Expect(t, c.code, c.evidence)
 
-			found, err := guard.Inspect(s.host, s.backup.Path)
-			if err != nil || found.Blocked != c.blocked {
-				t.Errorf("Inspect() = %+v, %v; want Blocked: %t", found, err, c.blocked)
-			}
+			s.expectBlocked(c.blocked)
 		})
 	}
 }
@@ -88,4 +91,56 @@ func TestGuard_FirstStartTimesOutWithoutDaemon(t *testing.T) {
 			t.Errorf("exit code %d after %v, want %d after %v\n%s", code, waited, exitcode.Failed, want, &out)
 		}
 	})
+}
+
+func TestGuard_UnblocksOnlyDeletedClaim(t *testing.T) {
+	const claim, pv, node = "persistentvolumeclaims/shop/data", "persistentvolumes/pv1", "minions/node1"
+	for name, c := range map[string]struct {
+		deleted          []string
+		ownFile, blocked bool
+	}{
+		"deleted":            {deleted: []string{claim, pv}},
+		"being restored":     {deleted: []string{pv}, blocked: true},
+		"retained PV":        {deleted: []string{claim}, blocked: true},
+		"empty datastore":    {deleted: []string{claim, pv, node}, blocked: true},
+		"an operator's file": {deleted: []string{claim, pv}, ownFile: true, blocked: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newServer(t)
+			s.storeObject(node, new(core.Node).Marshal)
+			k3sHasRun(s)
+			hadVolume(s)
+			s.run("", "guard").Expect(t, exitcode.OK, "is blocked")
+			if c.ownFile {
+				k3stest.Must(t, os.Chmod(s.backup.Path, 0o600))
+			}
+
+			before := s.store.Keys()
+			for _, key := range c.deleted {
+				s.store.Set("/registry/"+key, "")
+			}
+			s.run("", "backup --scheduled").Expect(t, exitcode.OK)
+			s.expectBlocked(c.blocked)
+
+			socket := s.socket
+			daemonDown(s)
+			s.run("", "guard").Expect(t, exitcode.OK, "stderr: dead.sock")
+			s.expectBlocked(c.blocked)
+
+			// A restore of the datastore brings the claim back.
+			s.socket = socket
+			for key, value := range before {
+				s.store.Set(key, value)
+			}
+			s.run("", "guard").Expect(t, exitcode.OK)
+			s.expectBlocked(true)
+		})
+	}
+}
+
+func (s *server) expectBlocked(want bool) {
+	s.t.Helper()
+	if found, err := guard.Inspect(s.host, s.backup.Path); err != nil || found.Blocked != want {
+		s.t.Errorf("Inspect() = %+v, %v; want Blocked: %t", found, err, want)
+	}
 }

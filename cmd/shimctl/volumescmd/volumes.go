@@ -15,8 +15,11 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
+	"kineshim/internal/health"
+	"kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/backups"
+	"kineshim/volumes/guard"
 )
 
 const offText = "Volumes aren't backed up. To include them: sudo shimctl backup setup --volumes"
@@ -27,30 +30,79 @@ func NewVolumes(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "volumes", Short: "list, back up and restore the files in volumes", Args: command.NoArgs,
 		Long: `volumes lists each claim, its server, size and last backup, and what isn't covered. The size is that of
-the last backup. Before the first one, only the volume's own server knows it.`,
+the last backup. Before the first one, only the volume's own server knows it. It also lists the
+directories that restores and moves have left on this server.`,
 		Example: "  sudo shimctl volumes",
 		RunE: withSession(a, func(ctx context.Context, s *session, _ []string) error {
-			rows, err := s.rows(ctx)
-			if err != nil {
-				return err
-			}
-			on, err := s.enabled(ctx)
-			switch {
-			case err != nil:
-				return err
-			case format == command.JSON:
-				out := json.NewEncoder(a.Stdout)
-				out.SetIndent("", "  ")
-				return out.Encode(map[string]any{"enabled": on, "volumes": rows})
-			case !on:
-				fmt.Fprintln(a.Stdout, offText)
-			}
-			return writeRows(a.Stdout, rows, time.Now())
+			return s.list(ctx, format == command.JSON)
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
-	cmd.AddCommand(newBackup(a), newRestore(a), newRelease(a), newGuard(a), newCheck(a), newDisable(a), newThaw())
+	cmd.AddCommand(newBackup(a), newBackups(a), newRestore(a), newRelease(a),
+		newGuard(a), newCheck(a), newDisable(a), newThaw())
 	return cmd
+}
+
+func (s *session) list(ctx context.Context, asJSON bool) error {
+	for _, warning := range s.host.Warnings {
+		s.warn(warning)
+	}
+
+	rows, err := s.rows(ctx)
+	if err != nil {
+		return err
+	}
+	on, err := s.enabled(ctx)
+	if err != nil {
+		return err
+	}
+	leftovers, err := s.leftovers(ctx)
+	if err != nil {
+		s.warn(fmt.Errorf("can't list all directories that were set aside: %w", err))
+	}
+
+	if asJSON {
+		return writeJSON(s.app.Stdout, map[string]any{"enabled": on, "volumes": rows, "setAside": leftovers})
+	}
+	if !on {
+		fmt.Fprintln(s.app.Stdout, offText)
+	}
+	if err := writeRows(s.app.Stdout, rows, time.Now()); err != nil {
+		return err
+	}
+	s.writeLeftovers(leftovers)
+	return nil
+}
+
+func writeJSON(out io.Writer, value any) error {
+	encoder := json.NewEncoder(out)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(value)
+}
+
+func (s *session) leftovers(ctx context.Context) ([]guard.Leftover, error) {
+	all, err := volumes.List(ctx, s.kube)
+	if err != nil {
+		return nil, err
+	}
+	known, err := s.host.Known(ctx, s.kv, nil)
+	if err != nil {
+		return nil, err
+	}
+	return guard.Leftovers(ctx, s.host, all, known)
+}
+
+// writeLeftovers lists this server's leftovers, and says whether the other server has reported any.
+func (s *session) writeLeftovers(leftovers []guard.Leftover) {
+	for _, l := range leftovers {
+		fmt.Fprintf(s.app.Stdout, "\nSet aside: %s, in %q\n  %s\n", l.Describe(), l.Path, l.Remedy())
+	}
+
+	for _, c := range proto.ReportOf(s.node.Status.GetConditions()) {
+		if c.Code == health.VolumeSetAside && c.Fails() && c.Subject != s.node.Status.GetNode() {
+			fmt.Fprintf(s.app.Stdout, "\n%s To list them, run on %s: sudo shimctl volumes\n", c.Summary, c.Subject)
+		}
+	}
 }
 
 // row is a volume in the list.
@@ -119,6 +171,8 @@ func (r row) age(now time.Time) string {
 
 func (r row) note() string {
 	switch {
+	case r.Uncovered != "" && !r.LastBackup.IsZero():
+		return "not covered: " + r.Uncovered + "; its old backups are kept"
 	case r.Uncovered != "":
 		return "not covered: " + r.Uncovered
 	case r.Problem != "":

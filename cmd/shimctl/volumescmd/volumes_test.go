@@ -32,7 +32,7 @@ func TestVolumes_BadUsageChangesNothing(t *testing.T) {
 		"restore --yes", "restore shop/data --server node1 --yes", "restore shop/data --to= --yes",
 		"restore shop/data shop/media --to files", "restore --server node1 --to files",
 		"restore shop/data --at= --yes", "restore shop/data --at soon --yes", "restore shop/data --recovery-key-file -",
-		"release --yes", "disable shop/data",
+		"release --yes", "disable shop/data", "backups data", "backups shop/data shop/media",
 	} {
 		t.Run(line, func(t *testing.T) {
 			s := newServer(t)
