@@ -78,7 +78,10 @@ func (s Source) Is(other Source) bool {
 // it may also lack its disk, so it neither becomes the claim's source nor supersedes a backup.
 var ErrUnused = errors.New("it has no files")
 
-// Remedy says what to do if the volume's directory is missing or blocked.
+// Remedy says what to do if the claim's directory is missing or blocked.
+func (c Claim) Remedy() string { return c.remedyWithoutFiles("the volume's server") }
+
+// Remedy is Claim.Remedy, with the server's name.
 func (v Volume) Remedy() string { return v.remedyWithoutFiles(v.Server) }
 
 func (c Claim) remedyWithoutFiles(server string) string {
