@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+
+	"kineshim/backup/store"
 )
 
 // explain names the operation and adds a remedy. It returns nil for nil.
@@ -29,12 +31,28 @@ func (s *Store) explain(ctx context.Context, operation string, err error) error 
 			}
 		}
 		err = fmt.Errorf("%s (%s)", s.remedy(response), text)
+		if isPermanent(response) {
+			err = store.Permanent(err)
+		}
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		err = fmt.Errorf("%w: if the server has a private CA or a self-signed certificate, set backup.ca_file", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		err = fmt.Errorf("%w: the endpoint has no TLS, so its URL starts with http://", err)
 	}
 	return fmt.Errorf("%s: %w", operation, err)
+}
+
+// isPermanent leaves out 404, with which a reverse proxy may respond while the service restarts.
+func isPermanent(r minio.ErrorResponse) bool {
+	switch r.StatusCode {
+	case http.StatusNotFound, http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
+		return false
+	case http.StatusNotImplemented, http.StatusInsufficientStorage:
+		return true
+	}
+
+	wasInterrupted := r.Code == "RequestTimeout" || r.Code == "IncompleteBody"
+	return r.StatusCode/100 == 4 && !wasInterrupted
 }
 
 func (s *Store) remedy(r minio.ErrorResponse) string {

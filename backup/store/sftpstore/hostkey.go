@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/crypto/ssh"
+
+	"kineshim/backup/store"
 )
 
 // hostKeyAlgorithms are in OpenSSH's order of preference.
@@ -63,6 +65,7 @@ func hostKeyError(configured bool, keys []ssh.PublicKey) error {
 	for _, key := range keys {
 		presented = append(presented, fmt.Sprintf("%s (%s)", ssh.FingerprintSHA256(key), key.Type()))
 	}
-	return fmt.Errorf("%s. It presents %s. Compare that with the output of ssh-keygen -lf /etc/ssh/ssh_host_TYPE_key.pub "+
+	err := fmt.Errorf("%s. It presents %s. Compare that with the output of ssh-keygen -lf /etc/ssh/ssh_host_TYPE_key.pub "+
 		"on the server, and if it matches, set host_key (--host-key) to it", problem, strings.Join(presented, ", "))
+	return store.Permanent(err)
 }

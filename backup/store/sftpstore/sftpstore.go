@@ -101,7 +101,7 @@ func (b *backend) Use(ctx context.Context, f func(filestore.FS) error) error {
 		return fmt.Errorf("%w: user %s must be able to read and write the directory; its path is absolute, "+
 			"unless it starts with /~/", err, b.user)
 	case errors.As(err, &status) && status.FxCode() == sftp.ErrSSHFxFailure:
-		return fmt.Errorf("%w: the server's disk may be full or read-only", err)
+		return fmt.Errorf("%w: the server's disk may be full or read-only", store.Permanent(err))
 	}
 	return err
 }
@@ -174,7 +174,7 @@ func (b *backend) dial(ctx context.Context, algorithms []string) (_ *connection,
 	if err != nil {
 		if strings.Contains(err.Error(), "unable to authenticate") {
 			err = fmt.Errorf("the server rejects user %s: check the password, or add the public key to "+
-				"that user's authorized_keys (%w)", b.user, err)
+				"that user's authorized_keys (%w)", b.user, store.Permanent(err))
 		}
 		return nil, nil, err
 	}
