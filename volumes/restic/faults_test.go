@@ -7,19 +7,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -237,42 +231,6 @@ func TestBackup_UnmountedDestination(t *testing.T) {
 	wantTree(t, dir, empty)
 }
 
-func TestBackup_HungDestination(t *testing.T) {
-	testenv.Long(t, "backup-test")
-	s3 := storetest.StartS3(t)
-	target, err := url.Parse(s3.URL)
-	check(t, err)
-	var hung atomic.Bool
-	back := make(chan struct{})
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if hung.Load() || strings.Contains(r.URL.Path, "/data/") {
-			hung.Store(true)
-			<-back
-		}
-		httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r)
-	}))
-	defer front.Close()
-	f := newFixture(t, destination.Options{To: "s3://" + s3.Bucket, Endpoint: front.URL, Credentials: s3.Credentials})
-	check(t, f.create(t.Context()))
-	start := time.Now()
-	err = f.attempt()
-	close(back)
-	storetest.WantError(t, err, "has not responded")
-	if took := time.Since(start); took > 100*time.Second {
-		t.Errorf("it took %v", took)
-	}
-	f.wantRestored(f.backup())
-}
-
-func TestRestore_FullDiskLeavesNothing(t *testing.T) {
-	small := mountTmpfs(t, "256k")
-	f := longFixture(t, t.TempDir())
-	storetest.WantError(t, f.Restore(t.Context(), f.backup().ID, small+"/volume", nil), "no space left")
-	if left := describe(t, small); len(left) != 1 {
-		t.Errorf("it has left %v", left)
-	}
-}
-
 func TestRepository_DamageIsFoundAndTheRemedyWorks(t *testing.T) {
 	dir := t.TempDir()
 	f := longFixture(t, dir)
@@ -286,7 +244,7 @@ func TestRepository_DamageIsFoundAndTheRemedyWorks(t *testing.T) {
 	content[1000] ^= 1
 	check(t, os.WriteFile(filepath.Join(dir, f.name(data, largest.ID)), content, 0o644))
 	storetest.WantError(t, f.Check(t.Context(), 1, 1), "repository contains errors")
-	storetest.WantError(t, f.Restore(t.Context(), s.ID, t.TempDir(), nil), "verification failed")
+	storetest.WantError(t, f.Restore(t.Context(), s.ID, t.TempDir(), nil), "is damaged")
 
 	check(t, f.remove(t.Context(), config, ""))
 	storetest.WantError(t, f.attempt(), "move its folder away")
@@ -304,4 +262,37 @@ func TestBackup_AppendOnlyDestinationIsReported(t *testing.T) {
 	check(t, f.create(t.Context()))
 	f.store = appendOnly{f.store}
 	storetest.WantError(t, f.attempt(), "needs the right to delete")
+}
+
+func TestBackup_ReportsItsWaitForALiveLock(t *testing.T) {
+	f := longFixture(t, t.TempDir())
+	old := f.backup()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	// The other process holds its lock until the backup waits.
+	locked := make(chan struct{})
+	other := open(t, f.options)
+	other.store = hooked{other.store, func(name string) error {
+		if strings.Contains(name, snapshots) {
+			close(locked)
+			<-ctx.Done()
+		}
+		return nil
+	}}
+	var group errgroup.Group
+	group.Go(func() error { return other.Forget(t.Context(), []string{old.ID}) })
+	<-locked
+
+	waits := 0
+	f.source.Waiting = func() {
+		waits++
+		f.wantFiles(locks, 1)
+		cancel()
+	}
+	f.backup()
+	if waits != 1 {
+		t.Fatalf("Waiting was called %d times, want once", waits)
+	}
+	check(t, group.Wait())
 }

@@ -17,6 +17,7 @@ const (
 	keys      = "keys"
 	locks     = "locks"
 	snapshots = "snapshots"
+	index     = "index"
 	data      = "data"
 	claims    = "creating"
 )

@@ -1,6 +1,7 @@
 package restic
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -22,7 +23,12 @@ const (
 	lockedText = "unable to create lock in backend: repository is already locked"
 	// maxMessageBytes limits restic's errors, of which there can be one for each file.
 	maxMessageBytes = 1000
-	headerTimeout   = time.Minute
+	// maxStderrBytes is enough to name about 100,000 damaged files.
+	maxStderrBytes = 32 << 20
+	// stuckTimeout replaces restic's 5 minutes, which a pack exceeds on a slow link or in an outage. The
+	// store detects a request that makes no progress.
+	stuckTimeout  = 24 * time.Hour
+	headerTimeout = time.Minute
 )
 
 // job is a command of restic. All but args are optional.
@@ -31,6 +37,10 @@ type job struct {
 	dir      string
 	writes   bool
 	progress func(bytes int64)
+	// failFast is for a command that transfers too little to wait for the end of an outage.
+	failFast bool
+	// salvages lets the process read what remains of truncated packs, and continue past missing ones.
+	salvages bool
 	// parent is a snapshot that only this process sees.
 	parent *file
 	// created gets the process's snapshot, which is only stored if the process hasn't failed.
@@ -70,10 +80,15 @@ func (r *Repository) run(ctx context.Context, j job) ([]byte, error) {
 	if snapshot := s.snapshot(); snapshot != nil {
 		j.created(snapshot, err)
 		if err == nil {
-			err = s.commit(ctx)
+			err = s.retry(ctx, func() error { return s.commit(ctx) })
 		}
 	}
-	return out, cmp.Or(err, s.release(ctx))
+
+	if err != nil {
+		_ = s.release(ctx) // A lock that remains becomes stale.
+		return nil, err
+	}
+	return out, s.retry(ctx, func() error { return s.release(ctx) })
 }
 
 func (r *Repository) execute(ctx context.Context, location string, j job) ([]byte, error) {
@@ -83,6 +98,10 @@ func (r *Repository) execute(ctx context.Context, location string, j job) ([]byt
 	cmd.Env = []string{
 		"RESTIC_REPOSITORY=" + location, "RESTIC_PASSWORD=" + r.options.Key.VolumesPassword(),
 		"TMPDIR=" + cmp.Or(r.options.CacheDir, os.TempDir()), "PATH=" + os.Getenv("PATH"), "TZ=UTC",
+	}
+	cmd.Env = append(cmd.Env, "RESTIC_FEATURES="+r.features(ctx, j.args[0]))
+	if r.version.atLeast(withStuckTimeout) {
+		cmd.Args = append(cmd.Args, "--stuck-request-timeout="+stuckTimeout.String())
 	}
 	if j.writes {
 		cmd.Args = append(cmd.Args, "--option=rest.connections=2") // each holds a pack in memory
@@ -100,20 +119,41 @@ func (r *Repository) execute(ctx context.Context, location string, j job) ([]byt
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
+	var stderr limitedBuffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("restic %s: %w", j.args[0], cmp.Or(context.Cause(ctx), explain(err)))
+		return nil, fmt.Errorf("restic %s: %w", j.args[0], cmp.Or(context.Cause(ctx), explain(err, stderr.kept.String())))
 	}
 	return out, nil
 }
 
+// limitedBuffer discards what is written after about maxStderrBytes.
+type limitedBuffer struct{ kept bytes.Buffer }
+
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	if b.kept.Len() >= maxStderrBytes {
+		return len(p), nil
+	}
+	return b.kept.Write(p)
+}
+
+// exitError is a failure that restic has reported itself.
+type exitError struct {
+	error
+	stderr string
+}
+
+func (e *exitError) Unwrap() error { return e.error }
+
 // explain adds restic's message to its exit status.
-func explain(err error) error {
+func explain(err error, stderr string) error {
 	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok || len(exit.Stderr) == 0 {
+	if !ok || stderr == "" {
 		return err
 	}
-	message := strings.Join(strings.Fields(string(exit.Stderr)), " ")
+	message := strings.Join(strings.Fields(stderr), " ")
 	if exit.ExitCode() == exitIncomplete {
 		err = ErrIncomplete
 	} else if strings.Contains(message, lockedText) {
@@ -122,7 +162,7 @@ func explain(err error) error {
 	if len(message) > maxMessageBytes {
 		message = message[:maxMessageBytes/2] + " ... " + message[len(message)-maxMessageBytes/2:]
 	}
-	return fmt.Errorf("%w: %s", err, strings.ToValidUTF8(message, "?"))
+	return &exitError{fmt.Errorf("%w: %s", err, strings.ToValidUTF8(message, "?")), stderr}
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

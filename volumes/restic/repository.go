@@ -29,7 +29,7 @@ var (
 	// ErrIncomplete means that restic couldn't read all files.
 	ErrIncomplete = errors.New("some files could not be read")
 
-	errReadOnly = errors.New("the repository is read-only")
+	errReadOnly = store.Permanent(errors.New("the repository is read-only"))
 )
 
 // hexID matches the ID of a cluster or a snapshot.
@@ -45,6 +45,8 @@ type Options struct {
 	CacheDir string
 	// DataDir is the daemon's. If it is set, a directory destination is accessed as its owner.
 	DataDir string
+	// Outage, if set, is called from any goroutine when a transfer starts to wait for the destination.
+	Outage func(cause error)
 }
 
 // Repository is safe for concurrent use. Only Backup, Forget and Prune write or lock.
@@ -110,7 +112,7 @@ func (r *Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	if err != nil || len(stored) == 0 {
 		return nil, err
 	}
-	out, err := r.run(ctx, job{args: []string{"snapshots", "--json"}})
+	out, err := r.run(ctx, job{args: []string{"snapshots", "--json"}, failFast: true})
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package restic
 
 import (
+	"encoding/json"
 	"io/fs"
 	"kineshim/backup/destination"
 	"kineshim/backup/store/storetest"
@@ -160,5 +161,20 @@ func TestServer_RequiresThePasswordAndARepositoryPath(t *testing.T) {
 		if w.Code != http.StatusForbidden {
 			t.Errorf("%s: status %d", path, w.Code)
 		}
+	}
+}
+
+func TestBackup_OmitsTheDeviceNumber(t *testing.T) {
+	f := longFixture(t, t.TempDir())
+	f.backup()
+	out, err := f.run(t.Context(), job{args: []string{"snapshots", "--json"}})
+	check(t, err)
+	var all []struct{ Tree string }
+	check(t, json.Unmarshal(out, &all))
+
+	tree, err := f.run(t.Context(), job{args: []string{"cat", "blob", all[0].Tree}})
+	check(t, err)
+	if omitted := !strings.Contains(string(tree), "device_id"); omitted != f.version.atLeast(version{0, 17, 0}) {
+		t.Errorf("restic %v has stored %s, want a device number only before 0.17", f.version, tree)
 	}
 }

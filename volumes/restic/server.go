@@ -12,22 +12,23 @@ import (
 	"regexp"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"kineshim/backup/store"
 )
 
 const (
 	// maxFileBytes limits what a request holds in memory. Packs have about 16 MB.
 	maxFileBytes = 1 << 30
-	// A request to the destination is repeated for retryTime. Then restic is stopped: it would
-	// retry for up to 15 minutes, and doesn't know the reason.
-	retryTime, retryDelay = 4 * time.Second, time.Second
 	// releaseTimeout delays the return from a canceled call. A lock that remains becomes stale.
 	releaseTimeout = 5 * time.Second
 )
 
 var route = regexp.MustCompile(`^/(?:(config)|(keys|locks|snapshots|index|data)/([0-9a-f]{64})?)$`)
 
-var errLockLost = errors.New("another process has removed the lock on the repository: check the servers' clocks")
+var errLockLost = store.Permanent(
+	errors.New("another process has removed the lock on the repository: check the servers' clocks"))
 
 // server implements version 2 of restic's REST protocol, for one process.
 type server struct {
@@ -36,8 +37,16 @@ type server struct {
 	password   string
 	abort      context.CancelCauseFunc
 
-	// locks has the IDs of the process's locks.
+	// locks has the IDs of the process's locks. The value is true once a lock's removal has begun.
 	locks sync.Map
+	// indexes has the IDs of the index files that the process has listed.
+	indexes sync.Map
+	// shortPacks has the size of each pack that is known to be truncated or missing, as an int64.
+	shortPacks sync.Map
+	// reached is true once the destination has answered a request.
+	reached atomic.Bool
+	// inOutage is true from the report of an outage until the destination's next answer.
+	inOutage atomic.Bool
 
 	mu          sync.Mutex // guards the fields below
 	withheld    *file
@@ -58,11 +67,12 @@ func (s *server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	ctx := req.Context()
-	deadline := time.Now().Add(retryTime)
-	body, err := s.answer(req, f)
-	for err != nil && !absent(err) && time.Now().Before(deadline) && sleep(ctx, retryDelay) == nil {
+	var body []byte
+	err := s.retry(ctx, func() (err error) {
 		body, err = s.answer(req, f)
-	}
+		return err
+	})
+
 	switch {
 	case absent(err):
 		w.WriteHeader(http.StatusNotFound)
@@ -96,7 +106,7 @@ func (s *server) answer(req *http.Request, f file) ([]byte, error) {
 		s.withheld = &f
 		return nil, nil
 	case f.kind == locks:
-		s.locks.Store(f.id, nil)
+		s.locks.Store(f.id, false)
 	}
 	return nil, s.repository.put(ctx, f)
 }
@@ -105,6 +115,11 @@ func (s *server) list(ctx context.Context, kind string) ([]byte, error) {
 	entries, err := s.repository.list(ctx, kind)
 	if err != nil {
 		return nil, err
+	}
+	if kind == index {
+		for _, e := range entries {
+			s.indexes.Store(e.ID, nil)
+		}
 	}
 	if parent := s.job.parent; parent != nil && kind == snapshots {
 		entries = append(entries, entry{parent.id, int64(len(parent.content))})
@@ -122,13 +137,16 @@ func (s *server) read(ctx context.Context, f file, byteRange string) ([]byte, er
 	var first, last int64
 	_, err := fmt.Sscanf(byteRange, "bytes=%d-%d", &first, &last)
 	if err != nil || first < 0 || last < first || last-first >= maxFileBytes {
-		return nil, fmt.Errorf("unsupported range %q", byteRange)
+		return nil, store.Permanent(fmt.Errorf("unsupported range %q", byteRange))
+	}
+	if s.job.salvages && f.kind == data {
+		return s.readPack(ctx, f.id, first, int(last-first+1))
 	}
 	return s.repository.store.GetRange(ctx, s.repository.name(f.kind, f.id), first, int(last-first+1))
 }
 
 func (s *server) remove(ctx context.Context, f file) error {
-	if _, own := s.locks.Load(f.id); own {
+	if removing, own := s.locks.Load(f.id); own && !removing.(bool) {
 		if s.snapshot() != nil {
 			return nil // Until the snapshot is stored, only the lock protects its data from a prune.
 		}
@@ -136,6 +154,8 @@ func (s *server) remove(ctx context.Context, f file) error {
 		if err := s.checkLock(ctx, f.id); err != nil {
 			return err
 		}
+		// If the response to the removal is lost, its repeat must not take the lock for stolen.
+		s.locks.Store(f.id, true)
 	}
 	if err := s.repository.remove(ctx, f.kind, f.id); err != nil {
 		return err

@@ -4,10 +4,21 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
+	"strings"
 )
+
+const (
+	selinuxLabel  = "security.selinux"
+	upgradeAdvice = "download the newest from https://github.com/restic/restic/releases, and install it as " +
+		"/usr/local/bin/restic"
+)
+
+var errSELinux = errors.New("restic 0.17 can't restore files under SELinux: " + upgradeAdvice)
 
 // version has restic's major, minor and patch numbers.
 type version [3]int
@@ -24,10 +35,20 @@ var (
 
 func (v version) atLeast(other version) bool { return slices.Compare(v[:], other[:]) >= 0 }
 
-// Installed returns an error that wraps ErrMissing unless a suitable restic is in PATH.
+// removesLabels reports whether a restore tries to remove SELinux's labels, which the kernel refuses.
+func (v version) removesLabels() bool { return v.atLeast(withOverwrite) && !v.atLeast(withXattrFilter) }
+
+// Installed returns an error unless the restic in PATH can back up and restore on this machine. It
+// wraps ErrMissing if backups are impossible too.
 func Installed(ctx context.Context) error {
-	_, err := installedVersion(ctx)
-	return err
+	v, err := installedVersion(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat("/sys/fs/selinux/enforce"); err == nil && v.removesLabels() {
+		return errSELinux
+	}
+	return nil
 }
 
 func installedVersion(ctx context.Context) (version, error) {
@@ -44,8 +65,24 @@ func installedVersion(ctx context.Context) (version, error) {
 	return v, nil
 }
 
-const upgradeAdvice = "download the newest from https://github.com/restic/restic/releases, and install it as " +
-	"/usr/local/bin/restic"
+// features returns RESTIC_FEATURES for a command.
+func (r *Repository) features(ctx context.Context, command string) string {
+	var flags []string
+	if r.version == (version{0, 17, 0}) {
+		flags = append(flags, "backend-error-redesign=false") // It has no other way to lift the request timeout.
+	}
+
+	// The view's device number varies, which would change the metadata of every file. restic plans to
+	// remove this feature flag, and rejects those that it doesn't know.
+	const omitDevice = "device-id-for-hardlinks"
+	if command == "backup" {
+		known, err := exec.CommandContext(ctx, "restic", "features").Output()
+		if err == nil && bytes.Contains(known, []byte(omitDevice)) {
+			flags = append(flags, omitDevice)
+		}
+	}
+	return strings.Join(flags, ",")
+}
 
 // Incremental reports whether Restore continues from the files that are already there.
 func (r *Repository) Incremental() bool { return r.version.atLeast(withOverwrite) }
