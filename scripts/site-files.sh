@@ -9,7 +9,8 @@
 #   addons/      Traefik and CoreDNS, from conda-forge
 #   applications/  Gitea with git, and pgvector, from conda-forge; Miniflux, from Debian 13
 #   gitea/       an image layer with that Gitea, laid out as its rootless image is
-#   generation   changes whenever one of those is created, which invalidates the saved disks
+#   restic-newest  restic from conda-forge, for tests that replace Debian's with it
+#   generation   changes whenever one of the directories is created, which invalidates the saved disks
 #   stages/      the disks that tests have saved
 set -euo pipefail
 
@@ -144,4 +145,6 @@ once kubernetes
 once addons
 once applications
 once gitea
+restic=$("$(dirname "${BASH_SOURCE[0]}")/newest-restic.sh")
+install --compare "$restic" "$dir/restic-newest"
 [[ -s $dir/generation ]] || date +%s.%N >"$dir/generation"

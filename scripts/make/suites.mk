@@ -103,7 +103,8 @@ backup-test: ## backups on real servers: SeaweedFS and rclone from conda-forge (
 ifneq ($(filter-out 0,$(COST)),)
 	@KINESHIM_COST=1 go test -p 1 ./backup ./volumes/capture ./integration/e2e -run '^TestBackupCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
-	@scripts/with-backup-servers.sh go test -count=1 -timeout 20m $(TESTFLAGS) ./integration/harness/backupservers ./volumes/restic ./volumes ./volumes/backups
+	@scripts/with-backup-servers.sh go test -count=1 -timeout 40m $(TESTFLAGS) ./integration/harness/backupservers ./volumes/...
+	@scripts/with-backup-servers.sh scripts/newest-restic.sh go test -count=1 -timeout 40m $(TESTFLAGS) ./volumes/...
 	@KINESHIM_ROUNDS=$(ROUNDS) KINESHIM_SEED=$(SEED) scripts/with-backup-servers.sh go test -count=1 -timeout 3h -run '^TestBackup(_|Servers_)' $(TESTFLAGS) ./integration/e2e
 endif
 

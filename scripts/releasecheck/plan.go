@@ -184,6 +184,10 @@ func commandSuites(src testSources) []*suite {
 		core:    words("internal/netio/sharedport"), // HTTP clients work with the Go that we ship
 		command: withServers + `go -C "$TEST" test "$@" .`,
 	}, {
+		// The other suites use the installed restic, which on Debian 12 is the oldest that is supported.
+		name: "newest-restic", areas: "volumes", guess: 20 * time.Minute, tests: words("volumes"),
+		command: withServers + `scripts/newest-restic.sh go test "$@" "./$TEST/..."`,
+	}, {
 		// Judged by its exit code: -short skips what needs servers.
 		name: "race", areas: "failover engine", guess: 3 * time.Minute,
 		tests: words("backup cmd failover internal kineshim node raftwitness volumes workloads"),
