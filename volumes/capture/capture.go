@@ -6,12 +6,12 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"time"
 
@@ -22,8 +22,6 @@ import (
 
 const (
 	maxAttempts = 5
-	// After a scan that took longer than slowScan, another one leaves less work for the pause.
-	slowScan = 2 * time.Second
 
 	viewName    = "view"
 	journalName = "frozen"
@@ -32,6 +30,8 @@ const (
 var (
 	// ErrInconsistent means that the volume could not be read at one point in time.
 	ErrInconsistent = errors.New("no consistent copy is possible")
+	// ErrTooBusy means that the copy doesn't fit into a pause that the pods survive.
+	ErrTooBusy = errors.New("too much is changing for one pause")
 	// ErrNoSpace means that staging would take space that the datastore or the kubelet needs.
 	ErrNoSpace = errors.New("not enough free space to stage the files that are changing")
 )
@@ -40,8 +40,12 @@ var (
 type Source struct {
 	Dir *os.File
 	// Pods returns the UIDs of this server's pods that mount it. It isn't called during a pause.
-	Pods    func(context.Context) ([]string, error)
-	NoPause bool
+	Pods func(context.Context) ([]string, error)
+	// Tolerance, if set, returns that of the pods that Pods has last returned.
+	Tolerance func() Tolerance
+	NoPause   bool
+	// Exclude has the paths to leave out, as patterns for path.Match that are relative to Dir.
+	Exclude []string
 	// WorkDir belongs to root, and to one Run at a time. Its file system holds the staged copies.
 	WorkDir string
 }
@@ -56,6 +60,8 @@ type Result struct {
 	Attempts           int
 	// Mounts are the mount points inside the volume, which are left out.
 	Mounts []string
+	// Unmatched are the patterns of Source.Exclude that left nothing out.
+	Unmatched []string
 	// Torn is only set with NoPause. It is a file that kept changing, so this isn't a point in time.
 	Torn string
 }
@@ -64,34 +70,52 @@ type Result struct {
 // process: one that is killed while it waits for its own FUSE server never exits.
 type Upload func(ctx context.Context, dir string, captured Result) error
 
-// run is what the attempts of one Run share.
+// run is what the attempts to capture one volume share.
 type run struct {
 	Source
+	upload    Upload
 	attempts  int
-	pause     time.Duration
 	missed    map[string]bool // the paths that changed before their upload
 	rewritten map[string]bool // the paths that were mistaken for logs
+	slowest   fileCost        // since the last scan before the pause began
+}
+
+// group has the volumes that share a pause. Its Source is the first one's.
+type group struct {
+	Source
+	runs  []*run
+	pause time.Duration // the longest one
 }
 
 // Run calls upload with a directory that shows the volume at one point in time, and does so again if
 // a file changed before it was read.
-func Run(ctx context.Context, source Source, upload Upload) (Result, error) {
-	if err := Cleanup(source.WorkDir); err != nil {
-		return Result{}, err
-	}
-	if err := os.MkdirAll(filepath.Join(source.WorkDir, viewName), 0o700); err != nil {
-		return Result{}, err
-	}
-	r := &run{Source: source, missed: map[string]bool{}, rewritten: map[string]bool{}}
-	for {
-		r.attempts++
-		result, err := r.attempt(ctx, upload)
-		if errors.Is(err, freezer.ErrExpired) { // not retried: the pods have waited long enough
-			return Result{}, fmt.Errorf("%w: %w; if the volume is too large or busy for a pause of %s, "+
-				"exclude it and back up the application's own dumps", ErrInconsistent, err, freezer.Limit)
+func Run(ctx context.Context, source Source, upload Upload) (last Result, err error) {
+	err = RunTogether(ctx, []Source{source}, []Upload{func(ctx context.Context, dir string, captured Result) error {
+		last = captured
+		return upload(ctx, dir, captured)
+	}})
+	return last, err
+}
+
+// RunTogether is Run for several volumes at the same point in time, with an upload for each. A retry
+// repeats all uploads. The sources must have the same Pods, Tolerance and NoPause.
+func RunTogether(ctx context.Context, sources []Source, uploads []Upload) error {
+	g := &group{Source: sources[0]}
+	for i, source := range sources {
+		if err := Cleanup(source.WorkDir); err != nil {
+			return err
 		}
-		if !errors.Is(err, ErrInconsistent) || r.attempts == maxAttempts {
-			return result, err
+		if err := os.MkdirAll(filepath.Join(source.WorkDir, viewName), 0o700); err != nil {
+			return err
+		}
+		g.runs = append(g.runs,
+			&run{Source: source, upload: uploads[i], missed: map[string]bool{}, rewritten: map[string]bool{}})
+	}
+
+	for number := 1; ; number++ {
+		err := g.attempt(ctx, number)
+		if !errors.Is(err, ErrInconsistent) || number == maxAttempts {
+			return err
 		}
 		time.Sleep(freezer.Gap)
 	}
@@ -102,102 +126,68 @@ func Cleanup(workDir string) error {
 	return errors.Join(freezer.Recover(filepath.Join(workDir, journalName)), unmount(filepath.Join(workDir, viewName)))
 }
 
-func (r *run) attempt(ctx context.Context, upload Upload) (Result, error) {
-	staging := newStaging(r.WorkDir)
-	defer staging.keepOnly(nil)
-	s, err := r.capture(ctx, staging)
+func (g *group) attempt(ctx context.Context, number int) error {
+	var p pass
+	for _, r := range g.runs {
+		r.attempts = number
+		staging := newStaging(r.WorkDir)
+		defer staging.keepOnly(nil)
+		p = append(p, &scan{run: r, staging: staging})
+	}
+
+	p, err := g.capture(ctx, p)
 	if err != nil {
-		return Result{}, err
+		return err
 	}
-	if s.changed != "" && (!r.NoPause || r.attempts == 1) {
-		return Result{}, fmt.Errorf("%w: %q is written by a process outside the claim's pods; "+
-			"stop that process, or turn the pause off for this claim", ErrInconsistent, s.changed)
+	mayBeTorn := g.NoPause && number > 1
+	if p.changed() != "" && !mayBeTorn {
+		return fmt.Errorf("%w: %q is written by a process outside the claim's pods; "+
+			"stop that process, or turn the pause off for this claim", ErrInconsistent, p.changed())
 	}
-	result := Result{At: s.start, Pause: r.pause, Attempts: r.attempts, Mounts: s.mounts, Torn: s.changed}
+
+	// The smallest volume is first, so that it doesn't depend on a long upload.
+	results := map[*scan]Result{}
+	for _, s := range p {
+		results[s] = s.result(g.pause)
+	}
+	slices.SortStableFunc(p, func(a, b *scan) int { return cmp.Compare(results[a].Bytes, results[b].Bytes) })
+	for _, s := range p {
+		if err := s.save(ctx, results[s]); err != nil {
+			return err
+		}
+		s.staging.keepOnly(nil)
+	}
+	return nil
+}
+
+func (s *scan) result(pause time.Duration) Result {
+	result := Result{At: s.start, Pause: pause, Attempts: s.attempts, Mounts: s.mounts, Torn: s.changed}
+	result.Unmatched = slices.DeleteFunc(slices.Clone(s.Exclude), func(pattern string) bool { return s.matched[pattern] })
+
 	for id, f := range s.files {
 		if f.is(unix.S_IFREG) {
 			result.Files++
 			result.Bytes += f.stat.Size
-			result.DiskBytes += min(f.stat.Size, f.stat.Blocks*512)
+			result.DiskBytes += f.diskBytes()
 		}
-		if staging.copies[id] != nil {
+		if s.staging.copies[id] != nil {
 			result.StagedBytes += f.stat.Size
 		}
 	}
-	dir := filepath.Join(r.WorkDir, viewName)
-	missed, err := serve(ctx, s, dir, func() error { return upload(ctx, dir, result) })
-	if len(missed) > 0 {
-		for _, path := range missed {
-			r.missed[path] = true
-		}
-		return Result{}, fmt.Errorf("%w: %q changed before it was uploaded; check the free space in %s, "+
-			"or back up when the application is less busy", ErrInconsistent, missed[0], r.WorkDir)
-	}
-	return result, err
+	return result
 }
 
-// capture returns the last scan. An idle volume needs only one, and no pause.
-func (r *run) capture(ctx context.Context, staging *staging) (*scan, error) {
-	s := &scan{run: r, staging: staging}
-	var cgroups []freezer.Cgroup
-	var err error
-	for range 2 {
-		if cgroups, err = r.cgroups(ctx); err != nil {
-			return nil, err
-		}
-		if s, err = s.next(ctx, cgroups, false); err != nil {
-			return nil, err
-		}
-		if s.changed == "" || !r.NoPause && time.Since(s.start) < slowScan {
-			break
-		}
-	}
-	if s.changed != "" && !r.NoPause && len(cgroups) > 0 {
-		if s, err = r.scanFrozen(ctx, s, cgroups); err != nil {
-			return nil, err
-		}
-	}
-	// A pod that has started meanwhile may have written through a mapping, which leaves no trace.
-	after, err := r.cgroups(ctx)
-	if slices.ContainsFunc(after, func(c freezer.Cgroup) bool { return !slices.Contains(cgroups, c) }) {
-		return nil, fmt.Errorf("%w: new pods keep starting on the volume; check them for crashes", ErrInconsistent)
-	}
-	return s, err
-}
-
-func (r *run) scanFrozen(ctx context.Context, previous *scan, cgroups []freezer.Cgroup) (s *scan, err error) {
-	restorePriority := normalPriority()
-	journal := filepath.Join(r.WorkDir, journalName)
-	pause, err := freezer.Pause(ctx, cgroups, journal, freezer.Limit, func(ctx context.Context) (err error) {
-		s, err = previous.next(ctx, cgroups, true)
+// save serves the scan to its upload.
+func (s *scan) save(ctx context.Context, result Result) error {
+	dir := filepath.Join(s.WorkDir, viewName)
+	missed, err := serve(ctx, s, dir, func() error { return s.upload(ctx, dir, result) })
+	if len(missed) == 0 {
 		return err
-	})
-	restorePriority()
-	if err != nil {
-		return nil, err
 	}
-	r.pause = max(r.pause, pause)
-	return s, s.verifyLogs(ctx)
-}
 
-func (r *run) cgroups(ctx context.Context) ([]freezer.Cgroup, error) {
-	uids, err := r.Pods(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list the volume's pods: %w", err)
+	for _, path := range missed {
+		s.missed[path] = true
 	}
-	return freezer.Find(uids)
-}
-
-// normalPriority suspends the backup's low priority for this goroutine and the processes that it
-// starts, because pods are waiting. Where that isn't permitted, the pause is only longer.
-func normalPriority() (restore func()) {
-	runtime.LockOSThread()
-	priority, err := unix.Getpriority(unix.PRIO_PROCESS, 0) // 20 minus the nice value
-	if err != nil || unix.Setpriority(unix.PRIO_PROCESS, 0, 0) != nil {
-		return runtime.UnlockOSThread
-	}
-	return func() {
-		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, 20-priority) // lowering is always permitted
-		runtime.UnlockOSThread()
-	}
+	return fmt.Errorf("%w: %q changed before it was uploaded; check the free space in %s, "+
+		"or back up when the application is less busy", ErrInconsistent, missed[0], s.WorkDir)
 }

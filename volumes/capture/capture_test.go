@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
@@ -26,6 +27,7 @@ func TestRun_BusySQLiteIsIntact(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			r := newRig(t, variant)
 			r.start(r.pod, program("sqlite", mode, "4"))
+			r.Tolerance = func() Tolerance { return Tolerance{Limit: 3750 * time.Millisecond} } // a probe every 2 s
 			for range rounds(2, 30) {
 				copied, result := r.backUp("")
 				db := value(sql.Open("sqlite", copied+"/db"))
@@ -118,13 +120,14 @@ func TestScan_DetectsRewrittenLog(t *testing.T) {
 	r.start(r.pod, exec.Command("sh", "-c", "truncate -s 16M log; exec 3>>log; echo; exec sleep 600"))
 	s := &scan{run: &run{Source: r.Source, rewritten: map[string]bool{}}, staging: newStaging(r.WorkDir)}
 	defer s.staging.keepOnly(nil)
-	cgroups := value(s.cgroups(t.Context()))
-	s = value(s.next(t.Context(), cgroups, false))
+	g := &group{Source: r.Source}
+	cgroups := value(g.cgroups(t.Context()))
+	p := value(pass{s}.next(t.Context(), cgroups, false))
 	value(shell(r.dir, "echo rotated >log; truncate -s 17M log"))
-	if _, err := s.scanFrozen(t.Context(), s, cgroups); !errors.Is(err, ErrInconsistent) {
+	if _, err := g.scanFrozen(t.Context(), p, cgroups); !errors.Is(err, ErrInconsistent) {
 		t.Errorf("first attempt: %v", err)
 	}
-	if _, err := s.scanFrozen(t.Context(), s, cgroups); err != nil {
+	if _, err := g.scanFrozen(t.Context(), p, cgroups); err != nil {
 		t.Errorf("second attempt: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ const largeLogBytes = 16 << 20
 
 // isLargeLog guesses that the file has only grown since the previous scan.
 func (s *scan) isLargeLog(f, previous *file) bool {
-	if previous.stat.Size < largeLogBytes || s.rewritten[f.path] {
+	if previous == nil || previous.stat.Size < largeLogBytes || s.rewritten[f.path] {
 		return false
 	}
 	growth := f.stat.Size - previous.stat.Size

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"kineshim/volumes/freezer"
 )
 
 const (
@@ -43,23 +41,31 @@ type scan struct {
 	files   map[fileID]*file
 	logs    []*file // staged in part, until verifyLogs
 	mounts  []string
-	changed string // the first path that changed during the scan
+	changed string          // the first path that changed during the scan
+	matched map[string]bool // the patterns that have excluded a path
+	// unrepeated is the time spent on copies that a following pause doesn't have to read again.
+	unrepeated time.Duration
+}
+
+// fileCost is how long it took to stage a file.
+type fileCost struct {
+	path string
+	took time.Duration
 }
 
 var errDeleted = errors.New("the volume's directory was deleted")
 
 // next scans the volume again, and reuses what is still valid.
-func (s *scan) next(ctx context.Context, cgroups []freezer.Cgroup, frozen bool) (n *scan, err error) {
+func (s *scan) next(ctx context.Context, start time.Time, writers writers, frozen bool) (n *scan, err error) {
 	n = &scan{
 		run: s.run, staging: s.staging, previous: s.files, frozen: frozen,
+		start: start, writers: writers, matched: map[string]bool{},
 		budget: precautionBytes * int64(s.attempts), files: make(map[fileID]*file, len(s.files)),
 	}
-	if n.start, err = nextTick(ctx); err != nil {
-		return nil, err
+	if !frozen {
+		n.slowest = fileCost{}
 	}
-	if n.writers, err = findWriters(cgroups); err != nil {
-		return nil, err
-	}
+
 	if n.root, err = n.visit(ctx, handle(s.Dir.Fd()), ".", "."); err != nil {
 		return nil, err
 	}
@@ -129,6 +135,9 @@ func (s *scan) visit(ctx context.Context, parent handle, dir, name string) (*fil
 	}
 	s.files[idOf(&f.stat)] = f
 	for _, name := range names {
+		if s.excludes(f.path, name) {
+			continue
+		}
 		child, err := s.visit(ctx, h, f.path, name)
 		if err != nil {
 			return nil, err
@@ -142,6 +151,17 @@ func (s *scan) visit(ctx context.Context, parent handle, dir, name string) (*fil
 		s.noteChange(f)
 	}
 	return f, nil
+}
+
+// excludes reports whether a directory's entry is left out, and notes the patterns that match it.
+func (s *scan) excludes(dir, name string) (excluded bool) {
+	for _, pattern := range s.Exclude {
+		if matches, _ := path.Match(pattern, path.Join(dir, name)); matches { // a bad pattern matches nothing
+			s.matched[pattern] = true
+			excluded = true
+		}
+	}
+	return excluded
 }
 
 // unchanged returns the previous scan's record if it is still valid, with one system call.
@@ -216,13 +236,24 @@ func (s *scan) stage(ctx context.Context, h handle, f *file) error {
 		}
 		s.budget -= cost
 	}
+
 	var from int64
-	if s.frozen && staged && s.isLargeLog(f, previous) {
+	isLog := staged && s.isLargeLog(f, previous)
+	if s.frozen && isLog {
 		from = previous.stat.Size
 		f.settled = false
 		s.logs = append(s.logs, f)
 	}
+
+	began := time.Now()
 	differed, err := s.staging.update(ctx, h, f, from)
+	took := time.Since(began)
+	if !s.frozen && (isLog || (f.settled && h.verify(f) == nil)) {
+		s.unrepeated += took
+	} else if took > s.slowest.took {
+		s.slowest = fileCost{f.path, took}
+	}
+
 	if errors.Is(err, ErrNoSpace) && f.settled {
 		s.staging.drop(id)
 		return nil

@@ -3,6 +3,7 @@ package capture
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,6 +12,7 @@ import (
 
 	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
+	"kineshim/volumes"
 )
 
 const (
@@ -18,6 +20,8 @@ const (
 	// A reflink waits for the file's dirty pages to reach the disk, so it only pays for large files.
 	reflinkBytes = 256 << 20
 )
+
+var zeros [blockBytes]byte
 
 // staging holds copies of files. They have no names, so the kernel frees them however we exit.
 type staging struct {
@@ -39,7 +43,7 @@ func (s *staging) update(ctx context.Context, h handle, f *file, from int64) (di
 	staged := s.copies[idOf(&f.stat)]
 	if staged == nil {
 		// Even a reflink needs the space, once the application rewrites the file.
-		if err := s.checkSpace(min(f.stat.Size, f.stat.Blocks*512)); err != nil {
+		if err := s.checkSpace(f.diskBytes()); err != nil {
 			return false, err
 		}
 		if staged, err = os.OpenFile(s.dir, os.O_RDWR|unix.O_TMPFILE, 0o600); err != nil {
@@ -65,16 +69,18 @@ func (s *staging) update(ctx context.Context, h handle, f *file, from int64) (di
 	return differed, err
 }
 
-// compare calls differs with each block of source that differs from f's copy.
+// compare calls differs with each block of source that differs from f's copy. It skips the
+// holes that both have.
 func (s *staging) compare(ctx context.Context, source *os.File, f *file, from int64,
 	differs func(block []byte, offset int64) error) error {
-	for offset := from; offset < f.stat.Size && ctx.Err() == nil; offset += blockBytes {
+	staged := s.copies[idOf(&f.stat)]
+	for offset := from; offset < f.stat.Size && ctx.Err() == nil; {
 		size := min(blockBytes, f.stat.Size-offset)
 		n, err := source.ReadAt(s.live[:size], offset)
 		if err != nil && err != io.EOF { // it may have been truncated
 			return err
 		}
-		if _, err := s.copies[idOf(&f.stat)].ReadAt(s.staged[:size], offset); err != nil {
+		if _, err := staged.ReadAt(s.staged[:size], offset); err != nil {
 			return err
 		}
 		if !bytes.Equal(s.live[:n], s.staged[:size]) {
@@ -82,19 +88,35 @@ func (s *staging) compare(ctx context.Context, source *os.File, f *file, from in
 				return err
 			}
 		}
+
+		// Only zeros suggest a hole. Asking isn't free: ZFS first writes the file's dirty data.
+		offset += blockBytes
+		if bytes.Equal(s.live[:n], zeros[:]) {
+			offset = min(nextData(source, offset), nextData(staged, offset))
+		}
 	}
 	return ctx.Err()
 }
 
-// checkSpace keeps the disk above the levels at which application databases become read-only (11%,
-// at most 2.3 GB), and at which k3s's kubelet evicts pods (5%).
+// nextData returns the end of the hole at offset. It returns offset if it finds no hole there.
+func nextData(f *os.File, offset int64) int64 {
+	next, err := f.Seek(offset, unix.SEEK_DATA)
+	if errors.Is(err, unix.ENXIO) {
+		next, err = f.Seek(0, io.SeekEnd)
+	}
+	if err != nil {
+		return offset
+	}
+	return max(next, offset)
+}
+
+// checkSpace returns ErrNoSpace if writing size bytes would use the disk's reserve.
 func (s *staging) checkSpace(size int64) error {
 	space, err := fsutil.SpaceOf(s.dir)
 	if err != nil {
 		return err
 	}
-	reserve := max(min(space.Total/100*15, 4<<30), space.Total/100*7)
-	if missing := size + reserve - space.Free; missing > 0 {
+	if missing := size + volumes.ReserveBytes(space.Total) - space.Free; missing > 0 {
 		return fmt.Errorf("%w: free at least %s more in %s, or mount another disk there",
 			ErrNoSpace, bytesize.Format(missing), s.dir)
 	}

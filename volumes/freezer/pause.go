@@ -17,8 +17,8 @@ const (
 	Limit = 9 * time.Second
 	// Gap lets a pod catch up between two pauses.
 	Gap = 500 * time.Millisecond
-	// lockTimeout is enough for several other pauses.
-	lockTimeout = time.Minute
+	// lockTimeout is enough for a rest and several other pauses.
+	lockTimeout = MaxRest + time.Minute
 	// startTimeout is for systemd to create the timer's scope. Nothing is frozen meanwhile.
 	startTimeout = 30 * time.Second
 	pollInterval = 2 * time.Millisecond
@@ -57,6 +57,10 @@ func Pause(ctx context.Context, cgroups []Cgroup, journal string, limit time.Dur
 			return 0, fmt.Errorf("lock %s: %w", c, err)
 		}
 	}
+	if err := AwaitRest(ctx, cgroups); err != nil {
+		return 0, err
+	}
+
 	ours, err := running(cgroups)
 	if err != nil {
 		return 0, err
