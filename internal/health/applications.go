@@ -26,7 +26,7 @@ const (
 	AppUp ApplicationState = "up"
 	// AppDown means that a server is the cause. A failing condition then names the application.
 	AppDown ApplicationState = "down"
-	// AppStarting means that its server has just returned.
+	// AppStarting means that its server has just returned, or that it has just been restored.
 	AppStarting ApplicationState = "starting"
 	// AppNotReady means that the application has a problem of its own, which leaves the cluster healthy.
 	AppNotReady ApplicationState = "not ready"

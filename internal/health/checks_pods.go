@@ -34,8 +34,8 @@ var podChecks = []Check{
 			"missing image."},
 	{Code: PodsPinned, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: reboot,
 		Meaning: "An application can only run on a server that is down, for example because of a local volume.",
-		Remedy: "Bring the server back, or run `sudo shimctl volumes restore --server NAME` on the other one. " +
-			"`sudo shimctl workloads` shows what pins the pods."},
+		Remedy: "Bring the server back, which loses nothing. If it is lost, follow the `do:` lines: on the other " +
+			"server, `sudo shimctl node off NAME`, and then `sudo shimctl volumes restore --server NAME`."},
 
 	{Code: ServerSwitchedOff, Scope: EachServer, Impact: Attention, Alarm: "workloads", Explains: true,
 		Meaning: "kineshim has [cut a silent server's power](../set-up/fencing.md), and it stays off.",

@@ -62,6 +62,7 @@ func (col *Collector) Collect(now time.Time, own []Condition, members []Member) 
 	for i, c := range r {
 		switch {
 		case c.Observer != col.Self:
+			col.endDoubt(c)
 		case c.Code == CheckUnknown:
 			r[i] = r.lastingUnknowns(c)
 			col.age(&r[i], now)
@@ -165,6 +166,15 @@ func (m Member) adopt(c Condition) Condition {
 		c.Impact = cmp.Or(known, Attention)
 	}
 	return c
+}
+
+// endDoubt records that another member has supplied a result. Otherwise, two short gaps in its
+// reports would count as one that has lasted from the first to the second.
+func (col *Collector) endDoubt(c Condition) {
+	key := [2]string{string(c.Code), c.Subject}
+	if col.since[key].doubtful {
+		delete(col.since, key)
+	}
 }
 
 // age sets the age, and ends advice to wait that is overdue.

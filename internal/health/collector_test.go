@@ -67,6 +67,17 @@ func TestCollect_ReturningMemberGetsTimeToReport(t *testing.T) {
 	}
 }
 
+func TestCollect_ShortGapsInReportsDoNotAddUp(t *testing.T) {
+	collector := Collector{Self: "a"}
+	own := healthyExcept(Unsure(CertificateExpiring, "b", ""))
+	collector.Collect(began, own, cluster(nil, nil))
+	collector.Collect(began.Add(time.Second), own, cluster(Report{Pass(CertificateExpiring, "b")}, nil))
+
+	if got := collector.Collect(began.Add(time.Hour), own, cluster(nil, nil)).Warnings(); got != nil {
+		t.Errorf("warnings at the start of the second gap = %q, want none", got)
+	}
+}
+
 func TestCollect_AdviceToWaitExpires(t *testing.T) {
 	collector := Collector{Self: "a"}
 	advice := func(after time.Duration, progress string) string {

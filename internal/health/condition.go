@@ -69,6 +69,8 @@ type Condition struct {
 	Applications []string `json:"applications,omitempty"`
 	// Updates are those that the Observer has the packages for, as DATABASE/EXTENSION@VERSION.
 	Updates []string `json:"updates,omitempty"`
+	// Restores are the latest restores of volumes, for closing alarms. PodsPinned has them, in any status.
+	Restores []Restore `json:"restores,omitempty"`
 	// Waiting means that the remedy is to wait.
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.

@@ -44,6 +44,10 @@ func (r Report) Sanitized() Report {
 		c.Details, c.Remedy = oneLineEach(c.Details, maxLines), oneLineEach(c.Remedy, maxLines)
 		c.Applications = oneLineEach(c.Applications, maxApplications)
 		c.Updates = oneLineEach(c.Updates, MaxUpdates)
+		c.Restores = slices.Clone(c.Restores[:min(len(c.Restores), MaxRestores)])
+		for j := range c.Restores {
+			c.Restores[j].Claim = oneLine(c.Restores[j].Claim)
+		}
 		r[i] = c
 	}
 	return r

@@ -24,7 +24,7 @@ func Unreachable(name string, server bool) Condition {
 		program, replace = "kineshim", "shimctl node replace "+name
 	}
 	return Fail(MemberUnreachable, name, "%s is unreachable.", name).
-		Do(fmt.Sprintf("on %s: systemctl status %s. If the machine doesn't respond, check its power and network",
+		Do(fmt.Sprintf("check the power and network of %s. If it is running, on %[1]s: systemctl status %s",
 			name, program)).
 		IfLasting(longGone,
 			fmt.Sprintf("only if %s is permanently lost, or its log reports damaged state: %s", name, replace))

@@ -13,7 +13,14 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 		return health.Pass(health.MemberUnreachable, n.GetName())
 	}
 	c := health.Unreachable(n.GetName(), n.GetRole() != pb.WitnessRole)
-	if n.GetState().GetLeaving() && n.GetHeardMs() < c.Code.Check().Grace.Milliseconds() {
+	switch {
+	case !n.GetState().GetLeaving():
+	case n.GetHeardMs() >= c.Code.Check().Grace.Milliseconds():
+		c.Summary = n.GetName() + " is unreachable, because it was shut down."
+		c.Remedy = []string{
+			fmt.Sprintf("switch %s on. If it is running, on %[1]s: systemctl status kineshim", n.GetName()),
+		}
+	default:
 		c.Summary = n.GetName() + " was shut down."
 		c.Remedy = []string{
 			fmt.Sprintf("if %s is restarting, wait. Otherwise, on %[1]s: systemctl start kineshim", n.GetName()),

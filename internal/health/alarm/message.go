@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/incident"
@@ -101,6 +102,10 @@ func compose(k Kind, m condition, now health.Report) Message {
 		}
 		msg.unsure = now.Worst() != "" || slices.ContainsFunc(now, mayBeOutage)
 	}
+	closing := !m.Open || m.OutageOver
+	if closing && (k == Workloads || k == NotArmed) {
+		f.addRestores(now, m.From)
+	}
 	msg.Headline, msg.Why, msg.Do, msg.Codes, msg.Act = f.Headline, f.Why, append(f.Do, statusCommand), f.Codes, f.Act
 	return msg
 }
@@ -126,7 +131,7 @@ func (m *Message) addStory(faults incident.Log, member string, r *record.Record,
 	if len(own) == 0 {
 		return
 	}
-	m.Story = whole.Story(r, now)
+	m.Story = whole.Since(own[0].From).Story(r, now)
 	if !m.Until.IsZero() {
 		m.Since, m.Until = own.Period()
 	}
@@ -174,7 +179,7 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 const (
 	// maxLine and maxLines limit a message's texts, in characters and entries. Discord has the
 	// lowest limit of all services, 2000 characters.
-	maxLine, maxLines = 300, 5
+	maxLine, maxLines = 300, 12
 	// maxText limits Message.Text, in characters.
 	maxText = 1800
 )
@@ -182,6 +187,23 @@ const (
 // finish cleans the texts, which contain names and errors from elsewhere, and writes Text.
 func (m *Message) finish() {
 	m.Headline, m.Why, m.Do = line(m.Headline), lines(m.Why), lines(m.Do)
+	for i := range m.Story {
+		m.Story[i] = line(m.Story[i])
+	}
+
+	// A text that is too long loses its story first, and then reasons, so that commands stay whole.
+	short := *m
+	tooLong := func() bool { return utf8.RuneCountInString(short.text()) > maxText }
+	for n := len(m.Story) - 1; n >= 0 && tooLong(); n-- {
+		short.Story = append(slices.Clone(m.Story[:n]), "…")
+	}
+	for n := len(m.Why) - 1; n >= 1 && tooLong(); n-- {
+		short.Why = append(slices.Clone(m.Why[:n]), "…")
+	}
+	m.Text = cut(short.text(), maxText)
+}
+
+func (m *Message) text() string {
 	var b strings.Builder
 	b.WriteString(m.Headline + "\n\n")
 	switch {
@@ -199,9 +221,8 @@ func (m *Message) finish() {
 	for _, do := range m.Do {
 		b.WriteString("do: " + do + "\n")
 	}
-	for i := range m.Story {
-		m.Story[i] = line(m.Story[i])
-		b.WriteString(m.Story[i] + "\n")
+	for _, event := range m.Story {
+		b.WriteString(event + "\n")
 	}
 	for _, code := range m.Codes {
 		b.WriteString("code: " + line(string(code)) + "\n")
@@ -223,7 +244,7 @@ func (m *Message) finish() {
 		b.WriteString(", cluster " + line(m.Cluster))
 	}
 	b.WriteString(".")
-	m.Text = cut(b.String(), maxText)
+	return b.String()
 }
 
 func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -72,6 +72,15 @@ func (in Incident) Period() (from, until time.Time) {
 	return in[0].From, until
 }
 
+// Since leaves out the faults that were over before t, except for those that may have led to a
+// fault at t. At least one fault must last beyond t.
+func (in Incident) Since(t time.Time) Incident {
+	return slices.DeleteFunc(slices.Clone(in), func(f Fault) bool {
+		mayBeCause := f.Application == "" && f.endsAfter(t.Add(-podDetection))
+		return !f.endsAfter(t) && !mayBeCause
+	})
+}
+
 // Story tells what failed, what was done, and what was down for how long. Each line starts with a label.
 func (in Incident) Story(r *record.Record, now time.Time) []string {
 	var failed, down, risk []string

@@ -3,10 +3,14 @@ package overview
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kineshim/internal/health"
 )
+
+// maxVolumesNamed limits the volumes without a backup that the overview names.
+const maxVolumesNamed = 3
 
 // Backup is the state of the datastore's backup.
 type Backup struct {
@@ -42,17 +46,36 @@ func (v view) backup() Cell {
 // volumeBackups is for a datastore whose backup is current.
 func (v view) volumeBackups() Cell {
 	var all []health.Volume
+	var lacking []string
 	for _, a := range v.Applications.Rows {
 		all = append(all, a.Volumes...)
+		for _, volume := range a.Volumes {
+			if name := volumeName(a, volume); volume.BackupAt.IsZero() && !slices.Contains(lacking, name) {
+				lacking = append(lacking, name)
+			}
+		}
 	}
+
 	const datastore = "the datastore is backed up"
 	switch {
 	case !v.Applications.Watched:
 		return Cell{Good, datastore}
 	case v.Applications.Unknown != "", slices.ContainsFunc(all, func(o health.Volume) bool { return o.BackupUnknown }):
 		return Cell{Unknown, datastore + "; the volumes are unknown"}
-	case slices.ContainsFunc(all, func(o health.Volume) bool { return o.BackupAt.IsZero() }):
-		return Cell{Unused, datastore + ", but not every volume"}
+	case len(lacking) > maxVolumesNamed:
+		return Cell{Unused, fmt.Sprintf("%s, but not volume %s and %d more: sudo shimctl workloads", datastore,
+			strings.Join(lacking[:maxVolumesNamed], ", "), len(lacking)-maxVolumesNamed)}
+	case len(lacking) > 0:
+		return Cell{Unused, datastore + ", but not volume " + strings.Join(lacking, ", ")}
 	}
 	return Cell{Good, "up to date"}
+}
+
+// volumeName returns a hostPath as it is, and any other volume as namespace/name.
+func volumeName(a health.Application, v health.Volume) string {
+	if strings.HasPrefix(v.Name, "/") {
+		return v.Name
+	}
+	namespace, _, _ := strings.Cut(a.Name, "/")
+	return namespace + "/" + v.Name
 }

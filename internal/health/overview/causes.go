@@ -118,6 +118,12 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 		switch c.Code {
 		case health.AddressWithoutNode, health.PodsWaiting:
 			first = append(first, c.Remedy...)
+		case health.PodsPinned:
+			if root.Code == health.MemberUnreachable { // its last step, to replace the server, follows the restore
+				first = append(first, c.Remedy...)
+			} else {
+				last = append(last, c.Remedy...)
+			}
 		case health.MemberUnreachable:
 			repairs = append(repairs, c.Remedy...)
 		case health.NodeNotReady, health.TakeoverBlocked: // the root's remedy covers them
