@@ -503,7 +503,7 @@ func (x *DrainRequest) GetIgnoreVolumes() bool {
 type DrainProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`       // what it is waiting for
-	Staying       []string               `protobuf:"bytes,2,rep,name=staying,proto3" json:"staying,omitempty"` // in the last message: pods that aren't pinned, and volumes, that can't be moved
+	Staying       []string               `protobuf:"bytes,2,rep,name=staying,proto3" json:"staying,omitempty"` // in the last message: the pods and volumes that stay, and how to move them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -695,7 +695,7 @@ func (x *ConfirmOffRequest) GetCheck() bool {
 type ConfirmOffResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Workloads     []string               `protobuf:"bytes,1,rep,name=workloads,proto3" json:"workloads,omitempty"` // those that waited for proof
-	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`   // with check
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`   // with check: the risks; without: what stays down, and the next steps
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -21,16 +21,22 @@ type survey struct {
 	// outcomes are by machine.
 	outcomes map[string][]rules.Outcome
 	forecast []*pb.ServerForecast
+	// pinned is by server.
+	pinned map[string][]rules.PinnedWorkload
 }
 
 func (m *Manager) surveyOf(c *rules.Cluster, silent string) survey {
-	s := survey{at: time.Now(), applications: c.Applications(silent), outcomes: map[string][]rules.Outcome{}}
+	s := survey{at: time.Now(), applications: c.Applications(silent), outcomes: map[string][]rules.Outcome{},
+		pinned: map[string][]rules.PinnedWorkload{}}
 	for _, n := range c.Nodes {
 		machine := rules.Machine(&n) // a replaced machine's Node may have the same name
 		s.outcomes[machine] = append(s.outcomes[machine], c.Forecast(n.Name)...)
 	}
 	for _, name := range slices.Sorted(slices.Values([]string{m.cfg.Self, m.cfg.Other})) {
 		s.forecast = append(s.forecast, forecastOf(c, name))
+		if n := c.Server(name); n != nil {
+			s.pinned[name] = c.PinnedTo(n)
+		}
 	}
 	return s
 }
@@ -56,21 +62,6 @@ func (m *Manager) observePods(ctx context.Context, a *api) error {
 	return m.observe(ctx, a, c)
 }
 
-// LastBackups has the time of each volume's last backup, by its claim's UID.
-type LastBackups map[string]time.Time
-
-// loadCatalog keeps the last catalog after an error: the backups in it still exist.
-func (m *Manager) loadCatalog(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-	defer cancel()
-	catalog, err := m.cfg.LastBackups(ctx)
-	if err != nil {
-		m.cfg.Log.Debug("can't load the catalog of the volumes' backups", "error", err)
-		return
-	}
-	m.catalog.Store(&catalog)
-}
-
 // Applications returns this server's view, without waiting. Show it only Under the health report.
 func (m *Manager) Applications() health.Applications {
 	s := m.standpoint()
@@ -87,19 +78,16 @@ func (m *Manager) Applications() health.Applications {
 	for _, a := range s.survey.applications {
 		row := s.row(a)
 		for _, v := range a.Volumes {
-			row.Volumes = append(row.Volumes, withBackup(v, m.catalog.Load()))
+			row.Volumes = append(row.Volumes, withBackup(v, s.catalog))
 		}
 		all.Rows = append(all.Rows, row)
 	}
 	return all
 }
 
-func withBackup(v rules.Volume, catalog *LastBackups) health.Volume {
-	row := health.Volume{Name: v.Name, On: v.On, BackupUnknown: catalog == nil}
-	if catalog != nil {
-		row.BackupAt = (*catalog)[v.ClaimUID]
-	}
-	return row
+func withBackup(v rules.Volume, catalog *Catalog) health.Volume {
+	return health.Volume{Name: v.Name, On: v.On, BackupAt: catalog.entry(v.ClaimUID).BackupAt,
+		BackupUnknown: catalog == nil}
 }
 
 func (s standpoint) row(a rules.Application) health.Application {

@@ -71,7 +71,7 @@ func TestApplications_QuickRebootIsNotUp(t *testing.T) {
 
 func TestApplications_VolumeHasItsClaimsBackup(t *testing.T) {
 	at := time.Now()
-	catalog := &LastBackups{"saved": at}
+	catalog := &Catalog{"saved": {BackupAt: at}}
 	for uid, want := range map[string]string{"saved": "backed up 3 h ago", "new": "no backup", "": "no backup"} {
 		if got := withBackup(rules.Volume{ClaimUID: uid}, catalog).Backup(at.Add(3 * time.Hour)); got != want {
 			t.Errorf("%q: %s", uid, got)

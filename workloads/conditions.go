@@ -41,6 +41,8 @@ type observation struct {
 	// switchedOff means that kineshim has cut the other server's power, and rebooting that it has announced its
 	// absence, and isn't overdue.
 	switchedOff, rebooting bool
+	// longGone means that the other machine is silent, and its Node has been down for a whole hold-off.
+	longGone bool
 	// booting means that this server is returning from a shutdown.
 	booting bool
 	// These are names of servers. absent are marked as lost, shut down or drained.
@@ -79,6 +81,11 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 		o.survey = m.surveyOf(c, silent)
 	}
 	o.outage = c.Outage(silent, o.at).Continue(earlier.outage, o.survey.applications, c.Troubled(silent, o.at))
+	noLongerPinned := func(w rules.Workload) bool { return !slices.Contains(o.outage.Pinned, w) }
+	if slices.ContainsFunc(earlier.outage.Pinned, noLongerPinned) {
+		m.loadCatalog(ctx) // the report that ends an outage must include the restore that has ended it
+	}
+	o.outage = m.catalog.Load().excuseRestored(o.outage, o.survey.applications)
 	if !slices.Equal(o.outage.Unrecovered, earlier.outage.Unrecovered) {
 		m.saveUnrecovered(o.outage.Unrecovered)
 	}
@@ -86,6 +93,7 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	o.booting = rules.Booting(c.Server(m.cfg.Self), o.at)
 	if n := c.Server(m.cfg.Other); n != nil {
 		o.switchedOff = rules.SwitchedOff(n, in.readOff)
+		o.longGone = v.Silent && rules.DownFor(n, o.at) >= earlier.settings.HoldOff
 		o.rebooting = v.Silent && rules.Expected(n) && !m.overdue(in) || !v.Silent && rules.Booting(n, o.at)
 	}
 	for _, name := range []string{m.cfg.Self, m.cfg.Other} {
@@ -154,6 +162,7 @@ type standpoint struct {
 	verdict         liveness.Verdict
 	incident        incident
 	failure         error
+	catalog         *Catalog
 	disabled, blind bool
 	// knowsOther means that the other machine hasn't fallen silent since the observation.
 	knowsOther                      bool
@@ -172,6 +181,7 @@ func (m *Manager) standpoint() standpoint {
 		observation: m.seen, Standing: standing, self: m.cfg.Self, other: m.cfg.Other, settings: settings, verdict: v,
 		incident: in, failure: m.failure, disabled: m.identityLoaded && !m.Enabled(), blind: m.blind,
 		knowsOther: m.seen.silent || alive, started: m.started, peerSince: m.peerSince, unchangedAt: m.unchangedAt,
+		catalog: m.catalog.Load(),
 	}
 }
 

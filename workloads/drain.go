@@ -105,7 +105,11 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 			progress(&pb.DrainProgress{Text: fmt.Sprint("volumes that have yet to detach: ", len(attached))})
 		default:
 			rebuilding, single := c.OnlyOn(own.Name)
-			progress(&pb.DrainProgress{Staying: appendCopies(step.Staying, m.cfg.Self, append(rebuilding, single...))})
+			staying := appendCopies(step.Staying, m.cfg.Self, append(rebuilding, single...))
+			if why == rules.ForMaintenance {
+				staying = append(staying, m.standpoint().stopping()...)
+			}
+			progress(&pb.DrainProgress{Staying: staying})
 			return nil
 		}
 	}

@@ -66,10 +66,10 @@ type Config struct {
 	Armed    func() bool
 	TakeOver func(ctx context.Context, why string) error
 	// Addresses returns this machine's own IP addresses.
-	Addresses   func() ([]string, error)
-	Datastore   etcdserverpb.KVClient
-	LastBackups func(context.Context) (LastBackups, error)
-	Log         *slog.Logger
+	Addresses func() ([]string, error)
+	Datastore etcdserverpb.KVClient
+	Catalog   func(context.Context) (Catalog, error)
+	Log       *slog.Logger
 }
 
 // Manager runs on both data nodes. Each watches the other's machine and drains its own Node, and
@@ -81,7 +81,7 @@ type Manager struct {
 	// api is nil while moving pods is disabled.
 	api atomic.Pointer[api]
 	// catalog is nil until it has been read.
-	catalog atomic.Pointer[LastBackups]
+	catalog atomic.Pointer[Catalog]
 	// shuttingDown means that this process has drained its Node for a shutdown.
 	shuttingDown atomic.Bool
 	// rescuing is held during a pass over an incident.

@@ -26,10 +26,13 @@ func (s standpoint) pods() (all []health.Condition) {
 			c := health.Fail(one.code, "", "APPLICATIONS ARE DOWN").Because("no pod is ready of " + named(one.workloads))
 			all = append(all, naming(one.explain(c, down), one.workloads))
 		case len(o.Starting) > 0:
-			c := health.Unsure(one.code, "", "A server has returned, and is starting "+named(o.Starting)+".")
+			c := health.Unsure(one.code, "", "These applications are starting: "+named(o.Starting)+".")
 			all = append(all, naming(c, o.Starting))
 		default:
 			all = append(all, health.Pass(one.code, ""))
+		}
+		if one.code == health.PodsPinned {
+			all[len(all)-1].Restores = s.catalog.restores()
 		}
 	}
 	return all
@@ -69,8 +72,8 @@ func (s standpoint) waiting(c health.Condition, down string) health.Condition {
 	}
 	if !s.silent {
 		c.Summary += fmt.Sprintf(": their pods are on %s, whose Node is not Ready.", down)
-		return c.Do(checkK3s(down), fmt.Sprintf("if k3s can't be fixed: switch %s off, and then on the other server: "+
-			"sudo shimctl node off %[1]s", down))
+		return c.Do(checkK3s(down), fmt.Sprintf("if k3s can't be fixed: switch %s off, and then on %s: "+
+			"sudo shimctl node off %[1]s", down, s.survivorOf(down)))
 	}
 	switch {
 	case s.Paused:
@@ -86,8 +89,7 @@ func (s standpoint) waiting(c health.Condition, down string) health.Condition {
 	if problem := s.incident.switchProblem; problem != nil {
 		c = c.Because("its power switch gives no proof: " + problem.Error())
 	}
-	unplug := fmt.Sprintf("unplug %s, or check that it has no power. Then, on %s: sudo shimctl node off %[1]s",
-		s.other, s.self)
+	unplug := confirmOff(s.other, s.self)
 	_, hasSwitch := s.settings.Fence[s.other]
 	canCut := hasSwitch && s.incident.spared == "" && s.incident.switchProblem == nil
 	if s.Paused || !s.verdict.Lost && !s.verdict.HeldOff || s.needsProof() && !canCut {
@@ -118,15 +120,14 @@ func (s standpoint) pending(c health.Condition, down string) health.Condition {
 	return c.Do(describe)
 }
 
-func (s standpoint) pinned(c health.Condition, down string) health.Condition {
-	if c, ok := s.expecting(c, down); ok {
-		return c.Wait(awaitK3s(down), "", "") // node off wouldn't move them
+func (s standpoint) survivorOf(down string) string {
+	if down == s.self {
+		return s.other
 	}
-	c.Summary += fmt.Sprintf(": they can only run on %s, which is down.", down)
-	remedy := []string{fmt.Sprintf("bring %s and its k3s back. sudo shimctl workloads shows what pins the pods", down)}
-	if len(s.outage.Down) == 1 {
-		remedy = append(remedy, "if it is lost, and its volumes are backed up, run on the other server: "+
-			"sudo shimctl volumes restore --server "+down)
-	}
-	return c.Do(remedy...)
+	return s.self
+}
+
+func confirmOff(lost, survivor string) string {
+	return fmt.Sprintf("unplug %s, or check that it has no power. Then, on %s: sudo shimctl node off %[1]s",
+		lost, survivor)
 }

@@ -3,7 +3,6 @@ package workloads
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	pb "kineshim/proto"
@@ -18,7 +17,7 @@ func (m *Manager) notes() []string {
 	var lines []string
 	for _, c := range m.Conditions() {
 		if c.Fails() {
-			lines = append(lines, c.Summary+" "+strings.Join(slices.Concat(c.Details, c.Remedy), "; "))
+			lines = slices.Concat(lines, []string{c.Summary}, c.Details, c.Remedy)
 		}
 	}
 	switch v, in := m.current(); {

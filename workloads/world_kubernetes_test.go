@@ -126,6 +126,9 @@ func (w *world) schedule(p *pod) {
 		if m.node.Spec.Unschedulable || len(m.node.Spec.Taints) > 0 || only != "" && only != m.name {
 			continue
 		}
+		if len(p.Spec.Volumes) > 0 && w.volumesOn != m.name {
+			continue
+		}
 		siblings := w.countPods(func(q *pod) bool { return q.app == p.app && q.Spec.NodeName == m.name })
 		if siblings <= fewest {
 			fewest = siblings

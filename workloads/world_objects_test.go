@@ -1,8 +1,10 @@
 package workloads
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	coordination "k8s.io/api/coordination/v1"
@@ -44,11 +46,16 @@ type pod struct {
 
 // objects are what Kubernetes stores, apart from the machines' Nodes.
 type objects struct {
-	revision     int
-	pods         []*pod
-	lease        *coordination.Lease
-	apiEndpoints *discovery.EndpointSlice
-	podEndpoints discovery.EndpointSlice
+	revision        int
+	pods            []*pod
+	lease           *coordination.Lease
+	apiEndpoints    *discovery.EndpointSlice
+	podEndpoints    discovery.EndpointSlice
+	claims, volumes []metav1.Object
+	// volumesOn is the Node that has the volumes.
+	volumesOn string
+	// catalog is in the datastore. It is nil without backups of volumes.
+	catalog atomic.Pointer[Catalog]
 }
 
 func (w *world) createObjects() {
@@ -83,7 +90,11 @@ func (w *world) list(resource string) (all []metav1.Object) {
 		all = append(all, w.lease)
 	case "endpointslices":
 		all = append(all, w.apiEndpoints, &w.podEndpoints)
-	case "deployments", "statefulsets", "persistentvolumes", "persistentvolumeclaims":
+	case "persistentvolumeclaims":
+		return w.claims
+	case "persistentvolumes":
+		return w.volumes
+	case "deployments", "statefulsets":
 	default:
 		w.t.Errorf("the fake API server has no %s", resource)
 	}
@@ -133,4 +144,11 @@ func (w *world) countPods(matches func(*pod) bool) (n int) {
 		}
 	}
 	return n
+}
+
+func (w *world) loadCatalog(context.Context) (Catalog, error) {
+	if catalog := w.catalog.Load(); catalog != nil {
+		return *catalog, nil
+	}
+	return nil, nil
 }

@@ -39,7 +39,7 @@ func (m *machine) start() {
 	settings := config.Workloads{MoveAfter: moveAfter, HoldOff: holdOff, DrainTimeout: time.Minute,
 		Fence: map[string]config.Fence{"node1": {Command: []string{"node1"}}, "node2": {Command: []string{"node2"}}}}
 	p.manager = New(Config{
-		LastBackups: func(context.Context) (LastBackups, error) { return nil, nil },
+		Catalog:     p.w.loadCatalog,
 		Self:        m.name,
 		Other:       m.other().name,
 		BootID:      m.bootedAt.Format("150405"),

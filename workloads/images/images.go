@@ -28,7 +28,8 @@ const (
 
 	// Pulls leave the disk gcMarginPercent below the level at which the kubelet deletes images. They also
 	// leave minFreePercent and minFreeBytes, which is at least twice the datastore's mark for a nearly full disk.
-	gcMarginPercent, minFreePercent, minFreeBytes = 5, 15, 1 << 30
+	// The kubelet frees only 5% of the disk, so with a margin that large, an aged disk never has space.
+	gcMarginPercent, minFreePercent, minFreeBytes = 1, 15, 1 << 30
 	// unpackFactor estimates an image's disk usage: containerd keeps it both compressed and unpacked.
 	unpackFactor = 4
 	spaceEvery   = 500 * time.Millisecond
@@ -53,8 +54,10 @@ type puller struct {
 }
 
 // Pull pulls what the local server lacks, one image at a time. It returns a line for each image that is
-// still missing. With backOff, it doesn't repeat recent attempts.
-func Pull(ctx context.Context, admin *kube.Client, server string, backOff bool) (missing []string, err error) {
+// still missing. With backOff, it doesn't repeat recent attempts. backedUp has the UIDs of the claims
+// that have a backup.
+func Pull(ctx context.Context, admin *kube.Client, server string, backedUp map[string]bool,
+	backOff bool) (missing []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, RunTimeout)
 	defer cancel()
 	cluster, err := workloads.Snapshot(ctx, admin)
@@ -78,7 +81,7 @@ func Pull(ctx context.Context, admin *kube.Client, server string, backOff bool) 
 		store: criStore{cri.NewImageServiceClient(conn)}, architecture: node.Status.NodeInfo.Architecture,
 		gcPercent: kubelet.ImageGCHighThresholdPercent, attemptsFile: attemptsFile, backOff: backOff,
 	}
-	return p.run(ctx, cluster.ImagesFor(node))
+	return p.run(ctx, cluster.ImagesFor(node, backedUp))
 }
 
 func (p puller) run(ctx context.Context, wanted []rules.Image) (missing []string, err error) {
@@ -172,7 +175,8 @@ func (p puller) requireSpace(ctx context.Context, needBytes int64) error {
 	needBytes += max(minFreeBytes, disk.Total/100*max(minFreePercent, 100-p.gcPercent+gcMarginPercent))
 	switch {
 	case disk.Free < needBytes:
-		return fmt.Errorf("not enough disk space: a pull needs %s free, including a reserve", bytesize.Format(needBytes))
+		return fmt.Errorf("not enough disk space: a pull needs %s free, including a reserve. "+
+			"To delete all unused images, even imported ones: sudo k3s crictl rmi --prune", bytesize.Format(needBytes))
 	case disk.FreeInodes < disk.Inodes/100*minFreePercent:
 		return fmt.Errorf("less than %d%% of the disk's inodes are free (df -i)", minFreePercent)
 	}

@@ -109,3 +109,16 @@ func TestPuller_UnknownSizeNeverCausesGarbageCollection(t *testing.T) {
 		})
 	}
 }
+
+// The kubelet keeps a disk with many old images between 80% and 85% full.
+func TestPuller_PullsOnAgedDisk(t *testing.T) {
+	for usedPercent, want := range map[int64]bool{80: true, 83: true, 84: false} {
+		p, s := newPuller(t)
+		s.free.Store(diskBytes / 100 * (100 - usedPercent))
+
+		report := p.report(t, rules.Image{CompressedBytes: 200 << 20})
+		if s.present != want || strings.Contains(report, "rmi --prune") == want {
+			t.Errorf("%d%% full: pulled = %v with report %q, want %v", usedPercent, s.present, report, want)
+		}
+	}
+}

@@ -17,7 +17,9 @@ type Application struct {
 	On []string
 	// Exclusive means that one of its pods is.
 	Exclusive bool
-	Volumes   []Volume
+	// NoPods means that it has none, not even a pending one.
+	NoPods  bool
+	Volumes []Volume
 }
 
 // Volume is a claim, or storage that a pod names itself.
@@ -56,7 +58,7 @@ func (c *Cluster) Applications(silent string) (all []Application) {
 func (c *Cluster) shouldRun(w Workload) bool { return w.Kind != "Job" && c.specOf(w).replicas > 0 }
 
 func (c *Cluster) application(w Workload, silent string) Application {
-	a := Application{Workload: w, Wanted: c.specOf(w).replicas}
+	a := Application{Workload: w, Wanted: c.specOf(w).replicas, NoPods: len(c.indexed().siblings[w]) == 0}
 	var placed []string
 	for _, p := range c.indexed().siblings[w] {
 		on := c.machines(func(n *core.Node) bool { return n.Name == p.Spec.NodeName })
@@ -105,7 +107,7 @@ func (c *Cluster) locate(p *core.Pod, v core.Volume, podOn []string) Volume {
 		return Volume{}
 	}
 	claim, bound := c.volumeOf(p, v)
-	found := Volume{Name: cmp.Or(claim, v.Name), ClaimUID: c.indexed().claimUIDs[p.Namespace+"/"+claim]}
+	found := Volume{Name: cmp.Or(claim, v.Name), ClaimUID: string(c.indexed().claims[p.Namespace+"/"+claim].UID)}
 	switch server := nfsServer(v, bound); {
 	case v.HostPath != nil:
 		return Volume{Name: v.HostPath.Path, On: podOn}

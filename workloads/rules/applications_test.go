@@ -25,7 +25,7 @@ func TestApplications_CountOnlyPodsOnWorkingMachines(t *testing.T) {
 	want := []Application{
 		{Workload: Workload{"StatefulSet", "shop", "db"}, Wanted: 1, On: second,
 			Volumes: []Volume{{"data", "claim", second}}},
-		{Workload: podless, Wanted: 1},
+		{Workload: podless, Wanted: 1, NoPods: true},
 		{Workload: Workload{"Deployment", "shop", "web"}, Ready: 1, Wanted: 2, On: []string{"node1"}},
 	}
 	got := c.Applications("second")

@@ -70,7 +70,7 @@ type Cluster struct {
 type index struct {
 	volumes      map[string]*core.PersistentVolume // by claim; nil if it is unbound
 	shared       map[string]bool                   // by claim: several nodes may use it at once
-	claimUIDs    map[string]string
+	claims       map[string]core.PersistentVolumeClaim
 	deployments  map[string]*apps.Deployment
 	statefulSets map[string]*apps.StatefulSet
 	siblings     map[Workload][]*core.Pod
@@ -84,7 +84,7 @@ func (c *Cluster) indexed() *index {
 	x := &index{
 		volumes: map[string]*core.PersistentVolume{}, deployments: map[string]*apps.Deployment{},
 		statefulSets: map[string]*apps.StatefulSet{}, siblings: map[Workload][]*core.Pod{},
-		shared: map[string]bool{}, claimUIDs: map[string]string{},
+		shared: map[string]bool{}, claims: map[string]core.PersistentVolumeClaim{},
 	}
 	c.index = x
 	byName := map[string]*core.PersistentVolume{}
@@ -94,7 +94,7 @@ func (c *Cluster) indexed() *index {
 	for _, claim := range c.Claims {
 		key, modes := claim.Namespace+"/"+claim.Name, claim.Spec.AccessModes
 		x.volumes[key] = byName[claim.Spec.VolumeName]
-		x.claimUIDs[key] = string(claim.UID)
+		x.claims[key] = claim
 		x.shared[key] = slices.Contains(modes, core.ReadWriteMany) || len(modes) == 1 && modes[0] == core.ReadOnlyMany
 	}
 	for i, d := range c.Deployments {

@@ -73,6 +73,18 @@ func (c *Cluster) mount(p *core.Pod, mode core.PersistentVolumeAccessMode) *core
 	return &c.Volumes[0].Spec
 }
 
+// mountLocal gives the pod a claim with the UID "data", which is a directory on the node.
+func (c *Cluster) mountLocal(p *core.Pod, node string) {
+	volume := c.mount(p, core.ReadWriteOnce)
+	c.Claims[0].UID = "data"
+	volume.Local = &core.LocalVolumeSource{Path: "/data"}
+	volume.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{
+		NodeSelectorTerms: []core.NodeSelectorTerm{{MatchExpressions: []core.NodeSelectorRequirement{
+			{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{node}},
+		}}},
+	}}
+}
+
 func unready(p *core.Pod)     { p.Status.Conditions = nil }
 func terminating(p *core.Pod) { p.DeletionTimestamp = new(metav1.NewTime(now)) }
 

@@ -20,13 +20,19 @@ type Image struct {
 }
 
 // ImagesFor returns the images of the other server's pods that can move to the Node, by priority.
-func (c *Cluster) ImagesFor(n *core.Node) (all []Image) {
-	var movable []*core.Pod
+// Those that need a restore to do so come last. backedUp has the UIDs of the claims with a backup.
+func (c *Cluster) ImagesFor(n *core.Node, backedUp map[string]bool) (all []Image) {
+	var movable, restorable []*core.Pod
 	neverPull := map[string]bool{}
 	for i := range c.Pods {
 		p := &c.Pods[i]
-		if c.wouldTakeOver(n, p) {
+		kind, _ := c.Classify(p)
+		switch {
+		case !c.wouldAccept(n, p):
+		case kind != Pinned:
 			movable = append(movable, p)
+		case c.movesWithRestore(p, backedUp):
+			restorable = append(restorable, p)
 		}
 		for _, use := range imageUses(p) {
 			if use.PullPolicy == core.PullNever {
@@ -34,7 +40,7 @@ func (c *Cluster) ImagesFor(n *core.Node) (all []Image) {
 			}
 		}
 	}
-	for _, p := range byPriority(movable) {
+	for _, p := range slices.Concat(byPriority(movable), byPriority(restorable)) {
 		for _, use := range imageUses(p) {
 			name := fullImageName(use.Reference)
 			if !slices.ContainsFunc(all, func(i Image) bool { return i.Name == name }) {
@@ -45,8 +51,17 @@ func (c *Cluster) ImagesFor(n *core.Node) (all []Image) {
 	return all
 }
 
-// wouldTakeOver ignores Kubernetes' own taints, which are temporary, and pods that have never started.
-func (c *Cluster) wouldTakeOver(n *core.Node, p *core.Pod) bool {
+// movesWithRestore reports whether only local claims pin the pod, of which at least one has a backup.
+// The others may be empty, or caches that the operator would release.
+func (c *Cluster) movesWithRestore(p *core.Pod, backedUp map[string]bool) bool {
+	hasBackup := func(claim LocalClaim) bool { return backedUp[claim.UID] && !claim.Excluded }
+	return c.anyNode(func(n *core.Node) bool {
+		return slices.ContainsFunc(c.localClaims(p, n), hasBackup) && c.pinBesidesClaims(p, n) == ""
+	})
+}
+
+// wouldAccept ignores Kubernetes' own taints, which are temporary, and pods that have never started.
+func (c *Cluster) wouldAccept(n *core.Node, p *core.Pod) bool {
 	onOtherServer := slices.ContainsFunc(c.Nodes, func(from core.Node) bool {
 		return from.Name == p.Spec.NodeName && from.Name != n.Name && from.Annotations[ServerAnnotation] != ""
 	})
@@ -57,8 +72,7 @@ func (c *Cluster) wouldTakeOver(n *core.Node, p *core.Pod) bool {
 	healthy.Spec.Taints = slices.DeleteFunc(slices.Clone(n.Spec.Taints), func(t core.Taint) bool {
 		return strings.HasPrefix(t.Key, "node.kubernetes.io/")
 	})
-	kind, _ := c.Classify(p)
-	return kind != Pinned && slices.Contains(c.destinations(p), n) && tolerates(p, &healthy)
+	return slices.Contains(c.destinations(p), n) && tolerates(p, &healthy)
 }
 
 func imageUses(p *core.Pod) (uses []core.ImageVolumeSource) {

@@ -30,6 +30,19 @@ func TestCluster_ImagesFor(t *testing.T) {
 		"another pod forbids the pull": {func(c *Cluster, _ *core.Pod) {
 			c.add("DaemonSet", "local", "node2").Spec.Containers[0].ImagePullPolicy = core.PullNever
 		}, "nginx:latest never"},
+		"a volume with a backup": {func(c *Cluster, p *core.Pod) { c.mountLocal(p, "node1") }, "nginx:latest"},
+		"a volume without one": {func(c *Cluster, p *core.Pod) {
+			c.mountLocal(p, "node1")
+			c.Claims[0].UID = "recreated"
+		}, ""},
+		"an excluded volume": {func(c *Cluster, p *core.Pod) {
+			c.mountLocal(p, "node1")
+			c.Claims[0].Annotations = map[string]string{backupAnnotation: "false"}
+		}, ""},
+		"a backup, but no controller": {func(c *Cluster, p *core.Pod) {
+			c.mountLocal(p, "node1")
+			p.OwnerReferences = nil
+		}, ""},
 		"by priority": {func(c *Cluster, _ *core.Pod) {
 			dns := c.add("StatefulSet", "dns", "node1")
 			dns.Status.Phase = core.PodRunning
@@ -42,7 +55,7 @@ func TestCluster_ImagesFor(t *testing.T) {
 		p.Status.Phase = core.PodRunning
 		test.change(c, p)
 		var got []string
-		for _, image := range c.ImagesFor(c.Server("node2")) {
+		for _, image := range c.ImagesFor(c.Server("node2"), map[string]bool{"data": true}) {
 			got = append(got, strings.TrimPrefix(image.Name, "docker.io/library/"))
 			if image.NeverPull {
 				got = append(got, "never")

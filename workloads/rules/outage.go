@@ -49,18 +49,33 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 				return is == kind
 			})
 		}
+		requiresDownNode := func(p *core.Pod) bool {
+			return c.anyNode(func(n *core.Node) bool { return down[n.Name] && c.requires(p, n) })
+		}
+		isReplacement := func(p *core.Pod) bool {
+			isNew := p.CreationTimestamp.After(since.Add(-drainLead)) && p.DeletionTimestamp == nil
+			hasLocalClaim := c.anyNode(func(n *core.Node) bool { return len(c.localClaims(p, n)) > 0 })
+			return isNew && !down[p.Spec.NodeName] && !hasLocalClaim
+		}
+		isStarting := func(p *core.Pod) bool {
+			return c.anyNode(func(n *core.Node) bool {
+				mayRunThere := p.Spec.NodeName == n.Name || p.Spec.NodeName == ""
+				return returned[n.Name] && mayRunThere && c.existedAt(w, readiness(n).LastTransitionTime.Time)
+			})
+		}
+
 		switch {
 		case !c.shouldRun(w),
 			has(func(p *core.Pod) bool { return PodReady(p) && p.DeletionTimestamp == nil && !down[p.Spec.NodeName] }):
-		case len(down) > 0 && has(func(p *core.Pod) bool {
-			return !down[p.Spec.NodeName] && p.CreationTimestamp.After(since.Add(-drainLead)) && p.DeletionTimestamp == nil
-		}):
+		case w.Kind != "DaemonSet" && has(requiresDownNode):
+			o.Pinned = append(o.Pinned, w)
+		case len(down) > 0 && c.existedAt(w, since) && has(isReplacement):
 			o.Pending = append(o.Pending, w)
 		case stranded(Exclusive) || stranded(Stateless):
 			o.Waiting = append(o.Waiting, w)
 		case stranded(Pinned):
 			o.Pinned = append(o.Pinned, w)
-		case len(returned) > 0 && has(func(p *core.Pod) bool { return returned[p.Spec.NodeName] || p.Spec.NodeName == "" }):
+		case has(isStarting):
 			o.Starting = append(o.Starting, w)
 		}
 	}
@@ -68,6 +83,30 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 		slices.SortFunc(all, func(a, b Workload) int { return cmp.Compare(a.String(), b.String()) })
 	}
 	return o
+}
+
+func (c *Cluster) anyNode(matches func(*core.Node) bool) bool { return len(c.machines(matches)) > 0 }
+
+// existedAt is false for a workload that is known to have been installed later. It must have a pod.
+func (c *Cluster) existedAt(w Workload, t time.Time) bool {
+	x := c.indexed()
+	switch {
+	case w.Kind == "Deployment" && x.deployments[w.Ref()] != nil:
+		return !x.deployments[w.Ref()].CreationTimestamp.After(t)
+	case w.Kind == "StatefulSet" && x.statefulSets[w.Ref()] != nil:
+		return !x.statefulSets[w.Ref()].CreationTimestamp.After(t)
+	case w.Kind == "Pod":
+		return !x.siblings[w][0].CreationTimestamp.After(t)
+	}
+	return true
+}
+
+// DownFor returns how long the Node has not been Ready.
+func DownFor(n *core.Node, now time.Time) time.Duration {
+	if Ready(n) {
+		return 0
+	}
+	return now.Sub(readiness(n).LastTransitionTime.Time)
 }
 
 // All returns the applications, whatever they wait for.
@@ -84,6 +123,8 @@ func (o Outage) Continue(earlier Outage, applications []Application, troubled bo
 		o.Unrecovered = append(o.Unrecovered, a.Workload)
 		switch {
 		case slices.Contains(o.All(), a.Workload):
+		case len(o.Down) > 0 && a.NoPods && slices.Contains(earlier.Pinned, a.Workload):
+			o.Pinned = append(o.Pinned, a.Workload) // its pod has been deleted, and isn't replaced yet
 		case troubled && len(o.Down) == 0:
 			o.Starting = append(o.Starting, a.Workload)
 		default:

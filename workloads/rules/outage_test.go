@@ -16,6 +16,16 @@ func TestOutage_FollowsNodesAndPods(t *testing.T) {
 	}
 	lose := func(c *Cluster) { setReady(c, core.ConditionUnknown, time.Minute) }
 	db, till := []Workload{{"StatefulSet", "shop", "db"}}, []Workload{{"Deployment", "shop", "till"}}
+	fresh := func(p *core.Pod) *core.Pod {
+		unready(p)
+		p.CreationTimestamp = metav1.NewTime(now)
+		return p
+	}
+	unbind := func(c *Cluster) {
+		c.mountLocal(fresh(c.add("StatefulSet", "db", "")), "node2")
+		c.Volumes = nil
+		c.Claims[0].Status.Phase = core.ClaimLost
+	}
 	down := []string{"node2"}
 	for name, tc := range map[string]struct {
 		silent string
@@ -42,6 +52,35 @@ func TestOutage_FollowsNodesAndPods(t *testing.T) {
 			lose(c)
 			c.add("StatefulSet", "db", "node2").Spec.NodeSelector = map[string]string{core.LabelHostname: "node2"}
 		}, Outage{Down: down, Pinned: db}},
+		"evicted, with a local volume": {"", func(c *Cluster) {
+			lose(c)
+			terminating(c.add("Deployment", "till", "node2", ""))
+			c.mountLocal(&c.Pods[0], "node2")
+			c.mountLocal(fresh(&c.Pods[1]), "node2")
+		}, Outage{Down: down, Pinned: till}},
+		"force-deleted, with a local volume": {"", func(c *Cluster) {
+			lose(c)
+			c.mountLocal(fresh(c.add("StatefulSet", "db", "")), "node2")
+		}, Outage{Down: down, Pinned: db}},
+		"evicted, with a selector": {"", func(c *Cluster) {
+			lose(c)
+			fresh(c.add("Deployment", "till", "")).Spec.NodeSelector = map[string]string{core.LabelHostname: "node2"}
+		}, Outage{Down: down, Pinned: till}},
+		"an interrupted restore": {"", func(c *Cluster) { lose(c); unbind(c) }, Outage{Down: down, Pinned: db}},
+		"a planned move from a server in maintenance": {"", func(c *Cluster) {
+			c.Nodes[1].Spec.Unschedulable = true
+			c.Nodes[1].Annotations[CordonedAnnotation] = ForMaintenance
+			unbind(c)
+		}, Outage{}},
+		"installed during the outage": {"", func(c *Cluster) {
+			lose(c)
+			fresh(c.add("Deployment", "till", "node1"))
+			c.Deployments[0].CreationTimestamp = metav1.NewTime(now)
+		}, Outage{Down: down}},
+		"restarted beside its volume on the healthy server": {"", func(c *Cluster) {
+			lose(c)
+			c.mountLocal(fresh(c.add("StatefulSet", "db", "node1")), "node1")
+		}, Outage{Down: down}},
 		"a job": {"", func(c *Cluster) { lose(c); c.add("Job", "report", "node2") }, Outage{Down: down}},
 		"just returned": {"", func(c *Cluster) {
 			setReady(c, core.ConditionTrue, time.Second)

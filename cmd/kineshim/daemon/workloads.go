@@ -12,6 +12,7 @@ import (
 	"kineshim/failover/control"
 	"kineshim/failover/report"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/node/recovery"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
@@ -27,21 +28,34 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
 		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.PingPeer), WitnessPing: asPing(n.raft.AskWitnessAboutPeer),
-		LastBackups: n.lastVolumeBackups,
+		Catalog: n.volumeCatalog,
 	})
 	n.observed.Workloads = n.workloads
 	return nil, nil
 }
 
-func (n *node) lastVolumeBackups(ctx context.Context) (workloads.LastBackups, error) {
-	catalog, err := volumes.LoadCatalog(ctx, etcdserverpb.NewKVClient(n.endpoint.OwnConn()))
-	last := workloads.LastBackups{}
-	for uid, entry := range catalog {
-		if entry.Last != nil {
-			last[uid] = entry.Last.Time
-		}
+func (n *node) volumeCatalog(ctx context.Context) (workloads.Catalog, error) {
+	stored, err := volumes.LoadCatalog(ctx, etcdserverpb.NewKVClient(n.endpoint.OwnConn()))
+	catalog := workloads.Catalog{}
+	for uid, entry := range stored {
+		catalog[uid] = catalogEntry(entry)
 	}
-	return last, err
+	return catalog, err
+}
+
+func catalogEntry(stored volumes.Entry) workloads.CatalogEntry {
+	e := workloads.CatalogEntry{Unused: !stored.UnusedAt.IsZero()}
+	if stored.Last != nil {
+		e.BackupAt = stored.Last.Time
+	}
+
+	// A move loses nothing, and neither does the release of a directory on the same server.
+	origin := stored.Origin
+	leftFiles := origin.Operation == volumes.Release && origin.From != stored.Source.Server
+	if origin.Operation == volumes.Restore || leftFiles {
+		e.Restore = health.Restore{Claim: stored.Ref(), At: origin.At, BackupAt: origin.BackupTime, Released: leftFiles}
+	}
+	return e
 }
 
 func asPing(test func() transport.Sighting) workloads.Ping {

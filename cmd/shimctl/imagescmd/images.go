@@ -16,6 +16,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
 	"kineshim/node/hostreport"
+	"kineshim/volumes"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/images"
 	"kineshim/workloads/kubeconfig"
@@ -125,7 +126,16 @@ func (s session) pullIfEnabled(ctx context.Context, backOff bool) (missing []str
 	if err != nil {
 		return nil, err
 	}
-	return images.Pull(ctx, admin, s.node.Status.GetNode(), backOff)
+
+	catalog, err := volumes.LoadCatalog(ctx, s.kv)
+	if err != nil {
+		return nil, err
+	}
+	backedUp := map[string]bool{}
+	for uid, entry := range catalog {
+		backedUp[uid] = entry.Last != nil
+	}
+	return images.Pull(ctx, admin, s.node.Status.GetNode(), backedUp, backOff)
 }
 
 const credentialsHint = "If the registry needs credentials, put them in /etc/rancher/k3s/registries.yaml, " +

@@ -139,6 +139,14 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 			return err
 		}
 	}
+
+	// This comes before the check, which refuses to replace a running server without --yes.
+	isSelf := r.node == n.Status.GetNode()
+	excludesNow := r.alive && !r.dryRun
+	canMove := isSelf || (n.Status.Member(r.node).GetReachable() && !excludesNow)
+	applications := proto.ApplicationsOf(n.Status.GetApplications())
+	fmt.Fprint(a.Stdout, renderVolumesLeft(applications, r.node, n.Status.OtherData(r.node), canMove))
+
 	req := &proto.ReplaceRequest{Node: r.node, Operator: client.Operator(), Address: r.address, Alive: r.alive,
 		Check:  true,
 		NoFile: r.noFile, TokenValidMs: r.validFor.Milliseconds()}

@@ -32,7 +32,10 @@ func NewMaintenance(a *command.App) *cobra.Command {
 		Long: `start makes the other server the primary, cordons this one, and moves all pods that aren't pinned. It
 respects PodDisruptionBudgets, and keeps one replica serving where there are several. It returns when
 this server can be switched off. The cordon lasts, across reboots, until shimctl maintenance end, or
-until the other server is lost. It is refused while a Longhorn volume is being rebuilt from this server.`,
+until the other server is lost. It is refused while a Longhorn volume is being rebuilt from this server.
+
+It names the applications that will stop with this server. To keep those with local volumes running,
+run shimctl volumes move on the other server before you switch this one off.`,
 		Example: `  sudo shimctl maintenance start && sudo poweroff`,
 		Args:    command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {

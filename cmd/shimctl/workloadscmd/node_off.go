@@ -18,10 +18,11 @@ import (
 func NewNodeOff(a *command.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "off NODE",
-		Short: "confirm that a failed server is off, so that all its pods move",
+		Short: "confirm that a failed server is off, so that its exclusive pods move",
 		Long: `off tells kineshim that NODE has no power. Its StatefulSets and the pods with ReadWriteOnce volumes then
 start on the other server. If NODE is in fact running, they run twice, which can destroy their data.
-So unplug it first. It can be switched on again at any time afterwards.
+So unplug it first. It can be switched on again at any time afterwards. Pods with a local volume
+don't move until you run shimctl volumes restore.
 
 Run it on the other server. It changes nothing until you type "NODE is off".`,
 		Example: `  sudo shimctl node off node1
@@ -74,6 +75,10 @@ func nodeOff(ctx context.Context, a *command.App, name string) error {
 	if err := ask(false); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.Stdout, "The pods of %s are moving. It takes pods again when it is back.\n", name)
+	fmt.Fprintf(a.Stdout, "The pods of %s that aren't pinned are moving. It takes pods again when it is back.\n", name)
+	if len(warnings) > 0 {
+		fmt.Fprintf(a.Stdout, "These applications are pinned to it, and stay down:\n%s\n",
+			render.Indent(strings.Join(warnings, "\n")))
+	}
 	return nil
 }

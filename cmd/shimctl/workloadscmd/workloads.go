@@ -16,6 +16,8 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health/overview/terminal"
 	"kineshim/node/statustext"
 	"kineshim/proto"
 )
@@ -95,9 +97,14 @@ func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, wide bool) error {
 		fmt.Fprintln(out, "Moving pods isn't enabled, so Kubernetes replaces a failed server's pods after six minutes.\n"+
 			"To enable it: shimctl workloads enable")
 	}
+
+	var notes terminal.Text
+	notes.Columns, _ = termsafe.Size(out)
 	for _, note := range r.GetNotes() {
-		fmt.Fprintln(out, "note:", note)
+		notes.Lines("note: ", note)
 	}
+	fmt.Fprint(out, notes.String())
+
 	if r.GetApplications() != nil { // an older daemon has none
 		renderApplications(out, proto.ApplicationsOf(r.GetApplications()), time.Now())
 		if !wide {

@@ -1,0 +1,177 @@
+package workloads
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+	"kineshim/workloads/rules"
+)
+
+const (
+	offCommand     = "on node1: sudo shimctl node off node2"
+	restoreCommand = "on node1: sudo shimctl volumes restore --server node2"
+)
+
+var commandPattern = regexp.MustCompile(`(?m)on \w+: sudo shimctl .*$`)
+
+func requireCommands(t *testing.T, when string, lines []string, want ...string) {
+	t.Helper()
+	if got := commandPattern.FindAllString(strings.Join(lines, "\n"), -1); !slices.Equal(got, want) {
+		t.Errorf("%s: the commands in %q are %q, want %q", when, lines, got, want)
+	}
+}
+
+// bindPrinter replaces the printer's pod with one that only the claim default/spool pins. The claim
+// is a directory on the node, or is Lost if that is "".
+func (w *world) bindPrinter(node string) {
+	claim := &core.PersistentVolumeClaim{
+		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: "spool", UID: "spool"},
+		Spec:       core.PersistentVolumeClaimSpec{VolumeName: "pv"},
+	}
+	volume := &core.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
+	volume.Spec.Local = &core.LocalVolumeSource{Path: "/spool"}
+	volume.Spec.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{
+		NodeSelectorTerms: []core.NodeSelectorTerm{{MatchExpressions: []core.NodeSelectorRequirement{
+			{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{node}},
+		}}},
+	}}
+	w.claims, w.volumes, w.volumesOn = []metav1.Object{claim}, []metav1.Object{volume}, node
+	if node == "" {
+		claim.Status.Phase = core.ClaimLost
+		w.volumes = nil
+	}
+
+	w.pods = slices.DeleteFunc(w.pods, func(p *pod) bool { return p.app == printer })
+	w.createPod(printer)
+	w.pods[len(w.pods)-1].Spec = core.PodSpec{Volumes: []core.Volume{{VolumeSource: core.VolumeSource{
+		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name},
+	}}}}
+}
+
+func (w *world) backUpPrinter() {
+	w.bindPrinter("node2")
+	w.catalog.Store(&Catalog{"spool": {BackupAt: time.Now().Add(-3 * time.Hour)}})
+	w.run(2 * idleEvery)
+}
+
+func TestPinned_AdviceLastsUntilTheRestore(t *testing.T) {
+	for _, planned := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			advises := func(when string, want ...string) {
+				w.run(2 * idleEvery)
+				c := w.node1.condition(health.PodsPinned, "")
+				requireCommands(w.t, when, c.Remedy, want...)
+				w.require("the age "+when, slices.Contains(c.Details, "default/printer: volume spool (backed up 3 h ago)"))
+				w.require("nothing is pending "+when, !w.node1.reports(health.PodsPending))
+			}
+			w.switchDown = true
+			w.backUpPrinter()
+			if planned {
+				w.require("node2 is drained", w.node2.prepareShutdown() == nil)
+			}
+			w.node2.powerOff()
+			advises("at first", offCommand, restoreCommand)
+
+			w.run(holdOff + nodeGracePeriod)
+			w.bindPrinter("node2")
+			advises("after the eviction", offCommand, restoreCommand)
+
+			w.node1.kill()
+			advises("after a restart", offCommand, restoreCommand)
+			w.require("waiting won't help", w.node1.condition(health.PodsPinned, "").NeedsAction())
+
+			w.node2.provenOff = true
+			err := w.node1.call(func(ctx context.Context, s Server) error {
+				r, err := s.ConfirmOff(ctx, &pb.ConfirmOffRequest{Node: "node2"})
+				requireCommands(w.t, "from node off", r.GetWarnings(), restoreCommand)
+				return err
+			})
+			w.require("node off succeeds", err == nil)
+			advises("after node off", restoreCommand)
+
+			w.bindPrinter("")
+			advises("after an interrupted restore", restoreCommand)
+
+			w.podsCrash = true
+			w.catalog.Store(&Catalog{"spool": {Restore: health.Restore{Claim: "default/spool", At: time.Now()}}})
+			w.bindPrinter("node1")
+			w.await("the advice ends", 2*idleEvery, func() bool { return !w.node1.reports(health.PodsPinned) })
+			w.require("the restore is reported", len(w.node1.condition(health.PodsPinned, "").Restores) == 1)
+			w.require("the pod gets time", w.node1.condition(health.PodsPending, "").Status == health.Unknown)
+
+			w.run(restoredStartsWithin + idleEvery)
+			w.require("a pod that doesn't start is reported", w.node1.reports(health.PodsPending))
+		})
+	}
+}
+
+type recordingStream struct {
+	drainStream
+	staying []string
+}
+
+func (s *recordingStream) Send(p *pb.DrainProgress) error {
+	s.staying = p.Staying
+	return nil
+}
+
+func TestPinned_MaintenanceAdvisesAMoveThatIsQuiet(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.backUpPrinter()
+		var stream recordingStream
+		err := w.node2.call(func(ctx context.Context, s Server) error {
+			stream.ctx = ctx
+			return s.Drain(&pb.DrainRequest{}, &stream)
+		})
+		w.require("printer is named", err == nil && strings.Contains(stream.staying[0], "default/printer will stop"))
+		requireCommands(w.t, "from maintenance start", stream.staying, "on node1: sudo shimctl volumes move --server node2")
+
+		w.afterTick = func() {
+			for _, m := range w.machines() {
+				down, _ := m.conditions().Where(health.Condition.Fails).DownApplications()
+				w.require("no application is reported down", len(down) == 0)
+			}
+		}
+		w.bindPrinter("")
+		w.run(time.Minute)
+		w.bindPrinter("node1")
+		w.run(idleEvery)
+		w.require("printer has moved", w.node1.runs(printer) == 1)
+	})
+}
+
+func TestPinned_CommandsDependOnTheBackups(t *testing.T) {
+	saved, empty := rules.LocalClaim{Ref: "a/saved", UID: "saved"}, rules.LocalClaim{Ref: "a/empty", UID: "empty"}
+	fresh, excluded := rules.LocalClaim{Ref: "a/new"}, rules.LocalClaim{Ref: "a/cache", UID: "saved", Excluded: true}
+	s := standpoint{self: "node1", other: "node2",
+		catalog: &Catalog{"saved": {BackupAt: time.Now()}, "empty": {Unused: true}}}
+	steps := func(claims ...rules.LocalClaim) []string {
+		return s.restoreSteps("node2", []rules.PinnedWorkload{{Claims: claims}})
+	}
+
+	requireCommands(t, "no backups", steps(fresh))
+	requireCommands(t, "all kinds of claims", steps(saved, empty, fresh, excluded),
+		offCommand, "on node1: sudo shimctl volumes release a/cache a/new", restoreCommand)
+
+	s.self, s.other = s.other, s.self
+	requireCommands(t, "on the server without k3s", steps(saved), offCommand, restoreCommand)
+
+	s.survey.pinned = map[string][]rules.PinnedWorkload{"node2": {
+		{Claims: []rules.LocalClaim{saved}},
+		{Claims: []rules.LocalClaim{empty, excluded}},
+		{Claims: []rules.LocalClaim{fresh}, OtherReason: "nodeName"},
+	}}
+	requireCommands(t, "only some can move", s.stopping(), "on node1: sudo shimctl volumes move a/saved")
+
+	s.catalog = nil
+	requireCommands(t, "unknown backups", steps(fresh), offCommand, restoreCommand)
+}
