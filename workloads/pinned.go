@@ -85,12 +85,17 @@ func (s standpoint) restoreSteps(lost string, stranded []rules.PinnedWorkload) (
 	var lacking []string
 	restorable := false
 	for _, w := range stranded {
+		var missing []string
 		for _, claim := range w.Claims {
 			if s.catalog.lacks(claim) {
-				lacking = append(lacking, claim.Ref)
-			} else {
-				restorable = true
+				missing = append(missing, claim.Ref)
 			}
+		}
+
+		// The restore skips an application without any backup, so that needn't give up its files.
+		if len(missing) < len(w.Claims) {
+			restorable = true
+			lacking = append(lacking, missing...)
 		}
 	}
 	if !restorable {

@@ -162,6 +162,10 @@ func TestPinned_CommandsDependOnTheBackups(t *testing.T) {
 	requireCommands(t, "all kinds of claims", steps(saved, empty, fresh, excluded),
 		offCommand, "on node1: sudo shimctl volumes release a/cache a/new", restoreCommand)
 
+	separate := []rules.PinnedWorkload{{Claims: []rules.LocalClaim{saved}}, {Claims: []rules.LocalClaim{excluded}}}
+	requireCommands(t, "an application without any backup", s.restoreSteps("node2", separate),
+		offCommand, restoreCommand)
+
 	s.self, s.other = s.other, s.self
 	requireCommands(t, "on the server without k3s", steps(saved), offCommand, restoreCommand)
 

@@ -17,6 +17,9 @@ func FromEarlierBoot(n *core.Node, bootID string) bool {
 // Tainted reports whether a pod needs a toleration to be scheduled on the Node.
 func Tainted(n *core.Node) bool { return !tolerates(&core.Pod{}, n) }
 
+// Tolerates reports whether the Node's taints allow the pod to be scheduled there.
+func Tolerates(p *core.Pod, n *core.Node) bool { return tolerates(p, n) }
+
 // HasOpenAgent reports whether a Node other than the servers' accepts any pod.
 func (c *Cluster) HasOpenAgent() bool {
 	return slices.ContainsFunc(c.Nodes, func(n core.Node) bool {
