@@ -4,58 +4,216 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/url"
-	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"time"
+
+	core "k8s.io/api/core/v1"
 
 	"kineshim/volumes"
 	"kineshim/volumes/capture"
 	"kineshim/volumes/restic"
+	"kineshim/workloads/kube"
 )
 
-// Result describes a successful backup.
+// Request asks for the backup of claims that share a pause.
+type Request struct {
+	// Volumes are one of the groups that PauseGroups returns, or a part of one.
+	Volumes []volumes.Volume
+	// Progress, if set, gets the bytes of a claim that have been transferred so far.
+	Progress func(claim volumes.Claim, bytes int64)
+	// Waiting, if set, is called when an upload waits for the repository's lock.
+	Waiting func()
+
+	// whySingly says why the application's claims don't all share the pause.
+	whySingly string
+}
+
+// Result describes an attempt to back up a claim.
 type Result struct {
 	volumes.Entry
 	Pause time.Duration
+	// Err may be volumes.ErrUnused.
+	Err error
+
+	// wasteful means that the attempt may have paused pods, and that a retry would start over.
+	wasteful bool
 }
 
-// BackUp backs up a claim now, and publishes the outcome. The caller holds the claim's lock. progress may
-// be nil. The error may be volumes.ErrUnused.
-func (s Server) BackUp(ctx context.Context, claim volumes.Claim, progress func(bytes int64)) (Result, error) {
+// deservesQuickRetry reports whether a failed attempt has cost the application nothing, or was a
+// first upload, which the next attempt continues.
+func (r Result) deservesQuickRetry() bool {
+	captureFailed := errors.Is(r.Err, capture.ErrTooBusy) || errors.Is(r.Err, capture.ErrInconsistent) ||
+		errors.Is(r.Err, capture.ErrNoSpace)
+	return r.Problem != "" && !captureFailed && !r.wasteful
+}
+
+// PauseGroups groups volumes by application, and keeps their order. A volume whose pause is off is
+// alone. With an error, it also returns groups, which may be too small.
+func (s Server) PauseGroups(ctx context.Context, all []volumes.Volume) (groups [][]volumes.Volume, err error) {
+	var pausing []volumes.Volume
+	perNamespace := map[string]int{}
+	for _, v := range all {
+		if v.Pauses() {
+			pausing = append(pausing, v)
+			perNamespace[v.Namespace]++
+		} else {
+			groups = append(groups, []volumes.Volume{v})
+		}
+	}
+
+	var shared [][]string
+	for namespace, count := range perNamespace {
+		if count > 1 && err == nil {
+			var pods []core.Pod
+			pods, err = s.localPods(ctx, namespace)
+			shared = append(shared, volumes.SharedByPods(pods)...)
+		}
+	}
+	return append(volumes.Applications(pausing, shared), groups...), err
+}
+
+func (s Server) localPods(ctx context.Context, namespace string) ([]core.Pod, error) {
+	pods, err := kube.List[core.Pod](ctx, s.Kube, kube.Pods.In(namespace), kube.Selector{})
+	return slices.DeleteFunc(pods, func(p core.Pod) bool { return p.Spec.NodeName != s.Host.Server }), err
+}
+
+// BackUp backs up claims now, publishes their outcomes, and returns those in the request's order.
+// The caller holds the claims' locks.
+func (s Server) BackUp(ctx context.Context, request Request) ([]Result, error) {
 	st, err := s.Observe(ctx) // the caller may have waited for long
 	if err != nil {
-		return Result{}, err
+		return nil, err
 	}
+
+	results := make([]Result, len(request.Volumes))
+	var jobs []*job
+	for i, requested := range request.Volumes {
+		r := &results[i]
+		r.Entry = st.Known[requested.UID]
+		r.Claim = requested.Claim
+		r.Outcome = volumes.Outcome{}
+
+		j := &job{Server: s, request: request, result: r}
+		if j.volume, r.Err = s.findCovered(st, r.Claim); r.Err != nil {
+			continue
+		}
+		if r.Err = j.open(); r.Err != nil {
+			j.publish(ctx, st.Now)
+			continue
+		}
+		defer j.dir.Close()
+		jobs = append(jobs, j)
+	}
+	if len(jobs) == 0 {
+		return results, nil
+	}
+
+	failed := s.runJobs(ctx, st.Options, jobs)
+	for _, j := range jobs {
+		if !j.done {
+			j.result.Err = failed
+		}
+		j.publish(ctx, st.Now)
+	}
+	return results, nil
+}
+
+func (s Server) findCovered(st State, claim volumes.Claim) (volumes.Volume, error) {
 	v, err := volumes.Find(st.Volumes, claim.Ref())
 	if err != nil {
-		return Result{}, err
+		return v, err
 	}
 	if v.Claim != claim {
-		return Result{}, errors.New("the claim has just been recreated: try again")
+		return v, errors.New("the claim has just been recreated: try again")
 	}
-	if err := s.Covers(v); err != nil {
-		return Result{}, err
+	return v, s.Covers(v)
+}
+
+// runJobs backs up the volumes together, or else singly. Its error is that of the jobs that aren't done.
+func (s Server) runJobs(ctx context.Context, o restic.Options, jobs []*job) error {
+	repo, err := restic.Open(ctx, o)
+	if err != nil {
+		return err
 	}
-	j := job{Server: s, volume: v, progress: progress, result: Result{Entry: st.Known[v.UID]}}
-	j.result.Claim = v.Claim
-	j.result.Outcome = volumes.Outcome{}
-	failed := j.run(ctx, st.Options)
-	switch {
-	case ctx.Err() != nil:
-		return j.result, ctx.Err()
-	case errors.Is(failed, volumes.ErrUnused):
-		j.result.UnusedAt = st.Now
-	case failed != nil:
-		j.result.Problem = shorten(failed)
+	defer repo.Close()
+
+	if err := mergeStored(ctx, repo, jobs); err != nil {
+		return err
 	}
-	if err := volumes.Publish(ctx, s.KV, j.result.Entry); err != nil {
-		return j.result, fmt.Errorf("store the outcome: %w", err)
+	err = s.captureTogether(ctx, repo, jobs)
+	if err == nil || len(jobs) == 1 {
+		return err
 	}
-	return j.result, failed
+
+	for _, j := range jobs {
+		j.request.whySingly = shorten(err)
+	}
+	for _, j := range jobs {
+		if j.done {
+			continue
+		}
+		if err := mergeStored(ctx, repo, []*job{j}); err != nil {
+			return err
+		}
+		if err := s.captureTogether(ctx, repo, []*job{j}); err != nil {
+			j.done = true
+			j.result.Err = err
+		}
+	}
+	return nil
+}
+
+// mergeStored adds what the repository knows, because the datastore may have been restored. It
+// precedes each capture, so that no pod is paused while the destination is down.
+func mergeStored(ctx context.Context, repo *restic.Repository, jobs []*job) error {
+	stored, err := List(ctx, repo)
+	if err != nil {
+		return err
+	}
+
+	for _, j := range jobs {
+		for _, earlier := range stored {
+			if earlier.UID == j.volume.UID {
+				j.result.Merge(earlier.Entry())
+			}
+		}
+	}
+	return nil
+}
+
+func (s Server) captureTogether(ctx context.Context, repo *restic.Repository, jobs []*job) error {
+	if len(jobs) > 1 && slices.ContainsFunc(jobs, func(j *job) bool { return !j.volume.Pauses() }) {
+		return errors.New("a claim's pause has just been turned off")
+	}
+
+	var pods []core.Pod
+	listPods := func(ctx context.Context) (uids []string, err error) {
+		pods, err = s.localPods(ctx, jobs[0].volume.Namespace)
+		pods = slices.DeleteFunc(pods, func(p core.Pod) bool {
+			return !slices.ContainsFunc(jobs, func(j *job) bool { return slices.Contains(volumes.ClaimsOf(p), j.volume.Ref()) })
+		})
+		for _, p := range pods {
+			uids = append(uids, string(p.UID))
+		}
+		return uids, err
+	}
+
+	var sources []capture.Source
+	var uploads []capture.Upload
+	for _, j := range jobs {
+		j.result.wasteful = true // until its upload knows better
+		sources = append(sources, capture.Source{
+			Dir: j.dir, WorkDir: s.workDir(j.volume.UID), Exclude: j.volume.ExcludedPaths(), NoPause: !j.volume.Pauses(),
+			Pods: listPods, Tolerance: func() capture.Tolerance { return toleranceOf(pods, time.Now()) },
+		})
+		uploads = append(uploads, func(ctx context.Context, view string, c capture.Result) error {
+			return j.upload(ctx, repo, view, c)
+		})
+	}
+	return capture.RunTogether(ctx, sources, uploads)
 }
 
 // shorten limits an error, which may quote file names, to a line for the datastore.
@@ -65,96 +223,4 @@ func shorten(err error) string {
 
 func (s Server) workDir(uid string) string {
 	return filepath.Join(s.Host.StateDir, "work", url.PathEscape(uid))
-}
-
-// job is one attempt to back up a volume.
-type job struct {
-	Server
-	volume   volumes.Volume
-	progress func(bytes int64)
-	result   Result
-}
-
-func (j *job) run(ctx context.Context, o restic.Options) error {
-	dir, err := j.Host.Open(j.volume.Path)
-	if errors.Is(err, fs.ErrNotExist) && j.result.Source.Generation == 0 && j.volume.PV.Spec.HostPath != nil {
-		return volumes.ErrUnused // the kubelet may create it for the first pod
-	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		return fmt.Errorf("%w. %s", err, j.volume.Remedy())
-	}
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	repo, err := restic.Open(ctx, o)
-	if err != nil {
-		return err
-	}
-	defer repo.Close()
-	// The datastore may have been restored, and know less. Also, no pod is paused if the destination is down.
-	stored, err := List(ctx, repo)
-	if err != nil {
-		return err
-	}
-	for _, earlier := range stored {
-		if earlier.UID == j.volume.UID {
-			j.result.Merge(earlier.Entry())
-		}
-	}
-	if err := j.upload(ctx, repo, dir); err != nil {
-		return err
-	}
-	return j.Host.Record(j.result.Entry)
-}
-
-func (j *job) upload(ctx context.Context, repo *restic.Repository, dir *os.File) (err error) {
-	b := volumes.Backup{Claim: j.volume.Claim}
-	if b.Source, err = j.Host.Identify(dir); err != nil {
-		return err
-	}
-	var snapshot restic.Snapshot
-	source := capture.Source{Dir: dir, Pods: j.pods, NoPause: !j.volume.Pauses(), WorkDir: j.workDir(b.UID)}
-	captured, err := capture.Run(ctx, source, func(ctx context.Context, view string, c capture.Result) (err error) {
-		b.Time = c.At.UTC().Truncate(time.Second)
-		b.Bytes = c.Bytes
-		b.DiskBytes = c.DiskBytes
-		b.Files = int64(c.Files + len(c.Mounts))
-		if b, err = j.result.Admit(b); err != nil {
-			return err
-		}
-		tags, err := b.Tags()
-		if err != nil {
-			return err
-		}
-		from := restic.Source{Dir: view, Host: b.Server, Time: b.Time, Tags: tags, Progress: j.progress}
-		snapshot, err = repo.Backup(ctx, from)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	b.ID = snapshot.ID
-	b.Cluster = snapshot.Cluster
-	j.result = Result{Entry: b.Entry(), Pause: captured.Pause}
-	var warnings []string
-	if captured.Torn != "" {
-		warnings = append(warnings, fmt.Sprintf("not one point in time: %.200q changed, and the pause is off", captured.Torn))
-	}
-	if len(captured.Mounts) > 0 {
-		warnings = append(warnings, fmt.Sprintf("without the mounts in it, such as %.200q", captured.Mounts[0]))
-	}
-	j.result.Warning = strings.Join(warnings, "; ")
-	return nil
-}
-
-// pods returns the UIDs of the volume's pods on this server.
-func (j *job) pods(ctx context.Context) (uids []string, err error) {
-	pods, err := j.volume.Pods(ctx, j.Kube)
-	for _, p := range pods {
-		if p.Spec.NodeName == j.Host.Server {
-			uids = append(uids, string(p.UID))
-		}
-	}
-	return uids, err
 }

@@ -47,6 +47,9 @@ type rig struct {
 	settings Settings
 	names    []string
 	down     atomic.Bool
+	// pods are JSON objects, and annotations are the JSON fields that each claim has.
+	pods        []string
+	annotations string
 }
 
 func newRig(t *testing.T, names ...string) *rig {
@@ -87,11 +90,14 @@ func newRig(t *testing.T, names ...string) *rig {
 
 func (r *rig) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	var items []string
+	if filepath.Base(q.URL.Path) == kube.Pods.Plural {
+		items = r.pods
+	}
 	for _, name := range r.names {
 		switch filepath.Base(q.URL.Path) {
 		case volumes.Claims.Plural:
-			items = append(items, fmt.Sprintf(`{"metadata": {"namespace": "shop", "name": %q, "uid": %[1]q},
-				"spec": {"volumeName": %[1]q}}`, name))
+			items = append(items, fmt.Sprintf(`{"metadata": {"namespace": "shop", "name": %q, "uid": %[1]q,
+				"annotations": {%[2]s}}, "spec": {"volumeName": %[1]q}}`, name, r.annotations))
 		case volumes.PersistentVolumes.Plural:
 			items = append(items, fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"claimRef": {"uid": %[1]q},
 				"local": {"path": %q}, "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchFields":
@@ -128,8 +134,11 @@ func (r *rig) run() {
 }
 
 func (r *rig) backUp(name string) error {
-	_, err := r.BackUp(r.t.Context(), claim(name), nil)
-	return err
+	results, err := r.BackUp(r.t.Context(), Request{Volumes: []volumes.Volume{{Claim: claim(name)}}})
+	if err != nil {
+		return err
+	}
+	return results[0].Err
 }
 
 func (r *rig) requireFailing(after time.Duration, want ...health.Code) {
@@ -181,7 +190,8 @@ func TestServer_BacksUpOnlyTheRealDirectory(t *testing.T) {
 		}
 		r.requireFailing(0, health.VolumeBackupFailed)
 	}
-	check(t, r.Host.Adopt(t.Context(), r.KV, r.state().Known, claim("data"), r.path("data")))
+	check(t, r.Host.Adopt(t.Context(), r.KV, r.state().Known, claim("data"), r.path("data"),
+		volumes.Origin{Operation: volumes.Release}))
 	r.run()
 	r.requireFailing(0)
 	if volumes.Compare(*r.published("data"), first) <= 0 {

@@ -1,8 +1,6 @@
 package backups
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -16,6 +14,7 @@ func TestServer_DueAndOld(t *testing.T) {
 	for name, c := range map[string]struct {
 		backup, attempt         time.Duration // ago
 		failed, moved, due, old bool
+		interval, mark          string
 	}{
 		"recent":                {backup: 50 * time.Minute, attempt: 50 * time.Minute},
 		"an hour":               {backup: 59 * time.Minute, attempt: 59 * time.Minute, due: true},
@@ -27,9 +26,15 @@ func TestServer_DueAndOld(t *testing.T) {
 		"hourly retry":          {backup: 4 * time.Hour, attempt: time.Hour, failed: true, due: true, old: true},
 		"the clock was ahead":   {backup: -year, attempt: -year, due: true, old: true},
 		"the destination moved": {backup: time.Minute, attempt: time.Minute, moved: true, due: true},
+
+		"quick retry":    {attempt: 11 * time.Minute, failed: true, mark: retrySoonMark, due: true, old: true},
+		"not that quick": {attempt: time.Minute, failed: true, mark: retrySoonMark, old: true},
+		"long interval":  {backup: 2 * time.Hour, attempt: 2 * time.Hour, interval: "1d"},
+		"short interval": {backup: 5 * time.Minute, attempt: 5 * time.Minute, interval: "5m", due: true},
 	} {
 		s := Server{Host: volumes.Host{StateDir: t.TempDir()}}
 		v := volumes.Volume{Claim: volumes.Claim{UID: "1"}, PVC: &core.PersistentVolumeClaim{}, PV: &core.PersistentVolume{}}
+		v.PVC.Annotations = map[string]string{volumes.IntervalAnnotation: c.interval}
 		st := State{Now: time.Now()}
 		var e volumes.Entry
 		if c.backup != never {
@@ -39,10 +44,8 @@ func TestServer_DueAndOld(t *testing.T) {
 			e.Problem = "failed"
 		}
 		st.Known = volumes.Catalog{v.UID: e}
-		if path, content := s.attempt(st, v); c.attempt != never {
-			check(t, os.Mkdir(filepath.Dir(path), 0o700))
-			check(t, os.WriteFile(path, []byte(content), 0o600))
-			check(t, os.Chtimes(path, st.Now, st.Now.Add(-c.attempt)))
+		if c.attempt != never {
+			check(t, s.recordAttempt(st, v, st.Now.Add(-c.attempt), c.mark))
 		}
 		if c.moved {
 			st.Destination.To = "/mnt/new"

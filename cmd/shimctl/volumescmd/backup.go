@@ -40,7 +40,8 @@ func newBackup(a *command.App) *cobra.Command {
 	})
 	cmd := &cobra.Command{
 		Use: "backup [NAMESPACE/CLAIM]...", Short: "back up this server's volumes now",
-		Long:    "backup does now what happens every hour, for the named volumes or all of this server's.",
+		Long: "backup does now what happens every hour, for the named volumes or all of this server's.\n" +
+			"Those that share a pod are backed up at the same point in time.",
 		Example: "  sudo shimctl volumes backup shop/data",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if scheduled && !a.IsRemote() {
@@ -143,36 +144,70 @@ func (s *session) backUpAll(ctx context.Context, refs []string) error {
 	if len(chosen) == 0 {
 		fmt.Fprintf(s.app.Stdout, "%s has no volumes to back up.\n", s.host.Server)
 	}
+
+	groups, err := s.server().PauseGroups(ctx, chosen)
+	if err != nil {
+		return fmt.Errorf("list the volumes' pods: %w", err)
+	}
 	var failed error
-	for _, v := range chosen {
-		if err := s.backUp(ctx, v.Claim); err != nil {
-			failed = errors.Join(failed, fmt.Errorf("back up %s: %w", v.Ref(), err))
-		}
+	for _, group := range groups {
+		failed = errors.Join(failed, s.backUp(ctx, group))
 	}
 	return cmp.Or(ctx.Err(), failed)
 }
 
-func (s *session) backUp(ctx context.Context, c volumes.Claim) error {
-	lock, err := s.host.Lock(ctx, c.UID, func() {
-		fmt.Fprintf(s.app.Stdout, "Waiting for another backup or restore of %s.\n", c.Ref())
-	})
-	if err != nil {
-		return err
+// backUp backs up volumes in one pause. They are sorted by Ref, which is the order of all locking.
+func (s *session) backUp(ctx context.Context, group []volumes.Volume) error {
+	for _, v := range group {
+		lock, err := s.host.Lock(ctx, v.UID, func() {
+			fmt.Fprintf(s.app.Stdout, "Waiting for another backup or restore of %s.\n", v.Ref())
+		})
+		if err != nil {
+			return fmt.Errorf("back up %s: %w", v.Ref(), err)
+		}
+		defer lock.Close()
 	}
-	defer lock.Close()
-	show := s.app.NewProgress(c.Ref())
-	r, err := s.server().BackUp(ctx, c, show.BytesSoFar)
+
+	show := s.app.NewProgress(volumes.Refs(group))
+	transferred := map[volumes.Claim]int64{}
+	var total int64
+	results, err := s.server().BackUp(ctx, backups.Request{
+		Volumes: group,
+		Progress: func(c volumes.Claim, bytes int64) {
+			total += bytes - transferred[c]
+			transferred[c] = bytes
+			show.BytesSoFar(total)
+		},
+		Waiting: func() {
+			show.Clear()
+			fmt.Fprintln(s.app.Stdout, "Waiting for the repository's lock, which a check or prune holds.\n"+
+				"If that was interrupted, its lock expires after 30 minutes.")
+		},
+	})
 	show.Clear()
+	if err != nil {
+		return fmt.Errorf("back up %s: %w", volumes.Refs(group), err)
+	}
+
+	var failed error
+	for _, r := range results {
+		failed = errors.Join(failed, s.printResult(r))
+	}
+	return failed
+}
+
+// printResult prints a backup's outcome, or returns its failure.
+func (s *session) printResult(r backups.Result) error {
 	switch {
-	case errors.Is(err, volumes.ErrUnused):
-		fmt.Fprintf(s.app.Stdout, "Skipped %s: %v.\n", c.Ref(), err)
+	case errors.Is(r.Err, volumes.ErrUnused):
+		fmt.Fprintf(s.app.Stdout, "Skipped %s: %v.\n", r.Ref(), r.Err)
 		return nil
-	case err != nil:
-		return err
+	case r.Err != nil:
+		return fmt.Errorf("back up %s: %w", r.Ref(), r.Err)
 	case r.Warning != "":
-		s.warn(fmt.Errorf("the backup of %s is %s", c.Ref(), r.Warning))
+		s.warn(fmt.Errorf("the backup of %s is %s", r.Ref(), r.Warning))
 	}
 	fmt.Fprintf(s.app.Stdout, "Backed up %s: %s, paused for %s.\n",
-		c.Ref(), bytesize.Format(r.Last.Bytes), render.Millis(r.Pause.Milliseconds()))
+		r.Ref(), bytesize.Format(r.Last.Bytes), render.Millis(r.Pause.Milliseconds()))
 	return nil
 }
