@@ -19,6 +19,7 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/internal/config"
 	"kineshim/proto"
 )
@@ -28,18 +29,24 @@ const flushTimeout = 20 * time.Second
 
 // NewBackup returns the command backup.
 func NewBackup(a *command.App) *cobra.Command {
-	var rows bool
-	job := func(job proto.RunBackupRequest_Job) command.RunE {
-		return withBackupNode(a, func(ctx context.Context, n *client.Node, _ []string) error {
-			return runBackup(ctx, a, n, &proto.RunBackupRequest{Job: job, Rows: rows})
-		})
-	}
+	var rows, withVolumes bool
 	now := &cobra.Command{
 		Use: "now", Short: "take a snapshot and dump the application databases now", Args: command.NoArgs,
 		Long: `now stores the latest changes, a snapshot, the configuration and a dump of each application database.
-All of that also happens by itself. Use it before an upgrade of an application, for example.`,
-		Example: `  sudo shimctl backup now`, RunE: job(proto.RunBackupRequest_SNAPSHOT),
+All of that also happens by itself. Use it before an upgrade of an application, for example.
+
+With --volumes, it then backs up this server's volumes. For the other server's, run
+sudo shimctl volumes backup there.`,
+		Example: `  sudo shimctl backup now`,
+		RunE: withBackupNode(a, func(ctx context.Context, n *client.Node, _ []string) error {
+			if err := runBackup(ctx, a, n, &proto.RunBackupRequest{Job: proto.RunBackupRequest_SNAPSHOT}); err != nil {
+				return err
+			}
+			return volumescmd.BackUpNow(ctx, a, n, withVolumes)
+		}),
 	}
+	now.Flags().BoolVar(&withVolumes, "volumes", false, "also back up the files in this server's volumes")
+
 	verify := &cobra.Command{
 		Use: "verify", Short: "restore the newest backup aside, and compare it with the live data", Args: command.NoArgs,
 		Long: `verify does now what happens every night. A server downloads the newest backup, rebuilds the keys in
@@ -48,7 +55,10 @@ are equal, expired backups are deleted. If not, it makes a new full backup, and 
 
 The primary then loads the schema of each database's newest dump into a temporary database. If any of
 it fails, the exit code is 1 too.`,
-		Example: `  sudo shimctl backup verify`, RunE: job(proto.RunBackupRequest_VERIFY),
+		Example: `  sudo shimctl backup verify`,
+		RunE: withBackupNode(a, func(ctx context.Context, n *client.Node, _ []string) error {
+			return runBackup(ctx, a, n, &proto.RunBackupRequest{Job: proto.RunBackupRequest_VERIFY, Rows: rows})
+		}),
 	}
 	verify.Flags().BoolVar(&rows, "rows", false, "also load the dumps' rows; the servers need space for the largest")
 	cmd := command.Group("backup", "set up continuous off-site backups, and restore from them",
