@@ -1,15 +1,25 @@
 package volumescmd
 
 import (
+	"context"
 	"io"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"kineshim/backup/catalog"
+	"kineshim/backup/envelope"
+	"kineshim/backup/store"
+	"kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/proto"
 	"kineshim/testkit/k3stest"
+	"kineshim/testkit/testenv"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
 )
@@ -54,4 +64,49 @@ func TestBackups_ListsTimesThatSelectThem(t *testing.T) {
 			t.Errorf("backupRows(%s) = %v, %v; want %d rows, or an error instead of none", ref, rows, err, want)
 		}
 	}
+}
+
+// noSettings is a daemon without a backup destination.
+type noSettings struct {
+	proto.UnimplementedSettingsControlServer
+}
+
+func (noSettings) Get(context.Context, *proto.GetSettingsRequest) (*proto.GetSettingsResponse, error) {
+	return &proto.GetSettingsResponse{}, nil
+}
+
+func TestBackups_ListsRepositoryUntilResticForgets(t *testing.T) {
+	testenv.Long(t, "long-test")
+	program := testenv.Program(t, "restic")
+	s := newServer(t)
+	s.fillVolume()
+	s.socket = clitest.Serve(t, &clitest.FakeNode{OnStatus: s.status}, s.store.Register,
+		func(g *grpc.Server) { proto.RegisterSettingsControlServer(g, noSettings{}) })
+
+	recoveryKey, key, err := envelope.Generate()
+	k3stest.Must(t, err)
+	s.write("key", recoveryKey)
+	s.write("nas/"+store.Marker, "{}")
+	restic := func(args ...string) {
+		cmd := exec.CommandContext(t.Context(), program, append(args, "--no-cache", "-r", hostRoot+"/nas/volumes/c1")...)
+		cmd.Env = []string{"RESTIC_PASSWORD=" + key.VolumesPassword()}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("restic %v: %v\n%s", args, err, out)
+		}
+	}
+
+	restic("init")
+	for _, name := range []string{"data", "wiki"} {
+		tags, err := volumes.Backup{Claim: volumes.Claim{Namespace: "shop", Name: name, UID: name}}.Tags()
+		k3stest.Must(t, err)
+		restic("backup", "--tag", strings.Join(tags, ","), s.backup.Path)
+	}
+
+	list := "backups --from " + hostRoot + "/nas --recovery-key-file " + hostRoot + "/key"
+	table := s.run("", list+" shop/wiki")
+	table.Expect(t, exitcode.OK, claimNotes[claimDeleted])
+
+	restic("forget", regexp.MustCompile(`[0-9a-f]{8}`).FindString(table.Stdout))
+	s.run("", list+" shop/wiki").Expect(t, exitcode.Failed, "stderr: no backup")
+	s.run("", list+" -o json").Expect(t, exitcode.OK, `"name": "data"`, `"claimState": "recreated"`)
 }

@@ -100,6 +100,7 @@ func (s *server) addObjects() {
 		"/api/v1/persistentvolumes":      core.PersistentVolumeList{Items: []core.PersistentVolume{pv}},
 		"/api/v1/persistentvolumeclaims": core.PersistentVolumeClaimList{Items: []core.PersistentVolumeClaim{claim}},
 		"/api/v1/namespaces/shop/pods":   core.PodList{},
+		"/api/v1/pods":                   core.PodList{},
 
 		"/api/v1/persistentvolumes/pv1":                       pv,
 		"/api/v1/namespaces/shop/persistentvolumeclaims/data": claim,
