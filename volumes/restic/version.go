@@ -14,8 +14,7 @@ import (
 
 const (
 	selinuxLabel  = "security.selinux"
-	upgradeAdvice = "download the newest from https://github.com/restic/restic/releases, and install it as " +
-		"/usr/local/bin/restic"
+	upgradeAdvice = "replace it with the newest from https://github.com/restic/restic/releases"
 )
 
 var errSELinux = errors.New("restic 0.17 can't restore files under SELinux: " + upgradeAdvice)
