@@ -130,12 +130,12 @@ func TestServer_WaitsOnlyForAnOutageDuringATransfer(t *testing.T) {
 		lasts, limit      time.Duration
 		reports           int
 	}{
-		"outage":         {reached: true, cause: down, lasts: 14 * time.Minute, limit: 15 * time.Minute, reports: 1},
-		"endless outage": {reached: true, cause: down, want: down, lasts: time.Hour, limit: 16 * time.Minute, reports: 1},
-		"brief failure":  {cause: down, lasts: time.Second, limit: retryTime},
-		"never reached":  {cause: down, want: down, lasts: time.Hour, limit: retryTime},
-		"listing":        {reached: true, failFast: true, cause: down, want: down, lasts: time.Hour, limit: retryTime},
-		"full":           {reached: true, cause: syscall.ENOSPC, want: syscall.ENOSPC, lasts: time.Hour, limit: retryTime},
+		"outage":    {reached: true, cause: down, lasts: 14 * time.Minute, limit: 15 * time.Minute, reports: 1},
+		"endless":   {reached: true, cause: down, want: down, lasts: time.Hour, limit: 16 * time.Minute, reports: 1},
+		"brief":     {cause: down, lasts: time.Second, limit: retryTime},
+		"unreached": {cause: down, want: down, lasts: time.Hour, limit: retryTime},
+		"listing":   {reached: true, failFast: true, cause: down, want: down, lasts: time.Hour, limit: retryTime},
+		"full":      {reached: true, cause: syscall.ENOSPC, want: syscall.ENOSPC, lasts: time.Hour, limit: retryTime},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			reports := 0

@@ -124,7 +124,8 @@ func (r *Repository) execute(ctx context.Context, location string, j job) ([]byt
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("restic %s: %w", j.args[0], cmp.Or(context.Cause(ctx), explain(err, stderr.kept.String())))
+		err = explain(err, stderr.kept.String())
+		return nil, fmt.Errorf("restic %s: %w", j.args[0], cmp.Or(context.Cause(ctx), err))
 	}
 	return out, nil
 }
