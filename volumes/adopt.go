@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -27,21 +28,38 @@ type Origin struct {
 	BackupTime time.Time `json:"backupTime,omitzero"`
 }
 
-// Adopt makes a directory of this server the claim's source, in a new generation. known is from Known.
-// The caller holds the claim's lock.
-func (h Host) Adopt(ctx context.Context, kv etcdserverpb.KVClient, known Catalog, c Claim, path string) error {
+// firstGeneration begins with a claim's first backup, without any Operation.
+const firstGeneration = 1
+
+// ErrTakenOver means that another operation has changed the claim since this one was planned.
+var ErrTakenOver = errors.New("another restore, release or move has taken over")
+
+// Adopt makes a directory of this server the claim's source, in a new generation. The caller holds
+// the claim's lock, and has chosen the directory from known, which is a result of Known.
+//
+// Of two servers that adopt from the same knowledge, only one may succeed. Otherwise, the slower one
+// would supersede the directory in which the faster one's pods are already writing. For the same
+// reason, the local record is written last: it would be published later, after a crash.
+func (h Host) Adopt(ctx context.Context, kv etcdserverpb.KVClient, known Catalog, c Claim, path string,
+	origin Origin) error {
 	dir, err := h.Open(path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	e := Entry{Claim: c, Last: known[c.UID].Last}
+
+	before := known[c.UID]
+	e := Entry{Claim: c, Origin: origin, Last: before.Last}
 	if e.Source, err = h.Identify(dir); err != nil {
 		return err
 	}
-	e.Source.Generation = known[c.UID].NextGeneration(time.Now())
-	if err := h.Record(e); err != nil {
+	e.Source.Generation = before.NextGeneration(time.Now())
+	if before.Last == nil { // so that a restore can still create it empty
+		e.UnusedAt = before.UnusedAt
+	}
+
+	if err := publish(ctx, kv, e, max(before.Source.Generation, firstGeneration)); err != nil {
 		return err
 	}
-	return Publish(ctx, kv, e)
+	return h.Record(e)
 }

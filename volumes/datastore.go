@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -73,14 +74,24 @@ func (c Catalog) AddJSON(value []byte) error {
 
 // Publish merges an entry into the datastore's catalog, and replaces the Outcome there.
 func Publish(ctx context.Context, kv etcdserverpb.KVClient, e Entry) error {
+	return publish(ctx, kv, e, math.MaxInt64)
+}
+
+// publish returns ErrTakenOver if the stored entry's generation is above maxGeneration.
+func publish(ctx context.Context, kv etcdserverpb.KVClient, e Entry, maxGeneration int64) error {
 	return k3sdata.Update(ctx, kv, CatalogPrefix+e.UID, func(old []byte) ([]byte, error) {
-		c := Catalog{e.UID: e}
+		var stored Entry
 		if old != nil {
-			if err := c.AddJSON(old); err != nil {
+			if err := json.Unmarshal(old, &stored); err != nil {
 				return nil, fmt.Errorf("read %s: %w", CatalogPrefix+e.UID, err)
 			}
 		}
-		merged := c[e.UID]
+		if stored.Source.Generation > maxGeneration {
+			return nil, ErrTakenOver
+		}
+
+		merged := e
+		merged.Merge(stored)
 		merged.Outcome = e.Outcome
 		return json.Marshal(merged)
 	})

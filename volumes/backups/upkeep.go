@@ -155,11 +155,16 @@ func (s Server) prune(ctx context.Context, st *State, repo *restic.Repository, s
 	if !st.tonight(st.upkeep.Pruned) {
 		r.AbsentNights = r.CountNight(known)
 	}
-	var expired []string
+
+	expired, err := s.expiredMoves(ctx, st, repo)
+	if err != nil {
+		return err
+	}
 	for _, b := range r.Expired(stored) {
 		expired = append(expired, b.ID)
 	}
-	if len(stored) > 0 {
+
+	if len(stored)+len(expired) > 0 {
 		if err := repo.Forget(ctx, expired); err != nil {
 			return err
 		}

@@ -31,8 +31,8 @@ const (
 )
 
 const (
-	// downloadPrefix is followed by a claim's UID.
-	downloadPrefix = ".kineshim-restore-"
+	// DownloadPrefix is followed by a claim's UID.
+	DownloadPrefix = ".kineshim-restore-"
 	// maxCommandBytes keeps a command within a line of the health report. A truncated path would
 	// name another directory.
 	maxCommandBytes = 700
@@ -85,7 +85,7 @@ func Leftovers(ctx context.Context, h volumes.Host, all []volumes.Volume, known 
 	parents = append(parents, h.Allowed...)
 
 	add := func(c volumes.Claim, path string) {
-		s.claims[downloadPrefix+c.UID] = c.Ref()
+		s.claims[DownloadPrefix+c.UID] = c.Ref()
 		if _, _, err := h.Split(path); err == nil {
 			s.claims[path] = c.Ref()
 			parents = append(parents, filepath.Dir(path))
@@ -146,7 +146,7 @@ func (s search) list(ctx context.Context, parent string) (found []Leftover, err 
 	slices.Sort(names)
 	for _, name := range names {
 		l := Leftover{Server: s.host.Server, Path: filepath.Join(parent, name)}
-		uid, isDownload := strings.CutPrefix(name, downloadPrefix)
+		uid, isDownload := strings.CutPrefix(name, DownloadPrefix)
 
 		switch {
 		case asideName.MatchString(name):

@@ -25,7 +25,6 @@ const (
 
 	// reactTimeout covers the election of a new controller manager, and a kubelet's cleanup.
 	reactTimeout = 90 * time.Second
-	pollEvery    = 200 * time.Millisecond
 )
 
 type fields = map[string]any
@@ -57,7 +56,8 @@ func (r Restorer) unbind(ctx context.Context, it *Item) error {
 }
 
 // bind creates the PV again, on this server. Its claimRef still has the claim's UID, so Kubernetes binds it.
-func (r Restorer) bind(ctx context.Context, it *Item, node core.Node) error {
+func (o *operation) bind(ctx context.Context, it *Item) error {
+	node := o.plan.node
 	old := it.PV.DeepCopy()
 	pv := core.PersistentVolume{TypeMeta: old.TypeMeta, Spec: old.Spec,
 		ObjectMeta: metav1.ObjectMeta{Name: old.Name, Labels: old.Labels, Annotations: old.Annotations}}
@@ -71,7 +71,7 @@ func (r Restorer) bind(ctx context.Context, it *Item, node core.Node) error {
 				Values: []string{cmp.Or(node.Labels[core.LabelHostname], node.Name)}}},
 		}}
 	}
-	return r.Kube.Create(ctx, volumes.PersistentVolumes, "", pv)
+	return o.Kube.Create(ctx, volumes.PersistentVolumes, "", pv)
 }
 
 func (r Restorer) claim(ctx context.Context, it *Item) (*core.PersistentVolumeClaim, error) {
@@ -90,13 +90,13 @@ func (r Restorer) requireUnchanged(ctx context.Context, it *Item, uid types.UID)
 	pv, err := kube.Get[core.PersistentVolume](ctx, r.Kube, volumes.PersistentVolumes, it.PV.Name)
 	if err == nil && pv.UID != uid {
 		return fmt.Errorf("its pods can't be kept stopped, because the PersistentVolume %s has been recreated, "+
-			"by another restore or by a tool such as Flux or Argo CD: suspend that tool", pv.Name)
+			"by another restore or move, or by a tool such as Flux or Argo CD: suspend that tool", pv.Name)
 	}
 	return ignoreNotFound(err)
 }
 
 func (r Restorer) awaitPhase(ctx context.Context, it *Item, phase core.PersistentVolumeClaimPhase) error {
-	return await(ctx, reactTimeout, "Kubernetes to mark the claim as "+string(phase), func() (bool, error) {
+	return r.await(ctx, reactTimeout, "Kubernetes to mark the claim as "+string(phase), func() (bool, error) {
 		c, err := r.claim(ctx, it)
 		if err == nil && phase == core.ClaimLost {
 			err = r.requireUnchanged(ctx, it, it.PV.UID)
@@ -105,12 +105,12 @@ func (r Restorer) awaitPhase(ctx context.Context, it *Item, phase core.Persisten
 	})
 }
 
-func await(ctx context.Context, timeout time.Duration, what string, check func() (done bool, err error)) error {
+func (r Restorer) await(ctx context.Context, timeout time.Duration, what string, check func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < timeout; {
 		if done, err := check(); done || err != nil {
 			return err
 		}
-		if !timers.Sleep(ctx, pollEvery) {
+		if !timers.Sleep(ctx, r.Poll) {
 			return ctx.Err()
 		}
 	}

@@ -14,7 +14,8 @@ import (
 func Choose(backups []volumes.Backup, ref, uid string, at time.Time) (volumes.Backup, error) {
 	found := slices.DeleteFunc(slices.Clone(backups), func(b volumes.Backup) bool { return b.Ref() != ref })
 	if len(found) == 0 {
-		return volumes.Backup{}, fmt.Errorf("%s has no backup. To do without: sudo shimctl volumes release %[1]s", ref)
+		return volumes.Backup{}, fmt.Errorf(
+			"%s has no backup. To do without its files, run this first: sudo shimctl volumes release %[1]s", ref)
 	}
 	slices.SortFunc(found, func(a, b volumes.Backup) int { return b.Time.Compare(a.Time) })
 	oldest := found[len(found)-1].Time

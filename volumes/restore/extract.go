@@ -3,7 +3,6 @@ package restore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -11,74 +10,51 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/bytesize"
-	"kineshim/internal/fsutil"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 )
 
-// CheckSpace refuses to fill a file system, which the datastore may share. It leaves 5% free, where k3s
-// starts to evict pods, but at most 10 GiB.
-func CheckSpace(dir string, b volumes.Backup) error {
-	u, err := fsutil.SpaceOf(dir)
-	switch need := b.Bytes + min(u.Total/20, 10<<30); {
-	case err != nil:
-		return err
-	case u.Free < need:
-		return fmt.Errorf("%s needs %s of free space, including a reserve, but has %s: free some",
-			dir, bytesize.Format(need), bytesize.Format(u.Free))
-	case u.Inodes > 0 && u.FreeInodes < b.Files+u.LowInodes():
-		return fmt.Errorf("%s has too few free inodes for %d files: delete some files", dir, b.Files)
-	}
-	return nil
-}
-
 // workDir is directly in the storage directory, where no pod can replace a part of its path.
 func (r Restorer) workDir(it *Item) (string, error) {
 	storage, _, err := r.Host.Split(it.Path)
-	return filepath.Join(storage, ".kineshim-restore-"+url.PathEscape(it.UID)), err
+	return filepath.Join(storage, guard.DownloadPrefix+url.PathEscape(it.UID)), err
 }
 
-// extract sets it.target. It reuses a complete extraction of the same backup.
-func (r Restorer) extract(ctx context.Context, it *Item) error {
-	if it.installed {
+// prepare sets it.target, and extracts the files unless they must come from the other server.
+func (r Restorer) prepare(ctx context.Context, it *Item) (err error) {
+	switch {
+	case it.installed:
 		it.target = it.Here.Source
-		return nil
+	case it.Holder != "":
+		it.target = volumes.Source{Server: r.Host.Server}
+	case it.target.Directory == "":
+		it.target, err = r.download(ctx, it)
 	}
-	work, err := r.workDir(it)
-	if err != nil {
-		return err
-	}
-	if err := r.checkMounts(it, filepath.Dir(work)); err != nil {
-		return err
-	}
-	dir := filepath.Join(work, "files-"+url.PathEscape(it.Backup.ID))
-	found, err := guard.Inspect(r.Host, dir)
-	if err == nil && (found.Directory == "" || found.Empty) {
-		if err := r.fill(ctx, it.Backup, work, dir); err != nil {
-			return errors.Join(err, os.RemoveAll(work))
-		}
-		found, err = guard.Inspect(r.Host, dir)
-	}
-	it.target = found.Source
 	return err
 }
 
-func (r Restorer) fill(ctx context.Context, b volumes.Backup, work, dir string) error {
-	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o700)); err != nil {
-		return err
+// download returns a directory with the files of it.Backup, on the volume's file system.
+func (r Restorer) download(ctx context.Context, it *Item) (volumes.Source, error) {
+	work, err := r.workDir(it)
+	if err != nil {
+		return volumes.Source{}, err
 	}
-	if b.ID == "" { // with the provisioner's mode
-		return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777))
+	dir, err := r.fill(ctx, it.Backup, work)
+	if err != nil {
+		return volumes.Source{}, err
 	}
-	if err := CheckSpace(filepath.Dir(work), b); err != nil {
-		return err
-	}
-	return r.Extract(ctx, b, dir)
+
+	found, err := guard.Inspect(r.Host, dir)
+	return found.Source, err
 }
 
 // checkMounts finds out whether the renames will work, before any pod is stopped.
-func (r Restorer) checkMounts(it *Item, storage string) error {
+func (r Restorer) checkMounts(_ context.Context, it *Item) error {
+	storage, _, err := r.Host.Split(it.Path)
+	if err != nil || it.installed {
+		return err
+	}
+
 	parent, err := guard.CreateParent(r.Host, it.Path)
 	if err != nil {
 		return err
@@ -92,7 +68,7 @@ func (r Restorer) checkMounts(it *Item, storage string) error {
 	}
 	if same, err := sameMount(storage, it.Path); !same {
 		return cmp.Or(err, fmt.Errorf("%s is a mount point, which can't be replaced: stop its pods, extract the "+
-			"files with --to, move them there, and run sudo shimctl volumes release %s", it.Path, it.Ref()))
+			"files with restore --to, move them there, and run sudo shimctl volumes release %s", it.Path, it.Ref()))
 	}
 	return nil
 }

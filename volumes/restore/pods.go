@@ -10,15 +10,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"kineshim/volumes"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
 )
-
-// finished also covers a deleted pod that only a finalizer holds.
-func finished(p core.Pod) bool {
-	return p.Status.Phase == core.PodSucceeded || p.Status.Phase == core.PodFailed ||
-		p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0
-}
 
 // isOff is false for a node whose kubelet can stop pods, and an error for a silent one without proof.
 // Deleting a Node is the operator's word that it is gone, as it is for Kubernetes.
@@ -40,7 +35,7 @@ func (r Restorer) podsToStop(ctx context.Context, it *Item) (stop []core.Pod, er
 		return nil, err
 	}
 	pods, err := it.Pods(ctx, r.Kube)
-	for _, p := range slices.DeleteFunc(pods, finished) {
+	for _, p := range slices.DeleteFunc(pods, volumes.Finished) {
 		owner := metav1.GetControllerOf(&p)
 		restartable := owner != nil && (owner.Kind != "Job" || off || p.Status.Phase == core.PodPending)
 		switch {
@@ -68,10 +63,10 @@ func (r Restorer) stopPods(ctx context.Context, it *Item) error {
 			timeout = max(timeout, reactTimeout+time.Duration(*grace)*time.Second)
 		}
 	}
-	return await(ctx, timeout, "its pods to stop", func() (bool, error) {
+	return r.await(ctx, timeout, "its pods to stop", func() (bool, error) {
 		left, err := it.Pods(ctx, r.Kube)
 		left = slices.DeleteFunc(left, func(p core.Pod) bool {
-			return finished(p) || !slices.ContainsFunc(pods, func(old core.Pod) bool { return old.UID == p.UID })
+			return volumes.Finished(p) || !slices.ContainsFunc(pods, func(old core.Pod) bool { return old.UID == p.UID })
 		})
 		for _, p := range left {
 			if err := r.deletePod(ctx, p); err != nil {

@@ -17,6 +17,8 @@ import (
 	"kineshim/volumes/guard"
 )
 
+func restoreOf(server string) Request { return Request{Operation: volumes.Restore, Server: server} }
+
 func TestRestore_ContinuesAfterDeathAtEachStep(t *testing.T) {
 	kv := k3stest.Datastore(t)
 	for _, server := range []string{"node1", "node2"} {
@@ -26,7 +28,7 @@ func TestRestore_ContinuesAfterDeathAtEachStep(t *testing.T) {
 				w := newWorld(t, kv, server)
 				q, kept := both, 2
 				if server == "node1" {
-					q, kept = Request{Server: server}, 0
+					q, kept = restoreOf(server), 0
 					w.silenceNode1()
 					w.proof = true
 				} else {
@@ -61,7 +63,7 @@ func (w *world) requireFinished() {
 		w.want("the provisioner's node", w.pvs[name].Annotations[provisionerNodeAnnotation], "node2")
 		w.want("it is the source", w.inspect(name).Is(catalog[string(w.pvcs[name].UID)].Source), true)
 	}
-	journals, err := k3sdata.Values(w.t.Context(), w, journalPrefix)
+	journals, err := k3sdata.Values(w.t.Context(), w, volumes.JournalPrefix)
 	must(w.t, err)
 	work, err := filepath.Glob(w.path(".kineshim*"))
 	must(w.t, err)
@@ -87,9 +89,8 @@ func TestRestore_RefusesBeforeStoppingAnything(t *testing.T) {
 		"no proof":            func(w *world, _ *Request) { w.silenceNode1() },
 		"delete pod web-0":    func(w *world, _ *Request) { w.pod.OwnerReferences = nil },
 		"until it has":        func(w *world, _ *Request) { w.pod.OwnerReferences[0].Kind = "Job" },
-		"name that claim too": func(_ *world, q *Request) { q.Claims = q.Claims[:1] },
 		"use a later --at":    func(_ *world, q *Request) { q.At = time.Unix(1, 0) },
-		"there is no server":  func(_ *world, q *Request) { *q = Request{Server: "node9"} },
+		"there is no server":  func(_ *world, q *Request) { *q = restoreOf("node9") },
 		"create it again":     func(w *world, _ *Request) { delete(w.pvcs, "media") },
 		"would be deleted":    func(w *world, _ *Request) { w.pvcs["media"].DeletionTimestamp = new(metav1.Now()) },
 		"of free space":       func(w *world, _ *Request) { w.Backups[1].Bytes = 1 << 60 },
@@ -102,7 +103,7 @@ func TestRestore_RefusesBeforeStoppingAnything(t *testing.T) {
 		"Links aren't followed": func(w *world, q *Request) {
 			must(w.t, os.MkdirAll(w.path(""), 0o700))
 			must(w.t, os.Symlink(w.t.TempDir(), w.path("data")))
-			q.Release = true
+			q.Operation = volumes.Release
 		},
 		"not a directory": func(w *world, _ *Request) {
 			must(w.t, os.MkdirAll(w.path(""), 0o700))
@@ -121,7 +122,7 @@ func TestRestore_RefusesBeforeStoppingAnything(t *testing.T) {
 
 func TestRestore_Scenarios(t *testing.T) {
 	kv := k3stest.Datastore(t)
-	release := Request{Claims: both.Claims, Release: true}
+	release := Request{Claims: both.Claims, Operation: volumes.Release}
 	startK3s := func(w *world) {
 		w.storeObjects()
 		must(w.t, guard.BeforeStart(w.t.Context(), w.Host, w, nil, w))
@@ -167,7 +168,7 @@ func TestRestore_Scenarios(t *testing.T) {
 
 		planned := w.pvs["data"].UID
 		w.pvs["data"].UID = "moved"
-		w.want("the plan's PV", p.Items[0].PV.UID, planned)
+		w.want("the plan's PV", p.Applications[0][0].PV.UID, planned)
 
 		const why = "PersistentVolume data has been recreated"
 		if err := w.Run(w.t.Context(), p); err == nil || !strings.Contains(err.Error(), why) {
@@ -225,16 +226,16 @@ func TestRestore_Scenarios(t *testing.T) {
 		startK3s(w)
 		startK3s(w)
 		w.want("blocked", w.inspect("data").Blocked && w.inspect("media").Blocked, true)
-		must(w.t, w.restore(Request{Claims: []string{"shop/media"}, Release: true}))
+		must(w.t, w.restore(Request{Claims: []string{"shop/media"}, Operation: volumes.Release}))
 		startK3s(w)
-		must(w.t, w.restore(Request{Server: "node2"}))
+		must(w.t, w.restore(restoreOf("node2")))
 		w.want("files", w.read("data")+","+w.read("media"), "backup,")
 		w.requireFinished()
 	})
 	run("a healthy server is left alone", "node2", func(w *world) {
 		w.writeFiles()
 		startK3s(w)
-		must(w.t, w.restore(Request{Server: "node2"}))
+		must(w.t, w.restore(restoreOf("node2")))
 		must(w.t, w.restore(release))
 		w.want("files and new pods", []any{w.read("*"), w.started}, "[present present []]")
 	})
@@ -267,7 +268,7 @@ func TestRestore_Scenarios(t *testing.T) {
 		catalog, err := volumes.LoadCatalog(w.t.Context(), w)
 		must(w.t, err)
 		w.want("the source", catalog[w.Backups[0].UID].Source.Server, "node2")
-		w.refuses(Request{Server: "node1"}, "volumes release shop/data")
+		w.refuses(restoreOf("node1"), "volumes release shop/data")
 		must(w.t, w.restore(release))
 		w.want("pods started with", w.started, "[node2:present,present]")
 		w.requireFinished()

@@ -2,69 +2,76 @@ package restore
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
+	"time"
 
-	core "k8s.io/api/core/v1"
-
-	"kineshim/internal/fsutil"
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
+	"kineshim/volumes/restic"
+	"kineshim/volumes/transfer"
 )
 
-// journalPrefix is followed by a claim's UID. The journal is in the datastore, so that the other server
-// can take over, and a rollback leaves no claim without either its PV or a copy of it.
-const journalPrefix = "/kineshim/volumes/restores/"
+// moveLock is the name of the lock that gives a server one move at a time.
+const moveLock = "move"
 
-// journal exists from before a claim's PV is changed until the new one is bound. It is a stored format.
-type journal struct {
-	PV     *core.PersistentVolume `json:"pv"`
-	From   string                 `json:"from"`
-	Backup string                 `json:"backup"`
-	// Target is the directory with that backup's files, before and after it is renamed.
-	Target volumes.Source `json:"target"`
+var pastTense = map[volumes.Operation]string{
+	volumes.Restore: "Restored %s on %s.\n", volumes.Release: "Released %s on %s.\n", volumes.Move: "Moved %s to %s.\n",
 }
 
-func (r Restorer) readJournal(ctx context.Context, uid string) (j journal, err error) {
-	value, err := k3sdata.Value(ctx, r.KV, journalPrefix+uid)
-	if value == nil {
-		return j, err
-	}
-	if err := json.Unmarshal(value, &j); err != nil {
-		return j, fmt.Errorf("read %s: %w", journalPrefix+uid, err)
-	}
-	return j, nil
-}
-
-// Run carries out a plan. After an error or a crash, a new plan for the same request continues it.
+// Run carries out a plan, one application after the other, and continues after one has failed. After
+// an error or a crash, a new plan for the same claims finishes them.
 func (r Restorer) Run(ctx context.Context, p *Plan) error {
-	for _, it := range p.Items {
-		lock, err := r.Host.Lock(ctx, it.UID, func() {
-			fmt.Fprintf(r.Out, "Waiting for a backup or restore of %s.\n", it.Ref())
-		})
+	if p.Fetches() {
+		lock, err := r.Host.Lock(ctx, moveLock, func() { fmt.Fprintln(r.Out, "Waiting for another move.") })
 		if err != nil {
 			return err
 		}
 		defer lock.Close()
 	}
-	unbound := slices.DeleteFunc(slices.Clone(p.Items), func(it *Item) bool { return it.bound })
-	// Each step is done for all claims before the next, so no pod sees old files beside restored ones.
-	for _, step := range []struct {
-		do    func(context.Context, *Item) error
-		items []*Item
-	}{
-		{r.extract, unbound}, {r.save, unbound}, {r.unbind, unbound}, {r.stopPods, unbound}, {r.install, unbound},
-		{r.adopt, p.Items},
-		{func(ctx context.Context, it *Item) error { return r.bind(ctx, it, p.node) }, unbound},
-		{r.finish, p.Items},
-	} {
-		for _, it := range step.items {
-			if err := step.do(ctx, it); err != nil {
+
+	var failures error
+	for i, app := range p.Applications {
+		o := &operation{Restorer: r, plan: p, app: app, begun: slices.ContainsFunc(app, (*Item).interrupted)}
+		err := o.run(ctx)
+		if err == nil {
+			continue
+		}
+
+		failures = errors.Join(failures, fmt.Errorf("%w\n%s", err, o.remedy(err)))
+		rest := slices.Concat(p.Applications[i+1:]...)
+		if len(rest) == 0 {
+			break
+		}
+
+		// A move that fails after stopping one application would probably stop the next one too.
+		if ctx.Err() != nil || (p.Operation == volumes.Move && o.begun) || errors.Is(err, transfer.ErrNoAnswer) {
+			return fmt.Errorf("%w\nNot attempted: %s", failures, rest)
+		}
+		fmt.Fprintf(r.Out, "FAILED: %v\nContinuing with the other applications.\n", err)
+	}
+	return failures
+}
+
+// operation is the restore, release or move of one application.
+type operation struct {
+	Restorer
+	plan *Plan
+	app  Application
+	// begun means that this or an earlier attempt may have stopped the pods.
+	begun bool
+}
+
+// step is a part of an operation, for one claim.
+type step func(context.Context, *Item) error
+
+// each does a step for all claims before the next step, so that no pod sees old files beside new ones.
+func (a Application) each(ctx context.Context, steps ...step) error {
+	for _, do := range steps {
+		for _, it := range a {
+			if err := do(ctx, it); err != nil {
 				return fmt.Errorf("%s: %w", it.Ref(), err)
 			}
 		}
@@ -72,74 +79,130 @@ func (r Restorer) Run(ctx context.Context, p *Plan) error {
 	return nil
 }
 
-// save stores the manifests for the operator, and the journal. The extraction may have taken hours, so it
-// repeats the plan's checks.
-func (r Restorer) save(ctx context.Context, it *Item) error {
+func (o *operation) run(ctx context.Context) error {
+	ownRequests := transfer.Key{KV: o.KV, Source: o.Host.Server}
+	for _, it := range o.app {
+		if err := ownRequests.Cancel(ctx, it.Claim); err != nil {
+			return err
+		}
+
+		lock, err := o.Host.Lock(ctx, it.UID, func() {
+			fmt.Fprintf(o.Out, "Waiting for a backup or restore of %s.\n", it.Ref())
+		})
+		if err != nil {
+			return err
+		}
+		defer lock.Close()
+	}
+
+	unbound := o.app.unbound()
+	if err := o.replaceFiles(ctx, unbound); err != nil {
+		return err
+	}
+	if err := o.app.each(ctx, o.adopt); err != nil {
+		return err
+	}
+	if err := unbound.each(ctx, o.bind); err != nil {
+		return err
+	}
+	if err := o.app.each(ctx, o.finish); err != nil {
+		return err
+	}
+
+	for _, it := range o.app {
+		fmt.Fprintf(o.Out, pastTense[o.plan.Operation], it.Ref(), o.Host.Server)
+	}
+	return nil
+}
+
+// replaceFiles leaves the claims without PVs and pods, and with the wanted files at their paths.
+func (o *operation) replaceFiles(ctx context.Context, app Application) error {
+	if err := app.each(ctx, o.checkMounts, o.prepare); err != nil {
+		return err
+	}
+
+	stop := o.stop
+	if len(app.remote()) > 0 {
+		stop = o.stopAndFetch
+	}
+	if err := stop(ctx, app); err != nil {
+		return err
+	}
+	return app.each(ctx, o.install)
+}
+
+// stop stops the claims' pods, and keeps them from starting anywhere.
+func (o *operation) stop(ctx context.Context, app Application) error {
+	if err := app.each(ctx, o.recheck); err != nil {
+		return err
+	}
+
+	o.begun = true
+	return app.each(ctx, o.save, o.unbind, o.stopPods)
+}
+
+// recheck repeats the plan's checks, because the transfers may have taken hours.
+func (r Restorer) recheck(ctx context.Context, it *Item) error {
 	if _, err := r.podsToStop(ctx, it); err != nil {
 		return err
 	}
-	if err := r.requireUnchanged(ctx, it, it.PV.UID); err != nil {
-		return err
-	}
-	it.PV.SetGroupVersionKind(core.SchemeGroupVersion.WithKind("PersistentVolume"))
-	it.PVC.SetGroupVersionKind(core.SchemeGroupVersion.WithKind("PersistentVolumeClaim"))
-	manifests, err := json.MarshalIndent(fields{"apiVersion": "v1", "kind": "List", "items": []any{it.PV, it.PVC}},
-		"", "  ")
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(r.Host.StateDir, "replaced", url.PathEscape(string(it.PV.UID))+".json")
-	if err := fsutil.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	if err := fsutil.WriteDurably(path, manifests, 0o600); err != nil {
-		return err
-	}
-	fmt.Fprintf(r.Out, "The manifests of %s are saved in %s\n", it.Ref(), path)
-	value, err := json.Marshal(journal{it.PV, it.Server, it.Backup.ID, it.target})
-	if err != nil {
-		return err
-	}
-	return k3sdata.Set(ctx, r.KV, journalPrefix+it.UID, value)
+	return r.requireUnchanged(ctx, it, it.PV.UID)
 }
 
 func (r Restorer) install(ctx context.Context, it *Item) error {
-	switch j, err := r.readJournal(ctx, it.UID); {
-	case err != nil:
+	if err := r.requireOwnJournal(ctx, it); err != nil {
 		return err
-	case !j.Target.Is(it.target):
-		return fmt.Errorf("a restore on another server than %s has taken over", r.Host.Server)
 	}
 	if err := r.requireUnchanged(ctx, it, ""); err != nil || it.installed {
 		return err
 	}
+
 	if err := guard.SetAside(r.Host, it.Path, r.Out); err != nil {
 		return err
 	}
 	return guard.Install(r.Host, it.target.Path, it.Path)
 }
 
-func (r Restorer) adopt(ctx context.Context, it *Item) error {
-	if err := r.requireUnchanged(ctx, it, it.PV.UID); err != nil { // it may have moved during the confirmation
+// adopt makes the installed directory the claim's source.
+func (o *operation) adopt(ctx context.Context, it *Item) error {
+	if err := o.requireUnchanged(ctx, it, it.PV.UID); err != nil { // it may have moved during the confirmation
 		return err
 	}
-	known, err := r.Host.Known(ctx, r.KV, r.Backups)
-	if err != nil {
+
+	origin := volumes.Origin{Operation: o.plan.Operation, At: time.Now(), From: it.Server}
+	if it.bound && it.interrupted() {
+		origin.From = it.unfinished.From
+	}
+	if origin.Operation == volumes.Restore {
+		origin.BackupTime = it.Backup.Time
+	}
+	if err := o.Host.Adopt(ctx, o.KV, o.plan.known, it.Claim, it.Path, origin); err != nil {
 		return err
 	}
-	if err := r.Host.Adopt(ctx, r.KV, known, it.Claim, it.Path); err != nil {
-		return err
-	}
-	work, err := r.workDir(it)
+
+	work, err := o.workDir(it)
 	if err != nil {
 		return err
 	}
 	return os.RemoveAll(work)
 }
 
-func (r Restorer) finish(ctx context.Context, it *Item) error {
-	if err := r.awaitPhase(ctx, it, core.ClaimBound); err != nil {
-		return err
+// remedy says how to continue after a failure. It names only this application's claims, because a
+// repeat would restore the successful ones again.
+func (o *operation) remedy(err error) string {
+	command := fmt.Sprintf("sudo shimctl volumes %s %s%s", o.plan.Operation, o.app, o.plan.Flags)
+	_, damaged := errors.AsType[*restic.DamagedError](err)
+
+	switch {
+	case errors.Is(err, volumes.ErrTakenOver):
+		return "sudo shimctl volumes shows where the claim is now."
+	case damaged && o.plan.Operation == volumes.Restore:
+		return "To start the application with the damaged files: " + command + " --allow-partial"
+	case !o.begun:
+		return "The application is unchanged. To try again: " + command
+	case o.plan.Operation == volumes.Move:
+		return "No files are lost, but the pods may be stopped. To finish the move, run this here; " +
+			"to undo it, run it on the other server: " + command
 	}
-	return k3sdata.Set(ctx, r.KV, journalPrefix+it.UID, nil)
+	return "The pods may be stopped until you run: " + command
 }

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,7 +33,7 @@ import (
 var (
 	must       = k3stest.Must
 	claims     = []string{"data", "media"}
-	both       = Request{Claims: []string{"shop/data", "shop/media"}}
+	both       = Request{Operation: volumes.Restore, Claims: []string{"shop/data", "shop/media"}}
 	errKilled  = errors.New("killed")
 	errNoProof = errors.New("no proof")
 )
@@ -42,7 +43,9 @@ var (
 type world struct {
 	etcdserverpb.KVClient
 	Restorer
-	t      *testing.T
+	t *testing.T
+	// mu protects the simulation from the source of a move.
+	mu     sync.Mutex
 	nodes  map[string]*core.Node
 	pvcs   map[string]*core.PersistentVolumeClaim
 	pvs    map[string]*core.PersistentVolume
@@ -54,16 +57,25 @@ type world struct {
 	started []string
 	// afterEffect is called after each change, and each line of output.
 	afterEffect func()
+	// runPod is called before each request, while the pod is on a node.
+	runPod func()
+	// stopsIn counts the requests until a deleted pod has exited.
+	stopsIn int
 }
 
 func newWorld(t *testing.T, kv etcdserverpb.KVClient, server string) *world {
+	return newWorldIn(t, kv, server, t.TempDir()+"/k3s/storage")
+}
+
+func newWorldIn(t *testing.T, kv etcdserverpb.KVClient, server, storage string) *world {
 	k3stest.Store(t, kv, nil)
-	w := &world{KVClient: kv, t: t, afterEffect: func() {}, nodes: map[string]*core.Node{},
+	w := &world{KVClient: kv, t: t, afterEffect: func() {}, runPod: func() {}, nodes: map[string]*core.Node{},
 		pvcs: map[string]*core.PersistentVolumeClaim{}, pvs: map[string]*core.PersistentVolume{}}
 	client, err := kube.New(&rest.Config{Host: "http://kubernetes.invalid", Transport: w})
 	must(t, err)
-	w.Restorer = Restorer{Kube: client, KV: w, Out: w, Extract: w.extractBackup, RequireOff: w.requireProof,
-		Host: volumes.Host{Server: "node2", StateDir: t.TempDir(), Allowed: []string{t.TempDir() + "/k3s/storage"}}}
+	w.Restorer = Restorer{Kube: client, KV: w, RequireOff: w.requireProof, Poll: time.Millisecond,
+		Extractor: Extractor{Out: w, Extract: w.extractBackup}, Uploading: func(int64) {},
+		Host: volumes.Host{Server: "node2", StateDir: t.TempDir(), Allowed: []string{storage}}}
 	for _, name := range []string{"node1", "node2"} {
 		w.nodes[name] = &core.Node{ObjectMeta: w.meta(name), Status: core.NodeStatus{
 			Conditions: []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}}}
@@ -72,6 +84,8 @@ func newWorld(t *testing.T, kv etcdserverpb.KVClient, server string) *world {
 	w.pod.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}
 	for _, name := range claims {
 		w.addVolume(name, server)
+		w.pod.Spec.Volumes = append(w.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
+			PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: name}}})
 	}
 	return w
 }
@@ -96,8 +110,6 @@ func (w *world) addVolume(name, server string) {
 		}}}},
 	}}
 	w.pvs[name].Annotations = map[string]string{provisionerNodeAnnotation: server}
-	w.pod.Spec.Volumes = append(w.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
-		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: name}}})
 	b := volumes.Backup{ID: name, Claim: volumes.Claim{Namespace: "shop", Name: name, UID: string(pvc.UID)}, Files: 1,
 		Source: volumes.Source{Server: server, Path: w.path(name), Directory: "lost", Generation: 1}, Time: time.Now()}
 	w.Backups = append(w.Backups, b)
@@ -108,7 +120,7 @@ func (w *world) addVolume(name, server string) {
 func (w *world) writeFiles() {
 	for _, b := range w.Backups {
 		k3stest.WriteFiles(w.t, b.Path, map[string]string{"file": "present"})
-		must(w.t, w.Host.Adopt(w.t.Context(), w, volumes.Catalog{b.UID: b.Entry()}, b.Claim, b.Path))
+		must(w.t, w.Host.Adopt(w.t.Context(), w, volumes.Catalog{b.UID: b.Entry()}, b.Claim, b.Path, volumes.Origin{}))
 	}
 }
 
@@ -134,7 +146,9 @@ func (w *world) want(what string, got, want any) {
 	}
 }
 
-func (w *world) restore(q Request) (err error) {
+func (w *world) restore(q Request) error { return w.carryOut(w.Restorer, q) }
+
+func (w *world) carryOut(r Restorer, q Request) (err error) {
 	defer func() {
 		if p := recover(); p == errKilled {
 			err = errKilled
@@ -142,14 +156,17 @@ func (w *world) restore(q Request) (err error) {
 			panic(p)
 		}
 	}()
-	p, err := w.Plan(w.t.Context(), q)
+	p, err := r.Plan(w.t.Context(), q)
 	if err != nil {
 		return err
 	}
-	return errors.Join(w.Run(w.t.Context(), p), p.Failed)
+
+	fmt.Fprintln(&w.output, strings.Join(p.Notes, "\n"))
+	return errors.Join(r.Run(w.t.Context(), p), p.Refused)
 }
 
 func (w *world) extractBackup(_ context.Context, _ volumes.Backup, dir string) error {
+	must(w.t, os.RemoveAll(dir+".partial"))
 	k3stest.WriteFiles(w.t, dir+".partial", map[string]string{"file": "backup"})
 	w.afterEffect()
 	defer w.afterEffect()
@@ -189,6 +206,12 @@ func (w *world) storeObjects() {
 }
 
 func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method != http.MethodGet {
+		defer w.afterEffect()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
 	plural, name, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(r.URL.Path, "/api/v1/"), "namespaces/shop/"), "/")
 	w.reconcile()
 	result := map[string]any{"nodes": get(w.nodes, name), "persistentvolumeclaims": get(w.pvcs, name),
@@ -202,7 +225,6 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodGet {
 		w.change(r, plural)
 		w.reconcile()
-		w.afterEffect()
 	}
 	must(w.t, json.NewEncoder(response).Encode(result))
 	return response.Result(), nil
@@ -228,8 +250,11 @@ func (w *world) change(r *http.Request, plural string) {
 		var o metav1.DeleteOptions
 		decode(&o)
 		w.want("the deletion is forced", o.GracePeriodSeconds != nil, w.proof || w.nodes[w.pod.Spec.NodeName] == nil)
-		w.pod.UID = w.meta("").UID
-		w.pod.Spec.NodeName = ""
+		w.pod.DeletionTimestamp = new(metav1.Now())
+		w.stopsIn = 10
+		if o.GracePeriodSeconds != nil {
+			w.stopsIn = 1
+		}
 	case r.Method == http.MethodPost:
 		decode(&pv)
 		w.want("the PV exists", w.pvs[pv.Name] != nil, false)
@@ -246,6 +271,15 @@ func (w *world) change(r *http.Request, plural string) {
 }
 
 func (w *world) reconcile() {
+	if w.pod.Spec.NodeName != "" {
+		w.runPod()
+	}
+	if w.stopsIn--; w.stopsIn == 0 {
+		w.pod.UID = w.meta("").UID
+		w.pod.Spec.NodeName = ""
+		w.pod.DeletionTimestamp = nil
+	}
+
 	var servers []string
 	for name, pvc := range w.pvcs {
 		pv := w.pvs[name]
@@ -256,8 +290,9 @@ func (w *world) reconcile() {
 		}
 		pv.Finalizers = []string{"kubernetes.io/pv-protection"}
 		pvc.Status.Phase = core.ClaimBound
-		server, _ := volumes.Locate(pv, nil)
-		servers = append(servers, server)
+		if server, _ := volumes.Locate(pv, nil); slices.Contains(claims, name) {
+			servers = append(servers, server)
+		}
 	}
 	if w.pod.Spec.NodeName == "" && len(servers) == 2 && servers[0] == servers[1] {
 		w.pod.Spec.NodeName = servers[0]

@@ -109,6 +109,7 @@ func (s *session) settings(ctx context.Context, flags *backupflags.Destination) 
 	}
 	o.Destination.Versions = flags.Versions
 	o.CacheDir = filepath.Join(stateDir(), "cache")
+	o.Outage = func(cause error) { s.warn(fmt.Errorf("waiting for the destination: %w", cause)) }
 	o.DataDir = filepath.Dir(s.node.Address) // only its owner matters
 	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
 	defer cancel()

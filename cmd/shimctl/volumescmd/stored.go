@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
 	"kineshim/backup/backupflags"
 	"kineshim/cmd/shimctl/internal/command"
@@ -60,40 +57,12 @@ func (s *session) readBackups(ctx context.Context, from *backupflags.Destination
 	return b, nil
 }
 
+func (s storedBackups) extractor() restore.Extractor {
+	return restore.Extractor{Extract: s.extract, Incremental: s.Incremental(), Out: s.app.Stdout}
+}
+
 func (s storedBackups) extract(ctx context.Context, b volumes.Backup, dir string) error {
-	fmt.Fprintf(s.app.Stdout, "Extracting %s.\n", b.Ref())
 	show := s.app.NewProgress("downloading")
 	defer show.Clear()
 	return s.Of(b.Cluster).Restore(ctx, b.ID, dir, show.BytesSoFar)
-}
-
-// extractTo needs neither k3s nor the claim.
-func (s storedBackups) extractTo(ctx context.Context, q restore.Request, dir string) error {
-	b, err := restore.Choose(s.all, q.Claims[0], "", q.At)
-	if err != nil {
-		return err
-	}
-	if err := restore.Ambiguous(s.all, b); err != nil && q.At.IsZero() {
-		return err
-	}
-	if dir, err = filepath.Abs(dir); err != nil {
-		return err
-	}
-	switch entries, err := os.ReadDir(dir); {
-	case len(entries) > 0:
-		return fmt.Errorf("%s isn't empty: name a new directory", dir)
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return err
-	}
-	if _, err := os.Lstat(dir + ".partial"); err == nil { // it may be the operator's
-		return fmt.Errorf("%s.partial is in the way: delete it, if an interrupted extraction has left it", dir)
-	}
-	if err := restore.CheckSpace(filepath.Dir(dir), b); err != nil {
-		return err
-	}
-	if err := s.extract(ctx, b, dir); err != nil {
-		return err
-	}
-	fmt.Fprintf(s.app.Stdout, "Extracted %s into %s\n", describeBackup(b), dir)
-	return nil
 }

@@ -28,7 +28,7 @@ const offText = "Volumes aren't backed up. To include them: sudo shimctl backup 
 func NewVolumes(a *command.App) *cobra.Command {
 	format := command.Table
 	cmd := &cobra.Command{
-		Use: "volumes", Short: "list, back up and restore the files in volumes", Args: command.NoArgs,
+		Use: "volumes", Short: "list, back up, move and restore the files in volumes", Args: command.NoArgs,
 		Long: `volumes lists each claim, its server, size and last backup, and what isn't covered. The size is that of
 the last backup. Before the first one, only the volume's own server knows it. It also lists the
 directories that restores and moves have left on this server.`,
@@ -38,7 +38,7 @@ directories that restores and moves have left on this server.`,
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
-	cmd.AddCommand(newBackup(a), newBackups(a), newRestore(a), newRelease(a),
+	cmd.AddCommand(newBackup(a), newBackups(a), newMove(a), newRestore(a), newRelease(a),
 		newGuard(a), newCheck(a), newDisable(a), newThaw())
 	return cmd
 }

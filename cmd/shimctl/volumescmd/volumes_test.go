@@ -4,9 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,7 +14,6 @@ import (
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
-	"kineshim/volumes/restore"
 )
 
 func (s *server) expectKeys(want map[string]string) {
@@ -32,6 +28,7 @@ func TestVolumes_BadUsageChangesNothing(t *testing.T) {
 		"restore --yes", "restore shop/data --server node1 --yes", "restore shop/data --to= --yes",
 		"restore shop/data shop/media --to files", "restore --server node1 --to files",
 		"restore shop/data --at= --yes", "restore shop/data --at soon --yes", "restore shop/data --recovery-key-file -",
+		"move --yes", "move shop/data --server node2 --yes",
 		"release --yes", "disable shop/data", "backups data", "backups shop/data shop/media",
 	} {
 		t.Run(line, func(t *testing.T) {
@@ -99,24 +96,6 @@ func TestRequireOff_AcceptsOnlyServerDeclaredOff(t *testing.T) {
 		hasCode := err == nil || errors.As(err, &got)
 		if !hasCode || got.Code != c.want {
 			t.Errorf("requireOff(%s) with %q off = %v, want exit code %d", c.node, c.off, err, c.want)
-		}
-	}
-}
-
-func TestExtractTo_KeepsExistingFiles(t *testing.T) {
-	// Without a repository, any attempt to extract panics.
-	stored := storedBackups{all: []volumes.Backup{newServer(t).backup}}
-	for _, existing := range []string{"out", "out/file", "out.partial/file"} {
-		dir := t.TempDir()
-		k3stest.WriteFiles(t, dir, map[string]string{existing: "kept"})
-		obstacle := filepath.Join(dir, strings.TrimSuffix(existing, "/file"))
-
-		err := stored.extractTo(t.Context(), restore.Request{Claims: []string{"shop/data"}}, filepath.Join(dir, "out"))
-		if err == nil || !strings.Contains(err.Error(), obstacle) {
-			t.Errorf("extractTo() = %v, want an error that names %s", err, obstacle)
-		}
-		if got, err := os.ReadFile(filepath.Join(dir, existing)); string(got) != "kept" {
-			t.Errorf("%s = %q, %v; want %q", existing, got, err, "kept")
 		}
 	}
 }

@@ -1,0 +1,280 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"kineshim/testkit/k3stest"
+	"kineshim/testkit/testenv"
+	"kineshim/volumes"
+	"kineshim/volumes/transfer"
+)
+
+func TestMove_FinishesOrGoesBackAfterDeathAtEachStep(t *testing.T) {
+	kv := k3stest.Datastore(t)
+	for i, repeatOn := range servers {
+		for step, again := 1, true; again; step++ {
+			again = false
+			t.Run(fmt.Sprint(repeatOn, "/", step), func(t *testing.T) {
+				p := newPair(t, kv)
+				killed := p.killAt(step)
+				err := p.runOn("node2", moveAll)
+				if again = killed(); !again {
+					must(t, err)
+				}
+
+				p.runTimers()
+				must(t, p.runOn(repeatOn, Request{Operation: volumes.Move, Server: servers[1-i]}))
+				p.requireOn(repeatOn)
+			})
+		}
+	}
+}
+
+func TestMove_LosesNoWriteInRandomHistories(t *testing.T) {
+	kv := k3stest.Datastore(t)
+	seeds := uint64(5)
+	if testenv.IsLong() {
+		seeds = 150
+	}
+
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			p := newPair(t, kv)
+			if random.IntN(2) == 0 {
+				p.forgetBackups("media", volumes.Outcome{})
+				must(t, p.on("node1", func(h volumes.Host) error { return h.Forget(string(p.pvcs["media"].UID)) }))
+			}
+
+			for range 6 {
+				p.moveWithFaults(random)
+			}
+
+			p.afterEffect = func() {}
+			last := servers[random.IntN(2)]
+			must(t, p.runOn(last, moveAll))
+			p.requireOn(last)
+		})
+	}
+}
+
+// moveWithFaults may kill the move or the sources' jobs, and fail uploads.
+func (p *pair) moveWithFaults(random *rand.Rand) {
+	p.Incremental = random.IntN(2) == 0
+	p.afterEffect = func() {
+		switch random.IntN(40) {
+		case 0:
+			panic(errKilled)
+		case 1, 2:
+			p.stopSources()
+			p.startSources()
+		case 3, 4:
+			p.runTimers()
+		}
+	}
+
+	uploads := random.IntN(16)
+	p.failUploads(func(transfer.Upload) bool {
+		uploads--
+		return uploads < 0
+	})
+	defer p.failUploads(func(transfer.Upload) bool { return false })
+
+	err := p.runOn(servers[random.IntN(2)], moveAll)
+	if err != nil && err != errKilled && !strings.Contains(err.Error(), "injected") {
+		p.t.Fatalf("got %v, want only injected failures\n%s", err, &p.output)
+	}
+}
+
+func (p *pair) failUploads(fails func(transfer.Upload) bool) {
+	p.change(func() {
+		p.beforeUpload = func(u transfer.Upload) error {
+			if fails(u) {
+				return errors.New("injected")
+			}
+			return nil
+		}
+	})
+}
+
+// afterLine calls f once, at the first effect after a text has been printed n times.
+func (p *pair) afterLine(text string, n int, f func()) {
+	p.afterEffect = func() {
+		if strings.Count(p.output.String(), text) >= n {
+			p.afterEffect = func() {}
+			f()
+		}
+	}
+}
+
+// The operator goes back on node1, although the move on node2 is only stalled.
+func TestMove_StalledAtEachStepYieldsToTheWayBack(t *testing.T) {
+	kv := k3stest.Datastore(t)
+	for step, again := 0, true; again; step++ {
+		again = false
+		t.Run(fmt.Sprint(step), func(t *testing.T) {
+			p := newPair(t, kv)
+			left := step
+			goBack := func() {
+				catalog, err := volumes.LoadCatalog(t.Context(), p)
+				must(t, err)
+
+				// Once node2 has adopted a claim, the way back waits for node2's lock.
+				if left--; left < 0 && catalog[p.Backups[0].UID].Source.Server == "node1" {
+					p.afterEffect = func() {}
+					must(t, p.runOn("node1", moveAll))
+					again = true
+				}
+			}
+			p.afterLine("the last changes", 1, func() { p.afterEffect = goBack })
+
+			err := p.runOn("node2", moveAll)
+			p.want(fmt.Sprintf("the stalled move has failed (%v)", err), err != nil, again)
+			p.want("the way back was tried", again || step > 0, true)
+			if again {
+				p.requireOn("node1")
+			}
+		})
+	}
+}
+
+func TestMove_RefusesBeforeStoppingAnything(t *testing.T) {
+	kv := k3stest.Datastore(t)
+	for why, prepare := range map[string]func(*pair){
+		"is excluded":      func(p *pair) { p.exclude("media") },
+		"isn't Ready":      func(p *pair) { p.silenceNode1() },
+		"maintenance ends": func(p *pair) { p.nodes["node2"].Spec.Unschedulable = true },
+		"taints":           func(p *pair) { p.nodes["node2"].Spec.Taints = []core.Taint{{Effect: "NoSchedule"}} },
+		"node selector":    func(p *pair) { p.pod.Spec.NodeSelector = map[string]string{"gpu": "yes"} },
+		"delete pod web-0": func(p *pair) { p.pod.OwnerReferences = nil },
+		"on node1: shop/data: no destination": func(p *pair) {
+			p.beforeUpload = func(transfer.Upload) error { return errors.New("no destination") }
+		},
+		"no download": func(p *pair) {
+			p.Extract = func(context.Context, volumes.Backup, string) error { return errors.New("no download") }
+		},
+		"isn't the directory": func(p *pair) {
+			dir := p.pathOn("node1", "media")
+			must(p.t, os.Rename(dir, dir+".old"))
+			must(p.t, os.CopyFS(dir, os.DirFS(dir+".old")))
+		},
+	} {
+		t.Run(why, func(t *testing.T) {
+			p := newPair(t, kv)
+			p.change(func() { prepare(p) })
+
+			if err := p.runOn("node2", moveAll); err == nil || !strings.Contains(err.Error(), why) {
+				t.Fatalf("got %v, want %q", err, why)
+			}
+			p.stopSources()
+			p.want("pod and PVs", []any{p.pod.UID, p.pod.DeletionTimestamp == nil, len(p.pvs)}, []any{p.firstPod, true, 2})
+		})
+	}
+}
+
+func TestMove_Scenarios(t *testing.T) {
+	kv := k3stest.Datastore(t)
+	run := func(name string, test func(*pair)) {
+		t.Run(name, func(t *testing.T) { test(newPair(t, kv)) })
+	}
+	// killAfterFetch kills a move when its journals have both final snapshots.
+	killAfterFetch := func(p *pair) {
+		p.afterEffect = func() {
+			journals, err := volumes.LoadJournals(p.t.Context(), p)
+			must(p.t, err)
+			if journals[p.Backups[1].UID].Backup != "" {
+				panic(errKilled)
+			}
+		}
+		p.want("the result", p.runOn("node2", moveAll), errKilled)
+		p.afterEffect = func() {}
+	}
+
+	run("a process outlives its pod", func(p *pair) {
+		p.change(func() { p.lingering = 3 })
+		must(p.t, p.runOn("node2", moveAll))
+		p.want("writes that the source hasn't waited for", p.lingering, 0)
+		p.requireOn("node2")
+
+		aside, err := filepath.Glob(p.pathOn("node1", "*.replaced-*/file"))
+		must(p.t, err)
+		p.want("directories that node1 has set aside", len(aside), 2)
+	})
+
+	run("an older restic extracts once", func(p *pair) {
+		p.Incremental = false
+		must(p.t, p.runOn("node2", moveAll))
+		p.want("extractions", strings.Count(p.output.String(), "Extracting"), len(claims))
+	})
+
+	run("the printed way back needs no destination", func(p *pair) {
+		p.failUploads(func(u transfer.Upload) bool { return u.Final })
+		must(p.t, p.runOn("node1", p.advised(p.runOn("node2", moveAll))))
+		p.requireOn("node1")
+	})
+
+	run("the source is lost after the last transfer", func(p *pair) {
+		killAfterFetch(p)
+		p.stopSources()
+		p.silenceNode1()
+		p.proof = true
+		must(p.t, p.runOn("node2", moveAll))
+		p.requireOn("node2")
+	})
+
+	run("recreated PVs make the last transfer outdated", func(p *pair) {
+		fromGit := []*core.PersistentVolume{p.pvs["data"].DeepCopy(), p.pvs["media"].DeepCopy()}
+		killAfterFetch(p)
+		p.change(func() {
+			for _, pv := range fromGit {
+				pv.UID += "-from-git"
+				p.pvs[pv.Name] = pv
+			}
+		})
+
+		must(p.t, p.runOn("node2", moveAll))
+		p.want("starts", len(p.started), 2)
+		p.requireOn("node2")
+	})
+
+	run("an emptied directory still supersedes no backup", func(p *pair) {
+		must(p.t, p.runOn("node2", moveAll))
+		catalog, err := volumes.LoadCatalog(p.t.Context(), p)
+		must(p.t, err)
+
+		e := catalog[p.Backups[0].UID]
+		_, err = e.Admit(volumes.Backup{Claim: e.Claim, Source: e.Source})
+		p.want("it is refused as unused", errors.Is(err, volumes.ErrUnused), true)
+	})
+}
+
+func TestObstacle_AntiAffinityOfReplicas(t *testing.T) {
+	labels := map[string]string{"app": "db"}
+	pod := core.Pod{ObjectMeta: metav1.ObjectMeta{UID: "0", Labels: labels}}
+	pod.Spec.Affinity = &core.Affinity{PodAntiAffinity: &core.PodAntiAffinity{
+		RequiredDuringSchedulingIgnoredDuringExecution: []core.PodAffinityTerm{
+			{TopologyKey: core.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: labels}},
+		},
+	}}
+	node := core.Node{ObjectMeta: metav1.ObjectMeta{Name: "node2", Labels: map[string]string{core.LabelHostname: "node2"}}}
+	node.Status.Conditions = []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}
+
+	for app, want := range map[string]bool{"db": true, "web": false} {
+		other := core.Pod{ObjectMeta: metav1.ObjectMeta{UID: "1", Labels: map[string]string{"app": app}}}
+		other.Spec.NodeName = node.Name
+
+		if got := (cluster{node: node, pods: []core.Pod{other}}).obstacle(pod); (got != "") != want {
+			t.Errorf("obstacle() beside %s = %q; want one: %t", app, got, want)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"kineshim/internal/bytesize"
+	"kineshim/internal/fsutil"
+	"kineshim/volumes"
+)
+
+// demand is what extractions will add to one file system.
+type demand struct {
+	// dir is an existing directory in that file system.
+	dir          string
+	device       uint64
+	bytes, files int64
+}
+
+// demandOf returns a backup's size, minus what earlier attempts have left in its work directory.
+func (x Extractor) demandOf(b volumes.Backup, work string) (demand, error) {
+	d := demand{dir: work, bytes: b.Bytes, files: b.Files}
+	if x.Incremental && b.DiskBytes > 0 { // an older restic fills the holes
+		d.bytes = b.DiskBytes
+	}
+
+	var s unix.Stat_t
+	for err := error(unix.ENOENT); err != nil; err = unix.Stat(d.dir, &s) {
+		if !errors.Is(err, fs.ErrNotExist) {
+			return d, &fs.PathError{Op: "stat", Path: d.dir, Err: err}
+		}
+		d.dir = filepath.Dir(d.dir)
+	}
+	d.device = s.Dev
+
+	counted := map[uint64]bool{} // hard links
+	err := filepath.WalkDir(work, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		if err := unix.Lstat(path, &s); err != nil || counted[s.Ino] {
+			return err
+		}
+		if s.Nlink > 1 {
+			counted[s.Ino] = true
+		}
+		d.bytes = max(0, d.bytes-s.Blocks*512)
+		d.files = max(0, d.files-1)
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return d, nil
+	}
+	return d, err
+}
+
+// check refuses to take the space that the datastore and the kubelet need.
+func (d demand) check() error {
+	u, err := fsutil.SpaceOf(d.dir)
+	if err != nil {
+		return err
+	}
+
+	reserve := volumes.ReserveBytes(u.Total)
+	if d.bytes > 0 && u.Free < d.bytes+reserve {
+		return fmt.Errorf("%s needs %s of free space, and a reserve of %s, but has %s: free some",
+			d.dir, bytesize.Format(d.bytes), bytesize.Format(reserve), bytesize.Format(u.Free))
+	}
+	if d.files > 0 && u.Inodes > 0 && u.FreeInodes < d.files+u.LowInodes() {
+		return fmt.Errorf("%s has too few free inodes for %d files: delete some files", d.dir, d.files)
+	}
+	return nil
+}
+
+// checkSpace requires that an application fits, after some earlier claims.
+func (r Restorer) checkSpace(earlier, app Application) error {
+	totals := map[uint64]demand{}
+	for _, it := range slices.Concat(earlier, app) {
+		if it.installed {
+			continue
+		}
+		work, err := r.workDir(it)
+		if err != nil {
+			return err
+		}
+		d, err := r.demandOf(it.Backup, work)
+		if err != nil {
+			return err
+		}
+
+		d.bytes += totals[d.device].bytes
+		d.files += totals[d.device].files
+		totals[d.device] = d
+		if err := d.check(); err != nil {
+			return fmt.Errorf("%s: %w", it.Ref(), err)
+		}
+	}
+	return nil
+}

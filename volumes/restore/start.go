@@ -1,0 +1,105 @@
+package restore
+
+import (
+	"fmt"
+	"slices"
+
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+
+	"kineshim/volumes"
+	"kineshim/workloads/rules"
+)
+
+// checkStart looks for what would keep an application's pods from starting on this server. That
+// refuses a new move, which would stop a working application. Otherwise it is a note.
+func (p *Plan) checkStart(app Application) error {
+	app = app.unbound()
+	isNewMove := p.Operation == volumes.Move && !slices.ContainsFunc(app, (*Item).interrupted)
+
+	for _, pod := range p.podsOf(app) {
+		if obstacle := p.obstacle(pod); obstacle != "" {
+			text := fmt.Sprintf("pod %s/%s can't start on %s until %s", pod.Namespace, pod.Name, p.node.Name, obstacle)
+			if isNewMove {
+				return fmt.Errorf("%s: %s", app, text)
+			}
+			p.note("%s", text)
+		}
+
+		for _, v := range pod.Spec.Volumes {
+			if v.HostPath != nil && pod.Spec.NodeName != p.node.Name {
+				p.note("pod %s also uses the hostPath %s, whose files stay behind", pod.Name, v.HostPath.Path)
+			}
+		}
+	}
+
+	for _, other := range p.otherClaims(app) { // only a release leaves any behind
+		if other.Server != p.node.Name {
+			p.note("its pods also need %s, which is on %s: restore, move or release that too", other.Ref(), other.Server)
+		}
+	}
+	return nil
+}
+
+// obstacle returns what must change before a pod can be scheduled here; "" if nothing is known.
+func (c cluster) obstacle(pod core.Pod) string {
+	selected, _ := nodeaffinity.GetRequiredNodeAffinity(&pod).Match(&c.node) // an invalid one matches nothing
+	switch {
+	case c.node.Spec.Unschedulable:
+		return "that server's cordon or maintenance ends"
+	case !rules.Ready(&c.node):
+		return "that Node is Ready"
+	case !selected:
+		return "its node selector or affinity allows that"
+	case !rules.Tolerates(&pod, &c.node):
+		return "it tolerates that Node's taints"
+	}
+
+	for _, other := range c.pods {
+		if other.Spec.NodeName == c.node.Name && other.UID != pod.UID && c.avoids(pod, other) {
+			return "its anti-affinity allows it beside pod " + other.Name
+		}
+	}
+	return ""
+}
+
+// avoids reports whether a pod must not share this server with another pod of its own namespace, as
+// the replicas of a database often require.
+func (c cluster) avoids(pod, other core.Pod) bool {
+	affinity := pod.Spec.Affinity
+	if affinity == nil || affinity.PodAntiAffinity == nil || pod.Namespace != other.Namespace {
+		return false
+	}
+
+	for _, term := range affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
+		_, hasTopology := c.node.Labels[term.TopologyKey]
+		defaultNamespace := len(term.Namespaces) == 0 && term.NamespaceSelector == nil
+		applies := hasTopology && (defaultNamespace || slices.Contains(term.Namespaces, other.Namespace))
+
+		selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
+		if applies && err == nil && selector.Matches(labels.Set(other.Labels)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c cluster) podsOf(app Application) (pods []core.Pod) {
+	for _, pod := range c.pods {
+		refs := volumes.ClaimsOf(pod)
+		if slices.ContainsFunc(app, func(it *Item) bool { return slices.Contains(refs, it.Ref()) }) {
+			pods = append(pods, pod)
+		}
+	}
+	return pods
+}
+
+// otherClaims returns the directories that the application's pods use besides those in app.
+func (c cluster) otherClaims(app Application) Application {
+	refs := slices.Concat(volumes.SharedByPods(c.podsOf(app))...)
+	return c.all.those(func(it *Item) bool {
+		return it.Path != "" && !it.ephemeral() && slices.Contains(refs, it.Ref()) && !slices.Contains(app, it)
+	})
+}
