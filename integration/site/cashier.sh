@@ -7,6 +7,7 @@ if [ ! -e bank.db ]; then
 	: >"created-$(cat /proc/sys/kernel/random/uuid)"
 	sqlite3 bank.db "PRAGMA journal_mode = $1;
 		CREATE TABLE transfers AS SELECT 0 AS n;
+		CREATE TABLE receipts (number);
 		CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance, token, notes);
 		CREATE INDEX tokens ON accounts (token);
 		INSERT INTO accounts SELECT value, 0, random(), zeroblob(2000) FROM generate_series(0, 9999)"
@@ -19,7 +20,17 @@ printf 'Content-Type: text/plain\r\n\r\n'
 cd /data
 echo created-* "$(sqlite3 -cmd '.timeout 1500' bank.db 'SELECT n FROM transfers')"
 END
-chmod +x /www/cgi-bin/index.cgi
+cat >/www/cgi-bin/put <<'END'
+#!/bin/busybox sh
+printf 'Content-Type: text/plain\r\n\r\n'
+sqlite3 -cmd '.timeout 900' /data/bank.db "INSERT INTO receipts VALUES ($((QUERY_STRING)))" && echo stored
+END
+cat >/www/cgi-bin/list <<'END'
+#!/bin/busybox sh
+printf 'Content-Type: text/plain\r\n\r\n'
+sqlite3 -cmd '.timeout 5000' /data/bank.db 'SELECT number FROM receipts' && echo end
+END
+chmod +x /www/cgi-bin/*
 httpd -h /www
 
 # The writer spends most of its time within a transaction that has overflowed its cache.

@@ -67,4 +67,5 @@ var coreOfSite = []string{
 	"TestUpgrade_FromPackagesOfPreviousRelease",
 	"TestWorkloads_ExclusivePodRunsOnceInPartitions",
 	"TestVolumeBackup_SurvivesTheLossOfAServer",
+	"TestVolumeMove_SurvivesKillsAndAFailover",
 }
