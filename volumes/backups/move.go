@@ -45,6 +45,7 @@ func (s Server) uploadForMove(ctx context.Context, u transfer.Upload) (b volumes
 	if err != nil {
 		return b, err
 	}
+	settings.Patient = u.Final // a failure would leave the pods stopped until someone acts
 	repo, err := restic.Open(ctx, settings.Options)
 	if err != nil {
 		return b, err

@@ -18,9 +18,14 @@ const claimTimeout, claimPoll = 20 * time.Second, 2 * time.Second
 // create creates the repository unless it exists. Two restic init at once would leave one's key with
 // the other's config, so it runs in a local directory, and only one server's result is uploaded.
 func (r *Repository) create(ctx context.Context) error {
-	if _, err := r.get(ctx, config, ""); !absent(err) {
+	readConfig := func() error {
+		_, err := r.get(ctx, config, "")
 		return err
 	}
+	if err := (&server{repository: r}).retry(ctx, readConfig); !absent(err) {
+		return err
+	}
+
 	dir, err := os.MkdirTemp("", "kineshim-restic-")
 	if err != nil {
 		return err

@@ -125,15 +125,16 @@ func TestBackup_PermanentErrorFailsQuickly(t *testing.T) {
 func TestServer_WaitsOnlyForAnOutageDuringATransfer(t *testing.T) {
 	down := syscall.ECONNREFUSED
 	for name, c := range map[string]struct {
-		reached, failFast bool
-		cause, want       error
-		lasts, limit      time.Duration
-		reports           int
+		reached, failFast, patient bool
+		cause, want                error
+		lasts, limit               time.Duration
+		reports                    int
 	}{
 		"outage":    {reached: true, cause: down, lasts: 14 * time.Minute, limit: 15 * time.Minute, reports: 1},
 		"endless":   {reached: true, cause: down, want: down, lasts: time.Hour, limit: 16 * time.Minute, reports: 1},
 		"brief":     {cause: down, lasts: time.Second, limit: retryTime},
 		"unreached": {cause: down, want: down, lasts: time.Hour, limit: retryTime},
+		"patient":   {patient: true, cause: down, lasts: 14 * time.Minute, limit: 15 * time.Minute, reports: 1},
 		"listing":   {reached: true, failFast: true, cause: down, want: down, lasts: time.Hour, limit: retryTime},
 		"full":      {reached: true, cause: syscall.ENOSPC, want: syscall.ENOSPC, lasts: time.Hour, limit: retryTime},
 	} {
@@ -141,6 +142,7 @@ func TestServer_WaitsOnlyForAnOutageDuringATransfer(t *testing.T) {
 			reports := 0
 			r := &Repository{options: Options{Outage: func(error) { reports++ }}}
 			s := &server{repository: r, job: job{failFast: c.failFast}}
+			s.repository.options.Patient = c.patient
 			if c.reached {
 				check(t, s.retry(t.Context(), func() error { return nil }))
 			}

@@ -45,6 +45,8 @@ type Options struct {
 	CacheDir string
 	// DataDir is the daemon's. If it is set, a directory destination is accessed as its owner.
 	DataDir string
+	// Patient makes a transfer wait for the destination even if that is down from its start.
+	Patient bool
 	// Outage, if set, is called from any goroutine when a transfer starts to wait for the destination.
 	Outage func(cause error)
 }

@@ -31,7 +31,8 @@ func (s *server) retry(ctx context.Context, request func() error) error {
 		}
 
 		if time.Since(began)+delay > retryTime {
-			if s.job.failFast || !s.reached.Load() || store.IsPermanent(err) {
+			worthWaiting := s.reached.Load() || s.repository.options.Patient
+			if s.job.failFast || !worthWaiting || store.IsPermanent(err) {
 				return err
 			}
 			if time.Since(failedAt) > outageTimeout {
