@@ -111,9 +111,10 @@ func (e Entry) RemedyFor(found Source, hasFiles bool) string {
 func (e Entry) Admit(b Backup) (Backup, error) {
 	// A restore or a release is the operator's consent to the directory's content. A move isn't.
 	protected := e.Last != nil && (e.Last.Generation == e.Source.Generation || e.Origin.Operation == Move)
+	neverHadFiles := e.Source.Generation == 0 || (e.Last == nil && e.Origin.Operation == Move)
 
 	switch {
-	case e.Source.Generation == 0 && b.Files == 0:
+	case neverHadFiles && b.Files == 0:
 		return b, ErrUnused
 	case e.Source.Generation > 0 && !e.Source.Is(b.Source):
 		return b, fmt.Errorf("%s isn't the directory that had the claim's files on %s. %s",

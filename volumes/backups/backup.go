@@ -115,6 +115,7 @@ func (s Server) BackUp(ctx context.Context, request Request) ([]Result, error) {
 	for _, j := range jobs {
 		if !j.done {
 			j.result.Err = failed
+			j.keepUnused(ctx, st.Known[j.volume.UID].UnusedAt)
 		}
 		j.publish(ctx, st.Now)
 	}

@@ -109,6 +109,17 @@ func (j *job) warnings(c capture.Result) (all []string) {
 	return all
 }
 
+// keepUnused keeps an earlier attempt's UnusedAt if the volume is still empty, so that a failure of
+// the destination doesn't prevent the restore of its application.
+func (j *job) keepUnused(ctx context.Context, unusedAt time.Time) {
+	if unusedAt.IsZero() {
+		return
+	}
+	if bytes, err := Measure(ctx, j.Host, j.volume.Path, time.Time{}); err == nil && bytes == 0 {
+		j.result.UnusedAt = unusedAt
+	}
+}
+
 // publish stores the outcome in the datastore.
 func (j *job) publish(ctx context.Context, now time.Time) {
 	r := j.result
