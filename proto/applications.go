@@ -17,7 +17,7 @@ func Applications(a health.Applications) *ApplicationList {
 			Wanted: uint32(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs}
 		for _, v := range r.Volumes {
 			row.Volumes = append(row.Volumes, &ApplicationVolume{Name: v.Name, On: v.On,
-				BackupUnixMilli: max(0, v.BackupAt.UnixMilli()), BackupUnknown: v.BackupUnknown})
+				BackupUnixMilli: max(0, v.BackupAt.UnixMilli()), BackupUnknown: v.BackupUnknown, Empty: v.Empty})
 		}
 		list.Rows = append(list.Rows, row)
 	}
@@ -31,7 +31,7 @@ func ApplicationsOf(list *ApplicationList) health.Applications {
 		row := health.Application{Name: r.Name, Kind: r.Kind, State: health.ApplicationState(r.State), Ready: int(r.Ready),
 			Wanted: int(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs}
 		for _, v := range r.Volumes {
-			volume := health.Volume{Name: v.Name, On: v.On, BackupUnknown: v.BackupUnknown}
+			volume := health.Volume{Name: v.Name, On: v.On, BackupUnknown: v.BackupUnknown, Empty: v.Empty}
 			if v.BackupUnixMilli != 0 {
 				volume.BackupAt = time.UnixMilli(v.BackupUnixMilli)
 			}

@@ -3985,8 +3985,10 @@ type ApplicationVolume struct {
 	On              []string               `protobuf:"bytes,2,rep,name=on,proto3" json:"on,omitempty"`                                                     // the machines with its data, or the storage
 	BackupUnixMilli int64                  `protobuf:"varint,3,opt,name=backup_unix_milli,json=backupUnixMilli,proto3" json:"backup_unix_milli,omitempty"` // 0: it has no backup, or that is unknown
 	BackupUnknown   bool                   `protobuf:"varint,4,opt,name=backup_unknown,json=backupUnknown,proto3" json:"backup_unknown,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// It has never had files, so it needs no backup.
+	Empty         bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplicationVolume) Reset() {
@@ -4043,6 +4045,13 @@ func (x *ApplicationVolume) GetBackupUnixMilli() int64 {
 func (x *ApplicationVolume) GetBackupUnknown() bool {
 	if x != nil {
 		return x.BackupUnknown
+	}
+	return false
+}
+
+func (x *ApplicationVolume) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
 	}
 	return false
 }
@@ -5603,12 +5612,13 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x03why\x18\b \x03(\tR\x03why\x12\x14\n" +
 	"\x05needs\x18\t \x03(\tR\x05needs\x128\n" +
 	"\avolumes\x18\n" +
-	" \x03(\v2\x1e.kineshim.v1.ApplicationVolumeR\avolumes\"\x8a\x01\n" +
+	" \x03(\v2\x1e.kineshim.v1.ApplicationVolumeR\avolumes\"\xa0\x01\n" +
 	"\x11ApplicationVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02on\x18\x02 \x03(\tR\x02on\x12*\n" +
 	"\x11backup_unix_milli\x18\x03 \x01(\x03R\x0fbackupUnixMilli\x12%\n" +
-	"\x0ebackup_unknown\x18\x04 \x01(\bR\rbackupUnknown\"\xae\x06\n" +
+	"\x0ebackup_unknown\x18\x04 \x01(\bR\rbackupUnknown\x12\x14\n" +
+	"\x05empty\x18\x05 \x01(\bR\x05empty\"\xae\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +

@@ -86,8 +86,9 @@ func (m *Manager) Applications() health.Applications {
 }
 
 func withBackup(v rules.Volume, catalog *Catalog) health.Volume {
-	return health.Volume{Name: v.Name, On: v.On, BackupAt: catalog.entry(v.ClaimUID).BackupAt,
-		BackupUnknown: catalog == nil}
+	e := catalog.entry(v.ClaimUID)
+	return health.Volume{Name: v.Name, On: v.On, BackupAt: e.BackupAt, BackupUnknown: catalog == nil,
+		Empty: e.Unused && e.BackupAt.IsZero()}
 }
 
 func (s standpoint) row(a rules.Application) health.Application {

@@ -69,14 +69,10 @@ func (s standpoint) describeBackups(all []rules.PinnedWorkload) (lines []string)
 }
 
 func (s standpoint) describeBackup(claim rules.LocalClaim) string {
-	e := s.catalog.entry(claim.UID)
-	switch {
-	case claim.Excluded:
+	if claim.Excluded {
 		return "excluded from backups"
-	case e.Unused && e.BackupAt.IsZero():
-		return "empty"
 	}
-	return health.Volume{BackupAt: e.BackupAt, BackupUnknown: s.catalog == nil}.Backup(time.Now())
+	return withBackup(rules.Volume{ClaimUID: claim.UID}, s.catalog).Backup(time.Now())
 }
 
 // restoreSteps returns the commands that start a lost server's applications on the other one, in

@@ -70,13 +70,20 @@ type Volume struct {
 	// BackupAt is the time of its last backup; zero: there is none, or BackupUnknown.
 	BackupAt      time.Time `json:"backupAt,omitzero"`
 	BackupUnknown bool      `json:"backupUnknown,omitempty"`
+	// Empty means that it has never had files, so it needs no backup.
+	Empty bool `json:"empty,omitempty"`
 }
+
+// LacksBackup reports whether the volume may have files, but has no known backup.
+func (v Volume) LacksBackup() bool { return v.BackupAt.IsZero() && !v.Empty }
 
 // Backup describes the last backup in a few words.
 func (v Volume) Backup(now time.Time) string {
 	switch age := max(0, now.Sub(v.BackupAt)); {
 	case v.BackupUnknown:
 		return "backup unknown"
+	case v.Empty:
+		return "empty"
 	case v.BackupAt.IsZero():
 		return "no backup"
 	case age < 2*time.Hour:

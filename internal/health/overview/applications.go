@@ -48,7 +48,7 @@ func (v view) application(a health.Application) Application {
 		switch {
 		case volume.BackupUnknown:
 			backup.State = Unknown
-		case volume.BackupAt.IsZero():
+		case volume.LacksBackup():
 			backup.State = Unused
 		case slices.ContainsFunc(v.Problems(), isVolumeCheck):
 			backup.State = Warn

@@ -50,7 +50,7 @@ func (v view) volumeBackups() Cell {
 	for _, a := range v.Applications.Rows {
 		all = append(all, a.Volumes...)
 		for _, volume := range a.Volumes {
-			if name := volumeName(a, volume); volume.BackupAt.IsZero() && !slices.Contains(lacking, name) {
+			if name := volumeName(a, volume); volume.LacksBackup() && !slices.Contains(lacking, name) {
 				lacking = append(lacking, name)
 			}
 		}
