@@ -31,6 +31,8 @@ type Journal struct {
 
 	Operation Operation `json:"operation,omitempty"`
 	Began     time.Time `json:"began,omitzero"`
+	// Generation is that of the claim's source when the operation was planned.
+	Generation int64 `json:"generation,omitempty"`
 	// Application names the claims that change together. Their pod may not exist meanwhile.
 	Application []string `json:"application,omitempty"`
 }

@@ -138,7 +138,7 @@ func (st State) rebindRemedy(v volumes.Volume, journals map[string]volumes.Journ
 		return ""
 	case j.Operation == volumes.Move:
 		return fmt.Sprintf("Unless it is still running, repeat sudo shimctl volumes move %s on %s. "+
-			"Only if %s is lost, restore the volume instead: that loses the changes since its last backup",
+			"Only if that is refused because %s is lost, restore the volume: that loses its latest changes",
 			v.Ref(), j.Target.Server, j.From)
 	case unfinished:
 		return fmt.Sprintf("Unless it is still running, repeat sudo shimctl volumes %s %s on %s, with the same options",

@@ -33,6 +33,21 @@ func (r Restorer) prepare(ctx context.Context, it *Item) (err error) {
 	return err
 }
 
+// keepFetched saves the final extraction of an interrupted move, which a restore would overwrite with
+// an older backup. It puts those files at the volume's path, from where install sets them aside.
+func (o *operation) keepFetched(_ context.Context, it *Item) error {
+	if o.plan.Operation != volumes.Restore || it.unfinished.Operation != volumes.Move {
+		return nil
+	}
+
+	moved := *it
+	fetched, err := o.findFetched(&moved, o.plan.known[it.UID].Source)
+	if !fetched || moved.installed {
+		return err
+	}
+	return o.putInPlace(&moved)
+}
+
 // download returns a directory with the files of it.Backup, on the volume's file system.
 func (r Restorer) download(ctx context.Context, it *Item) (volumes.Source, error) {
 	work, err := r.workDir(it)

@@ -84,7 +84,7 @@ func (x Extractor) fill(ctx context.Context, b volumes.Backup, work string) (dir
 	err = x.Extract(ctx, b, dir)
 	if damage, ok := errors.AsType[*restic.DamagedError](err); ok && x.AllowDamaged {
 		fmt.Fprintf(x.Out, "Warning: %s has these damaged files: %q\n", b.Ref(), damage.Files)
-		return dir, os.Rename(damage.Dir, dir)
+		return damage.Dir, nil // not as dir, which a later attempt would take for intact
 	}
 	return dir, err
 }

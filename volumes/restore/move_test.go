@@ -16,6 +16,7 @@ import (
 	"kineshim/testkit/k3stest"
 	"kineshim/testkit/testenv"
 	"kineshim/volumes"
+	"kineshim/volumes/guard"
 	"kineshim/volumes/transfer"
 )
 
@@ -156,6 +157,7 @@ func TestMove_RefusesBeforeStoppingAnything(t *testing.T) {
 		"maintenance ends": func(p *pair) { p.nodes["node2"].Spec.Unschedulable = true },
 		"taints":           func(p *pair) { p.nodes["node2"].Spec.Taints = []core.Taint{{Effect: "NoSchedule"}} },
 		"node selector":    func(p *pair) { p.pod.Spec.NodeSelector = map[string]string{"gpu": "yes"} },
+		"remove nodeName":  func(p *pair) { p.template.Spec.NodeName = "node1" },
 		"delete pod web-0": func(p *pair) { p.pod.OwnerReferences = nil },
 		"on node1: shop/data: no destination": func(p *pair) {
 			p.beforeUpload = func(transfer.Upload) error { return errors.New("no destination") }
@@ -187,12 +189,12 @@ func TestMove_Scenarios(t *testing.T) {
 	run := func(name string, test func(*pair)) {
 		t.Run(name, func(t *testing.T) { test(newPair(t, kv)) })
 	}
-	// killAfterFetch kills a move when its journals have both final snapshots.
-	killAfterFetch := func(p *pair) {
+	// killAfterFetch kills a move when the journal of a claim has its final snapshot.
+	killAfterFetch := func(p *pair, name string) {
 		p.afterEffect = func() {
 			journals, err := volumes.LoadJournals(p.t.Context(), p)
 			must(p.t, err)
-			if journals[p.Backups[1].UID].Backup != "" {
+			if journals[string(p.pvcs[name].UID)].Backup != "" {
 				panic(errKilled)
 			}
 		}
@@ -224,17 +226,51 @@ func TestMove_Scenarios(t *testing.T) {
 	})
 
 	run("the source is lost after the last transfer", func(p *pair) {
-		killAfterFetch(p)
+		killAfterFetch(p, "media")
 		p.stopSources()
 		p.silenceNode1()
 		p.proof = true
+		must(p.t, p.runOn("node2", p.advised(p.runOn("node2", restoreOf("node1")))))
+		p.requireOn("node2")
+	})
+
+	run("the source is lost during the last transfer", func(p *pair) {
+		killAfterFetch(p, "data")
+		p.stopSources()
+		p.silenceNode1()
+		p.proof = true
+		p.Extract = p.extractBackup
+		p.runPod = func() {} // a restore does lose writes
+
+		must(p.t, p.runOn("node2", p.advised(p.runOn("node2", moveAll))))
+		must(p.t, p.on("node2", func(volumes.Host) error {
+			p.want("files", []any{p.read("data"), p.read("data.replaced-*")}, []any{"backup", p.writes})
+			return nil
+		}))
+	})
+
+	run("a restored datastore has the journal from before the way back", func(p *pair) {
+		killAfterFetch(p, "media")
+		keys, pod := k3stest.Keys(p.t, kv), p.pod
+		must(p.t, p.runOn("node1", moveAll))
+		p.requireOn("node1")
+
+		kept, err := guard.Keep(p.t.Context(), kv)
+		must(p.t, err)
+		k3stest.Store(p.t, kv, keys)
+		must(p.t, kept.PutBack(p.t.Context(), kv, p))
+		p.change(func() {
+			clear(p.pvs)
+			p.pod = pod
+		})
+
 		must(p.t, p.runOn("node2", moveAll))
 		p.requireOn("node2")
 	})
 
 	run("recreated PVs make the last transfer outdated", func(p *pair) {
 		fromGit := []*core.PersistentVolume{p.pvs["data"].DeepCopy(), p.pvs["media"].DeepCopy()}
-		killAfterFetch(p)
+		killAfterFetch(p, "media")
 		p.change(func() {
 			for _, pv := range fromGit {
 				pv.UID += "-from-git"
@@ -248,13 +284,15 @@ func TestMove_Scenarios(t *testing.T) {
 	})
 
 	run("an emptied directory still supersedes no backup", func(p *pair) {
+		p.forgetBackups("media", volumes.Outcome{}) // an earlier claim of that name may have some
 		must(p.t, p.runOn("node2", moveAll))
 		catalog, err := volumes.LoadCatalog(p.t.Context(), p)
 		must(p.t, err)
 
-		e := catalog[p.Backups[0].UID]
-		_, err = e.Admit(volumes.Backup{Claim: e.Claim, Source: e.Source})
-		p.want("it is refused as unused", errors.Is(err, volumes.ErrUnused), true)
+		for _, e := range catalog {
+			_, err = e.Admit(volumes.Backup{Claim: e.Claim, Source: e.Source})
+			p.want(e.Name+" is refused as unused", errors.Is(err, volumes.ErrUnused), true)
+		}
 	})
 }
 
@@ -273,7 +311,7 @@ func TestObstacle_AntiAffinityOfReplicas(t *testing.T) {
 		other := core.Pod{ObjectMeta: metav1.ObjectMeta{UID: "1", Labels: map[string]string{"app": app}}}
 		other.Spec.NodeName = node.Name
 
-		if got := (cluster{node: node, pods: []core.Pod{other}}).obstacle(pod); (got != "") != want {
+		if got := (cluster{node: node, pods: []core.Pod{other}}).obstacle(pod, ""); (got != "") != want {
 			t.Errorf("obstacle() beside %s = %q; want one: %t", app, got, want)
 		}
 	}

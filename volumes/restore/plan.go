@@ -187,7 +187,7 @@ func (r Restorer) planApplication(ctx context.Context, p *Plan, selected Applica
 			return nil, err
 		}
 	}
-	return app, p.checkStart(app)
+	return app, r.checkStart(ctx, p, app)
 }
 
 func checkClaim(it *Item) error {

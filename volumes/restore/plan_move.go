@@ -38,8 +38,9 @@ func (r Restorer) planMove(p *Plan, selected Application) (Application, error) {
 // locateFiles sets it.Holder, unless the claim's current files are on this server.
 func (r Restorer) locateFiles(p *Plan, it *Item) error {
 	if it.interrupted() && it.unfinished.Operation != volumes.Move {
-		return fmt.Errorf("a %s of %s was interrupted: first run it again on %s",
-			cmp.Or(it.unfinished.Operation, volumes.Restore), it.Ref(), it.unfinished.Target.Server)
+		return fmt.Errorf("a %s of %s was interrupted. To keep the files that %s has, run there: "+
+			"sudo shimctl volumes release %[2]s\nOtherwise, first finish it on %[4]s",
+			cmp.Or(it.unfinished.Operation, volumes.Restore), it.Ref(), it.unfinished.From, it.unfinished.Target.Server)
 	}
 
 	source := p.known[it.UID].Source
@@ -60,7 +61,7 @@ func (r Restorer) locateFiles(p *Plan, it *Item) error {
 		return nil
 	}
 
-	fetched, err := r.findFetched(it)
+	fetched, err := r.findFetched(it, source)
 	if !fetched {
 		it.Holder = holder
 	}
@@ -68,10 +69,12 @@ func (r Restorer) locateFiles(p *Plan, it *Item) error {
 }
 
 // findFetched looks for the final snapshot that an interrupted attempt has extracted. That is only
-// current while the claim has no PV: with one, pods may have written on the source again.
-func (r Restorer) findFetched(it *Item) (bool, error) {
+// current if the claim has had no PV since, with which pods could write on the source again. A restore
+// of the datastore can bring back the journal from before the way back, but not the old generation.
+func (r Restorer) findFetched(it *Item, source volumes.Source) (bool, error) {
 	j := it.unfinished
-	if !it.lost || j.Target.Server != r.Host.Server || j.Target.Directory == "" {
+	extracted := j.Target.Server == r.Host.Server && j.Target.Directory != ""
+	if !extracted || !it.lost || j.Generation != source.Generation {
 		return false, nil
 	}
 

@@ -3,6 +3,7 @@ package restore
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"kineshim/backup/catalog"
 	"kineshim/volumes"
@@ -50,6 +51,11 @@ func (r Restorer) hasBackup(it *Item) bool {
 
 // planRestore chooses the backups, and returns the claims that aren't skipped.
 func (r Restorer) planRestore(p *Plan, selected Application) (app Application, _ error) {
+	if p.At.IsZero() && r.moveCanFinish(p, selected) {
+		return nil, fmt.Errorf("a move was interrupted, and this server has the current files. "+
+			"To lose nothing, run: sudo shimctl volumes move %s", selected)
+	}
+
 	for _, it := range selected {
 		if r.skips(p, selected, it) {
 			continue
@@ -65,6 +71,17 @@ func (r Restorer) planRestore(p *Plan, selected Application) (app Application, _
 
 	r.adviseMove(p, app)
 	return app, nil
+}
+
+// moveCanFinish reports whether an interrupted move needs nothing more from the other server.
+func (r Restorer) moveCanFinish(p *Plan, app Application) bool {
+	for _, it := range app {
+		trial := *it
+		if it.unfinished.Operation != volumes.Move || r.locateFiles(p, &trial) != nil || trial.Holder != "" {
+			return false
+		}
+	}
+	return true
 }
 
 // skips reports whether a claim is in use here, with files that the request doesn't mean to replace.
@@ -129,7 +146,7 @@ func (r Restorer) chooseFiles(p *Plan, it *Item) error {
 		p.note("this only finishes an interrupted restore of %s: its files and pods stay as they are", it.Ref())
 	case wantsLatest && filesAreHere && it.unfinished.Operation == volumes.Move:
 		return fmt.Errorf("the current files of %s are here already: run sudo shimctl volumes move %[1]s", it.Ref())
-	case wantsLatest && filesAreHere && !it.interrupted():
+	case wantsLatest && filesAreHere && it.unfinished.Target.Server != r.Host.Server:
 		return fmt.Errorf("the current files of %s are here already: run sudo shimctl volumes release %[1]s", it.Ref())
 	case it.Excluded() && !p.names(it):
 		return fmt.Errorf("%s is excluded from backups, and its application can't start without it. "+
@@ -144,11 +161,20 @@ func (r Restorer) chooseFiles(p *Plan, it *Item) error {
 }
 
 func (r Restorer) chooseBackup(p *Plan, it *Item) (err error) {
-	if it.Backup, err = Choose(r.Backups, it.Ref(), it.UID, p.At); err != nil || !p.At.IsZero() {
+	if it.Backup, err = Choose(r.Backups, it.Ref(), it.UID, p.At); err != nil {
 		return err
 	}
 
 	e := p.known[it.UID]
+	justRestored := e.Origin.Operation == volumes.Restore && time.Since(e.Origin.At) < 24*time.Hour
+	if justRestored && it.Here.Is(e.Source) && !it.interrupted() {
+		p.note("%s was ALREADY RESTORED at %s. Leave it out, unless you want to replace its files again", it.Ref(),
+			catalog.Format(e.Origin.At))
+	}
+	if !p.At.IsZero() {
+		return nil
+	}
+
 	if e.Last != nil && e.Last.ID != it.Backup.ID {
 		p.note("a later backup of %s, from %s, is missing from the destination", it.Ref(), catalog.Format(e.Last.Time))
 	}

@@ -105,7 +105,7 @@ func TestRestore_RefusesBeforeStoppingAnything(t *testing.T) {
 			must(w.t, os.Symlink(w.t.TempDir(), w.path("data")))
 			q.Operation = volumes.Release
 		},
-		"not a directory": func(w *world, _ *Request) {
+		"it is a symbolic link": func(w *world, _ *Request) {
 			must(w.t, os.MkdirAll(w.path(""), 0o700))
 			must(w.t, os.Symlink(w.t.TempDir(), w.path("link")))
 			w.pvs["media"].Spec.Local.Path = w.path("link/media")
@@ -149,7 +149,7 @@ func TestRestore_Scenarios(t *testing.T) {
 		fromGit := w.pvs["data"].DeepCopy()
 		fromGit.UID = "from-git"
 		w.afterEffect = func() {
-			if w.pod.Spec.NodeName == "" {
+			if w.pod.DeletionTimestamp != nil {
 				w.pvs["data"] = fromGit
 			}
 		}

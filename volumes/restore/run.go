@@ -34,6 +34,10 @@ func (r Restorer) Run(ctx context.Context, p *Plan) error {
 
 	var failures error
 	for i, app := range p.Applications {
+		if i > 0 && p.Operation == volumes.Restore {
+			fmt.Fprintln(r.Out, "If this is interrupted now, continue with:", p.command(slices.Concat(p.Applications[i:]...)))
+		}
+
 		o := &operation{Restorer: r, plan: p, app: app, begun: slices.ContainsFunc(app, (*Item).interrupted)}
 		err := o.run(ctx)
 		if err == nil {
@@ -117,7 +121,7 @@ func (o *operation) run(ctx context.Context) error {
 
 // replaceFiles leaves the claims without PVs and pods, and with the wanted files at their paths.
 func (o *operation) replaceFiles(ctx context.Context, app Application) error {
-	if err := app.each(ctx, o.checkMounts, o.prepare); err != nil {
+	if err := app.each(ctx, o.checkMounts, o.keepFetched, o.prepare); err != nil {
 		return err
 	}
 
@@ -156,7 +160,10 @@ func (r Restorer) install(ctx context.Context, it *Item) error {
 	if err := r.requireUnchanged(ctx, it, ""); err != nil || it.installed {
 		return err
 	}
+	return r.putInPlace(it)
+}
 
+func (r Restorer) putInPlace(it *Item) error {
 	if err := guard.SetAside(r.Host, it.Path, r.Out); err != nil {
 		return err
 	}
@@ -187,10 +194,15 @@ func (o *operation) adopt(ctx context.Context, it *Item) error {
 	return os.RemoveAll(work)
 }
 
-// remedy says how to continue after a failure. It names only this application's claims, because a
-// repeat would restore the successful ones again.
+// command returns the command that repeats the request for some claims. It must not name those that
+// are done, because it would restore them again.
+func (q Request) command(claims Application) string {
+	return fmt.Sprintf("sudo shimctl volumes %s %s%s", q.Operation, claims, q.Flags)
+}
+
+// remedy says how to continue after a failure.
 func (o *operation) remedy(err error) string {
-	command := fmt.Sprintf("sudo shimctl volumes %s %s%s", o.plan.Operation, o.app, o.plan.Flags)
+	command := o.plan.command(o.app)
 	_, damaged := errors.AsType[*restic.DamagedError](err)
 
 	switch {

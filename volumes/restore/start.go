@@ -1,8 +1,10 @@
 package restore
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	core "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -10,17 +12,23 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"kineshim/volumes"
+	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
 )
 
 // checkStart looks for what would keep an application's pods from starting on this server. That
 // refuses a new move, which would stop a working application. Otherwise it is a note.
-func (p *Plan) checkStart(app Application) error {
+func (r Restorer) checkStart(ctx context.Context, p *Plan, app Application) error {
 	app = app.unbound()
 	isNewMove := p.Operation == volumes.Move && !slices.ContainsFunc(app, (*Item).interrupted)
 
 	for _, pod := range p.podsOf(app) {
-		if obstacle := p.obstacle(pod); obstacle != "" {
+		nodeName, err := r.templateNodeName(ctx, pod)
+		if err != nil {
+			return err
+		}
+
+		if obstacle := p.obstacle(pod, nodeName); obstacle != "" {
 			text := fmt.Sprintf("pod %s/%s can't start on %s until %s", pod.Namespace, pod.Name, p.node.Name, obstacle)
 			if isNewMove {
 				return fmt.Errorf("%s: %s", app, text)
@@ -43,14 +51,34 @@ func (p *Plan) checkStart(app Application) error {
 	return nil
 }
 
+// templateNodeName returns the node that the pod's controller names for its replacement, if any.
+func (r Restorer) templateNodeName(ctx context.Context, pod core.Pod) (string, error) {
+	owner := metav1.GetControllerOf(&pod)
+	if owner == nil || owner.APIVersion != "apps/v1" {
+		return "", nil
+	}
+
+	type controller struct {
+		Spec struct{ Template core.PodTemplateSpec }
+	}
+	resource := kube.Resource{API: "/apis/apps/v1", Plural: strings.ToLower(owner.Kind) + "s"}
+	c, err := kube.Get[controller](ctx, r.Kube, resource.In(pod.Namespace), owner.Name)
+	if err != nil {
+		return "", ignoreNotFound(err)
+	}
+	return c.Spec.Template.Spec.NodeName, nil
+}
+
 // obstacle returns what must change before a pod can be scheduled here; "" if nothing is known.
-func (c cluster) obstacle(pod core.Pod) string {
+func (c cluster) obstacle(pod core.Pod, templateNodeName string) string {
 	selected, _ := nodeaffinity.GetRequiredNodeAffinity(&pod).Match(&c.node) // an invalid one matches nothing
 	switch {
 	case c.node.Spec.Unschedulable:
 		return "that server's cordon or maintenance ends"
 	case !rules.Ready(&c.node):
 		return "that Node is Ready"
+	case templateNodeName != "" && templateNodeName != c.node.Name:
+		return "you remove nodeName from its template"
 	case !selected:
 		return "its node selector or affinity allows that"
 	case !rules.Tolerates(&pod, &c.node):

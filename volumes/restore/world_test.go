@@ -45,14 +45,15 @@ type world struct {
 	Restorer
 	t *testing.T
 	// mu protects the simulation from the source of a move.
-	mu     sync.Mutex
-	nodes  map[string]*core.Node
-	pvcs   map[string]*core.PersistentVolumeClaim
-	pvs    map[string]*core.PersistentVolume
-	pod    core.Pod
-	uids   int
-	proof  bool
-	output strings.Builder
+	mu       sync.Mutex
+	nodes    map[string]*core.Node
+	pvcs     map[string]*core.PersistentVolumeClaim
+	pvs      map[string]*core.PersistentVolume
+	pod      core.Pod
+	template core.PodTemplateSpec
+	uids     int
+	proof    bool
+	output   strings.Builder
 	// started has what each new pod found in its volumes.
 	started []string
 	// afterEffect is called after each change, and each line of output.
@@ -81,7 +82,9 @@ func newWorldIn(t *testing.T, kv etcdserverpb.KVClient, server, storage string) 
 			Conditions: []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}}}
 	}
 	w.pod = core.Pod{ObjectMeta: w.meta("web-0"), Spec: core.PodSpec{NodeName: server}}
-	w.pod.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}
+	w.pod.OwnerReferences = []metav1.OwnerReference{
+		{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", Controller: new(true)},
+	}
 	for _, name := range claims {
 		w.addVolume(name, server)
 		w.pod.Spec.Volumes = append(w.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
@@ -216,6 +219,10 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.reconcile()
 	result := map[string]any{"nodes": get(w.nodes, name), "persistentvolumeclaims": get(w.pvcs, name),
 		"persistentvolumes": get(w.pvs, name), "pods": get(map[string]*core.Pod{w.pod.Name: &w.pod}, name)}[plural]
+	if r.URL.Path == "/apis/apps/v1/namespaces/shop/statefulsets/web" {
+		result = fields{"spec": fields{"template": w.template}}
+	}
+
 	response := httptest.NewRecorder()
 	response.Header().Set("Content-Type", "application/json")
 	if result == nil {

@@ -36,7 +36,8 @@ func newRestore(a *command.App) *cobra.Command {
 		Long: `restore shows how old each backup is, and asks. It extracts the files, stops the pods, and binds the
 claims to this server, where the pods start again. It includes their other claims, unless those are
 here already. Applications return one by one, the smallest first. The replaced files are kept. If it
-is interrupted, run it again. A volume leaves a silent server only after shimctl node off.`,
+is interrupted, run it again for the claims that remain. A volume leaves a silent server only after
+shimctl node off.`,
 		Example: `  sudo shimctl volumes restore shop/data --at 3h
   sudo shimctl volumes restore --server node1
   sudo shimctl volumes restore shop/data --to /root/files`,
