@@ -83,7 +83,7 @@ func TestTargetDisk_CountsReserveHolesAndInodes(t *testing.T) {
 		"sparse, old restic": {backup: volumes.Backup{Bytes: 900, DiskBytes: 10}},
 		"many files":         {backup: volumes.Backup{Files: 900}},
 	} {
-		d := targetDisk{Usage: usage, backups: []volumes.Backup{c.backup}}
+		d := targetDisk{Disk: volumes.Disk{Usage: usage}, backups: []volumes.Backup{c.backup}}
 		if got := d.shortage(func() bool { return c.keepsHoles }); (got == "") != c.fits {
 			t.Errorf("%s: shortage() = %q, want it to fit: %t", name, got, c.fits)
 		}

@@ -3,16 +3,12 @@ package backups
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-
-	"golang.org/x/sys/unix"
 
 	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
@@ -85,8 +81,7 @@ func nameClaims(all []volumes.Backup) string {
 
 // targetDisk is a file system, with the backups that would be restored onto it.
 type targetDisk struct {
-	fsutil.Usage
-	device uint64
+	volumes.Disk
 	// storage is one of its storage directories.
 	storage string
 	backups []volumes.Backup
@@ -95,37 +90,20 @@ type targetDisk struct {
 // groupByDisk also returns a line for each storage directory that it can't examine.
 func groupByDisk(byStorage map[string][]volumes.Backup) (disks []targetDisk, unreadable []string) {
 	for _, storage := range slices.Sorted(maps.Keys(byStorage)) {
-		d, err := fsutil.Within(fsutil.ExternalTimeout, "statfs", storage, targetDiskOf)
+		d, err := fsutil.Within(fsutil.ExternalTimeout, "statfs", storage, volumes.DiskOf)
 		if err != nil {
 			unreadable = append(unreadable, nameClaims(byStorage[storage])+": "+shorten(err))
 			continue
 		}
 
-		i := slices.IndexFunc(disks, func(other targetDisk) bool { return other.device == d.device })
+		i := slices.IndexFunc(disks, func(other targetDisk) bool { return other.Device == d.Device })
 		if i < 0 {
 			i = len(disks)
-			disks = append(disks, d)
+			disks = append(disks, targetDisk{Disk: d, storage: storage})
 		}
 		disks[i].backups = append(disks[i].backups, byStorage[storage]...)
 	}
 	return disks, unreadable
-}
-
-// targetDiskOf uses the nearest existing parent of a missing directory, which a restore creates.
-func targetDiskOf(storage string) (targetDisk, error) {
-	var s unix.Stat_t
-	dir := storage
-	err := unix.Stat(dir, &s)
-	for errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
-		dir = filepath.Dir(dir)
-		err = unix.Stat(dir, &s)
-	}
-	if err != nil {
-		return targetDisk{}, &fs.PathError{Op: "stat", Path: dir, Err: err}
-	}
-
-	usage, err := fsutil.SpaceOf(dir)
-	return targetDisk{Usage: usage, device: uint64(s.Dev), storage: storage}, err
 }
 
 // shortage returns "" if the backups fit. It calls keepsHoles, which runs restic, only if they
@@ -155,7 +133,7 @@ func (d targetDisk) shortage(keepsHoles func() bool) string {
 	case needBytes > usableBytes:
 		return fmt.Sprintf("%q needs %s and a reserve of %s, but has %s free%s",
 			d.storage, bytesize.Format(needBytes), bytesize.Format(reserveBytes), bytesize.Format(d.Free), hint)
-	case d.Inodes > 0 && d.FreeInodes < files+d.LowInodes():
+	case !d.HasInodesFor(files):
 		return fmt.Sprintf("%q has too few free inodes for %d files", d.storage, files)
 	}
 	return ""

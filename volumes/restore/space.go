@@ -10,36 +10,33 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/bytesize"
-	"kineshim/internal/fsutil"
 	"kineshim/volumes"
 )
 
 // demand is what extractions will add to one file system.
 type demand struct {
-	// dir is an existing directory in that file system.
+	volumes.Disk
+	// dir is the directory to name in an error.
 	dir          string
-	device       uint64
 	bytes, files int64
 }
 
 // demandOf returns a backup's size, minus what earlier attempts have left in its work directory.
 func (x Extractor) demandOf(b volumes.Backup, work string) (demand, error) {
-	d := demand{dir: work, bytes: b.Bytes, files: b.Files}
+	dir := filepath.Dir(work)
+	disk, err := volumes.DiskOf(dir)
+	if err != nil {
+		return demand{}, err
+	}
+
+	d := demand{Disk: disk, dir: dir, bytes: b.Bytes, files: b.Files}
 	if x.Incremental && b.DiskBytes > 0 { // an older restic fills the holes
 		d.bytes = b.DiskBytes
 	}
 
 	var s unix.Stat_t
-	for err := error(unix.ENOENT); err != nil; err = unix.Stat(d.dir, &s) {
-		if !errors.Is(err, fs.ErrNotExist) {
-			return d, &fs.PathError{Op: "stat", Path: d.dir, Err: err}
-		}
-		d.dir = filepath.Dir(d.dir)
-	}
-	d.device = s.Dev
-
 	counted := map[uint64]bool{} // hard links
-	err := filepath.WalkDir(work, func(path string, entry fs.DirEntry, err error) error {
+	err = filepath.WalkDir(work, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
@@ -61,17 +58,12 @@ func (x Extractor) demandOf(b volumes.Backup, work string) (demand, error) {
 
 // check refuses to take the space that the datastore and the kubelet need.
 func (d demand) check() error {
-	u, err := fsutil.SpaceOf(d.dir)
-	if err != nil {
-		return err
-	}
-
-	reserve := volumes.ReserveBytes(u.Total)
-	if d.bytes > 0 && u.Free < d.bytes+reserve {
+	reserve := volumes.ReserveBytes(d.Total)
+	if d.bytes > 0 && d.Free < d.bytes+reserve {
 		return fmt.Errorf("%s needs %s of free space, and a reserve of %s, but has %s: free some",
-			d.dir, bytesize.Format(d.bytes), bytesize.Format(reserve), bytesize.Format(u.Free))
+			d.dir, bytesize.Format(d.bytes), bytesize.Format(reserve), bytesize.Format(d.Free))
 	}
-	if d.files > 0 && u.Inodes > 0 && u.FreeInodes < d.files+u.LowInodes() {
+	if d.files > 0 && !d.HasInodesFor(d.files) {
 		return fmt.Errorf("%s has too few free inodes for %d files: delete some files", d.dir, d.files)
 	}
 	return nil
@@ -93,9 +85,9 @@ func (r Restorer) checkSpace(earlier, app Application) error {
 			return err
 		}
 
-		d.bytes += totals[d.device].bytes
-		d.files += totals[d.device].files
-		totals[d.device] = d
+		d.bytes += totals[d.Device].bytes
+		d.files += totals[d.Device].files
+		totals[d.Device] = d
 		if err := d.check(); err != nil {
 			return fmt.Errorf("%s: %w", it.Ref(), err)
 		}
