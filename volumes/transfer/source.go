@@ -72,15 +72,15 @@ type job struct {
 
 func (s Source) serve(ctx context.Context, q request) error {
 	j := &job{Source: s, request: q}
-	ctx, cancel := context.WithCancelCause(ctx)
+	untilWithdrawn, cancel := context.WithCancelCause(ctx)
 	var heartbeat sync.WaitGroup
-	heartbeat.Go(func() { cancel(j.keepAlive(ctx)) })
+	heartbeat.Go(func() { cancel(j.keepAlive(untilWithdrawn)) })
 	defer heartbeat.Wait()
 	defer cancel(nil)
 
-	snapshots, failure := j.run(ctx)
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	snapshots, failure := j.run(untilWithdrawn)
+	if untilWithdrawn.Err() != nil {
+		return context.Cause(untilWithdrawn)
 	}
 
 	return j.reply(ctx, func(a *answer) {
