@@ -23,7 +23,7 @@ import (
 )
 
 func main() {
-	pgenv.Clear()
+	pgenv.Hide()
 	daemon.RunDeathwatch(os.Args[1:])
 	dirstore.Isolate(os.Args[1:])
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)

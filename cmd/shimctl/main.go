@@ -37,7 +37,7 @@ import (
 
 func main() {
 	dirstore.Isolate(os.Args[1:])
-	pgenv.Clear("PGPASSWORD") // import takes the password of another server from it
+	pgenv.Hide()
 	ctx, stop := signal.NotifyContext(context.Background(), service.StopSignals()...)
 	context.AfterFunc(ctx, stop) // a second signal kills the process, which may be blocked on a disk
 	code := command.Execute(ctx, newRoot, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)

@@ -23,7 +23,7 @@ func TestReleasesAreKept(t *testing.T) {
 	root := newRoot(command.NewApp(nil, nil, nil))
 	root.InitDefaultCompletionCmd()
 	environment := []string{"environment " + client.SocketEnv, "environment " + client.CredentialsEnv}
-	surface.Check(t, "shimctl", commandsOf(root), environment, exitCodes(t), jsonOutput(t))
+	surface.Check(t, "shimctl", commandsOf(root), environment, importEnvironment(t), exitCodes(t), jsonOutput(t))
 }
 
 // commandsOf lists a command and its flags, and recursively its subcommands.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
+	"kineshim/internal/process/pgenv"
 )
 
 const (
@@ -242,7 +242,7 @@ func (h *hook) attempt(ctx context.Context, e hookEvent, n int) bool {
 	cmd := exec.CommandContext(bound, h.argv[0], h.argv[1:]...)
 	var out tail
 	cmd.Stdout, cmd.Stderr = &out, &out
-	cmd.Env = append(os.Environ(), h.environment(e, n)...)
+	cmd.Env = append(pgenv.Environ(), h.environment(e, n)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	// For children that have left the process group and keep the output open.

@@ -18,6 +18,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/process/pgenv"
 )
 
 // newK3sSettings returns the settings of a cluster that is created with --k3s; nil without it.
@@ -147,6 +148,7 @@ func (o Options) offerMigration(ctx context.Context, cfg config.Node, stdin io.R
 	}
 	// Not bound to ctx: it gets the terminal's signals itself, and needs time to roll back.
 	migrate := exec.Command("shimctl", "k3s", "migrate", "--config", o.Config)
+	migrate.Env = pgenv.Environ() // the source may be a PostgreSQL server
 	migrate.Stdin, migrate.Stdout, migrate.Stderr = terminal, os.Stdout, os.Stderr
 	if err := migrate.Run(); err != nil {
 		return fmt.Errorf("the cluster is running, but shimctl k3s migrate failed: %w", err)

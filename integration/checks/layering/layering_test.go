@@ -24,7 +24,7 @@ var forAll = []string{
 	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit",
 	"kineshim/internal/netio/connlimit", "kineshim/internal/timers", "kineshim/internal/netio/rawio",
 	"kineshim/internal/netio/accept", "kineshim/internal/health", "kineshim/internal/netio/tickle",
-	"kineshim/internal/bytesize",
+	"kineshim/internal/bytesize", "kineshim/internal/process/pgenv",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that
@@ -34,6 +34,8 @@ func TestDependencies_PointOneWay(t *testing.T) {
 		"cmd/raftwitness": {"github.com/jackc/", "go.etcd.io/etcd/", "google.golang.org/grpc",
 			"github.com/k3s-io/", "github.com/vishvananda/", "github.com/prometheus/", "kineshim/proto",
 			"kineshim/internal/health/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
+		"backup/...": {"kineshim/failover", "kineshim/raftwitness", "kineshim/node", "kineshim/workloads",
+			"kineshim/volumes"},
 		"workloads/rules": {"kineshim/", "k8s.io/client-go/"},
 		// Only shimctl reads other databases, and volumes.
 		"cmd/kineshim":         {"modernc.org/", "github.com/go-sql-driver/", "kineshim/volumes/"},
@@ -101,7 +103,7 @@ func TestEngines_DoNotImportEndpoint(t *testing.T) {
 // share is below internal/, which imports none of them. Tests may import anything.
 func TestParts_DoNotImportEachOther(t *testing.T) {
 	parts := []string{"kineshim/kineshim", "kineshim/failover", "kineshim/raftwitness", "kineshim/node",
-		"kineshim/workloads", "kineshim/volumes"}
+		"kineshim/workloads", "kineshim/volumes", "kineshim/backup"}
 	within := func(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg, part+"/") }
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false",
 		"-f", `{{.ImportPath}} {{join .Imports " "}}`,

@@ -5,9 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
 
+	"kineshim/internal/process/pgenv"
 	"kineshim/internal/process/procgroup"
 )
 
@@ -25,7 +25,7 @@ func (c command) send(ctx context.Context, msg Message) error {
 	cmd := exec.CommandContext(ctx, c[0], c[1:]...)
 	out := procgroup.Output{Limit: maxOutput}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &out, &out
-	cmd.Env = append(os.Environ(), "KINESHIM_ALARM="+string(msg.Kind), "KINESHIM_STATE="+msg.State,
+	cmd.Env = append(pgenv.Environ(), "KINESHIM_ALARM="+string(msg.Kind), "KINESHIM_STATE="+msg.State,
 		"KINESHIM_HEADLINE="+msg.Headline,
 		"KINESHIM_TEXT="+msg.Text, "KINESHIM_NODE="+msg.Node, "KINESHIM_CLUSTER="+msg.Cluster)
 	switch err = procgroup.Run(cmd); {

@@ -46,10 +46,14 @@ func webhookInput(t *testing.T, msg Message) []string {
 // commandInput lists what a command receives.
 func commandInput(t *testing.T, msg Message) []string {
 	c, dir := script(t, `cat >"$1/in"; env >"$1/env"`)
-	if err := c.send(t.Context(), msg); err != nil {
-		t.Fatal(err)
-	}
-	items := surface.Document(t, "command input", read(t, dir+"/in"))
+	items := surface.Inherited(t, func() string {
+		if err := c.send(t.Context(), msg); err != nil {
+			t.Fatal(err)
+		}
+		return read(t, dir+"/env")
+	})
+
+	items = append(items, surface.Document(t, "command input", read(t, dir+"/in"))...)
 	for variable := range strings.SplitSeq(read(t, dir+"/env"), "\n") {
 		if strings.HasPrefix(variable, "KINESHIM_") && !slices.Contains(os.Environ(), variable) {
 			items = append(items, "command environment "+strings.Replace(variable, "=", ": ", 1))

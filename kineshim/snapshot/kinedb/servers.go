@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/process/pgenv"
 	"kineshim/kineshim/snapshot"
 
 	"github.com/go-sql-driver/mysql"
@@ -21,7 +22,7 @@ import (
 )
 
 // OpenPostgres opens kine's database in PostgreSQL. Its address is kine's, postgres://...; what is
-// missing there comes from PGPASSWORD and ~/.pgpass. files may be nil.
+// missing there comes from libpq's variables and ~/.pgpass. files may be nil.
 func OpenPostgres(ctx context.Context, address string, files *TLSFiles) (*snapshot.Content, io.Closer, error) {
 	db, err := connectPostgres(ctx, address, files)
 	if err != nil {
@@ -50,9 +51,9 @@ func connectPostgres(ctx context.Context, address string, files *TLSFiles) (*sql
 	}
 	files.addTo(u)
 	for _, u.Path = range slices.Compact([]string{strings.ToLower(u.Path), u.Path}) {
-		cfg, invalid := pgx.ParseConfig(u.String())
+		cfg, invalid := pgenv.Reveal(pgx.ParseConfig, u.String())
 		if invalid != nil { // the error may contain the password
-			return nil, errors.New("the address has an invalid port or parameter, " +
+			return nil, errors.New("the address has an invalid port or parameter, a PG* variable is invalid, " +
 				"or a certificate or key can't be read")
 		}
 		db := stdlib.OpenDB(*cfg)
