@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/failover/postgres/admin"
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
@@ -49,8 +50,8 @@ func (u *Successor) tools(ctx context.Context, source identity) (*tools, error) 
 		}
 	}
 
-	here, src, err := u.server.SuperuserConninfo(ctx, mark)
-	t.here, t.src = here, src+sessionOptions(sessionSettings(source.Major))
+	here, src, err := u.server.SuperuserConninfo(ctx, mark, 0)
+	t.here, t.src = here, src+admin.SessionOptions(sessionSettings(source.Major))
 	return t, err
 }
 
@@ -80,7 +81,7 @@ func (t *tools) restoring(in io.Reader, extensionSchemas ...string) pgexec.Progr
 		In:   in,
 		Out:  io.Discard,
 		Args: []string{"-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-",
-			"-d", t.here + " dbname=template1" + sessionOptions(settings)},
+			"-d", t.here + " dbname=template1" + admin.SessionOptions(settings)},
 	}
 }
 

@@ -2,14 +2,9 @@ package pgupgrade
 
 import (
 	"context"
-	"maps"
-	"regexp"
-	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgsession"
 )
 
@@ -40,16 +35,4 @@ func session(ctx context.Context, connect Connect, database string) (*pgconn.PgC
 		}
 	}
 	return conn, nil
-}
-
-// optionSeparator matches what must be escaped in a value within the parameter options.
-var optionSeparator = regexp.MustCompile(`[[:space:]\\]`)
-
-// sessionOptions returns settings as the end of a connection string, for PostgreSQL's programs.
-func sessionOptions(settings map[string]string) string {
-	var options []string
-	for _, setting := range slices.Sorted(maps.Keys(settings)) {
-		options = append(options, "-c "+setting+"="+optionSeparator.ReplaceAllString(settings[setting], `\$0`))
-	}
-	return " options=" + pgconf.ConninfoQuote(strings.Join(options, " "))
 }

@@ -73,10 +73,16 @@ func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
 	if err := d.Postgres.CheckHeaps(ctx, name, nil); errors.Is(err, scrub.ErrDamaged) {
 		return fmt.Errorf("%w: run shimctl verify", err)
 	}
-	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName)
+
+	major, err := d.Postgres.MajorVersion(ctx)
 	if err != nil {
 		return err
 	}
+	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName, major)
+	if err != nil {
+		return err
+	}
+
 	// With a pipe of its own, Run would give up on a slow w a few seconds after pg_dump has exited.
 	output, out, err := os.Pipe()
 	if err != nil {

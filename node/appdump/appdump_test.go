@@ -101,6 +101,20 @@ func expectNoStaging(t *testing.T, ctx context.Context, n *Node) {
 	}
 }
 
+func TestDump_IgnoresDatabaseSettings(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	// The owner's role can't dump this table.
+	owner := login(t, ctx, n, shop, `ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`)
+
+	for _, setting := range []string{"role = clerk", "local_preload_libraries = missing"} {
+		Check(t, setting, pgsession.Execute(ctx, owner, "ALTER DATABASE shop RESET ALL; ALTER DATABASE shop SET "+setting))
+		if err := databases(n, true).Dump(ctx, shop.Database, io.Discard); err != nil {
+			t.Errorf("with %s, Dump() = %v; want no error", setting, err)
+		}
+	}
+}
+
 func TestDump_RefusesLostRows(t *testing.T) {
 	ctx := Context(t)
 	n := primaryWithShop(t, ctx)

@@ -17,7 +17,7 @@ import (
 
 func pgDump(t *testing.T, ctx context.Context, n *Node, database string, args ...string) string {
 	t.Helper()
-	conninfo, _, err := n.SuperuserConninfo(ctx, "test")
+	conninfo, _, err := n.SuperuserConninfo(ctx, "test", 0)
 	Check(t, "connection string", err)
 
 	var out strings.Builder
@@ -124,7 +124,7 @@ func TestImport_PostGISImage(t *testing.T) {
 	}
 
 	n.SQL(ctx, `CREATE DATABASE image`)
-	conninfo, _, err := n.SuperuserConninfo(ctx, "test")
+	conninfo, _, err := n.SuperuserConninfo(ctx, "test", 0)
 	Check(t, "connection string", err)
 	Check(t, "fill the source", n.Server.Run(ctx, pgexec.Program{Name: "psql", Args: []string{
 		"-X", "--dbname=" + conninfo + " dbname=image options=-csearch_path=public", "-c",

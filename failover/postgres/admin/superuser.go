@@ -3,11 +3,16 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgconf"
+	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/netio/pgwire"
 )
 
@@ -29,8 +34,11 @@ func (ad *Admin) PeerSuperuser(ctx context.Context, database string, more map[st
 
 // SuperuserConninfo returns the connection strings with which PostgreSQL's own programs open such
 // sessions, on this server and on the peer's. Both refer to a password file, which this call
-// writes, and name no database.
-func (ad *Admin) SuperuserConninfo(ctx context.Context, applicationName string) (own, peer string, err error) {
+// writes, and name no database. They carry pgsession.GuardedSettings for the major version of the server
+// that the caller will connect to; with 0, those that every version accepts.
+func (ad *Admin) SuperuserConninfo(
+	ctx context.Context, applicationName string, major int,
+) (own, peer string, err error) {
 	path := ad.dir.Path("superuser.pgpass")
 	if err := ad.dir.WriteFile(path, fmt.Appendf(nil, "*:*:*:%s:%s\n", postgres.Superuser,
 		ad.dialer.LoadSecrets().Superuser)); err != nil {
@@ -40,8 +48,22 @@ func (ad *Admin) SuperuserConninfo(ctx context.Context, applicationName string) 
 		return "", "", err
 	}
 	// Of duplicate keywords, the last one counts.
-	who := fmt.Sprintf(" user=%s passfile=%s", postgres.Superuser, pgconf.ConninfoQuote(path))
+	who := fmt.Sprintf(" user=%s passfile=%s", postgres.Superuser, pgconf.ConninfoQuote(path)) +
+		SessionOptions(pgsession.GuardedSettings(major, nil))
 	own = fmt.Sprintf("host=%s port=%d application_name=%s", pgconf.ConninfoQuote(ad.cfg.SocketDir), ad.cfg.Port,
 		applicationName)
 	return own + who, ad.conf.PeerConninfo(applicationName, ad.dialer.PeerAddress(ctx)) + who, nil
+}
+
+// optionSeparator matches what must be escaped in a value within the parameter options.
+var optionSeparator = regexp.MustCompile(`[[:space:]\\]`)
+
+// SessionOptions returns settings as the end of a connection string, for PostgreSQL's programs. They
+// replace all settings that the string already has.
+func SessionOptions(settings map[string]string) string {
+	var options []string
+	for _, setting := range slices.Sorted(maps.Keys(settings)) {
+		options = append(options, "-c "+setting+"="+optionSeparator.ReplaceAllString(settings[setting], `\$0`))
+	}
+	return " options=" + pgconf.ConninfoQuote(strings.Join(options, " "))
 }
