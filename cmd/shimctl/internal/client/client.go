@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// DefaultSocket is used unless a flag, SocketEnv or CredentialsEnv names something else.
+	// DefaultSocket is used unless a flag, SocketEnv, CredentialsEnv or kineshim.yaml names something else.
 	DefaultSocket  = "/var/lib/kineshim/control.sock"
 	SocketEnv      = "KINESHIM_SOCKET"
 	CredentialsEnv = "KINESHIM_CREDENTIALS"

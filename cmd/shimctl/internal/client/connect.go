@@ -42,7 +42,7 @@ func (c *Client) SocketPaths() []string {
 	if paths := filepath.SplitList(os.Getenv(SocketEnv)); len(paths) > 0 {
 		return paths
 	}
-	return []string{DefaultSocket}
+	return []string{serviceSocket()}
 }
 
 // Connect returns the first node that responds and satisfies want; nil accepts any. The error lists

@@ -105,7 +105,7 @@ func (c *Client) explainSocket(ctx context.Context, path string, dialErr error) 
 		c.service = serviceState{kineshimService.Explain(ctx), time.Now()}
 	}
 	switch s := c.service; {
-	case s.Text != "" && path == DefaultSocket:
+	case s.Text != "" && path == serviceSocket():
 		return errors.New(s.Text)
 	case s.Failing: // another socket may not be the service's
 		return fmt.Errorf("%w\n%s", err, s.Text)
