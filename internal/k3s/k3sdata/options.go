@@ -69,6 +69,10 @@ func (c *Cluster) OptionsToInherit(k k3sconfig.Server) (map[string]string, error
 	model := models[0]
 	own := k.OwnFlags()
 	options := map[string]string{}
+	if path := storagePathToInherit(k, model.Flags); path != "" {
+		options[storageFlag] = path
+	}
+
 	var conflicts []string
 	for _, flag := range own.Differences(model.Flags) {
 		value := model.Flags.Shared(flag)
