@@ -195,7 +195,7 @@ func (s *server) issueCredentials() error {
 		encode := base64.StdEncoding.EncodeToString
 		text := fmt.Appendf(nil, kubeconfigFormat, encode(ca), s.config.port(), encode(p.Cert), encode(p.Key))
 		if err = writeFile(s.kubeconfig(part), text); err == nil && part == "admin" {
-			err = writeFile(adminKubeconfig, text)
+			err = s.publishKubeconfig(text)
 		}
 		if err != nil {
 			return err
