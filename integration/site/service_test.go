@@ -50,7 +50,8 @@ func (s *Site) restartWithoutWaiting() {
 }
 
 func (s *Site) followMaintenancePage() {
-	page := ReadPage(s.t, "docs/operate/maintenance.md", "Shut down for a UPS", "Change IP addresses")
+	page := ReadPage(s.t, "docs/operate/maintenance.md", "Shut down for a UPS", "Change IP addresses",
+		"Change the virtual address")
 	wait := page.Command("shimctl wait")
 	if primary, _ := s.Primary(); primary != s.Node1 {
 		s.Node1.Run("shimctl promote node1")

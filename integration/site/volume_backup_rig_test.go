@@ -110,9 +110,11 @@ var bankStage = Stage{
 }
 
 // newBank starts both cashiers on node1.
-func newBank(t *testing.T) *bank {
+func newBank(t *testing.T) *bank { return newBankFrom(t, bankStage, storageDir) }
+
+func newBankFrom(t *testing.T, stage Stage, storage string) *bank {
 	s := &bank{
-		shop:  &shop{Site: NewFrom(t, bankStage)},
+		shop:  &shop{Site: NewFrom(t, stage)},
 		vault: &cashier{name: "vault", kind: "Deployment", journal: "wal", port: "30091", source: "local: {path: $dir}"},
 		books: &cashier{name: "books", kind: "StatefulSet", journal: "delete", port: "30092",
 			source: "hostPath: {path: $dir, type: DirectoryOrCreate}"},
@@ -124,7 +126,7 @@ func newBank(t *testing.T) *bank {
 	h.Run("kubectl create configmap cashier --from-file cashier.sh; kubectl create -f class.yaml")
 	for _, c := range s.cashiers() {
 		fill := strings.NewReplacer("$name", c.name, "$kind", c.kind, "$journal", c.journal, "$port", c.port,
-			"$source", c.source, "$node", h.Name).Replace
+			"$source", c.source, "$node", h.Name, storageDir, storage).Replace
 		h.Write("/root/cashier.yaml", fill(cashierFormat))
 		h.Write("/root/provision", fill(provision))
 		h.Run("kubectl create -f cashier.yaml; . provision")
@@ -182,6 +184,9 @@ const (
 			install -D /dev/null /var/lib/kineshim-volumes/work/$uid.attempt
 		done; `
 	runUnit = "systemctl start --wait kineshim-volumes"
+	// hurryTimer starts the unit every 2 s instead of every minute, so that a move needn't wait.
+	hurryTimer = "systemd-run -u hurry --on-active 1 --on-unit-active 2 --timer-property AccuracySec=1 " +
+		"systemctl start kineshim-volumes"
 )
 
 // setUp turns backups on, and waits for the unit's first ones.

@@ -78,8 +78,7 @@ func TestVolumeMove_SurvivesKillsAndAFailover(t *testing.T) {
 	refuses(t, s.Node2, move, "backup setup --volumes")
 	s.Node1.Run(setUpVolumes + "; " + runUnit)
 	s.Node2.Until("shimctl status | grep ^Backup", "up to date") // although one claim is empty
-	s.Node1.Run("systemd-run --on-active 1 --on-unit-active 2 --timer-property AccuracySec=1 systemctl start " +
-		health.VolumesUnit) // instead of every minute
+	s.Node1.Run(hurryTimer)
 
 	const podUID = "kubectl get pod -l app=scanner -o jsonpath={.items[*].metadata.uid}"
 	pod := s.Node1.Run(podUID)

@@ -88,15 +88,19 @@ func (s *shop) installPlugs() {
 		return err
 	}))
 	s.serve(ln, s.servePlug)
+	s.configurePlugs(s.Servers()...)
+}
+
+func (s *shop) configurePlugs(servers ...*Host) {
 	config := "workloads:\n  fence:\n"
 	for i, h := range s.Servers() {
 		path := "/etc/kineshim/" + h.Name + ".fence"
 		config += fmt.Sprintf("    %s: {command: [/usr/share/kineshim/fence_plug], options_file: %s}\n", h.Name, path)
-		for _, on := range s.Servers() {
+		for _, on := range servers {
 			on.Write(path, fmt.Sprintf("type=tasmota\nip=%s\nipport=8080\nplug=%d\n", router, i+1))
 		}
 	}
-	for _, h := range s.Servers() {
+	for _, h := range servers {
 		h.Write("/root/fence.yaml", config)
 		h.Run("cat /root/fence.yaml >>/etc/kineshim/kineshim.yaml && systemctl reload kineshim")
 	}
