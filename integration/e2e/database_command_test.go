@@ -114,6 +114,9 @@ func TestDatabaseCommand_CreateListDrop(t *testing.T) {
 	samePassword(primary, "my-shop")
 	samePassword(primary, "logs --user clerk --locale C")
 	standby.sql("my-shop", "CREATE TABLE t AS SELECT 7; SELECT current_user", "clerk")
+	dump := filepath.Join(t.TempDir(), "my-shop.dump")
+	standby.run("export my-shop "+dump, "", 0, "Exported")
+	must(t, prints(exec.Command("pg_restore", "--no-owner", "--no-acl", "-f-", dump), 0, "stdin;\n7\n"))
 	standby.run("psql my-shop -- -v ON_ERROR_STOP=1", "nonsense;", 3, "syntax error")
 	for line, why := range map[string]string{
 		"create Shop": "not a valid name", "create kubernetes": "reserved", "create x --user kine": "reserved",

@@ -27,9 +27,13 @@ func Keep(ctx context.Context, kv etcdserverpb.KVClient) (Kept, error) {
 	return Kept{enabled, catalog}, err
 }
 
+// Empty reports whether volumes have never been backed up, as in a new cluster. The restored data
+// then decides whether they are.
+func (k Kept) Empty() bool { return !k.enabled && len(k.catalog) == 0 }
+
 // PutBack writes it after the restore, and names the claims that are bound to an outdated directory again.
 func (k Kept) PutBack(ctx context.Context, kv etcdserverpb.KVClient, out io.Writer) error {
-	if !k.enabled && len(k.catalog) == 0 {
+	if k.Empty() {
 		return nil
 	}
 	for _, e := range k.catalog {
@@ -44,6 +48,9 @@ func (k Kept) PutBack(ctx context.Context, kv etcdserverpb.KVClient, out io.Writ
 				"  %[2]s blocks the old directory, unless that is a mount point or another claim uses it.\n"+
 				"  When k3s is running, run on %[3]s: sudo shimctl volumes release %[1]s\n", v.Ref(), v.Server, now)
 		}
+	}
+	if !k.enabled {
+		fmt.Fprintln(out, "Volume backups were off, and stay off. To enable them: sudo shimctl backup setup --volumes")
 	}
 	return errors.Join(err, volumes.SetEnabled(ctx, kv, k.enabled))
 }

@@ -9,12 +9,12 @@ import (
 	"kineshim/workloads/identity"
 )
 
-// settingKey exists while images are pulled. It isn't in a YAML file, where older releases would reject it.
-const settingKey = "/kineshim/workloads/images"
+// SettingKey exists while images are pulled. It isn't in a YAML file, where older releases would reject it.
+const SettingKey = "/kineshim/workloads/images"
 
 // Enabled reports whether both the setting and moving pods are on.
 func Enabled(ctx context.Context, kv etcdserverpb.KVClient) (bool, error) {
-	value, err := k3sdata.Value(ctx, kv, settingKey)
+	value, err := k3sdata.Value(ctx, kv, SettingKey)
 	if value == nil {
 		return false, err
 	}
@@ -24,10 +24,10 @@ func Enabled(ctx context.Context, kv etcdserverpb.KVClient) (bool, error) {
 
 // Enable makes both servers pull images.
 func Enable(ctx context.Context, kv etcdserverpb.KVClient) error {
-	return k3sdata.Set(ctx, kv, settingKey, []byte("on"))
+	return k3sdata.Set(ctx, kv, SettingKey, []byte("on"))
 }
 
 // Disable undoes Enable.
 func Disable(ctx context.Context, kv etcdserverpb.KVClient) error {
-	return k3sdata.Set(ctx, kv, settingKey, nil)
+	return k3sdata.Set(ctx, kv, SettingKey, nil)
 }

@@ -22,7 +22,6 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/proto"
-	"kineshim/volumes/guard"
 )
 
 type backupRestoreOptions struct{ yes, noUndo, allowPartial bool }
@@ -116,16 +115,7 @@ func restoreBackup(ctx context.Context, a *command.App, b *openedBackup, o backu
 	if err := prepareRestore(ctx, a, b.node, o, transfercmd.ReplacePhrase, proto.RunBackupRequest_FLUSH); err != nil {
 		return err
 	}
-	kv := etcdserverpb.NewKVClient(b.node.Conn)
-	kept, unread := guard.Keep(ctx, kv) // damaged data must not prevent its own restore
-	if err := transfercmd.RestoreContent(ctx, a, b.node, &r.Content, r.Size); err != nil {
-		return err
-	}
-	if err := errors.Join(unread, kept.PutBack(ctx, kv, a.Stdout)); err != nil {
-		fmt.Fprintf(a.Stderr, "shimctl: warning: can't check the volumes: %v\nIf one has been restored since that "+
-			"moment, start k3s first on the server that has its files.\n", err)
-	}
-	return nil
+	return transfercmd.RestoreContent(ctx, a, b.node, &r.Content, r.Size)
 }
 
 func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name string, o backupRestoreOptions) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -214,6 +215,15 @@ func ChangeSettings(ctx context.Context, a *command.App, n *client.Node, request
 		fmt.Fprintf(a.Stdout, "Changed %s.\n", strings.Join(r.GetChanged(), ", "))
 	}
 	fmt.Fprintln(a.Stdout, render.Indent(strings.Join(r.GetMembers(), "\n")))
+
+	changedVIPs := slices.Contains(r.GetChanged(), "vips")
+	if changedVIPs {
+		fmt.Fprintln(a.Stdout, "For k3s and other clients, see docs/operate/maintenance.md#change-the-virtual-address.")
+	}
+	if changedVIPs || slices.Contains(r.GetChanged(), config.ApplicationsSection) {
+		databasecmd.ReportOutdatedSecrets(ctx, n, a.Stdout)
+	}
+
 	removed := slices.DeleteFunc(r.GetChanged(), func(name string) bool { return !slices.Contains(request.Unset, name) })
 	if len(removed) > 0 {
 		fmt.Fprintf(a.Stdout, "Removed %s. To bring back the previous settings, with their secrets: shimctl config undo\n",

@@ -37,7 +37,9 @@ type fakeDatabases struct {
 }
 
 func (f *fakeDatabases) List(context.Context, *proto.ListDatabasesRequest) (*proto.ListDatabasesResponse, error) {
-	return &proto.ListDatabasesResponse{Databases: []*proto.DatabaseInfo{{Name: "shop"}, {Name: "wiki"}}}, nil
+	return &proto.ListDatabasesResponse{Databases: []*proto.DatabaseInfo{
+		{Name: "shop"}, {Name: "wiki", Configured: true},
+	}}, nil
 }
 
 func (f *fakeDatabases) Create(_ context.Context, r *proto.CreateDatabaseRequest) (*proto.DatabaseLogin, error) {

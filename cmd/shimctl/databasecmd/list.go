@@ -26,6 +26,7 @@ func newList(a *command.App) *cobra.Command {
 				return err
 			}
 			if format == command.Table {
+				defer ReportOutdatedSecrets(ctx, s.node, s.Stderr)
 				return s.printTable(all.Databases...)
 			}
 			text, err := render.JSON(all)

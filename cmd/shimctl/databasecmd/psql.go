@@ -43,17 +43,31 @@ func runPsql(ctx context.Context, s session, args []string) error {
 	if err != nil {
 		return err
 	}
-	program, err := exec.LookPath("psql")
+	program, err := findProgram("psql")
 	if err != nil {
-		dir, dirErr := pgexec.FindBinDir("", "")
-		if dirErr != nil {
-			return errors.Join(err, dirErr)
-		}
-		program = filepath.Join(dir, "psql")
+		return err
 	}
+	err = syscall.Exec(program, append([]string{program}, args[1:]...), loginEnvironment(l))
+	return fmt.Errorf("run %s: %w", program, err)
+}
+
+// findProgram returns the path of one of PostgreSQL's client programs.
+func findProgram(name string) (string, error) {
+	program, err := exec.LookPath(name)
+	if err == nil {
+		return program, nil
+	}
+	dir, dirErr := pgexec.FindBinDir("", "")
+	if dirErr != nil {
+		return "", errors.Join(err, dirErr)
+	}
+	return filepath.Join(dir, name), nil
+}
+
+// loginEnvironment makes a client program connect as the application does.
+func loginEnvironment(l *proto.DatabaseLogin) []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") })
-	env = append(env, "PGHOST="+l.Host, "PGPORT="+l.Port, "PGDATABASE="+l.Name, "PGUSER="+l.User,
+	return append(env, "PGHOST="+l.Host, "PGPORT="+l.Port, "PGDATABASE="+l.Name, "PGUSER="+l.User,
 		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+sslMode(l), "PGCONNECT_TIMEOUT=10",
 		"PGAPPNAME="+pgproxy.Maintenance)
-	return fmt.Errorf("run %s: %w", program, syscall.Exec(program, append([]string{program}, args[1:]...), env))
 }

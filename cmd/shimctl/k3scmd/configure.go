@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
@@ -44,12 +45,30 @@ machine doesn't have that token, pass it in --token-file or K3S_TOKEN.`,
 			if err := configureK3s(a, h, c, given); err != nil {
 				return err
 			}
-			return clearStaleAddress(ctx, a, h)
+			if err := clearStaleAddress(ctx, a, h); err != nil {
+				return err
+			}
+			return reportOutdatedSecrets(ctx, a, h)
 		}),
 	}
 	addConfigFlag(cmd, &configPath)
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with k3s's server token (default $K3S_TOKEN)")
 	return cmd
+}
+
+// reportOutdatedSecrets covers a virtual address that was changed in the servers' files.
+func reportOutdatedSecrets(ctx context.Context, a *command.App, h k3shost.Host) error {
+	if !h.K3s.HasData {
+		return nil
+	}
+	n, err := a.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+
+	databasecmd.ReportOutdatedSecrets(ctx, n, a.Stdout)
+	return nil
 }
 
 // givenK3sToken returns the server token from a file, or else from the environment; "" if there is

@@ -85,9 +85,10 @@ func newLeave(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "move this server's k3s from kineshim to SQLite or embedded etcd",
-		Long: `leave makes this server a k3s of its own, with all of the cluster's current data. It shows its plan
+		Long: `leave makes this server a k3s of its own, with all of Kubernetes' current data. It shows its plan
 and asks for confirmation. Then it stops k3s, exports the data, switches k3s's configuration, starts
-k3s, and verifies it. Pods keep running, and kineshim keeps its data.
+k3s, and verifies it. Pods keep running, and kineshim keeps its data. Application databases stay in
+kineshim: leave prints the commands that dump them. Volumes stay too, but their backups end.
 
 If a step fails, leave goes back to kineshim. If leave is killed, run it again.
 

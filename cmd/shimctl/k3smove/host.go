@@ -26,6 +26,7 @@ import (
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/proto"
 )
 
 // Datastore is this server's kineshim, with shimctl's import and export.
@@ -40,6 +41,8 @@ type Datastore interface {
 	// Save writes a snapshot, and Export a SQLite database.
 	Save(ctx context.Context, path string) error
 	Export(ctx context.Context, path string) error
+	// Databases returns the applications' databases that exist.
+	Databases(ctx context.Context) ([]*proto.DatabaseInfo, error)
 }
 
 // Options are the commands' flags.

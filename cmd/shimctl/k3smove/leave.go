@@ -18,7 +18,7 @@ var etcdPorts = []string{"2379", "2380", "2381", "2382"}
 
 const leftHeader = "# k3s has left kineshim. Keep this file: it has the cluster's tokens.\n"
 
-// Leave moves all data from kineshim into k3s's SQLite database or, with toEtcd, its embedded etcd.
+// Leave moves all keys from kineshim into k3s's SQLite database or, with toEtcd, its embedded etcd.
 // kineshim's data stays as it is.
 func (h *Host) Leave(ctx context.Context, toEtcd bool) error {
 	last, unlock, err := h.begin(ctx)
@@ -58,10 +58,11 @@ func (h *Host) Leave(ctx context.Context, toEtcd bool) error {
 	}
 	j := &journal{Command: leaveCommand, UID: c.UID, Etcd: toEtcd, Others: names(others),
 		StopsKineshim: toEtcd && h.holdsEtcdPort()}
+	h.reportRemains(ctx, j)
 	if ok, err := h.agree(ctx, leaveCommand,
 		"Stop k3s. The API is unavailable from here on; pods keep running.",
 		"Back up "+h.K3s.ServerDir+" and k3s's configuration.",
-		"Export all data to "+h.dbPath("state.db")+".",
+		"Export Kubernetes' data to "+h.dbPath("state.db")+".",
 		"Remove the datastore settings from "+strings.Join(e.paths(), ", ")+", and keep the tokens.",
 		when(toEtcd, "Set cluster-init, so that k3s moves the data into a new embedded etcd."),
 		when(j.StopsKineshim, "Stop and disable kineshim on this server, because etcd needs its port."),
@@ -69,7 +70,7 @@ func (h *Host) Leave(ctx context.Context, toEtcd bool) error {
 		return err
 	}
 	if err = h.move(ctx, j, e.paths(), func() error { return h.switchToOwn(ctx, j, c, e) }); err == nil {
-		h.reportLeft(j)
+		h.reportLeft(ctx, j)
 	}
 	return err
 }
@@ -136,12 +137,15 @@ func (h *Host) switchToOwn(ctx context.Context, j *journal, c *k3sdata.Cluster, 
 	return nil
 }
 
-func (h *Host) reportLeft(j *journal) {
+func (h *Host) reportLeft(ctx context.Context, j *journal) {
 	datastore := "SQLite"
 	if j.Etcd {
 		datastore = "embedded etcd"
 	}
-	h.say("\nk3s on this server now uses %s, with all data. kineshim's copy is no longer updated.\n\nNext:", datastore)
+	h.say("\nk3s on this server now uses %s, with Kubernetes' data. kineshim's copy is no longer updated.", datastore)
+	h.reportRemains(ctx, j)
+
+	h.say("\nNext:")
 	if len(j.Others) > 0 {
 		h.say("  Keep k3s stopped on %[1]s, and remove it: sudo k3s kubectl delete node %[1]s", strings.Join(j.Others, " "))
 	}

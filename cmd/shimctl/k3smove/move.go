@@ -177,15 +177,15 @@ func (h *Host) resume(ctx context.Context, j *journal, command string) (finished
 		return true, fmt.Errorf("%w\nfix the cause, and run %s again, or go back with shimctl k3s migrate --undo",
 			err, j.command())
 	}
-	h.reportDone(j)
+	h.reportDone(ctx, j)
 	return true, nil
 }
 
-func (h *Host) reportDone(j *journal) {
+func (h *Host) reportDone(ctx context.Context, j *journal) {
 	if j.Command == migrateCommand {
 		h.reportMigrated(j)
 	} else {
-		h.reportLeft(j)
+		h.reportLeft(ctx, j)
 	}
 }
 

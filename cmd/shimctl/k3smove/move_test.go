@@ -17,6 +17,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
+	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 )
 
@@ -139,6 +140,8 @@ func (m *machine) Preview(context.Context, string) (*k3sdata.Cluster, error) {
 
 func (m *machine) BecomePrimary(context.Context) error { return m.step() }
 func (m *machine) Save(context.Context, string) error  { return m.step() }
+
+func (m *machine) Databases(context.Context) ([]*proto.DatabaseInfo, error) { return nil, nil }
 
 func (m *machine) Import(context.Context, string) error {
 	if m.running {

@@ -123,13 +123,13 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 		}
 	}
 	oversize := oversizeWarning(ctx, a, n, copied.large)
-	r, err := uploadImport(ctx, a, n, copied, o)
+	r, sent, err := copied.upload(o.replace).run(ctx, a, n)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(a.Stdout, "\nImported %d keys in %s. The cluster continues at revision %d.\n",
 		r.GetKeys(), render.Millis(r.GetTookMs()), r.GetRevision())
-	if err := compareImport(ctx, a, n, copied, r.GetRevision()); err != nil {
+	if err := compareImport(ctx, a, n, sent, r.GetRevision()); err != nil {
 		return err
 	}
 	fmt.Fprint(a.Stdout, copied.renderCompared(), src.warnings(), oversize, revisionWarning(r.GetRevision()))
@@ -158,36 +158,19 @@ func connectPrimary(ctx context.Context, a *command.App) (*client.Node, error) {
 }
 
 var importing = outcomes{
+	activity:   "importing",
 	refused:    "not imported",
 	incomplete: "nothing has changed, because the transfer was incomplete",
 	unknown:    "the outcome is unknown, either all keys were imported or none: import again with --replace",
 }
 
-// uploadImport sends the copy to the primary, which verifies all of it before it replaces anything.
-func uploadImport(ctx context.Context, a *command.App, n *client.Node, c *sourceCopy,
-	o importOptions) (*proto.RestoreResponse, error) {
-	if _, err := c.file.Seek(0, io.SeekStart); err != nil {
-		return nil, err
+// upload returns the step that sends the copy to the primary.
+func (c *sourceCopy) upload(replace bool) upload {
+	data := func(_ context.Context, to io.Writer) error {
+		_, err := io.Copy(to, io.NewSectionReader(c.file, 0, c.size))
+		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := n.Control.Restore(ctx)
-	if err != nil {
-		return nil, client.ExplainCallError(n.Address, err)
-	}
-	show := a.NewProgress("importing")
-	defer show.Clear()
-	whole, err := send(stream, &proto.RestoreRequest{Replace: o.replace, Operator: client.Operator()},
-		c.file, func(sent int64) { show.Bytes(sent, c.size) })
-	if err != nil {
-		return nil, fmt.Errorf("read the copy: %w; nothing has changed", err) // the stream is canceled before it completes
-	}
-	show.Say("importing: the primary is verifying and writing the data")
-	r, err := stream.CloseAndRecv()
-	if err != nil {
-		return nil, importing.explain(n.Address, err, whole)
-	}
-	return r, nil
+	return upload{restoreOptions: restoreOptions{replace: replace}, outcomes: importing, data: data, size: c.size}
 }
 
 // showTarget reports whether this cluster could accept the copy.

@@ -35,11 +35,10 @@ const (
 
 // compareImport reads all keys back as they were right after the import, and compares them with the
 // copy, one by one, so concurrent client writes don't matter.
-func compareImport(ctx context.Context, a *command.App, n *client.Node, c *sourceCopy, revision int64) error {
-	if _, err := c.file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	want, err := snapshot.NewReader(c.file)
+func compareImport(ctx context.Context, a *command.App, n *client.Node, sent snapshotWriter, revision int64) error {
+	reader, stop := pipeSnapshot(ctx, sent)
+	defer stop()
+	want, err := snapshot.NewReader(reader)
 	if err != nil {
 		return err
 	}
@@ -67,7 +66,7 @@ func compareImport(ctx context.Context, a *command.App, n *client.Node, c *sourc
 			return notCompared(ctx, err)
 		}
 		done++
-		show.Keys(done, c.header.Keys)
+		show.Keys(done, want.Header().Keys)
 	}
 	if err := there.rest(ctx, &d); err != nil {
 		return notCompared(ctx, err)

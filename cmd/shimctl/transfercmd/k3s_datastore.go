@@ -85,11 +85,11 @@ func (d *moveDatastore) Import(ctx context.Context, name string) error {
 		if err := checkUnreadWrites(src); err != nil && !d.incomplete {
 			return err
 		}
-		r, err := uploadImport(ctx, d.app, d.node, copied, importOptions{replace: true})
+		r, sent, err := copied.upload(true).run(ctx, d.app, d.node)
 		if err != nil {
 			return err
 		}
-		if err := compareImport(ctx, d.app, d.node, copied, r.GetRevision()); err != nil {
+		if err := compareImport(ctx, d.app, d.node, sent, r.GetRevision()); err != nil {
 			return err
 		}
 		fmt.Fprintf(d.app.Stdout, "Imported %d keys in %s. All of them match the source.\n%s",
@@ -108,4 +108,11 @@ func (d *moveDatastore) Save(ctx context.Context, path string) error {
 
 func (d *moveDatastore) Export(ctx context.Context, path string) error {
 	return exportSQLite(ctx, d.app, path)
+}
+
+func (d *moveDatastore) Databases(ctx context.Context) ([]*proto.DatabaseInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	r, err := proto.NewDatabasesClient(d.node.Conn).List(ctx, &proto.ListDatabasesRequest{})
+	return slices.DeleteFunc(r.GetDatabases(), func(db *proto.DatabaseInfo) bool { return !db.Exists }), err
 }

@@ -158,46 +158,31 @@ func uploadSnapshot(ctx context.Context, a *command.App, n *client.Node, f *save
 		return fmt.Errorf("read the file: %w; nothing has changed", err)
 	}
 	oversize := oversizeWarning(ctx, a, n, large)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := n.Control.Restore(ctx)
+
+	r, _, err := upload{restoreOptions: o, outcomes: restoring, data: f.write, size: f.size}.run(ctx, a, n)
 	if err != nil {
-		return client.ExplainCallError(n.Address, err)
+		return err
 	}
-	reader, stop := pipeSnapshot(ctx, f)
-	defer stop()
-	show := a.NewProgress("restoring")
-	defer show.Clear()
-	first := &proto.RestoreRequest{Replace: o.replace, KeepRevision: o.keepRevision, Operator: client.Operator()}
-	whole, err := send(stream, first, reader, func(sent int64) { show.Bytes(min(sent, f.size), f.size) })
-	if err != nil {
-		return fmt.Errorf("read the file: %w; nothing has changed", err) // the stream is canceled before it completes
+
+	fmt.Fprintf(a.Stdout, "Restored: %d keys, revision %d, took %s.\n",
+		r.GetKeys(), r.GetRevision(), render.Millis(r.GetTookMs()))
+	fmt.Fprint(a.Stdout, oversize)
+	if !o.keepRevision {
+		fmt.Fprint(a.Stdout, revisionWarning(r.GetRevision()))
 	}
-	show.Say("restoring: the primary is verifying and writing the data")
-	r, err := stream.CloseAndRecv()
-	show.Clear()
-	if err == nil {
-		fmt.Fprintf(a.Stdout, "Restored: %d keys, revision %d, took %s.\n",
-			r.GetKeys(), r.GetRevision(), render.Millis(r.GetTookMs()))
-		fmt.Fprint(a.Stdout, oversize)
-		if !o.keepRevision {
-			fmt.Fprint(a.Stdout, revisionWarning(r.GetRevision()))
-		}
-		if repairK3s(ctx, a, n) {
-			fmt.Fprintln(a.Stdout, "When shimctl status shows that the datastore is available, start k3s on all servers again.")
-		}
-		return nil
+	if repairK3s(ctx, a, n) {
+		fmt.Fprintln(a.Stdout, "When shimctl status shows that the datastore is available, start k3s on all servers again.")
 	}
-	return restoring.explain(n.Address, err, whole)
+	return nil
 }
 
 // pipeSnapshot streams the snapshot in the format that nodes restore, until stop is called.
-func pipeSnapshot(ctx context.Context, f *savedSnapshot) (_ io.Reader, stop func()) {
+func pipeSnapshot(ctx context.Context, write snapshotWriter) (_ io.Reader, stop func()) {
 	reader, writer := io.Pipe()
 	written := make(chan struct{})
 	go func() { // exits once the reader is closed; stop waits for it
 		defer close(written)
-		writer.CloseWithError(f.write(ctx, writer)) // nil: EOF
+		writer.CloseWithError(write(ctx, writer)) // nil: EOF
 	}()
 	return reader, func() {
 		_ = reader.Close() // never returns an error
@@ -206,7 +191,7 @@ func pipeSnapshot(ctx context.Context, f *savedSnapshot) (_ io.Reader, stop func
 }
 
 func largeObjectsIn(ctx context.Context, a *command.App, f *savedSnapshot) (largeObjects, error) {
-	reader, stop := pipeSnapshot(ctx, f)
+	reader, stop := pipeSnapshot(ctx, f.write)
 	defer stop()
 	in, err := snapshot.NewReader(reader)
 	if err != nil {
@@ -256,9 +241,11 @@ func send(stream proto.Control_RestoreClient, m *proto.RestoreRequest, f io.Read
 }
 
 // outcomes are the messages for a failed restore: refused, incompletely sent, or outcome unknown.
-type outcomes struct{ refused, incomplete, unknown string }
+// activity labels its progress.
+type outcomes struct{ activity, refused, incomplete, unknown string }
 
 var restoring = outcomes{
+	activity:   "restoring",
 	refused:    "not restored",
 	incomplete: "nothing has changed, because the snapshot was not sent completely",
 	unknown: "the snapshot may have been restored, or the restore may still be running: " +
