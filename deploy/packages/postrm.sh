@@ -26,6 +26,30 @@ empty() {
 	[ ! -d "$data" ] || [ -z "$(ls -A "$data" | grep -vx lost+found)" ]
 }
 
+# other_data_dir prints the configured data_dir, if it exists and isn't the default.
+other_data_dir() {
+	dir=$(sed -n 's/^data_dir:[[:space:]]*//p' "$config/$name.yaml" 2>/dev/null |
+		sed "s/[[:space:]]#.*//; s/[[:space:]]*\$//; s/^[\"']//; s/[\"']\$//")
+	[ -d "$dir" ] || return 0
+	case "$(realpath "$dir")/" in
+	"$(realpath -m "$data")"/*) ;;
+	*) printf '%s\n' "$dir" ;;
+	esac
+}
+
+# name_databases names the applications' databases in a data directory. PostgreSQL is stopped, but
+# its access rules have a line for each configured one.
+name_databases() {
+	names=$(find "$1/" -maxdepth 3 -type f -name pg_hba.conf \
+		-exec sed -n 's/^local "\([a-z0-9_-]*\)" .*/\1/p' {} + 2>/dev/null | sort -u | paste -sd ' ' -)
+	[ -n "$names" ] || return 0
+	echo "$name: $1 has application databases, which are in no snapshot and not in k3s: $names"
+	echo "$name: to take them along, keep the data, install and start kineshim again, and run:"
+	for database in $names; do
+		echo "  sudo shimctl database export $database $database.dump"
+	done
+}
+
 # See preinst.sh.
 [ "$name" != kineshim ] || rm -f /etc/postgresql-common/createcluster.d/kineshim-install.conf
 
@@ -38,6 +62,19 @@ if [ -d /run/systemd/system ]; then
 fi
 [ "$1" = purge ] || exit 0
 rm -f "/etc/systemd/system/multi-user.target.wants/$name.service"
+
+other=$(other_data_dir)
+name_databases "${other:-$data}"
+
+# The package didn't create another data_dir, so it never deletes one. That data needs its
+# configuration and its owner.
+if [ -n "$other" ]; then
+	echo "$name: kept: the data in $other. A purge never deletes another data_dir: delete it yourself."
+	if [ "$KINESHIM_PURGE_DATA" != yes ]; then
+		echo "$name: kept: its configuration and its user. To delete both: rm -r $config && userdel $name"
+		exit 0
+	fi
+fi
 
 if ! empty && ! sure; then
 	echo "$name: kept: the data in $data, and its configuration in $config. To delete both: rm -r $data $config && userdel $name"
