@@ -127,12 +127,23 @@ func TestRemedy_OnlyGoodCopyIsSetAside(t *testing.T) {
 	script := strings.NewReplacer(
 		"/usr/lib/postgresql/15/bin", programs.Dir, "/var/lib/kineshim/pgdata.kept-TIME", kept, "/var/tmp/kept", work,
 		"TABLE", "sold",
-	).Replace(strings.Join(emergencyLines(t, "Data was set aside", "^    .*"), "\n"))
+	).Replace(strings.Join(emergencyLines(t, "Dump from a kept directory", "^    .*"), "\n"))
 	const stopOnError = "trap 'pg_ctl -D . stop' ERR\n"
 	r.runAsOwner(r.DataDir(a), stopOnError+script+"\n"+r.restoreCommand(b, "sold.dump"))
 	r.runVerify(b)
 	r.must(os.RemoveAll(kept))
 	r.endsHealthy()
+}
+
+// The recipe is tested as the directory's owner, so the manual must name the package's owner.
+func TestKeptDirectoryRecipe_NamesTheServiceUser(t *testing.T) {
+	unit, err := os.ReadFile("../../../deploy/systemd/kineshim.service")
+	must(t, err)
+
+	user := strings.TrimPrefix(emergencyLines(t, "Dump from a kept directory", `sudo -u \w+`)[0], "sudo -u ")
+	if !strings.Contains(string(unit), "\nUser="+user+"\n") {
+		t.Errorf("the recipe runs as %s, want the user of kineshim.service", user)
+	}
 }
 
 // runAsOwner runs a script in a directory, as its owner.
