@@ -30,7 +30,7 @@ func (s *session) readBackups(ctx context.Context, from *backupflags.Destination
 		return b, err
 	}
 	o.ReadOnly = true
-	o.Patient = true // the listings below fail quickly if the destination is down
+	o.Patient = true   // the listings below fail quickly if the destination is down
 	if from.To != "" { // root has named it, and the daemon's user may not be able to read it
 		o.DataDir = ""
 	}
