@@ -9,9 +9,6 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// K3sAdmin is where a k3s server writes its admin kubeconfig.
-const K3sAdmin = "/etc/rancher/k3s/k3s.yaml"
-
 // LoadConfig returns the file's current context. Unlike kubectl, it never falls back to the
 // environment or a default server. An error from opening the file matches fs.ErrNotExist or
 // fs.ErrPermission.

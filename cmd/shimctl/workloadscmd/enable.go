@@ -69,12 +69,13 @@ keep their replicas.`,
 }
 
 func addKubeconfigFlag(cmd *cobra.Command, path *string) {
-	cmd.Flags().StringVar(path, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
+	cmd.Flags().StringVar(path, "kubeconfig", kubeconfig.K3sAdmin,
+		"the kubeconfig `file` of a cluster admin; the default stands for k3s's private copy in server/cred")
 }
 
 // AdminOf returns a client for the cluster that the node stores, and its URL.
 func AdminOf(ctx context.Context, n *client.Node, path string) (*kube.Client, string, error) {
-	config, err := kubeconfig.LoadConfig(path)
+	config, err := kubeconfig.LoadFlag("/", path)
 	if err != nil {
 		return nil, "", err
 	}

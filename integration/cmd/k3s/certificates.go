@@ -194,8 +194,10 @@ func (s *server) issueCredentials() error {
 		}
 		encode := base64.StdEncoding.EncodeToString
 		text := fmt.Appendf(nil, kubeconfigFormat, encode(ca), s.config.port(), encode(p.Cert), encode(p.Key))
-		if err = writeFile(s.kubeconfig(part), text); err == nil && part == "admin" {
+		if part == "admin" {
 			err = s.publishKubeconfig(text)
+		} else {
+			err = writeFile(s.kubeconfig(part), text)
 		}
 		if err != nil {
 			return err

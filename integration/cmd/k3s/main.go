@@ -8,6 +8,7 @@
 //   - It caches its serving certificate, checks node passwords and, with embedded etcd, puts a
 //     finalizer on nodes.
 //   - With secrets-encryption, it generates a key if it has none, but never updates /bootstrap/.
+//   - Its private admin kubeconfig has a loopback port. With write-kubeconfig, k3s.yaml is a link.
 //   - It publishes its flags on its Node, and doesn't compare them with another server's.
 //   - It exits if node-ip isn't its own, or if flannel-iface has several addresses.
 //   - It exits if node-ip lacks a family of cluster-cidr, or if its Node has another machine's address.

@@ -58,6 +58,14 @@ func (s *server) runParts(ctx context.Context, d datastore) error {
 	if err := s.issueCredentials(); err != nil {
 		return err
 	}
+	loopback, err := s.serveLoopback(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.writePrivateKubeconfig(loopback); err != nil {
+		return err
+	}
+
 	api, err := s.newAPI()
 	if err != nil {
 		return err

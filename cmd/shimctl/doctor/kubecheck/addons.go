@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"path/filepath"
 
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/k3smove"
@@ -12,25 +11,17 @@ import (
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/workloads/addons"
 	"kineshim/workloads/identity"
-	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
 )
 
 // CheckAddons checks that k3s's CoreDNS and Traefik survive the loss of a server.
 func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
 	f := finding.Group{Check: AddonsCheck}
-	path := filepath.Join(s.Root, kubeconfig.K3sAdmin)
-	if k, err := k3sconfig.Inspect(s.Root); err == nil { // CheckK3sData reports an error
-		path = filepath.Join(s.Root, k.Kubeconfig)
-	}
-	admin, err := kubeconfig.LoadConfig(path)
+	client, err := kubeconfig.K3sClient(s.Root)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return nil
 	}
-	var client *kube.Client
-	if err == nil {
-		client, err = kube.New(admin)
-	}
+
 	var problems []addons.Problem
 	if err == nil {
 		problems, err = addons.Check(ctx, client)

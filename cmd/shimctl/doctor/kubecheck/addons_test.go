@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"kineshim/cmd/shimctl/doctor/doctortest"
-	"kineshim/workloads/kubeconfig"
+	"kineshim/testkit/k3stest"
 )
 
 func TestCheckAddons(t *testing.T) {
@@ -26,7 +26,7 @@ func TestCheckAddons(t *testing.T) {
 		fmt.Fprint(w, `{"spec": {"replicas": 1}}`)
 	}))
 	defer api.Close()
-	path := filepath.Join(s.Root, kubeconfig.K3sAdmin)
+	path := filepath.Join(s.Root, k3stest.ServerDir, "cred/admin.kubeconfig")
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func ServeKubernetes(t *testing.T, root string, objects map[string]any) string {
 	}))
 	t.Cleanup(server.Close)
 
-	path := filepath.Join(root, "etc/rancher/k3s/k3s.yaml")
+	path := filepath.Join(root, "var/lib/rancher/k3s/server/cred/admin.kubeconfig")
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
