@@ -13,6 +13,7 @@ var procedures = map[string]func(*world){
 	"lost server": lostServer,
 	"failed k3s":  failedK3s,
 	"maintenance": maintenance,
+	"drain":       foreignDrain,
 }
 
 // The values of step.done.

@@ -148,5 +148,12 @@ func TestWorkloads_SpreadBackWithoutFailedRequests(t *testing.T) {
 	s.requireNoFailure("spreading, to web", web())
 	s.requireNoFailure("spreading, to till", till())
 	s.awaitAlarm("well", health.ServerSwitchedOff, "Resolved")
+
+	s.Logf("someone else drains a server")
+	s.Node2.Run("k3s kubectl drain node1 --pod-selector 'app in (web,traefik,coredns)'")
+	awaitReplicas("node2 node2")
+	s.Node2.Until("k3s kubectl get node node1 -o jsonpath={.metadata.annotations}", "kineshim/foreign-cordon")
+	s.Node2.Run("k3s kubectl uncordon node1")
+	awaitReplicas("node1 node2")
 	s.requireOneWriter()
 }

@@ -25,6 +25,8 @@ const (
 	FencedAnnotation = "kineshim/fenced"
 	// CordonedAnnotation says why kineshim has cordoned the Node: ForMaintenance or ForShutdown.
 	CordonedAnnotation = "kineshim/cordoned"
+	// ForeignCordonAnnotation is set from when someone else's cordon is seen until the Node accepts pods.
+	ForeignCordonAnnotation = "kineshim/foreign-cordon"
 	// ReturnedAnnotation has the time since which the Node accepts pods again, until they are spread.
 	ReturnedAnnotation = "kineshim/returned"
 	// ShutdownAnnotation has the time at which the machine began a clean shutdown, until it is back.

@@ -97,6 +97,21 @@ func TestSpread(t *testing.T) {
 	}
 }
 
+func TestSpread_OutlastsARollout(t *testing.T) {
+	c := newCluster()
+	c.add("Deployment", "app", "node1", "node2", "node2")
+	c.Deployments[0].Spec.Replicas = new(int32(2))
+	for i := range c.Pods {
+		c.Pods[i].Spec.TopologySpreadConstraints = []core.TopologySpreadConstraint{
+			{TopologyKey: core.LabelHostname, LabelSelector: &metav1.LabelSelector{}}}
+	}
+	c.Nodes[0].Annotations[ReturnedAnnotation] = ago(time.Minute)
+
+	if moves, done := c.Spread(&c.Nodes[0], now); len(moves) > 0 || done {
+		t.Errorf("Spread() = %s, %v; want [], false", describe(moves), done)
+	}
+}
+
 func TestSpread_WaitsForThePreviousReplacement(t *testing.T) {
 	for age, want := range map[time.Duration]string{time.Second: "[]", startsWithin: "[next-0+]"} {
 		c := newCluster()

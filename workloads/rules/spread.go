@@ -19,6 +19,17 @@ const (
 	startsWithin = time.Minute
 )
 
+// ForeignCordonBegan reports whether a server's Node has someone else's cordon that isn't recorded yet.
+func ForeignCordonBegan(n *core.Node) bool {
+	recorded := n.Annotations[CordonedAnnotation] != "" || n.Annotations[ForeignCordonAnnotation] != ""
+	return n.Annotations[ServerAnnotation] != "" && n.Spec.Unschedulable && !recorded
+}
+
+// ForeignCordonEnded reports whether a Node accepts pods again after someone else's cordon.
+func ForeignCordonEnded(n *core.Node) bool {
+	return n.Annotations[ForeignCordonAnnotation] != "" && AcceptsPods(n)
+}
+
 // Spread returns the pods of which one may move to a node with ReturnedAnnotation now, by priority.
 // done means that none will follow. Only pods from before the return move, so each does at most once,
 // wherever the scheduler puts its replacement.
@@ -33,12 +44,20 @@ func (c *Cluster) Spread(node *core.Node, now time.Time) (moves []Move, done boo
 	done = true
 	var ready []*core.Pod
 	for w, pods := range c.indexed().siblings {
+		// During a rollout, an old pod on the node hides that all new ones are elsewhere.
+		replicas := c.specOf(w).replicas
+		if replicas > 1 && len(pods) > replicas && slices.ContainsFunc(pods, wantsSpread) {
+			done = false
+		}
+
 		p := c.surplus(pods, node, returned.Add(settleTime/2)) // the margin is for the servers' clocks
 		if p == nil {
 			continue
 		}
 		done = false
-		if here, elsewhere := c.serving(w, node.Name); here+elsewhere >= max(len(pods), c.specOf(w).replicas) {
+
+		here, elsewhere := c.serving(w, node.Name)
+		if here+elsewhere >= max(len(pods), replicas) && tolerates(p, node) {
 			ready = append(ready, p)
 		}
 	}
