@@ -2,6 +2,7 @@ package site
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -111,14 +112,40 @@ spec:
 
 func TestAddresses_WebsitesSeeTheClient(t *testing.T) {
 	const request = "curl -sf -m 2 http://" + VIP + "/cgi-bin/client"
+	const doctor = "shimctl doctor || true"
 	page := ReadSection(t, "docs/set-up/address.md", "Keep the client's address")
 	s := NewFrom(t, K3s)
+	for _, h := range s.Servers() { // the site's installer disables ServiceLB, unlike k3s's
+		h.Write("/etc/rancher/k3s/config.yaml.d/lab.yaml", "disable: [coredns, local-storage, metrics-server, traefik]\n")
+		h.Run("systemctl restart k3s")
+	}
 	s.Node1.Write("/root/ingress.yaml", ingressBehindServiceLB)
 	s.Node1.Run("k3s kubectl -n kube-system apply -f /root/ingress.yaml")
 	s.Witness.Until(request, "from 10.42.")
+	if out := s.Node1.Run(doctor); strings.Contains(out, "traefik-vip") {
+		t.Errorf("doctor mentions a recipe that isn't in use: %s", out)
+	}
 
+	s.Logf("ServiceLB undoes the recipe if its first step is skipped")
 	s.Node1.Run(page.Block("traefik-vip"))
 	s.Witness.Until(request, "from "+s.Witness.Address)
+	s.Node1.Run(`k3s kubectl -n kube-system patch service traefik-vip --subresource status --type merge \
+		-p '{"status": {"loadBalancer": {"ingress": null}}}'`)
+	s.Witness.Until(request, "from 10.42.")
+	s.Node1.Until(doctor, "ServiceLB is enabled on node1 and node2", "#keep-the-clients-address")
+
+	s.Logf("doctor's remedies restore it")
+	s.Node1.Run(page.Block("servicelb.yaml"))
+	s.Node1.Until(doctor, "ServiceLB is enabled on node2")
+	s.Node2.Run(page.Block("servicelb.yaml"))
+	s.Node1.Run("k3s kubectl -n kube-system delete daemonset svclb") // as k3s does without ServiceLB
+	advice := s.Node1.Until(doctor, "patch service traefik-vip")
+	s.Node1.Run(regexp.MustCompile(`k3s kubectl .* patch service .*`).FindString(advice))
+	s.Witness.Until(request, "from "+s.Witness.Address)
+	for _, h := range s.Servers() {
+		h.Until(doctor, "traefik-vip has the virtual address", "the same cluster-wide options")
+	}
+
 	primary, standby := s.Primary()
 	standby.Until("k3s kubectl --server https://" + VIP + ":7443 -n kube-system rollout status daemonset/traefik")
 	primary.PowerOff()

@@ -130,6 +130,7 @@ func Run(ctx context.Context, path string, p Probes) finding.Report {
 		{expiryCheck, func(context.Context) []finding.Finding { return n.checkExpiry(p.root()) }},
 		{kubecheck.K0sCheck, func(ctx context.Context) []finding.Finding { return k.CheckK0s(ctx, p.Users) }},
 		{kubecheck.AddonsCheck, func(ctx context.Context) []finding.Finding { return k.CheckAddons(ctx) }},
+		{kubecheck.AddonsCheck, k.CheckClientAddress},
 		{fenceCheck, func(ctx context.Context) []finding.Finding { return n.checkSwitches(ctx, p.Files) }},
 		{bindCheck, func(context.Context) []finding.Finding { return n.checkOwnPorts(p.Ports) }},
 		{systemdCheck, func(context.Context) []finding.Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
