@@ -51,7 +51,8 @@ func newRoot(a *command.App) *cobra.Command {
 		Short: "show and control a kineshim cluster",
 		Long: `shimctl shows the state of a kineshim cluster and controls which server is the primary.
 
-It connects to the local kineshim through its control socket, ` + client.DefaultSocket + `.
+It connects to the local kineshim through the control socket that /etc/kineshim/kineshim.yaml
+configures, by default ` + client.DefaultSocket + `.
 To use another socket, set --socket or ` + client.SocketEnv + ` (a colon-separated list).
 Multiple sockets are tried in order until one responds. The socket requires root: use sudo.
 

@@ -114,7 +114,8 @@ func (s *Store) Conditions() (all []health.Condition) {
 			all = append(all, r.condition)
 		case s.installed[check.Unit]:
 			all = append(all, health.Unsure(check.Code, s.subject(check.Code),
-				fmt.Sprintf("%s has not run lately. On %s: sudo systemctl start %[1]s.timer %[1]s", check.Unit, s.self)))
+				fmt.Sprintf("%s has not reported lately. On %s, see journalctl -u %[1]s, and run: "+
+					"sudo systemctl start %[1]s.timer %[1]s", check.Unit, s.self)))
 		default:
 			all = append(all, health.NotSupported(check.Code, s.subject(check.Code)))
 		}

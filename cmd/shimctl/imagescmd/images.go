@@ -39,11 +39,26 @@ type session struct {
 	kv   etcdserverpb.KVClient
 }
 
+func newSession(a *command.App, n *client.Node) session {
+	return session{app: a, node: n, kv: etcdserverpb.NewKVClient(n.Conn)}
+}
+
 // NewImages returns the command images.
 func NewImages(a *command.App) *cobra.Command {
 	var scheduled bool
 	pull := newCommand(a, "pull", "pull this server's missing images now, and list those that fail",
-		func(s session, ctx context.Context) error { return s.pull(ctx, scheduled) })
+		func(s session, ctx context.Context) error { return s.pull(ctx, false) })
+	now := pull.RunE
+	timer := command.Run(func(ctx context.Context, _ []string) error {
+		return a.RunScheduled(ctx, func(n *client.Node) error { return newSession(a, n).pull(ctx, true) })
+	})
+	pull.RunE = func(cmd *cobra.Command, args []string) error {
+		if scheduled && !a.IsRemote() {
+			return timer(cmd, args)
+		}
+		return now(cmd, args)
+	}
+
 	pull.Flags().BoolVar(&scheduled, "scheduled", false,
 		"for the timer: back off after failures, and report only to shimctl status")
 	return command.Group("images", "keep the images of movable pods on both servers",
@@ -63,7 +78,7 @@ func newCommand(a *command.App, use, short string, run func(session, context.Con
 				return err
 			}
 			defer n.Close()
-			return run(session{a, n, etcdserverpb.NewKVClient(n.Conn)}, ctx)
+			return run(newSession(a, n), ctx)
 		}),
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
@@ -27,12 +28,7 @@ const validFor = 5 * time.Minute
 func newBackup(a *command.App) *cobra.Command {
 	var scheduled bool
 	timer := command.Run(func(ctx context.Context, _ []string) error {
-		n, err := a.Open(ctx)
-		if err != nil {
-			return nil // kineshim is starting or stopping, and reports missing results itself
-		}
-		defer n.Close()
-		return newSession(a, n).scheduled(ctx)
+		return a.RunScheduled(ctx, func(n *client.Node) error { return newSession(a, n).scheduled(ctx) })
 	})
 	now := withSession(a, func(ctx context.Context, s *session, args []string) error {
 		defer s.refresh(ctx)

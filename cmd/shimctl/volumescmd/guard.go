@@ -36,6 +36,9 @@ func newGuard(a *command.App) *cobra.Command {
 		Example: "  sudo shimctl volumes guard",
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
 			machine, err := loadMachine(a, config.DefaultNodeFile)
+			if err != nil && hasVolumeState() {
+				fmt.Fprintln(a.Stderr, "shimctl: warning: can't check the volumes:", err)
+			}
 			if err != nil || !k3smove.UsesNode(machine.K3s, machine.Config) {
 				return nil // the package alone must not stop k3s; doctor reports a configuration that can't be read
 			}
@@ -43,7 +46,7 @@ func newGuard(a *command.App) *cobra.Command {
 			if !first && !hasVolumeState() {
 				return nil
 			}
-			a.Sockets = []string{machine.Config.ControlSocket}
+
 			err = guardStart(ctx, a, first)
 			if err != nil && !first { // this server has its files, and the cluster may depend on its k3s
 				fmt.Fprintln(a.Stderr, "shimctl: warning: can't check the volumes:", err)

@@ -59,6 +59,8 @@ func TestGuard_PreventsOnlyUncheckedFirstStart(t *testing.T) {
 		"later start, files lost":      {prepare: steps{k3sHasRun, hadVolume}, blocked: true},
 		"later start, daemon down": {
 			prepare: steps{k3sHasRun, hadVolume, daemonDown}, blocked: true, evidence: "stderr: dead.sock"},
+		"later start, unreadable configuration": {
+			prepare: steps{k3sHasRun, hadVolume, badK3sConfig}, evidence: "stderr: can't check the volumes"},
 		"later start, bad catalog": {
 			prepare: steps{k3sHasRun, hadVolume, badCatalog}, evidence: "stderr: " + volumes.CatalogPrefix},
 		"later start, bad storage list": {

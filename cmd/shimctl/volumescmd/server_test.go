@@ -48,7 +48,7 @@ func newServer(t *testing.T) *server {
 	hostRoot = t.TempDir()
 	loadMachine = func(*command.App, string) (k3shost.Host, error) {
 		k3s, err := k3sconfig.Inspect(hostRoot)
-		cfg := config.Node{ControlSocket: s.socket, ClientListen: config.ClientListen{config.DefaultClientListen}}
+		cfg := config.Node{ClientListen: config.ClientListen{config.DefaultClientListen}}
 		return k3shost.Host{Config: cfg, K3s: k3s}, err
 	}
 	t.Cleanup(func() { hostRoot, loadMachine = "/", k3shost.Load })

@@ -42,7 +42,8 @@ func (c *Client) SocketPaths() []string {
 	if paths := filepath.SplitList(os.Getenv(SocketEnv)); len(paths) > 0 {
 		return paths
 	}
-	return []string{serviceSocket()}
+	path, _ := serviceSocket() // explainSocket reports the error if it matters
+	return []string{path}
 }
 
 // Connect returns the first node that responds and satisfies want; nil accepts any. The error lists
@@ -101,6 +102,9 @@ func (c *Client) Ask(ctx context.Context, path string) (*Node, error) {
 		if status.Code(err) == codes.DeadlineExceeded {
 			return nil, fmt.Errorf("%s: timeout after %v: kineshim is hung or overloaded; check its log, or increase --timeout",
 				path, c.Timeout)
+		}
+		if status.Code(err) == codes.FailedPrecondition {
+			return nil, standingByError{ExplainCallError(path, err)}
 		}
 		return nil, ExplainCallError(path, err)
 	}

@@ -24,7 +24,7 @@ func explainDialError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s: no such socket: is kineshim running on this machine (systemctl status kineshim)? "+
-			"If it uses a different data_dir or control_socket, use --socket PATH or %s", path, SocketEnv)
+			"If it uses another configuration file, use --socket PATH or %s", path, SocketEnv)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%s: %w", path, ErrSocketPermission)
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -104,11 +104,16 @@ func (c *Client) explainSocket(ctx context.Context, path string, dialErr error) 
 	if time.Since(c.service.at) > explainEvery {
 		c.service = serviceState{kineshimService.Explain(ctx), time.Now()}
 	}
-	switch s := c.service; {
-	case s.Text != "" && path == serviceSocket():
+
+	s := c.service
+	servicePath, configErr := serviceSocket()
+	switch {
+	case s.Text != "" && path == servicePath:
 		return errors.New(s.Text)
 	case s.Failing: // another socket may not be the service's
 		return fmt.Errorf("%w\n%s", err, s.Text)
+	case configErr != nil && path == servicePath:
+		return fmt.Errorf("%w\nThat is the default socket, because the configuration can't be used: %v", err, configErr)
 	}
 	return err
 }

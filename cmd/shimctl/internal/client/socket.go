@@ -1,21 +1,45 @@
 package client
 
-import "kineshim/internal/config"
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 
-// configuredSocket returns the control socket of the server that file configures, or DefaultSocket if the
-// file is unreadable or names none.
-func configuredSocket(file string) string {
+	"kineshim/internal/config"
+)
+
+// serviceSocket returns the control socket of this machine's kineshim service. The path is never empty:
+// with an error, it is DefaultSocket.
+func serviceSocket() (string, error) { return configuredSocket(config.DefaultNodeFile, DefaultSocket) }
+
+// configuredSocket returns the control socket of the server that file configures, or else fallback. The
+// error is why an existing file couldn't be used.
+func configuredSocket(file, fallback string) (string, error) {
 	text, err := config.Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fallback, nil
+	}
 	if err != nil {
-		return DefaultSocket
+		return fallback, err
 	}
 
-	node, _ := config.ParseNode(file, text) // a mistake in another key must not hide a running daemon
-	if node.DataDir == "" {
-		return DefaultSocket
+	node, err := config.ParseNode(file, text)
+	if !filepath.IsAbs(node.ControlSocket) { // a mistake in another key must not hide a running daemon
+		return fallback, err
 	}
-	return node.ControlSocket
+	if isMissing(node.ControlSocket) && exists(fallback) { // the daemon hasn't restarted since the file was edited
+		return fallback, nil
+	}
+	return node.ControlSocket, nil
 }
 
-// serviceSocket returns the control socket of this machine's kineshim service.
-func serviceSocket() string { return configuredSocket(config.DefaultNodeFile) }
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+func isMissing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}
