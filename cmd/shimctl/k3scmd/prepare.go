@@ -11,6 +11,8 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
+	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/k3s/k3ssetup"
 )
@@ -53,7 +55,21 @@ func inheritOptions(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
 	for _, flag := range slices.Sorted(maps.Keys(options)) {
 		fmt.Fprintf(a.Stdout, "  %s: %s\n", flag, options[flag])
 	}
-	return nil
+	return warnOfStoragePath(a, h.K3s.Root, c)
+}
+
+// warnOfStoragePath reads k3s's configuration again, to include what it has just inherited.
+func warnOfStoragePath(a *command.App, root string, c *k3sdata.Cluster) error {
+	k, err := k3sconfig.Inspect(root)
+	if err != nil {
+		return fmt.Errorf("read k3s's configuration: %w", err)
+	}
+
+	difference, err := c.CompareStoragePath(k)
+	if difference != "" {
+		fmt.Fprintf(a.Stderr, "shimctl: warning: %s\n%s\n", difference, render.Indent(k3sdata.StoragePathRemedy))
+	}
+	return err
 }
 
 func clearStaleAddress(ctx context.Context, a *command.App, h k3shost.Host) error {

@@ -85,4 +85,8 @@ func checkOptions(ctx context.Context, f *finding.Group, k k3sconfig.Server, kv 
 	case compared:
 		f.OK("k3s has the same cluster-wide options on both servers")
 	}
+
+	if compared && err == nil {
+		checkStoragePath(f, k, c)
+	}
 }
