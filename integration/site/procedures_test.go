@@ -57,6 +57,25 @@ func TestProcedures_CARenewal(t *testing.T) {
 	s.requireEverythingWorks()
 }
 
+func TestProcedures_NewVirtualAddress(t *testing.T) {
+	page := ReadSection(t, "docs/operate/maintenance.md", "Change the virtual address")
+	s := newFeatured(t)
+	s.enableFeatures()
+
+	s.vip = "192.168.1.51"
+	advice := s.Node1.Run(page.Command("config set"))
+	for _, h := range s.Servers() {
+		h.Run(page.Command("k3s configure"))
+		h.Run(page.Command("restart k3s"))
+		s.AwaitNodes(h)
+	}
+
+	refuses(t, s.Node2, inWiki("SELECT 1"), VIP)
+	s.Node1.Run(s.printed(advice, `sudo shimctl database create .*`))
+	s.requireEverythingWorks()
+	page.RequireAllUsed()
+}
+
 func TestProcedures_ServerReplacement(t *testing.T) {
 	page := ReadPage(t, "docs/operate/replace.md")
 	ofNode1 := func(fragment string) string { return strings.ReplaceAll(page.Command(fragment), "node2", "node1") }
