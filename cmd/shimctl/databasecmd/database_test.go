@@ -32,6 +32,7 @@ type fakeDatabases struct {
 	password string
 	refusal  error
 	store    FakeDatastore
+	vips     []*proto.VipState
 	// changes has a line for each accepted change, and dump what an import has sent.
 	changes, dump SyncBuffer
 }
@@ -76,8 +77,11 @@ func (f *fakeDatabases) Import(in proto.Databases_ImportServer) error {
 // run returns when both shimctl and the node's handlers have finished.
 func (f *fakeDatabases) run(t *testing.T, stdin, line string, more ...string) Result {
 	t.Helper()
+	st := Paired()
+	st.Member(st.Node).State.Vips = f.vips
+
 	var server *grpc.Server
-	socket := Serve(t, &FakeNode{OnStatus: Always(Paired())}, f.store.Register, func(s *grpc.Server) {
+	socket := Serve(t, &FakeNode{OnStatus: Always(st)}, f.store.Register, func(s *grpc.Server) {
 		server = s
 		proto.RegisterDatabasesServer(s, f)
 	})

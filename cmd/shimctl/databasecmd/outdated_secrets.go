@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	core "k8s.io/api/core/v1"
 
 	"kineshim/cmd/shimctl/internal/client"
@@ -41,9 +44,19 @@ func ReportOutdatedSecrets(ctx context.Context, n *client.Node, out io.Writer) {
 func secretUpdates(ctx context.Context, n *client.Node) (commands string, err error) {
 	api := proto.NewDatabasesClient(n.Conn)
 	databases, err := api.List(ctx, &proto.ListDatabasesRequest{})
+	if status.Code(err) == codes.Unimplemented { // that release has written no Secrets
+		return "", nil
+	}
 	if err != nil || len(databases.Databases) == 0 {
 		return "", err
 	}
+
+	// Without a virtual address, the login's address changes with every switchover.
+	virtual, err := virtualAddresses(ctx, n)
+	if err != nil || len(virtual) == 0 {
+		return "", err
+	}
+
 	all, err := readSecrets(ctx, n)
 	if err != nil {
 		return "", err
@@ -61,17 +74,32 @@ func secretUpdates(ctx context.Context, n *client.Node) (commands string, err er
 		if err != nil {
 			return commands, err
 		}
-		if host != login.Host || port != login.Port {
+		sameServer := host == login.Host || (virtual[host] && virtual[login.Host])
+		if !sameServer || port != login.Port {
 			commands += fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", d.Name, s.Namespace, s.Name)
 		}
 	}
 	return commands, nil
 }
 
+// virtualAddresses asks the node again, because the command may have changed them since it connected.
+func virtualAddresses(ctx context.Context, n *client.Node) (map[string]bool, error) {
+	st, err := n.Control.Status(ctx, &proto.StatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+
+	addresses := map[string]bool{}
+	for _, v := range st.Member(st.GetNode()).GetState().GetVips() {
+		addresses[v.Address] = true
+	}
+	return addresses, nil
+}
+
 // readSecrets prefers the datastore, which answers while k3s is stopped. Only the API server can
 // read encrypted Secrets.
 func readSecrets(ctx context.Context, n *client.Node) ([]core.Secret, error) {
-	if all, err := k3sdata.Objects[core.Secret](ctx, etcdserverpb.NewKVClient(n.Conn), "/registry/secrets/"); err == nil {
+	if all, err := storedSecrets(ctx, etcdserverpb.NewKVClient(n.Conn)); err == nil {
 		return all, nil
 	}
 
@@ -80,4 +108,31 @@ func readSecrets(ctx context.Context, n *client.Node) ([]core.Secret, error) {
 		return nil, err
 	}
 	return kube.List[core.Secret](ctx, admin, secrets, kube.Selector{Fields: "type=" + string(core.SecretTypeBasicAuth)})
+}
+
+// storedSecrets returns the Secrets that create has written. It reads one at a time, and skips
+// Helm's releases, which can add up to hundreds of megabytes.
+func storedSecrets(ctx context.Context, kv etcdserverpb.KVClient) (ours []core.Secret, _ error) {
+	keys, err := kv.Range(ctx, &etcdserverpb.RangeRequest{
+		Key: []byte("/registry/secrets/"), RangeEnd: []byte("/registry/secrets0"), KeysOnly: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for _, entry := range keys.Kvs {
+		key := string(entry.Key)
+		if strings.Contains(key, "/sh.helm.release.") {
+			continue
+		}
+
+		found, err := k3sdata.Objects[core.Secret](ctx, kv, key)
+		if err != nil {
+			return nil, err
+		}
+		if len(found) == 1 && found[0].Annotations[databaseAnnotation] != "" {
+			ours = append(ours, found[0])
+		}
+	}
+	return ours, nil
 }

@@ -15,16 +15,24 @@ func (f *fakeDatabases) Login(context.Context, *proto.DatabaseRequest) (*proto.D
 
 func TestList_NamesOnlyOutdatedSecrets(t *testing.T) {
 	const update = "sudo shimctl database create wiki --secret web/db\n"
+	vips := []*proto.VipState{{Address: "192.0.2.51"}, {Address: "192.0.2.52"}}
 	for _, c := range []struct {
 		database, host string
+		vips           []*proto.VipState
 		want           bool
 	}{
-		{"wiki", "192.0.2.50", true}, {"wiki", "192.0.2.51", false}, {"wiki", "db.example", false},
-		{"shop", "192.0.2.50", false}, {"", "192.0.2.50", false},
+		{"wiki", "192.0.2.50", vips, true},
+		{"wiki", "192.0.2.50", []*proto.VipState{{Address: "192.0.2.50"}}, true}, // this node lags behind the primary
+		{"wiki", "192.0.2.50", nil, false},
+		{"wiki", "192.0.2.51", vips, false},
+		{"wiki", "192.0.2.52", vips, false},
+		{"wiki", "db.example", vips, false},
+		{"shop", "192.0.2.50", vips, false},
+		{"", "192.0.2.50", vips, false},
 	} {
 		metadata := append(k3stest.Field(1, []byte("db")), k3stest.Field(3, []byte("web"))...)
 		metadata = append(metadata, k3stest.Pair(12, databaseAnnotation, c.database)...)
-		var f fakeDatabases
+		f := fakeDatabases{vips: c.vips}
 		f.store.Set("/registry/secrets/web/db",
 			string(k3stest.Object(metadata, k3stest.Pair(2, "host", c.host), k3stest.Pair(2, "port", "5432"))))
 
