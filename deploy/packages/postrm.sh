@@ -37,15 +37,18 @@ other_data_dir() {
 	esac
 }
 
-# name_databases names the applications' databases in a data directory. PostgreSQL is stopped, but
+# databases_in prints the applications' databases in a data directory. PostgreSQL is stopped, but
 # its access rules have a line for each configured one.
-name_databases() {
-	names=$(find "$1/" -maxdepth 3 -type f -name pg_hba.conf \
-		-exec sed -n 's/^local "\([a-z0-9_-]*\)" .*/\1/p' {} + 2>/dev/null | sort -u | paste -sd ' ' -)
-	[ -n "$names" ] || return 0
-	echo "$name: $1 has application databases, which are in no snapshot and not in k3s: $names"
-	echo "$name: to take them along, keep the data, install and start kineshim again, and run:"
-	for database in $names; do
+databases_in() {
+	sed -n 's/^local "\([a-z0-9_-]*\)" .*/\1/p' "$1/postgres/pg_hba.conf" 2>/dev/null | paste -sd ' ' -
+}
+
+# advise_export only applies if the data and its configuration are kept.
+advise_export() {
+	[ -n "$databases" ] || return 0
+	echo "$name: to take the databases along, install and start kineshim again. If the other members are gone,"
+	echo "$name: follow docs/recover/emergency.md to serve alone. Then run:"
+	for database in $databases; do
 		echo "  sudo shimctl database export $database $database.dump"
 	done
 }
@@ -64,7 +67,10 @@ fi
 rm -f "/etc/systemd/system/multi-user.target.wants/$name.service"
 
 other=$(other_data_dir)
-name_databases "${other:-$data}"
+databases=$(databases_in "${other:-$data}")
+if [ -n "$databases" ]; then
+	echo "$name: ${other:-$data} has application databases, which are in no snapshot and not in k3s: $databases"
+fi
 
 # The package didn't create another data_dir, so it never deletes one. That data needs its
 # configuration and its owner.
@@ -72,12 +78,14 @@ if [ -n "$other" ]; then
 	echo "$name: kept: the data in $other. A purge never deletes another data_dir: delete it yourself."
 	if [ "$KINESHIM_PURGE_DATA" != yes ]; then
 		echo "$name: kept: its configuration and its user. To delete both: rm -r $config && userdel $name"
+		advise_export
 		exit 0
 	fi
 fi
 
 if ! empty && ! sure; then
 	echo "$name: kept: the data in $data, and its configuration in $config. To delete both: rm -r $data $config && userdel $name"
+	advise_export
 	exit 0
 fi
 # The directory may be a mount point, which stays, or a link to one.

@@ -115,9 +115,11 @@ expect "the configuration is there" test -s "$system/etc/kineshim/kineshim.yaml"
 expect "the second installation" install_version 0.0.2 "${packages[@]}"
 expect "installed again, it starts with the machine" test -L "$system/etc/systemd/system/multi-user.target.wants/kineshim.service"
 
+install -D /dev/stdin "$system/var/lib/kineshim/postgres/pg_hba.conf" <<<'local "shop" "clerk" scram-sha-256'
 in_system dpkg --purge kineshim >"$root/purge.log" 2>&1 </dev/null || fail "the purge that asks nobody"
 expect "where nobody can be asked, the data are kept" test -s "$system/var/lib/kineshim/pgdata/PG_VERSION"
 expect "and it says where" grep -q 'kept: the data in /var/lib/kineshim' "$root/purge.log"
+expect "and how to export the databases" grep -q 'database export shop shop.dump' "$root/purge.log"
 # purge_by ANSWER purges on a terminal, and types the answer.
 purge_by() {
 	install_version 0.0.2 kineshim || return 1
@@ -130,9 +132,19 @@ in_system usermod -aG kineshim daemon # so the group outlives the purge, and the
 mount --bind "$system/var/lib/kineshim" "$system/var/lib/kineshim" # simulates a separate file system
 expect "purge at a terminal, answer delete, of a file system of its own" purge_by "delete /var/lib/kineshim"
 expect "the data are gone" test -z "$(ls -A "$system/var/lib/kineshim")"
+expect "it has named the databases" grep -q 'has application databases.*: shop' "$root/purge.log"
+expect "it advises no export of deleted data" refuse grep -q 'database export' "$root/purge.log"
 expect "nothing starts it" test ! -L "$system/etc/systemd/system/multi-user.target.wants/kineshim.service"
 umount "$system/var/lib/kineshim"
 install_version 0.0.2 kineshim || fail "the third installation"
+install -D /dev/stdin "$system/srv/other data/pgdata/PG_VERSION" <<<15
+echo 'data_dir: "/srv/other data" # a larger disk' >"$system/etc/kineshim/kineshim.yaml"
+expect "purge with another data_dir" in_system dpkg --purge kineshim </dev/null
+expect "its data is kept" test -s "$system/srv/other data/pgdata/PG_VERSION"
+expect "its configuration is kept" test -s "$system/etc/kineshim/kineshim.yaml"
+expect "its user is kept" in_system getent passwd kineshim
+rm -r "$system/srv/other data"
+install_version 0.0.2 kineshim || fail "the fourth installation"
 expect "purge of what is empty asks nothing" in_system dpkg --purge kineshim </dev/null
 expect "its directory is gone" test ! -e "$system/var/lib/kineshim"
 expect "the configuration is gone" test ! -e "$system/etc/kineshim"
