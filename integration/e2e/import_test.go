@@ -13,6 +13,8 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/kinedb"
+	"kineshim/volumes"
+	"kineshim/workloads/images"
 )
 
 // The test imports a k3s database, changes something, exports it, and checks the result.
@@ -96,7 +98,39 @@ func TestK3sData_ImportsAndExports(t *testing.T) {
 
 	saved := filepath.Join(t.TempDir(), "today.snap")
 	shimctl("snapshot", "save", saved)
-	namesLargeObjects(shimctl("snapshot", "restore", "--replace", "--yes", saved))
+
+	// Neither file has the switches, and both have a lease.
+	switches := map[string]string{volumes.SettingKey: time.Now().UTC().Format(time.RFC3339), images.SettingKey: "on"}
+	for key, value := range switches {
+		_, err = r.clients[cluster.A].Put(t.Context(), key, value)
+		must(t, err)
+	}
+	for _, args := range [][]string{
+		{"import", source}, {"snapshot", "restore", "--keep-revision", saved}, {"snapshot", "restore", saved},
+	} {
+		out := shimctl(append(args, "--replace", "--yes")...)
+		namesLargeObjects(out)
+		if strings.Contains(out, "Warning: can't") {
+			t.Errorf("%v printed %s; want no failed check", args, out)
+		}
+
+		for key, want := range switches {
+			got, err := r.clients[cluster.A].Get(t.Context(), key)
+			must(t, err)
+			if len(got.Kvs) != 1 || string(got.Kvs[0].Value) != want || got.Kvs[0].Lease != 0 {
+				t.Fatalf("after %v, %s = %v; want %q without a lease", args, key, got.Kvs, want)
+			}
+		}
+	}
+
+	// The switches share a revision, which both formats must accept.
+	shimctl("export", filepath.Join(t.TempDir(), "state.db"))
+	shimctl("snapshot", "save", saved)
+	for key := range switches {
+		_, err = r.clients[cluster.A].Delete(t.Context(), key)
+		must(t, err)
+	}
+
 	r.create(t, cluster.B, "/registry/pods/restored")
 	_, err = r.clients[cluster.A].Delete(t.Context(), "/registry/reports/", clientv3.WithPrefix())
 	must(t, err)

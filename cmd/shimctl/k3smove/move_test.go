@@ -3,7 +3,6 @@ package k3smove
 import (
 	"context"
 	"errors"
-	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -32,6 +31,11 @@ type machine struct {
 	// The call number failAt returns an error or, with crash, doesn't return.
 	calls, failAt int
 	crash         bool
+
+	databases    []*proto.DatabaseInfo
+	databasesErr error
+	// out has the output of the last command.
+	out strings.Builder
 }
 
 var errInjected = errors.New("injected")
@@ -78,7 +82,8 @@ func (m *machine) run(o Options, command func(*Host, context.Context) error) (er
 		}
 	}()
 	m.calls = 0
-	return command(&Host{Options: o, Config: cfg, K3s: m.inspect(), Datastore: m, Out: io.Discard,
+	m.out.Reset()
+	return command(&Host{Options: o, Config: cfg, K3s: m.inspect(), Datastore: m, Out: &m.out,
 		Confirm:   func(_ context.Context, phrase string) error { return errors.New("asked for " + phrase) },
 		systemctl: m.systemctl, askAPI: m.askAPI}, m.t.Context())
 }
@@ -141,7 +146,9 @@ func (m *machine) Preview(context.Context, string) (*k3sdata.Cluster, error) {
 func (m *machine) BecomePrimary(context.Context) error { return m.step() }
 func (m *machine) Save(context.Context, string) error  { return m.step() }
 
-func (m *machine) Databases(context.Context) ([]*proto.DatabaseInfo, error) { return nil, nil }
+func (m *machine) Databases(context.Context) ([]*proto.DatabaseInfo, error) {
+	return m.databases, m.databasesErr
+}
 
 func (m *machine) Import(context.Context, string) error {
 	if m.running {
@@ -241,6 +248,29 @@ func TestHost_Moves(t *testing.T) {
 	})
 	t.Run("a failed leave goes back", func(t *testing.T) {
 		eachStep(t, kv, false, migrated, leave, (*machine).requireFiles)
+	})
+	t.Run("leave names the databases in its plan and in its result", func(t *testing.T) {
+		both := []*proto.DatabaseInfo{{Name: "shop", Configured: true}, {Name: "old"}}
+		for _, c := range []struct {
+			databases []*proto.DatabaseInfo
+			err       error
+			text      string
+			want      int
+		}{
+			{both, nil, "\n  sudo shimctl database export shop shop.dump\n" +
+				"  sudo shimctl database create old && sudo shimctl database export old old.dump\n", 2},
+			{nil, errInjected, "if any, stay in kineshim, and A PURGE DELETES THEM", 2},
+			{nil, nil, "PURGE", 0},
+		} {
+			m := newMachine(t, kv)
+			migrated(m)
+			m.databases, m.databasesErr = c.databases, c.err
+
+			k3stest.Must(t, m.run(yes, leave))
+			if got := strings.Count(m.out.String(), c.text); got != c.want {
+				t.Errorf("leave printed %q %d times, want %d:\n%s", c.text, got, c.want, &m.out)
+			}
+		}
 	})
 	t.Run("refusals change nothing", func(t *testing.T) {
 		m := newMachine(t, kv)

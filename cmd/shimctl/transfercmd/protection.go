@@ -68,6 +68,7 @@ func readProtection(ctx context.Context, a *command.App, kv etcdserverpb.KVClien
 			fmt.Fprint(a.Stdout, podMovesWarning)
 		default:
 			p.switches[key] = value
+			fmt.Fprintf(a.Stdout, "Keeping the setting %s, which the new data lacks.\n", key)
 		}
 	}
 	if unread != nil {
@@ -118,8 +119,9 @@ func (p protection) addTo(data snapshotWriter) snapshotWriter {
 	}
 }
 
-// copyWithKeys copies a snapshot, and inserts keys that it lacks. The copy only gets its checksum
-// after the original's has been verified.
+// copyWithKeys copies a snapshot, and inserts keys that it lacks. They get the snapshot's own
+// revision, so that --keep-revision keeps it. The copy only gets its checksum after the original's
+// has been verified.
 func copyWithKeys(to io.Writer, from io.Reader, values map[string][]byte) error {
 	in, err := snapshot.NewReader(from)
 	if err != nil {
