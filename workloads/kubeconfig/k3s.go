@@ -13,9 +13,9 @@ import (
 	"kineshim/workloads/kube"
 )
 
-// K3sAdmin is where k3s publishes its admin kubeconfig, and the default of --kubeconfig. Root must not
-// load it: with write-kubeconfig, it links to a user's file, which may select another cluster or run a
-// credential plugin.
+// K3sAdmin is where k3s publishes its admin kubeconfig, and the default of --kubeconfig. With
+// write-kubeconfig, it links to a user's file, which may select another cluster or run a credential
+// plugin. Root must not follow that link.
 const K3sAdmin = "/etc/rancher/k3s/k3s.yaml"
 
 // loadK3s reads the admin kubeconfig that the k3s below root keeps for itself. That refers to files in
@@ -44,7 +44,13 @@ func LoadFlag(root, path string) (*rest.Config, error) {
 	}
 
 	config, err := loadK3s(root)
-	if errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0 { // write-kubeconfig-mode may admit this user
+	unprivileged := errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0 // write-kubeconfig-mode may admit this user
+
+	// A k3s in a container may share only the published file with this machine.
+	published, statErr := os.Lstat(filepath.Join(root, path))
+	onlyPublished := errors.Is(err, fs.ErrNotExist) && statErr == nil && published.Mode().IsRegular()
+
+	if unprivileged || onlyPublished {
 		return LoadConfig(filepath.Join(root, path))
 	}
 	return config, err

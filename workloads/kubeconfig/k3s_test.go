@@ -42,3 +42,13 @@ func TestK3s_IgnoresPublishedKubeconfig(t *testing.T) {
 		}
 	}
 }
+
+func TestLoadFlag_UsesPublishedFileWithoutPrivateOne(t *testing.T) {
+	const want = "https://127.0.0.1:6443"
+	root := t.TempDir()
+	k3stest.WriteFiles(t, root, map[string]string{K3sAdmin: kubeconfigFor(want)})
+
+	if got, err := LoadFlag(root, K3sAdmin); err != nil || got.Host != want {
+		t.Errorf("LoadFlag() = %v, %v; want the server %s", got, err, want)
+	}
+}
