@@ -1,7 +1,7 @@
 // Package valuecache keeps the KeyValues of recently used rows in memory, up to a size in bytes.
 //
-// A row never changes, so an entry is never stale. Remove only frees the memory of rows that
-// compaction has deleted. The cache may drop any entry at any time.
+// A row never changes, so an entry is never stale. Remove only frees the memory of rows that were
+// replaced or deleted. The cache may drop any entry at any time.
 //
 // The KeyValues are shared: the cache, its callers and any code that they pass a KeyValue to must
 // never change one, nor the bytes of its key and value.

@@ -22,8 +22,8 @@ type Event struct {
 	// Deleted is set for a deletion.
 	Deleted bool
 	// ID and PrevID are the row IDs of the change and of Prev, or 0 if there is none. The hub keeps
-	// them only for Follow. Watches assume a previous value for every event that doesn't create a
-	// key.
+	// them only for Follow and Config.ReleasePrevious. Watches assume a previous value for every event
+	// that doesn't create a key.
 	ID, PrevID int64
 }
 

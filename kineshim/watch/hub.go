@@ -59,6 +59,9 @@ type Config struct {
 	MaxRequestBytes int
 	// RingBytes limits the recent commits in memory; 0 means 64 MiB.
 	RingBytes int
+	// ReleasePrevious, if not nil, is called with an event's PrevID when the event is no longer among
+	// the recent commits. It must be cheap, and must not call the hub.
+	ReleasePrevious func(id int64)
 	// PendingBytes limits what is pending for one watcher; 0 means 512 KiB.
 	PendingBytes int
 	// Limits applies to all watchers together.
@@ -126,7 +129,7 @@ func NewHub(c Config) *Hub {
 		pendingBytes:  orDefault(c.PendingBytes, defaultPending),
 		limits:        c.Limits.orDefaults(),
 		lag:           c.Lag,
-		ring:          ring{first: c.Revision + 1, limit: orDefault(c.RingBytes, defaultRing)},
+		ring:          ring{first: c.Revision + 1, limit: orDefault(c.RingBytes, defaultRing), release: c.ReleasePrevious},
 		streams:       make(map[*stream]struct{}),
 		drained:       make(chan struct{}),
 	}

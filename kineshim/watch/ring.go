@@ -10,6 +10,8 @@ type ring struct {
 	head    int
 	bytes   int
 	limit   int
+	// release is Config.ReleasePrevious.
+	release func(id int64)
 }
 
 // push appends a commit and drops the oldest ones above the limit. The newest one always stays.
@@ -22,11 +24,23 @@ func (r *ring) push(c *commit) {
 		r.head++
 		r.bytes -= old.bytes
 		r.first = old.revision + 1
+		r.releasePrevious(old)
 	}
 	if r.head > len(r.commits)/2 && r.head >= 64 {
 		n := copy(r.commits, r.commits[r.head:])
 		clear(r.commits[n:])
 		r.commits, r.head = r.commits[:n], 0
+	}
+}
+
+func (r *ring) releasePrevious(c *commit) {
+	if r.release == nil {
+		return
+	}
+	for _, e := range c.entries {
+		if e.prevID != 0 {
+			r.release(e.prevID)
+		}
 	}
 }
 

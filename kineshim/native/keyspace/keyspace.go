@@ -92,6 +92,8 @@ func New(c Config) *Keyspace {
 		Source: k.WatchSource(), Committed: k.Committed, Permit: k.permitWatch, Log: c.Log,
 		ProgressEvery: c.WatchProgressEvery, MaxRequestBytes: c.MaxRequestBytes, Lag: c.WatchLag,
 		RingBytes: int(memory.Here().RecentChanges), Limits: watch.Limits{HubPending: int(memory.Here().Responses / 2)},
+		// Replaced values are rarely read again, and would otherwise fill the cache until their deletion.
+		ReleasePrevious: k.Cache.Remove,
 	}
 	return k
 }
