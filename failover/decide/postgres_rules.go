@@ -176,9 +176,8 @@ var postgresRules = []rule{
 		// Whatever the standby didn't receive would have to be rewound here.
 		name: "step-down",
 		when: func(in *Input) bool {
-			drained := in.Request.SwitchTo == in.Other && in.Request.Drained
 			offeredLeadership := in.Raft.Forfeited || !in.Raft.Leader
-			return in.serves() && drained && offeredLeadership
+			return in.serves() && in.drainedForSwitchover() && offeredLeadership
 		},
 		do:  do(Stop),
 		why: because("the other node may take over from now on, so nothing more may be written here"),

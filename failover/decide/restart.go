@@ -90,12 +90,15 @@ func (in *Input) waitLimit() time.Duration {
 	}
 
 	couldServeInstead := in.Record.Promotable(in.Other) && peer.Disk.unfitToServe() == ""
+	// Its new timeline can't be compared with this node's; see yieldsProvisionalEpoch.
+	triesAgain := in.otherIsPrimary() && peer.Role == Standby && in.Record.FirstProvisional()
+
 	switch {
 	case !in.peerFresh():
 		return wait
 	case peer.Switchover: // it may have been drained before this restart, and is never worth a lost write
 		return Never
-	case starting, peer.PositionPending:
+	case starting, peer.PositionPending, triesAgain && couldServeInstead:
 		return startingWaits * wait
 	case in.WAL == LacksWAL && couldServeInstead:
 		return wait
@@ -180,6 +183,14 @@ func (in *Input) mayResumeEpoch() bool {
 // epoch allows, and PostgreSQL is no longer the primary.
 func (in *Input) provisionalEpochFailed() bool {
 	return in.Record.Provisional() && in.Local.MarkerEpoch == in.Record.Epoch && in.Local.Role != Primary
+}
+
+// yieldsProvisionalEpoch reports whether this node asks its fallback to take over. If PostgreSQL runs
+// again before that has happened, the fallback may be waiting because it has lost WAL. So the node
+// first tries one more epoch itself.
+func (in *Input) yieldsProvisionalEpoch() bool {
+	triesAgain := in.Local.Role == Standby && in.Record.FirstProvisional()
+	return in.provisionalEpochFailed() && !triesAgain
 }
 
 // onRecordedTimeline reports whether a standby's timeline is the one on which it was last in sync.

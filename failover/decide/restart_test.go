@@ -206,12 +206,29 @@ func TestProvisional_BeginsOneTimelinePerEpoch(t *testing.T) {
 		in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 3, MarkerEpoch: 2, MarkerTimeline: 3, Frozen: true,
 			Checked: true}
 	})
+	retry := Decide(in)
+	if retry.Postgres.Action != None || retry.Raft.Rule != "restart-epoch" {
+		t.Fatalf("after the first failure: postgres %q, raft %q, want a new epoch", retry.Postgres.Rule, retry.Raft.Rule)
+	}
+
+	setRecord(in, after(provisionalRecord(), retry.Raft.Command))
+	in.Local.Timeline, in.Local.MarkerEpoch, in.Local.MarkerTimeline = 4, 3, 4
 	if p := Decide(in); p.Postgres.Action != None || p.Raft.Rule != "relieve" {
 		t.Errorf("with the fallback: postgres %q, raft %q", p.Postgres.Rule, p.Raft.Rule)
 	}
 	p := Decide(with(in, otherUnreachable))
 	if p.Postgres.Action != None || !strings.HasSuffix(p.Raft.Command.Why, record.NoteProvisional) {
 		t.Errorf("without it: postgres %q, raft %+v", p.Postgres.Rule, p.Raft)
+	}
+}
+
+func TestProvisional_IgnoresTheSwitchoverOfTheEpochBefore(t *testing.T) {
+	in := provisionalPrimary()
+	in.Request.SwitchTo, in.Request.Drained = in.Other, true
+	in.Local.Engine, in.Raft.Leader = false, false
+
+	if p := Decide(in); p.Relief != "" || p.Postgres.Action == Stop {
+		t.Errorf("relief %q, postgres %q, want it to stay the primary", p.Relief, p.Postgres.Rule)
 	}
 }
 

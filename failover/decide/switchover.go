@@ -24,6 +24,12 @@ func (in *Input) StandbyPromotable() bool {
 	return in.Record.Promotable(in.Other) && available && hasData && hasHistory
 }
 
+// drainedForSwitchover reports whether the standby had every write, and is about to take over. A
+// primary that has begun a new epoch since then must not give that epoch up for the old request.
+func (in *Input) drainedForSwitchover() bool {
+	return in.Request.SwitchTo == in.Other && in.Request.Drained && in.Record.Paired()
+}
+
 // reliefBecause returns why this primary asks the other node to take over; "" if it doesn't. A
 // switchover ends with such a request too.
 func (in *Input) reliefBecause() string {
@@ -33,13 +39,13 @@ func (in *Input) reliefBecause() string {
 	}
 
 	switch {
-	case in.Request.SwitchTo == in.Other && in.Request.Drained:
+	case in.drainedForSwitchover():
 		return WhySwitchover
 	case in.Record.Paused:
 		return ""
 	case local.Disk.Damage > in.Peer.Disk.Damage && !local.Engine && in.Request.SwitchTo == "":
 		return whyKeysWrong
-	case !local.Role.Runs() && local.Served, in.provisionalEpochFailed():
+	case !local.Role.Runs() && local.Served, in.yieldsProvisionalEpoch():
 		return "its PostgreSQL has died"
 	case !local.Role.Runs() && local.DownFor > startGrace:
 		return "its PostgreSQL does not start"

@@ -69,6 +69,20 @@ var staleFactScenarios = []scenario{
 		w.sleep(30 * second)
 		w.require(w.check.losses == 0, "writes were lost")
 	}},
+	{"a provisional primary's PostgreSQL crashes once while the fallback has shortened WAL", func(w *world) {
+		off(w.a)
+		off(w.b)
+		w.b.damage(shortenWAL)
+		on(w.a)
+		on(w.b)
+
+		w.catch("a's PostgreSQL is promoted", w.a.wants("commit-epoch"))
+		w.require(w.record().Provisional(), "a's epoch is not provisional")
+		w.a.killPostgres()
+
+		w.a.takesOver(time.Minute)
+		w.requireNoLoss()
+	}},
 	{"a solo primary with shortened WAL doesn't learn whether its next epoch has begun", func(w *world) {
 		w.loseWitness()
 		w.a.crashWithShortWAL()

@@ -84,6 +84,11 @@ func (r *Record) PairedTimeline() (timeline uint32) {
 // not serve, and the other data node is the fallback.
 func (r *Record) Provisional() bool { return r.Timeline == 0 && fallbackAfter(r.History).timelines > 0 }
 
+// FirstProvisional reports whether the epoch is provisional, and directly follows the pairing.
+func (r *Record) FirstProvisional() bool {
+	return r.Provisional() && fallbackAfter(r.History).timelines == 1
+}
+
 // Promotable reports whether the named data node has every acknowledged write: it is in sync, or it
 // is the fallback.
 func (r *Record) Promotable(node string) bool {
