@@ -19,9 +19,8 @@ import (
 )
 
 const (
-	// SeaweedFS needs 5 s on an idle machine.
 	startTimeout = 90 * time.Second
-	stopTimeout  = time.Second
+	stopTimeout  = 5 * time.Second
 )
 
 // server is a program with its directory.
@@ -69,12 +68,8 @@ func (s server) start(port string, args ...string) {
 	cmd.Dir, cmd.Env = s.dir, []string{"HOME=" + s.dir, "PATH=" + os.Getenv("PATH")}
 	child, err := program.StartLogged(cmd, log, nil)
 	storetest.Check(s.t, err)
-	s.t.Cleanup(func() {
-		_ = child.Stop(stopTimeout) // SeaweedFS is slow to exit, and is killed.
-		if text, err := os.ReadFile(log); err == nil && s.t.Failed() {
-			s.t.Logf("end of the log of %s:\n%s", s.path, text[max(0, len(text)-4000):])
-		}
-	})
+	s.t.Cleanup(s.showLogAfterFailure)
+	s.t.Cleanup(func() { storetest.Check(s.t, child.Stop(stopTimeout)) })
 	s.until("the server listens", func(context.Context) error {
 		if !child.Running() {
 			s.t.Fatalf("%s has exited", s.path)
@@ -85,6 +80,12 @@ func (s server) start(port string, args ...string) {
 		}
 		return conn.Close()
 	})
+}
+
+func (s server) showLogAfterFailure() {
+	if text, err := os.ReadFile(filepath.Join(s.dir, "log")); err == nil && s.t.Failed() {
+		s.t.Logf("end of the log of %s:\n%s", s.path, text[max(0, len(text)-4000):])
+	}
 }
 
 func (s server) until(what string, try func(context.Context) error) {
