@@ -90,17 +90,17 @@ func (in *Input) waitLimit() time.Duration {
 	}
 
 	couldServeInstead := in.Record.Promotable(in.Other) && peer.Disk.unfitToServe() == ""
-	// Its new timeline can't be compared with this node's; see yieldsProvisionalEpoch.
-	triesAgain := in.otherIsPrimary() && peer.Role == Standby && in.Record.FirstProvisional()
+	// Its last message may predate that decision, and still ask for relief; see yieldsProvisionalEpoch.
+	triesAgain := in.otherIsPrimary() && peer.Role == Standby && in.Record.MayRetryProvisional()
 
 	switch {
 	case !in.peerFresh():
 		return wait
 	case peer.Switchover: // it may have been drained before this restart, and is never worth a lost write
 		return Never
-	case starting, peer.PositionPending, triesAgain && couldServeInstead:
+	case starting, peer.PositionPending:
 		return startingWaits * wait
-	case in.WAL == LacksWAL && couldServeInstead:
+	case in.WAL == LacksWAL && couldServeInstead, triesAgain && couldServeInstead:
 		return wait
 	}
 	return 0 // the other node has no usable copy of this timeline
@@ -186,10 +186,10 @@ func (in *Input) provisionalEpochFailed() bool {
 }
 
 // yieldsProvisionalEpoch reports whether this node asks its fallback to take over. If PostgreSQL runs
-// again before that has happened, the fallback may be waiting because it has lost WAL. So the node
-// first tries one more epoch itself.
+// again before that has happened, the fallback may be waiting because it has lost WAL. So a node with
+// verified WAL first tries one more epoch itself.
 func (in *Input) yieldsProvisionalEpoch() bool {
-	triesAgain := in.Local.Role == Standby && in.Record.FirstProvisional()
+	triesAgain := in.Local.Role == Standby && in.Record.MayRetryProvisional()
 	return in.provisionalEpochFailed() && !triesAgain
 }
 

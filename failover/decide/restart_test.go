@@ -222,6 +222,21 @@ func TestProvisional_BeginsOneTimelinePerEpoch(t *testing.T) {
 	}
 }
 
+// The fallback may have writes that this node has lost.
+func TestProvisional_UnverifiedEpochIsNotRetried(t *testing.T) {
+	command := promotionOf("a", 2)
+	command.Why = record.NoteUnverified + record.NoteProvisional
+
+	in := provisionalPrimary()
+	setRecord(in, after(pairedRecord(), command))
+	in.Local = Local{Role: Standby, SystemID: systemID, Timeline: 3, MarkerEpoch: 2, MarkerTimeline: 3, Frozen: true,
+		Checked: true}
+
+	if rule := Decide(in).Raft.Rule; rule != "relieve" {
+		t.Errorf("the rule is %q, want relieve", rule)
+	}
+}
+
 func TestProvisional_IgnoresTheSwitchoverOfTheEpochBefore(t *testing.T) {
 	in := provisionalPrimary()
 	in.Request.SwitchTo, in.Request.Drained = in.Other, true

@@ -84,9 +84,11 @@ func (r *Record) PairedTimeline() (timeline uint32) {
 // not serve, and the other data node is the fallback.
 func (r *Record) Provisional() bool { return r.Timeline == 0 && fallbackAfter(r.History).timelines > 0 }
 
-// FirstProvisional reports whether the epoch is provisional, and directly follows the pairing.
-func (r *Record) FirstProvisional() bool {
-	return r.Provisional() && fallbackAfter(r.History).timelines == 1
+// MayRetryProvisional reports whether this is the first provisional epoch since the pairing, and its
+// primary is known to have every acknowledged write.
+func (r *Record) MayRetryProvisional() bool {
+	isFirst := r.Provisional() && fallbackAfter(r.History).timelines == 1
+	return isFirst && !r.UnverifiedSincePairing()
 }
 
 // Promotable reports whether the named data node has every acknowledged write: it is in sync, or it
