@@ -24,14 +24,14 @@ func (b *bench) runIdle(ctx context.Context, window time.Duration) error {
 	began := time.Now()
 	wait.For(ctx, window)
 	for _, c := range b.contestants {
-		r := result{System: c.name, Op: opIdle, Amiss: c.problem(ctx)}
+		r := result{System: c.name, Op: opIdle, Amiss: c.problem(ctx), Memory: c.memoryMB()}
 		r.setCPU(since(before[c.name], c.used()), time.Since(began).Seconds())
 		if err := b.enc.Encode(r); err != nil {
 			return err
 		}
-		fmt.Fprintf(b.out, "%-10s idle, %% of a core:", c.name)
+		fmt.Fprintf(b.out, "%-10s idle, %% of a core (and MB):", c.name)
 		for _, process := range slices.Sorted(maps.Keys(r.Processes)) {
-			fmt.Fprintf(b.out, "  %s %.2f", process, r.Processes[process]/1e4)
+			fmt.Fprintf(b.out, "  %s %.2f (%.0f)", process, r.Processes[process]/1e4, r.Memory[process])
 		}
 		fmt.Fprintln(b.out)
 	}

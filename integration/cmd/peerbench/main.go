@@ -1,5 +1,5 @@
-// Command peerbench compares kineshim's whole cluster with etcd and kine, on this machine, using
-// one load generator.
+// Command peerbench compares kineshim's whole cluster with etcd, kine and t4, on this machine,
+// using one load generator.
 //
 // All systems run at the same time, with fsync, and are measured in turn, in short slices, so that
 // the machine's noise affects all of them. The generator uses the same cores. Systems that aren't
@@ -39,7 +39,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	// /tmp may be in memory, where fsync costs nothing.
 	parent := flags.String("dir", "/var/tmp", "directory for all data")
 	only := flags.String("only", "",
-		"only these operations, comma-separated, such as create,get:64 (workers),idle,start,expire")
+		"only these operations, comma-separated, such as create,get:64 (workers),idle,start,expire,kill-leader")
 	chosen := flags.String("systems", "", "only these systems, comma-separated, such as kineshim,etcd-3")
 	flush := flags.Duration("flush", 0, "delay each fsync by this much, and measure few writers and the start")
 	scenario := newScenario(flags)
@@ -119,8 +119,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	b.printMemory()
 	if *before != "" {
 		b.printChange()
-	} else if *flush == 0 {
-		benchmark.PrintGoals(out, findGoals(b.results))
+	} else if goals := findGoals(b.results); *flush == 0 && len(goals) > 0 {
+		benchmark.PrintGoals(out, goals)
 	}
 	return err
 }
@@ -176,6 +176,11 @@ func (b *bench) measure(ctx context.Context, lines []line, ops []string) error {
 	}
 	if err == nil && slices.Contains(ops, opExpire) {
 		err = b.runPauses(ctx, opExpire)
+	}
+	for _, op := range []string{opKillLeader, opFreezeLeader} {
+		if err == nil && slices.Contains(ops, op) {
+			err = b.runFailovers(ctx, op)
+		}
 	}
 	return err
 }

@@ -76,15 +76,19 @@ func (c *contestant) timeStarts(ctx context.Context, n int) (waits []float64, wh
 		}
 		waits = append(waits, benchmark.Milliseconds(time.Since(began)))
 		if err == nil {
-			ready, cancel := context.WithTimeout(ctx, startWithin)
-			err = wait.Until(ready, "all members are back", func() string { return c.problem(ctx) })
-			cancel()
+			err = c.waitHealthy(ctx)
 		}
 		if err != nil {
 			return nil, "", err
 		}
 	}
 	return waits, fmt.Sprintf("from the start to the first write, %d times", n), nil
+}
+
+func (c *contestant) waitHealthy(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	return wait.Until(limited, "all members are back", func() string { return c.problem(ctx) })
 }
 
 // firstWrite connects again for each attempt, so that it never waits for gRPC's backoff.

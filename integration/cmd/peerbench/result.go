@@ -41,15 +41,21 @@ func (m *measurement) result(ctx context.Context) result {
 		OpsPerSec: m.sum.PerSecond(),
 		Latency:   benchmark.SpreadOf(m.sum.Latencies), Errors: m.sum.Errors, FirstError: m.sum.FirstError,
 		Amiss:  cmp.Or(m.problem(ctx), unequalPriority(m.processes())),
-		Memory: map[string]float64{}}
+		Memory: m.memoryMB()}
 	out.setCPU(m.cpu, m.sum.Total)
-	for process, pids := range m.processes() {
+	return out
+}
+
+// memoryMB returns the PSS of each component.
+func (c *contestant) memoryMB() map[string]float64 {
+	memory := map[string]float64{}
+	for process, pids := range c.processes() {
 		for _, pid := range pids {
 			kB, _ := program.Number(pid, "smaps_rollup", "Pss:") // it may have exited
-			out.Memory[process] += float64(kB) / 1000
+			memory[process] += float64(kB) / 1000
 		}
 	}
-	return out
+	return memory
 }
 
 // setCPU divides CPU time by the number of operations.
@@ -57,7 +63,9 @@ func (r *result) setCPU(used map[string]time.Duration, operations float64) {
 	r.Processes = map[string]float64{}
 	for process, time := range used {
 		r.Processes[process] = float64(time.Microseconds()) / max(1, operations)
-		r.CPUMicros += r.Processes[process]
+		if process != objectStore {
+			r.CPUMicros += r.Processes[process]
+		}
 	}
 }
 

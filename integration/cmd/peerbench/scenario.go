@@ -62,6 +62,9 @@ func (s *scenario) validate(systems []string) error {
 		return errors.New("--scale needs --steady: throughput is measured at full size")
 	case s.excludesKine() && slices.Contains(systems, kineSync):
 		return fmt.Errorf("%s can't be aged or scaled: remove it from --systems", kineSync)
+	case (s.age > 0 || s.window > 0) && slices.Contains(systems, t4):
+		// It can't revoke key leases, and its disk would also count the bucket's writes.
+		return fmt.Errorf("%s can't run with --age or --steady: remove it from --systems", t4)
 	}
 	return nil
 }

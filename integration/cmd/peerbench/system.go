@@ -31,6 +31,7 @@ var starters = map[string]func(ctx context.Context, dir string) (system, error){
 	etcd3:      func(ctx context.Context, dir string) (system, error) { return startEtcd(ctx, dir, 3) },
 	kineSync:   startKine,
 	withBackup: startWithBackup,
+	t4:         startT4,
 }
 
 const (
@@ -44,7 +45,13 @@ const (
 	etcd1      = "etcd-1"
 	etcd3      = "etcd-3"
 	kineSync   = "kine-sync"
+	// t4 is the datastore for two servers that is built into k3s. It only runs on request.
+	t4 = "t4"
 )
+
+// objectStore is the component that stands in for S3. It is listed, but not added to a system's CPU
+// time, because it wouldn't run on the servers.
+const objectStore = "SeaweedFS"
 
 // peers are the systems that kineshim is compared with.
 var peers = []string{etcd1, etcd3, kineSync}

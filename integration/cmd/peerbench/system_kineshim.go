@@ -122,5 +122,23 @@ func (h *shim) restart(ctx context.Context) (string, error) {
 	return fmt.Sprintf("127.0.0.1:%d", h.c.ClientPort(cluster.A)), h.c.StartAll(ctx)
 }
 
+func (h *shim) failLeader(ctx context.Context, op string) (restart func() error, _ error) {
+	primary, err := h.c.WaitPrimary(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	restart = func() error {
+		if err := h.c.KillNode(primary); err != nil {
+			return err
+		}
+		return h.c.Start(ctx, primary)
+	}
+	if op == opFreezeLeader {
+		return restart, h.c.FreezeNode(primary)
+	}
+	return restart, h.c.KillNode(primary)
+}
+
 // close leaves the directory, which is part of the bench's directory.
 func (h *shim) close() error { return h.c.Abandon() }
