@@ -61,7 +61,7 @@ run: setup build ## start two data nodes and a witness on this machine, data in 
 	@exec $(BIN)/devcluster --dir $(RUN) $(if $(filter-out 0,$(K3S)),--k3s)
 
 .PHONY: test
-test: setup ## the quick tests, in about 5 minutes: units, the engine on PostgreSQL, simulated failures, a real cluster (TESTFLAGS=... is passed to go test)
+test: setup ## the quick tests: units, the engine on PostgreSQL, simulated failures, a real cluster (TESTFLAGS=... is passed to go test)
 	@scripts/in-memory.sh scripts/test.sh $(TESTFLAGS)
 
 .PHONY: test-all
