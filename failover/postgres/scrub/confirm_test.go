@@ -89,10 +89,12 @@ func TestStillLost_OutlastsAWriteToTheIndex(t *testing.T) {
 
 const (
 	// createQueue fills about 170 pages with finished jobs, which no worker reads, and more with due
-	// ones.
+	// ones. No worker writes an id above 1, so the last leaves of the primary key stay settled.
 	createQueue = `SELECT setseed(0);
-		CREATE TABLE jobs (id float8 PRIMARY KEY, due float8, done bool, args text) WITH (autovacuum_enabled = off);
-		INSERT INTO jobs SELECT random(), random(), n <= 5000, repeat('x', 200) FROM generate_series(1, 30000) n;
+		CREATE TABLE jobs (id float8, due float8, done bool, args text) WITH (autovacuum_enabled = off);
+		INSERT INTO jobs SELECT random() * 1.25, random(), true, repeat('x', 200) FROM generate_series(1, 5000);
+		INSERT INTO jobs SELECT random(), random(), false, repeat('x', 200) FROM generate_series(1, 25000);
+		ALTER TABLE jobs ADD PRIMARY KEY (id);
 		CREATE INDEX ON jobs (due) WHERE NOT done`
 	addJob      = `INSERT INTO jobs VALUES (random(), random(), false, repeat('x', 200))`
 	postponeJob = `UPDATE jobs SET due = due + 1
