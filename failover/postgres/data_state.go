@@ -37,7 +37,8 @@ type DataState struct {
 	MinRecovery record.LSN
 	// Checkpoint is the position of the latest checkpoint. All WAL before it is in the data files.
 	Checkpoint record.LSN
-	// NextXID is the latest checkpoint's, without its epoch; 0: not known.
+	// NextXID is the latest checkpoint's, without its epoch; 0: not known. A standby advances it
+	// with each checkpoint that it replays, so there it can be from a later one than Checkpoint.
 	NextXID uint32
 	// WALSegmentBytes is the size of a WAL file.
 	WALSegmentBytes uint64

@@ -1,17 +1,62 @@
 package datadir
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"syscall"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/commitlog"
+	"kineshim/failover/postgres/timelines"
 )
 
 // segmentNumbers is how many names the files of pg_xact have before they wrap around.
 const segmentNumbers = 1 << 32 / commitlog.XIDsPerFile
+
+// checkCommitLog returns why recovery can't restore the end of pg_xact, or "" if it can.
+func (in *Inspector) checkCommitLog(ctx context.Context, d postgres.DataState) string {
+	const missing = "the end of pg_xact is missing"
+	if in.process.Running() || !lacksCommitLog(in.cfg.DataDir, d.NextXID) {
+		return ""
+	}
+
+	// On a standby, d.NextXID can be ahead of what has been flushed.
+	flushed, err := in.readCheckpointXID(ctx, d)
+	if err != nil {
+		return fmt.Sprintf("%s, and the last checkpoint can't be read: %v", missing, err)
+	}
+	if lacksCommitLog(in.cfg.DataDir, flushed) {
+		return missing
+	}
+	return ""
+}
+
+// readCheckpointXID returns the next transaction ID in the WAL record from which recovery starts.
+func (in *Inspector) readCheckpointXID(ctx context.Context, d postgres.DataState) (uint32, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	var out strings.Builder
+	cmd := in.runner.Command(syscall.SIGKILL, "pg_waldump", "--path", in.dir.WALDir(), "--limit", "1",
+		"--start", d.Checkpoint.String(), timelines.WALName(d.CheckpointTimeline, d.Checkpoint, d.WALSegmentBytes))
+	cmd.Stdout = &out
+	if err := in.runner.RunCommand(ctx, cmd, nil); err != nil {
+		return 0, err
+	}
+
+	var xidEpoch, xid uint32
+	_, field, _ := strings.Cut(out.String(), "; xid ")
+	if _, err := fmt.Sscanf(field, "%d:%d", &xidEpoch, &xid); err != nil {
+		return 0, fmt.Errorf("pg_waldump printed no checkpoint: %q", out.String())
+	}
+	return xid, nil
+}
 
 // lacksCommitLog reports whether pg_xact ends before the transactions that the last checkpoint has
 // written. Recovery would silently recreate the page, and their rows would count as aborted.

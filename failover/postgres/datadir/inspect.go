@@ -100,10 +100,9 @@ func (in *Inspector) InspectWithMarker(ctx context.Context) (postgres.DataState,
 		d.Why = fmt.Sprintf("the system identifier is %d, but the data directory created here had %d", d.SystemID, m.SystemID)
 	case in.lacksWAL():
 		d.Why = "its WAL was moved elsewhere"
-	case !in.process.Running() && lacksCommitLog(in.cfg.DataDir, d.NextXID):
-		d.Why = "the end of pg_xact is missing"
 	default:
-		d.Complete = true
+		d.Why = in.checkCommitLog(ctx, d)
+		d.Complete = d.Why == ""
 	}
 	return d, m, nil
 }
