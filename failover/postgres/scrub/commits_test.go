@@ -242,3 +242,28 @@ func TestScrub_AcceptsTruncatedCommitLog(t *testing.T) {
 		expect(t, ctx, n, damage.None)
 	}
 }
+
+// The standby's last restartpoint is from a shutdown, so the scrub relies on pg_control's next ID.
+func TestScrub_StandbyReplaysACheckpointMeanwhile(t *testing.T) {
+	ctx := Context(t)
+	a, b := Pair(t, ctx)
+	postmaster := a.Process.Last()
+	Check(t, "fast shutdown", syscall.Kill(postmaster.PID, syscall.SIGINT))
+	<-postmaster.Context.Done()
+
+	stopped, err := a.Inspect(ctx)
+	Check(t, "inspect", err)
+	b.AwaitReplayed(ctx, stopped.Checkpoint+1)
+
+	report := b.ScrubCommitLog(ctx, func() {
+		a.StartPrimary(ctx, 2)
+		Check(t, "follow", b.Follow(ctx))
+
+		// Replaying a drop writes pg_control.
+		a.In(ctx, "postgres", "CREATE TABLE dropped ()", "CHECKPOINT", "DROP TABLE dropped")
+		b.AwaitReplayed(ctx, a.MustObserve(ctx).FlushLSN)
+	})
+	if len(report.Found) > 0 || report.OwnErr != nil {
+		t.Errorf("the intact standby: %+v, want an empty report", report)
+	}
+}

@@ -39,3 +39,11 @@ func (s *Scrubber) ScrubTable(ctx context.Context, file string, known damage.Ver
 		c.checkTable(ctx, c.tables[slices.IndexFunc(c.tables, func(t table) bool { return t.main().File == file })])
 	})
 }
+
+// ScrubCommitLog calls before between the scrub's checkpoint and its check of the commit log.
+func (s *Scrubber) ScrubCommitLog(ctx context.Context, before func()) damage.Report {
+	return s.newRun(damage.Request{}).complete(ctx, func(r *run, ctx context.Context) {
+		before()
+		r.checkCommitLog(ctx)
+	})
+}

@@ -94,8 +94,14 @@ func (r *run) begin(ctx context.Context) error {
 
 // refresh learns of a later checkpoint, with which more pages can be compared.
 func (r *run) refresh(ctx context.Context) error {
+	previous := r.server
 	err := r.control.query(ctx, serverQuery, &r.server)
 	r.server.readAt = time.Now()
+
+	// A standby advances next_xid with each checkpoint that it replays, without flushing anything.
+	if r.server.Redo == previous.Redo {
+		r.server.OldestXID = previous.OldestXID
+	}
 
 	r.files.Redo, r.files.OldestXID = r.server.Redo, r.server.OldestXID
 	r.files.NoChecksums = !r.server.Checksums
