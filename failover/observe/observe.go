@@ -4,6 +4,7 @@ package observe
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"kineshim/failover/datanode"
@@ -91,7 +92,14 @@ func inspectUnusable(ctx context.Context, n *datanode.Node) {
 	if s.Role() != decide.Broken && s.Role() != decide.Absent || s.Lanes[state.PostgresLane].Running != decide.None {
 		return
 	}
-	n.LogFailure(ctx, "inspect the data directory", n.Inspect(ctx))
+
+	err := n.Inspect(ctx)
+	data := n.State().Postgres.Data
+	damaged := data.Exists && !data.Complete && !data.Interrupted
+	if err == nil && damaged {
+		err = fmt.Errorf("%s: %w", data.Why, postgres.ErrDataIncomplete)
+	}
+	n.LogFailure(ctx, "inspect the data directory", err)
 	n.Decide.Send()
 }
 
