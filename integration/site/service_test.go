@@ -35,16 +35,17 @@ func (s *Site) restartWithoutWaiting() {
 	standby.Put("handed over", "yes")
 	primary.Run("systemctl start kineshim && shimctl wait")
 
-	// A standby whose PostgreSQL hangs never catches up.
+	// A standby never catches up if its PostgreSQL hangs again whenever kineshim restarts it.
 	primary, standby = standby, primary
-	standby.Run("kill -STOP $(pgrep -u kineshim postgres)")
+	standby.Run("systemd-run --unit freezer sh -c 'while sleep 0.05; do pkill -STOP -u kineshim postgres; done'")
 	primary.Until("! shimctl status --wide", "solo")
 	primary.Run("systemctl stop --no-block kineshim")
 	primary.Until("systemctl show -p StatusText kineshim", "still serving, and waiting for the standby")
 	primary.Put("while stopping", "yes")
 	primary.Until("systemctl show -p ActiveState -p Result kineshim", "ActiveState=inactive", "Result=success")
 	primary.Run("journalctl -u kineshim -p warning -n 3", "stopping without a switchover")
-	standby.Run("kill -CONT $(pgrep -u kineshim postgres)")
+	standby.Run("systemctl stop freezer")
+	standby.Try("pkill -CONT -u kineshim postgres") // there is none in the middle of a restart
 	primary.Run("systemctl start kineshim && shimctl wait")
 	standby.CheckKey("while stopping", "yes")
 }
