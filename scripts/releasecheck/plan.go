@@ -159,7 +159,7 @@ func commandSuites(src testSources) []*suite {
 		name: "postgres-versions", areas: "postgres", guess: 6 * time.Minute,
 		tests: words("14 16 17 18"), core: words("18"),
 		command: `PACKAGES="./failover/postgres/... ./failover/pgproxy" ` +
-			inMemory + `scripts/postgres-test.sh "$TEST" "$@" -p 3`,
+			long + `scripts/postgres-test.sh "$TEST" "$@" -p 3`,
 	}, {
 		name: "postgres-engine", areas: "postgres engine", guess: 3 * time.Minute, tests: words("14 18"),
 		command: `PACKAGES="./kineshim ./kineshim/kinetable/... ./kineshim/native/..." ` +
