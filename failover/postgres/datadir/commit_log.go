@@ -14,27 +14,33 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/commitlog"
 	"kineshim/failover/postgres/timelines"
+	"kineshim/internal/record"
 )
 
 // segmentNumbers is how many names the files of pg_xact have before they wrap around.
 const segmentNumbers = 1 << 32 / commitlog.XIDsPerFile
 
-// checkCommitLog returns why recovery can't restore the end of pg_xact, or "" if it can.
-func (in *Inspector) checkCommitLog(ctx context.Context, d postgres.DataState) string {
+// checkCommitLog returns why recovery can't restore the end of pg_xact, or "" if it can. An error
+// means that this is unknown.
+func (in *Inspector) checkCommitLog(ctx context.Context, d postgres.DataState) (string, error) {
 	const missing = "the end of pg_xact is missing"
 	if in.process.Running() || !lacksCommitLog(in.cfg.DataDir, d.NextXID) {
-		return ""
+		return "", nil
 	}
 
 	// On a standby, d.NextXID can be ahead of what has been flushed.
 	flushed, err := in.readCheckpointXID(ctx, d)
-	if err != nil {
-		return fmt.Sprintf("%s, and the last checkpoint can't be read: %v", missing, err)
+	switch {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case wasInterrupted(err):
+		return "", fmt.Errorf("%w: %w", postgres.ErrPrograms, err)
+	case err != nil: // also without pg_waldump, which is optional
+		return fmt.Sprintf("%s, and the last checkpoint can't be read: %v", missing, err), nil
+	case lacksCommitLog(in.cfg.DataDir, flushed):
+		return missing, nil
 	}
-	if lacksCommitLog(in.cfg.DataDir, flushed) {
-		return missing
-	}
-	return ""
+	return "", nil
 }
 
 // readCheckpointXID returns the next transaction ID in the WAL record from which recovery starts.
@@ -42,9 +48,16 @@ func (in *Inspector) readCheckpointXID(ctx context.Context, d postgres.DataState
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
+	// The record may continue in the next file. pg_waldump reads only the files that it is given.
+	first := timelines.WALName(d.CheckpointTimeline, d.Checkpoint, d.WALSegmentBytes)
+	last := timelines.WALName(d.CheckpointTimeline, d.Checkpoint+record.LSN(d.WALSegmentBytes), d.WALSegmentBytes)
+	if _, err := os.Stat(filepath.Join(in.dir.WALDir(), last)); errors.Is(err, fs.ErrNotExist) {
+		last = first
+	}
+
 	var out strings.Builder
-	cmd := in.runner.Command(syscall.SIGKILL, "pg_waldump", "--path", in.dir.WALDir(), "--limit", "1",
-		"--start", d.Checkpoint.String(), timelines.WALName(d.CheckpointTimeline, d.Checkpoint, d.WALSegmentBytes))
+	cmd := in.runner.Command(syscall.SIGKILL, "pg_waldump",
+		"--path", in.dir.WALDir(), "--limit", "1", "--start", d.Checkpoint.String(), first, last)
 	cmd.Stdout = &out
 	if err := in.runner.RunCommand(ctx, cmd, nil); err != nil {
 		return 0, err

@@ -38,7 +38,7 @@ func NewInspector(
 	return &Inspector{cfg: cfg, log: cfg.Log, dir: dir, runner: runner, process: process}
 }
 
-// inspectTimeout limits pg_controldata, which reads one small file.
+// inspectTimeout limits pg_controldata and pg_waldump, which read a few pages.
 const inspectTimeout = 10 * time.Second
 
 // Inspect reads the markers and pg_control, whether or not PostgreSQL runs. If the data directory
@@ -101,7 +101,9 @@ func (in *Inspector) InspectWithMarker(ctx context.Context) (postgres.DataState,
 	case in.lacksWAL():
 		d.Why = "its WAL was moved elsewhere"
 	default:
-		d.Why = in.checkCommitLog(ctx, d)
+		if d.Why, err = in.checkCommitLog(ctx, d); err != nil {
+			return d, m, err
+		}
 		d.Complete = d.Why == ""
 	}
 	return d, m, nil
@@ -154,8 +156,7 @@ func (in *Inspector) readControlOf(given context.Context, dir string, d *postgre
 	// Before version 18, it crashes on some invalid times.
 	case errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGSEGV:
 		return fmt.Errorf("pg_control is damaged: %w", err)
-	// A kill or timeout, from low memory or a slow disk, says nothing about the data.
-	case err != nil && given.Err() == nil && (ctx.Err() != nil || errors.As(err, &exit) && !exit.Exited()):
+	case given.Err() == nil && wasInterrupted(err):
 		return fmt.Errorf("%w: %w", postgres.ErrPrograms, err)
 	case err != nil:
 		return err
@@ -163,6 +164,14 @@ func (in *Inspector) readControlOf(given context.Context, dir string, d *postgre
 		return fmt.Errorf("pg_control is damaged: %s", strings.Join(warnings, "; "))
 	}
 	return d.ParseControl(out.String())
+}
+
+// wasInterrupted reports whether a program was killed or timed out. That comes from low memory or a
+// slow disk, and says nothing about the data.
+func wasInterrupted(err error) bool {
+	var exit *exec.ExitError
+	wasKilled := errors.As(err, &exit) && !exit.Exited()
+	return wasKilled || errors.Is(err, context.DeadlineExceeded)
 }
 
 // ReadAdoptable selects the programs for the database in dir, and reads its control file.

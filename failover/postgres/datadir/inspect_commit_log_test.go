@@ -1,12 +1,17 @@
 package datadir_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/commitlog"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/testkit/testenv"
 )
 
 // fillCommitLogPage inserts rows in more subtransactions than one page of pg_xact holds.
@@ -46,4 +51,62 @@ func TestInspect_StandbyNeedsOnlyTheFlushedCommitLog(t *testing.T) {
 	if survivesLossOfLastPage() {
 		t.Error("the data is complete without a page that a restartpoint has flushed")
 	}
+}
+
+// fillWALFile leaves less room in the current WAL file than a checkpoint record needs.
+const fillWALFile = `DO $$ DECLARE
+		size bigint := pg_size_bytes(current_setting('wal_segment_size'));
+		room bigint;
+	BEGIN LOOP
+		room := size - (pg_current_wal_insert_lsn() - '0/0') % size;
+		EXIT WHEN room BETWEEN 64 AND 112;
+		PERFORM pg_logical_emit_message(false, '', repeat('x', greatest(0, room / 2 - 128)::int));
+	END LOOP; END $$`
+
+func TestInspect_ReadsACheckpointThatSpansTwoWALFiles(t *testing.T) {
+	ctx := Context(t)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+
+	// In single-user mode, nothing else writes WAL before the final checkpoint.
+	Check(t, "remove", os.RemoveAll(filepath.Join(n.Config.DataDir, "standby.signal")))
+	cmd := n.Runner.Command(syscall.SIGKILL, "postgres", "--single", "-j", "-D", n.Config.DataDir, "postgres")
+	cmd.Stdin = strings.NewReader(fillWALFile)
+	Check(t, "fill", n.Runner.RunCommand(ctx, cmd, nil))
+	emptyCommitLog(t, n)
+
+	d, err := n.Inspect(ctx)
+	Check(t, "inspect", err)
+	if room := d.WALSegmentBytes - uint64(d.Checkpoint)%d.WALSegmentBytes; room > 112 {
+		t.Fatalf("the checkpoint starts %d bytes before the end of its file", room)
+	}
+	if d.Why != "the end of pg_xact is missing" {
+		t.Errorf("the diagnosis is %q", d.Why)
+	}
+}
+
+func TestInspect_WhenWALDumpFails(t *testing.T) {
+	ctx := Context(t)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+	emptyCommitLog(t, n)
+
+	programs := FakeBinDir(t, 0)
+	Check(t, "link", os.Symlink(filepath.Join(n.Runner.BinDir(), "pg_controldata"), filepath.Join(programs, "pg_controldata")))
+	n.Runner.UseBinDir(programs)
+	n.Runner.Pinned = true
+
+	d, err := n.Inspect(ctx)
+	Check(t, "inspect without pg_waldump", err)
+	if d.Complete || !strings.Contains(d.Why, "pg_waldump") {
+		t.Errorf("without pg_waldump: complete is %t, because %q", d.Complete, d.Why)
+	}
+
+	Check(t, "write", os.WriteFile(filepath.Join(programs, "pg_waldump"), []byte("#!/bin/sh\nkill -KILL $$\n"), 0o755))
+	if d, err := n.Inspect(ctx); !errors.Is(err, postgres.ErrPrograms) {
+		t.Errorf("after pg_waldump was killed: %q, %v", d.Why, err)
+	}
+}
+
+func emptyCommitLog(t *testing.T, n *Node) {
+	t.Helper()
+	Check(t, "truncate", os.Truncate(filepath.Join(n.Config.DataDir, commitlog.Dir, "0000"), 0))
 }
