@@ -47,10 +47,20 @@ func promoteWithMarks(ctx context.Context, n *Node, files []string, stopped func
 		stopped()
 	})
 	n.In(ctx, postgres.Database) // as the agent's check does, which creates pg_internal.init
+	prewarm(ctx, n)
+
 	_, err := n.Freeze(ctx)
 	Check(n.T, "freeze", err)
 	_, _, err = n.Promote(ctx, 2)
 	Check(n.T, "promote", err)
+}
+
+// prewarm opens the promotion's sessions early, as the agent does. Recovery ignores the marks, but
+// afterwards they can crash a session that is still loading the catalogs.
+func prewarm(ctx context.Context, n *Node) {
+	const prepared = `SELECT count(*) FROM pg_stat_activity WHERE state = 'idle' AND query LIKE 'INSERT%'`
+	n.Prewarm()
+	testenv.Until(n.T, "the epoch's statement is prepared", func() bool { return n.ValueIn(ctx, "postgres", prepared) == "1" })
 }
 
 // plainLogin returns the server's own value of ignore_system_indexes.
