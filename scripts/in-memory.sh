@@ -29,6 +29,12 @@ if [[ -z ${KINESHIM_NAMESPACE:-} ]]; then
 	exit "$status"
 fi
 unset KINESHIM_NAMESPACE # tests scan the directories with this prefix
+
+# Our copy of another run's mounts would keep its loop devices busy, and fail its cleanup.
+for lab in /tmp/kslab-*; do
+	umount --lazy "$lab" 2>/dev/null || true # it may be gone, or not mounted
+done
+
 below=$(mktemp -d /var/tmp/kineshim-below.XXXXXX)
 mount --bind /tmp "$below"
 mount -t tmpfs -o "mode=1777,size=$((free * 3 / 4))k" kineshim /tmp
