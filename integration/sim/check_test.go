@@ -263,6 +263,11 @@ func (c *checker) acknowledged(p *process, epoch uint64, e entry) {
 		c.must(!given || was == e, "%s gives out revision %d for the second time", p.m.name, revision)
 		c.revisions[revision] = e
 	}
+
+	// A fallback has returned to the node with those writes, so floor protects them again.
+	if c.unsaved != 0 && c.w.wal.holds(c.floor, c.unsaved) {
+		c.unsaved = 0
+	}
 }
 
 // read takes in a read's response. floor is what clients had seen when the read began.
