@@ -46,6 +46,8 @@ func start(t *testing.T) *cluster.Cluster {
 	}
 	must(t, err)
 	t.Cleanup(remove)
+
+	t.Setenv("TMPDIR", "/var/tmp") // /tmp may be a tmpfs, where no member is healthy
 	c, err := cluster.NewTemp(t.Context(), cluster.Options{Binaries: b})
 	must(t, err)
 	t.Cleanup(func() {
