@@ -36,8 +36,12 @@ var (
 	dumpedRows = regexp.MustCompile(`(?ms)^COPY [^\n]* FROM stdin;\n.*?^\\\.$`)
 	// dumpNoise are the server's version, a random key, and an internal note that PostgreSQL 17.12
 	// keeps for each column.
-	dumpNoise = regexp.MustCompile(`(?m)^(-- Dumped from |\\(un)?restrict |ALTER .* SET \(pg_attver=\d+\);$).*\n`)
+	dumpNoise    = regexp.MustCompile(`(?m)^(-- Dumped from |\\(un)?restrict |ALTER .* SET \(pg_attver=\d+\);$).*\n`)
+	namedNotNull = regexp.MustCompile(` CONSTRAINT \S+ NOT NULL`)
 )
+
+// namesNotNullSince is the first version of PostgreSQL that stores names of NOT NULL constraints.
+const namesNotNullSince = 18
 
 // lifetime is a cluster with generated databases.
 type lifetime struct {
@@ -134,7 +138,14 @@ func TestPostgresUpgrade_GeneratedDatabasesSurviveEachStep(t *testing.T) {
 	}
 	l.requireUnchanged("a restore")
 
-	upgrade := fmt.Sprint("postgres upgrade --to ", targetMajor(t, r))
+	target := targetMajor(t, r)
+	if target < namesNotNullSince {
+		for database, state := range l.imported {
+			l.imported[database] = namedNotNull.ReplaceAllString(state, " NOT NULL")
+		}
+	}
+
+	upgrade := fmt.Sprint("postgres upgrade --to ", target)
 	for database := range l.imported {
 		l.run(first.node, upgrade+" --check", refusedAsUnsafe,
 			"\n  database "+database, "--accept-blocked-updates", "superuser")
