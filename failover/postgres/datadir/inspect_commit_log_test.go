@@ -90,7 +90,8 @@ func TestInspect_WhenWALDumpFails(t *testing.T) {
 	emptyCommitLog(t, n)
 
 	programs := FakeBinDir(t, 0)
-	Check(t, "link", os.Symlink(filepath.Join(n.Runner.BinDir(), "pg_controldata"), filepath.Join(programs, "pg_controldata")))
+	controlData := filepath.Join(n.Runner.BinDir(), "pg_controldata")
+	Check(t, "link", os.Symlink(controlData, filepath.Join(programs, "pg_controldata")))
 	n.Runner.UseBinDir(programs)
 	n.Runner.Pinned = true
 

@@ -60,7 +60,9 @@ func promoteWithMarks(ctx context.Context, n *Node, files []string, stopped func
 func prewarm(ctx context.Context, n *Node) {
 	const prepared = `SELECT count(*) FROM pg_stat_activity WHERE state = 'idle' AND query LIKE 'INSERT%'`
 	n.Prewarm()
-	testenv.Until(n.T, "the epoch's statement is prepared", func() bool { return n.ValueIn(ctx, "postgres", prepared) == "1" })
+	testenv.Until(n.T, "the epoch's statement is prepared", func() bool {
+		return n.ValueIn(ctx, "postgres", prepared) == "1"
+	})
 }
 
 // plainLogin returns the server's own value of ignore_system_indexes.
