@@ -47,8 +47,8 @@ func start(t *testing.T) *cluster.Cluster {
 	must(t, err)
 	t.Cleanup(remove)
 
-	t.Setenv("TMPDIR", "/var/tmp") // /tmp may be a tmpfs, where no member is healthy
-	c, err := cluster.NewTemp(t.Context(), cluster.Options{Binaries: b})
+	// On a tmpfs, no member is healthy.
+	c, err := cluster.NewTemp(t.Context(), cluster.Options{Binaries: b, OnDisk: true})
 	must(t, err)
 	t.Cleanup(func() {
 		if err := c.Destroy(); err != nil {
