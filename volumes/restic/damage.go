@@ -43,8 +43,8 @@ var (
 	undecryptable = regexp.MustCompile(
 		`(?s)^[^/]+/(.+?): (?:decrypting blob [^:]+ failed: )?(?:ciphertext verification failed|nonce is invalid)$`)
 	// notCreated follows if no part of a file was intact: restic can't set its metadata, or link to it.
-	notCreated = regexp.MustCompile(
-		`(?s)^[^/]+/(.+?): (?:Lchown: |CreateHardlink: )?(?:(lchown|link) /.*|UtimesNano): no such file or directory$`)
+	notCreated = regexp.MustCompile(`(?s)^[^/]+/(.+?): (?:Lchown: |CreateHardlink: )?` +
+		`(?:(lchown|link|xattr\.Set) /.*|UtimesNano): no such file or directory$`)
 )
 
 // fileFailures returns "PATH: REASON" for each error of a restore that has run to its end, and nothing

@@ -112,10 +112,11 @@ func TestDamagedFiles_RequiresThatDamageExplainsEverything(t *testing.T) {
 	const damage = "ignoring error for /view/a: ciphertext verification failed\n"
 	const end = "Fatal: There were 2 errors\n\n"
 	for rest, want := range map[string][]string{
-		"ignoring error for /view/a: lchown /x/view/a: no such file or directory\n" + end: {"a"},
-		"ignoring error for /view/b: lchown /x/view/b: no such file or directory\n" + end: nil,
-		"ignoring error for /view/a: write /x/view/a: no space left on device\n" + end:    nil,
-		"ignoring error for /view: ciphertext verification failed\n" + end:                nil,
+		"ignoring error for /view/a: lchown /x/view/a: no such file or directory\n" + end:    {"a"},
+		"ignoring error for /view/a: xattr.Set /a user.x: no such file or directory\n" + end: {"a"},
+		"ignoring error for /view/b: lchown /x/view/b: no such file or directory\n" + end:    nil,
+		"ignoring error for /view/a: write /x/view/a: no space left on device\n" + end:       nil,
+		"ignoring error for /view: ciphertext verification failed\n" + end:                   nil,
 
 		end: nil, // One error is unknown.
 		"":  nil, // restic was killed.
