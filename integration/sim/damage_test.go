@@ -281,6 +281,15 @@ var damageScenarios = []scenario{
 		off(w.primary())
 		survivor.takesOver(10 * second)
 	}},
+	{"a standby receives the WAL of its newest pages again, and takes over", func(w *world) {
+		w.b.suffer("pages-beyond-wal", 0)
+		w.require(w.b.pg.dir.damage == pagesBeyondWAL, "b has lost no WAL")
+		w.b.keepsData(20 * second)
+		w.require(w.b.pg.dir.damage == intact, "b's pages are still newer than its WAL")
+
+		off(w.a)
+		w.b.takesOver(10 * second)
+	}},
 	{"a running primary falls behind its standby", func(w *world) {
 		w.a.stickWriter()
 		w.sleep(second)

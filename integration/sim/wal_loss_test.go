@@ -21,10 +21,10 @@ func walLoss(interrupt func(*machine), leaves defect) injector {
 
 		interrupt(m)
 		m.damage(func(w *world, d *dataDir) {
-			dropRecords(w, d, pick[int32](w.rng, 1, 1, 2, 5))
 			if d.damage == intact {
-				d.damage = leaves
+				d.damage, d.pagesAt = leaves, d.tip
 			}
+			dropRecords(w, d, pick[int32](w.rng, 1, 1, 2, 5))
 			w.say(faultLine, "the WAL of %s now ends at %v", m.name, d.lsn(m.pg.depth()))
 		})
 		return m.powerOn

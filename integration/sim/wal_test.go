@@ -69,6 +69,8 @@ type dataDir struct {
 	// damage is what is wrong, and found what the node has recorded about it.
 	damage defect
 	found  damage.Verdict
+	// pagesAt is the last record whose changes the pages have, if damage is pagesBeyondWAL.
+	pagesAt entry
 }
 
 func (d *dataDir) lsn(depth int32) record.LSN { return record.LSN(depth-d.base) * recordBytes }
@@ -78,6 +80,11 @@ func (d *dataDir) followTo(l wal, tip entry, upstream *dataDir) {
 	d.tip, d.timeline, d.history = tip, upstream.timeline, upstream.history
 	if i := slices.IndexFunc(d.history, func(f fork) bool { return l[tip].depth <= f.end }); i >= 0 {
 		d.timeline, d.history = d.history[i].timeline, d.history[:i]
+	}
+
+	// The lost records are back, so the pages match the WAL again.
+	if d.damage == pagesBeyondWAL && l.holds(tip, d.pagesAt) {
+		d.damage = intact
 	}
 }
 
