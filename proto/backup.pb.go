@@ -708,6 +708,86 @@ func (x *BackupReport) GetProven() int64 {
 	return 0
 }
 
+type HostFiles struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Copy          []byte                 `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"` // JSON, with secrets; null if root hasn't submitted any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostFiles) Reset() {
+	*x = HostFiles{}
+	mi := &file_backup_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostFiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostFiles) ProtoMessage() {}
+
+func (x *HostFiles) ProtoReflect() protoreflect.Message {
+	mi := &file_backup_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostFiles.ProtoReflect.Descriptor instead.
+func (*HostFiles) Descriptor() ([]byte, []int) {
+	return file_backup_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *HostFiles) GetCopy() []byte {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+type SubmitHostFilesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SubmitHostFilesResponse) Reset() {
+	*x = SubmitHostFilesResponse{}
+	mi := &file_backup_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubmitHostFilesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubmitHostFilesResponse) ProtoMessage() {}
+
+func (x *SubmitHostFilesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_backup_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubmitHostFilesResponse.ProtoReflect.Descriptor instead.
+func (*SubmitHostFilesResponse) Descriptor() ([]byte, []int) {
+	return file_backup_proto_rawDescGZIP(), []int{12}
+}
+
 var File_backup_proto protoreflect.FileDescriptor
 
 const file_backup_proto_rawDesc = "" +
@@ -759,7 +839,10 @@ const file_backup_proto_rawDesc = "" +
 	"\tuploading\x18\x05 \x01(\bR\tuploading\x12#\n" +
 	"\rjournal_after\x18\x06 \x01(\x03R\fjournalAfter\x12\x18\n" +
 	"\ashipped\x18\a \x01(\x03R\ashipped\x12\x16\n" +
-	"\x06proven\x18\b \x01(\x03R\x06proven2\xfd\x01\n" +
+	"\x06proven\x18\b \x01(\x03R\x06proven\"\x1f\n" +
+	"\tHostFiles\x12\x12\n" +
+	"\x04copy\x18\x01 \x01(\fR\x04copy\"\x19\n" +
+	"\x17SubmitHostFilesResponse2\xfd\x01\n" +
 	"\rBackupControl\x12G\n" +
 	"\x04Test\x12\x1e.kineshim.v1.TestBackupRequest\x1a\x1f.kineshim.v1.TestBackupResponse\x12C\n" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12^\n" +
@@ -771,7 +854,11 @@ const file_backup_proto_rawDesc = "" +
 	"\x03Run\x12\x1d.kineshim.v1.RunBackupRequest\x1a\x1b.kineshim.v1.BackupProgress0\x01\x12=\n" +
 	"\x04Dump\x12\x18.kineshim.v1.DumpRequest\x1a\x19.kineshim.v1.DumpResponse0\x01\x12N\n" +
 	"\x10DescribeDatabase\x12\x18.kineshim.v1.DumpRequest\x1a .kineshim.v1.DatabaseDescription\x12V\n" +
-	"\aTryDump\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x01B\x10Z\x0ekineshim/protob\x06proto3"
+	"\aTryDump\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x012Z\n" +
+	"\x10HostFilesControl\x12F\n" +
+	"\x06Submit\x12\x16.kineshim.v1.HostFiles\x1a$.kineshim.v1.SubmitHostFilesResponse2K\n" +
+	"\rHostFilesPeer\x12:\n" +
+	"\bExchange\x12\x16.kineshim.v1.HostFiles\x1a\x16.kineshim.v1.HostFilesB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_backup_proto_rawDescOnce sync.Once
@@ -786,7 +873,7 @@ func file_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_backup_proto_goTypes = []any{
 	(RunBackupRequest_Job)(0),       // 0: kineshim.v1.RunBackupRequest.Job
 	(*DatabaseDescription)(nil),     // 1: kineshim.v1.DatabaseDescription
@@ -800,11 +887,13 @@ var file_backup_proto_goTypes = []any{
 	(*RestoreDatabaseResponse)(nil), // 9: kineshim.v1.RestoreDatabaseResponse
 	(*BackupReportRequest)(nil),     // 10: kineshim.v1.BackupReportRequest
 	(*BackupReport)(nil),            // 11: kineshim.v1.BackupReport
-	(*BackupStatus)(nil),            // 12: kineshim.v1.BackupStatus
+	(*HostFiles)(nil),               // 12: kineshim.v1.HostFiles
+	(*SubmitHostFilesResponse)(nil), // 13: kineshim.v1.SubmitHostFilesResponse
+	(*BackupStatus)(nil),            // 14: kineshim.v1.BackupStatus
 }
 var file_backup_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.RunBackupRequest.job:type_name -> kineshim.v1.RunBackupRequest.Job
-	12, // 1: kineshim.v1.BackupReport.status:type_name -> kineshim.v1.BackupStatus
+	14, // 1: kineshim.v1.BackupReport.status:type_name -> kineshim.v1.BackupStatus
 	4,  // 2: kineshim.v1.BackupControl.Test:input_type -> kineshim.v1.TestBackupRequest
 	6,  // 3: kineshim.v1.BackupControl.Run:input_type -> kineshim.v1.RunBackupRequest
 	8,  // 4: kineshim.v1.BackupControl.RestoreDatabase:input_type -> kineshim.v1.RestoreDatabaseRequest
@@ -814,17 +903,21 @@ var file_backup_proto_depIdxs = []int32{
 	2,  // 8: kineshim.v1.BackupPeer.Dump:input_type -> kineshim.v1.DumpRequest
 	2,  // 9: kineshim.v1.BackupPeer.DescribeDatabase:input_type -> kineshim.v1.DumpRequest
 	8,  // 10: kineshim.v1.BackupPeer.TryDump:input_type -> kineshim.v1.RestoreDatabaseRequest
-	5,  // 11: kineshim.v1.BackupControl.Test:output_type -> kineshim.v1.TestBackupResponse
-	7,  // 12: kineshim.v1.BackupControl.Run:output_type -> kineshim.v1.BackupProgress
-	9,  // 13: kineshim.v1.BackupControl.RestoreDatabase:output_type -> kineshim.v1.RestoreDatabaseResponse
-	11, // 14: kineshim.v1.BackupPeer.Report:output_type -> kineshim.v1.BackupReport
-	5,  // 15: kineshim.v1.BackupPeer.Test:output_type -> kineshim.v1.TestBackupResponse
-	7,  // 16: kineshim.v1.BackupPeer.Run:output_type -> kineshim.v1.BackupProgress
-	3,  // 17: kineshim.v1.BackupPeer.Dump:output_type -> kineshim.v1.DumpResponse
-	1,  // 18: kineshim.v1.BackupPeer.DescribeDatabase:output_type -> kineshim.v1.DatabaseDescription
-	9,  // 19: kineshim.v1.BackupPeer.TryDump:output_type -> kineshim.v1.RestoreDatabaseResponse
-	11, // [11:20] is the sub-list for method output_type
-	2,  // [2:11] is the sub-list for method input_type
+	12, // 11: kineshim.v1.HostFilesControl.Submit:input_type -> kineshim.v1.HostFiles
+	12, // 12: kineshim.v1.HostFilesPeer.Exchange:input_type -> kineshim.v1.HostFiles
+	5,  // 13: kineshim.v1.BackupControl.Test:output_type -> kineshim.v1.TestBackupResponse
+	7,  // 14: kineshim.v1.BackupControl.Run:output_type -> kineshim.v1.BackupProgress
+	9,  // 15: kineshim.v1.BackupControl.RestoreDatabase:output_type -> kineshim.v1.RestoreDatabaseResponse
+	11, // 16: kineshim.v1.BackupPeer.Report:output_type -> kineshim.v1.BackupReport
+	5,  // 17: kineshim.v1.BackupPeer.Test:output_type -> kineshim.v1.TestBackupResponse
+	7,  // 18: kineshim.v1.BackupPeer.Run:output_type -> kineshim.v1.BackupProgress
+	3,  // 19: kineshim.v1.BackupPeer.Dump:output_type -> kineshim.v1.DumpResponse
+	1,  // 20: kineshim.v1.BackupPeer.DescribeDatabase:output_type -> kineshim.v1.DatabaseDescription
+	9,  // 21: kineshim.v1.BackupPeer.TryDump:output_type -> kineshim.v1.RestoreDatabaseResponse
+	13, // 22: kineshim.v1.HostFilesControl.Submit:output_type -> kineshim.v1.SubmitHostFilesResponse
+	12, // 23: kineshim.v1.HostFilesPeer.Exchange:output_type -> kineshim.v1.HostFiles
+	13, // [13:24] is the sub-list for method output_type
+	2,  // [2:13] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
 	2,  // [2:2] is the sub-list for extension extendee
 	0,  // [0:2] is the sub-list for field type_name
@@ -842,9 +935,9 @@ func file_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_backup_proto_rawDesc), len(file_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   4,
 		},
 		GoTypes:           file_backup_proto_goTypes,
 		DependencyIndexes: file_backup_proto_depIdxs,

@@ -504,3 +504,217 @@ var BackupPeer_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "backup.proto",
 }
+
+const (
+	HostFilesControl_Submit_FullMethodName = "/kineshim.v1.HostFilesControl/Submit"
+)
+
+// HostFilesControlClient is the client API for HostFilesControl service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// HostFilesControl is how root hands a server's configuration files to its daemon, for the backup.
+type HostFilesControlClient interface {
+	Submit(ctx context.Context, in *HostFiles, opts ...grpc.CallOption) (*SubmitHostFilesResponse, error)
+}
+
+type hostFilesControlClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewHostFilesControlClient(cc grpc.ClientConnInterface) HostFilesControlClient {
+	return &hostFilesControlClient{cc}
+}
+
+func (c *hostFilesControlClient) Submit(ctx context.Context, in *HostFiles, opts ...grpc.CallOption) (*SubmitHostFilesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SubmitHostFilesResponse)
+	err := c.cc.Invoke(ctx, HostFilesControl_Submit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// HostFilesControlServer is the server API for HostFilesControl service.
+// All implementations must embed UnimplementedHostFilesControlServer
+// for forward compatibility.
+//
+// HostFilesControl is how root hands a server's configuration files to its daemon, for the backup.
+type HostFilesControlServer interface {
+	Submit(context.Context, *HostFiles) (*SubmitHostFilesResponse, error)
+	mustEmbedUnimplementedHostFilesControlServer()
+}
+
+// UnimplementedHostFilesControlServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedHostFilesControlServer struct{}
+
+func (UnimplementedHostFilesControlServer) Submit(context.Context, *HostFiles) (*SubmitHostFilesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Submit not implemented")
+}
+func (UnimplementedHostFilesControlServer) mustEmbedUnimplementedHostFilesControlServer() {}
+func (UnimplementedHostFilesControlServer) testEmbeddedByValue()                          {}
+
+// UnsafeHostFilesControlServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to HostFilesControlServer will
+// result in compilation errors.
+type UnsafeHostFilesControlServer interface {
+	mustEmbedUnimplementedHostFilesControlServer()
+}
+
+func RegisterHostFilesControlServer(s grpc.ServiceRegistrar, srv HostFilesControlServer) {
+	// If the following call panics, it indicates UnimplementedHostFilesControlServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&HostFilesControl_ServiceDesc, srv)
+}
+
+func _HostFilesControl_Submit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HostFiles)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HostFilesControlServer).Submit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HostFilesControl_Submit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HostFilesControlServer).Submit(ctx, req.(*HostFiles))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// HostFilesControl_ServiceDesc is the grpc.ServiceDesc for HostFilesControl service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var HostFilesControl_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kineshim.v1.HostFilesControl",
+	HandlerType: (*HostFilesControlServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Submit",
+			Handler:    _HostFilesControl_Submit_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "backup.proto",
+}
+
+const (
+	HostFilesPeer_Exchange_FullMethodName = "/kineshim.v1.HostFilesPeer/Exchange"
+)
+
+// HostFilesPeerClient is the client API for HostFilesPeer service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// HostFilesPeer gives both data nodes both copies, since either may upload.
+type HostFilesPeerClient interface {
+	// Exchange takes the caller's copy, and returns the callee's.
+	Exchange(ctx context.Context, in *HostFiles, opts ...grpc.CallOption) (*HostFiles, error)
+}
+
+type hostFilesPeerClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewHostFilesPeerClient(cc grpc.ClientConnInterface) HostFilesPeerClient {
+	return &hostFilesPeerClient{cc}
+}
+
+func (c *hostFilesPeerClient) Exchange(ctx context.Context, in *HostFiles, opts ...grpc.CallOption) (*HostFiles, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HostFiles)
+	err := c.cc.Invoke(ctx, HostFilesPeer_Exchange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// HostFilesPeerServer is the server API for HostFilesPeer service.
+// All implementations must embed UnimplementedHostFilesPeerServer
+// for forward compatibility.
+//
+// HostFilesPeer gives both data nodes both copies, since either may upload.
+type HostFilesPeerServer interface {
+	// Exchange takes the caller's copy, and returns the callee's.
+	Exchange(context.Context, *HostFiles) (*HostFiles, error)
+	mustEmbedUnimplementedHostFilesPeerServer()
+}
+
+// UnimplementedHostFilesPeerServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedHostFilesPeerServer struct{}
+
+func (UnimplementedHostFilesPeerServer) Exchange(context.Context, *HostFiles) (*HostFiles, error) {
+	return nil, status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedHostFilesPeerServer) mustEmbedUnimplementedHostFilesPeerServer() {}
+func (UnimplementedHostFilesPeerServer) testEmbeddedByValue()                       {}
+
+// UnsafeHostFilesPeerServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to HostFilesPeerServer will
+// result in compilation errors.
+type UnsafeHostFilesPeerServer interface {
+	mustEmbedUnimplementedHostFilesPeerServer()
+}
+
+func RegisterHostFilesPeerServer(s grpc.ServiceRegistrar, srv HostFilesPeerServer) {
+	// If the following call panics, it indicates UnimplementedHostFilesPeerServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&HostFilesPeer_ServiceDesc, srv)
+}
+
+func _HostFilesPeer_Exchange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HostFiles)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HostFilesPeerServer).Exchange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HostFilesPeer_Exchange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HostFilesPeerServer).Exchange(ctx, req.(*HostFiles))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// HostFilesPeer_ServiceDesc is the grpc.ServiceDesc for HostFilesPeer service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var HostFilesPeer_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kineshim.v1.HostFilesPeer",
+	HandlerType: (*HostFilesPeerServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Exchange",
+			Handler:    _HostFilesPeer_Exchange_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "backup.proto",
+}
