@@ -4126,6 +4126,7 @@ type StatusResponse struct {
 	Conditions    []*Condition           `protobuf:"bytes,24,rep,name=conditions,proto3" json:"conditions,omitempty"`                               // the health report, worst impact first; empty before 0.4.0
 	Applications  *ApplicationList       `protobuf:"bytes,25,opt,name=applications,proto3" json:"applications,omitempty"`                           // absent unless moving pods is enabled
 	OtherMayServe bool                   `protobuf:"varint,26,opt,name=other_may_serve,json=otherMayServe,proto3" json:"other_may_serve,omitempty"` // the other data node is unreachable from here, but the witness hears it
+	AlarmChannels []*AlarmChannels       `protobuf:"bytes,100,rep,name=alarm_channels,json=alarmChannels,proto3" json:"alarm_channels,omitempty"`   // of each member that has reported them; the others' are unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4340,6 +4341,13 @@ func (x *StatusResponse) GetOtherMayServe() bool {
 		return x.OtherMayServe
 	}
 	return false
+}
+
+func (x *StatusResponse) GetAlarmChannels() []*AlarmChannels {
+	if x != nil {
+		return x.AlarmChannels
+	}
+	return nil
 }
 
 // BackupStatus is the same on both data nodes while they reach each other. Times are RFC 3339; "": never.
@@ -4560,6 +4568,59 @@ func (x *DatabaseBackup) GetLoadedAt() string {
 	return ""
 }
 
+// AlarmChannels are the alarm channels that are in effect on a member.
+type AlarmChannels struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Kinds         []string               `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"` // for example "ntfy", "mail" or "heartbeat"; empty: it has none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmChannels) Reset() {
+	*x = AlarmChannels{}
+	mi := &file_kineshim_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmChannels) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmChannels) ProtoMessage() {}
+
+func (x *AlarmChannels) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmChannels.ProtoReflect.Descriptor instead.
+func (*AlarmChannels) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *AlarmChannels) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *AlarmChannels) GetKinds() []string {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
 // AlarmFailure is an alarm channel whose last delivery failed. It contains no secrets.
 type AlarmFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4575,7 +4636,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4587,7 +4648,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4600,7 +4661,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -4653,7 +4714,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4726,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4739,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 type ReadIndexResponse struct {
@@ -4696,7 +4757,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4708,7 +4769,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4721,7 +4782,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -4769,7 +4830,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4842,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4855,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -4856,7 +4917,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4868,7 +4929,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4881,7 +4942,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -4950,7 +5011,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5023,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5036,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -5003,7 +5064,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5076,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5089,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -5054,7 +5115,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5066,7 +5127,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5079,7 +5140,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{57}
+	return file_kineshim_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -5097,7 +5158,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5170,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5183,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{58}
+	return file_kineshim_proto_rawDescGZIP(), []int{59}
 }
 
 type TakeAuthorityRequest struct {
@@ -5134,7 +5195,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5207,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5220,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{59}
+	return file_kineshim_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -5177,7 +5238,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5189,7 +5250,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5202,7 +5263,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{60}
+	return file_kineshim_proto_rawDescGZIP(), []int{61}
 }
 
 type RenewAuthorityRequest struct {
@@ -5215,7 +5276,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5288,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5301,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{61}
+	return file_kineshim_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -5266,7 +5327,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5278,7 +5339,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5291,7 +5352,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{62}
+	return file_kineshim_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -5675,7 +5736,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x03(\tR\x02on\x12*\n" +
 	"\x11backup_unix_milli\x18\x03 \x01(\x03R\x0fbackupUnixMilli\x12%\n" +
 	"\x0ebackup_unknown\x18\x04 \x01(\bR\rbackupUnknown\x12\x14\n" +
-	"\x05empty\x18\x05 \x01(\bR\x05empty\"\xd6\x06\n" +
+	"\x05empty\x18\x05 \x01(\bR\x05empty\"\x99\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5706,7 +5767,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"conditions\x18\x18 \x03(\v2\x16.kineshim.v1.ConditionR\n" +
 	"conditions\x12@\n" +
 	"\fapplications\x18\x19 \x01(\v2\x1c.kineshim.v1.ApplicationListR\fapplications\x12&\n" +
-	"\x0fother_may_serve\x18\x1a \x01(\bR\rotherMayServe\"\xec\x03\n" +
+	"\x0fother_may_serve\x18\x1a \x01(\bR\rotherMayServe\x12A\n" +
+	"\x0ealarm_channels\x18d \x03(\v2\x1a.kineshim.v1.AlarmChannelsR\ralarmChannels\"\xec\x03\n" +
 	"\fBackupStatus\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
 	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
@@ -5731,7 +5793,10 @@ const file_kineshim_proto_rawDesc = "" +
 	"\n" +
 	"current_at\x18\x02 \x01(\tR\tcurrentAt\x12\x16\n" +
 	"\x06loaded\x18\x03 \x01(\tR\x06loaded\x12\x1b\n" +
-	"\tloaded_at\x18\x04 \x01(\tR\bloadedAt\"\x94\x01\n" +
+	"\tloaded_at\x18\x04 \x01(\tR\bloadedAt\"9\n" +
+	"\rAlarmChannels\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
+	"\x05kinds\x18\x02 \x03(\tR\x05kinds\"\x94\x01\n" +
 	"\fAlarmFailure\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +
@@ -5831,7 +5896,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -5883,19 +5948,20 @@ var file_kineshim_proto_goTypes = []any{
 	(*StatusResponse)(nil),          // 47: kineshim.v1.StatusResponse
 	(*BackupStatus)(nil),            // 48: kineshim.v1.BackupStatus
 	(*DatabaseBackup)(nil),          // 49: kineshim.v1.DatabaseBackup
-	(*AlarmFailure)(nil),            // 50: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 51: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 52: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 53: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 54: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 55: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 56: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 57: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 58: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 59: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 60: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 61: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 62: kineshim.v1.RenewAuthorityResponse
+	(*AlarmChannels)(nil),           // 50: kineshim.v1.AlarmChannels
+	(*AlarmFailure)(nil),            // 51: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 52: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 53: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 54: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 55: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 56: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 57: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 58: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 59: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 60: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 61: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 62: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 63: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -5916,75 +5982,76 @@ var file_kineshim_proto_depIdxs = []int32{
 	45, // 15: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
 	46, // 16: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
 	42, // 17: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	50, // 18: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	51, // 18: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
 	48, // 19: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
 	43, // 20: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
 	44, // 21: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
-	43, // 22: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	49, // 23: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
-	55, // 24: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	56, // 25: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 26: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	7,  // 27: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	9,  // 28: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	13, // 29: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 30: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 31: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	23, // 32: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	19, // 33: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	31, // 34: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	51, // 35: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	53, // 36: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	41, // 37: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	9,  // 38: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	11, // 39: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	13, // 40: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 41: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 42: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 43: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	23, // 44: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	25, // 45: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	29, // 46: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	35, // 47: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	39, // 48: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	31, // 49: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	33, // 50: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	59, // 51: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	57, // 52: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	61, // 53: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 54: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	8,  // 55: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	10, // 56: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	14, // 57: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 58: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 59: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	24, // 60: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	20, // 61: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	32, // 62: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	52, // 63: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	54, // 64: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	47, // 65: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	10, // 66: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	12, // 67: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	14, // 68: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 69: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 70: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 71: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	24, // 72: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	26, // 73: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	30, // 74: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	38, // 75: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	40, // 76: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	32, // 77: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	34, // 78: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	60, // 79: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	58, // 80: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	62, // 81: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	54, // [54:82] is the sub-list for method output_type
-	26, // [26:54] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	50, // 22: kineshim.v1.StatusResponse.alarm_channels:type_name -> kineshim.v1.AlarmChannels
+	43, // 23: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	49, // 24: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	56, // 25: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	57, // 26: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 27: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	7,  // 28: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	9,  // 29: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	13, // 30: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 31: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 32: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	23, // 33: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	19, // 34: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	31, // 35: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	52, // 36: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	54, // 37: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	41, // 38: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	9,  // 39: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	11, // 40: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	13, // 41: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 42: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 43: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 44: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	23, // 45: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	25, // 46: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	29, // 47: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	35, // 48: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	39, // 49: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	31, // 50: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	33, // 51: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	60, // 52: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	58, // 53: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	62, // 54: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 55: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 56: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 57: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 58: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 59: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 60: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 61: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 62: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 63: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	53, // 64: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	55, // 65: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	47, // 66: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 67: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 68: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 69: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 70: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 71: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 72: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 73: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 74: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 75: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	38, // 76: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	40, // 77: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 78: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 79: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	61, // 80: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	59, // 81: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	63, // 82: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	55, // [55:83] is the sub-list for method output_type
+	27, // [27:55] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -5992,14 +6059,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[53].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

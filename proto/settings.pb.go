@@ -282,10 +282,12 @@ const file_settings_proto_rawDesc = "" +
 	"\x16ChangeSettingsResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x03(\tR\achanged\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x16\n" +
-	"\x06errors\x18\x03 \x03(\tR\x06errors2\xae\x01\n" +
+	"\x06errors\x18\x03 \x03(\tR\x06errors2\x85\x02\n" +
 	"\x0fSettingsControl\x12H\n" +
 	"\x03Get\x12\x1f.kineshim.v1.GetSettingsRequest\x1a .kineshim.v1.GetSettingsResponse\x12Q\n" +
-	"\x06Change\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponseB\x10Z\x0ekineshim/protob\x06proto3"
+	"\x06Change\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12U\n" +
+	"\n" +
+	"AddChannel\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponseB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_settings_proto_rawDescOnce sync.Once
@@ -313,10 +315,12 @@ var file_settings_proto_depIdxs = []int32{
 	5, // 1: kineshim.v1.ChangeSettingsRequest.files:type_name -> kineshim.v1.ChangeSettingsRequest.FilesEntry
 	0, // 2: kineshim.v1.SettingsControl.Get:input_type -> kineshim.v1.GetSettingsRequest
 	2, // 3: kineshim.v1.SettingsControl.Change:input_type -> kineshim.v1.ChangeSettingsRequest
-	1, // 4: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
-	3, // 5: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
-	4, // [4:6] is the sub-list for method output_type
-	2, // [2:4] is the sub-list for method input_type
+	2, // 4: kineshim.v1.SettingsControl.AddChannel:input_type -> kineshim.v1.ChangeSettingsRequest
+	1, // 5: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
+	3, // 6: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
+	3, // 7: kineshim.v1.SettingsControl.AddChannel:output_type -> kineshim.v1.ChangeSettingsResponse
+	5, // [5:8] is the sub-list for method output_type
+	2, // [2:5] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name

@@ -21,8 +21,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SettingsControl_Get_FullMethodName    = "/kineshim.v1.SettingsControl/Get"
-	SettingsControl_Change_FullMethodName = "/kineshim.v1.SettingsControl/Change"
+	SettingsControl_Get_FullMethodName        = "/kineshim.v1.SettingsControl/Get"
+	SettingsControl_Change_FullMethodName     = "/kineshim.v1.SettingsControl/Change"
+	SettingsControl_AddChannel_FullMethodName = "/kineshim.v1.SettingsControl/AddChannel"
 )
 
 // SettingsControlClient is the client API for SettingsControl service.
@@ -35,6 +36,8 @@ type SettingsControlClient interface {
 	Get(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*GetSettingsResponse, error)
 	// Change validates a change, has the primary store it, and sends it to all reachable members.
 	Change(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
+	// AddChannel is a Change that keeps the present alarms. The request's yaml has only the new channel.
+	AddChannel(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
 }
 
 type settingsControlClient struct {
@@ -65,6 +68,16 @@ func (c *settingsControlClient) Change(ctx context.Context, in *ChangeSettingsRe
 	return out, nil
 }
 
+func (c *settingsControlClient) AddChannel(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeSettingsResponse)
+	err := c.cc.Invoke(ctx, SettingsControl_AddChannel_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SettingsControlServer is the server API for SettingsControl service.
 // All implementations must embed UnimplementedSettingsControlServer
 // for forward compatibility.
@@ -75,6 +88,8 @@ type SettingsControlServer interface {
 	Get(context.Context, *GetSettingsRequest) (*GetSettingsResponse, error)
 	// Change validates a change, has the primary store it, and sends it to all reachable members.
 	Change(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
+	// AddChannel is a Change that keeps the present alarms. The request's yaml has only the new channel.
+	AddChannel(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
 	mustEmbedUnimplementedSettingsControlServer()
 }
 
@@ -90,6 +105,9 @@ func (UnimplementedSettingsControlServer) Get(context.Context, *GetSettingsReque
 }
 func (UnimplementedSettingsControlServer) Change(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Change not implemented")
+}
+func (UnimplementedSettingsControlServer) AddChannel(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddChannel not implemented")
 }
 func (UnimplementedSettingsControlServer) mustEmbedUnimplementedSettingsControlServer() {}
 func (UnimplementedSettingsControlServer) testEmbeddedByValue()                         {}
@@ -148,6 +166,24 @@ func _SettingsControl_Change_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SettingsControl_AddChannel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SettingsControlServer).AddChannel(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SettingsControl_AddChannel_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SettingsControlServer).AddChannel(ctx, req.(*ChangeSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SettingsControl_ServiceDesc is the grpc.ServiceDesc for SettingsControl service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -162,6 +198,10 @@ var SettingsControl_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Change",
 			Handler:    _SettingsControl_Change_Handler,
+		},
+		{
+			MethodName: "AddChannel",
+			Handler:    _SettingsControl_AddChannel_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
