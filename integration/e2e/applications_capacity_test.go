@@ -121,7 +121,7 @@ func TestApplications_TenDatabasesFit(t *testing.T) {
 	const limit = "(SELECT rolconnlimit FROM pg_roles WHERE rolname = user)"
 	m.expect(t, 1, limit+" = 40")
 	m.expect(t, 9, limit+" = 10")
-	m.waitPrinted(t, cluster.A, "from 200 to 470", "first, on the standby b", "then, on a")
+	m.waitPrinted(t, cluster.A, "from 200 to 470", "sudo shimctl maintenance restart")
 	must(t, prints(m.shimctlCommand(ctx, cluster.A, "wait"), 0))
 	m.restartInOrder(t, cluster.B)
 	must(t, first.Ping(ctx))

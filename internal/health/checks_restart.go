@@ -8,22 +8,16 @@ var restartChecks = []Check{
 	{Code: RestartNeeded, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		Meaning: "An update has replaced PostgreSQL's files, " +
 			"or the databases need more connections or a preloaded library.",
-		Remedy: "[Restart kineshim](../operate/maintenance.md#restart-kineshim) on the standby, then on the primary."},
+		Remedy: "Run [`sudo shimctl maintenance restart`](../operate/maintenance.md#restart-kineshim)."},
 }
 
 // Restart returns the result of RestartNeeded for the server self.
-func Restart(self, other string, primary bool, reasons []string) Condition {
+func Restart(self string, reasons []string) Condition {
 	c := Fail(RestartNeeded, self, "PostgreSQL on %s needs a restart.", self)
 	for _, reason := range reasons {
 		c = c.Because("PostgreSQL on " + self + " must restart to " + reason)
 	}
-	first := func(standby string) string {
-		return "first, on the standby " + standby + ", unless that is done: sudo systemctl restart kineshim"
-	}
-	if !primary {
-		return c.Do(first(self)).PassIfEmpty()
-	}
-	return c.Do(first(other), "then, on "+self+": sudo shimctl wait && sudo systemctl restart kineshim").PassIfEmpty()
+	return c.Do("once there is no other problem, on either server: sudo shimctl maintenance restart").PassIfEmpty()
 }
 
 // WithoutPendingRestarts returns the report for deciding whether a server may be restarted or

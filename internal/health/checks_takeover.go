@@ -11,6 +11,7 @@ const (
 	AddonsNotSpread       Code = "addons_not_spread"
 	SecretsKeyUnshared    Code = "secrets_key_unshared"
 	K3sOptionsDiffer      Code = "k3s_options_differ"
+	K3sVersionsDiffer     Code = "k3s_versions_differ"
 	K3sCannotStart        Code = "k3s_cannot_start"
 	K3sCertificateExpired Code = "k3s_certificate_expired"
 	UnitDisabled          Code = "unit_disabled"
@@ -72,6 +73,9 @@ var takeoverChecks = []Check{
 	{Code: RenewalDue, Scope: EachServer, Impact: Notice, Alarm: "certificate", Unit: ChecksUnit,
 		Meaning: "A certificate that isn't renewed automatically expires soon. k3s's own last a year.",
 		Remedy:  "[Renew it](../operate/security.md#certificates-that-you-renew)."},
+	{Code: K3sVersionsDiffer, Scope: EachServer, Impact: Notice, Unit: ChecksUnit,
+		Meaning: "A server runs an older k3s than the other one.",
+		Remedy:  "[Upgrade it](../set-up/k3s.md#upgrade-k3s)."},
 	{Code: RouteThroughTunnel, Scope: EachMember, Impact: Notice,
 		Meaning: "A member reaches another one through a tunnel or a detour, whose other end kineshim can't see.",
 		Remedy:  "Make sure that this end isn't the third member, for example as a Tailscale subnet router."},

@@ -46,7 +46,7 @@ func (p *Packages) searchReplaced() *replacedFiles {
 }
 
 // RestartCondition returns the result of the check RestartNeeded. It doesn't block.
-func (p *Packages) RestartCondition(otherServer string, isPrimary bool) health.Condition {
+func (p *Packages) RestartCondition() health.Condition {
 	replaced := p.replaced.Load()
 	if replaced == nil {
 		return health.Unsure(health.RestartNeeded, p.Node, "")
@@ -66,7 +66,7 @@ func (p *Packages) RestartCondition(otherServer string, isPrimary bool) health.C
 	case replaced.uninstalled != "": // PackageMissing has the remedy
 		return health.Unsure(health.RestartNeeded, p.Node, "PostgreSQL is no longer installed.")
 	case len(reasons) > 0, replaced.err == nil, cannotSearch:
-		return health.Restart(p.Node, otherServer, isPrimary, reasons)
+		return health.Restart(p.Node, reasons)
 	}
 	return health.Unsure(health.RestartNeeded, p.Node, "The search for replaced files failed: "+replaced.err.Error())
 }

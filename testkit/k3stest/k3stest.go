@@ -122,3 +122,9 @@ func Bootstrap(t *testing.T, token string, files map[string]string) (string, []b
 	return "/bootstrap/" + hex.EncodeToString(hash[:])[:12],
 		[]byte(salt + ":" + base64.StdEncoding.EncodeToString(gcm.Seal(slices.Clone(nonce), nonce, plain, nil)))
 }
+
+// NodeAt returns a Node with a role, such as control-plane, whose kubelet reports a version.
+func NodeAt(role, version string) []byte {
+	status := Field(3, Field(7, Field(7, []byte(version))))
+	return Object(Pair(11, "node-role.kubernetes.io/"+role, "true"), status)
+}

@@ -16,7 +16,6 @@ import (
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/config/settings"
-	"kineshim/internal/health"
 	"kineshim/node/applications"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
@@ -139,11 +138,6 @@ func (n *node) unservedPorts() []string {
 		all = append(all, settings.Unfit{config.ApplicationsSection: err}.Warnings()...)
 	}
 	return all
-}
-
-func (n *node) restartCondition() health.Condition {
-	rec, _ := n.raft.Record()
-	return n.packages.RestartCondition(n.cfg.Other(), rec.Primary == n.cfg.Name)
 }
 
 // addReloadableParts registers the parts that change in place. It precedes the components that are

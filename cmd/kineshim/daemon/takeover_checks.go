@@ -33,5 +33,5 @@ func (n *node) takeoverConditions() []health.Condition {
 	updates := n.packages.UpdateCondition(reports[n.cfg.Other()])
 
 	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(),
-		[]health.Condition{api, n.packages.Condition(), n.restartCondition(), updates, n.listenCondition()})
+		[]health.Condition{api, n.packages.Condition(), n.packages.RestartCondition(), updates, n.listenCondition()})
 }

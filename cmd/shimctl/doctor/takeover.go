@@ -40,6 +40,7 @@ var needs = []need{
 	{run: ofKubernetes(kubecheck.Server.CheckK3sStart), summaries: map[health.Code]string{
 		health.SecretsKeyUnshared: "The key for Secrets on %s isn't shared with the other server.",
 		health.K3sOptionsDiffer:   "k3s's options on %s differ from the other server's.",
+		health.K3sVersionsDiffer:  "k3s on %s is older than on the other server.",
 		health.K3sCannotStart:     "k3s on %s would fail at its next start.",
 	}},
 	{
@@ -128,7 +129,10 @@ func (a *attempts) record(self string, found []finding.Finding) health.Report {
 	if unconfirmed {
 		return nil
 	}
-	a.settled = !slices.ContainsFunc(open, func(c health.Condition) bool { return !c.Fails() || !a.sparing })
+	a.settled = !slices.ContainsFunc(open, func(c health.Condition) bool {
+		sparing := a.sparing || c.Code.Check().Impact == health.Notice // a notice may last for weeks
+		return !c.Fails() || !sparing
+	})
 	return now
 }
 

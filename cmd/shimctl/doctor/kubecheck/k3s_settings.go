@@ -89,4 +89,7 @@ func checkOptions(ctx context.Context, f *finding.Group, k k3sconfig.Server, kv 
 	if compared && err == nil {
 		checkStoragePath(f, k, c)
 	}
+	if k.HasData && err == nil {
+		checkVersion(f, k, c)
+	}
 }

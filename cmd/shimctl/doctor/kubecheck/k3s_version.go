@@ -1,0 +1,29 @@
+package kubecheck
+
+import (
+	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3sdata"
+)
+
+// checkVersion finds an unfinished upgrade of k3s. Only the older server reports it, since the remedy runs there.
+func checkVersion(f *finding.Group, k k3sconfig.Server, c *k3sdata.Cluster) {
+	name, err := k.NodeName()
+	if err != nil {
+		f.Unsure("run this again", "can't compare the servers' k3s versions: %v", err)
+		return
+	}
+
+	own, newest := c.VersionOfServer(name), c.ServerVersion()
+	if own == "" || own == newest {
+		return
+	}
+
+	remedy := "sudo shimctl k3s install-command --version " + newest + " | sudo sh"
+	if err := c.CheckServerUpgrade(name, newest); err != nil {
+		remedy = "upgrade k3s; see docs/set-up/k3s.md\n" + err.Error()
+	}
+	f.Warn(remedy, "k3s is %s here, and %s on the other server", own, newest)
+	f.Violates(health.K3sVersionsDiffer)
+}
