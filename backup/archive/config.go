@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"kineshim/backup/catalog"
+	"kineshim/backup/hostfiles"
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot"
 )
@@ -29,6 +30,8 @@ type Config struct {
 	// K3s is nil if k3s's tokens are unknown. K3sVersion is "" if no k3s server has registered.
 	K3s        *k3sconfig.Tokens `json:"k3s,omitempty"`
 	K3sVersion string            `json:"k3sVersion,omitempty"`
+	// Hosts has the configuration files that root has copied on each server.
+	Hosts hostfiles.Servers `json:"hosts,omitempty"`
 	// Access has etcd's users and roles, whose changes have no revisions; nil if there are none.
 	Access *snapshot.Access `json:"access,omitempty"`
 }

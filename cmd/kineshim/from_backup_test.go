@@ -65,3 +65,23 @@ func TestInitFrom_StagesOnlyWhatIsVerified(t *testing.T) {
 	system.run(t, "", 0, "is being created", a.flags("init")...)
 	expectAbsent(t, stage)
 }
+
+func TestInitFrom_ExtractsHostFilesAndAppliesNone(t *testing.T) {
+	pgbin.Require(t)
+	const path = "/etc/rancher/k3s/registries.yaml"
+	a, system := newMachine(t, "a"), newK3sSystem(t, nil)
+	from, key := backupWith(t, `{"k3s": {"token": "old"}, "hosts": {"old": {
+		"files": {"`+path+`": "b2xk", "/../../escaped": ""}, "skipped": {"/etc/large": "too large"}}}}`)
+	args := slices.Clip(append(a.flags("init"), from...))
+	dir := filepath.Join(filepath.Dir(a.config), "files.from-backup")
+
+	system.run(t, key, 0, "lacks old's /etc/large: too large", append(args, "--dry-run")...)
+	system.run(t, key, 0, "not of the other server", append(args, "--check")...)
+	expectAbsent(t, dir)
+
+	system.run(t, key, 0, "none is applied:\n  old"+path+"\nBefore", args...)
+	if got, err := os.ReadFile(dir + "/old" + path); string(got) != "old" {
+		t.Errorf("the extracted file has %q, %v; want old", got, err)
+	}
+	expectAbsent(t, string(system)+path, dir+"/../escaped")
+}

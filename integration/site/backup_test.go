@@ -40,6 +40,12 @@ spec:
         volumeMounts: [{name: page, mountPath: /www}]
 `
 
+const (
+	registriesFile = "/etc/rancher/k3s/registries.yaml"
+	// hostFilesCopied is doctor's finding.
+	hostFilesCopied = "configuration files is up to date"
+)
+
 // exampleMoment matches the times in docs/recover/restore.md's commands.
 var exampleMoment = regexp.MustCompile(`--at ("[^"]+"|\w+)`)
 
@@ -77,10 +83,14 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.Node1.awaitForecasts()
 	awaitShop()
 
+	for _, h := range s.Servers() {
+		h.Write(registriesFile, "# of "+h.Name+"\n")
+	}
 	s.mountNAS()
 	key := regexp.MustCompile(`AGE-SECRET-KEY-\S+`).FindString(s.Node2.Run(page.Command("setup /mnt/nas"), "Verified"))
 	s.Node1.Run("shimctl status --wide", "backup to /mnt/nas")
-	s.Node1.Run("shimctl doctor || true", "ackup")
+	s.Node1.Run("systemctl restart --no-block kineshim-checks") // as its timer does
+	s.Node1.Until("shimctl doctor || true", hostFilesCopied)
 	s.Node1.Run(page.Block("backup verify"), "History", "shop", "Verified")
 
 	s.Logf("undo deletions")
@@ -130,7 +140,12 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.mountNAS()
 	s.Node1.Run("find /mnt/nas -type f -exec sha256sum {} + >/root/before")
 	s.Node1.Write("/root/recovery-key", key+"\n")
-	s.Join(s.Node1.Run(restore.Block("init --from"), "database  shop", VIP, "install-command"))
+	s.Join(s.Node1.Run(restore.Block("init --from"), "database  shop", VIP, "install-command",
+		"node2"+registriesFile+"  (not the same"))
+	s.Node1.Run("test ! -e " + registriesFile)
+	s.Node1.Run("cd /etc/kineshim/files.from-backup; stat -c '%U %a' . node2"+registriesFile+"; cat node2"+registriesFile,
+		"root 700", "root 600", "# of node2")
+	s.Node1.Run(restore.Command("cp -r")+"; cat "+registriesFile, "# of node1")
 	for _, h := range s.Servers() {
 		h.Run(restore.Command("install-command"))
 	}

@@ -44,7 +44,9 @@ func TestReport_HasNoSecretsOrValues(t *testing.T) {
 	output := s.CreateCluster("--k3s")
 	h := s.Node1
 	s.mountNAS()
+	h.Write(registriesFile, "PLANTED-value")
 	output += h.Run("shimctl backup setup /mnt/nas/kineshim")
+	h.Run("grep -F " + encode("PLANTED-v") + " /var/lib/kineshim/host-files.json")
 	h.Run(plantSecrets)
 	h.Put("/registry/secrets/default/shop", "PLANTED-value")
 	h.Until(`psql postgres://wiki:PLANTED-database@127.0.0.1:5555/wiki -c "SELECT 'PLANTED-row'::int" 2>&1 || true`,

@@ -14,6 +14,7 @@
 //   - kineshim/snapshot/opener finds a k3s's datastore for an import.
 //   - node/backupconfig puts k3s's tokens and version into the backup, and node/recovery restores
 //     them. node/replacement passes the tokens to a new server.
+//   - backup/hostfiles copies k3s's configuration files for the backup.
 //
 // Other code that deals with k3s:
 //

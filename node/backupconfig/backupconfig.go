@@ -1,8 +1,9 @@
-// Package backupconfig collects what a backup needs besides the keys: kineshim's configuration, and
-// k3s's tokens and version.
+// Package backupconfig collects what a backup needs besides the keys: kineshim's configuration,
+// k3s's tokens and version, and both servers' configuration files.
 package backupconfig
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,13 @@ func (c *Collector) Describe(ctx context.Context) (_ archive.Config, problem str
 		return d, "", err
 	}
 	d.K3s, d.K3sVersion = c.k3s.tokens, c.k3s.version
-	return d, c.k3s.problem, nil
+
+	copies, err := LoadCopies(cfg.DataDir)
+	if err != nil {
+		problem = fmt.Sprintf("the backup lacks the servers' configuration files: %v", err)
+	}
+	d.Hosts = copies.Servers
+	return d, cmp.Or(c.k3s.problem, problem), nil
 }
 
 // knownTokens returns the tokens that the service can read. It has no access to k3s's own files.

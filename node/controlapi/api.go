@@ -43,6 +43,7 @@ type API struct {
 	Shutdown      *shutdown.Coordinator
 	Workloads     *workloads.Manager
 	Backup        *backup.Manager
+	HostFiles     pb.HostFilesControlServer
 	HostReport    *hostreport.Store
 	Databases     pb.DatabasesServer
 	// Complete adds the health report to the agent's status.
@@ -66,6 +67,7 @@ func (a *API) LocalServer() *grpc.Server {
 	pb.RegisterShutdownControlServer(s, shutdown.ControlServer{Coordinator: a.Shutdown})
 	pb.RegisterWorkloadsControlServer(s, workloads.Server{Manager: a.Workloads})
 	pb.RegisterBackupControlServer(s, backup.ControlServer{Manager: a.Backup})
+	pb.RegisterHostFilesControlServer(s, a.HostFiles)
 	pb.RegisterDatabasesServer(s, a.Databases)
 	pb.RegisterHostChecksControlServer(s, a.HostReport)
 	pb.RegisterProfilesControlServer(s, profilesControl{})

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
+	"kineshim/backup/hostfiles"
 	"kineshim/backup/replay"
 	"kineshim/backup/scratch"
 	"kineshim/internal/bytesize"
@@ -35,6 +36,8 @@ type Source struct {
 	// Old has the old cluster's values of config.ClusterSections, and File one server's configuration.
 	Old  config.Node
 	File string
+	// Hosts has the old servers' other configuration files.
+	Hosts hostfiles.Servers
 	// Tokens are k3s's, if the backup has them, and K3s is the cluster in its keys.
 	Tokens   *k3sconfig.Tokens
 	K3s      k3sdata.Cluster
@@ -120,7 +123,8 @@ func (src *Source) readConfig() {
 			string(src.data.Base.History))
 		return
 	}
-	src.File, src.Tokens = c.File, c.K3s
+	src.File, src.Tokens, src.Hosts = c.File, c.K3s, c.Hosts
+	src.Warnings = append(src.Warnings, c.Hosts.Warnings()...)
 	for _, name := range slices.Sorted(maps.Keys(c.Sections)) {
 		parsed, err := config.ParseSections("the backup's "+name, []byte(c.Sections[name]))
 		if err != nil {

@@ -94,8 +94,9 @@ func clusterSuites() []*suite {
 
 // split returns the subtests by which a test function resumes, or else the function itself.
 func split(suiteName, function string) []string {
-	isPerRelease := suiteName == "releases" &&
-		!slices.Contains([]string{"TestReleaseIsBuilt", "TestBuild_ExplainsMissingRelease"}, function)
+	isPerRelease := suiteName == "releases" && !slices.Contains([]string{
+		"TestReleaseIsBuilt", "TestBuild_ExplainsMissingRelease", "TestBackup_HasBothServersFilesAndReleaseRestoresIt",
+	}, function)
 
 	var subtests []string
 	switch {

@@ -19,6 +19,9 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 	collector := &backupconfig.Collector{
 		Path: n.cfgPath, Current: n.config.Current, Datastore: etcdserverpb.NewKVClient(own),
 	}
+	n.hostFiles = &backupconfig.HostFiles{
+		Node: n.cfg.Name, Other: n.cfg.Other(), DataDir: n.cfg.DataDir, Peer: pb.NewHostFilesPeerClient(n.peer),
+	}
 	n.backup = backup.New(backup.Config{
 		Node: n.cfg.Name, Other: n.cfg.Other(), Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,

@@ -28,6 +28,7 @@ import (
 	"kineshim/kineshim"
 	"kineshim/kineshim/native/replica"
 	"kineshim/node/applications"
+	"kineshim/node/backupconfig"
 	"kineshim/node/certs"
 	"kineshim/node/databases"
 	"kineshim/node/etcdcluster"
@@ -220,6 +221,7 @@ type node struct {
 	renewer    *certs.Renewer
 	workloads  *workloads.Manager
 	backup     *backup.Manager
+	hostFiles  *backupconfig.HostFiles
 	recovery   *recovery.Worker
 	enroller   *replacement.Service
 	shutdown   *shutdown.Coordinator

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,9 @@ import (
 
 // oldConfigSuffix follows the configuration's path, for the copy from the backup.
 const oldConfigSuffix = ".from-backup"
+
+// oldFilesDir is beside the configuration, and gets the old servers' other configuration files.
+const oldFilesDir = "files" + oldConfigSuffix
 
 // InitFromBackup is InitWithTokens for a cluster that restores a backup once it is complete.
 func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer) error {
@@ -209,10 +213,26 @@ func (o Options) stageBackup(ctx context.Context, s nodeSetup, cluster string) e
 	if err := recovery.Discard(s.cfg.DataDir); err != nil || o.backup == nil {
 		return err
 	}
-	if err := o.backup.Stage(ctx, s.cfg.DataDir, cluster); err != nil || o.backup.File == "" {
+	if err := o.backup.Stage(ctx, s.cfg.DataDir, cluster); err != nil {
 		return err
 	}
+	o.extractHostFiles()
+
+	if o.backup.File == "" {
+		return nil
+	}
 	return join.ConfigFile{Path: s.Path + oldConfigSuffix, Text: []byte(o.backup.File)}.Save(s.cfg.DataDir)
+}
+
+func (o Options) hostFilesDir() string { return filepath.Join(filepath.Dir(o.Config), oldFilesDir) }
+
+// extractHostFiles only warns, because one bad name must not prevent the recovery of the data. It
+// leaves the files that were written in o.backup.Hosts.
+func (o Options) extractHostFiles() {
+	var err error
+	if o.backup.Hosts, err = o.backup.Hosts.Extract(o.hostFilesDir()); err != nil {
+		o.Warn(fmt.Sprintf("%s is incomplete: %v", o.hostFilesDir(), err))
+	}
 }
 
 // printRecoverySteps explains what happens with the backup.
@@ -228,5 +248,14 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 		"Until it is done, shimctl status on this machine shows a warning.\n", then)
 	if o.backup.File != "" {
 		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
+	}
+
+	if list := o.backup.Hosts.List(); list != "" {
+		fmt.Fprintf(stdout, "\nThe old servers' files are in %s, and none is applied:\n%s"+
+			"Before you install k3s, check them for old addresses, and copy each server's to its replacement.\n",
+			o.hostFilesDir(), list)
+	} else if o.K3s {
+		fmt.Fprintln(stdout, "No configuration files of k3s were recovered. If you had any, create them before you "+
+			"install k3s.")
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/internal/config"
+	"kineshim/node/backupconfig"
 	"kineshim/proto"
 )
 
@@ -39,6 +40,9 @@ With --volumes, it then backs up this server's volumes. For the other server's, 
 sudo shimctl volumes backup there.`,
 		Example: `  sudo shimctl backup now`,
 		RunE: withBackupNode(a, func(ctx context.Context, n *client.Node, _ []string) error {
+			if n.Status.GetBackup() != nil {
+				submitHostFiles(ctx, a, n)
+			}
 			if err := runBackup(ctx, a, n, &proto.RunBackupRequest{Job: proto.RunBackupRequest_SNAPSHOT}); err != nil {
 				return err
 			}
@@ -65,8 +69,8 @@ it fails, the exit code is 1 too.`,
 		newSetup(a), newList(a), newShow(a), newRestore(a),
 		newExport(a), verify, now)
 	cmd.Long = `backup manages continuous, encrypted backups in S3, on an SFTP server or in a directory. They contain
-all Kubernetes objects, k3s's token and version, kineshim's configuration and the application
-databases. For the files in volumes, see shimctl volumes.`
+all Kubernetes objects, k3s's token, version and configuration files, kineshim's configuration and
+the application databases. For the files in volumes, see shimctl volumes.`
 	return cmd
 }
 
@@ -83,6 +87,18 @@ func withBackupNode(a *command.App, f func(context.Context, *client.Node, []stri
 		defer n.Close()
 		return f(ctx, n, args)
 	})
+}
+
+// submitHostFiles does now what kineshim-checks.timer does every minute. It only warns, because the
+// data must be backed up in any case.
+func submitHostFiles(ctx context.Context, a *command.App, n *client.Node) {
+	copied, err := backupconfig.SubmitHostFiles(ctx, n.Conn)
+	if err != nil {
+		fmt.Fprintln(a.Stderr, "shimctl: warning:", err)
+	}
+	for _, omission := range copied.Omissions() {
+		fmt.Fprintln(a.Stderr, "shimctl: warning: the backup lacks", omission)
+	}
 }
 
 // runBackup has the cluster do a job, and shows its progress.

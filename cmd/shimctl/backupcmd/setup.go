@@ -60,6 +60,7 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 			if err := volumes.Apply(ctx, a, n); err != nil {
 				return err
 			}
+			submitHostFiles(ctx, a, n)
 			first := &proto.RunBackupRequest{Job: proto.RunBackupRequest_VERIFY, DumpsOnlyWarn: true}
 			if err := runBackup(ctx, a, n, first); err != nil {
 				return fmt.Errorf("the first backup failed, and the cluster keeps trying: %w", err)

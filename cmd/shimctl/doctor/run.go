@@ -136,6 +136,7 @@ func Run(ctx context.Context, path string, p Probes) finding.Report {
 		{bindCheck, func(context.Context) []finding.Finding { return n.checkOwnPorts(p.Ports) }},
 		{systemdCheck, func(context.Context) []finding.Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
 		{backupCheck, func(context.Context) []finding.Finding { return n.checkBackup() }},
+		{backupCheck, func(context.Context) []finding.Finding { return n.checkHostFiles(p.root()) }},
 		{daemonCheck, func(context.Context) []finding.Finding { return n.checkDaemon(n.statusErr, p.Version) }},
 	}) {
 		r.Add(found)

@@ -25,6 +25,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/version"
+	"kineshim/node/backupconfig"
 	"kineshim/node/hostreport"
 	"kineshim/proto"
 )
@@ -89,6 +90,7 @@ const (
 )
 
 func feed(ctx context.Context, a *command.App, path string, probes doctor.Probes) error {
+	var copyErr error // it must not stop the checks
 	err := doctor.Feed(ctx, path, probes, func(ctx context.Context, socket string, all health.Report) error {
 		ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 		defer cancel()
@@ -97,12 +99,17 @@ func feed(ctx context.Context, a *command.App, path string, probes doctor.Probes
 			return err
 		}
 		defer n.Close()
-		return hostreport.Submit(ctx, n.Conn, resultsValidFor, all...)
+
+		err = hostreport.Submit(ctx, n.Conn, resultsValidFor, all...)
+		if n.Status.GetBackup() != nil {
+			_, copyErr = backupconfig.SubmitHostFiles(ctx, n.Conn)
+		}
+		return err
 	})
 	if ctx.Err() != nil { // its unit stops with kineshim's, which is no failure
 		return nil
 	}
-	return err
+	return errors.Join(err, copyErr)
 }
 
 // ShowReport prints the report. The returned error has the exit code.

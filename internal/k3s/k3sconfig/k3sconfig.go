@@ -129,6 +129,28 @@ func Files(configFile string) ([]string, error) {
 	return files, err
 }
 
+// OperatorFiles returns the configuration file of the system below root, and its drop-ins except for
+// the one that kineshim generates for each machine. Paths are as that system sees them.
+func OperatorFiles(root string) ([]string, error) {
+	s, err := readService(root)
+	if err != nil {
+		return nil, err
+	}
+	configFile := filepath.Join("/", s.configFile())
+	all, err := Files(filepath.Join(root, configFile))
+	if err != nil {
+		return nil, err
+	}
+
+	paths := []string{configFile}
+	for _, dropIn := range all[1:] {
+		if name := filepath.Base(dropIn); name != dropInName {
+			paths = append(paths, filepath.Join(configFile+".d", name))
+		}
+	}
+	return paths, nil
+}
+
 // IsYAML reports whether k3s treats a file of this name as a drop-in.
 func IsYAML(name string) bool {
 	suffix := strings.ToLower(filepath.Ext(name))

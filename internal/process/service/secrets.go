@@ -16,7 +16,7 @@ import (
 // stored values.
 var secretFiles = []string{
 	"*.key", "*.pem", "secrets.json", "k3s.json", "founding.json", "joining.json", "changes.jsonl",
-	"settings.json", "*.secret",
+	"settings.json", "*.secret", "host-files.json",
 }
 
 // secretDepth is the deepest directory level with such files: a witness's clusters/ID/tls.
