@@ -13,6 +13,7 @@ func Conditions(r health.Report) (all []*Condition) {
 			Code: string(c.Code), Subject: c.Subject, Status: string(c.Status), Impact: string(c.Impact),
 			AgeMs: c.Age.Milliseconds(), Summary: c.Summary, Details: c.Details, Remedy: c.Remedy, Waiting: c.Waiting,
 			Observer: c.Observer, ImpliedBy: string(c.ImpliedBy), Unsupported: c.Unsupported, Applications: c.Applications,
+			Defers: c.Defers,
 		}
 		if !c.At.IsZero() {
 			m.AtUnixMilli = c.At.UnixMilli()
@@ -29,7 +30,7 @@ func ReportOf(all []*Condition) (r health.Report) {
 			Code: health.Code(m.Code), Subject: m.Subject, Status: health.Status(m.Status), Impact: health.Impact(m.Impact),
 			Age: time.Duration(m.AgeMs) * time.Millisecond, Summary: m.Summary, Details: m.Details, Remedy: m.Remedy,
 			Waiting: m.Waiting, Observer: m.Observer, ImpliedBy: health.Code(m.ImpliedBy), Unsupported: m.Unsupported,
-			Applications: m.Applications,
+			Applications: m.Applications, Defers: m.Defers,
 		}
 		if m.AtUnixMilli != 0 {
 			c.At = time.UnixMilli(m.AtUnixMilli)

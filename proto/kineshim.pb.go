@@ -3712,6 +3712,7 @@ type Condition struct {
 	Unsupported   bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // an older release can't report it
 	AtUnixMilli   int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
 	Applications  []string               `protobuf:"bytes,14,rep,name=applications,proto3" json:"applications,omitempty"`                     // those that it keeps down, as namespace/name
+	Defers        []string               `protobuf:"bytes,15,rep,name=defers,proto3" json:"defers,omitempty"`                                 // the codes whose alarms wait for the subject's update window
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3840,6 +3841,13 @@ func (x *Condition) GetAtUnixMilli() int64 {
 func (x *Condition) GetApplications() []string {
 	if x != nil {
 		return x.Applications
+	}
+	return nil
+}
+
+func (x *Condition) GetDefers() []string {
+	if x != nil {
+		return x.Defers
 	}
 	return nil
 }
@@ -5697,7 +5705,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12\x1c\n" +
 	"\texclusion\x18\r \x01(\tR\texclusion\x12)\n" +
-	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\"\x8b\x03\n" +
+	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\"\xa3\x03\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -5714,7 +5722,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"implied_by\x18\v \x01(\tR\timpliedBy\x12 \n" +
 	"\vunsupported\x18\f \x01(\bR\vunsupported\x12\"\n" +
 	"\rat_unix_milli\x18\r \x01(\x03R\vatUnixMilli\x12\"\n" +
-	"\fapplications\x18\x0e \x03(\tR\fapplications\"\x80\x01\n" +
+	"\fapplications\x18\x0e \x03(\tR\fapplications\x12\x16\n" +
+	"\x06defers\x18\x0f \x03(\tR\x06defers\"\x80\x01\n" +
 	"\x0fApplicationList\x12\x18\n" +
 	"\aunknown\x18\x01 \x01(\tR\aunknown\x12,\n" +
 	"\x04rows\x18\x02 \x03(\v2\x18.kineshim.v1.ApplicationR\x04rows\x12%\n" +

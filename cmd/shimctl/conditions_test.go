@@ -58,7 +58,7 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 					"1ns").Stderr,
 					[]string{"timeout", healthtest.Detail}}
 				lenient := shimctl.Invoke(t, node, "", "wait", "--ignore-restart-needed", "--for", "healthy", "--timeout", "1ns")
-				if (lenient.Code == 0) != (check.Code == health.RestartNeeded) {
+				if (lenient.Code == 0) != (check.Code == health.RestartNeeded || check.Code == health.WindowMissed) {
 					t.Errorf("wait --ignore-restart-needed exits with %d", lenient.Code)
 				}
 				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}
@@ -75,6 +75,31 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 				t.Errorf("the page is %s", page.State)
 			}
 		})
+	}
+}
+
+func TestConditions_WindowDefersOnlyWhatItCures(t *testing.T) {
+	for _, c := range []struct {
+		failing  health.Code
+		window   health.Status
+		deferred bool
+	}{
+		{health.RestartNeeded, health.OK, true},
+		{health.RestartNeeded, health.Unknown, false},
+		{health.RestartNeeded, health.Failing, false},
+		{health.RenewalDue, health.OK, false},
+		{health.PackageMissing, health.OK, false},
+	} {
+		report := healthtest.Report(*c.failing.Check())
+		for i := range report {
+			if report[i].Code == health.WindowMissed {
+				report[i].Status, report[i].Defers = c.window, []string{string(health.RestartNeeded)}
+			}
+		}
+
+		if sent := sentAlarms(t, report); strings.Contains(sent, string(c.failing)) == c.deferred {
+			t.Errorf("%+v: sent %q", c, sent)
+		}
 	}
 }
 

@@ -107,7 +107,7 @@ const (
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
 var Checks = slices.Concat(datastoreChecks, isolationChecks,
-	podChecks, takeoverChecks, upkeepChecks, volumeChecks, restartChecks, packageChecks)
+	podChecks, takeoverChecks, upkeepChecks, volumeChecks, restartChecks, updateChecks, packageChecks)
 
 // datastoreChecks are about serving, and about failover.
 var datastoreChecks = []Check{

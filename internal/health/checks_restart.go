@@ -23,5 +23,8 @@ func Restart(self string, reasons []string) Condition {
 // WithoutPendingRestarts returns the report for deciding whether a server may be restarted or
 // rebooted. That must not wait for a problem which only the restart resolves.
 func (r Report) WithoutPendingRestarts() Report {
-	return r.Where(func(c Condition) bool { return c.Code != RestartNeeded || !c.Fails() })
+	return r.Where(func(c Condition) bool {
+		asksForRestart := c.Code == RestartNeeded || c.Code == WindowMissed
+		return !asksForRestart || !c.Fails()
+	})
 }

@@ -43,6 +43,7 @@ func (r Report) Sanitized() Report {
 		c.Summary, c.CallsFrom = oneLine(c.Summary), oneLine(c.CallsFrom)
 		c.Details, c.Remedy = oneLineEach(c.Details, maxLines), oneLineEach(c.Remedy, maxLines)
 		c.Applications = oneLineEach(c.Applications, maxApplications)
+		c.Defers = oneLineEach(c.Defers, maxLines)
 		c.Updates = oneLineEach(c.Updates, MaxUpdates)
 		c.Restores = slices.Clone(c.Restores[:min(len(c.Restores), MaxRestores)])
 		for j := range c.Restores {

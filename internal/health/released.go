@@ -14,6 +14,9 @@ const (
 	PhraseDisowned  = "this node has probably been replaced"
 	PhraseWait      = "wait: "
 
+	// PhraseRestartToApply tells a rolling restart which warnings about settings it cures.
+	PhraseRestartToApply = "the service must be restarted to apply "
+
 	PhraseBackupBehind     = "the backup lacks the changes since "
 	PhraseBackupDamaged    = "the backup failed its verification"
 	PhraseBackupUnverified = "the backup has not been verified since "

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
 )
@@ -107,7 +108,7 @@ func (r *Reloader[T]) UnavailablePorts(sections ...string) (all []string) {
 }
 
 func restartNeeded(keys []string) string {
-	return "the service must be restarted to apply " + strings.Join(keys, ", ")
+	return health.PhraseRestartToApply + strings.Join(keys, ", ")
 }
 
 // Add registers a part. Parts are applied in the order in which they were added.

@@ -87,9 +87,17 @@ type View struct {
 // conditions returns those that the member named self sends as this kind. A member that an operator has
 // abandoned has none.
 func (v View) conditions(k Kind, self string) health.Report {
-	return v.Report.Where(func(c health.Condition) bool {
+	all := v.Report.Where(func(c health.Condition) bool {
 		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) && !v.isAbandoned(c.Subject)
 	})
+
+	// Without an age it isn't due, but it still keeps an alarm open that was sent earlier.
+	for i, c := range all {
+		if c.Fails() && v.Report.AwaitsWindow(c) {
+			all[i].Age = 0
+		}
+	}
+	return all
 }
 
 // contradictsRecovery reports whether the other members' answers disprove that this kind of problem

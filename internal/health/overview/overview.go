@@ -47,6 +47,7 @@ func New(r health.Report, f Facts) Overview {
 		Running: v.running(), Failover: v.failover(), Backup: v.backup(),
 	}
 	o.Causes, o.Notices = v.causes()
+	o.Updates = v.updates()
 	for _, m := range f.Members {
 		o.Machines = append(o.Machines, v.machine(m))
 		if v.works() && f.Primary != "" && !v.isAway(m.Name) {

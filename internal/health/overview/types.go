@@ -47,6 +47,9 @@ type Overview struct {
 	Failover Cell `json:"failover"`
 	Backup   Cell `json:"backup"`
 
+	// Updates describes the last rolling restart and the update window; without a text, there are none.
+	Updates Cell `json:"updates"`
+
 	// IfLost has an outcome for each machine that is up; none while the datastore is unavailable.
 	IfLost       []Outcome     `json:"ifLost"`
 	Machines     []Machine     `json:"machines"`

@@ -93,6 +93,7 @@ function details(cluster) {
     make("dl", { class: "answers" },
       make("dt", {}, "Applications"), make("dd", {}, cell(o.running)),
       make("dt", {}, "Failover"), make("dd", {}, cell(o.failover), outcomes),
+      o.updates.text ? [make("dt", {}, "Updates"), make("dd", {}, cell(o.updates))] : null,
       make("dt", {}, "Backup"), make("dd", {}, cell(o.backup))),
     table("Machines", ["Machine", "Role", "Datastore", "k3s", "Disk", "Power switch"], some(o.machines).map(machine)),
     some(cluster.addresses).map((a) => faint(`Virtual address ${a.name}: ${a.value}`)),
