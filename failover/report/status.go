@@ -337,6 +337,8 @@ func busyText(v *datanode.View) string {
 		return v.Other + " is taking over with a new database"
 	case v.Requests.UpgradeTo != 0:
 		return fmt.Sprintf("upgrading to PostgreSQL %d: %s", v.Requests.UpgradeTo, v.Requests.UpgradeStep)
+	case v.Requests.Restores > 0:
+		return "restoring a snapshot"
 	case v.Requests.StopDelayedBy != "":
 		return "stopping as soon as " + v.Other + " can take over"
 	case v.Requests.Leaving:

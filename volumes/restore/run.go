@@ -24,6 +24,12 @@ var pastTense = map[volumes.Operation]string{
 // Run carries out a plan, one application after the other, and continues after one has failed. After
 // an error or a crash, a new plan for the same claims finishes them.
 func (r Restorer) Run(ctx context.Context, p *Plan) error {
+	running, err := r.Host.MarkOperation()
+	if err != nil {
+		return err
+	}
+	defer running.Close()
+
 	if p.Fetches() {
 		lock, err := r.Host.Lock(ctx, moveLock, func() { fmt.Fprintln(r.Out, "Waiting for another move.") })
 		if err != nil {
