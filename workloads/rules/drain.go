@@ -64,6 +64,32 @@ func (c *Cluster) Drain(n *core.Node, began time.Time) (step DrainStep) {
 	return step
 }
 
+// Fate is what a drain would do with a pod.
+type Fate struct {
+	Pod      *core.Pod
+	Workload Workload
+	Kind     Kind
+	// Stays is why the pod isn't moved; "": it is.
+	Stays string
+	// Covered means that a replica serves on another node.
+	Covered bool
+}
+
+// AtShutdown returns the fate of each pod that is on the node now.
+func (c *Cluster) AtShutdown(n *core.Node) (all []Fate) {
+	for _, p := range c.podsOn(n.Name) {
+		kind, stays := c.Classify(p)
+		if kind != Pinned {
+			stays = c.staysBecause(p, kind, n, p.CreationTimestamp.Time)
+		}
+
+		w := c.workloadOf(p)
+		_, elsewhere := c.serving(w, n.Name)
+		all = append(all, Fate{Pod: p, Workload: w, Kind: kind, Stays: stays, Covered: elsewhere > 0})
+	}
+	return all
+}
+
 func (c *Cluster) staysBecause(p *core.Pod, kind Kind, n *core.Node, began time.Time) string {
 	// Only a StatefulSet waits until the kubelet confirms that the old pod has stopped. For others,
 	// an attached volume has the same effect.
