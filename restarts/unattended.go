@@ -1,0 +1,129 @@
+package restarts
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kineshim/internal/health"
+)
+
+// AllowRebootFile lets the update window reboot its server, if root owns it.
+const AllowRebootFile = "/etc/kineshim/allow-reboot"
+
+// unattendedPatience allows for Longhorn's rebuilds. Other alarms report a server that stays down sooner.
+const unattendedPatience = time.Hour
+
+// Work is what the update window should do on one server.
+type Work struct {
+	// Action is "" if nothing is due. Why has its reason.
+	Action Action
+	Why    string
+	// Withheld is why the server isn't rebooted, although it needs that.
+	Withheld string
+	// Cures are the checks whose alarms can wait for the window, should they fail.
+	Cures []health.Code
+}
+
+func (s *step) inWindow() bool {
+	if s.window == nil {
+		return false
+	}
+	start, _ := s.window.Next(time.Now())
+	return !start.After(time.Now())
+}
+
+// windowID is the ID of the only request of the occurrence that starts then.
+func windowID(start time.Time) string { return fmt.Sprint("window-", start.Unix()) }
+
+// watchWindow requests a restart if one is due in the window. It returns the result of WindowMissed, if known.
+func (s *step) watchWindow(ctx context.Context) ([]health.Condition, error) {
+	var work Work
+	if s.window != nil {
+		start, end := s.nextChance()
+		var err error
+		if work, err = s.server.Work(ctx, end); err != nil {
+			return nil, err
+		}
+
+		if s.memory.Due.Window != s.window.String() {
+			s.memory.Due = due{Window: s.window.String(), By: end}
+		}
+		if work.Action != "" && !start.After(time.Now()) {
+			prevented := s.requestUnattended(ctx, windowID(start), work.Action)
+			s.memory.Due.Prevented = cmp.Or(s.memory.Due.Prevented, prevented)
+		}
+	}
+
+	if work.Action == "" {
+		s.memory.Due = due{}
+	}
+	return []health.Condition{s.windowCondition(work)}, s.memory.save(s.StateFile)
+}
+
+// nextChance returns the first occurrence of the window that can still have its run.
+func (s *step) nextChance() (start, end time.Time) {
+	start, end = s.window.Next(time.Now().Add(AcknowledgeWithin))
+	if slices.Contains(s.memory.Seen, windowID(start)) {
+		return s.window.Next(end)
+	}
+	return start, end
+}
+
+// requestUnattended returns what has prevented the request, if anything.
+func (s *step) requestUnattended(ctx context.Context, id string, action Action) string {
+	switch {
+	case s.request.Failed():
+		return "the last rolling restart had stopped"
+	case s.request.InProgress():
+		return "another rolling restart was in progress"
+	}
+
+	q := NewRequest(id, "the update window", action, unattendedPatience, s.view)
+	q.Unattended = true
+	if err := s.requireReady(ctx, q); err != nil {
+		return reason(err)
+	}
+	if err := s.store.swap(ctx, s.request, q); err != nil {
+		return reason(err)
+	}
+
+	s.request = q
+	return ""
+}
+
+func (s *step) windowCondition(work Work) health.Condition {
+	self := s.view.Self
+	c := health.Pass(health.WindowMissed, self)
+	runsLate := s.request.Unattended && s.request.isOpen() && s.request.Asked.Before(s.memory.Due.By)
+
+	switch {
+	case s.windowErr != nil:
+		return health.Fail(c.Code, self, "%s can't read the update window.", self).Because(s.windowErr.Error()).
+			Do("set it again: see shimctl maintenance window --help")
+	case s.window == nil:
+		return c
+	case work.Action != "" && time.Now().After(s.memory.Due.By) && !runsLate:
+		return health.Fail(c.Code, self, "The update window has passed, and %s must still %s.", self, work.Action.Verb()).
+			Because(self+": "+work.Why, s.memory.Due.Prevented).
+			Do("when the cluster is otherwise healthy: " + work.Action.command())
+	}
+
+	c.Summary = "The update window is " + s.window.String() + "."
+	if work.Withheld != "" {
+		c = c.Because(self + " needs a reboot, which the window won't do: " + work.Withheld + ".")
+	}
+	if s.request.Failed() { // the window is blocked
+		return c
+	}
+
+	if work.Action != "" {
+		c = c.Because(fmt.Sprintf("%s will %s in it: %s.", self, work.Action.Verb(), work.Why))
+	}
+	for _, code := range work.Cures {
+		c.Defers = append(c.Defers, string(code))
+	}
+	return c
+}

@@ -1,0 +1,123 @@
+package restarts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	_ "time/tzdata" // minimal installations lack the package
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/internal/k3s/k3sdata"
+)
+
+// WindowKey has the update window as text. It isn't in a YAML file, where older releases would reject it.
+const WindowKey = "/kineshim/restart/window"
+
+const (
+	daily       = "daily"
+	clockLayout = "15:04"
+	// minLength leaves time for the timers, and for both acknowledgments.
+	minLength = 15 * time.Minute
+)
+
+var errInvalidWindow = errors.New("invalid update window")
+
+// Window is the time in which unattended restarts may begin.
+type Window struct {
+	// day is daily, or the name of a weekday.
+	day string
+	// from has only an hour and a minute.
+	from   time.Time
+	length time.Duration
+	zone   *time.Location
+}
+
+// ParseWindow reads a text such as "Sunday 03:00-05:00 Europe/Berlin".
+func ParseWindow(text string) (*Window, error) {
+	invalid := func(format string, args ...any) (*Window, error) {
+		return nil, fmt.Errorf("%w: %s", errInvalidWindow, fmt.Sprintf(format, args...))
+	}
+
+	fields := strings.Fields(text)
+	if len(fields) != 3 {
+		return invalid("give a day, the times and a time zone, as in: Sunday 03:00-05:00 Europe/Berlin")
+	}
+
+	day := parseDay(fields[0])
+	if day == "" {
+		return invalid("%.40q is neither %s nor a weekday", fields[0], daily)
+	}
+
+	first, last, _ := strings.Cut(fields[1], "-")
+	from, fromErr := time.Parse(clockLayout, first)
+	to, toErr := time.Parse(clockLayout, strings.Replace(last, "24:00", "00:00", 1))
+	if fromErr != nil || toErr != nil {
+		return invalid("write the times as 03:00-05:00, not %.40q", fields[1])
+	}
+	if to.Before(from) || last == "24:00" {
+		to = to.AddDate(0, 0, 1)
+	}
+	if to.Sub(from) < minLength {
+		return invalid("it must last at least %d minutes", minLength/time.Minute)
+	}
+
+	zone, err := time.LoadLocation(fields[2])
+	differsByServer := zone == time.Local || fields[2] == "localtime"
+	if err != nil || differsByServer {
+		return invalid("unknown time zone %.40q: see timedatectl list-timezones", fields[2])
+	}
+	return &Window{day: day, from: from, length: to.Sub(from), zone: zone}, nil
+}
+
+// parseDay returns "" for an unknown day.
+func parseDay(text string) string {
+	if strings.EqualFold(text, daily) {
+		return daily
+	}
+
+	for day := time.Sunday; day <= time.Saturday; day++ {
+		if name := day.String(); strings.EqualFold(text, name) || strings.EqualFold(text, name[:3]) {
+			return name
+		}
+	}
+	return ""
+}
+
+func (w *Window) String() string {
+	to := strings.Replace(w.from.Add(w.length).Format(clockLayout), "00:00", "24:00", 1)
+	return fmt.Sprintf("%s %s-%s %s", w.day, w.from.Format(clockLayout), to, w.zone)
+}
+
+// Next returns the first occurrence that ends after a time. It keeps its length when the clocks change.
+func (w *Window) Next(after time.Time) (start, end time.Time) {
+	year, month, today := after.In(w.zone).Date()
+	for day := today - 2; ; day++ {
+		weekday := time.Date(year, month, day, 0, 0, 0, 0, time.UTC).Weekday()
+		isItsDay := w.day == daily || w.day == weekday.String()
+
+		start = time.Date(year, month, day, w.from.Hour(), w.from.Minute(), 0, 0, w.zone)
+		if end = start.Add(w.length); isItsDay && end.After(after) {
+			return start, end
+		}
+	}
+}
+
+// LoadWindow returns nil if none is set.
+func LoadWindow(ctx context.Context, kv etcdserverpb.KVClient) (*Window, error) {
+	value, err := k3sdata.Value(ctx, kv, WindowKey)
+	if value == nil {
+		return nil, err
+	}
+	return ParseWindow(string(value))
+}
+
+// SetWindow sets the window for both servers, or removes it if w is nil.
+func SetWindow(ctx context.Context, kv etcdserverpb.KVClient, w *Window) error {
+	if w == nil {
+		return k3sdata.Set(ctx, kv, WindowKey, nil)
+	}
+	return k3sdata.Set(ctx, kv, WindowKey, []byte(w.String()))
+}
