@@ -26,6 +26,7 @@ import (
 	"kineshim/cmd/shimctl/k3scmd"
 	"kineshim/cmd/shimctl/membercmd"
 	"kineshim/cmd/shimctl/reportcmd"
+	"kineshim/cmd/shimctl/restartcmd"
 	"kineshim/cmd/shimctl/statuscmd"
 	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/cmd/shimctl/upgradecmd"
@@ -85,7 +86,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		failovercmd.NewPromote(a),
 		failovercmd.NewPause(a),
 		failovercmd.NewResume(a),
-		workloadscmd.NewMaintenance(a),
+		workloadscmd.NewMaintenance(a, restartcmd.NewRestart(a), restartcmd.NewWindow(a)),
 		failovercmd.NewShutdown(a),
 		upgradecmd.NewUpgradeCheck(a),
 		upgradecmd.NewUpgradeFinish(a),

@@ -16,7 +16,9 @@ import (
 	"kineshim/proto"
 )
 
-var scheduledCommands = []string{"volumes backup --scheduled", "images pull --scheduled"}
+var scheduledCommands = []string{
+	"volumes backup --scheduled", "images pull --scheduled", "maintenance restart --scheduled",
+}
 
 // setUnitState installs a systemctl that prints these properties.
 func setUnitState(t *testing.T, properties string) {
@@ -62,7 +64,7 @@ func TestScheduled_IsQuietWhileDaemonStartsOrStops(t *testing.T) {
 // The manual allows a data_dir under /home, with an override of kineshim.service only.
 func TestRootServices_SandboxHidesNoDataDir(t *testing.T) {
 	hides := regexp.MustCompile(`(?m)^(ProtectHome=(yes|true|tmpfs)|InaccessiblePaths=|TemporaryFileSystem=)`)
-	for _, name := range []string{"checks", "images", "volumes", "workloads"} {
+	for _, name := range []string{"checks", "images", "restart", "volumes", "workloads"} {
 		unit, err := os.ReadFile("../../deploy/systemd/kineshim-" + name + ".service")
 		if err != nil {
 			t.Fatal(err)

@@ -99,7 +99,7 @@ if [ -d "$data" ] && ! find "$data/" -xdev -mindepth 1 -delete; then
 fi
 rmdir "$data" 2>/dev/null || rm -f "$data" 2>/dev/null || true
 rm -rf "$config"
-[ "$name" != kineshim ] || rm -rf --one-file-system /var/lib/kineshim-volumes /etc/kineshim-volumes.conf || true
+[ "$name" != kineshim ] || rm -rf --one-file-system /var/lib/kineshim-volumes /var/lib/kineshim-restart /etc/kineshim-volumes.conf || true
 if owns_user; then
 	userdel "$name" >/dev/null 2>&1 || true
 fi

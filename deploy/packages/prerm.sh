@@ -17,8 +17,8 @@ remove | 0) ;;
 esac
 if [ -d /run/systemd/system ]; then
 	systemctl stop "$name.service"
-	# An upload outlasts the service.
-	[ "$name" != kineshim ] || systemctl stop kineshim-volumes.service || true
+	# An upload and a rolling restart outlast the service.
+	[ "$name" != kineshim ] || systemctl stop kineshim-volumes.service kineshim-restart.service || true
 fi
 # deb remembers until the purge whether the service was enabled, as it does with the configuration.
 # After a reinstallation it therefore starts at boot again.

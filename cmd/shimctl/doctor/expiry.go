@@ -47,6 +47,8 @@ type manualCertificates struct {
 	remedy string
 	// ofK3s means that Kubernetes stops working when one expires.
 	ofK3s bool
+	// renewedAtStart means that a restart of k3s renews them.
+	renewedAtStart bool
 }
 
 // checkExpiry checks the certificates that a running cluster doesn't renew.
@@ -76,7 +78,7 @@ func k3sCertificates(k k3sconfig.Server) []manualCertificates {
 		leaves = append(leaves, paths(k3sAgentLeaves)...)
 	}
 	return []manualCertificates{
-		{files: leaves, notice: leafNotice, ofK3s: true, remedy: "sudo systemctl restart k3s\n" +
+		{files: leaves, notice: leafNotice, ofK3s: true, renewedAtStart: true, remedy: "sudo systemctl restart k3s\n" +
 			"wait until its Node is Ready before you restart k3s elsewhere. Agents need a restart too"},
 		{files: paths(k3sCAs), notice: caNotice, ofK3s: true,
 			remedy: "rotate k3s's CAs with k3s certificate rotate-ca; see docs/operate/security.md"},

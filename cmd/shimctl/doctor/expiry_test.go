@@ -56,3 +56,28 @@ func TestCheckExpiry(t *testing.T) {
 		})
 	}
 }
+
+func TestFindRenewals_LeavesToTheWindowOnlyWhatItCures(t *testing.T) {
+	for name, c := range map[string]struct {
+		leafDays, caDays int
+		want             Renewals
+	}{
+		"nothing is due":                   {300, 300, Renewals{}},
+		"a leaf":                           {59, 300, Renewals{RestartK3s: true}},
+		"a leaf expires before the window": {3, 300, Renewals{RestartK3s: true, NeedOperator: true}},
+		"a CA":                             {300, 100, Renewals{NeedOperator: true}},
+		"both":                             {59, 100, Renewals{RestartK3s: true, NeedOperator: true}},
+	} {
+		n, root := newNode(t), t.TempDir()
+		k3stest.WriteFiles(t, root, map[string]string{
+			k3stest.ServerDir + "tls/client-admin.crt": certificateWith(t, c.leafDays, 365),
+			k3stest.ServerDir + "tls/server-ca.crt":    certificateWith(t, c.caDays, 3650),
+
+			k3sconfig.DefaultDropIn: "datastore-endpoint: " + strings.Join(k3ssetup.Endpoints(n.cfg), ","),
+		})
+
+		if got, err := FindRenewals(n.cfg, root, noon, noon.AddDate(0, 0, 7)); got != c.want || err != nil {
+			t.Errorf("%s: %+v, %v; want %+v", name, got, err, c.want)
+		}
+	}
+}

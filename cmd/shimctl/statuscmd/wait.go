@@ -15,6 +15,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health"
 	"kineshim/internal/health/overview/terminal"
 	"kineshim/internal/timers"
 	"kineshim/node/checks"
@@ -86,6 +87,25 @@ unavailable, 1 no server is reachable. Other errors, such as an unknown server, 
 	return cmd
 }
 
+// RequireHealthy is a brief shimctl wait --for healthy, without the conditions that ignore selects.
+// The error says only what is wrong.
+func RequireHealthy(ctx context.Context, a *command.App, ignore func(health.Condition) bool) error {
+	_, err := waitUntil(ctx, a, condition{kind: untilHealthy, ignore: ignore}, armedFor, io.Discard)
+	if timeout, ok := errors.AsType[waitTimeoutError](err); ok {
+		return errors.New(timeout.why)
+	}
+	return err
+}
+
+type waitTimeoutError struct {
+	after      time.Duration
+	until, why string
+}
+
+func (e waitTimeoutError) Error() string {
+	return fmt.Sprintf("timeout after %v waiting until %s\n%s", e.after, e.until, render.Indent(e.why))
+}
+
 // waitUntil polls the nodes until the condition holds, and writes the reasons for waiting to
 // progress. A timeout of 0 means no limit. It returns the last status.
 func waitUntil(
@@ -127,8 +147,7 @@ func waitUntil(
 		}
 		// A condition that is being confirmed may take a little longer, so that short timeouts work.
 		if timeout > 0 && time.Since(began) >= timeout+watch.grace() {
-			return nil, exitcode.Errorf(code, "timeout after %v waiting until %s\n%s",
-				timeout, until.describe(), render.Indent(why))
+			return nil, &exitcode.Error{Code: code, Err: waitTimeoutError{timeout, until.describe(), why}}
 		}
 		report.Show(why, time.Now())
 		timers.Sleep(ctx, waitPollEvery)

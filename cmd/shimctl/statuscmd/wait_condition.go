@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/node/checks"
 	"kineshim/proto"
 )
@@ -35,6 +36,8 @@ type condition struct {
 	node string // for untilPrimary
 	// ignoreRestarts lets a cluster count as healthy although PostgreSQL needs a restart.
 	ignoreRestarts bool
+	// ignore, if not nil, selects further conditions that don't count.
+	ignore func(health.Condition) bool
 }
 
 // String, Set and Type implement pflag.Value.
@@ -66,7 +69,7 @@ func (c *condition) describe() string {
 // reached returns the message for a condition that holds.
 func (c *condition) reached(st *proto.StatusResponse) string {
 	if c.kind == untilHealthy && !checks.Report(st).Healthy() {
-		return "The cluster is healthy, except that PostgreSQL needs a restart."
+		return "The cluster is healthy, except that a server needs a restart."
 	}
 
 	text := c.describe() + "."
@@ -104,6 +107,9 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	report := checks.Report(st)
 	if c.ignoreRestarts {
 		report = report.WithoutPendingRestarts()
+	}
+	if c.ignore != nil {
+		report = report.Where(func(one health.Condition) bool { return !c.ignore(one) })
 	}
 
 	reasons := joinReasons(report.Why())

@@ -13,14 +13,15 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/kineshim/snapshot"
+	"kineshim/restarts"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/images"
 )
 
-// switchKeys exist while volume backups, pod moves and image pulls are on.
-var switchKeys = []string{volumes.SettingKey, identity.Key, images.SettingKey}
+// switchKeys exist while volume backups, pod moves, image pulls and the update window are on.
+var switchKeys = []string{volumes.SettingKey, identity.Key, images.SettingKey, restarts.WindowKey}
 
 const (
 	podMovesWarning = `Warning: the new data lacks kineshim's service account, so a failed server's pods will not move.
@@ -31,6 +32,7 @@ const (
     sudo shimctl backup setup --volumes
     sudo shimctl workloads enable
     sudo shimctl images enable
+    sudo shimctl maintenance window DAY HH:MM-HH:MM ZONE
 `
 	unknownVolumesWarning = `Warning: can't check the volumes: %v
   If one has moved since the new data was saved, start k3s first on the server that has its files.

@@ -19,7 +19,7 @@ func TestUpload_KeepsSwitchesButNotTheIdentity(t *testing.T) {
 	lost := func() (*proto.RestoreResponse, error) { return nil, status.Error(codes.Unavailable, "lost") }
 
 	// Each of switchKeys has two bits, from the right: whether it was on, and whether the source has it.
-	for _, bits := range []int{0, 0b01_01_01, 0b10_10_10, 0b11_11_11, 0b01_11_01, 0b01_00_11, 0b10_01_01} {
+	for _, bits := range []int{0, 0b01_01_01_01, 0b10_10_10_10, 0b11_11_11_11, 0b01_11_01, 0b01_00_11, 0b10_01_01} {
 		var live FakeDatastore
 		keys, wantAdvice := []string{"/bootstrap/1", systemNamespace}, false
 		want := map[string]string{}

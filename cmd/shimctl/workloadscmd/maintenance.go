@@ -22,8 +22,8 @@ import (
 // defaultDrainWait is how long maintenance start waits for the pods to move.
 const defaultDrainWait = 5 * time.Minute
 
-// NewMaintenance returns the command maintenance.
-func NewMaintenance(a *command.App) *cobra.Command {
+// NewMaintenance returns the command maintenance, with further subcommands.
+func NewMaintenance(a *command.App, more ...*cobra.Command) *cobra.Command {
 	var wait time.Duration
 	var atShutdown, ignoreVolumes bool
 	start := &cobra.Command{
@@ -50,7 +50,7 @@ run shimctl volumes move on the other server before you switch this one off.`,
 		"continue although this server has the only good copy of a Longhorn volume")
 	start.Flags().BoolVar(&atShutdown, "at-shutdown", false,
 		"for systemd: only if the machine is shutting down, and only until it is back")
-	return command.Group("maintenance", "take this server out of service, and back", start, &cobra.Command{
+	end := &cobra.Command{
 		Use:     "end",
 		Short:   "let this server take pods again",
 		Long:    `end uncordons this server. Replicas that ask to be spread then move back to it, one at a time.`,
@@ -65,7 +65,9 @@ run shimctl volumes move on the other server before you switch this one off.`,
 				return client.ExplainRefusal(n, err)
 			})
 		}),
-	})
+	}
+	return command.Group("maintenance", "restart both servers in turn, or take one out of service",
+		append(more, start, end)...)
 }
 
 func startMaintenance(ctx context.Context, a *command.App, wait time.Duration, ignoreVolumes bool) error {

@@ -49,6 +49,19 @@ func RestartUnit(ctx context.Context, service string) error {
 	return checkActive(ctx, service)
 }
 
+// BeginRestart queues the restart of those services that are running, and doesn't wait for it.
+func BeginRestart(ctx context.Context, services ...string) error {
+	return systemctl(ctx, append([]string{"--no-block", "try-restart"}, services...)...)
+}
+
+// BeginReboot asks systemd for an orderly reboot.
+func BeginReboot(ctx context.Context) error { return systemctl(ctx, "reboot") }
+
+// TriggerUnit runs a timer's service now, unless it is running.
+func TriggerUnit(ctx context.Context, service string) error {
+	return systemctl(ctx, "--no-ask-password", "start", service)
+}
+
 // StopUnit stops the service, and returns when it has stopped.
 func StopUnit(ctx context.Context, service string) error { return systemctl(ctx, "stop", service) }
 

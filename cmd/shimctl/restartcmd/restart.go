@@ -1,0 +1,183 @@
+// Package restartcmd has the commands shimctl maintenance restart and window, and connects package
+// restarts to this server.
+package restartcmd
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/health"
+	"kineshim/internal/process/service"
+	"kineshim/restarts"
+)
+
+const (
+	// defaultWait allows for a slow boot with a file system check.
+	defaultWait = 30 * time.Minute
+	minWait     = time.Minute
+)
+
+type options struct {
+	k3s, reboot, dryRun, yes  bool
+	cancel, follow, scheduled bool
+	wait                      time.Duration
+}
+
+func (o options) action() restarts.Action {
+	switch {
+	case o.reboot:
+		return restarts.Reboot
+	case o.k3s:
+		return restarts.K3s
+	}
+	return restarts.Kineshim
+}
+
+// NewRestart returns the command maintenance restart.
+func NewRestart(a *command.App) *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "restart",
+		Short: "restart or reboot both servers, one after the other",
+		Long: `restart restarts kineshim on the standby, and then on the primary. Run it on either server. Each waits
+until the cluster is healthy, so they are never both down. It stops at the first problem, with an alarm.
+
+The servers do the work, and this command only shows it. It continues after Ctrl-C, a lost connection,
+or this server's own reboot. shimctl status shows the result.
+
+Exit codes: 0 both servers are back; 5 it can't begin now; 1 it has stopped, or was canceled.`,
+		Example: `  sudo shimctl maintenance restart
+  sudo shimctl maintenance restart --reboot --dry-run
+  sudo shimctl maintenance restart --cancel`,
+		Args: command.NoArgs,
+		RunE: command.Run(func(ctx context.Context, _ []string) error { return o.run(ctx, a) }),
+	}
+
+	flags := cmd.Flags()
+	flags.BoolVar(&o.k3s, "k3s", false, "restart k3s too; its pods keep running")
+	flags.BoolVar(&o.reboot, "reboot", false, "reboot the servers")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "only show the plan, and the applications that will stop")
+	flags.BoolVar(&o.yes, "yes", false, "don't ask for confirmation")
+	flags.DurationVar(&o.wait, "wait", defaultWait, "timeout for the cluster to become healthy, before and after each turn")
+	flags.BoolVar(&o.cancel, "cancel", false, "let no further server begin, and end the alarm of a run that has stopped")
+	flags.BoolVar(&o.follow, "follow", false, "only show the progress or the result of the latest run")
+	flags.BoolVar(&o.scheduled, "scheduled", false, "for the timer: take this server's turn, and watch the update window")
+	for _, ofNewRun := range []string{"k3s", "reboot", "dry-run", "wait"} {
+		cmd.MarkFlagsMutuallyExclusive(ofNewRun, "cancel", "follow", "scheduled")
+	}
+	return cmd
+}
+
+func (o options) run(ctx context.Context, a *command.App) error {
+	if o.wait < minWait {
+		return exitcode.Errorf(exitcode.Usage, "--wait=%v must be at least %v", o.wait, minWait)
+	}
+	if o.scheduled && !a.IsRemote() {
+		return a.RunScheduled(ctx, func(*client.Node) error { return runScheduled(ctx, a) })
+	}
+
+	s, err := open(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+
+	switch {
+	case o.cancel:
+		return s.cancel(ctx)
+	case o.follow:
+		return s.follow(ctx, "")
+	}
+	return s.request(ctx, o)
+}
+
+func (s *server) request(ctx context.Context, o options) error {
+	if os.Geteuid() != 0 {
+		return errors.New("this command needs root: run it with sudo")
+	}
+	if !service.UnitKnown(ctx, health.RestartUnit) {
+		return fmt.Errorf("systemd has no %s.service: install the package, or restart each server yourself, "+
+			"with shimctl wait before each", health.RestartUnit)
+	}
+
+	view, err := s.View(ctx)
+	if err != nil {
+		return err
+	}
+	q := restarts.NewRequest(rand.Text(), client.Operator(), o.action(), o.wait, view)
+	s.printPlan(ctx, q)
+
+	if err := s.requireReady(ctx, q); err != nil {
+		return exitcode.Errorf(exitcode.Unsafe, "it can't begin now: %w", err)
+	}
+	if o.dryRun {
+		fmt.Fprintln(s.app.Stdout, "It could begin now. Nothing has changed.")
+		return nil
+	}
+	if !o.yes {
+		if err := s.app.Confirm(ctx, "restart both"); err != nil {
+			return err
+		}
+	}
+
+	q.Asked = time.Now() // the question may have waited for long
+	switch err := s.store().Submit(ctx, q); {
+	case errors.Is(err, restarts.ErrInProgress):
+		return &exitcode.Error{Code: exitcode.Unsafe, Err: err}
+	case err != nil:
+		return fmt.Errorf("%w\nIt may begin nevertheless. To find out: %s", err, restarts.FollowCommand)
+	}
+
+	fmt.Fprintf(s.app.Stdout, "It begins within about a minute, and continues if you are disconnected.\n"+
+		"To watch it again, on either server: %s\n", restarts.FollowCommand)
+	s.triggerJob(ctx)
+	return s.follow(ctx, q.ID)
+}
+
+// requireReady spares the operator a request that could only wait. Each server checks again for itself.
+func (s *server) requireReady(ctx context.Context, q restarts.Request) error {
+	if err := s.store().RequireIdle(ctx); err != nil {
+		return err
+	}
+	if err := s.RequireQuiet(ctx); err != nil {
+		return err
+	}
+	if err := s.RequireStartable(ctx, q.Turns[0].Action); err != nil {
+		return err
+	}
+	return s.awaitHealthy(ctx, q)
+}
+
+func (s *server) cancel(ctx context.Context) error {
+	q, err := s.store().Cancel(ctx, client.Operator())
+	if err != nil {
+		return err
+	}
+	s.triggerJob(ctx)
+
+	switch {
+	case q.InProgress():
+		fmt.Fprintf(s.app.Stdout, "Canceled: no further server begins. %s.\n", q.Progress())
+	case q.Canceled != "":
+		fmt.Fprintln(s.app.Stdout, "Canceled: no further server begins.")
+	default:
+		fmt.Fprintln(s.app.Stdout, "No rolling restart is in progress.")
+	}
+	return nil
+}
+
+// triggerJob saves the wait for this server's timer.
+func (s *server) triggerJob(ctx context.Context) {
+	if err := service.TriggerUnit(ctx, health.RestartUnit); err != nil {
+		fmt.Fprintln(s.app.Stderr, "warning:", err)
+	}
+}

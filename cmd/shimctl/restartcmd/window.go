@@ -1,0 +1,71 @@
+package restartcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/restarts"
+)
+
+// NewWindow returns the command maintenance window.
+func NewWindow(a *command.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "window [DAY HH:MM-HH:MM ZONE | off]",
+		Short: "show or set the time at which the servers restart themselves after updates",
+		Long: `window sets a daily or weekly update window for both servers. In it, shimctl maintenance restart runs at
+most once, if an update has replaced files or k3s's certificates are due. The alarms for those wait until
+the window has passed. It installs nothing.
+
+A server is also rebooted for ` + rebootRequiredFile + `, if root has created ` + restarts.AllowRebootFile + `
+on it.`,
+		Example: `  sudo shimctl maintenance window Sunday 03:00-05:00 Europe/Berlin
+  sudo shimctl maintenance window daily 23:30-01:00 UTC
+  sudo shimctl maintenance window off`,
+		RunE: command.Run(func(ctx context.Context, args []string) error {
+			return runWindow(ctx, a, strings.Join(args, " "))
+		}),
+	}
+}
+
+func runWindow(ctx context.Context, a *command.App, text string) (err error) {
+	var window *restarts.Window
+	if text != "" && text != "off" {
+		if window, err = restarts.ParseWindow(text); err != nil {
+			return &exitcode.Error{Code: exitcode.Usage, Err: err}
+		}
+	}
+
+	s, err := open(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+
+	if text == "" {
+		window, err = restarts.LoadWindow(ctx, s.store().KV)
+	} else if err = restarts.SetWindow(ctx, s.store().KV, window); err == nil {
+		s.triggerJob(ctx)
+	}
+	if err != nil {
+		return err
+	}
+
+	if window == nil {
+		fmt.Fprintln(a.Stdout, "No update window is set.")
+		return nil
+	}
+
+	when := "It is open now"
+	if start, _ := window.Next(time.Now()); start.After(time.Now()) {
+		when = "It next opens on " + start.Format("2006-01-02 at 15:04 MST")
+	}
+	fmt.Fprintf(a.Stdout, "The update window is %s. %s.\nIt reboots a server only if that has the file %s.\n",
+		window, when, restarts.AllowRebootFile)
+	return nil
+}

@@ -1,0 +1,87 @@
+package restartcmd
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"kineshim/cmd/shimctl/doctor"
+	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/version"
+	"kineshim/node/checks"
+	"kineshim/restarts"
+)
+
+// rebootRequiredFile is created by Debian's and Ubuntu's packages.
+const rebootRequiredFile = "/run/reboot-required"
+
+// riskValidFor keeps the steps of a run from listing all pods every second.
+const riskValidFor = 5 * time.Second
+
+func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
+	postgres := checks.Report(s.status).Get(health.RestartNeeded, s.status.GetNode())
+	if postgres.Status == health.Unknown && !postgres.Unsupported {
+		return w, errors.New("it is unknown whether PostgreSQL needs a restart")
+	}
+
+	cfg, err := config.LoadNode(filepath.Join(s.root, config.DefaultNodeFile))
+	if err != nil {
+		return w, err
+	}
+	renewals, err := doctor.FindRenewals(cfg, s.root, time.Now(), deadline)
+	if err != nil {
+		return w, err
+	}
+
+	w.Cures = []health.Code{health.RestartNeeded}
+	if !renewals.NeedOperator {
+		w.Cures = append(w.Cures, health.RenewalDue)
+	}
+
+	_, err = os.Stat(filepath.Join(s.root, rebootRequiredFile))
+	needsReboot := err == nil
+	if needsReboot {
+		w.Withheld = s.whyNoReboot(ctx)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return w, err
+	}
+
+	switch installed := version.Name(version.Version); {
+	case needsReboot && w.Withheld == "":
+		w.Action, w.Why = restarts.Reboot, rebootRequiredFile+" exists"
+	case renewals.RestartK3s:
+		w.Action, w.Why = restarts.K3s, "k3s's certificates expire soon"
+	case postgres.Fails():
+		w.Action, w.Why = restarts.Kineshim, "PostgreSQL needs a restart"
+	case installed != version.Name(s.status.GetVersion()):
+		w.Action, w.Why = restarts.Kineshim, "kineshim "+installed+" was installed"
+	}
+	return w, nil
+}
+
+// whyNoReboot returns "" if this server may be rebooted unattended.
+func (s *server) whyNoReboot(ctx context.Context) string {
+	info, err := os.Lstat(filepath.Join(s.root, restarts.AllowRebootFile))
+	if err != nil || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
+		return "root hasn't created " + restarts.AllowRebootFile + " there"
+	}
+
+	self := s.status.GetNode()
+	if !s.hasPowerSwitch(self) {
+		return ""
+	}
+
+	if time.Since(s.riskChecked) > riskValidFor {
+		staying, err := s.stayingPods(ctx, self)
+		s.rebootRisk, s.riskChecked = powerCutRisk(staying), time.Now()
+		if err != nil {
+			s.rebootRisk = "it has a power switch, and it is unknown which pods would stay: " + err.Error()
+		}
+	}
+	return s.rebootRisk
+}
