@@ -135,6 +135,7 @@ func Run(ctx context.Context, path string, p Probes) finding.Report {
 		{fenceCheck, func(ctx context.Context) []finding.Finding { return n.checkSwitches(ctx, p.Files) }},
 		{bindCheck, func(context.Context) []finding.Finding { return n.checkOwnPorts(p.Ports) }},
 		{systemdCheck, func(context.Context) []finding.Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
+		{rebootsCheck, func(ctx context.Context) []finding.Finding { return checkReboots(ctx, p.root()) }},
 		{backupCheck, func(context.Context) []finding.Finding { return n.checkBackup() }},
 		{backupCheck, func(context.Context) []finding.Finding { return n.checkHostFiles(p.root()) }},
 		{daemonCheck, func(context.Context) []finding.Finding { return n.checkDaemon(n.statusErr, p.Version) }},
