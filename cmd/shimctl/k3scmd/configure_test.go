@@ -152,7 +152,7 @@ func TestK3sInstallCommand_WaitsForTheRecovery(t *testing.T) {
 
 func TestK3sInstallCommand_ForAgents(t *testing.T) {
 	forAgent := func(a *command.App, h k3shost.Host) error {
-		return printAgentInstall(a, h, runningK3s(t, "servers", "it's"))
+		return printAgentInstall(a, h, runningK3s(t, "servers", "it's").ServerVersion())
 	}
 	newK3sMachine(t, nil).expect(exitcode.Failed, "hasn't started", forAgent)
 	newK3sMachine(t, map[string]string{

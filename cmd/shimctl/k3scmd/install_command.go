@@ -20,33 +20,50 @@ import (
 )
 
 func newInstallCommand(a *command.App) *cobra.Command {
-	var configPath string
+	var configPath, version string
 	var agent bool
 	cmd := &cobra.Command{
 		Use:   "install-command",
-		Short: "print the command that installs the cluster's version of k3s",
+		Short: "print the command that installs or upgrades k3s",
 		Long: `install-command prints the command that runs k3s's installer on this server, pinned to the newest
 version among the cluster's servers, with the options that all servers must share. For the first
 server, it installs k3s's stable release. It prints no command if k3s would fail to start, would
 start without the cluster's data, or has options that conflict with the other server's.
 
-With --agent, it prints the command for an additional worker machine, which contains the agent token.`,
+With --agent, it prints the command for an additional worker machine, which contains the agent token.
+
+With --version, the command upgrades k3s once the cluster is healthy. Run it on one server after the
+other, and then upgrade the agents. It refuses a downgrade, an unknown current version, and a
+release that is more than one minor version above the oldest server's.`,
 		Example: `  sudo shimctl k3s install-command | sudo sh
+  sudo shimctl k3s install-command --version v1.35.1+k3s1 | sudo sh
   sudo shimctl k3s install-command --agent    run the result on the agent, as root`,
-		Args: command.NoArgs,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("version") && !k3sdata.IsRelease(version) {
+				return fmt.Errorf("--version %q must be the full name of a k3s release, such as v1.35.1+k3s1", version)
+			}
+			return command.NoArgs(cmd, args)
+		},
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
 			h, c, err := readRegisteredK3s(ctx, a, configPath)
 			if err != nil {
 				return err
 			}
-			if agent {
-				return printAgentInstall(a, h, c)
+
+			switch {
+			case version != "" && agent:
+				return printAgentUpgrade(a, h, c, version)
+			case version != "":
+				return printServerUpgrade(a, h, c, configPath, version)
+			case agent:
+				return printAgentInstall(a, h, c.ServerVersion())
 			}
 			return printServerInstall(a, h, c, configPath)
 		}),
 	}
 	addConfigFlag(cmd, &configPath)
 	cmd.Flags().BoolVar(&agent, "agent", false, "print the command for an agent")
+	cmd.Flags().StringVar(&version, "version", "", "upgrade k3s to this `release`")
 	return cmd
 }
 
@@ -132,18 +149,18 @@ func printServerInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster, conf
 	return err
 }
 
-func printAgentInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
+func printAgentInstall(a *command.App, h k3shost.Host, version string) error {
 	token, err := h.K3s.SecureAgentToken()
 	if err != nil {
 		return err
 	}
-	if token == "" || c.ServerVersion() == "" {
+	if token == "" || version == "" {
 		return errors.New("k3s hasn't started on this server yet. To install it: shimctl k3s install-command | sh")
 	}
 	if h.K3s.Stored.Agent == "" {
 		fmt.Fprintln(a.Stderr, "shimctl: k3s has no agent token, so this is the server token, which gives full "+
 			"control of the cluster. To get a weaker one: k3s token create")
 	}
-	_, err = fmt.Fprintln(a.Stdout, k3ssetup.AgentInstallCommand(c.ServerVersion(), kubernetesURL(a, h), token))
+	_, err = fmt.Fprintln(a.Stdout, k3ssetup.AgentInstallCommand(version, kubernetesURL(a, h), token))
 	return err
 }

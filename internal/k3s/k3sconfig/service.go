@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -63,6 +62,9 @@ type service struct {
 	unitFiles, envFiles []string
 	// unitCommand is the command in the unit's main file, with its variables unexpanded.
 	unitCommand []string
+	// addedToUnit are the sources of variables that a user has added to the unit's main file: that file itself,
+	// and environment files other than the installer's.
+	addedToUnit []string
 }
 
 // readService reads the unit from its files, which also works on a disk that is only mounted.
@@ -98,10 +100,17 @@ func readService(root string) (service, error) {
 			case key == "EnvironmentFile" && value == "":
 				envFiles = nil
 			case key == "EnvironmentFile":
-				envFiles = append(envFiles, strings.TrimPrefix(value, "-"))
+				file := strings.TrimPrefix(value, "-")
+				envFiles = append(envFiles, file)
+				if path == files[0] && !slices.Contains(installerEnvFiles, file) {
+					s.addedToUnit = append(s.addedToUnit, filepath.Join(root, file))
+				}
 			case key == "Environment" && value == "":
 				clear(s.env)
 			case key == "Environment":
+				if path == files[0] {
+					s.addedToUnit = append(s.addedToUnit, path)
+				}
 				for _, assignment := range words(value) {
 					s.env.set(assignment, path)
 				}
@@ -118,24 +127,6 @@ func readService(root string) (service, error) {
 	s.command = s.env.expand(words(command))
 	return s, nil
 }
-
-// InstallerInput returns the server's arguments and variables that k3s's installer discards unless
-// it is given them again.
-func (k Server) InstallerInput() (args []string, variables map[string]string) {
-	if i := slices.Index(k.service.unitCommand, "server"); i >= 0 {
-		args = k.service.unitCommand[i+1:]
-	}
-	variables = map[string]string{}
-	for name, v := range k.service.env {
-		if filepath.Base(v.from) == unitName+".env" && installerVariable.MatchString(name) {
-			variables[name] = v.value
-		}
-	}
-	return args, variables
-}
-
-// installerVariable matches the variables that the installer copies into the unit's environment file.
-var installerVariable = regexp.MustCompile(`^((K3S|CONTAINERD)_\w+|(?i:(no|https?)_proxy))$`)
 
 // expand substitutes variables as systemd does: $NAME as a word of its own, and ${NAME} anywhere.
 func (e environment) expand(command []string) (expanded []string) {

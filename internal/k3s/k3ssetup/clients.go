@@ -34,6 +34,27 @@ func APIURL(cfg config.Node, k k3sconfig.Server) (url string, highlyAvailable bo
 // it installs the current stable release. An installed k3s keeps its arguments and variables.
 func ServerInstallCommand(version string, k k3sconfig.Server) string {
 	args, variables := k.InstallerInput()
+	return serverCommand(version, args, variables)
+}
+
+// ServerUpgradeCommand is ServerInstallCommand for an installed k3s. It fails if that would lose settings.
+func ServerUpgradeCommand(version string, k k3sconfig.Server) (string, error) {
+	binDir, err := k.InstallerBinDir()
+	if err != nil {
+		return "", err
+	}
+	if err := k.CheckInstallerKeepsVariables(); err != nil {
+		return "", err
+	}
+
+	args, variables := k.InstallerInput()
+	variables["INSTALL_K3S_BIN_DIR"] = binDir
+	// After an interrupted upgrade, the installer would find no file to change, and leave the old k3s running.
+	variables["INSTALL_K3S_FORCE_RESTART"] = "true"
+	return serverCommand(version, args, variables), nil
+}
+
+func serverCommand(version string, args []string, variables map[string]string) string {
 	command := installer(version)
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		command += name + "=" + service.ShellQuote(variables[name]) + " "
