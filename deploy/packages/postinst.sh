@@ -63,5 +63,5 @@ if [ "$1" = 1 ] || { [ "$1" = configure ] && [ -z "$2" ]; }; then
 		echo "$name: installed again, with its old configuration and data. To start it: systemctl start $name"
 	fi
 elif [ -d /run/systemd/system ] && systemctl is-active --quiet "$name.service"; then
-	echo "$name: the old version runs until systemctl restart $name. Restart one machine at a time: shimctl upgrade-check, on a server, shows which one is next and whether it is safe now. See $doc/docs/operate/upgrade.md"
+	echo "$name: the old version runs until it is restarted. Once all three machines have the new packages, run sudo systemctl restart raftwitness on the witness, and then sudo shimctl maintenance restart on a server. See $doc/docs/operate/upgrade.md"
 fi

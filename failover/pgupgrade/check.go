@@ -150,7 +150,7 @@ func (u *Successor) look(ctx context.Context) (source, error) {
 		)
 	case replicated > slots-postgres.OwnWALSenders:
 		refused = append(refused, fmt.Sprintf("the primary has started with too few replication slots for %d databases: "+
-			"after any pending shimctl upgrade-finish, restart kineshim on the standby, and then on the primary", replicated))
+			"after any pending shimctl upgrade-finish, run: sudo shimctl maintenance restart", replicated))
 	}
 	if len(refused) > 0 {
 		return s, refused

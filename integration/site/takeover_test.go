@@ -65,7 +65,6 @@ func (s *shop) brokenNeeds() []brokenNeed {
 			fix: "ip route del " + to.Address}
 	}
 	const setAPI = `echo 'apiserver: {listen: ":7443", servers: ["%s:6443", "%s:%d"]}' | shimctl config set`
-	const restartK3s = `(sudo systemctl restart k3s)`
 	return []brokenNeed{
 		{code: health.NodeUnschedulable, fault: "k3s kubectl cordon node2", remedy: `(sudo k3s kubectl uncordon node2)`},
 		{code: health.APIServerUnreachable, fault: fmt.Sprintf(setAPI, s.Node1.Address, s.Node2.Address, 6450),
@@ -83,8 +82,8 @@ func (s *shop) brokenNeeds() []brokenNeed {
 			remedy: "fix that file", fix: "rm " + extraK3sConfig},
 		{code: health.UnitDisabled, fault: "systemctl disable kineshim", remedy: `(systemctl enable .*)`},
 		{code: health.UnitDisabled, fault: "systemctl disable k3s", remedy: `(systemctl enable .*)`},
-		{code: health.RenewalDue, fault: ageCertificate(30), remedy: restartK3s},
-		{code: health.K3sCertificateExpired, fault: ageCertificate(0), remedy: restartK3s},
+		{code: health.RenewalDue, fault: ageCertificate(30), remedy: `(sudo shimctl maintenance restart --k3s)`},
+		{code: health.K3sCertificateExpired, fault: ageCertificate(0), remedy: `(sudo systemctl restart k3s)`},
 		{code: health.NodeNotReady, fault: "systemctl stop k3s", remedy: "check k3s on node2", fix: "systemctl start k3s"},
 	}
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -45,6 +46,8 @@ type manualCertificates struct {
 	files  []string
 	notice time.Duration
 	remedy string
+	// onceExpired, if set, replaces a remedy that needs a healthy cluster.
+	onceExpired string
 	// ofK3s means that Kubernetes stops working when one expires.
 	ofK3s bool
 	// renewedAtStart means that a restart of k3s renews them.
@@ -78,8 +81,10 @@ func k3sCertificates(k k3sconfig.Server) []manualCertificates {
 		leaves = append(leaves, paths(k3sAgentLeaves)...)
 	}
 	return []manualCertificates{
-		{files: leaves, notice: leafNotice, ofK3s: true, renewedAtStart: true, remedy: "sudo systemctl restart k3s\n" +
-			"wait until its Node is Ready before you restart k3s elsewhere. Agents need a restart too"},
+		{files: leaves, notice: leafNotice, ofK3s: true, renewedAtStart: true,
+			remedy: "sudo shimctl maintenance restart --k3s\nthen restart k3s-agent on each agent",
+			onceExpired: "sudo systemctl restart k3s\n" +
+				"wait until its Node is Ready before you restart k3s elsewhere. Agents need a restart too"},
 		{files: paths(k3sCAs), notice: caNotice, ofK3s: true,
 			remedy: "rotate k3s's CAs with k3s certificate rotate-ca; see docs/operate/security.md"},
 	}
@@ -127,7 +132,7 @@ func (m manualCertificates) check(f *finding.Group, now time.Time) {
 	}
 	switch left := first.NotAfter.Sub(now); {
 	case left <= 0 && m.ofK3s:
-		f.Fail(m.remedy, "%s expired on %s", path, date)
+		f.Fail(cmp.Or(m.onceExpired, m.remedy), "%s expired on %s", path, date)
 		f.Violates(health.K3sCertificateExpired)
 	case left < notice:
 		f.Warn(m.remedy, "%s is valid only until %s", path, date)

@@ -30,7 +30,7 @@ func TestCheckExpiry(t *testing.T) {
 	year := func(daysLeft int) string { return certificateWith(t, daysLeft, 365) }
 	for name, c := range map[string]struct{ file, content, want string }{
 		"too early for a restart": {tls + "client-scheduler.crt", year(91), "ok is valid until"},
-		"a leaf":                  {tls + "client-scheduler.crt", year(59), "warn client-scheduler.crt // restart k3s"},
+		"a leaf":                  {tls + "client-scheduler.crt", year(59), "warn client-scheduler.crt // restart --k3s"},
 		"the kubelet's":           {tls + "../../agent/client-kubelet.crt", year(-1), "FAIL expired // restart k3s"},
 		"a CA":                    {tls + "server-ca.crt", year(170), "warn server-ca.crt // rotate-ca"},
 		"a rotated CA":            {tls + "server-ca.crt", year(300) + year(-1), "ok is valid until"},

@@ -70,7 +70,7 @@ func addConditions(f *finding.Group, r health.Report) {
 func (n *node) evaluateVersions(f *finding.Group, installed string) {
 	here := version.Name(n.status.GetVersion())
 	if here != installed {
-		f.Warn("systemctl restart kineshim, the standby first; a primary hands over before it stops",
+		f.Warn("once both servers have the package, and the witness runs that version: sudo shimctl maintenance restart",
 			"kineshim %s is running here, but %s is installed: it takes effect with the next restart", here, installed)
 	} else {
 		f.OK("kineshim %s is running here, the same version as shimctl", here)

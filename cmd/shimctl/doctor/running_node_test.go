@@ -40,7 +40,7 @@ func TestDaemon_Findings(t *testing.T) {
 			n.status.Version, n.status.Nodes[1].State.Version = "v0",
 				"v0"
 		}, want: []string{"ok a is the primary",
-			"warn kineshim v0 is running here, but v1 is installed // systemctl restart kineshim"}},
+			"warn kineshim v0 is running here, but v1 is installed // sudo shimctl maintenance restart"}},
 		"another one runs on b": {running: true, spoil: func(n *node) { n.status.Nodes[1].State.Version = "v0" },
 			want: []string{"ok a is the primary", "ok kineshim v1",
 				"warn b runs kineshim v0, but this node runs v1 // the same version"}},

@@ -65,8 +65,8 @@ func oversizeWarning(ctx context.Context, a *command.App, n *client.Node, l larg
 		fmt.Fprintf(&b, "  and %d smaller ones\n", len(l)-shownObjects)
 	}
 	const step = 1 << 20 // rounding up leaves headroom
-	fmt.Fprintf(&b, "Set native.max_request_bytes to %d in kineshim.yaml on both servers, and restart kineshim on one\n"+
-		"server at a time.\n", (l[0].requestBytes()/step+1)*step)
+	fmt.Fprintf(&b, "Set native.max_request_bytes to %d in kineshim.yaml on both servers, and once the cluster\n"+
+		"is healthy, run: sudo shimctl maintenance restart\n", (l[0].requestBytes()/step+1)*step)
 	return b.String()
 }
 

@@ -71,7 +71,7 @@ func NewUpgradeCheck(a *command.App) *cobra.Command {
 		Long: `upgrade-check shows each member's version, which member to upgrade next, and whether it is safe to
 restart a member now. Restart one at a time, and only while the other two are healthy. The order is
 the witness, the standby, a switchover, the former primary, and finally shimctl upgrade-finish. The
-command changes nothing.
+command changes nothing. After the witness, shimctl maintenance restart does both servers for you.
 
 The target is the version of this shimctl unless you pass --to, so install the new package first.
 Installing it restarts nothing.
@@ -170,6 +170,14 @@ func (u *upgrade) next(st *proto.StatusResponse) {
 	}
 }
 
+// onlyBothServersLeft reports whether the witness runs this shimctl's version, and neither server does. Another
+// target may be a release without rolling restarts.
+func (u *upgrade) onlyBothServersLeft() bool {
+	return u.Version == version.Version && !slices.ContainsFunc(u.Members, func(m upgradeMember) bool {
+		return m.Done != (m.Role == proto.WitnessRole)
+	})
+}
+
 func installOn(m upgradeMember, to string) string {
 	program := "kineshim"
 	if m.Role == proto.WitnessRole {
@@ -237,6 +245,9 @@ func renderUpgrade(u upgrade) string {
 	}
 	_ = w.Flush() // to a strings.Builder
 	fmt.Fprintf(&b, "\nnext: %s\n", strings.ReplaceAll(u.Do, "\n", "\n      "))
+	if u.Safe && u.onlyBothServersLeft() {
+		fmt.Fprintln(&b, "      or install it on both servers, and restart them in turn: sudo shimctl maintenance restart")
+	}
 	if u.Safe {
 		fmt.Fprintln(&b, "safe: yes, one member can be restarted now. Check again before the next one")
 	} else {

@@ -103,6 +103,15 @@ func TestUpgradeCheck_PrefersNodeWithAllVersions(t *testing.T) {
 		"next: shimctl promote b")
 }
 
+func TestUpgradeCheck_OffersRollingRestartAfterTheWitness(t *testing.T) {
+	for witness, want := range map[string]bool{"old": false, version.Version: true} {
+		text := renderUpgrade(checkUpgrade(running(1, "old", "old", witness)(), version.Version))
+		if strings.Contains(text, "shimctl maintenance restart") != want {
+			t.Errorf("with the witness at %s, want offered = %v:\n%s", witness, want, text)
+		}
+	}
+}
+
 func TestUpgradeFinish_WarnsAndConfirms(t *testing.T) {
 	for name, tc := range map[string]struct {
 		st     *proto.StatusResponse

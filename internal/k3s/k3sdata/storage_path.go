@@ -34,7 +34,7 @@ func storagePathToInherit(k k3sconfig.Server, model k3sconfig.Flags) string {
 
 // StoragePathRemedy has the steps, one on each line, for a difference that CompareStoragePath reports.
 const StoragePathRemedy = "on both servers, set the same " + storageFlag + " in " + k3sconfig.DefaultFile + "\n" +
-	"remove that option from k3s.service and config.yaml.d, and restart k3s on one server at a time\n" +
+	"remove that option from k3s.service and config.yaml.d, and run: sudo shimctl maintenance restart --k3s\n" +
 	"existing volumes don't move: for their backups, add the former path to /etc/kineshim-volumes.conf on both servers"
 
 // CompareStoragePath describes how k's storage path differs from another server's; "" if it doesn't. Such a
