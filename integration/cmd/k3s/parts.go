@@ -198,9 +198,15 @@ func (s *server) startKubelet(ctx context.Context) error {
 	if err := writeFile(config, fmt.Appendf(nil, kubeletConfig, s.path("tls/client-ca.crt"))); err != nil {
 		return err
 	}
-	// The node reports a k3s release, whichever one the installer was asked for.
+
+	// The kubelet accepts only its own version, so of the installed release, the node reports only k3s's number.
+	installed, err := os.ReadFile(versionFile)
+	if err != nil {
+		return err
+	}
+	_, number, _ := strings.Cut(strings.TrimSpace(string(installed)), "+")
 	own, err := exec.CommandContext(ctx, kubernetesDir+"/kubelet", "--version").Output()
-	version := strings.TrimSpace(strings.TrimPrefix(string(own), "Kubernetes")) + "+k3s1"
+	version := strings.TrimSpace(strings.TrimPrefix(string(own), "Kubernetes")) + "+" + number
 	return errors.Join(err,
 		s.startKubernetes(ctx, "kubelet", "--version="+version, "--config="+config, "--cloud-provider=external",
 			"--kubeconfig="+s.kubeconfig("kubelet"), "--hostname-override="+s.name, "--node-ip="+s.address),
