@@ -82,7 +82,8 @@ func (s *shop) brokenNeeds() []brokenNeed {
 			remedy: "fix that file", fix: "rm " + extraK3sConfig},
 		{code: health.UnitDisabled, fault: "systemctl disable kineshim", remedy: `(systemctl enable .*)`},
 		{code: health.UnitDisabled, fault: "systemctl disable k3s", remedy: `(systemctl enable .*)`},
-		{code: health.RenewalDue, fault: ageCertificate(30), remedy: `(sudo shimctl maintenance restart --k3s)`},
+		{code: health.RenewalDue, fault: ageCertificate(30),
+			remedy: "sudo shimctl maintenance restart --k3s", fix: "sudo shimctl maintenance restart --k3s --yes"},
 		{code: health.K3sCertificateExpired, fault: ageCertificate(0), remedy: `(sudo systemctl restart k3s)`},
 		{code: health.NodeNotReady, fault: "systemctl stop k3s", remedy: "check k3s on node2", fix: "systemctl start k3s"},
 	}

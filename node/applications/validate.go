@@ -57,7 +57,7 @@ func CheckConnections(cfg config.Node, running int) error {
 		return nil
 	}
 	return fmt.Errorf("the databases need max_connections %d, which is raised automatically only up to %d: lower their "+
-		"connections, or set it under postgres.settings in each server's file, and run: sudo shimctl maintenance restart",
+		"connections, or set it under postgres.settings in each server's file and restart kineshim, the standby first",
 		needed, postgres.MaxAutomaticConnections)
 }
 

@@ -103,8 +103,6 @@ func downgradeError(name, current, target string) error {
 		"Choose that release or a newer one", target, name, current)
 }
 
-const ifNodeIsGone = "If that machine is gone: k3s kubectl delete node "
-
 func (c *Cluster) requireServerVersions() error {
 	servers := 0
 	for _, n := range c.Nodes {
@@ -112,7 +110,7 @@ func (c *Cluster) requireServerVersions() error {
 			continue
 		}
 		if n.Version() == "" {
-			return fmt.Errorf("k3s's version on %s is unknown: start k3s there. %s", n.Name, ifNodeIsGone+n.Name)
+			return fmt.Errorf("k3s's version on %s is unknown: start k3s there, or delete its Node if it is gone", n.Name)
 		}
 		servers++
 	}
@@ -139,8 +137,7 @@ func (n Node) checkSkew(target string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is too new: while %s runs %s, a server may run at most v%d.%d. "+
-		"Upgrade all nodes by one minor version at a time. %s",
-		target, n.Name, n.Version(), major, lastMinor, ifNodeIsGone+n.Name)
+		"Upgrade all nodes by one minor version at a time", target, n.Name, n.Version(), major, lastMinor)
 }
 
 // isOlder reports whether release a precedes b. An unknown version precedes all releases.
