@@ -67,6 +67,9 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	}
 	s.note(login.Notes...)
 	defer s.noteRestart(ctx)
+	if r.NewPassword {
+		defer ReportOutdatedSecrets(ctx, s.node, s.Stderr)
+	}
 	if target.name != "" {
 		if err := target.write(ctx, login); err != nil {
 			return fmt.Errorf("the database exists, but writing the Secret failed: %w. Run this again", err)

@@ -1,6 +1,7 @@
 package databasecmd
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -25,18 +26,18 @@ import (
 const secretsTimeout = 15 * time.Second
 
 // ReportOutdatedSecrets prints a command for each Secret from create whose database has another
-// address now.
+// address or password now.
 func ReportOutdatedSecrets(ctx context.Context, n *client.Node, out io.Writer) {
 	ctx, cancel := context.WithTimeout(ctx, secretsTimeout)
 	defer cancel()
 
 	commands, err := secretUpdates(ctx, n)
 	if commands != "" {
-		fmt.Fprint(out, "These Secrets have a database's old address. While k3s is running, update them, "+
-			"which keeps the\npasswords. Then restart the pods that use them.\n", commands)
+		fmt.Fprint(out, "These Secrets have a database's old address or password. While k3s is running, "+
+			"update them,\nwhich changes no database. Then restart the pods that use them.\n", commands)
 	}
 	if err != nil {
-		fmt.Fprintf(out, "Warning: can't check the addresses in the databases' Secrets: %v\n"+
+		fmt.Fprintf(out, "Warning: can't check the databases' Secrets: %v\n"+
 			"  When k3s is running, check them with: sudo shimctl database list\n", err)
 	}
 }
@@ -51,9 +52,8 @@ func secretUpdates(ctx context.Context, n *client.Node) (commands string, err er
 		return "", err
 	}
 
-	// Without a virtual address, the login's address changes with every switchover.
 	virtual, err := virtualAddresses(ctx, n)
-	if err != nil || len(virtual) == 0 {
+	if err != nil {
 		return "", err
 	}
 
@@ -65,8 +65,7 @@ func secretUpdates(ctx context.Context, n *client.Node) (commands string, err er
 	for _, s := range all {
 		// Anyone may have written the annotation, so only a configured name gets into a command.
 		d := databases.Find(s.Annotations[databaseAnnotation])
-		host, port := string(s.Data["host"]), string(s.Data["port"])
-		if !d.GetConfigured() || net.ParseIP(host) == nil { // a DNS name may follow the address
+		if !d.GetConfigured() {
 			continue
 		}
 
@@ -74,12 +73,25 @@ func secretUpdates(ctx context.Context, n *client.Node) (commands string, err er
 		if err != nil {
 			return commands, err
 		}
-		sameServer := host == login.Host || (virtual[host] && virtual[login.Host])
-		if !sameServer || port != login.Port {
+
+		// Login has no password if only a hash is stored.
+		oldPassword := len(login.Password) > 0 && !bytes.Equal(s.Data["password"], login.Password)
+		if oldPassword || hasOldAddress(s, login, virtual) {
 			commands += fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", d.Name, s.Namespace, s.Name)
 		}
 	}
 	return commands, nil
+}
+
+func hasOldAddress(s core.Secret, login *proto.DatabaseLogin, virtual map[string]bool) bool {
+	host, port := string(s.Data["host"]), string(s.Data["port"])
+
+	// Without a virtual address, the login's changes with every switchover. A DNS name may follow it.
+	if len(virtual) == 0 || net.ParseIP(host) == nil {
+		return false
+	}
+	sameServer := host == login.Host || (virtual[host] && virtual[login.Host])
+	return !sameServer || port != login.Port
 }
 
 // virtualAddresses asks the node again, because the command may have changed them since it connected.

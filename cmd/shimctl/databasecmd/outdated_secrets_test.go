@@ -45,3 +45,17 @@ func TestList_NamesOnlyOutdatedSecrets(t *testing.T) {
 		}
 	}
 }
+
+func TestList_NamesSecretsWithAnOldPassword(t *testing.T) {
+	metadata := append(k3stest.Field(1, []byte("db")), k3stest.Field(3, []byte("web"))...)
+	metadata = append(metadata, k3stest.Pair(12, databaseAnnotation, "wiki")...)
+
+	for password, want := range map[string]bool{"first": false, "second": true, "": false} {
+		f := fakeDatabases{login: &proto.DatabaseLogin{Password: []byte(password)}}
+		f.store.Set("/registry/secrets/web/db", string(k3stest.Object(metadata, k3stest.Pair(2, "password", "first"))))
+
+		if got := f.run(t, "", "list").Stderr; strings.Contains(got, "--secret web/db") != want {
+			t.Errorf("with the password %q: got %q; want advice: %t", password, got, want)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -25,7 +26,7 @@ func TestDatabaseCreate_WritesOnlyItsOwnSecret(t *testing.T) {
 	primary := shim.Primary(ctx)
 	must(t, shim.Stop(ctx, cluster.Other(primary))) // on one machine, both can't have the same --listen
 	p.startAPI(t, shim.datastore(primary))
-	create := func(line string, code int, want string) {
+	create := func(line string, code int, want string) string {
 		t.Helper()
 		args := []string{"--socket", shim.SocketPath(primary), "database", "create", "--kubeconfig", p.credentials.kubeconfig}
 		cmd := exec.CommandContext(ctx, shim.binaries.Shimctl, append(args, strings.Fields(line)...)...)
@@ -33,6 +34,7 @@ func TestDatabaseCreate_WritesOnlyItsOwnSecret(t *testing.T) {
 		if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
 			t.Fatalf("%s: %v, want exit code %d and %q in:\n%s", line, err, code, want, out)
 		}
+		return string(out)
 	}
 	api := p.client.Resource(schema.GroupVersionResource{Version: "v1", Resource: "secrets"}).Namespace("default")
 	workingURI := func(keys int) string {
@@ -61,6 +63,22 @@ func TestDatabaseCreate_WritesOnlyItsOwnSecret(t *testing.T) {
 	create("shop --secret default/app", 0, workingURI(11))
 	patch(`{"stringData": {"extra": "kept"}}`)
 	create("shop --secret default/app --new-password", 0, "Wrote")
+
+	// The steps after a theft, for a database that shares its user with the Secret's.
+	create("logs --user shop", 0, "")
+	stolen := workingURI(12)
+	page, err := os.ReadFile("../../../docs/operate/security.md")
+	must(t, err)
+	commands := regexp.MustCompile(`sudo shimctl database create (.*)`)
+	step := strings.Replace(commands.FindStringSubmatch(string(page))[1], "NAME", "logs", 1)
+	for _, printed := range commands.FindAllStringSubmatch(create(step, 0, ""), -1) {
+		create(printed[1], 0, "Wrote")
+	}
+	workingURI(12)
+	if exec.CommandContext(ctx, "psql", "-Xwc", "SELECT", stolen).Run() == nil {
+		t.Error("the stolen password still works")
+	}
+
 	create("other --secret default/app", 1, "wasn't written for this database")
 	patch(`{"metadata": {"annotations": null}}`)
 	create("shop --secret default/app --new-password", 1, "nothing was changed")
