@@ -184,8 +184,12 @@ func TestInitAndJoin_WithTokens(t *testing.T) {
 	if err := <-witness; err != nil {
 		t.Errorf("the witness: %v", err)
 	}
-	if out := <-joined; !strings.Contains(out, "joined cluster "+ida.ClusterID) {
-		t.Fatalf("join: %s", out)
+	printed := <-joined
+	if !strings.Contains(printed, "joined cluster "+ida.ClusterID) {
+		t.Fatalf("join: %s", printed)
+	}
+	if !regexp.MustCompile(`Still to do.*\n  alarms:.*\n  backups:.*\n  volumes:.*\n`).MatchString(printed) {
+		t.Errorf("join doesn't list the remaining steps:\n%s", printed)
 	}
 	checkJoined(t, a, b, ida)
 	checkK3sConfigured(t, first, second, b)

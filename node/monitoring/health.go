@@ -36,6 +36,12 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 			Since: f.Since.Format(time.RFC3339), Last: f.Last.Format(time.RFC3339),
 		})
 	}
+
+	kinds := n.Alarms.ChannelKinds(others)
+	for _, name := range slices.Sorted(maps.Keys(kinds)) {
+		st.AlarmChannels = append(st.AlarmChannels, &pb.AlarmChannels{Node: name, Kinds: kinds[name]})
+	}
+
 	st.Backup = n.Backup.Status()
 	report := n.report(st, st.Backup)
 	st.Applications = pb.Applications(n.Workloads.Applications().Under(report))

@@ -27,7 +27,12 @@ func (n *Node) view() statuspage.View {
 	c := clusterView(v.Status)
 	certificates := n.Voter.Certificates()
 	backup := n.Backup.Status()
-	c.Show(n.report(v.Status, backup), statustext.Facts(v.Status, backup, n.Workloads.Applications()))
+
+	facts := statustext.Facts(v.Status, backup, n.Workloads.Applications())
+	others, _, _ := n.Alarms.Health.Others()
+	facts.AlarmChannels = n.Alarms.ChannelKinds(others)
+	c.Show(n.report(v.Status, backup), facts)
+
 	c.Applications = applicationsView(n.Workloads.Forecast())
 	addBackupView(&c, backup)
 	for i := range c.Machines {

@@ -27,6 +27,12 @@ func Facts(st *proto.StatusResponse, b *proto.BackupStatus, applications health.
 			FreeBytes: n.GetState().GetDiskFreeBytes(), TotalBytes: n.GetState().GetDiskTotalBytes(),
 		})
 	}
+
+	f.AlarmChannels = map[string][]string{}
+	for _, channels := range st.GetAlarmChannels() {
+		f.AlarmChannels[channels.Node] = channels.Kinds
+	}
+
 	if b != nil {
 		f.Backup = &overview.Backup{
 			Stored: !b.Unlisted && b.StoredRevision > 0, Retrying: b.Error != "",

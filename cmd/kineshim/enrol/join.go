@@ -96,7 +96,12 @@ func (o Options) joinWithFile(ctx context.Context, stdout io.Writer) error {
 	}
 	o.printFirewall(ctx, s.withMembers(e.Identity.Peers...).cfg, stdout)
 	o.finishK3s(ctx, s.cfg, stdout)
-	return s.Own(s.cfg.DataDir)
+	if err := s.Own(s.cfg.DataDir); err != nil {
+		return err
+	}
+
+	printRemainingSteps(ctx, s.cfg.ControlSocket, stdout)
+	return nil
 }
 
 // joinWithToken makes this machine a data node of the token's cluster, and waits until failover is
@@ -129,7 +134,16 @@ func (o Options) joinWithToken(ctx context.Context, t join.Token, s nodeSetup, s
 	if err := s.Own(s.cfg.DataDir); err != nil {
 		return err
 	}
-	defer o.finishK3s(ctx, s.cfg, stdout) // last, so that it isn't lost above the progress of a clone
+
+	err = s.startAndAwaitArmed(ctx, stdout)
+	o.finishK3s(ctx, s.cfg, stdout) // only now, so that it isn't lost above the progress of a clone
+	if err == nil {
+		printRemainingSteps(ctx, s.cfg.ControlSocket, stdout)
+	}
+	return err
+}
+
+func (s nodeSetup) startAndAwaitArmed(ctx context.Context, stdout io.Writer) error {
 	started, err := s.start(ctx, stdout)
 	if err != nil {
 		return fmt.Errorf("%w. Fix that, then run this command again", err)

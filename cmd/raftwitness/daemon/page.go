@@ -58,7 +58,11 @@ func (v voter) view(report health.Report, self string) statuspage.Cluster {
 	r, _ := v.node.Record()
 	self = v.node.Identity().Name
 	c = withMembers(c, report, r, v.node.Status(), self)
-	c.Show(report, facts(r, self))
+
+	f := facts(r, self)
+	others, _, _ := v.health.Others()
+	f.AlarmChannels = v.alarms.ChannelKinds(others)
+	c.Show(report, f)
 	return c
 }
 

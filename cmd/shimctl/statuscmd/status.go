@@ -40,7 +40,7 @@ func NewStatus(a *command.App) *cobra.Command {
 		Use:   "status",
 		Short: "show what is up, what to do, and whether it survives a failure",
 		Long: `status shows whether everything is up, what to do if not, what happens if a machine fails, the
-backup, and a row for each machine. Lines are wrapped only on a terminal.
+backup, the alarms, and a row for each machine. Lines are wrapped only on a terminal.
 
 Exit codes: 0 available and armed, 3 available but not armed, 4 datastore unavailable,
 1 no server is reachable. For monitoring, use --check, which also exits with 3 if applications are

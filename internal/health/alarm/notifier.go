@@ -134,7 +134,7 @@ func jitter(most time.Duration) time.Duration { return most - rand.N(most/5) }
 
 // Answer returns the encoded response to another member's alarm query.
 func (n *Notifier) Answer() []byte {
-	a := Answer{Failures: n.Failures()}
+	a := Answer{Failures: n.Failures(), Channels: channelKinds(n.cfg.Settings)}
 	if n.cfg.Self.Role == record.Data {
 		v, _ := n.cfg.See()
 		a.Cluster, a.Out = v.Report.Brief(), v.Report.Get(health.MemberExcluded, n.cfg.Self.Name).Fails()

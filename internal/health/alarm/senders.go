@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -55,6 +56,26 @@ func senders(a config.Alarms) (all []sender) {
 		all = append(all, sender{"command", "command " + a.Command[0], nil, command(a.Command).send})
 	}
 	return all
+}
+
+// channelKinds returns the distinct kinds of the configured channels, sorted. It never returns nil.
+func channelKinds(a config.Alarms) []string {
+	kinds := []string{}
+	for _, w := range a.Webhooks {
+		kinds = append(kinds, cmp.Or(w.Service, "webhook"))
+	}
+	if a.Mail.Enabled() {
+		kinds = append(kinds, "mail")
+	}
+	if len(a.Command) > 0 {
+		kinds = append(kinds, "command")
+	}
+	if a.Heartbeat.Enabled() {
+		kinds = append(kinds, heartbeatName)
+	}
+
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
 }
 
 // maxSecret limits the size of a file with a password, a token or a URL.

@@ -77,6 +77,24 @@ func (s *Service) Answer() []byte { return s.current.Load().Answer() }
 // Channels calls Notifier.Channels.
 func (s *Service) Channels() []monitor.AlarmChannel { return s.current.Load().Channels() }
 
+// ChannelKinds returns the kinds of channels by member, for this one and those that have reported theirs.
+func (s *Service) ChannelKinds(others []Other) map[string][]string {
+	cfg := s.current.Load().cfg
+	all := map[string][]string{cfg.Self.Name: channelKinds(cfg.Settings)}
+	for _, o := range others {
+		if !o.IsActive() || o.Answer.Channels == nil {
+			continue
+		}
+
+		var kinds []string
+		for _, kind := range o.Answer.Channels {
+			kinds = append(kinds, line(kind))
+		}
+		all[o.Name] = kinds
+	}
+	return all
+}
+
 // Failures calls Notifier.Failures.
 func (s *Service) Failures() []Failure { return s.current.Load().Failures() }
 

@@ -17,7 +17,7 @@ type Result struct {
 }
 
 // ErrNotConfigured means that this member has no alarm channels.
-var ErrNotConfigured = errors.New("no alarms are configured here: set them with shimctl config set, " +
+var ErrNotConfigured = errors.New("no alarms are configured here: add one with shimctl notify add, " +
 	"on either server; see docs/set-up/alarms.md")
 
 // Try sends a test message over each configured channel, and a heartbeat. The results count as

@@ -25,6 +25,8 @@ type Answer struct {
 	Reported []span `json:"told,omitempty"`
 	// Journal is the digest of its journal; "" from releases that have none.
 	Journal string `json:"journal,omitempty"`
+	// Channels are the kinds of its channels. Empty means none, and nil unknown, as from older releases.
+	Channels []string `json:"channels,omitzero"`
 	// Failures are its failing channels, as many as fit.
 	Failures []Failure `json:"failures,omitempty"`
 }
@@ -86,6 +88,8 @@ func (a Answer) encode() []byte {
 			a.Cluster = &c
 		}
 		switch {
+		case a.Channels != nil:
+			a.Channels = nil
 		case len(a.Failures) > 1:
 			a.Failures = a.Failures[:len(a.Failures)-1]
 		case len(c.Why) > 1:

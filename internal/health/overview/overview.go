@@ -15,6 +15,8 @@ type Facts struct {
 	Primary string
 	// Solo means that the primary needs no other voter, and MayLack that the standby may lack writes.
 	Solo, MayLack bool
+	// AlarmChannels has the kinds of each member's channels. Those of a missing member are unknown.
+	AlarmChannels map[string][]string
 	// Witness is set on a witness, to its name. It knows none of the fields below.
 	Witness      string
 	Applications health.Applications
@@ -44,7 +46,7 @@ func New(r health.Report, f Facts) Overview {
 	v := view{r, f}
 	o := Overview{
 		State: v.state(), Headline: v.headline(), Age: v.age(),
-		Running: v.running(), Failover: v.failover(), Backup: v.backup(),
+		Running: v.running(), Failover: v.failover(), Backup: v.backup(), Alarms: v.alarms(),
 	}
 	o.Causes, o.Notices = v.causes()
 	o.Updates = v.updates()

@@ -46,6 +46,8 @@ type Overview struct {
 	Running  Cell `json:"running"`
 	Failover Cell `json:"failover"`
 	Backup   Cell `json:"backup"`
+	// Alarms names the alarm channels.
+	Alarms Cell `json:"alarms"`
 
 	// Updates describes the last rolling restart and the update window; without a text, there are none.
 	Updates Cell `json:"updates"`

@@ -64,6 +64,7 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 	}
 	t.Lines("Failover      ", failover...)
 	t.Lines("Backup        ", o.Backup.Text)
+	t.Lines("Alarms        ", cmp.Or(o.Alarms.Text, "unknown")) // an older witness has no text
 	t.Lines("Updates       ", o.Updates.Text)
 	t.machines(o.Machines)
 }
