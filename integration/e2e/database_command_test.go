@@ -168,3 +168,23 @@ func TestDatabaseCommand_CreateListDrop(t *testing.T) {
 	standby.create("my-shop --user clerk --locale C")
 	standby.sql("my-shop", "SELECT datctype, to_regclass('t') FROM pg_database WHERE datname = 'my-shop'", "C|")
 }
+
+func TestDatabaseCommand_SlowCreateIsNoFailure(t *testing.T) {
+	r, primary, standby := startDatabaseCLI(t)
+	_, session := standby.create("legacy")
+	_, err := session.Exec(t.Context(), "BEGIN; ALTER ROLE legacy PASSWORD 'uncommitted'") // create updates all roles
+	must(t, err)
+
+	var out bytes.Buffer
+	create := standby.command("create shop")
+	create.Stdout, create.Stderr = &out, &out
+	must(t, create.Start())
+	r.eventually(t, "the primary reports the delay", func(ctx context.Context) error {
+		return prints(r.shimctlCommand(ctx, primary.node, "status"), 0, "still being applied")
+	})
+	must(t, session.Close(t.Context()))
+
+	if err := create.Wait(); err != nil || strings.Count(out.String(), ": up to date") != len(cluster.Nodes) {
+		t.Errorf("create: %v; want every member up to date in:\n%s", err, &out)
+	}
+}

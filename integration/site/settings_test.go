@@ -97,14 +97,11 @@ func checkAlarms(t *testing.T, s *Site, server *Host) {
 	s.Witness.Write("/etc/receiver.sh", `grep -q -m 1 'Bearer sesame' && printf 'HTTP/1.0 200 OK\r\n\r\n'; sleep 1`)
 	s.Witness.Run("systemctl daemon-reload && systemctl start receiver.socket")
 	page := ReadPage(t, "docs/set-up/alarms.md")
-	server.Run(page.Command("install -m") + " && echo sesame > /etc/kineshim/alarm.secret")
-	server.Run(strings.NewReplacer("https://ntfy.sh", "http://"+s.Witness.Address+":8099",
-		"service: ntfy,", "service: ntfy, token_file: /etc/kineshim/alarm.secret, allow_plain_text: true,",
-	).Replace(page.Command("config set <<")), "Changed alarms.")
-	server.Run("rm /etc/kineshim/alarm.secret")
+	answers := `printf '%s\n' http://` + s.Witness.Address + ":8099/topic sesame | "
+	server.Run(answers+page.Command("notify add ntfy")+" --token-file - --allow-plain-text", "ok    ntfy")
 	for _, h := range s.Servers() {
 		h.Run(page.Command("shimctl notify test"), "ok    ntfy")
 	}
 	s.Witness.Run(page.Command("notify-test"), "ok    ntfy")
-	page.RequireAllUsed("nano") // the test writes the file instead
+	page.RequireAllUsed()
 }

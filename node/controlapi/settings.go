@@ -39,8 +39,18 @@ func (c settingsControl) Get(_ context.Context, in *pb.GetSettingsRequest) (*pb.
 
 // Change changes the settings of all members.
 func (c settingsControl) Change(ctx context.Context, in *pb.ChangeSettingsRequest) (*pb.ChangeSettingsResponse, error) {
-	changed, members, err := c.settings.Change(ctx,
-		settings.Change{YAML: in.Yaml, Files: in.Files, Unset: in.Unset, Undo: in.Undo})
+	return changeResponse(c.settings.Change(ctx,
+		settings.Change{YAML: in.Yaml, Files: in.Files, Unset: in.Unset, Undo: in.Undo}))
+}
+
+// AddChannel adds an alarm channel for all members.
+func (c settingsControl) AddChannel(ctx context.Context, in *pb.ChangeSettingsRequest) (
+	*pb.ChangeSettingsResponse, error,
+) {
+	return changeResponse(c.settings.AddChannel(ctx, in.Yaml, in.Files))
+}
+
+func changeResponse(changed, members []string, err error) (*pb.ChangeSettingsResponse, error) {
 	if err != nil {
 		return &pb.ChangeSettingsResponse{Errors: strings.Split(strings.ToValidUTF8(err.Error(), "?"), "\n")}, nil
 	}

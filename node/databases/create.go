@@ -49,7 +49,7 @@ func (p *Primary) create(
 	}
 
 	var previous []string
-	notes, err := p.edit(ctx, func(s *section) error {
+	notes, members, err := p.edit(ctx, func(s *section) error {
 		previous = extensionsOf(s.Databases, r.Name)
 		return cmp.Or(s.setAccess(r, len(p.Current().VIPs) > 0), s.setEntry(r, user, verifier))
 	})
@@ -66,6 +66,10 @@ func (p *Primary) create(
 	inEffect := extensionsOf(p.Data.Applications(), r.Name)
 	if !slices.Equal(inEffect, withExtensions(inEffect, r.Extensions)) {
 		return nil, notReady(errors.New("its new extensions aren't in effect"))
+	}
+
+	if len(members) > 0 { // that outcome may be from before the database was ready
+		notes = append(notes, p.Settings.Outcome(ctx)...)
 	}
 
 	login, err := p.Login(ctx, &pb.DatabaseRequest{Name: r.Name})

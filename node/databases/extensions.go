@@ -84,7 +84,7 @@ func (p *Primary) withdrawRejected(
 			cause, strings.Join(older, ","))
 	}
 
-	_, err := p.edit(ctx, func(s *section) error {
+	_, _, err := p.edit(ctx, func(s *section) error {
 		if i := slices.IndexFunc(s.Databases, named(r.Name)); i >= 0 {
 			s.Databases[i].Extensions = withoutExtensions(s.Databases[i].Extensions, added, previous)
 		}

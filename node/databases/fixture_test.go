@@ -133,7 +133,7 @@ func (f *fixture) drop(name string) error {
 // removeEntries removes all databases from the settings, as shimctl config edit can.
 func (f *fixture) removeEntries() {
 	f.t.Helper()
-	_, err := f.edit(f.ctx, func(s *section) error {
+	_, _, err := f.edit(f.ctx, func(s *section) error {
 		s.Databases = nil
 		return nil
 	})

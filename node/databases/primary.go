@@ -86,13 +86,15 @@ func (p *Primary) Drop(ctx context.Context, r *pb.DatabaseRequest) (*pb.Database
 		return nil, errors.New("nothing was changed: finish or cancel the PostgreSQL upgrade first")
 	}
 	p.Log.Warn("dropping a database", "database", r.Name, "operator", r.Operator)
-	notes, err := p.edit(ctx, func(s *section) error {
+	notes, members, err := p.edit(ctx, func(s *section) error {
 		s.Databases = slices.DeleteFunc(s.Databases, named(r.Name))
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
+	notes = append(notes, members...)
+
 	remaining := p.Data.Applications()
 	if slices.ContainsFunc(remaining, named(r.Name)) {
 		return nil, errors.New("the data is kept, because the removal of the entry isn't in effect: see shimctl status")

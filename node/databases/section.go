@@ -25,8 +25,9 @@ type section struct {
 	newPassword string
 }
 
-// edit changes the newest version of the section, and returns notes for the operator.
-func (p *Primary) edit(ctx context.Context, change func(*section) error) (notes []string, _ error) {
+// edit changes the newest version of the section, and returns notes for the operator, and the
+// outcome per member. Both are empty if nothing has changed.
+func (p *Primary) edit(ctx context.Context, change func(*section) error) (notes, members []string, _ error) {
 	compute := func(stored settings.Snapshot) (c settings.Change, err error) {
 		s, err := p.read(stored)
 		if err != nil {
@@ -44,12 +45,12 @@ func (p *Primary) edit(ctx context.Context, change func(*section) error) (notes 
 	}
 	changed, members, err := p.Settings.Change(ctx, settings.Change{Compute: compute})
 	if err != nil {
-		return nil, oneLine(err)
+		return nil, nil, oneLine(err)
 	}
 	if len(changed) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
-	return append(notes, members...), nil
+	return notes, members, nil
 }
 
 // oneLine is for errors with several lines, which shimctl would escape.

@@ -57,7 +57,8 @@ func (n *node) openConfig(file config.Node) {
 	n.settings = &settings.Server{
 		Member: settings.Member{
 			Store: store, Apply: n.config.Refresh, Warnings: n.settingsWarnings,
-			Provided: func() []string { return applications.Provided(n.config.Current()) },
+			Provided:      func() []string { return applications.Provided(n.config.Current()) },
+			FileHasAlarms: func() bool { return settings.Overridable(n.config.File().Alarms) },
 		},
 		NewForm: func(s settings.Snapshot) string {
 			cfg, _ := s.Override(n.config.File()) // sections that don't fit are refused or reported elsewhere
@@ -180,7 +181,7 @@ func (n *node) startReloads(ctx context.Context) (stop func() error, err error) 
 			ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 			defer cancel()
 			server.SetDatabases(cfg.Applications.Databases)
-			return server.AwaitDatabases(ctx)
+			return inProgressIfLate(ctx, server.AwaitDatabases(ctx))
 		},
 	})
 	return n.config.Start(ctx)
@@ -204,7 +205,15 @@ func (n *node) reloadPostgres(ctx context.Context, cfg config.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	c := enrol.LocalPostgres(cfg, n.pc.Secrets, n.log)
-	return n.pg.Reconfigure(ctx, c.Settings, c.Applications)
+	return inProgressIfLate(ctx, n.pg.Reconfigure(ctx, c.Settings, c.Applications))
+}
+
+// inProgressIfLate marks the error of a part that has only run out of its applyTimeout.
+func inProgressIfLate(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", reload.ErrInProgress, err)
+	}
+	return err
 }
 
 // sharedSettings returns what a new server copies into its file.

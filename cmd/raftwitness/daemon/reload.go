@@ -49,10 +49,14 @@ func (w *witness) openConfig(file *File) {
 // openSettings opens a cluster's settings. Like the notifier, they must exist before the voter.
 func (w *witness) openSettings(m membership, log *slog.Logger) *settings.Member {
 	store := settings.Open(m.dir, m.cluster, log)
-	return &settings.Member{Store: store, Apply: w.configureAlarms, Warnings: func() []string {
-		_, _, unfit := store.Snapshot().WitnessAlarms(w.config.Current())
-		return append(unfit.Warnings(), w.config.Warnings()...)
-	}}
+	return &settings.Member{
+		Store: store, Apply: w.configureAlarms,
+		FileHasAlarms: func() bool { return settings.Overridable(w.config.File().Alarms) },
+		Warnings: func() []string {
+			_, _, unfit := store.Snapshot().WitnessAlarms(w.config.Current())
+			return append(unfit.Warnings(), w.config.Warnings()...)
+		},
+	}
 }
 
 // startAlarms sends alarms about each cluster in which this witness votes.

@@ -206,15 +206,9 @@ func ChangeSettings(ctx context.Context, a *command.App, n *client.Node, request
 	if err != nil {
 		return client.ExplainCallError(n.Address, err)
 	}
-	if len(r.GetErrors()) > 0 {
-		return errors.New(strings.Join(r.GetErrors(), "\n"))
+	if err := printOutcome(a.Stdout, r); err != nil {
+		return err
 	}
-	if len(r.GetChanged()) == 0 {
-		fmt.Fprintln(a.Stdout, "The cluster already has these settings.")
-	} else {
-		fmt.Fprintf(a.Stdout, "Changed %s.\n", strings.Join(r.GetChanged(), ", "))
-	}
-	fmt.Fprintln(a.Stdout, render.Indent(strings.Join(r.GetMembers(), "\n")))
 
 	changedVIPs := slices.Contains(r.GetChanged(), "vips")
 	if changedVIPs {
@@ -229,5 +223,19 @@ func ChangeSettings(ctx context.Context, a *command.App, n *client.Node, request
 		fmt.Fprintf(a.Stdout, "Removed %s. To bring back the previous settings, with their secrets: shimctl config undo\n",
 			strings.Join(removed, ", "))
 	}
+	return nil
+}
+
+// printOutcome prints what has changed on each member, or returns why the change failed.
+func printOutcome(out io.Writer, r *proto.ChangeSettingsResponse) error {
+	if len(r.GetErrors()) > 0 {
+		return errors.New(strings.Join(r.GetErrors(), "\n"))
+	}
+	if len(r.GetChanged()) == 0 {
+		fmt.Fprintln(out, "The cluster already has these settings.")
+	} else {
+		fmt.Fprintf(out, "Changed %s.\n", strings.Join(r.GetChanged(), ", "))
+	}
+	fmt.Fprintln(out, render.Indent(strings.Join(r.GetMembers(), "\n")))
 	return nil
 }

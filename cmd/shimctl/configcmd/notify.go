@@ -32,7 +32,7 @@ Run it on both servers. On the witness, run: sudo raftwitness notify-test`,
 		Args:    command.NoArgs,
 		RunE:    command.Run(func(ctx context.Context, _ []string) error { return tryAlarms(ctx, a) }),
 	}
-	return command.Group("notify", "test the alarms", test)
+	return command.Group("notify", "add and test alarm channels", newNotifyAdd(a), test)
 }
 
 func tryAlarms(ctx context.Context, a *command.App) error {

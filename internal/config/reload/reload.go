@@ -26,6 +26,9 @@ const retryDelay = 5 * time.Second
 // ErrNotRunning means that the daemon is starting or stopping.
 var ErrNotRunning = errors.New("the service is starting or stopping: try again")
 
+// ErrInProgress, from Part.Apply, means that the part is slow, but hasn't failed.
+var ErrInProgress = errors.New("the configuration is still being applied")
+
 // Options configure a Reloader for the configuration type T.
 type Options[T any] struct {
 	// Load reads and validates the file. The strings are warnings.
@@ -267,7 +270,9 @@ func (r *Reloader[T]) apply(ctx context.Context, file T, pending []string) (chan
 		if p.err != nil || len(p.concerns(changed)) > 0 {
 			p.err = p.Apply(ctx, current)
 		}
-		if p.err != nil {
+		if errors.Is(p.err, ErrInProgress) {
+			failed = append(failed, p.err.Error())
+		} else if p.err != nil {
 			failed = append(failed, fmt.Sprintf("applying the configuration failed; retrying: %v", p.err))
 		}
 		if lifecycle.PortUnavailable(p.err) {

@@ -33,6 +33,9 @@ type Change struct {
 	Compute func(Snapshot) (Change, error)
 	// Restored means that the sections come from a backup, whose data must not wait for the other server.
 	Restored bool
+
+	// conditional makes the change fail if another one to its sections is committed first.
+	conditional bool
 }
 
 // Change validates a change on both data nodes, has the primary store it, and sends it to the
@@ -47,6 +50,13 @@ func (s *Server) Change(ctx context.Context, c Change) (changed, members []strin
 			return nil, nil, unchanged(err)
 		}
 	}
+	return s.change(ctx, c, before, others)
+}
+
+// change is Change after the exchange with the others. s.changing must be held.
+func (s *Server) change(ctx context.Context, c Change, before Snapshot, others []exchanged) (
+	changed, members []string, err error,
+) {
 	proposal, err := before.propose(c, s.witnessVersion())
 	if c.Undo {
 		proposal, err = before.proposeUndo()
@@ -101,6 +111,9 @@ func (s Snapshot) propose(c Change, witness Version) (map[string]section, error)
 			return nil, err
 		}
 		x.Restored = c.Restored
+		if c.conditional {
+			x.Replaces = new(s.doc.Sections[name].Version)
+		}
 		all[name] = x
 	}
 	maps.DeleteFunc(all, func(name string, x section) bool {
@@ -214,6 +227,12 @@ func (s *Server) commit(ctx context.Context, proposal map[string]section) error 
 	}
 	s.apply(context.WithoutCancel(ctx))
 	return nil
+}
+
+// Outcome applies the settings again, and returns the present outcome per member.
+func (s *Server) Outcome(ctx context.Context) []string {
+	s.Apply(context.WithoutCancel(ctx))
+	return s.outcome(s.sync(ctx, true))
 }
 
 // outcome says for each member whether it has the settings.

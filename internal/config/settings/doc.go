@@ -8,4 +8,7 @@
 // each other, and send the alarms to the witness. For each section, the highest version wins, so
 // members converge in whatever order they meet. A removed section stays as an empty one with a
 // version. The witness never calls, and sections in its replies are ignored.
+//
+// A change that extends a section names the version that it has read. The primary refuses it if
+// that has been replaced, so concurrent additions on both servers can't drop each other.
 package settings

@@ -19,6 +19,8 @@ type message struct {
 	Format int `json:"format,omitempty"`
 	// Provided is the result of Member.Provided.
 	Provided []string `json:"provided,omitempty"`
+	// FileHasAlarms, in a reply, is the result of Member.FileHasAlarms; nil from 0.5.0 and earlier.
+	FileHasAlarms *bool `json:"fileHasAlarms,omitempty"`
 	// Proposal asks a data node to validate these sections. With Commit, it must be the primary, and
 	// store them.
 	Proposal map[string]section `json:"proposal,omitempty"`
@@ -36,6 +38,8 @@ type Member struct {
 	Warnings func() []string
 	// Provided, if not nil, lists the settings in effect that the other data node needs too. It must not block.
 	Provided func() []string
+	// FileHasAlarms, if not nil, reports whether the cluster's alarms would override any in the member's file.
+	FileHasAlarms func() bool
 
 	// accepting is held from storing another member's sections until they are in effect, so that no reply
 	// claims them earlier.
@@ -47,6 +51,13 @@ func (m *Member) provided() []string {
 		return nil
 	}
 	return m.Provided()
+}
+
+func (m *Member) fileHasAlarms() *bool {
+	if m.FileHasAlarms == nil {
+		return nil
+	}
+	return new(m.FileHasAlarms())
 }
 
 // AnswerAsWitness handles a data node's request on a witness.
@@ -70,6 +81,7 @@ func (m *Member) answer(request []byte, handle func(context.Context, message) (m
 	out.Versions, out.Warnings = m.Store.Snapshot().versions(), m.Warnings()
 	out.Format = format
 	out.Provided = m.provided()
+	out.FileHasAlarms = m.fileHasAlarms()
 	return out.encode()
 }
 

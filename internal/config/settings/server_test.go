@@ -50,6 +50,7 @@ func (s *site) start(name, dir string) {
 		Member: Member{
 			Store: Open(dir, "c-1", slog.New(slog.DiscardHandler)),
 			Apply: func(context.Context) {}, Warnings: func() []string { return nil },
+			FileHasAlarms: func() bool { return false },
 		},
 		Name: name, Network: m,
 		Primary: func() (Version, bool) { return Version{Epoch: s.epoch}, s.primary == name },

@@ -39,8 +39,10 @@ func (v Version) after(w Version) bool {
 // section is one top-level key. It is stored and sent as JSON.
 type section struct {
 	// Restored is Change.Restored. Only proposals have it.
-	Restored bool    `json:"restored,omitempty"`
-	Version  Version `json:"version"`
+	Restored bool `json:"restored,omitempty"`
+	// Replaces, if not nil, is the version that the primary must still have. Only proposals have it.
+	Replaces *Version `json:"replaces,omitempty"`
+	Version  Version  `json:"version"`
 	// YAML is the key with its value; "" if it was unset. In place of paths, it has keys of Files.
 	YAML string `json:"yaml,omitempty"`
 	// Files has the contents by name. A changed content gets a new name.

@@ -83,6 +83,11 @@ func (s *Store) commit(sections map[string]section, now Version) error {
 	defer s.writing.Unlock()
 	versioned := map[string]section{}
 	for name, x := range sections {
+		if x.Replaces != nil && *x.Replaces != s.Snapshot().doc.Sections[name].Version {
+			return fmt.Errorf("%s has changed meanwhile: run the command again", name)
+		}
+		x.Replaces = nil
+
 		if x.Version = s.Snapshot().doc.Sections[name].Version; now.after(x.Version) {
 			x.Version = now
 		}

@@ -1,0 +1,205 @@
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+
+	"kineshim/internal/cli/textinput"
+	"kineshim/internal/config"
+)
+
+// maxAddAttempts exceeds the number of channels that can be added at the same time.
+const maxAddAttempts = 25
+
+// AddChannel is like Change, but keeps the present alarms, and adds the channel in text to them.
+// Adding the same channel again changes nothing.
+func (s *Server) AddChannel(ctx context.Context, text []byte, files map[string][]byte) (
+	changed, members []string, err error,
+) {
+	parsed, err := config.ParseSections("the channel", text)
+	if err != nil {
+		return nil, nil, unchanged(err)
+	}
+	channel := parsed.Override(config.Node{}).Alarms
+
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	others := s.sync(ctx, true)
+	add := func(before Snapshot) (changed, members []string, _ error) {
+		if err := s.checkOverridesNoAlarms(before, others); err != nil {
+			return nil, nil, unchanged(err)
+		}
+		c, err := before.withChannel(channel, files)
+		if err != nil {
+			return nil, nil, unchanged(err)
+		}
+		return s.change(ctx, c, before, others)
+	}
+
+	for attempt := 1; ; attempt++ {
+		before := s.Store.Snapshot()
+		changed, members, err = add(before)
+		if err == nil || attempt == maxAddAttempts {
+			return changed, members, err
+		}
+
+		// Repeat only if a change from the other server has come first.
+		others = s.sync(ctx, true)
+		if s.Store.Snapshot().alarmsVersion() == before.alarmsVersion() {
+			return nil, nil, err
+		}
+	}
+}
+
+// Overridable reports whether a file's alarms have anything that the cluster's would override.
+func Overridable(file config.Alarms) bool {
+	return slices.Contains(config.SectionsOf(config.Node{Alarms: file}).Names, config.AlarmsSection)
+}
+
+func (s Snapshot) alarmsVersion() Version { return s.doc.Sections[config.AlarmsSection].Version }
+
+// checkOverridesNoAlarms returns an error if a member may use alarms that the stored settings lack.
+func (s *Server) checkOverridesNoAlarms(stored Snapshot, others []exchanged) error {
+	const setAll = "set all channels that you want with shimctl config edit; see docs/set-up/alarms.md"
+
+	for _, o := range others {
+		if o.reply.Versions[config.AlarmsSection].after(stored.alarmsVersion()) {
+			return fmt.Errorf("this would replace newer alarms on %s.\nTry again when both servers are up, or %s",
+				o.member.Name, setAll)
+		}
+	}
+	if stored.Has(config.AlarmsSection) { // the files are overridden already
+		return nil
+	}
+
+	inFile := map[string]*bool{s.Name: s.fileHasAlarms()}
+	for _, o := range others {
+		if o.err != nil && !o.tooOld() {
+			return fmt.Errorf("%s is unreachable, and this could override alarms in its configuration file.\n"+
+				"Try again when it is back, or %s", o.member.Name, setAll)
+		}
+		inFile[o.member.Name] = o.reply.FileHasAlarms
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(inFile)) {
+		if inFile[name] == nil {
+			return fmt.Errorf("%s runs an older version, and this could override alarms in its configuration file.\n"+
+				"Upgrade it first, or %s", name, setAll)
+		}
+		if *inFile[name] {
+			return fmt.Errorf("this would override the alarms in the configuration file of %s.\n"+
+				"First copy that section, without command, into the cluster settings: shimctl config edit", name)
+		}
+	}
+	return nil
+}
+
+// withChannel returns the change that adds a channel to these settings' alarms.
+func (s Snapshot) withChannel(channel config.Alarms, files map[string][]byte) (Change, error) {
+	all := channels{files: map[string][]byte{}}
+	maps.Copy(all.files, files)
+
+	if s.Has(config.AlarmsSection) {
+		parsed, err := s.parse(config.AlarmsSection)
+		if err != nil {
+			return Change{}, fmt.Errorf("read the present alarms: %w", err)
+		}
+		all.Alarms = parsed.Override(config.Node{}).Alarms
+		for name, content := range s.doc.Sections[config.AlarmsSection].Files {
+			all.files[filepath.Join(s.dir, name)] = content
+		}
+	}
+
+	if err := all.add(channel); err != nil {
+		return Change{}, err
+	}
+	sections := config.SectionsOf(config.Node{Alarms: all.Alarms})
+	return Change{YAML: []byte(sections.Text(config.AlarmsSection)), Files: all.files, conditional: true}, nil
+}
+
+// channels are alarms with the content of their files, by path.
+type channels struct {
+	config.Alarms
+	files map[string][]byte
+}
+
+func (c *channels) add(channel config.Alarms) error {
+	switch {
+	case channel.Mail.Enabled():
+		return c.addMail(channel.Mail)
+	case channel.Heartbeat.Enabled():
+		return c.addHeartbeat(channel.Heartbeat)
+	case len(channel.Webhooks) == 1:
+		return c.addWebhook(channel.Webhooks[0])
+	}
+	return errors.New("the request must have one channel")
+}
+
+// addMail adds recipients if the account is the same.
+func (c *channels) addMail(mail config.AlarmMail) error {
+	if !c.Mail.Enabled() {
+		c.Mail = mail
+		return nil
+	}
+
+	account := func(m config.AlarmMail) config.AlarmMail {
+		m.To, m.HELO, m.PasswordFile = nil, "", c.secret(m.PasswordFile)
+		return m
+	}
+	if !reflect.DeepEqual(account(c.Mail), account(mail)) {
+		return wouldReplace("the mail account at " + c.Mail.Server)
+	}
+
+	for _, to := range mail.To {
+		if !slices.Contains(c.Mail.To, to) {
+			c.Mail.To = append(c.Mail.To, to)
+		}
+	}
+	return nil
+}
+
+func (c *channels) addHeartbeat(heartbeat config.AlarmHeartbeat) error {
+	if !c.Heartbeat.Enabled() {
+		c.Heartbeat = heartbeat
+	}
+	if c.resolved(c.Heartbeat.Webhook()) != c.resolved(heartbeat.Webhook()) {
+		return wouldReplace("the heartbeat")
+	}
+	return nil
+}
+
+func (c *channels) addWebhook(hook config.AlarmWebhook) error {
+	want := c.resolved(hook)
+	if slices.ContainsFunc(c.Webhooks, func(w config.AlarmWebhook) bool { return c.resolved(w) == want }) {
+		return nil
+	}
+
+	for i, w := range c.Webhooks {
+		if have := c.resolved(w); have.Service == want.Service && have.URL == want.URL && have.Chat == want.Chat {
+			return wouldReplace(fmt.Sprintf("alarms.webhooks.%d, which has the same destination", i))
+		}
+	}
+	c.Webhooks = append(c.Webhooks, hook)
+	return nil
+}
+
+// resolved returns the webhook with its secrets in place of their paths, for comparisons.
+func (c *channels) resolved(w config.AlarmWebhook) config.AlarmWebhook {
+	w.URL, w.URLFile = w.URL+c.secret(w.URLFile), ""
+	w.TokenFile, w.PasswordFile = c.secret(w.TokenFile), c.secret(w.PasswordFile)
+	return w
+}
+
+func (c *channels) secret(path string) string {
+	return strings.TrimSpace(string(textinput.Lenient(c.files[path])))
+}
+
+func wouldReplace(what string) error {
+	return fmt.Errorf("this would replace %s.\nFirst remove that with shimctl config edit, or change it there", what)
+}
