@@ -87,13 +87,15 @@ func TestConditions_WindowDefersOnlyWhatItCures(t *testing.T) {
 		{health.RestartNeeded, health.OK, true},
 		{health.RestartNeeded, health.Unknown, false},
 		{health.RestartNeeded, health.Failing, false},
-		{health.RenewalDue, health.OK, false},
+		{health.RenewalDue, health.OK, true},
+		{health.K3sCertificateExpired, health.OK, false},
 		{health.PackageMissing, health.OK, false},
 	} {
 		report := healthtest.Report(*c.failing.Check())
 		for i := range report {
 			if report[i].Code == health.WindowMissed {
-				report[i].Status, report[i].Defers = c.window, []string{string(health.RestartNeeded)}
+				report[i].Status = c.window
+				report[i].Defers = []string{string(health.RestartNeeded), string(health.RenewalDue)}
 			}
 		}
 

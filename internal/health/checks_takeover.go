@@ -70,8 +70,7 @@ var takeoverChecks = []Check{
 	{Code: UnitDisabled, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: rollingChange, Unit: ChecksUnit,
 		Meaning: "kineshim or Kubernetes is running, but wouldn't start after a power cut.",
 		Remedy:  "Run `sudo systemctl enable` for the unit that is named."},
-	// The grace lets RestartUnit report first whether the update window will renew it.
-	{Code: RenewalDue, Scope: EachServer, Impact: Notice, Alarm: "certificate", Grace: time.Minute, Unit: ChecksUnit,
+	{Code: RenewalDue, Scope: EachServer, Impact: Notice, Alarm: "certificate", Unit: ChecksUnit,
 		Meaning: "A certificate that isn't renewed automatically expires soon. k3s's own last a year.",
 		Remedy:  "[Renew it](../operate/security.md#certificates-that-you-renew)."},
 	{Code: K3sVersionsDiffer, Scope: EachServer, Impact: Notice, Unit: ChecksUnit,

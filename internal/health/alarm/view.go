@@ -91,10 +91,10 @@ func (v View) conditions(k Kind, self string) health.Report {
 		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) && !v.isAbandoned(c.Subject)
 	})
 
-	// Without an age it isn't due, but it still keeps an alarm open that was sent earlier.
+	// As a symptom it doesn't fire, but it still keeps an alarm open that was sent earlier.
 	for i, c := range all {
 		if c.Fails() && v.Report.AwaitsWindow(c) {
-			all[i].Age = 0
+			all[i].ImpliedBy = health.WindowMissed
 		}
 	}
 	return all
