@@ -9,12 +9,10 @@ import (
 
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctor/probe"
+	"kineshim/restarts"
 )
 
 const rebootsCheck = "reboots"
-
-// rebootOptInFile allows the update window to reboot this server.
-const rebootOptInFile = "/etc/kineshim-reboot"
 
 // disableAptReboots writes a file that apt reads after the numbered ones.
 const disableAptReboots = `echo 'Unattended-Upgrade::Automatic-Reboot "false";' | ` +
@@ -22,7 +20,7 @@ const disableAptReboots = `echo 'Unattended-Upgrade::Automatic-Reboot "false";' 
 
 // checkReboots warns if both the update window and unattended-upgrades may reboot this server.
 func checkReboots(ctx context.Context, root string) []finding.Finding {
-	if _, err := os.Stat(filepath.Join(root, rebootOptInFile)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(root, restarts.AllowRebootFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 
@@ -34,7 +32,8 @@ func checkReboots(ctx context.Context, root string) []finding.Finding {
 	case reboots:
 		f.Warn(disableAptReboots+"\nif /etc/apt/apt.conf has that option, remove it there",
 			"unattended-upgrades reboots this server, and %s lets the update window do so too. "+
-				"unattended-upgrades doesn't wait for the other server, so both could be down at once", rebootOptInFile)
+				"unattended-upgrades doesn't wait for the other server, so both could be down at once",
+			restarts.AllowRebootFile)
 	default:
 		f.OK("unattended-upgrades doesn't reboot this server")
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/restarts"
 	"kineshim/testkit/k3stest"
 	"kineshim/testkit/testenv"
 )
@@ -24,7 +25,7 @@ func newAptRoot(t *testing.T, config string) string {
 	t.Helper()
 	root := t.TempDir()
 	k3stest.WriteFiles(t, root, map[string]string{
-		rebootOptInFile: "\n", "apt.conf": `Dir::Etc "` + root + `/etc/apt";`,
+		restarts.AllowRebootFile: "\n", "apt.conf": `Dir::Etc "` + root + `/etc/apt";`,
 		"etc/apt/apt.conf.d/50unattended-upgrades": config,
 	})
 	for name, program := range map[string]string{"apt-config": "apt-config", "tee": "tee", "unattended-upgrade": "true"} {
@@ -53,7 +54,7 @@ func TestCheckReboots_ReadsAptConfiguration(t *testing.T) {
 }
 
 func TestCheckReboots_NeedsOptInAndPackage(t *testing.T) {
-	for removed, want := range map[string][]string{rebootOptInFile: nil, "unattended-upgrade": {rebootsOnce}} {
+	for removed, want := range map[string][]string{restarts.AllowRebootFile: nil, "unattended-upgrade": {rebootsOnce}} {
 		t.Run(removed, func(t *testing.T) {
 			root := newAptRoot(t, aptDaily+aptReboot)
 			k3stest.Must(t, os.Remove(filepath.Join(root, removed)))
