@@ -33,8 +33,8 @@ start without the cluster's data, or has options that conflict with the other se
 With --agent, it prints the command for an additional worker machine, which contains the agent token.
 
 With --version, the command upgrades k3s once the cluster is healthy. Run it on one server after the
-other, and then upgrade the agents. It refuses a downgrade, an unknown current version, and a
-release that is more than one minor version above the oldest server's.`,
+other, and then upgrade the agents. It refuses a downgrade, an unknown current version, a release
+that is more than one minor version above the oldest server's, and a rolling restart in progress.`,
 		Example: `  sudo shimctl k3s install-command | sudo sh
   sudo shimctl k3s install-command --version v1.35.1+k3s1 | sudo sh
   sudo shimctl k3s install-command --agent    run the result on the agent, as root`,
@@ -48,6 +48,12 @@ release that is more than one minor version above the oldest server's.`,
 			h, c, err := readRegisteredK3s(ctx, a, configPath)
 			if err != nil {
 				return err
+			}
+
+			if version != "" {
+				if err := requireNoRollingRestart(ctx, a); err != nil {
+					return err
+				}
 			}
 
 			switch {

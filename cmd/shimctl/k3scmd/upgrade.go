@@ -1,7 +1,11 @@
 package k3scmd
 
 import (
+	"context"
+	"errors"
 	"fmt"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -10,7 +14,22 @@ import (
 	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/process/service"
+	"kineshim/restarts"
 )
+
+func requireNoRollingRestart(ctx context.Context, a *command.App) error {
+	n, err := a.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+
+	err = restarts.Store{KV: etcdserverpb.NewKVClient(n.Conn), Cluster: n.Status.GetClusterId()}.RequireIdle(ctx)
+	if errors.Is(err, restarts.ErrInProgress) {
+		return &exitcode.Error{Code: exitcode.Unsafe, Err: err}
+	}
+	return err
+}
 
 // printServerUpgrade prints the command that upgrades this server's k3s to the release version.
 func printServerUpgrade(a *command.App, h k3shost.Host, c *k3sdata.Cluster, configPath, version string) error {
