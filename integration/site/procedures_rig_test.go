@@ -77,6 +77,7 @@ func (s *featured) disableFeatures() {
 
 func (s *featured) enableFeatures() {
 	s.Node1.Run("shimctl workloads enable; shimctl images enable; shimctl backup setup --volumes; " + runUnit)
+	s.Node1.Run("shimctl maintenance window Sunday 03:00-05:00 UTC")
 	s.awaitBackups(s.Node2)
 	s.awaitHealthy()
 }
@@ -106,6 +107,10 @@ func (s *featured) requireEverythingWorks() {
 	}
 	s.requireAlarmArrives(s.Witness, "raftwitness notify-test")
 	s.awaitHealthy()
+
+	s.Logf("the update window is still set, and both servers restart in turn")
+	s.Node2.Run("shimctl maintenance window", "Sunday 03:00-05:00 UTC")
+	s.Node2.Run("shimctl maintenance restart --yes", "has succeeded")
 }
 
 // requirePodsAndVolumesMove empties the holder. Its pods are evicted with kineshim's own identity.

@@ -4,8 +4,8 @@ import "testing"
 
 func TestService_TimersFollowKineshim(t *testing.T) {
 	const (
-		active   = "echo kineshim-{checks,images,volumes}.timer | xargs -n1 systemctl is-active"
-		gone     = "systemctl list-units kineshim-{checks,images,volumes}'.*' | grep '^0 loaded units'"
+		active   = "echo kineshim-{checks,images,restart,volumes}.timer | xargs -n1 systemctl is-active"
+		gone     = "systemctl list-units kineshim-{checks,images,restart,volumes}'.*' | grep '^0 loaded units'"
 		lastRun  = "$(systemctl show --value -p ExecMainStartTimestampMonotonic kineshim-checks)"
 		awaitRun = "; for i in $(seq $limit); do [ " + lastRun + " -le $last ] || exit 0; sleep 1; done; false"
 		install  = "dpkg -i /lab/dist/kineshim_*.deb; "
@@ -26,17 +26,18 @@ func TestService_TimersFollowKineshim(t *testing.T) {
 	h.Until("systemctl show -p ActiveState kineshim-checks", "=inactive")
 	h.Run("limit=90 last=" + lastRun + awaitRun)
 	h.Until("test $(systemctl show --value -p ExecMainExitTimestampMonotonic kineshim-images) != 0")
-	h.Run("journalctl -b -u kineshim-checks -u kineshim-images -u kineshim-volumes", "No entries")
+	h.Run("journalctl -b -u kineshim-checks -u kineshim-images -u kineshim-restart -u kineshim-volumes", "No entries")
 	h.Run("test $(journalctl -b | grep -c 'ordering cycle') = 0")
 
 	h.Run(install + active)
 	// A downgrade to a package without timers, and back.
 	h.Run(`dpkg-deb -R /lab/dist/kineshim_*.deb old; units=old/usr/lib/systemd/system
-		rm $units/kineshim-{checks,images,volumes}.*; sed -i 's/ kineshim-[a-z]*.timer//g' $units/kineshim.service
+		rm $units/kineshim-{checks,images,restart,volumes}.*; sed -i 's/ kineshim-[a-z]*.timer//g' $units/kineshim.service
 		dpkg-deb -Znone -b old; dpkg -i old.deb; ` + gone)
 	h.Run(install + active)
 	// The same in rpm's order.
-	h.Run(`old/DEBIAN/prerm 1; rm /usr/lib/systemd/system/kineshim-{checks,images,volumes}.*; old/DEBIAN/postrm 1`)
+	h.Run(`old/DEBIAN/prerm 1; rm /usr/lib/systemd/system/kineshim-{checks,images,restart,volumes}.*
+		old/DEBIAN/postrm 1`)
 	h.Until(gone)
 	h.Run(install + active)
 	h.Run("dpkg -r kineshim; " + gone)

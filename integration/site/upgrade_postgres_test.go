@@ -38,15 +38,13 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 		h.Run("cd /usr/lib/postgresql/15/bin && cp -p postgres new && mv new postgres")
 		h.AwaitCondition(health.RestartNeeded, h.Name, health.Failing)
 	}
-	primary, standby := s.Primary()
-	for _, h := range []*Host{standby, primary} {
-		h.Run(wait)
-		h.Run(page.Block("systemctl restart kineshim"), "armed")
+	s.Node1.Run(page.Command("maintenance restart")+" --yes", "has succeeded")
+	for _, h := range s.Servers() {
 		h.AwaitCondition(health.RestartNeeded, h.Name, health.OK)
 	}
 	check("restarted", "15")
 
-	primary, standby = s.Primary()
+	primary, standby := s.Primary()
 	for _, h := range []*Host{standby, primary} {
 		h.Run(page.Block("full-upgrade"))
 		h.Reboot(page.Command("sudo reboot"))

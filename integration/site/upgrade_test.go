@@ -98,5 +98,5 @@ token: a-token-for-this-test
 		h.Run("systemctl restart systemd-resolved")
 	}
 	s.RequireNetworksUnchanged("the upgrade, and a restart of resolved")
-	page.RequireAllUsed()
+	page.RequireAllUsed("maintenance restart") // see TestUpdates_UpgradeRunningDaemons
 }
