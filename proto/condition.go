@@ -18,6 +18,9 @@ func Conditions(r health.Report) (all []*Condition) {
 		if !c.At.IsZero() {
 			m.AtUnixMilli = c.At.UnixMilli()
 		}
+		for _, one := range c.Recoveries {
+			m.Recoveries = append(m.Recoveries, &ApplicationRecovery{Application: one.Application, Obstacle: one.Obstacle})
+		}
 		all = append(all, m)
 	}
 	return all
@@ -34,6 +37,9 @@ func ReportOf(all []*Condition) (r health.Report) {
 		}
 		if m.AtUnixMilli != 0 {
 			c.At = time.UnixMilli(m.AtUnixMilli)
+		}
+		for _, one := range m.Recoveries {
+			c.Recoveries = append(c.Recoveries, health.Recovery{Application: one.Application, Obstacle: one.Obstacle})
 		}
 		r = append(r, c)
 	}

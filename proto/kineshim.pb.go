@@ -3713,6 +3713,7 @@ type Condition struct {
 	AtUnixMilli   int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
 	Applications  []string               `protobuf:"bytes,14,rep,name=applications,proto3" json:"applications,omitempty"`                     // those that it keeps down, as namespace/name
 	Defers        []string               `protobuf:"bytes,15,rep,name=defers,proto3" json:"defers,omitempty"`                                 // the codes whose alarms wait for the subject's update window
+	Recoveries    []*ApplicationRecovery `protobuf:"bytes,16,rep,name=recoveries,proto3" json:"recoveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3852,6 +3853,66 @@ func (x *Condition) GetDefers() []string {
 	return nil
 }
 
+func (x *Condition) GetRecoveries() []*ApplicationRecovery {
+	if x != nil {
+		return x.Recoveries
+	}
+	return nil
+}
+
+// ApplicationRecovery says whether a server would restore an application if the other one were lost.
+type ApplicationRecovery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Application   string                 `protobuf:"bytes,1,opt,name=application,proto3" json:"application,omitempty"` // namespace/name
+	Obstacle      string                 `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`       // empty: it would
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplicationRecovery) Reset() {
+	*x = ApplicationRecovery{}
+	mi := &file_kineshim_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplicationRecovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplicationRecovery) ProtoMessage() {}
+
+func (x *ApplicationRecovery) ProtoReflect() protoreflect.Message {
+	mi := &file_kineshim_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplicationRecovery.ProtoReflect.Descriptor instead.
+func (*ApplicationRecovery) Descriptor() ([]byte, []int) {
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ApplicationRecovery) GetApplication() string {
+	if x != nil {
+		return x.Application
+	}
+	return ""
+}
+
+func (x *ApplicationRecovery) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
 // ApplicationList is what a server last saw of the user's applications.
 type ApplicationList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3864,7 +3925,7 @@ type ApplicationList struct {
 
 func (x *ApplicationList) Reset() {
 	*x = ApplicationList{}
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3876,7 +3937,7 @@ func (x *ApplicationList) String() string {
 func (*ApplicationList) ProtoMessage() {}
 
 func (x *ApplicationList) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3889,7 +3950,7 @@ func (x *ApplicationList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationList.ProtoReflect.Descriptor instead.
 func (*ApplicationList) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ApplicationList) GetUnknown() string {
@@ -3931,7 +3992,7 @@ type Application struct {
 
 func (x *Application) Reset() {
 	*x = Application{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +4004,7 @@ func (x *Application) String() string {
 func (*Application) ProtoMessage() {}
 
 func (x *Application) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +4017,7 @@ func (x *Application) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Application.ProtoReflect.Descriptor instead.
 func (*Application) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Application) GetName() string {
@@ -4043,7 +4104,7 @@ type ApplicationVolume struct {
 
 func (x *ApplicationVolume) Reset() {
 	*x = ApplicationVolume{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4116,7 @@ func (x *ApplicationVolume) String() string {
 func (*ApplicationVolume) ProtoMessage() {}
 
 func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4129,7 @@ func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationVolume.ProtoReflect.Descriptor instead.
 func (*ApplicationVolume) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ApplicationVolume) GetName() string {
@@ -4141,7 +4202,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4153,7 +4214,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4166,7 +4227,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -4381,7 +4442,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4393,7 +4454,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4406,7 +4467,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -4520,7 +4581,7 @@ type DatabaseBackup struct {
 
 func (x *DatabaseBackup) Reset() {
 	*x = DatabaseBackup{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4532,7 +4593,7 @@ func (x *DatabaseBackup) String() string {
 func (*DatabaseBackup) ProtoMessage() {}
 
 func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4545,7 +4606,7 @@ func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseBackup.ProtoReflect.Descriptor instead.
 func (*DatabaseBackup) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DatabaseBackup) GetName() string {
@@ -4587,7 +4648,7 @@ type AlarmChannels struct {
 
 func (x *AlarmChannels) Reset() {
 	*x = AlarmChannels{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4660,7 @@ func (x *AlarmChannels) String() string {
 func (*AlarmChannels) ProtoMessage() {}
 
 func (x *AlarmChannels) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4673,7 @@ func (x *AlarmChannels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChannels.ProtoReflect.Descriptor instead.
 func (*AlarmChannels) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AlarmChannels) GetNode() string {
@@ -4644,7 +4705,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4656,7 +4717,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4669,7 +4730,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -4722,7 +4783,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4734,7 +4795,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4747,7 +4808,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 type ReadIndexResponse struct {
@@ -4765,7 +4826,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4777,7 +4838,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4790,7 +4851,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -4838,7 +4899,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +4911,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +4924,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -4925,7 +4986,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4937,7 +4998,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4950,7 +5011,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -5019,7 +5080,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5092,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5105,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -5072,7 +5133,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5084,7 +5145,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5097,7 +5158,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{57}
+	return file_kineshim_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -5123,7 +5184,7 @@ type TakePasswordsRequest struct {
 
 func (x *TakePasswordsRequest) Reset() {
 	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5135,7 +5196,7 @@ func (x *TakePasswordsRequest) String() string {
 func (*TakePasswordsRequest) ProtoMessage() {}
 
 func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5148,7 +5209,7 @@ func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
 func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{58}
+	return file_kineshim_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TakePasswordsRequest) GetSecrets() []byte {
@@ -5166,7 +5227,7 @@ type TakePasswordsResponse struct {
 
 func (x *TakePasswordsResponse) Reset() {
 	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5178,7 +5239,7 @@ func (x *TakePasswordsResponse) String() string {
 func (*TakePasswordsResponse) ProtoMessage() {}
 
 func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5191,7 +5252,7 @@ func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
 func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{59}
+	return file_kineshim_proto_rawDescGZIP(), []int{60}
 }
 
 type TakeAuthorityRequest struct {
@@ -5203,7 +5264,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5276,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5289,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{60}
+	return file_kineshim_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -5246,7 +5307,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5319,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5332,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{61}
+	return file_kineshim_proto_rawDescGZIP(), []int{62}
 }
 
 type RenewAuthorityRequest struct {
@@ -5284,7 +5345,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5296,7 +5357,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5309,7 +5370,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{62}
+	return file_kineshim_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -5335,7 +5396,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[63]
+	mi := &file_kineshim_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5408,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[63]
+	mi := &file_kineshim_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5421,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{63}
+	return file_kineshim_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -5705,7 +5766,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12\x1c\n" +
 	"\texclusion\x18\r \x01(\tR\texclusion\x12)\n" +
-	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\"\xa3\x03\n" +
+	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\"\xe5\x03\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -5723,7 +5784,13 @@ const file_kineshim_proto_rawDesc = "" +
 	"\vunsupported\x18\f \x01(\bR\vunsupported\x12\"\n" +
 	"\rat_unix_milli\x18\r \x01(\x03R\vatUnixMilli\x12\"\n" +
 	"\fapplications\x18\x0e \x03(\tR\fapplications\x12\x16\n" +
-	"\x06defers\x18\x0f \x03(\tR\x06defers\"\x80\x01\n" +
+	"\x06defers\x18\x0f \x03(\tR\x06defers\x12@\n" +
+	"\n" +
+	"recoveries\x18\x10 \x03(\v2 .kineshim.v1.ApplicationRecoveryR\n" +
+	"recoveries\"S\n" +
+	"\x13ApplicationRecovery\x12 \n" +
+	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
+	"\bobstacle\x18\x02 \x01(\tR\bobstacle\"\x80\x01\n" +
 	"\x0fApplicationList\x12\x18\n" +
 	"\aunknown\x18\x01 \x01(\tR\aunknown\x12,\n" +
 	"\x04rows\x18\x02 \x03(\v2\x18.kineshim.v1.ApplicationR\x04rows\x12%\n" +
@@ -5905,7 +5972,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -5951,26 +6018,27 @@ var file_kineshim_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 41: kineshim.v1.StatusRequest
 	(*NodeStatus)(nil),              // 42: kineshim.v1.NodeStatus
 	(*Condition)(nil),               // 43: kineshim.v1.Condition
-	(*ApplicationList)(nil),         // 44: kineshim.v1.ApplicationList
-	(*Application)(nil),             // 45: kineshim.v1.Application
-	(*ApplicationVolume)(nil),       // 46: kineshim.v1.ApplicationVolume
-	(*StatusResponse)(nil),          // 47: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 48: kineshim.v1.BackupStatus
-	(*DatabaseBackup)(nil),          // 49: kineshim.v1.DatabaseBackup
-	(*AlarmChannels)(nil),           // 50: kineshim.v1.AlarmChannels
-	(*AlarmFailure)(nil),            // 51: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 52: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 53: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 54: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 55: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 56: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 57: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 58: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 59: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 60: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 61: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 62: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 63: kineshim.v1.RenewAuthorityResponse
+	(*ApplicationRecovery)(nil),     // 44: kineshim.v1.ApplicationRecovery
+	(*ApplicationList)(nil),         // 45: kineshim.v1.ApplicationList
+	(*Application)(nil),             // 46: kineshim.v1.Application
+	(*ApplicationVolume)(nil),       // 47: kineshim.v1.ApplicationVolume
+	(*StatusResponse)(nil),          // 48: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 49: kineshim.v1.BackupStatus
+	(*DatabaseBackup)(nil),          // 50: kineshim.v1.DatabaseBackup
+	(*AlarmChannels)(nil),           // 51: kineshim.v1.AlarmChannels
+	(*AlarmFailure)(nil),            // 52: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 53: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 54: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 55: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 56: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 57: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 58: kineshim.v1.FollowEvent
+	(*TakePasswordsRequest)(nil),    // 59: kineshim.v1.TakePasswordsRequest
+	(*TakePasswordsResponse)(nil),   // 60: kineshim.v1.TakePasswordsResponse
+	(*TakeAuthorityRequest)(nil),    // 61: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 62: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 63: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 64: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -5988,79 +6056,80 @@ var file_kineshim_proto_depIdxs = []int32{
 	36, // 12: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
 	37, // 13: kineshim.v1.HistoryResponse.incidents:type_name -> kineshim.v1.Incident
 	1,  // 14: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	45, // 15: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
-	46, // 16: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
-	42, // 17: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	51, // 18: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	48, // 19: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	43, // 20: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
-	44, // 21: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
-	50, // 22: kineshim.v1.StatusResponse.alarm_channels:type_name -> kineshim.v1.AlarmChannels
-	43, // 23: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	49, // 24: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
-	56, // 25: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	57, // 26: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 27: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	7,  // 28: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	9,  // 29: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	13, // 30: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 31: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 32: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	23, // 33: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	19, // 34: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	31, // 35: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	52, // 36: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	54, // 37: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	41, // 38: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	9,  // 39: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	11, // 40: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	13, // 41: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 42: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 43: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 44: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	23, // 45: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	25, // 46: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	29, // 47: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	35, // 48: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	39, // 49: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	31, // 50: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	33, // 51: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	60, // 52: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	58, // 53: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	62, // 54: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 55: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	8,  // 56: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	10, // 57: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	14, // 58: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 59: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 60: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	24, // 61: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	20, // 62: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	32, // 63: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	53, // 64: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	55, // 65: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	47, // 66: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	10, // 67: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	12, // 68: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	14, // 69: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 70: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 71: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 72: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	24, // 73: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	26, // 74: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	30, // 75: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	38, // 76: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	40, // 77: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	32, // 78: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	34, // 79: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	61, // 80: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	59, // 81: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	63, // 82: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	55, // [55:83] is the sub-list for method output_type
-	27, // [27:55] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	44, // 15: kineshim.v1.Condition.recoveries:type_name -> kineshim.v1.ApplicationRecovery
+	46, // 16: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
+	47, // 17: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
+	42, // 18: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	52, // 19: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	49, // 20: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	43, // 21: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
+	45, // 22: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
+	51, // 23: kineshim.v1.StatusResponse.alarm_channels:type_name -> kineshim.v1.AlarmChannels
+	43, // 24: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	50, // 25: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	57, // 26: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	58, // 27: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 28: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	7,  // 29: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	9,  // 30: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	13, // 31: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 32: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 33: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	23, // 34: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	19, // 35: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	31, // 36: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	53, // 37: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	55, // 38: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	41, // 39: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	9,  // 40: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	11, // 41: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	13, // 42: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 43: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 44: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 45: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	23, // 46: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	25, // 47: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	29, // 48: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	35, // 49: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	39, // 50: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	31, // 51: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	33, // 52: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	61, // 53: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	59, // 54: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
+	63, // 55: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 56: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 57: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 58: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 59: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 60: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 61: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 62: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 63: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 64: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	54, // 65: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	56, // 66: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	48, // 67: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 68: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 69: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 70: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 71: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 72: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 73: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 74: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 75: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 76: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	38, // 77: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	40, // 78: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 79: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 80: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	62, // 81: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	60, // 82: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
+	64, // 83: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	56, // [56:84] is the sub-list for method output_type
+	28, // [28:56] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -6068,14 +6137,14 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[54].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   64,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

@@ -840,6 +840,126 @@ func (x *SwitchOnResponse) GetWasOn() bool {
 	return false
 }
 
+type LossRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LossRequest) Reset() {
+	*x = LossRequest{}
+	mi := &file_workloads_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossRequest) ProtoMessage() {}
+
+func (x *LossRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_workloads_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossRequest.ProtoReflect.Descriptor instead.
+func (*LossRequest) Descriptor() ([]byte, []int) {
+	return file_workloads_proto_rawDescGZIP(), []int{14}
+}
+
+type LossVerdict struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Server         string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`                                          // the other one
+	SilentMs       int64                  `protobuf:"varint,2,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`                     // how long its machine has been silent; 0: it answers
+	HeardUnixMilli int64                  `protobuf:"varint,3,opt,name=heard_unix_milli,json=heardUnixMilli,proto3" json:"heard_unix_milli,omitempty"` // when it last answered; 0: not since this kineshim started
+	Lost           bool                   `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`                                             // the witness agrees, there is no hold-off, and this server has the majority
+	Off            bool                   `protobuf:"varint,5,opt,name=off,proto3" json:"off,omitempty"`                                               // there is proof that it is off
+	Obstacle       string                 `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                      // why nothing may be recovered, however long the silence lasts
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LossVerdict) Reset() {
+	*x = LossVerdict{}
+	mi := &file_workloads_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossVerdict) ProtoMessage() {}
+
+func (x *LossVerdict) ProtoReflect() protoreflect.Message {
+	mi := &file_workloads_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossVerdict.ProtoReflect.Descriptor instead.
+func (*LossVerdict) Descriptor() ([]byte, []int) {
+	return file_workloads_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *LossVerdict) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *LossVerdict) GetSilentMs() int64 {
+	if x != nil {
+		return x.SilentMs
+	}
+	return 0
+}
+
+func (x *LossVerdict) GetHeardUnixMilli() int64 {
+	if x != nil {
+		return x.HeardUnixMilli
+	}
+	return 0
+}
+
+func (x *LossVerdict) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
+}
+
+func (x *LossVerdict) GetOff() bool {
+	if x != nil {
+		return x.Off
+	}
+	return false
+}
+
+func (x *LossVerdict) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
 var File_workloads_proto protoreflect.FileDescriptor
 
 const file_workloads_proto_rawDesc = "" +
@@ -899,7 +1019,15 @@ const file_workloads_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\")\n" +
 	"\x10SwitchOnResponse\x12\x15\n" +
-	"\x06was_on\x18\x01 \x01(\bR\x05wasOn2\xce\x03\n" +
+	"\x06was_on\x18\x01 \x01(\bR\x05wasOn\"\r\n" +
+	"\vLossRequest\"\xae\x01\n" +
+	"\vLossVerdict\x12\x16\n" +
+	"\x06server\x18\x01 \x01(\tR\x06server\x12\x1b\n" +
+	"\tsilent_ms\x18\x02 \x01(\x03R\bsilentMs\x12(\n" +
+	"\x10heard_unix_milli\x18\x03 \x01(\x03R\x0eheardUnixMilli\x12\x12\n" +
+	"\x04lost\x18\x04 \x01(\bR\x04lost\x12\x10\n" +
+	"\x03off\x18\x05 \x01(\bR\x03off\x12\x1a\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle2\x8a\x04\n" +
 	"\x10WorkloadsControl\x12E\n" +
 	"\x06Report\x12\x1d.kineshim.v1.WorkloadsRequest\x1a\x1c.kineshim.v1.WorkloadsReport\x12P\n" +
 	"\vSetIdentity\x12\x1f.kineshim.v1.SetIdentityRequest\x1a .kineshim.v1.SetIdentityResponse\x12@\n" +
@@ -907,7 +1035,8 @@ const file_workloads_proto_rawDesc = "" +
 	"\bUncordon\x12\x1c.kineshim.v1.UncordonRequest\x1a\x1d.kineshim.v1.UncordonResponse\x12M\n" +
 	"\n" +
 	"ConfirmOff\x12\x1e.kineshim.v1.ConfirmOffRequest\x1a\x1f.kineshim.v1.ConfirmOffResponse\x12G\n" +
-	"\bSwitchOn\x12\x1c.kineshim.v1.SwitchOnRequest\x1a\x1d.kineshim.v1.SwitchOnResponseB\x10Z\x0ekineshim/protob\x06proto3"
+	"\bSwitchOn\x12\x1c.kineshim.v1.SwitchOnRequest\x1a\x1d.kineshim.v1.SwitchOnResponse\x12:\n" +
+	"\x04Loss\x12\x18.kineshim.v1.LossRequest\x1a\x18.kineshim.v1.LossVerdictB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_workloads_proto_rawDescOnce sync.Once
@@ -921,7 +1050,7 @@ func file_workloads_proto_rawDescGZIP() []byte {
 	return file_workloads_proto_rawDescData
 }
 
-var file_workloads_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_workloads_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_workloads_proto_goTypes = []any{
 	(*WorkloadsRequest)(nil),    // 0: kineshim.v1.WorkloadsRequest
 	(*WorkloadsReport)(nil),     // 1: kineshim.v1.WorkloadsReport
@@ -937,11 +1066,13 @@ var file_workloads_proto_goTypes = []any{
 	(*ConfirmOffResponse)(nil),  // 11: kineshim.v1.ConfirmOffResponse
 	(*SwitchOnRequest)(nil),     // 12: kineshim.v1.SwitchOnRequest
 	(*SwitchOnResponse)(nil),    // 13: kineshim.v1.SwitchOnResponse
-	(*ApplicationList)(nil),     // 14: kineshim.v1.ApplicationList
+	(*LossRequest)(nil),         // 14: kineshim.v1.LossRequest
+	(*LossVerdict)(nil),         // 15: kineshim.v1.LossVerdict
+	(*ApplicationList)(nil),     // 16: kineshim.v1.ApplicationList
 }
 var file_workloads_proto_depIdxs = []int32{
 	2,  // 0: kineshim.v1.WorkloadsReport.servers:type_name -> kineshim.v1.ServerForecast
-	14, // 1: kineshim.v1.WorkloadsReport.applications:type_name -> kineshim.v1.ApplicationList
+	16, // 1: kineshim.v1.WorkloadsReport.applications:type_name -> kineshim.v1.ApplicationList
 	3,  // 2: kineshim.v1.ServerForecast.workloads:type_name -> kineshim.v1.WorkloadForecast
 	0,  // 3: kineshim.v1.WorkloadsControl.Report:input_type -> kineshim.v1.WorkloadsRequest
 	4,  // 4: kineshim.v1.WorkloadsControl.SetIdentity:input_type -> kineshim.v1.SetIdentityRequest
@@ -949,14 +1080,16 @@ var file_workloads_proto_depIdxs = []int32{
 	8,  // 6: kineshim.v1.WorkloadsControl.Uncordon:input_type -> kineshim.v1.UncordonRequest
 	10, // 7: kineshim.v1.WorkloadsControl.ConfirmOff:input_type -> kineshim.v1.ConfirmOffRequest
 	12, // 8: kineshim.v1.WorkloadsControl.SwitchOn:input_type -> kineshim.v1.SwitchOnRequest
-	1,  // 9: kineshim.v1.WorkloadsControl.Report:output_type -> kineshim.v1.WorkloadsReport
-	5,  // 10: kineshim.v1.WorkloadsControl.SetIdentity:output_type -> kineshim.v1.SetIdentityResponse
-	7,  // 11: kineshim.v1.WorkloadsControl.Drain:output_type -> kineshim.v1.DrainProgress
-	9,  // 12: kineshim.v1.WorkloadsControl.Uncordon:output_type -> kineshim.v1.UncordonResponse
-	11, // 13: kineshim.v1.WorkloadsControl.ConfirmOff:output_type -> kineshim.v1.ConfirmOffResponse
-	13, // 14: kineshim.v1.WorkloadsControl.SwitchOn:output_type -> kineshim.v1.SwitchOnResponse
-	9,  // [9:15] is the sub-list for method output_type
-	3,  // [3:9] is the sub-list for method input_type
+	14, // 9: kineshim.v1.WorkloadsControl.Loss:input_type -> kineshim.v1.LossRequest
+	1,  // 10: kineshim.v1.WorkloadsControl.Report:output_type -> kineshim.v1.WorkloadsReport
+	5,  // 11: kineshim.v1.WorkloadsControl.SetIdentity:output_type -> kineshim.v1.SetIdentityResponse
+	7,  // 12: kineshim.v1.WorkloadsControl.Drain:output_type -> kineshim.v1.DrainProgress
+	9,  // 13: kineshim.v1.WorkloadsControl.Uncordon:output_type -> kineshim.v1.UncordonResponse
+	11, // 14: kineshim.v1.WorkloadsControl.ConfirmOff:output_type -> kineshim.v1.ConfirmOffResponse
+	13, // 15: kineshim.v1.WorkloadsControl.SwitchOn:output_type -> kineshim.v1.SwitchOnResponse
+	15, // 16: kineshim.v1.WorkloadsControl.Loss:output_type -> kineshim.v1.LossVerdict
+	10, // [10:17] is the sub-list for method output_type
+	3,  // [3:10] is the sub-list for method input_type
 	3,  // [3:3] is the sub-list for extension type_name
 	3,  // [3:3] is the sub-list for extension extendee
 	0,  // [0:3] is the sub-list for field type_name
@@ -974,7 +1107,7 @@ func file_workloads_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_workloads_proto_rawDesc), len(file_workloads_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

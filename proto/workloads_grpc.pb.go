@@ -27,6 +27,7 @@ const (
 	WorkloadsControl_Uncordon_FullMethodName    = "/kineshim.v1.WorkloadsControl/Uncordon"
 	WorkloadsControl_ConfirmOff_FullMethodName  = "/kineshim.v1.WorkloadsControl/ConfirmOff"
 	WorkloadsControl_SwitchOn_FullMethodName    = "/kineshim.v1.WorkloadsControl/SwitchOn"
+	WorkloadsControl_Loss_FullMethodName        = "/kineshim.v1.WorkloadsControl/Loss"
 )
 
 // WorkloadsControlClient is the client API for WorkloadsControl service.
@@ -47,6 +48,8 @@ type WorkloadsControlClient interface {
 	ConfirmOff(ctx context.Context, in *ConfirmOffRequest, opts ...grpc.CallOption) (*ConfirmOffResponse, error)
 	// SwitchOn ends the proof that the other server is off, and switches it on.
 	SwitchOn(ctx context.Context, in *SwitchOnRequest, opts ...grpc.CallOption) (*SwitchOnResponse, error)
+	// Loss returns the current verdict on the other server, for the recovery of its volumes.
+	Loss(ctx context.Context, in *LossRequest, opts ...grpc.CallOption) (*LossVerdict, error)
 }
 
 type workloadsControlClient struct {
@@ -126,6 +129,16 @@ func (c *workloadsControlClient) SwitchOn(ctx context.Context, in *SwitchOnReque
 	return out, nil
 }
 
+func (c *workloadsControlClient) Loss(ctx context.Context, in *LossRequest, opts ...grpc.CallOption) (*LossVerdict, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LossVerdict)
+	err := c.cc.Invoke(ctx, WorkloadsControl_Loss_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // WorkloadsControlServer is the server API for WorkloadsControl service.
 // All implementations must embed UnimplementedWorkloadsControlServer
 // for forward compatibility.
@@ -144,6 +157,8 @@ type WorkloadsControlServer interface {
 	ConfirmOff(context.Context, *ConfirmOffRequest) (*ConfirmOffResponse, error)
 	// SwitchOn ends the proof that the other server is off, and switches it on.
 	SwitchOn(context.Context, *SwitchOnRequest) (*SwitchOnResponse, error)
+	// Loss returns the current verdict on the other server, for the recovery of its volumes.
+	Loss(context.Context, *LossRequest) (*LossVerdict, error)
 	mustEmbedUnimplementedWorkloadsControlServer()
 }
 
@@ -171,6 +186,9 @@ func (UnimplementedWorkloadsControlServer) ConfirmOff(context.Context, *ConfirmO
 }
 func (UnimplementedWorkloadsControlServer) SwitchOn(context.Context, *SwitchOnRequest) (*SwitchOnResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SwitchOn not implemented")
+}
+func (UnimplementedWorkloadsControlServer) Loss(context.Context, *LossRequest) (*LossVerdict, error) {
+	return nil, status.Error(codes.Unimplemented, "method Loss not implemented")
 }
 func (UnimplementedWorkloadsControlServer) mustEmbedUnimplementedWorkloadsControlServer() {}
 func (UnimplementedWorkloadsControlServer) testEmbeddedByValue()                          {}
@@ -294,6 +312,24 @@ func _WorkloadsControl_SwitchOn_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _WorkloadsControl_Loss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LossRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WorkloadsControlServer).Loss(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: WorkloadsControl_Loss_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WorkloadsControlServer).Loss(ctx, req.(*LossRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // WorkloadsControl_ServiceDesc is the grpc.ServiceDesc for WorkloadsControl service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -320,6 +356,10 @@ var WorkloadsControl_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SwitchOn",
 			Handler:    _WorkloadsControl_SwitchOn_Handler,
+		},
+		{
+			MethodName: "Loss",
+			Handler:    _WorkloadsControl_Loss_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -38,6 +38,7 @@ const (
 	StaysUp          = "stays up"
 	Moves            = "moves"
 	MovesAfterCut    = "moves (power switch)"
+	Recovers         = "recovers from backup"
 	NeedsNodeOff     = "needs shimctl node off"
 	LeftToKubernetes = "left to Kubernetes"
 	MayStayDown      = "may stay down"
@@ -169,6 +170,7 @@ func (a Applications) Under(r Report) Applications {
 			row.State = AppUnknown
 		}
 		if row.State == AppUp {
+			row.addRecovery(r)
 			row.qualify(r)
 		} else {
 			*row = Application{Name: row.Name, Kind: row.Kind, State: row.State, Wanted: row.Wanted, On: row.On,

@@ -9,6 +9,9 @@ const (
 
 	VolumeRestoreUnready Code = "volume_restore_unready"
 	VolumeSetAside       Code = "volume_set_aside"
+
+	VolumeRecoveryUnready Code = "volume_recovery_unready"
+	VolumeRecovered       Code = "volume_recovered"
 )
 
 // VolumesUnit backs up volumes. It has a timer of the same name.
@@ -40,4 +43,12 @@ var volumeChecks = []Check{
 		Meaning: "A restore or move has left a volume's replaced files, or an unfinished download. Replaced files may " +
 			"be the only copy of changes that came after the backup.",
 		Remedy: "`sudo shimctl volumes` on that server lists the directories. Copy what you need, and delete them."},
+
+	{Code: VolumeRecoveryUnready, Scope: EachServer, Impact: Notice, Unit: VolumesUnit,
+		Meaning: "An application has asked for [automatic recovery](../set-up/recovery.md), but this server wouldn't " +
+			"recover it, or its backup is late.",
+		Remedy: "Fix the cause that is named."},
+	{Code: VolumeRecovered, Scope: EachServer, Impact: Notice, Alarm: "lost_writes", Unit: VolumesUnit,
+		Meaning: "In the last 24 hours, a lost server's volume was restored automatically, without its latest changes.",
+		Remedy:  "Check the application, and [copy what it lacks](../set-up/recovery.md#afterwards)."},
 }

@@ -68,6 +68,8 @@ func (col *Collector) Collect(now time.Time, own []Condition, members []Member) 
 			col.age(&r[i], now)
 		case c.Fails() && (c.Code == DatastoreUnavailable || c.Code == FailoverNotArmed):
 			r[i] = r.explain(c)
+		case c.Fails() && c.Code == PodsPinned:
+			r[i] = r.explainRecoveries(c)
 		}
 	}
 	slices.SortStableFunc(r, func(a, b Condition) int { return cmp.Compare(b.Impact.Rank(), a.Impact.Rank()) })

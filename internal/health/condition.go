@@ -71,6 +71,8 @@ type Condition struct {
 	Updates []string `json:"updates,omitempty"`
 	// Restores are the latest restores of volumes, for closing alarms. PodsPinned has them, in any status.
 	Restores []Restore `json:"restores,omitempty"`
+	// Recoveries are about the other server's applications. VolumeRecoveryUnready has them, in any status.
+	Recoveries []Recovery `json:"recoveries,omitempty"`
 	// Defers has the codes whose alarms wait for the subject's update window. WindowMissed has them.
 	Defers []string `json:"defers,omitempty"`
 	// CallsFrom is the IP address of a subject that has moved. MemberUnreachable has it.

@@ -49,6 +49,10 @@ func (r Report) Sanitized() Report {
 		for j := range c.Restores {
 			c.Restores[j].Claim = oneLine(c.Restores[j].Claim)
 		}
+		c.Recoveries = slices.Clone(c.Recoveries[:min(len(c.Recoveries), maxApplications)])
+		for j, one := range c.Recoveries {
+			c.Recoveries[j] = Recovery{oneLine(one.Application), oneLine(one.Obstacle)}
+		}
 		r[i] = c
 	}
 	return r

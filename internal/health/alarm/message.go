@@ -161,6 +161,9 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		f.Do = problem.Do[max(0, len(problem.Do)-1):] // the last step names the disk
 	case LostWrites:
 		f.Headline = "An operator has discarded the saved lost writes."
+		if slices.Equal(problem.Codes, []health.Code{health.VolumeRecovered}) {
+			f.Headline = "The recovery is no longer reported. The lost server's files stay until you delete them."
+		}
 	case Backup:
 		f.Headline = "Resolved: the backup no longer needs attention."
 	case Disk:

@@ -63,7 +63,8 @@ func isVolumeCheck(c health.Condition) bool { return c.Code.Check().Unit == heal
 // prospect is never better than the outcome for the application's servers.
 func (v view) prospect(a health.Application) Cell {
 	c := Cell{Good, a.IfFails}
-	if len(a.Needs) > 0 || !slices.Contains([]string{health.StaysUp, health.Moves, health.MovesAfterCut}, a.IfFails) {
+	automatic := []string{health.StaysUp, health.Moves, health.MovesAfterCut, health.Recovers}
+	if len(a.Needs) > 0 || !slices.Contains(automatic, a.IfFails) {
 		c.State = Warn
 	}
 	for _, server := range v.servers() {

@@ -3,6 +3,7 @@ package overview
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"kineshim/internal/health"
 )
@@ -67,6 +68,10 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 		return Cell{Warn, "The datastore survives. The outage continues."}
 	case m.Witness:
 		return Cell{Good, text}
+	}
+
+	text += v.recoveries(m.Name)
+	switch {
 	case uncertain:
 		return Cell{Warn, text + mayNotRecover}
 	case len(stranded) == 1:
@@ -81,4 +86,19 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 		return Cell{Unknown, text + " The effect on applications is unknown."}
 	}
 	return Cell{Good, text + " Applications recover."}
+}
+
+// recoveries returns a sentence about a server's applications that would be restored automatically, if any.
+func (v view) recoveries(server string) string {
+	var names []string
+	for _, a := range v.Applications.Rows {
+		if a.IfFails == health.Recovers && slices.Contains(a.On, server) {
+			names = append(names, a.Name)
+		}
+	}
+
+	if len(names) == 0 {
+		return ""
+	}
+	return " After 5 minutes, it restores " + strings.Join(names, ", ") + "."
 }

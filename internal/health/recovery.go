@@ -1,0 +1,58 @@
+package health
+
+import "slices"
+
+// Recovery says whether a server would restore an application by itself, if the other one were lost.
+type Recovery struct {
+	// Application is namespace/name.
+	Application string `json:"application"`
+	// Obstacle is why it wouldn't; "": it would.
+	Obstacle string `json:"obstacle,omitempty"`
+}
+
+// recoveryOf returns false unless the application has opted in, and a server has a current forecast.
+func (r Report) recoveryOf(application string) (Recovery, bool) {
+	for i := range r {
+		for _, one := range r[i].Recoveries {
+			if one.Application == application {
+				return one, true
+			}
+		}
+	}
+	return Recovery{}, false
+}
+
+// explainRecoveries adds to a failing PodsPinned which of its applications return by themselves.
+func (r Report) explainRecoveries(c Condition) Condition {
+	const maxExplained = 4
+
+	var lines []string
+	recovering := 0
+	for _, name := range c.Applications {
+		switch one, optedIn := r.recoveryOf(name); {
+		case !optedIn:
+		case one.Obstacle != "":
+			lines = slices.Insert(lines, 0, name+" isn't recovered automatically: "+one.Obstacle)
+		default:
+			lines = append(lines, name+" is restored automatically, once its server has been silent for five minutes")
+			recovering++
+		}
+	}
+
+	c.Details = union(lines[:min(len(lines), maxExplained)], c.Details)
+	if recovering > 0 && recovering == len(c.Applications) {
+		return c.Wait("wait for the recovery. If the server returns before it, nothing is lost", "", "")
+	}
+	return c
+}
+
+// addRecovery corrects the forecast of an application that only its volumes would keep down.
+func (a *Application) addRecovery(r Report) {
+	switch one, optedIn := r.recoveryOf(a.Name); {
+	case !optedIn || a.IfFails != StaysDown:
+	case one.Obstacle == "":
+		a.IfFails = Recovers
+	default:
+		a.Why = union(a.Why, []string{"no automatic recovery: " + one.Obstacle})
+	}
+}
