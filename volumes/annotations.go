@@ -17,6 +17,13 @@ const (
 	ExcludeAnnotation  = "kineshim/backup-exclude"
 )
 
+// RecoverAnnotation has the period whose changes the claim's owner accepts to lose, so that the
+// application returns by itself when its server is lost.
+const RecoverAnnotation = "kineshim/recover"
+
+// backupsPerLoss lets one backup fail, and the next one be slow, within the accepted loss.
+const backupsPerLoss = 3
+
 // DefaultInterval is that of a claim without a valid IntervalAnnotation.
 const DefaultInterval = time.Hour
 
@@ -48,7 +55,20 @@ func (v Volume) annotation(key string) string {
 // Interval returns the time between the volume's scheduled backups.
 func (v Volume) Interval() time.Duration {
 	interval, _ := parseInterval(v.annotation(IntervalAnnotation))
+	if loss := v.AcceptedLoss(); loss > 0 {
+		return min(interval, loss/backupsPerLoss)
+	}
 	return interval
+}
+
+// AcceptedLoss returns 0 unless the claim has a valid RecoverAnnotation.
+func (v Volume) AcceptedLoss() time.Duration {
+	return parseDuration(v.annotation(RecoverAnnotation), backupsPerLoss*minInterval)
+}
+
+// WantsRecovery reports whether the claim has a RecoverAnnotation, which may be invalid.
+func (v Volume) WantsRecovery() bool {
+	return !slices.Contains([]string{"", "false"}, v.annotation(RecoverAnnotation))
 }
 
 // parseInterval returns DefaultInterval with its error.
@@ -56,9 +76,15 @@ func parseInterval(text string) (time.Duration, error) {
 	if text == "" {
 		return DefaultInterval, nil
 	}
-	invalid := fmt.Errorf("%s is %.40q, so the backups are hourly: use a duration from 5m to 31d, such as 6h",
+	if interval := parseDuration(text, minInterval); interval > 0 {
+		return interval, nil
+	}
+	return DefaultInterval, fmt.Errorf("%s is %.40q, so the backups are hourly: use a duration from 5m to 31d, such as 6h",
 		IntervalAnnotation, text)
+}
 
+// parseDuration returns 0 for a text that is invalid or out of range.
+func parseDuration(text string, shortest time.Duration) time.Duration {
 	rest := strings.ToLower(text)
 	if named, found := namedIntervals[strings.TrimPrefix(rest, "@")]; found {
 		rest = named
@@ -68,17 +94,17 @@ func parseInterval(text string) (time.Duration, error) {
 	for rest != "" {
 		term := intervalTerm.FindStringSubmatch(rest)
 		if term == nil || intervalUnit(term[2]) == 0 {
-			return DefaultInterval, invalid
+			return 0
 		}
 		count, _ := strconv.ParseFloat(term[1], 64) // intervalTerm only matches numbers
 		sum += count * float64(intervalUnit(term[2]))
 		rest = rest[len(term[0]):]
 	}
 
-	if sum < float64(minInterval) || sum > float64(maxInterval) {
-		return DefaultInterval, invalid
+	if sum < float64(shortest) || sum > float64(maxInterval) {
+		return 0
 	}
-	return time.Duration(sum), nil
+	return time.Duration(sum)
 }
 
 func intervalUnit(name string) time.Duration {

@@ -33,6 +33,9 @@ type Backup struct {
 	DiskBytes int64 `json:"diskBytes,omitempty"`
 	// Files counts regular files and mount points.
 	Files int64 `json:"files"`
+	// Moment is the same for the backups of one pause. It is 0 unless the files are known to be
+	// complete and from one point in time.
+	Moment int64 `json:"moment,omitempty"`
 }
 
 // Compare orders one claim's backups, the oldest first. A wrong clock doesn't change that order.

@@ -66,13 +66,21 @@ func (s Server) isDue(st State, v volumes.Volume) bool {
 
 // inStep returns an application's claims that are due, by UID, and those that are backed up early
 // to share their pause. A claim never follows one with a shorter interval, or one that is only
-// being retried because it is unused or has failed.
+// being retried because it is unused or has failed. But a recovery needs all claims from one pause.
 func (st State) inStep(application []volumes.Volume, due map[string]bool) []volumes.Volume {
 	var longest time.Duration
 	for _, v := range application {
 		if e := st.Known[v.UID]; due[v.UID] && e.Problem == "" && e.UnusedAt.IsZero() {
 			longest = max(longest, v.Interval())
 		}
+	}
+
+	recovers := !slices.ContainsFunc(application, func(v volumes.Volume) bool { return v.AcceptedLoss() == 0 })
+	hasWork := slices.ContainsFunc(application, func(v volumes.Volume) bool {
+		return due[v.UID] && st.Known[v.UID].UnusedAt.IsZero()
+	})
+	if recovers && hasWork {
+		return application
 	}
 
 	return slices.DeleteFunc(slices.Clone(application), func(v volumes.Volume) bool {

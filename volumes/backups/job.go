@@ -43,6 +43,9 @@ func (j *job) admit(c capture.Result) (b volumes.Backup, err error) {
 		Claim: j.volume.Claim, Time: c.At.UTC().Truncate(time.Second),
 		Bytes: c.Bytes, DiskBytes: c.DiskBytes, Files: int64(c.Files + len(c.Mounts)),
 	}
+	if c.Torn == "" && len(c.Mounts) == 0 {
+		b.Moment = c.At.UnixMicro()
+	}
 	if b.Source, err = j.Host.Identify(j.dir); err != nil {
 		return b, err
 	}

@@ -20,6 +20,8 @@ const (
 	pollEvery = 10 * time.Second
 	// patience is how long an idle run waits for Kubernetes, as after a boot.
 	patience = time.Minute
+	// recoveryKey names the recovery among the jobs.
+	recoveryKey = "recovery"
 )
 
 // scheduler is one scheduled run. Only Run's goroutine uses running.
@@ -27,9 +29,11 @@ type scheduler struct {
 	Server
 	log    func(error)
 	queues [len(queueLimits) + 1]chan struct{}
-	// running has the jobs by their claim's UID, or upkeepKey. Each sends that to done.
+	// running has the jobs by their claim's UID, upkeepKey or recoveryKey. Each sends that to done.
 	running map[string]bool
 	done    chan string
+	// awaitsRecovery keeps the run going, because the timer would add up to a minute.
+	awaitsRecovery bool
 }
 
 // Run starts the work that is due, and keeps doing so and reporting until none is left. Uploads continue
@@ -60,11 +64,15 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 		default:
 			repository = st.repository()
 			report(r.Conditions(ctx, st))
+			r.watchRecovery(ctx, st, report)
 			if start {
 				r.startDue(ctx, st)
 			}
 		}
-		if errors.Is(err, ErrOff) || len(r.running) == 0 && (err == nil || time.Since(began) > patience) {
+
+		idle := len(r.running) == 0 && !r.awaitsRecovery
+		finished := idle && (err == nil || time.Since(began) > patience)
+		if finished || errors.Is(err, ErrOff) {
 			return
 		}
 		select {
@@ -78,6 +86,19 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 	}
 }
 
+func (r *scheduler) watchRecovery(ctx context.Context, st State, report func([]health.Condition)) {
+	if r.Recovery == nil {
+		return
+	}
+
+	conditions, due, expected := r.Recovery.Watch(ctx, st.Volumes, st.Known)
+	report(conditions)
+	r.awaitsRecovery = expected
+	if due {
+		r.start(ctx, recoveryKey, "recover applications", func() error { return r.Recovery.Run(ctx) })
+	}
+}
+
 func (r *scheduler) startDue(ctx context.Context, st State) {
 	if err := r.republish(ctx, st); err != nil {
 		r.log(err)
@@ -85,7 +106,7 @@ func (r *scheduler) startDue(ctx context.Context, st State) {
 	before := len(r.running)
 	r.startMove(ctx)
 	r.startBackups(ctx, st)
-	if st.upkeepIsDue() && len(r.running) == before { // a new backup would be in its way
+	if st.upkeepIsDue() && len(r.running) == before && !r.awaitsRecovery { // they would be in each other's way
 		r.start(ctx, upkeepKey, "check the backups", func() error { return r.Maintain(ctx, false) })
 	}
 }
@@ -108,13 +129,17 @@ func (r *scheduler) logFailure(ctx context.Context, what string, err error) {
 }
 
 // republish stores what only this server knows: the datastore was unavailable, or has been restored.
-func (s Server) republish(ctx context.Context, st State) error {
-	published, err := volumes.LoadCatalog(ctx, s.KV)
+func (r *scheduler) republish(ctx context.Context, st State) error {
+	published, err := volumes.LoadCatalog(ctx, r.KV)
 	for _, v := range st.Volumes {
+		if r.running[v.UID] && v.AcceptedLoss() > 0 { // it must not get ahead of its application's other claims
+			continue
+		}
+
 		e := published[v.UID]
 		e.Merge(st.Known[v.UID])
 		if err == nil && !reflect.DeepEqual(e, published[v.UID]) {
-			err = volumes.Publish(ctx, s.KV, e)
+			err = volumes.Publish(ctx, r.KV, e)
 		}
 	}
 	return err

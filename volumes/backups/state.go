@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/volumes"
 	"kineshim/volumes/restic"
 	"kineshim/workloads/kube"
@@ -33,6 +34,15 @@ type Server struct {
 	Kube *kube.Client
 	// Settings returns the current ones, or ErrOff.
 	Settings func(context.Context) (Settings, error)
+	// Recovery, if not nil, is part of the scheduled run.
+	Recovery Recovery
+}
+
+// Recovery restores a lost server's applications.
+type Recovery interface {
+	// Watch returns its conditions, whether Run is due, and whether it may soon be.
+	Watch(context.Context, []volumes.Volume, volumes.Catalog) (_ []health.Condition, due, expected bool)
+	Run(context.Context) error
 }
 
 // State is the cluster at one time.
