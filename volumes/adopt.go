@@ -26,6 +26,8 @@ type Origin struct {
 	From string `json:"from,omitempty"`
 	// BackupTime is that of the restored backup. It is zero if a restore created the claim empty.
 	BackupTime time.Time `json:"backupTime,omitzero"`
+	// LastAlive is only set by an automatic recovery. It is the last sign of life of From.
+	LastAlive time.Time `json:"lastAlive,omitzero"`
 }
 
 // firstGeneration begins with a claim's first backup, without any Operation.

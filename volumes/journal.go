@@ -35,6 +35,16 @@ type Journal struct {
 	Generation int64 `json:"generation,omitempty"`
 	// Application names the claims that change together. Their pod may not exist meanwhile.
 	Application []string `json:"application,omitempty"`
+	// Outage is set if the operation was planned while From was down.
+	Outage *Outage `json:"outage,omitempty"`
+	// LastAlive is as in Origin.
+	LastAlive time.Time `json:"lastAlive,omitzero"`
+}
+
+// Outage identifies one period in which a server is down.
+type Outage struct {
+	// LastReport is the last heartbeat in its Node's status; zero if it had no Node.
+	LastReport time.Time `json:"lastReport,omitzero"`
 }
 
 // LoadJournals returns the journals of all unfinished operations, by the UID of their claim.

@@ -36,15 +36,18 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
+// retain keeps the provisioner from deleting the directory with its PV.
+func (r Restorer) retain(ctx context.Context, it *Item) error {
+	return ignoreNotFound(r.Kube.Patch(ctx, volumes.PersistentVolumes, it.PV.Name, types.MergePatchType, fields{
+		"metadata": fields{"uid": it.PV.UID},
+		"spec":     fields{"persistentVolumeReclaimPolicy": core.PersistentVolumeReclaimRetain},
+	}))
+}
+
 // unbind deletes the PV. Without it, no pod that uses the claim is scheduled or mounted, whoever creates it.
 func (r Restorer) unbind(ctx context.Context, it *Item) error {
 	name, uid := it.PV.Name, it.PV.UID
-	err := r.Kube.Patch(ctx, volumes.PersistentVolumes, name, types.MergePatchType, fields{
-		"metadata": fields{"uid": uid}, "spec": fields{"persistentVolumeReclaimPolicy": core.PersistentVolumeReclaimRetain},
-	})
-	if err == nil {
-		err = r.Kube.Delete(ctx, volumes.PersistentVolumes, name, *metav1.NewPreconditionDeleteOptions(string(uid)))
-	}
+	err := r.Kube.Delete(ctx, volumes.PersistentVolumes, name, *metav1.NewPreconditionDeleteOptions(string(uid)))
 	if err == nil { // last, or Kubernetes would add its finalizer again
 		err = r.Kube.Patch(ctx, volumes.PersistentVolumes, name, types.MergePatchType,
 			fields{"metadata": fields{"uid": uid, "finalizers": nil}})

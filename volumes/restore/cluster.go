@@ -62,6 +62,9 @@ func (r Restorer) load(ctx context.Context, named []string) (c cluster, err erro
 
 func (c cluster) newItem(v volumes.Volume, j volumes.Journal) *Item {
 	it := &Item{Volume: v, unfinished: j, lost: j.PV != nil && v.PV == nil}
+	if j.PV != nil {
+		it.deleted = it.lost || v.PV.DeletionTimestamp != nil || v.PV.Annotations[replacesAnnotation] == string(j.PV.UID)
+	}
 	if it.lost || (j.PV != nil && v.PV.UID == j.PV.UID) {
 		it.PV = j.PV
 		it.Server, it.Path = volumes.Locate(j.PV, c.nodes)

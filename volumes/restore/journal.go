@@ -24,6 +24,7 @@ func (o *operation) save(ctx context.Context, it *Item) error {
 
 	j := volumes.Journal{PV: it.PV, From: it.Server, Target: it.target, Operation: o.plan.Operation, Began: time.Now()}
 	j.Generation = o.plan.known[it.UID].Source.Generation
+	j.Outage, j.LastAlive = it.outage, o.plan.lastAlive()
 	if it.Holder == "" {
 		j.Backup = it.Backup.ID
 	}

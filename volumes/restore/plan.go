@@ -43,6 +43,27 @@ type Request struct {
 	At time.Time
 	// Flags are appended to the command that repeats the request. They begin with a space.
 	Flags string
+	// Recovery is set for a restore that no operator has asked for.
+	Recovery *Recovery
+}
+
+// Recovery stands in for the operator.
+type Recovery struct {
+	// LastAlive is the lost server's last sign of life.
+	LastAlive time.Time
+	// Confirm is asked until the first PV is deleted. With ErrCalledOff, the restore is abandoned.
+	Confirm func(context.Context) error
+}
+
+// ErrCalledOff means that a recovery is no longer allowed.
+var ErrCalledOff = errors.New("the recovery is called off")
+
+// lastAlive returns the zero time for an operator's request.
+func (q Request) lastAlive() time.Time {
+	if q.Recovery == nil {
+		return time.Time{}
+	}
+	return q.Recovery.LastAlive
 }
 
 // Item is one claim of a plan. Its Volume is as it was before any interrupted attempt.
@@ -61,6 +82,10 @@ type Item struct {
 	// unfinished is the journal of an interrupted attempt; lost means that it has deleted the PV.
 	unfinished volumes.Journal
 	lost       bool
+	// deleted is like lost, but includes a PV that is still terminating, or has been replaced.
+	deleted bool
+	// outage is nil unless the operation depends on the claim's server being down.
+	outage *volumes.Outage
 	// target is the directory with the wanted files, once they are extracted.
 	target volumes.Source
 }
@@ -104,6 +129,8 @@ type Plan struct {
 	Notes []string
 	// Refused says why some of the selected applications are left out.
 	Refused error
+	// Refusals has the same by claim, as NAMESPACE/NAME.
+	Refusals map[string]error
 
 	cluster
 }
@@ -123,14 +150,21 @@ func (r Restorer) Plan(ctx context.Context, q Request) (*Plan, error) {
 	if q.Server, err = c.nodeOf(q.Server, r.Backups); err != nil {
 		return nil, err
 	}
-	p := &Plan{Request: q, cluster: c}
+	p := &Plan{Request: q, cluster: c, Refusals: map[string]error{}}
 
 	var candidates []Application
 	var refusals []error
+	refuse := func(app Application, err error) {
+		refusals = append(refusals, err)
+		for _, it := range app {
+			p.Refusals[it.Ref()] = err
+		}
+	}
+
 	for _, selected := range c.applications(q) {
 		app, err := r.planApplication(ctx, p, selected)
 		if err != nil {
-			refusals = append(refusals, err)
+			refuse(selected, err)
 		} else if len(app) > 0 {
 			candidates = append(candidates, app)
 		}
@@ -139,7 +173,7 @@ func (r Restorer) Plan(ctx context.Context, q Request) (*Plan, error) {
 	slices.SortStableFunc(candidates, func(a, b Application) int { return cmp.Compare(a.Bytes(), b.Bytes()) })
 	for _, app := range candidates {
 		if err := r.checkFit(p, app); err != nil {
-			refusals = append(refusals, err)
+			refuse(app, err)
 		} else {
 			p.Applications = append(p.Applications, app)
 		}
@@ -181,6 +215,7 @@ func (r Restorer) planApplication(ctx context.Context, p *Plan, selected Applica
 
 	for _, it := range app {
 		it.bound = it.installed && it.boundTo(r.Host.Server)
+		it.outage = p.findOutage(it)
 	}
 	for _, it := range app.unbound() {
 		if _, err := r.podsToStop(ctx, it); err != nil {

@@ -24,8 +24,10 @@ func (r Restorer) isOff(ctx context.Context, name string) (bool, error) {
 	case err != nil || name == r.Host.Server || rules.Ready(node):
 		return false, err
 	}
-	err := r.RequireOff(ctx, name)
-	return err == nil, err
+	if err := r.RequireOff(ctx, name); err != nil {
+		return false, noProofError{err}
+	}
+	return true, nil
 }
 
 // podsToStop returns the pods that may have the volume mounted, or why they can't be stopped.
@@ -37,7 +39,7 @@ func (r Restorer) podsToStop(ctx context.Context, it *Item) (stop []core.Pod, er
 	pods, err := it.Pods(ctx, r.Kube)
 	for _, p := range slices.DeleteFunc(pods, volumes.Finished) {
 		owner := metav1.GetControllerOf(&p)
-		restartable := owner != nil && (owner.Kind != "Job" || off || p.Status.Phase == core.PodPending)
+		restartable := owner != nil && (owner.Kind != "Job" || off || it.outage != nil || p.Status.Phase == core.PodPending)
 		switch {
 		case p.Spec.NodeName == "":
 		case restartable || p.DeletionTimestamp != nil:

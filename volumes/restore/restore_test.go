@@ -137,11 +137,15 @@ func TestRestore_Scenarios(t *testing.T) {
 	run("the proof ends midway", "node1", func(w *world) {
 		w.silenceNode1()
 		w.proof = true
-		w.afterEffect = func() { w.proof = !strings.Contains(w.output.String(), "Stopping") }
-		w.refuses(both, "no proof")
-		w.want("the pod's node", w.pod.Spec.NodeName, "node1")
-		delete(w.nodes, "node1")
+		w.afterEffect = func() {
+			w.proof = !strings.Contains(w.output.String(), "Stopping")
+			if w.nodes["node1"] != nil && strings.Contains(w.output.String(), "a sign of life") {
+				w.want("the pod is left alone", w.pod.DeletionTimestamp == nil, true)
+				delete(w.nodes, "node1")
+			}
+		}
 		must(w.t, w.restore(both))
+		w.want("it has waited", w.nodes["node1"] == nil, true)
 		w.requireFinished()
 	})
 	run("a PV is recreated, and the operator gives up", "node2", func(w *world) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -105,6 +104,10 @@ func (o *operation) run(ctx context.Context) error {
 		defer lock.Close()
 	}
 
+	if err := o.requireSourceDown(ctx); err != nil {
+		return err
+	}
+
 	unbound := o.app.unbound()
 	if err := o.replaceFiles(ctx, unbound); err != nil {
 		return err
@@ -143,12 +146,28 @@ func (o *operation) replaceFiles(ctx context.Context, app Application) error {
 
 // stop stops the claims' pods, and keeps them from starting anywhere.
 func (o *operation) stop(ctx context.Context, app Application) error {
+	if err := o.requireSourceDown(ctx); err != nil {
+		return err
+	}
 	if err := app.each(ctx, o.recheck); err != nil {
 		return err
 	}
 
 	o.begun = true
-	return app.each(ctx, o.save, o.unbind, o.stopPods)
+	return app.each(ctx, o.save, o.deletePV, o.stopPodsPatiently)
+}
+
+// deletePV takes the last look at the source.
+func (o *operation) deletePV(ctx context.Context, it *Item) error {
+	if err := o.retain(ctx, it); err != nil {
+		return err
+	}
+	if err := o.requireSourceDown(ctx); err != nil {
+		return err
+	}
+
+	it.deleted = true
+	return o.unbind(ctx, it)
 }
 
 // recheck repeats the plan's checks, because the transfers may have taken hours.
@@ -182,7 +201,7 @@ func (o *operation) adopt(ctx context.Context, it *Item) error {
 		return err
 	}
 
-	origin := volumes.Origin{Operation: o.plan.Operation, At: time.Now(), From: it.Server}
+	origin := volumes.Origin{Operation: o.plan.Operation, At: time.Now(), From: it.Server, LastAlive: o.plan.lastAlive()}
 	if it.bound && it.interrupted() {
 		origin.From = it.unfinished.From
 	}
@@ -193,11 +212,7 @@ func (o *operation) adopt(ctx context.Context, it *Item) error {
 		return err
 	}
 
-	work, err := o.workDir(it)
-	if err != nil {
-		return err
-	}
-	return os.RemoveAll(work)
+	return o.removeDownload(it)
 }
 
 // command returns the command that repeats the request for some claims. It must not name those that
@@ -214,6 +229,9 @@ func (o *operation) remedy(err error) string {
 	switch {
 	case errors.Is(err, volumes.ErrTakenOver):
 		return "sudo shimctl volumes shows where the claim is now."
+	case errors.Is(err, ErrSourceAlive):
+		return fmt.Sprintf("The application is unchanged. To bring it here without losing anything, "+
+			"once that server is Ready: sudo shimctl volumes move %s", o.app)
 	case damaged && o.plan.Operation == volumes.Restore:
 		return "To start the application with the damaged files: " + command + " --allow-partial"
 	case !o.begun:

@@ -17,10 +17,11 @@ import (
 )
 
 // checkStart looks for what would keep an application's pods from starting on this server. That
-// refuses a new move, which would stop a working application. Otherwise it is a note.
+// refuses a new move, which would stop a working application, and a new recovery. Otherwise it is a note.
 func (r Restorer) checkStart(ctx context.Context, p *Plan, app Application) error {
 	app = app.unbound()
-	isNewMove := p.Operation == volumes.Move && !slices.ContainsFunc(app, (*Item).interrupted)
+	mustStart := p.Operation == volumes.Move || p.Recovery != nil
+	refuses := mustStart && !slices.ContainsFunc(app, (*Item).interrupted)
 
 	for _, pod := range p.podsOf(app) {
 		nodeName, err := r.templateNodeName(ctx, pod)
@@ -30,7 +31,7 @@ func (r Restorer) checkStart(ctx context.Context, p *Plan, app Application) erro
 
 		if obstacle := p.obstacle(pod, nodeName); obstacle != "" {
 			text := fmt.Sprintf("pod %s/%s can't start on %s until %s", pod.Namespace, pod.Name, p.node.Name, obstacle)
-			if isNewMove {
+			if refuses {
 				return fmt.Errorf("%s: %s", app, text)
 			}
 			p.note("%s", text)
