@@ -15,6 +15,7 @@ var excluded = map[string]string{
 	"TestBackupCost_IdleDay":                  "a measurement: make backup-test COST=1",
 	"TestBackupCost_VolumeFiles":              "a measurement: make backup-test COST=1",
 	"TestBackupCost_VolumePause":              "a measurement: make backup-test COST=1",
+	"TestBackupCost_VolumeWear":               "a measurement: make backup-test COST=1",
 	"TestScrubCost_BySize":                    "a measurement: make damage-test COST=1",
 	"TestScrubCost_RandomKey":                 "a measurement: make damage-test COST=1",
 	"TestPowerCutBenchmark":                   "a measurement: make workloads-bench",

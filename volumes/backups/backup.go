@@ -14,6 +14,7 @@ import (
 
 	"kineshim/volumes"
 	"kineshim/volumes/capture"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 	"kineshim/workloads/kube"
 )
@@ -209,6 +210,7 @@ func (s Server) captureTogether(ctx context.Context, repo *restic.Repository, jo
 		sources = append(sources, capture.Source{
 			Dir: j.dir, WorkDir: s.workDir(j.volume.UID), Exclude: j.volume.ExcludedPaths(), NoPause: !j.volume.Pauses(),
 			Pods: listPods, Tolerance: func() capture.Tolerance { return toleranceOf(pods, time.Now()) },
+			Kept: kept.In(s.Host.StateDir), KeepAs: s.keepAs(j.volume),
 		})
 		uploads = append(uploads, func(ctx context.Context, view string, c capture.Result) error {
 			return j.upload(ctx, repo, view, c)

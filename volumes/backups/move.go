@@ -9,6 +9,7 @@ import (
 	"kineshim/volumes"
 	"kineshim/volumes/capture"
 	"kineshim/volumes/freezer"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 	"kineshim/volumes/transfer"
 )
@@ -61,7 +62,9 @@ func (s Server) uploadForMove(ctx context.Context, u transfer.Upload) (b volumes
 	}
 
 	// With the backups' work directory, restic reads only what has changed since the last backup.
-	source := capture.Source{Dir: u.Dir, Pods: podUIDs, NoPause: true, WorkDir: s.workDir(u.UID)}
+	source := capture.Source{
+		Dir: u.Dir, Pods: podUIDs, NoPause: true, WorkDir: s.workDir(u.UID), Kept: kept.In(s.Host.StateDir),
+	}
 	_, err = capture.Run(ctx, source, func(ctx context.Context, view string, c capture.Result) error {
 		if err := requireWhole(c, u.Final); err != nil {
 			return err

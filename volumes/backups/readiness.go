@@ -14,6 +14,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/volumes"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 )
 
@@ -51,6 +52,7 @@ func (s Server) readiness(ctx context.Context, st State, resticErr error) health
 	}
 	keepsHoles := sync.OnceValue(func() bool { return restic.KeepsHoles(ctx) })
 	for _, d := range disks {
+		d.Disk = kept.In(s.Host.StateDir).AfterClear(d.Disk)
 		if why := d.shortage(keepsHoles); why != "" {
 			c = c.Because(nameClaims(d.backups) + ": " + why).
 				Do(fmt.Sprintf("Free or add space for %q on %s. Until then, only the applications that fit can be restored",

@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/volumes"
 	"kineshim/volumes/capture"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 )
 
@@ -56,6 +57,7 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 	repository := ""
 	for start := true; ctx.Err() == nil; {
 		st, err := r.Observe(ctx)
+		r.logFailure(ctx, "delete kept copies", r.sweepKept(st, err))
 		switch {
 		case err != nil:
 			report(Unobserved(err))
@@ -167,7 +169,8 @@ func (s Server) unlessLocked(ctx context.Context, uid string, f func() error) er
 	return f()
 }
 
-// CleanUp thaws the pods of backups that were killed. It needs neither the daemon nor Kubernetes.
+// CleanUp thaws the pods of backups that were killed, and deletes kept copies if space is short.
+// It needs neither the daemon nor Kubernetes.
 func CleanUp(ctx context.Context, stateDir string) error {
 	s := Server{Host: volumes.Host{StateDir: stateDir}}
 	entries, err := os.ReadDir(s.workDir(""))
@@ -175,9 +178,9 @@ func CleanUp(ctx context.Context, stateDir string) error {
 		return nil
 	}
 	for _, e := range entries {
-		if e.IsDir() {
+		if e.IsDir() && e.Name() != kept.DirName {
 			err = errors.Join(err, s.unlessLocked(ctx, e.Name(), func() error { return capture.Cleanup(s.workDir(e.Name())) }))
 		}
 	}
-	return err
+	return errors.Join(err, kept.In(s.Host.StateDir).Trim())
 }

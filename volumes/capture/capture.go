@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kineshim/volumes/freezer"
+	"kineshim/volumes/kept"
 )
 
 const (
@@ -48,6 +49,10 @@ type Source struct {
 	Exclude []string
 	// WorkDir belongs to root, and to one Run at a time. Its file system holds the staged copies.
 	WorkDir string
+	// Kept is on WorkDir's file system. It is cleared if an attempt fails for lack of space.
+	Kept kept.Store
+	// KeepAs, if set, is the claim's UID, under which the staged copies stay in Kept for the next Run.
+	KeepAs string
 }
 
 // Result describes a capture.
@@ -78,6 +83,8 @@ type run struct {
 	missed    map[string]bool // the paths that changed before their upload
 	rewritten map[string]bool // the paths that were mistaken for logs
 	slowest   fileCost        // since the last scan before the pause began
+
+	lackedSpace bool // for a copy, in this attempt
 }
 
 // group has the volumes that share a pause. Its Source is the first one's.
@@ -98,7 +105,7 @@ func Run(ctx context.Context, source Source, upload Upload) (last Result, err er
 }
 
 // RunTogether is Run for several volumes at the same point in time, with an upload for each. A retry
-// repeats all uploads. The sources must have the same Pods, Tolerance and NoPause.
+// repeats all uploads. The sources must have the same Pods, Tolerance, NoPause and Kept.
 func RunTogether(ctx context.Context, sources []Source, uploads []Upload) error {
 	g := &group{Source: sources[0]}
 	for i, source := range sources {
@@ -114,7 +121,16 @@ func RunTogether(ctx context.Context, sources []Source, uploads []Upload) error 
 
 	for number := 1; ; number++ {
 		err := g.attempt(ctx, number)
-		if !errors.Is(err, ErrInconsistent) || number == maxAttempts {
+		retry := errors.Is(err, ErrInconsistent)
+
+		// Deleting takes time, so it is done here and not during a pause.
+		lackedSpace := slices.ContainsFunc(g.runs, func(r *run) bool { return r.lackedSpace })
+		if err != nil && lackedSpace && !g.Kept.IsEmpty() {
+			retry = retry || errors.Is(err, ErrNoSpace)
+			err = errors.Join(err, g.Kept.Clear())
+		}
+
+		if !retry || number == maxAttempts {
 			return err
 		}
 		time.Sleep(freezer.Gap)
@@ -130,6 +146,7 @@ func (g *group) attempt(ctx context.Context, number int) error {
 	var p pass
 	for _, r := range g.runs {
 		r.attempts = number
+		r.lackedSpace = false
 		staging := newStaging(r.WorkDir)
 		defer staging.keepOnly(nil)
 		p = append(p, &scan{run: r, staging: staging})
@@ -139,6 +156,10 @@ func (g *group) attempt(ctx context.Context, number int) error {
 	if err != nil {
 		return err
 	}
+	for _, s := range p {
+		_ = s.keep() // a copy that isn't kept is written again, which is no reason to fail a backup
+	}
+
 	mayBeTorn := g.NoPause && number > 1
 	if p.changed() != "" && !mayBeTorn {
 		return fmt.Errorf("%w: %q is written by a process outside the claim's pods; "+

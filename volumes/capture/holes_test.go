@@ -31,7 +31,7 @@ func TestResult_CountsCompressedDataButNoHoles(t *testing.T) {
 		s := &scan{run: &run{}, staging: newStaging(dir.Name()), files: map[fileID]*file{idOf(&f.stat): f}}
 		s.Dir = dir
 		if random.IntN(2) == 0 {
-			value(s.staging.update(t.Context(), handle(live.Fd()), f, 0))
+			value(s.staging.update(t.Context(), handle(live.Fd()), f, 0, (*os.File).WriteAt))
 			check(live.Truncate(0))
 		}
 

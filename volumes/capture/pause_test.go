@@ -83,7 +83,7 @@ func TestStaging_FollowsRandomHoles(t *testing.T) {
 
 		var f file
 		check(unix.Fstat(int(live.Fd()), &f.stat))
-		value(s.update(t.Context(), handle(live.Fd()), &f, 0))
+		value(s.update(t.Context(), handle(live.Fd()), &f, 0, (*os.File).WriteAt))
 		copied := value(io.ReadAll(io.NewSectionReader(s.copies[idOf(&f.stat)], 0, 1<<30)))
 		if !bytes.Equal(copied, value(os.ReadFile(live.Name()))) {
 			t.Fatalf("seed %d, step %d: the copy differs from the file", seed, step)

@@ -104,18 +104,23 @@ func describe(root string) map[string]string {
 }
 
 // The oracle replays the seed in an idle directory, up to the step that the copy claims to show.
-// Without the pause, a copy must be as good or say that it isn't.
+// Without the pause, a copy must be as good or say that it isn't. Kept copies are damaged at random.
 func TestRun_RandomChangesGivePointInTime(t *testing.T) {
-	for seed := range rounds(3, 30) {
+	for seed := range rounds(4, 30) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			r := newRig(t, seed)
 			r.NoPause = seed%3 == 2
+			if seed%5 != 0 {
+				r.keepCopies()
+			}
+			faults := rand.New(rand.NewPCG(uint64(seed), 1))
 			r.start(r.pod, program("random", strconv.Itoa(seed)))
 			replay := t.TempDir()
 			random := rand.New(rand.NewPCG(uint64(seed), 0))
 			stepsIn := func(dir string) uint64 { return binary.NativeEndian.Uint64(value(os.ReadFile(dir + "/steps"))) }
 			var done uint64
-			for range rounds(2, 5) {
+			for range rounds(3, 5) {
+				r.damageKept(faults)
 				testenv.Until(t, "the writer is ahead", func() bool { return stepsIn(r.dir) > done })
 				before := stepsIn(r.dir)
 				copied, result := r.backUp("")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"slices"
 	"time"
@@ -228,7 +229,10 @@ func (s *scan) stage(ctx context.Context, h handle, f *file) error {
 	id := idOf(&f.stat)
 	previous := s.previous[id]
 	staged := s.staging.copies[id] != nil
-	if f.settled && !staged && !s.missed[f.path] {
+
+	// Such a file would lose its kept copy whenever a backup falls into a quiet minute.
+	wasBusy := f.stat.Size > precautionBytes && s.changedWithin(f, recently) && s.canAdopt(id)
+	if f.settled && !staged && !wasBusy && !s.missed[f.path] {
 		cost := max(f.stat.Size, minFileBytes)
 		likely := s.writers[id.inode] != 0 || s.changedWithin(f, recently)
 		if !likely || cost > s.budget {
@@ -246,7 +250,7 @@ func (s *scan) stage(ctx context.Context, h handle, f *file) error {
 	}
 
 	began := time.Now()
-	differed, err := s.staging.update(ctx, h, f, from)
+	differed, err := s.updateCopy(ctx, h, f, from)
 	took := time.Since(began)
 	if !s.frozen && (isLog || (f.settled && h.verify(f) == nil)) {
 		s.unrepeated += took
@@ -262,4 +266,18 @@ func (s *scan) stage(ctx context.Context, h handle, f *file) error {
 		s.noteChange(f)
 	}
 	return err
+}
+
+// updateCopy is staging.update, but starts from the kept copy if there is one.
+func (s *scan) updateCopy(ctx context.Context, h handle, f *file, from int64) (differed bool, err error) {
+	id := idOf(&f.stat)
+	if s.staging.copies[id] == nil && s.canAdopt(id) && s.adopt(ctx, h, f) {
+		return true, nil // as for a new copy: one reading doesn't show that the file is at rest
+	}
+
+	differed, err = s.staging.update(ctx, h, f, from, (*os.File).WriteAt)
+	if errors.Is(err, ErrNoSpace) {
+		s.lackedSpace = true
+	}
+	return differed, err
 }

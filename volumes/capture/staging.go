@@ -23,18 +23,25 @@ const (
 
 var zeros [blockBytes]byte
 
-// staging holds copies of files. They have no names, so the kernel frees them however we exit.
+// staging holds copies of files. Unless they are kept, they have no names, so the kernel frees them
+// however we exit.
 type staging struct {
 	dir          string
 	copies       map[fileID]*os.File
 	live, staged [blockBytes]byte
+
+	reflinked map[fileID]bool
+	adopted   map[uint64]bool // the inode numbers whose kept copies have been used
 }
 
-func newStaging(dir string) *staging { return &staging{dir: dir, copies: map[fileID]*os.File{}} }
+func newStaging(dir string) *staging {
+	return &staging{dir: dir, copies: map[fileID]*os.File{}, reflinked: map[fileID]bool{}, adopted: map[uint64]bool{}}
+}
 
 // update makes the copy equal to the file from an offset on, and reports whether it may have
 // differed. It writes only the blocks that differ, which also keeps holes.
-func (s *staging) update(ctx context.Context, h handle, f *file, from int64) (differed bool, err error) {
+func (s *staging) update(ctx context.Context, h handle, f *file, from int64,
+	write func(staged *os.File, block []byte, offset int64) (int, error)) (differed bool, err error) {
 	source, err := h.open()
 	if err != nil {
 		return false, err
@@ -56,6 +63,7 @@ func (s *staging) update(ctx context.Context, h handle, f *file, from int64) (di
 		return false, err
 	}
 	if f.stat.Size-from >= reflinkBytes && unix.IoctlFileClone(int(staged.Fd()), int(source.Fd())) == nil {
+		s.reflinked[idOf(&f.stat)] = true
 		return true, nil
 	}
 	err = s.compare(ctx, source, f, from, func(block []byte, offset int64) error {
@@ -63,7 +71,7 @@ func (s *staging) update(ctx context.Context, h handle, f *file, from int64) (di
 		if err := s.checkSpace(blockBytes); err != nil {
 			return err
 		}
-		_, err := staged.WriteAt(block, offset)
+		_, err := write(staged, block, offset)
 		return err
 	})
 	return differed, err

@@ -15,6 +15,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 )
 
@@ -27,6 +28,8 @@ type Extractor struct {
 	// AllowDamaged accepts an extraction in which some files are damaged.
 	AllowDamaged bool
 	Out          io.Writer
+	// Kept counts as free space, and is cleared when an extraction needs that.
+	Kept kept.Store
 }
 
 // ExtractTo creates dir, an absolute path, with a backup's files. If some of them are damaged, it
@@ -69,11 +72,7 @@ func (x Extractor) fill(ctx context.Context, b volumes.Backup, work string) (dir
 		return dir, err
 	}
 
-	d, err := x.demandOf(b, work)
-	if err != nil {
-		return "", err
-	}
-	if err := d.check(); err != nil {
+	if err := x.ensureSpace(ctx, b, work); err != nil {
 		return "", err
 	}
 	if err := reuseEarlier(work, dir); err != nil {
@@ -81,7 +80,7 @@ func (x Extractor) fill(ctx context.Context, b volumes.Backup, work string) (dir
 	}
 
 	fmt.Fprintf(x.Out, "Extracting %s.\n", b.Ref())
-	err = x.Extract(ctx, b, dir)
+	err := x.Extract(ctx, b, dir)
 	if damage, ok := errors.AsType[*restic.DamagedError](err); ok && x.AllowDamaged {
 		fmt.Fprintf(x.Out, "Warning: %s has these damaged files: %q\n", b.Ref(), damage.Files)
 		return damage.Dir, nil // not as dir, which a later attempt would take for intact

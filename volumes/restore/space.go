@@ -1,17 +1,23 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/bytesize"
 	"kineshim/volumes"
 )
+
+// reclaimTimeout limits the wait for the space of deleted copies. A running backup may still have them
+// open, and some file systems free blocks in the background.
+const reclaimTimeout = 2 * time.Minute
 
 // demand is what extractions will add to one file system.
 type demand struct {
@@ -69,6 +75,31 @@ func (d demand) check() error {
 	return nil
 }
 
+// ensureSpace requires that a backup fits, and deletes the kept copies if it only fits without them.
+func (x Extractor) ensureSpace(ctx context.Context, b volumes.Backup, work string) error {
+	d, err := x.demandOf(b, work)
+	if err != nil || d.check() == nil {
+		return err
+	}
+
+	d.Disk = x.Kept.AfterClear(d.Disk)
+	if err := d.check(); err != nil {
+		return err
+	}
+
+	fmt.Fprintln(x.Out, "Freeing the space of the backups' staged copies.")
+	for began := time.Now(); ctx.Err() == nil; time.Sleep(time.Second) {
+		clearErr := x.Kept.Clear()
+		if d.Disk, err = volumes.DiskOf(d.dir); err != nil || d.check() == nil {
+			return err
+		}
+		if time.Since(began) > reclaimTimeout {
+			return errors.Join(d.check(), clearErr)
+		}
+	}
+	return ctx.Err()
+}
+
 // checkSpace requires that an application fits, after some earlier claims.
 func (r Restorer) checkSpace(earlier, app Application) error {
 	totals := map[uint64]demand{}
@@ -85,6 +116,7 @@ func (r Restorer) checkSpace(earlier, app Application) error {
 			return err
 		}
 
+		d.Disk = r.Kept.AfterClear(d.Disk)
 		d.bytes += totals[d.Device].bytes
 		d.files += totals[d.Device].files
 		totals[d.Device] = d

@@ -19,6 +19,7 @@ import (
 	"kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/backups"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 )
 
@@ -84,6 +85,11 @@ func (s *session) scheduled(ctx context.Context) error {
 		s.warn(err)
 	}
 	on, err := s.enabled(ctx)
+	if !on && err == nil {
+		if err := kept.In(stateDir()).Clear(); err != nil {
+			s.warn(err)
+		}
+	}
 	if !on && !s.hasReported() {
 		return nil // a cluster that has never had the setting doesn't depend on this unit
 	}

@@ -12,6 +12,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
 	"kineshim/volumes"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restore"
 	"kineshim/volumes/transfer"
 )
@@ -32,6 +33,7 @@ func selectClaims(q *restore.Request, args []string) error {
 func (s *session) restorer(x restore.Extractor) restore.Restorer {
 	uploading := s.app.NewProgress("uploading")
 	x.Out = belowProgress{s.app.Stdout, uploading}
+	x.Kept = kept.In(stateDir())
 	return restore.Restorer{Extractor: x, Host: s.host, Kube: s.kube, KV: s.kv, RequireOff: s.requireOff,
 		Poll: transfer.DefaultPoll, Uploading: uploading.BytesSoFar}
 }

@@ -9,6 +9,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/volumes"
 	"kineshim/volumes/backups"
+	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
 	"kineshim/volumes/restore"
 )
@@ -59,7 +60,8 @@ func (s *session) readBackups(ctx context.Context, from *backupflags.Destination
 }
 
 func (s storedBackups) extractor() restore.Extractor {
-	return restore.Extractor{Extract: s.extract, Incremental: s.Incremental(), Out: s.app.Stdout}
+	return restore.Extractor{Extract: s.extract, Incremental: s.Incremental(), Out: s.app.Stdout,
+		Kept: kept.In(stateDir())}
 }
 
 func (s storedBackups) extract(ctx context.Context, b volumes.Backup, dir string) error {
