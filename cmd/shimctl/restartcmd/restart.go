@@ -67,7 +67,7 @@ Exit codes: 0 both servers are back; 5 it can't begin now; 1 it has stopped, or 
 	flags.BoolVar(&o.reboot, "reboot", false, "reboot the servers")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "only show the plan, and the applications that will stop")
 	flags.BoolVar(&o.yes, "yes", false, "don't ask for confirmation")
-	flags.DurationVar(&o.wait, "wait", defaultWait, "timeout for the cluster to become healthy, before and after each turn")
+	flags.DurationVar(&o.wait, "wait", defaultWait, "timeout for a healthy cluster, before and after each turn")
 	flags.BoolVar(&o.cancel, "cancel", false, "let no further server begin, and end the alarm of a run that has stopped")
 	flags.BoolVar(&o.follow, "follow", false, "only show the progress or the result of the latest run")
 	flags.BoolVar(&o.scheduled, "scheduled", false, "for the timer: take this server's turn, and watch the update window")
