@@ -41,6 +41,8 @@ type Standing struct {
 	Paused            bool
 	// PeerHeard is the time of the other data node's last message; zero if that is overdue.
 	PeerHeard time.Time
+	// PeerStopping means that its last message, however old, has announced that it stops.
+	PeerStopping bool
 	// AddressOn is the server that should have the virtual addresses; "": there are none.
 	AddressOn string
 }
@@ -84,6 +86,7 @@ type Manager struct {
 	catalog atomic.Pointer[Catalog]
 	// shuttingDown means that this process has drained its Node for a shutdown.
 	shuttingDown atomic.Bool
+	announcement announcement
 	// rescuing is held during a pass over an incident.
 	rescuing sync.Mutex
 	// switching is true while a goroutine in workers uses the power switch, and resetting while one resets

@@ -61,6 +61,7 @@ func (m *Manager) watch(ctx context.Context) {
 	recorded := wasSettled(m.cfg.RunDir)
 	for began := time.Now(); timers.Sleep(ctx, timers.Align(max(0, observeEvery-time.Since(began)))); {
 		began = time.Now()
+		m.observeAnnouncement()
 		if settled := m.observeMachine(); settled != recorded && m.cfg.RunDir != "" {
 			recorded = settled
 			if err := recordSettled(m.cfg.RunDir, settled); err != nil {

@@ -30,6 +30,7 @@ func (n *node) awaitStop(ctx context.Context) error {
 		return n.shutDown(ctx)
 	}
 	n.stopping.Store(true)
+	n.workloads.NoteClusterShutdown()
 	n.shutdown.AwaitTurn()
 	n.systemd.ExtendWatchdog(stopTimeout)
 	n.group.Fail(nil) // cancels ctx, as a signal does

@@ -71,8 +71,11 @@ func (n *node) standing() workloads.Standing {
 	if len(n.vips.States()) > 0 {
 		s.AddressOn = rec.Primary
 	}
+
+	peer := n.agent.State().Peer
+	s.PeerStopping = peer.Last.GetLeaving()
 	if n.agent.PeerReachable() {
-		s.PeerHeard = n.agent.State().Peer.At
+		s.PeerHeard = peer.At
 	}
 	return s
 }

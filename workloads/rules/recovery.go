@@ -1,0 +1,119 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	core "k8s.io/api/core/v1"
+)
+
+// Recovery is what the pods of some local claims mean for restoring those without an operator.
+type Recovery struct {
+	// Workloads use the claims, as namespace/name.
+	Workloads []string
+	// Obstacle is why a pod must stay, or wouldn't start; "": there is none.
+	Obstacle string
+	// NeedsProof is why a pod may only be deleted if its machine is known to be off; "": none needs that.
+	NeedsProof string
+}
+
+// Recovery judges the pods that use the claims, which are given as namespace/name.
+func (c *Cluster) Recovery(claims []string, from, to *core.Node) (r Recovery) {
+	var placed, unscheduled []*core.Pod
+	for _, p := range c.Pods {
+		others := slices.DeleteFunc(slices.Clone(p.Spec.Volumes), func(v core.Volume) bool {
+			name, _ := c.volumeOf(&p, v)
+			return slices.Contains(claims, p.Namespace+"/"+name)
+		})
+		if len(others) == len(p.Spec.Volumes) || finished(&p) {
+			continue
+		}
+
+		if p.Spec.NodeName == "" {
+			unscheduled = append(unscheduled, &p)
+		} else {
+			placed = append(placed, &p)
+		}
+
+		p.Spec.NodeName, p.Spec.Volumes = from.Name, others
+		r.Workloads = union(r.Workloads, c.workloadOf(&p).Ref())
+		r.Obstacle = cmp.Or(r.Obstacle, c.recoveryObstacle(&p, to))
+		r.NeedsProof = cmp.Or(r.NeedsProof, c.needsProof(&p))
+	}
+
+	// The unscheduled ones usually replace the others.
+	if max(totalMemory(placed), totalMemory(unscheduled)) > max(0, c.memoryAfterLoss(from, to)) {
+		r.Obstacle = cmp.Or(r.Obstacle, to.Name+" would have too little memory left for its pods' requests")
+	}
+	return r
+}
+
+// recoveryObstacle takes a pod without the claims that would be restored.
+func (c *Cluster) recoveryObstacle(p *core.Pod, to *core.Node) string {
+	if kind, why := c.Classify(p); kind == Pinned {
+		return fmt.Sprintf("pod %s is pinned (%s)", p.Name, why)
+	}
+	if c.losesVolume(p) {
+		return c.dataOf(p).Why
+	}
+
+	for _, container := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+		if lacksImage(to, container.Image) {
+			return fmt.Sprintf("%s lacks the image %s: sudo shimctl images pull", to.Name, container.Image)
+		}
+	}
+	return ""
+}
+
+// needsProof takes such a pod too. Being a StatefulSet's isn't enough: the owner has accepted a second
+// copy with its own files.
+func (c *Cluster) needsProof(p *core.Pod) string {
+	if kind, _ := c.Classify(p); kind == Exclusive && p.Annotations[KindAnnotation] != "" {
+		return fmt.Sprintf("pod %s is annotated as %s", p.Name, Exclusive)
+	}
+
+	for _, v := range p.Spec.Volumes {
+		if !isPrivate(v) && writesTo(p, v) {
+			return fmt.Sprintf("pod %s also writes to the volume %s", p.Name, v.Name)
+		}
+	}
+	return ""
+}
+
+// isPrivate reports whether a volume is of a type that pods on two machines are known not to share.
+func isPrivate(v core.Volume) bool {
+	return v.EmptyDir != nil || v.HostPath != nil || v.Ephemeral != nil || v.Image != nil ||
+		v.ConfigMap != nil || v.Secret != nil || v.Projected != nil || v.DownwardAPI != nil
+}
+
+func writesTo(p *core.Pod, v core.Volume) bool {
+	readOnlyClaim := v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly
+	readOnlyShare := v.NFS != nil && v.NFS.ReadOnly
+	if readOnlyClaim || readOnlyShare {
+		return false
+	}
+
+	isDevice := slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), func(c core.Container) bool {
+		return slices.ContainsFunc(c.VolumeDevices, func(d core.VolumeDevice) bool { return d.Name == v.Name })
+	})
+	return isDevice || mountsWritable(p, v)
+}
+
+// memoryAfterLoss returns the bytes that are left on a node once the other one's stateless pods have moved.
+func (c *Cluster) memoryAfterLoss(lost, survivor *core.Node) int64 {
+	free := c.freeMemory()
+	for _, p := range byPriority(c.podsOn(lost.Name)) {
+		if kind, _ := c.Classify(p); kind == Stateless && p.DeletionTimestamp == nil {
+			c.place(p, free)
+		}
+	}
+	return free[survivor.Name]
+}
+
+func totalMemory(pods []*core.Pod) (bytes int64) {
+	for _, p := range pods {
+		bytes += memoryOf(p)
+	}
+	return bytes
+}
