@@ -66,7 +66,7 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 		default:
 			repository = st.repository()
 			report(r.Conditions(ctx, st))
-			r.watchRecovery(ctx, st, report)
+			r.watchRecovery(ctx, st, report, start)
 			if start {
 				r.startDue(ctx, st)
 			}
@@ -88,7 +88,7 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 	}
 }
 
-func (r *scheduler) watchRecovery(ctx context.Context, st State, report func([]health.Condition)) {
+func (r *scheduler) watchRecovery(ctx context.Context, st State, report func([]health.Condition), mayStart bool) {
 	if r.Recovery == nil {
 		return
 	}
@@ -96,7 +96,7 @@ func (r *scheduler) watchRecovery(ctx context.Context, st State, report func([]h
 	conditions, due, expected := r.Recovery.Watch(ctx, st.Volumes, st.Known)
 	report(conditions)
 	r.awaitsRecovery = expected
-	if due {
+	if due && mayStart {
 		r.start(ctx, recoveryKey, "recover applications", func() error { return r.Recovery.Run(ctx) })
 	}
 }

@@ -101,7 +101,10 @@ func (s *session) scheduled(ctx context.Context) error {
 		s.report(ctx, backups.Unobserved(cmp.Or(err, missing)))
 		return nil
 	}
-	s.server().Run(ctx, func(all []health.Condition) { s.report(ctx, all) }, s.warn)
+
+	server := s.server()
+	server.Recovery = s.recoverer()
+	server.Run(ctx, func(all []health.Condition) { s.report(ctx, all) }, s.warn)
 	return nil
 }
 

@@ -1,0 +1,43 @@
+package volumescmd
+
+import (
+	"context"
+
+	"kineshim/backup/backupflags"
+	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/proto"
+	"kineshim/volumes/recovery"
+	"kineshim/volumes/restic"
+	"kineshim/volumes/restore"
+	"kineshim/workloads"
+	"kineshim/workloads/rules"
+)
+
+func (s *session) recoverer() *recovery.Recoverer {
+	return &recovery.Recoverer{
+		Restorer: s.restorer(restore.Extractor{}), Open: s.openForRecovery, Loss: s.loss, Installed: restic.Installed,
+		Snapshot: func(ctx context.Context) (*rules.Cluster, error) { return workloads.Snapshot(ctx, s.kube) },
+	}
+}
+
+func (s *session) openForRecovery(ctx context.Context) (recovery.Destination, error) {
+	stored, err := s.readBackups(ctx, &backupflags.Destination{})
+	if err != nil {
+		return recovery.Destination{}, err
+	}
+
+	x := stored.extractor()
+	x.Out = s.app.Stderr // the unit's standard output is discarded
+	return recovery.Destination{Extractor: x, Backups: stored.all, Close: stored.Close}, nil
+}
+
+func (s *session) loss(ctx context.Context) (*proto.LossVerdict, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
+	defer cancel()
+
+	verdict, err := proto.NewWorkloadsControlClient(s.node.Conn).Loss(ctx, &proto.LossRequest{})
+	if err != nil {
+		return nil, client.ExplainCallError(s.node.Address, err)
+	}
+	return verdict, nil
+}

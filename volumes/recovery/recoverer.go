@@ -1,0 +1,196 @@
+// Package recovery restores a lost server's applications without an operator, if their owners have
+// accepted the loss. It only decides: package restore does the work. See ../DESIGN.md.
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	coordination "k8s.io/api/coordination/v1"
+	core "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+	"kineshim/volumes"
+	"kineshim/volumes/restore"
+	"kineshim/workloads/kube"
+	"kineshim/workloads/rules"
+)
+
+// The delay after a failure doubles, because each attempt may download everything again.
+const firstRetry, lastRetry = 15 * time.Second, time.Hour
+
+var nodeLeases = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases"}.In(core.NamespaceNodeLease)
+
+// Destination has the stored backups.
+type Destination struct {
+	restore.Extractor
+	Backups []volumes.Backup
+	Close   func() error
+}
+
+// Recoverer runs on the server that would survive. One Run may overlap with calls of Watch.
+type Recoverer struct {
+	// Restorer needs no backups, and no way to extract them.
+	Restorer restore.Restorer
+	Open     func(context.Context) (Destination, error)
+	Snapshot func(context.Context) (*rules.Cluster, error)
+	Loss     func(context.Context) (*pb.LossVerdict, error)
+	// Installed fails if this server lacks restic.
+	Installed func(context.Context) error
+
+	// mu is held throughout a Run. It guards failures, which are by candidate.
+	mu       sync.Mutex
+	failures map[string]failure
+	// forecast is the last one of Watch.
+	forecast health.Condition
+}
+
+type failure struct {
+	err   error
+	at    time.Time
+	delay time.Duration
+}
+
+// observe reads the verdict last, since a sign of life ends it.
+func (r *Recoverer) observe(ctx context.Context) (f facts, err error) {
+	client, host := r.Restorer.Kube, r.Restorer.Host
+	if f.verdict, err = r.Loss(ctx); err != nil {
+		return f, err
+	}
+	if f.cluster, err = r.Snapshot(ctx); err != nil {
+		return f, err
+	}
+
+	own := slices.IndexFunc(f.cluster.Nodes, func(n core.Node) bool { return n.Name == host.Server })
+	if f.other = f.cluster.Server(f.verdict.GetServer()); f.other == nil || own < 0 {
+		return f, errors.New(cmp.Or(f.verdict.GetObstacle(), "a server has no Node in Kubernetes"))
+	}
+	f.own = &f.cluster.Nodes[own]
+
+	if f.volumes, err = volumes.List(ctx, client); err != nil {
+		return f, err
+	}
+	if f.journals, err = volumes.LoadJournals(ctx, r.Restorer.KV); err != nil {
+		return f, err
+	}
+	if f.catalog, err = host.Known(ctx, r.Restorer.KV, nil); err != nil {
+		return f, err
+	}
+
+	switch lease, err := kube.Get[coordination.Lease](ctx, client, nodeLeases, f.other.Name); {
+	case apierrors.IsNotFound(err):
+	case err != nil:
+		return f, err
+	case lease.Spec.RenewTime != nil:
+		f.renewed = lease.Spec.RenewTime.Time
+	}
+
+	f.verdict, err = r.Loss(ctx)
+	return f, err
+}
+
+func (r *Recoverer) isDue(f facts, c candidate) bool {
+	last := r.failures[c.String()]
+	return (c.resumes || f.permits(c)) && time.Since(last.at) >= last.delay
+}
+
+// Run recovers the applications that are due, the smallest first, and continues after one has failed.
+func (r *Recoverer) Run(ctx context.Context) (failed error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	f, err := r.observe(ctx)
+	if err != nil {
+		return err
+	}
+	due := slices.DeleteFunc(f.candidates(), func(c candidate) bool { return !r.isDue(f, c) })
+	slices.SortStableFunc(due, func(a, b candidate) int { return cmp.Compare(f.bytes(a), f.bytes(b)) })
+
+	if r.failures == nil {
+		r.failures = map[string]failure{}
+	}
+	for _, c := range due {
+		if err := r.recover(ctx, f, c); err != nil {
+			delay := min(lastRetry, max(firstRetry, 2*r.failures[c.String()].delay))
+			r.failures[c.String()] = failure{err, time.Now(), delay}
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
+}
+
+func (f facts) bytes(c candidate) (sum int64) {
+	for _, b := range f.lastBackups(c) {
+		sum += b.Bytes
+	}
+	return sum
+}
+
+func (f facts) lastBackups(c candidate) (all []volumes.Backup) {
+	for _, v := range c.claims {
+		if last := f.catalog[v.UID].Last; last != nil {
+			all = append(all, *last)
+		}
+	}
+	return all
+}
+
+func (r *Recoverer) recover(ctx context.Context, f facts, c candidate) (err error) {
+	destination, err := r.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, destination.Close()) }()
+
+	restorer := r.Restorer
+	restorer.Extractor = destination.Extractor
+	if restorer.Backups, err = f.choose(c, destination.Backups); err != nil {
+		return err
+	}
+	if c.NeedsProof == "" {
+		restorer.RequireOff = needsNoProof
+	}
+
+	lastAlive := f.lastAlive()
+	if i := slices.IndexFunc(c.claims, f.isRecovering); i >= 0 {
+		lastAlive = f.journals[c.claims[i].UID].LastAlive
+	}
+	confirm := func(ctx context.Context) error { return r.confirm(ctx, c, lastAlive) }
+
+	plan, err := restorer.Plan(ctx, restore.Request{Operation: volumes.Restore, Claims: c.refs(),
+		Recovery: &restore.Recovery{LastAlive: lastAlive, Confirm: confirm}})
+	if err != nil {
+		return err
+	}
+	return errors.Join(plan.Refused, restorer.Run(ctx, plan))
+}
+
+// needsNoProof lets a restore force-delete its own pods. Their replacements get another directory.
+func needsNoProof(context.Context, string) error { return nil }
+
+// confirm requires that the same recovery could still begin, for the same loss.
+func (r *Recoverer) confirm(ctx context.Context, planned candidate, lastAlive time.Time) error {
+	f, err := r.observe(ctx)
+	if err != nil {
+		return err
+	}
+
+	all := f.candidates()
+	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == planned.String() })
+	switch {
+	case i < 0 || (all[i].NeedsProof != "" && planned.NeedsProof == ""):
+		return fmt.Errorf("%w: the application of %s has changed", restore.ErrCalledOff, planned)
+	case all[i].Obstacle != "":
+		return fmt.Errorf("%w: %s", restore.ErrCalledOff, all[i].Obstacle)
+	case !f.permits(all[i]) || !f.lastAlive().Equal(lastAlive):
+		return fmt.Errorf("%s: %w", planned, restore.ErrSourceAlive)
+	}
+	return nil
+}

@@ -1,0 +1,224 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"kineshim/backup/catalog"
+	pb "kineshim/proto"
+	"kineshim/volumes"
+	"kineshim/workloads/rules"
+)
+
+const (
+	// After is how long a server must be silent. It allows for a crash with a slow boot.
+	After = 5 * time.Minute
+	// renewalSlack is how long a running server may go without renewing its Lease, which is due every 10 s.
+	renewalSlack = time.Minute
+)
+
+// facts are the cluster at one time.
+type facts struct {
+	cluster    *rules.Cluster
+	own, other *core.Node
+	volumes    []volumes.Volume
+	catalog    volumes.Catalog
+	journals   map[string]volumes.Journal
+	verdict    *pb.LossVerdict
+	// renewed is the last renewal of the other Node's Lease, by that server's clock; zero: unknown.
+	renewed time.Time
+}
+
+// candidate is an application of the other server that has asked for recovery.
+type candidate struct {
+	rules.Recovery
+	claims []volumes.Volume
+	// late says that a backup is overdue, although it is still recent enough.
+	late string
+	// resumes means that this server has begun its recovery.
+	resumes bool
+}
+
+func (c candidate) String() string { return volumes.Refs(c.claims) }
+
+func (c candidate) refs() (all []string) {
+	for _, v := range c.claims {
+		all = append(all, v.Ref())
+	}
+	return all
+}
+
+// lastAlive also counts the machine's last answer, because pods keep writing while k3s is stopped.
+func (f facts) lastAlive() time.Time {
+	if heard := time.UnixMilli(f.verdict.GetHeardUnixMilli()); heard.After(f.renewed) {
+		return heard
+	}
+	return f.renewed
+}
+
+func (f facts) longSilent() bool { return f.verdict.GetSilentMs() >= After.Milliseconds() }
+
+// permits reports whether the candidate's recovery may begin now.
+func (f facts) permits(c candidate) bool {
+	return c.Obstacle == "" && f.longSilent() && f.verdict.GetLost() && !rules.Ready(f.other)
+}
+
+func (f facts) candidates() (all []candidate) {
+	shared := volumes.SharedByPods(f.cluster.Pods)
+	for _, j := range f.journals {
+		shared = append(shared, j.Application)
+	}
+
+	theirs := slices.DeleteFunc(slices.Clone(f.volumes), func(v volumes.Volume) bool {
+		owner := metav1.GetControllerOf(v.PVC)
+		ephemeral := owner != nil && owner.Kind == "Pod"
+		return ephemeral || (v.Server != f.other.Name && !f.isRecovering(v))
+	})
+
+	for _, claims := range volumes.Applications(theirs, shared) {
+		c := candidate{claims: claims, resumes: slices.ContainsFunc(claims, f.isRecovering)}
+		if !c.resumes && !slices.ContainsFunc(claims, volumes.Volume.WantsRecovery) {
+			continue
+		}
+
+		c.Recovery = f.cluster.Recovery(c.refs(), f.other, f.own)
+		if c.resumes || len(c.Workloads) > 0 { // without pods, nothing is down
+			c.Obstacle = cmp.Or(f.serverObstacle(), f.claimsObstacle(claims), c.Obstacle, f.proofObstacle(c))
+			c.late = f.lateBackup(claims)
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// isRecovering is false for a journal that a restore of the datastore has brought back after the
+// claim has moved on.
+func (f facts) isRecovering(v volumes.Volume) bool {
+	j, source := f.journals[v.UID], f.catalog[v.UID].Source
+	current := source.Generation == j.Generation || source.Is(j.Target)
+	return !j.LastAlive.IsZero() && j.Target.Server == f.own.Name && current
+}
+
+func (f facts) serverObstacle() string {
+	server := f.verdict.GetServer()
+	switch {
+	case f.verdict.GetObstacle() != "":
+		return f.verdict.GetObstacle()
+	case rules.Expected(f.other), f.other.Spec.Unschedulable:
+		return server + " was shut down on purpose, or is cordoned or in maintenance"
+	case f.own.Spec.Unschedulable, f.own.Annotations[rules.LiftedAnnotation] != "":
+		return rules.Machine(f.own) + " is cordoned, or has been in maintenance"
+	case f.renewed.IsZero(), f.other.Annotations[rules.VacatedAnnotation] != "":
+		return "k3s on " + server + " wasn't working, so it is unknown how long its pods kept writing"
+	case f.longSilent() && !f.verdict.GetLost():
+		return "the witness hasn't confirmed that " + server + " is lost, or it still has time to return"
+	}
+	return ""
+}
+
+func (f facts) proofObstacle(c candidate) string {
+	if c.NeedsProof == "" || f.verdict.GetOff() {
+		return ""
+	}
+	return fmt.Sprintf("%s, so it waits for shimctl node off %s", c.NeedsProof, f.verdict.GetServer())
+}
+
+func (f facts) claimsObstacle(claims []volumes.Volume) string {
+	moments := map[int64]bool{}
+	for _, v := range claims {
+		if why := f.claimObstacle(v); why != "" {
+			return v.Ref() + " " + why
+		}
+		if last := f.catalog[v.UID].Last; last != nil {
+			moments[last.Moment] = true
+		}
+	}
+
+	switch len(moments) {
+	case 0:
+		return "none of its claims has a backup"
+	case 1:
+		return ""
+	}
+	return "the last backups of its claims aren't from one pause"
+}
+
+// claimObstacle returns a phrase that follows the claim's name.
+func (f facts) claimObstacle(v volumes.Volume) string {
+	e := f.catalog[v.UID]
+	_, unfinished := f.journals[v.UID]
+
+	switch {
+	case v.AcceptedLoss() == 0:
+		return "needs the annotation " + volumes.RecoverAnnotation + ", with a duration from 15m to 31d"
+	case v.Uncovered != "":
+		return "isn't backed up: it is " + v.Uncovered
+	case unfinished && !f.isRecovering(v):
+		return "has an unfinished move or restore"
+	case e.Last == nil && e.UnusedAt.IsZero():
+		return "has no backup yet"
+	case e.Last == nil:
+		return f.ageObstacle(v, e.UnusedAt)
+	case !e.UnusedAt.IsZero():
+		return "has been emptied since its last backup"
+	case e.Last.Source != e.Source || e.Source.Server != f.other.Name:
+		return "has no backup of its current directory yet"
+	case e.Last.Moment == 0:
+		return "has a last backup that isn't known to be complete and from one point in time: see sudo shimctl volumes"
+	}
+	return f.ageObstacle(v, e.Last.Time)
+}
+
+func (f facts) ageObstacle(v volumes.Volume, backedUp time.Time) string {
+	switch {
+	case backedUp.Sub(f.renewed) > renewalSlack:
+		return "was backed up after its server's last known sign of life, so the loss is unknown"
+	case f.lastAlive().Sub(backedUp) > v.AcceptedLoss():
+		return fmt.Sprintf("was last backed up at %s, so it would lose more than %v",
+			catalog.Format(backedUp), v.AcceptedLoss())
+	}
+	return ""
+}
+
+// lateBackup allows for one interval of upload.
+func (f facts) lateBackup(claims []volumes.Volume) string {
+	for _, v := range claims {
+		if last := f.catalog[v.UID].Last; last != nil && f.lastAlive().Sub(last.Time) > 2*v.Interval() {
+			return fmt.Sprintf("the backup of %s is late: the last one is from %s", v.Ref(), catalog.Format(last.Time))
+		}
+	}
+	return ""
+}
+
+// choose returns the only backups that the candidate may get, out of those at the destination.
+func (f facts) choose(c candidate, stored []volumes.Backup) (chosen []volumes.Backup, _ error) {
+	for _, v := range c.claims {
+		var id string
+		if last := f.catalog[v.UID].Last; f.isRecovering(v) {
+			id = f.journals[v.UID].Backup
+		} else if last != nil {
+			id = last.ID
+		}
+
+		// The catalog and the Lease are both outdated after a rollback of the datastore.
+		outlived := slices.ContainsFunc(stored, func(b volumes.Backup) bool {
+			return b.UID == v.UID && b.Time.Sub(f.renewed) > renewalSlack
+		})
+		i := slices.IndexFunc(stored, func(b volumes.Backup) bool { return b.ID == id && b.UID == v.UID })
+
+		switch {
+		case outlived && !c.resumes:
+			return nil, fmt.Errorf("the destination has a newer backup of %s than the datastore knows", v.Ref())
+		case i >= 0:
+			chosen = append(chosen, stored[i])
+		case id != "":
+			return nil, fmt.Errorf("the last backup of %s is missing from the destination", v.Ref())
+		}
+	}
+	return chosen, nil
+}

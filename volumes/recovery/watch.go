@@ -1,0 +1,149 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kineshim/backup/catalog"
+	"kineshim/internal/health"
+	"kineshim/volumes"
+	"kineshim/volumes/restore"
+)
+
+// reportedFor is how long VolumeRecovered lasts. The lost server then reports its files itself.
+const reportedFor = 24 * time.Hour
+
+// Watch implements backups.Recovery. It doesn't access the destination.
+func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
+	known volumes.Catalog) (_ []health.Condition, due, expected bool) {
+	here := r.Restorer.Host.Server
+	done := recovered(here, all, known)
+	if !r.mu.TryLock() {
+		return []health.Condition{r.forecast, done}, false, true
+	}
+	defer r.mu.Unlock()
+
+	r.forecast = health.Fail(health.VolumeRecoveryUnready, "",
+		"%s may not be able to recover an application automatically.", here).
+		Do("Fix the cause, or remove the annotation " + volumes.RecoverAnnotation + ": see docs/set-up/recovery.md")
+
+	f, candidates, err := r.assess(ctx, all)
+	if err != nil {
+		r.forecast = r.forecast.Because(firstLine(err))
+	}
+	if f.verdict.GetSilentMs() == 0 && !slices.ContainsFunc(candidates, func(c candidate) bool { return c.resumes }) {
+		clear(r.failures)
+	}
+
+	for _, c := range candidates {
+		r.addToForecast(c)
+		due = due || r.isDue(f, c)
+
+		awaited := f.verdict.GetSilentMs() > 0 && c.Obstacle == ""
+		expected = expected || awaited || c.resumes
+	}
+
+	if len(r.forecast.Details) == 0 {
+		r.forecast = health.Condition{Code: r.forecast.Code, Status: health.OK, Recoveries: r.forecast.Recoveries}
+	}
+	return []health.Condition{r.forecast, done}, due, expected
+}
+
+// assess returns the candidates, including the obstacles that the restore's own plan would find.
+func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, _ []candidate, err error) {
+	if !slices.ContainsFunc(all, volumes.Volume.WantsRecovery) {
+		return f, nil, nil
+	}
+	if f, err = r.observe(ctx); err != nil {
+		return f, nil, err
+	}
+
+	trial := r.Restorer
+	trial.RequireOff = needsNoProof
+	request := restore.Request{Operation: volumes.Restore, Recovery: &restore.Recovery{}}
+	candidates := f.candidates()
+	for _, c := range candidates {
+		if c.Obstacle == "" {
+			request.Claims = append(request.Claims, c.refs()...)
+			trial.Backups = append(trial.Backups, f.lastBackups(c)...)
+		}
+	}
+	if len(request.Claims) == 0 {
+		return f, candidates, nil
+	}
+
+	plan, err := trial.Plan(ctx, request)
+	if err != nil {
+		return f, nil, err
+	}
+
+	missing := r.Installed(ctx)
+	for i, c := range candidates {
+		candidates[i].Obstacle = cmp.Or(c.Obstacle, firstLine(missing), firstLine(plan.Refusals[c.claims[0].Ref()]))
+	}
+	return f, candidates, nil
+}
+
+func (r *Recoverer) addToForecast(c candidate) {
+	if c.resumes {
+		c.Obstacle, c.late = "", ""
+	}
+
+	failed := r.failures[c.String()].err
+	calledOff := errors.Is(failed, restore.ErrCalledOff) || errors.Is(failed, restore.ErrSourceAlive)
+	if failed != nil && !calledOff {
+		c.Obstacle = cmp.Or(c.Obstacle, "the last attempt has failed: "+firstLine(failed))
+	}
+
+	for _, name := range c.Workloads {
+		// Each replica of a StatefulSet has its own claims. Readers take an application's first entry.
+		at := 0
+		if c.Obstacle == "" {
+			at = len(r.forecast.Recoveries)
+		}
+		r.forecast.Recoveries = slices.Insert(r.forecast.Recoveries, at,
+			health.Recovery{Application: name, Obstacle: c.Obstacle})
+
+		if why := cmp.Or(c.Obstacle, c.late); why != "" {
+			r.forecast = r.forecast.Because(name + ": " + why)
+		}
+	}
+}
+
+// firstLine leaves out a restore's advice to its operator. It returns "" for nil.
+func firstLine(err error) string {
+	if err == nil {
+		return ""
+	}
+	line, _, _ := strings.Cut(err.Error(), "\n")
+	return line
+}
+
+// recovered returns the result of VolumeRecovered.
+func recovered(here string, all []volumes.Volume, known volumes.Catalog) health.Condition {
+	c := health.Fail(health.VolumeRecovered, "",
+		"%s has recovered applications from their backups, without their latest changes.", here)
+
+	for _, v := range all {
+		e := known[v.UID]
+		o := e.Origin
+		if o.LastAlive.IsZero() || e.Source.Server != here || time.Since(o.At).Abs() > reportedFor {
+			continue
+		}
+
+		period := "any files from shortly before " + catalog.Format(o.LastAlive)
+		if !o.BackupTime.IsZero() {
+			period = fmt.Sprintf("the changes from %s to %s", catalog.Format(o.BackupTime), catalog.Format(o.LastAlive))
+		}
+		c = c.Because(fmt.Sprintf("%s lacks %s, which are on %s in %s", v.Ref(), period, o.From, e.Source.Path)).
+			Do(fmt.Sprintf("check the applications. If %s was only cut off, it has later changes too", o.From),
+				fmt.Sprintf("when %s returns, it renames those directories to NAME.replaced-TIME, and keeps them. "+
+					"To list them there: sudo shimctl volumes", o.From))
+	}
+	return c.PassIfEmpty()
+}
