@@ -28,7 +28,7 @@ type tutorial struct {
 	password string
 }
 
-func TestTutorial_PowerCutAndRestore(t *testing.T) {
+func newTutorial(t *testing.T) *tutorial {
 	s := &tutorial{page: ReadPage(t, "docs/start/tutorial.md"), Site: New(t, WithPostgres)}
 	s.addImage("gitea", s.find(`image: (\S+)`, s.page.Command("image:")), runsGitea)
 	s.InstallPackages()
@@ -37,7 +37,11 @@ func TestTutorial_PowerCutAndRestore(t *testing.T) {
 	s.Node1.Write("/root/addons.yaml", addons+"---\n"+localPathClass)
 	s.Node1.Run("k3s kubectl apply -f /root/addons.yaml")
 	Wait(s.Node1.equip(), s.Node2.equip())
+	return s
+}
 
+func TestTutorial_PowerCutAndRestore(t *testing.T) {
+	s := newTutorial(t)
 	s.startGitea()
 	s.backUp()
 	s.cutPower()
