@@ -100,6 +100,10 @@ func (s *featured) requireEverythingWorks() {
 	s.requirePodsAndVolumesMove()
 	s.backUp(s.holder, hourPasses+runUnit)
 
+	s.Logf("the other server would recover them")
+	s.holder.Run("kubectl annotate pvc --all kineshim/recover=1d")
+	s.other(s.holder).Until(runUnit+"; shimctl workloads", health.Recovers)
+
 	for _, h := range s.Servers() {
 		h.Run("systemctl restart kineshim-images; shimctl images pull", "has the images")
 		h.AwaitCondition(health.VolumeRestoreUnready, h.Name, health.OK)

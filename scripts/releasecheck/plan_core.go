@@ -69,4 +69,6 @@ var coreOfSite = []string{
 	"TestWorkloads_ExclusivePodRunsOnceInPartitions",
 	"TestVolumeBackup_SurvivesTheLossOfAServer",
 	"TestVolumeMove_SurvivesKillsAndAFailover",
+	"TestVolumeRecovery_OfAServerThatIsOnlyCutOff",
+	"TestUpdates_WindowNeedsNobody",
 }
