@@ -28,6 +28,8 @@ type Origin struct {
 	BackupTime time.Time `json:"backupTime,omitzero"`
 	// LastAlive is only set by an automatic recovery. It is the last sign of life of From.
 	LastAlive time.Time `json:"lastAlive,omitzero"`
+	// ReadyPods counts the claim's pods that were ready before a move stopped them.
+	ReadyPods int `json:"readyPods,omitempty"`
 }
 
 // firstGeneration begins with a claim's first backup, without any Operation.

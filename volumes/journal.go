@@ -39,6 +39,28 @@ type Journal struct {
 	Outage *Outage `json:"outage,omitempty"`
 	// LastAlive is as in Origin.
 	LastAlive time.Time `json:"lastAlive,omitzero"`
+	// Heartbeat is renewed while a move runs.
+	Heartbeat time.Time `json:"heartbeat,omitzero"`
+	// ReadyPods is as in Origin.
+	ReadyPods int `json:"readyPods,omitempty"`
+}
+
+const (
+	// HeartbeatEvery is how often a move renews its journals. heartbeatTimeout outlasts a failover.
+	HeartbeatEvery   = 5 * time.Second
+	heartbeatTimeout = 30 * time.Second
+	// RebindTime is how long an operation without a heartbeat may leave a claim without its PV.
+	RebindTime = 5 * time.Minute
+	// ReadyTimeout is how long moved pods get to become ready. They may have to pull their images.
+	ReadyTimeout = 5 * time.Minute
+)
+
+// Running reports whether the operation's process seems to be alive.
+func (j Journal) Running(now time.Time) bool {
+	if j.Heartbeat.IsZero() {
+		return now.Sub(j.Began).Abs() < RebindTime
+	}
+	return now.Sub(j.Heartbeat).Abs() < heartbeatTimeout
 }
 
 // Outage identifies one period in which a server is down.

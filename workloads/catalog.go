@@ -29,6 +29,8 @@ type CatalogEntry struct {
 	Unused bool
 	// Restore is zero unless its current directory comes from a restore or a release.
 	Restore health.Restore
+	// Move is zero unless the claim is being moved, or its current directory comes from a move.
+	Move VolumeMove
 }
 
 // loadCatalog keeps the last catalog after an error: the backups in it still exist.

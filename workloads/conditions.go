@@ -34,6 +34,8 @@ type observation struct {
 	// silent means that the other machine was known to be silent.
 	silent bool
 	outage rules.Outage
+	// failedMoves explain some of the outage's pending applications.
+	failedMoves []applicationMove
 	// survey may be from an earlier observation.
 	survey survey
 	// schedulable is about this server.
@@ -86,6 +88,7 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 		m.loadCatalog(ctx) // the report that ends an outage must include the restore that has ended it
 	}
 	o.outage = m.catalog.Load().excuseRestored(o.outage, o.survey.applications)
+	o.judgeMoves(m.catalog.Load(), c.Nodes)
 	if !slices.Equal(o.outage.Unrecovered, earlier.outage.Unrecovered) {
 		m.saveUnrecovered(o.outage.Unrecovered)
 	}

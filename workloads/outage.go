@@ -105,6 +105,12 @@ func (s standpoint) waiting(c health.Condition, down string) health.Condition {
 }
 
 func (s standpoint) pending(c health.Condition, down string) health.Condition {
+	c = s.explainMoves(c)
+	if len(s.failedMoves) == len(s.outage.Pending) {
+		c.Summary += ": a move of their volumes has failed."
+		return c
+	}
+
 	const describe = "kubectl describe pod shows why they don't start"
 	if down == "" {
 		c.Summary += ": their server is back, but they haven't become ready."

@@ -179,3 +179,72 @@ func TestPinned_CommandsDependOnTheBackups(t *testing.T) {
 	s.catalog = nil
 	requireCommands(t, "unknown backups", steps(fresh), offCommand, restoreCommand)
 }
+
+func TestVolumeMove_IsAnOutageOnlyIfItFails(t *testing.T) {
+	const finish, goBack = "on node2: sudo shimctl volumes move default/spool",
+		"on node1: sudo shimctl volumes move default/spool"
+
+	run := func(name string, test func(w *world, m *VolumeMove, advises func(...string))) {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				m := VolumeMove{From: "node1", To: "node2", Holder: "node1"}
+				advises := func(want ...string) {
+					w.t.Helper()
+					w.catalog.Store(&Catalog{"spool": {Move: m}})
+					w.run(2 * surveyEvery)
+					c := w.node1.condition(health.PodsPending, "")
+					requireCommands(w.t, c.Summary, c.Remedy, want...)
+					w.require("it is down only with advice", c.Fails() == (len(want) > 0))
+				}
+
+				w.bindPrinter("")
+				advises()
+				test(w, &m, advises)
+			})
+		})
+	}
+
+	run("it dies, and is repeated", func(w *world, m *VolumeMove, advises func(...string)) {
+		w.run(10 * time.Minute)
+		advises()
+		m.Dead = true
+		advises(finish, goBack)
+		w.node1.kill()
+		advises(finish, goBack)
+
+		m.Dead = false
+		advises()
+		w.require("the outage hasn't ended", w.node1.condition(health.PodsPending, "").Status == health.Unknown)
+	})
+
+	run("the target is lost", func(w *world, _ *VolumeMove, advises func(...string)) {
+		w.node2.powerOff()
+		advises(goBack)
+		advises(goBack)
+		w.require("no restore is advised", !w.node1.reports(health.PodsPinned))
+	})
+
+	run("the files are lost", func(w *world, m *VolumeMove, advises func(...string)) {
+		m.Holder, m.Dead = "node2", true
+		w.node2.powerOff()
+		w.run(time.Minute)
+		advises()
+		w.require("it is pinned", w.node1.reports(health.PodsPinned))
+	})
+
+	run("the pod doesn't start", func(w *world, m *VolumeMove, advises func(...string)) {
+		w.podsCrash = true
+		w.bindPrinter("node2")
+		m.Holder, m.WasReady, m.ReadyBy = "node2", true, time.Now().Add(5*time.Minute)
+		advises()
+		w.run(10 * time.Minute)
+		advises(goBack)
+	})
+
+	run("the pod fails much later", func(w *world, m *VolumeMove, advises func(...string)) {
+		w.podsCrash = true
+		w.bindPrinter("node2")
+		m.Holder, m.WasReady, m.ReadyBy = "node2", true, time.Now().Add(-time.Hour)
+		advises()
+	})
+}

@@ -13,11 +13,12 @@ import (
 
 const (
 	movePage      = "docs/operate/move.md"
+	aroundReboot  = "Around a reboot"
 	installRestic = "install /lab/files/restic-newest /usr/local/bin/restic"
 )
 
 func TestVolumeMove_ThereAndBackLosesNoWrite(t *testing.T) {
-	page := ReadPage(t, movePage)
+	page := ReadPage(t, movePage, aroundReboot)
 	s := newOffice(t, "1800m")
 	Wait(s.Node1.Start(installRestic), s.Node2.Start(installRestic))
 	inVault := "cd " + s.vault.dir(s.Node1) + "; "
@@ -57,11 +58,56 @@ func TestVolumeMove_ThereAndBackLosesNoWrite(t *testing.T) {
 	page.RequireAllUsed()
 }
 
+func TestVolumeMove_RunsUnwatched(t *testing.T) {
+	page := ReadSection(t, movePage, aroundReboot)
+	s := newOffice(t, "400m")
+	Wait(s.Node1.Start(installRestic), s.Node2.Start(installRestic))
+	s.awaitHealthy()
+	s.Node1.Run(setUpVolumes + "; " + runUnit)
+
+	advice := s.Node1.Run(page.Command("maintenance start"))
+	s.move(s.Node2, s.advisedOn(s.Node2, advice)[0])
+	s.Node1.Reboot(page.Command("sudo reboot"))
+	s.Node1.Run(page.Command("maintenance end"))
+	s.Node1.Until("shimctl status", "the old copy of default/books from a move")
+	s.move(s.Node1, page.Command("--server node2"))
+	page.RequireAllUsed()
+
+	s.Logf("the terminal is closed while the pods are stopped")
+	s.Node1.Run(hurryTimer)
+	s.Node2.Run(`systemctl stop kineshim-volumes.timer kineshim-volumes
+		script -qfc 'sudo shimctl volumes move default/books --yes' terminal </dev/null &>/dev/null &
+		until grep -qs 'Stopping pod' terminal; do kill -0 $!; sleep 0.05; done; kill -KILL $!`)
+	s.awaitWrite("books", s.Node2)
+	s.requireReceipts("books", time.Now())
+	s.Node2.until("! pgrep -x shimctl")
+	s.Node2.Run(`uid=$(kubectl get pvc books -o jsonpath={.metadata.uid})
+		grep '"last":{[^}]*"server":"node2"' /var/lib/kineshim-volumes/claims/$uid.json`)
+	if m := s.inbox.last(alarm.Workloads); m.Text != "" {
+		t.Errorf("planned work has raised an alarm: %s", m.Text)
+	}
+
+	s.Logf("a move is killed, and then its target is lost")
+	s.Node2.Run(fmt.Sprintf(killRestore, "shimctl volumes move default/index --yes", "the last changes", 0.0), "Lost")
+	s.awaitAlarm("wrong", health.PodsPending, "on node2: sudo shimctl volumes move default/")
+	refuses(t, s.Node1, "shimctl wait --for healthy --timeout 2s", "a move of their volumes has failed")
+
+	s.Node2.PowerOff()
+	s.Node1.AwaitCondition(health.PodsPinned, "", health.Failing) // books
+	down := s.Node1.AwaitCondition(health.PodsPending, "", health.Failing)
+	s.Node1.Try("shimctl status")
+	s.Node1.Run(answer("restart pods", s.advisedOn(s.Node1, strings.Join(down.Remedy, "\n"))[0]), "Moved")
+
+	s.PowerOn(s.Node2) // the clients use its address
+	s.awaitWrite("scanner", s.Node1)
+	s.requireReceipts("scanner", time.Now())
+}
+
 // move requires that a command brings all applications to a server, with all acknowledged writes.
 func (s office) move(to *Host, command string) {
 	s.t.Helper()
 	began := time.Now()
-	to.Run(answer("restart pods", command))
+	to.Run(answer("restart pods", command), "Backed up")
 
 	for name := range officePorts {
 		s.awaitWrite(name, to)

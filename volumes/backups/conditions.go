@@ -17,8 +17,6 @@ import (
 const (
 	// lateAfter is added to a claim's interval. It allows for retries and a slow upload.
 	lateAfter = 2 * time.Hour
-	// rebindTime is how long a move or restore may leave a claim without its PV.
-	rebindTime = 5 * time.Minute
 	// overdueAfter allows for two missed nights.
 	overdueAfter = 72 * time.Hour
 	// maxListed limits the volumes in a condition.
@@ -87,6 +85,10 @@ func (s Server) setAside(ctx context.Context, st State) health.Condition {
 	}
 
 	c := health.Fail(health.VolumeSetAside, "", "%s has directories that a restore or move has set aside.", s.Host.Server)
+	// The copies from moves must not crowd out one that has lost writes.
+	others := slices.DeleteFunc(slices.Clone(leftovers), func(l guard.Leftover) bool { return l.Moved })
+	leftovers = append(others, slices.DeleteFunc(leftovers, func(l guard.Leftover) bool { return !l.Moved })...)
+
 	for _, l := range leftovers[:min(len(leftovers), maxListed)] {
 		c = c.Because(fmt.Sprintf("%q has %s", l.Path, l.Describe())).Do(l.Remedy())
 	}
@@ -131,7 +133,7 @@ func (st State) rebindRemedy(v volumes.Volume, journals map[string]volumes.Journ
 	j, unfinished := journals[v.UID]
 	isBackedUp := e.Last != nil && !v.Excluded()
 	// An operation may have finished, and deleted its journal, since the volumes were listed.
-	isRebinding := st.within(rebindTime, j.Began) || st.within(time.Minute, e.Origin.At)
+	isRebinding := j.Running(st.Now) || st.within(time.Minute, e.Origin.At)
 
 	switch {
 	case v.PV != nil || isRebinding:

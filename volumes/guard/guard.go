@@ -82,6 +82,9 @@ func retire(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, e vol
 		if err := block(h, own.Path, out); err != nil {
 			return err
 		}
+		if err := MarkIfMoved(h, own, e); err != nil {
+			return err
+		}
 	}
 	return h.Record(e) // so an operator can move the directory back, and release it
 }

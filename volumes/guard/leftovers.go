@@ -47,6 +47,8 @@ type Leftover struct {
 	Kind   Kind   `json:"kind"`
 	// Claim is NAMESPACE/NAME; "" if it is no longer known.
 	Claim string `json:"claim,omitempty"`
+	// Moved means that a move has taken all of its files along, so it has no lost writes.
+	Moved bool `json:"moved,omitempty"`
 }
 
 // Describe says what the directory has.
@@ -59,6 +61,9 @@ func (l Leftover) Describe() string {
 	if l.Kind == Download {
 		return "an unfinished download of " + claim
 	}
+	if l.Moved {
+		return "the old copy of " + claim + " from a move"
+	}
 	return "replaced files of " + claim
 }
 
@@ -67,6 +72,9 @@ func (l Leftover) Remedy() string {
 	first := "The replaced files may be the only copy of newer changes. Copy what you need, and then"
 	if l.Kind == Download {
 		first = "Repeat the restore or move. If you no longer need its download,"
+	}
+	if l.Moved {
+		first = "The move has lost nothing. Once the application works and is backed up,"
 	}
 
 	command := "sudo rm -rf --one-file-system " + service.ShellQuote(l.Path)
@@ -80,7 +88,8 @@ func (l Leftover) Remedy() string {
 // Leftovers lists this server's leftovers. It reads only the directories that contain volumes, or
 // once did. If it can't read some, it returns the others' leftovers with the error.
 func Leftovers(ctx context.Context, h volumes.Host, all []volumes.Volume, known volumes.Catalog) ([]Leftover, error) {
-	s := search{host: h, volumes: slices.Clone(all), claims: map[string]string{}}
+	s := search{host: h, volumes: slices.Clone(all), claims: map[string]string{},
+		origins: map[string]volumes.Origin{}}
 	parents, failed := s.remembered()
 	parents = append(parents, h.Allowed...)
 
@@ -88,6 +97,7 @@ func Leftovers(ctx context.Context, h volumes.Host, all []volumes.Volume, known 
 		s.claims[DownloadPrefix+c.UID] = c.Ref()
 		if _, _, err := h.Split(path); err == nil {
 			s.claims[path] = c.Ref()
+			s.origins[path] = known[c.UID].Origin
 			parents = append(parents, filepath.Dir(path))
 		}
 	}
@@ -130,6 +140,8 @@ type search struct {
 	volumes []volumes.Volume
 	// claims has NAMESPACE/NAME by a volume's path, and by the name of its download.
 	claims map[string]string
+	// origins are by a volume's path.
+	origins map[string]volumes.Origin
 }
 
 func (s search) list(ctx context.Context, parent string) (found []Leftover, err error) {
@@ -150,8 +162,10 @@ func (s search) list(ctx context.Context, parent string) (found []Leftover, err 
 
 		switch {
 		case asideName.MatchString(name):
-			l.Kind = Replaced
-			l.Claim = s.claims[asideName.ReplaceAllString(l.Path, "")]
+			path := asideName.ReplaceAllString(l.Path, "")
+			moved, reviewErr := reviewMoved(s.host, l.Path, s.origins[path])
+			err = errors.Join(err, reviewErr)
+			l.Kind, l.Claim, l.Moved = Replaced, s.claims[path], moved
 		case isDownload && slices.Contains(s.host.Allowed, parent) && !s.isLocked(ctx, uid):
 			l.Kind = Download
 			l.Claim = s.claims[name]

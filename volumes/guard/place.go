@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -78,18 +79,31 @@ func change(h volumes.Host, op, path string, do func(parent int, name string) er
 	return parent.Sync()
 }
 
-// asidePrefix leaves space for a time, within the 255 bytes of a name.
-const asidePrefix = "%.200s.replaced-"
+const (
+	// asidePrefix leaves space for a time, within the 255 bytes of a name.
+	asidePrefix = "%.200s.replaced-"
+	asideLayout = "20060102T150405.000000Z"
+)
 
 // LastAside returns the last directory with files that was set aside from a path; "" if none is readable.
-func LastAside(h volumes.Host, path string) string {
+func LastAside(h volumes.Host, path string) string { return AsideUsedAfter(h, path, time.Time{}) }
+
+// AsideUsedAfter is LastAside for the directories to which pods may have written after a backup's time.
+func AsideUsedAfter(h volumes.Host, path string, backupTime time.Time) string {
 	dir, name := filepath.Split(path)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range slices.Backward(entries) {
-		if strings.HasPrefix(e.Name(), fmt.Sprintf(asidePrefix, name)) {
-			if found, err := Inspect(h, dir+e.Name()); err == nil && !found.Empty {
-				return found.Path
-			}
+		suffix, isAside := strings.CutPrefix(e.Name(), fmt.Sprintf(asidePrefix, name))
+		if !isAside {
+			continue
+		}
+
+		renamed, _ := time.Parse(asideLayout, suffix) // zero if the operator has changed the name
+		if until := cmp.Or(movedAt(h, dir+e.Name()), renamed); !until.IsZero() && !until.After(backupTime) {
+			continue
+		}
+		if found, err := Inspect(h, dir+e.Name()); err == nil && !found.Empty {
+			return found.Path
 		}
 	}
 	return ""
@@ -111,7 +125,7 @@ func SetAside(h volumes.Host, path string, out io.Writer) error {
 		case isBlocker(s):
 			return unix.Unlinkat(parent, name, 0)
 		}
-		aside := fmt.Sprintf(asidePrefix, name) + time.Now().UTC().Format("20060102T150405.000000Z")
+		aside := fmt.Sprintf(asidePrefix, name) + time.Now().UTC().Format(asideLayout)
 		if err := unix.Renameat(parent, name, parent, aside); err != nil {
 			return err
 		}

@@ -22,6 +22,9 @@ const (
 	replacesAnnotation = "kineshim/replaces"
 	// provisionerNodeAnnotation tells local-path-provisioner where to delete the directory.
 	provisionerNodeAnnotation = "local.path.provisioner/selected-node"
+	// syncAnnotation is briefly set on a claim, at most once in syncEvery: see requestSync.
+	syncAnnotation = "kineshim/sync"
+	syncEvery      = time.Second
 
 	// reactTimeout covers the election of a new controller manager, and a kubelet's cleanup.
 	reactTimeout = 90 * time.Second
@@ -98,13 +101,31 @@ func (r Restorer) requireUnchanged(ctx context.Context, it *Item, uid types.UID)
 	return ignoreNotFound(err)
 }
 
+// requestSync makes Kubernetes look at a Lost claim. A new PV alone doesn't, until the controller's
+// resync, up to 15 s later. A failure costs only that time.
+func (r Restorer) requestSync(ctx context.Context, it *Item) {
+	for _, value := range []any{"true", nil} {
+		_ = r.Kube.Patch(ctx, volumes.Claims.In(it.Namespace), it.Name, types.MergePatchType,
+			fields{"metadata": fields{"annotations": fields{syncAnnotation: value}}})
+	}
+}
+
 func (r Restorer) awaitPhase(ctx context.Context, it *Item, phase core.PersistentVolumeClaimPhase) error {
+	var synced time.Time
 	return r.await(ctx, reactTimeout, "Kubernetes to mark the claim as "+string(phase), func() (bool, error) {
 		c, err := r.claim(ctx, it)
 		if err == nil && phase == core.ClaimLost {
 			err = r.requireUnchanged(ctx, it, it.PV.UID)
 		}
-		return err == nil && c.Status.Phase == phase, err
+		if err != nil || c.Status.Phase == phase {
+			return err == nil, err
+		}
+
+		if phase == core.ClaimBound && time.Since(synced) > syncEvery {
+			r.requestSync(ctx, it)
+			synced = time.Now()
+		}
+		return false, nil
 	})
 }
 

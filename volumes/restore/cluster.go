@@ -61,7 +61,7 @@ func (r Restorer) load(ctx context.Context, named []string) (c cluster, err erro
 }
 
 func (c cluster) newItem(v volumes.Volume, j volumes.Journal) *Item {
-	it := &Item{Volume: v, unfinished: j, lost: j.PV != nil && v.PV == nil}
+	it := &Item{Volume: v, unfinished: j, lost: j.PV != nil && v.PV == nil, readyPods: j.ReadyPods}
 	if j.PV != nil {
 		it.deleted = it.lost || v.PV.DeletionTimestamp != nil || v.PV.Annotations[replacesAnnotation] == string(j.PV.UID)
 	}

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"sync"
 	"time"
 
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/timers"
 	"kineshim/volumes"
 )
 
@@ -28,15 +30,41 @@ func (o *operation) save(ctx context.Context, it *Item) error {
 	if it.Holder == "" {
 		j.Backup = it.Backup.ID
 	}
-	for _, member := range o.app {
-		j.Application = append(j.Application, member.Ref())
+	if j.Operation == volumes.Move {
+		j.Heartbeat, j.ReadyPods = j.Began, it.readyPods
 	}
+	j.Application = o.app.refs()
 
-	value, err := json.Marshal(j)
-	if err != nil {
-		return err
+	return k3sdata.Update(ctx, o.KV, volumes.JournalPrefix+it.UID, func([]byte) ([]byte, error) {
+		return json.Marshal(j)
+	})
+}
+
+// startHeartbeat lets the daemons tell a slow move from a dead one. The caller holds the claims' locks.
+func (o *operation) startHeartbeat(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for timers.Sleep(ctx, o.HeartbeatEvery) {
+			_ = o.app.each(ctx, o.renew) // a lasting failure raises the alarm
+		}
+	})
+
+	return func() {
+		cancel()
+		running.Wait()
 	}
-	return k3sdata.Set(ctx, o.KV, volumes.JournalPrefix+it.UID, value)
+}
+
+func (o *operation) renew(ctx context.Context, it *Item) error {
+	return k3sdata.Update(ctx, o.KV, volumes.JournalPrefix+it.UID, func(old []byte) ([]byte, error) {
+		var j volumes.Journal
+		if json.Unmarshal(old, &j) != nil || j.Target.Server != o.Host.Server {
+			return old, nil
+		}
+		j.Heartbeat = time.Now()
+		return json.Marshal(j)
+	})
 }
 
 func (r Restorer) saveManifests(it *Item) error {

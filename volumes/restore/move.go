@@ -1,12 +1,18 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
 
+	core "k8s.io/api/core/v1"
+
+	"kineshim/internal/timers"
+	"kineshim/volumes"
 	"kineshim/volumes/transfer"
+	"kineshim/workloads/rules"
 )
 
 const (
@@ -111,4 +117,57 @@ func (a Application) receive(ctx context.Context, source *transfer.Target) error
 		a[i].Backup = snapshot
 	}
 	return err
+}
+
+// notReadyError means that a move has bound the claims, but hasn't seen their pods become ready.
+type notReadyError struct{ error }
+
+func (e notReadyError) Unwrap() error { return e.error }
+
+func countReady(pods []core.Pod) (n int) {
+	for _, p := range pods {
+		if rules.PodReady(&p) && p.DeletionTimestamp == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// awaitReady waits until as many pods are ready as before. It retries failed reads, to outlast a failover.
+func (r Restorer) awaitReady(ctx context.Context, it *Item) error {
+	if it.readyPods == 0 {
+		return nil
+	}
+	fmt.Fprintf(r.Out, "Waiting up to %v until the pods of %s are ready.\n", r.ReadyTimeout, it.Ref())
+
+	for began := time.Now(); timers.Sleep(ctx, r.Poll); {
+		pods, err := it.Pods(ctx, r.Kube)
+		pods = slices.DeleteFunc(pods, volumes.Finished)
+		ready := countReady(pods)
+		wanted := max(1, min(it.readyPods, len(pods))) // it may have been scaled down meanwhile
+
+		if ready >= wanted {
+			return nil
+		}
+		if time.Since(began) > r.ReadyTimeout {
+			return cmp.Or(err, fmt.Errorf("%d of %d pods are ready after %v", ready, wanted, r.ReadyTimeout))
+		}
+	}
+	return ctx.Err()
+}
+
+// backUpArrivals keeps a loss of this server from taking the application back to before the move.
+// An undone move needs no backup, and must not depend on the destination.
+func (o *operation) backUpArrivals(ctx context.Context) {
+	hasArrived := slices.ContainsFunc(o.app, func(it *Item) bool {
+		return it.Holder != "" || it.unfinished.From != o.Host.Server
+	})
+	if !hasArrived {
+		return
+	}
+
+	if err := o.BackUp(ctx, o.app.refs()); err != nil {
+		fmt.Fprintf(o.Out, "Warning: %v\nKeep the other server's copy until this has succeeded here: "+
+			"sudo shimctl volumes backup %s\n", err, o.app)
+	}
 }

@@ -6,11 +6,15 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	core "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"kineshim/testkit/k3stest"
@@ -159,6 +163,12 @@ func TestMove_RefusesBeforeStoppingAnything(t *testing.T) {
 		"node selector":    func(p *pair) { p.pod.Spec.NodeSelector = map[string]string{"gpu": "yes"} },
 		"remove nodeName":  func(p *pair) { p.template.Spec.NodeName = "node1" },
 		"delete pod web-0": func(p *pair) { p.pod.OwnerReferences = nil },
+		"it is missing":    func(p *pair) { p.addHostPath(p.dir+"/ttyUSB0", core.HostPathUnset) },
+		"isn't CharDevice": func(p *pair) { p.addHostPath(p.dir, core.HostPathCharDev) },
+		"1 of the device example.com/gpu": func(p *pair) {
+			limits := core.ResourceList{"example.com/gpu": resource.MustParse("1")}
+			p.pod.Spec.Containers = []core.Container{{Resources: core.ResourceRequirements{Limits: limits}}}
+		},
 		"on node1: shop/data: no destination": func(p *pair) {
 			p.beforeUpload = func(transfer.Upload) error { return errors.New("no destination") }
 		},
@@ -182,6 +192,29 @@ func TestMove_RefusesBeforeStoppingAnything(t *testing.T) {
 			p.want("pod and PVs", []any{p.pod.UID, p.pod.DeletionTimestamp == nil, len(p.pvs)}, []any{p.firstPod, true, 2})
 		})
 	}
+}
+
+func (p *pair) addHostPath(path string, kind core.HostPathType) {
+	p.pod.Spec.Volumes = append(p.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
+		HostPath: &core.HostPathVolumeSource{Path: path, Type: &kind},
+	}})
+}
+
+// movedCopies returns Moved for each of node1's leftovers.
+func (p *pair) movedCopies() (moved []bool) {
+	p.runTimers()
+	known, err := volumes.LoadCatalog(p.t.Context(), p)
+	must(p.t, err)
+
+	p.t.Chdir(filepath.Join(p.dir, "node1")) // Leftovers uses other threads
+	must(p.t, p.on("node1", func(h volumes.Host) error {
+		all, err := guard.Leftovers(p.t.Context(), h, nil, known)
+		for _, l := range all {
+			moved = append(moved, l.Moved)
+		}
+		return err
+	}))
+	return moved
 }
 
 func TestMove_Scenarios(t *testing.T) {
@@ -223,6 +256,74 @@ func TestMove_Scenarios(t *testing.T) {
 		p.failUploads(func(u transfer.Upload) bool { return u.Final })
 		must(p.t, p.runOn("node1", p.advised(p.runOn("node2", moveAll))))
 		p.requireOn("node1")
+		p.want("backups", len(p.backedUp), 0)
+	})
+
+	run("a pod that doesn't start fails a resumed move, and goes back", func(p *pair) {
+		p.change(func() { p.crashesOn = "node2" })
+		killAfterFetch(p, "media")
+		must(p.t, p.runOn("node1", p.advised(p.runOn("node2", moveAll))))
+		p.requireOn("node1")
+		p.want("claimed success", strings.Contains(p.output.String(), "to node2."), false)
+		p.want("copies from a move", p.movedCopies(), "[true true]")
+	})
+
+	run("a device that both servers have", func(p *pair) {
+		p.change(func() { p.addHostPath(os.DevNull, core.HostPathCharDev) })
+		must(p.t, p.runOn("node2", moveAll))
+		p.want("backups", p.backedUp, "[[shop/data shop/media]]")
+	})
+
+	run("a slow move renews its journal", func(p *pair) {
+		p.HeartbeatEvery = 100 * time.Millisecond
+		p.Incremental = false
+		p.Extract = func(ctx context.Context, b volumes.Backup, dir string) error {
+			testenv.Until(p.t, "there is a heartbeat", func() bool {
+				journals, err := volumes.LoadJournals(ctx, p)
+				return err == nil && journals[b.UID].Heartbeat.After(journals[b.UID].Began)
+			})
+			return p.extractSnapshot(ctx, b, dir)
+		}
+		must(p.t, p.runOn("node2", moveAll))
+		p.requireOn("node2")
+	})
+
+	// loseTarget leaves backups of the given age.
+	loseTarget := func(p *pair, age time.Duration) {
+		must(p.t, p.runOn("node2", moveAll))
+		for i := range p.Backups {
+			p.Backups[i].Time = time.Now().Add(-age)
+		}
+		p.want("copies from a move", p.movedCopies(), "[true true]")
+
+		p.stopSources()
+		p.nodes["node2"].Status.Conditions = nil
+		p.proof = true
+		p.Extract = p.extractBackup
+		p.runPod = func() {}
+	}
+	for age, newer := range map[time.Duration]bool{0: false, time.Hour: true} {
+		run(fmt.Sprint("the target is lost with a backup of age ", age), func(p *pair) {
+			loseTarget(p, age)
+			must(p.t, p.runOn("node1", restoreOf("node2")))
+			p.want("a newer copy is named", strings.Contains(p.output.String(), "NEWER COPY"), newer)
+			p.want("copies without lost writes", p.movedCopies(), []bool{!newer, !newer})
+		})
+	}
+
+	run("the newer copy is used as advised", func(p *pair) {
+		loseTarget(p, time.Hour)
+		p.Extract = func(context.Context, volumes.Backup, string) error { return errKilled }
+		p.want("the restore is stopped", errors.Is(p.runOn("node1", restoreOf("node2")), errKilled), true)
+
+		want := p.read("data.replaced-*")
+		advice := regexp.MustCompile(`instead: (.*) && (.*)`)
+		for _, found := range advice.FindAllStringSubmatch(p.output.String(), -1) {
+			must(p.t, exec.Command("sh", "-c", strings.ReplaceAll(found[1], "sudo ", "")).Run())
+			must(p.t, p.runOn("node1", p.advised(errors.New(found[2]))))
+		}
+		p.requireOn("node1")
+		p.want("files", p.read("data"), want)
 	})
 
 	run("the source is lost after the last transfer", func(p *pair) {

@@ -31,6 +31,10 @@ type Restorer struct {
 	Poll time.Duration
 	// Uploading gets the bytes that a move's source has uploaded for the current request.
 	Uploading func(bytes int64)
+	// HeartbeatEvery and ReadyTimeout are the constants of package volumes, except in tests.
+	HeartbeatEvery, ReadyTimeout time.Duration
+	// BackUp backs up the claims of an application that has moved here.
+	BackUp func(ctx context.Context, claims []string) error
 }
 
 // Request selects claims by name or by server. A restore or a move adds the claims that their pods
@@ -88,6 +92,8 @@ type Item struct {
 	outage *volumes.Outage
 	// target is the directory with the wanted files, once they are extracted.
 	target volumes.Source
+	// readyPods counts the pods that were ready before this or an interrupted move stopped them.
+	readyPods int
 }
 
 func (it *Item) interrupted() bool { return it.unfinished.PV != nil }
@@ -116,6 +122,13 @@ func (a Application) Bytes() (sum int64) {
 
 func (a Application) those(keep func(*Item) bool) Application {
 	return slices.DeleteFunc(slices.Clone(a), func(it *Item) bool { return !keep(it) })
+}
+
+func (a Application) refs() (all []string) {
+	for _, it := range a {
+		all = append(all, it.Ref())
+	}
+	return all
 }
 
 func (a Application) unbound() Application { return a.those(func(it *Item) bool { return !it.bound }) }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/backup/catalog"
+	"kineshim/internal/process/service"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 	"kineshim/workloads/rules"
@@ -186,12 +187,33 @@ func (r Restorer) chooseBackup(p *Plan, it *Item) (err error) {
 		p.note("%s has files, which may be newer than the backup. To use them instead: sudo shimctl volumes release %s",
 			it.Path, it.Ref())
 	}
+	r.noteNewerCopy(p, it)
 
 	if err = Ambiguous(r.Backups, it.Backup); err != nil && p.Server != "" { // the server's last state is wanted
 		p.note("%v", err)
 		return nil
 	}
 	return err
+}
+
+// noteNewerCopy names a directory that was set aside, but was still in use after the chosen backup.
+func (r Restorer) noteNewerCopy(p *Plan, it *Item) {
+	e := p.known[it.UID]
+	movedSince := e.Origin.Operation == volumes.Move && it.Backup.Generation < e.Source.Generation
+	if movedSince && e.Origin.From != r.Host.Server && e.Origin.From != e.Source.Server {
+		p.note("%s has moved since this backup, so %s may have a NEWER COPY: run sudo shimctl volumes there",
+			it.Ref(), e.Origin.From)
+	}
+
+	switch aside := guard.AsideUsedAfter(r.Host, it.Path, it.Backup.Time); {
+	case aside == "":
+	case it.present():
+		p.note("%s may have a NEWER COPY of %s than the backup", aside, it.Ref())
+	default:
+		p.note("%s may have a NEWER COPY of %s than the backup. To use it instead: "+
+			"sudo rm -f %s && sudo mv -T %s %[3]s && sudo shimctl volumes release %[2]s",
+			aside, it.Ref(), service.ShellQuote(it.Path), service.ShellQuote(aside))
+	}
 }
 
 // adviseMove points out that a move would lose nothing.

@@ -89,6 +89,26 @@ func (a Application) each(ctx context.Context, steps ...step) error {
 }
 
 func (o *operation) run(ctx context.Context) error {
+	if err := o.rebind(ctx); err != nil {
+		return err
+	}
+
+	// The claims are no longer locked, so the way back and the scheduled backups needn't wait for this.
+	if o.plan.Operation == volumes.Move {
+		if err := o.app.each(ctx, o.awaitReady); err != nil {
+			return notReadyError{err}
+		}
+		o.backUpArrivals(ctx)
+	}
+
+	for _, it := range o.app {
+		fmt.Fprintf(o.Out, pastTense[o.plan.Operation], it.Ref(), o.Host.Server)
+	}
+	return nil
+}
+
+// rebind leaves the claims bound to this server, with the wanted files.
+func (o *operation) rebind(ctx context.Context) error {
 	ownRequests := transfer.Key{KV: o.KV, Source: o.Host.Server}
 	for _, it := range o.app {
 		if err := ownRequests.Cancel(ctx, it.Claim); err != nil {
@@ -108,6 +128,11 @@ func (o *operation) run(ctx context.Context) error {
 		return err
 	}
 
+	if o.plan.Operation == volumes.Move {
+		stop := o.startHeartbeat(ctx)
+		defer stop()
+	}
+
 	unbound := o.app.unbound()
 	if err := o.replaceFiles(ctx, unbound); err != nil {
 		return err
@@ -118,14 +143,7 @@ func (o *operation) run(ctx context.Context) error {
 	if err := unbound.each(ctx, o.bind); err != nil {
 		return err
 	}
-	if err := o.app.each(ctx, o.finish); err != nil {
-		return err
-	}
-
-	for _, it := range o.app {
-		fmt.Fprintf(o.Out, pastTense[o.plan.Operation], it.Ref(), o.Host.Server)
-	}
-	return nil
+	return o.app.each(ctx, o.finish)
 }
 
 // replaceFiles leaves the claims without PVs and pods, and with the wanted files at their paths.
@@ -172,27 +190,33 @@ func (o *operation) deletePV(ctx context.Context, it *Item) error {
 
 // recheck repeats the plan's checks, because the transfers may have taken hours.
 func (r Restorer) recheck(ctx context.Context, it *Item) error {
-	if _, err := r.podsToStop(ctx, it); err != nil {
+	pods, err := r.podsToStop(ctx, it)
+	if err != nil {
 		return err
 	}
+
+	it.readyPods = max(it.readyPods, countReady(pods))
 	return r.requireUnchanged(ctx, it, it.PV.UID)
 }
 
-func (r Restorer) install(ctx context.Context, it *Item) error {
-	if err := r.requireOwnJournal(ctx, it); err != nil {
+func (o *operation) install(ctx context.Context, it *Item) error {
+	if err := o.requireOwnJournal(ctx, it); err != nil {
 		return err
 	}
-	if err := r.requireUnchanged(ctx, it, ""); err != nil || it.installed {
+	if err := o.requireUnchanged(ctx, it, ""); err != nil || it.installed {
 		return err
 	}
-	return r.putInPlace(it)
+	return o.putInPlace(it)
 }
 
-func (r Restorer) putInPlace(it *Item) error {
-	if err := guard.SetAside(r.Host, it.Path, r.Out); err != nil {
+func (o *operation) putInPlace(it *Item) error {
+	if err := guard.SetAside(o.Host, it.Path, o.Out); err != nil {
 		return err
 	}
-	return guard.Install(r.Host, it.target.Path, it.Path)
+	if err := guard.MarkIfMoved(o.Host, it.Here.Source, o.plan.known[it.UID]); err != nil {
+		return err
+	}
+	return guard.Install(o.Host, it.target.Path, it.Path)
 }
 
 // adopt makes the installed directory the claim's source.
@@ -202,6 +226,9 @@ func (o *operation) adopt(ctx context.Context, it *Item) error {
 	}
 
 	origin := volumes.Origin{Operation: o.plan.Operation, At: time.Now(), From: it.Server, LastAlive: o.plan.lastAlive()}
+	if origin.Operation == volumes.Move {
+		origin.ReadyPods = it.readyPods
+	}
 	if it.bound && it.interrupted() {
 		origin.From = it.unfinished.From
 	}
@@ -232,6 +259,10 @@ func (o *operation) remedy(err error) string {
 	case errors.Is(err, ErrSourceAlive):
 		return fmt.Sprintf("The application is unchanged. To bring it here without losing anything, "+
 			"once that server is Ready: sudo shimctl volumes move %s", o.app)
+	case errors.As(err, new(notReadyError)):
+		return fmt.Sprintf("All files are on %s, but the application may be DOWN. This shows why: "+
+			"sudo k3s kubectl -n %s describe pods\nTo take it to the other server, end any maintenance there, "+
+			"and run there: %s", o.Host.Server, o.app[0].Namespace, command)
 	case damaged && o.plan.Operation == volumes.Restore:
 		return "To start the application with the damaged files: " + command + " --allow-partial"
 	case !o.begun:

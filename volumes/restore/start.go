@@ -1,8 +1,12 @@
 package restore
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 	"strings"
 
@@ -11,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
+	"kineshim/internal/fsutil"
 	"kineshim/volumes"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
@@ -29,7 +34,7 @@ func (r Restorer) checkStart(ctx context.Context, p *Plan, app Application) erro
 			return err
 		}
 
-		if obstacle := p.obstacle(pod, nodeName); obstacle != "" {
+		if obstacle := cmp.Or(p.obstacle(pod, nodeName), p.lackingOnHost(pod)); obstacle != "" {
 			text := fmt.Sprintf("pod %s/%s can't start on %s until %s", pod.Namespace, pod.Name, p.node.Name, obstacle)
 			if refuses {
 				return fmt.Errorf("%s: %s", app, text)
@@ -92,6 +97,54 @@ func (c cluster) obstacle(pod core.Pod, templateNodeName string) string {
 		}
 	}
 	return ""
+}
+
+// lackingOnHost is like obstacle, for the paths and devices that a pod expects of this machine.
+func (c cluster) lackingOnHost(pod core.Pod) string {
+	if pod.Spec.NodeName == c.node.Name {
+		return ""
+	}
+
+	for _, v := range pod.Spec.Volumes {
+		if v.HostPath == nil {
+			continue
+		}
+		if err := checkHostPath(v.HostPath); err != nil {
+			return fmt.Sprintf("that server has its hostPath %s (%v)", v.HostPath.Path, err)
+		}
+	}
+
+	// A device plugin's resource has a domain, and is always among the limits.
+	for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		for name, wanted := range container.Resources.Limits {
+			if strings.Contains(string(name), "/") && wanted.Cmp(c.node.Status.Allocatable[name]) > 0 {
+				return fmt.Sprintf("that Node offers %s of the device %s", &wanted, name)
+			}
+		}
+	}
+	return ""
+}
+
+var hostPathModes = map[core.HostPathType]fs.FileMode{
+	core.HostPathDirectory: fs.ModeDir, core.HostPathDirectoryOrCreate: fs.ModeDir,
+	core.HostPathFile: 0, core.HostPathFileOrCreate: 0, core.HostPathSocket: fs.ModeSocket,
+	core.HostPathBlockDev: fs.ModeDevice, core.HostPathCharDev: fs.ModeDevice | fs.ModeCharDevice,
+}
+
+// checkHostPath also requires a path that would be created, because the pod would find it empty.
+func checkHostPath(source *core.HostPathVolumeSource) error {
+	info, err := fsutil.Within(fsutil.ExternalTimeout, "stat", source.Path, os.Stat)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.New("it is missing")
+	}
+	if err != nil || source.Type == nil {
+		return err
+	}
+
+	if want, checked := hostPathModes[*source.Type]; checked && info.Mode().Type() != want {
+		return fmt.Errorf("its type isn't %s", *source.Type)
+	}
+	return nil
 }
 
 // avoids reports whether a pod must not share this server with another pod of its own namespace, as

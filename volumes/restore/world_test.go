@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,6 +63,10 @@ type world struct {
 	runPod func()
 	// stopsIn counts the requests until a deleted pod has exited.
 	stopsIn int
+	// crashesOn is a node on which the pod never becomes ready.
+	crashesOn string
+	// backedUp has the claims of each backup after a move.
+	backedUp [][]string
 }
 
 func newWorld(t *testing.T, kv etcdserverpb.KVClient, server string) *world {
@@ -76,6 +81,7 @@ func newWorldIn(t *testing.T, kv etcdserverpb.KVClient, server, storage string) 
 	must(t, err)
 	w.Restorer = Restorer{Kube: client, KV: w, RequireOff: w.requireProof, Poll: time.Millisecond,
 		Extractor: Extractor{Out: w, Extract: w.extractBackup}, Uploading: func(int64) {},
+		HeartbeatEvery: time.Hour, ReadyTimeout: 20 * time.Millisecond, BackUp: w.recordBackup,
 		Host: volumes.Host{Server: "node2", StateDir: t.TempDir(), Allowed: []string{storage}}}
 	for _, name := range []string{"node1", "node2"} {
 		w.nodes[name] = &core.Node{ObjectMeta: w.meta(name), Status: core.NodeStatus{
@@ -176,6 +182,11 @@ func (w *world) extractBackup(_ context.Context, _ volumes.Backup, dir string) e
 	return os.Rename(dir+".partial", dir)
 }
 
+func (w *world) recordBackup(_ context.Context, claims []string) error {
+	w.backedUp = append(w.backedUp, claims)
+	return nil
+}
+
 func (w *world) requireProof(context.Context, string) error {
 	if !w.proof {
 		return errNoProof
@@ -253,6 +264,8 @@ func get[T any](objects map[string]*T, name string) any {
 func (w *world) change(r *http.Request, plural string) {
 	decode := func(into any) { must(w.t, json.NewDecoder(r.Body).Decode(into)) }
 	switch pv := w.pvs[path.Base(r.URL.Path)]; {
+	case plural == "persistentvolumeclaims": // there is no resync: only a change binds a Lost claim again
+		w.pvcs[path.Base(r.URL.Path)].Status.Phase = core.ClaimBound
 	case plural == "pods":
 		var o metav1.DeleteOptions
 		decode(&o)
@@ -296,7 +309,7 @@ func (w *world) reconcile() {
 			continue
 		}
 		pv.Finalizers = []string{"kubernetes.io/pv-protection"}
-		pvc.Status.Phase = core.ClaimBound
+		pvc.Status.Phase = cmp.Or(pvc.Status.Phase, core.ClaimBound)
 		if server, _ := volumes.Locate(pv, nil); slices.Contains(claims, name) {
 			servers = append(servers, server)
 		}
@@ -304,5 +317,10 @@ func (w *world) reconcile() {
 	if w.pod.Spec.NodeName == "" && len(servers) == 2 && servers[0] == servers[1] {
 		w.pod.Spec.NodeName = servers[0]
 		w.started = append(w.started, servers[0]+":"+w.read("data")+","+w.read("media"))
+	}
+
+	w.pod.Status.Conditions = nil
+	if node := w.pod.Spec.NodeName; node != "" && node != w.crashesOn {
+		w.pod.Status.Conditions = []core.PodCondition{{Type: core.PodReady, Status: core.ConditionTrue}}
 	}
 }

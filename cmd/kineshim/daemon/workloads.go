@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"os"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -35,12 +37,33 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 }
 
 func (n *node) volumeCatalog(ctx context.Context) (workloads.Catalog, error) {
-	stored, err := volumes.LoadCatalog(ctx, etcdserverpb.NewKVClient(n.endpoint.OwnConn()))
+	kv := etcdserverpb.NewKVClient(n.endpoint.OwnConn())
+	journals, err := volumes.LoadJournals(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := volumes.LoadCatalog(ctx, kv)
+
 	catalog := workloads.Catalog{}
 	for uid, entry := range stored {
 		catalog[uid] = catalogEntry(entry)
 	}
+	for uid, j := range journals {
+		e := catalog[uid]
+		e.Move = unfinishedMove(j, stored[uid].Source)
+		catalog[uid] = e
+	}
 	return catalog, err
+}
+
+// unfinishedMove returns the zero value for another operation's journal.
+func unfinishedMove(j volumes.Journal, source volumes.Source) workloads.VolumeMove {
+	if j.Operation != volumes.Move {
+		return workloads.VolumeMove{}
+	}
+	return workloads.VolumeMove{
+		From: j.From, To: j.Target.Server, Holder: cmp.Or(source.Server, j.From), Dead: !j.Running(time.Now()),
+	}
 }
 
 func catalogEntry(stored volumes.Entry) workloads.CatalogEntry {
@@ -54,6 +77,11 @@ func catalogEntry(stored volumes.Entry) workloads.CatalogEntry {
 	leftFiles := origin.Operation == volumes.Release && origin.From != stored.Source.Server
 	if origin.Operation == volumes.Restore || leftFiles {
 		e.Restore = health.Restore{Claim: stored.Ref(), At: origin.At, BackupAt: origin.BackupTime, Released: leftFiles}
+	}
+
+	if origin.Operation == volumes.Move {
+		e.Move = workloads.VolumeMove{From: origin.From, To: stored.Source.Server, Holder: stored.Source.Server,
+			ReadyBy: origin.At.Add(volumes.ReadyTimeout), WasReady: origin.ReadyPods > 0}
 	}
 	return e
 }

@@ -36,6 +36,8 @@ type condition struct {
 	node string // for untilPrimary
 	// ignoreRestarts lets a cluster count as healthy although PostgreSQL needs a restart.
 	ignoreRestarts bool
+	// ignoreMaintenance accepts the maintenance of the server that answers, but not of the other one.
+	ignoreMaintenance bool
 	// ignore, if not nil, selects further conditions that don't count.
 	ignore func(health.Condition) bool
 }
@@ -107,6 +109,11 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	report := checks.Report(st)
 	if c.ignoreRestarts {
 		report = report.WithoutPendingRestarts()
+	}
+	if c.ignoreMaintenance {
+		report = report.Where(func(one health.Condition) bool {
+			return one.Code != health.MaintenanceOn || one.Subject != st.GetNode()
+		})
 	}
 	if c.ignore != nil {
 		report = report.Where(func(one health.Condition) bool { return !c.ignore(one) })

@@ -34,6 +34,8 @@ If it is interrupted, run it again to finish, or run it on the other server to g
 }
 
 func (s *session) move(ctx context.Context, q restore.Request, yes bool) error {
+	outliveTerminal()
+
 	// A snapshot's size without holes is the lower estimate. The space is checked again later.
 	r := s.restorer(restore.Extractor{Incremental: true})
 	p, err := r.Plan(ctx, q)

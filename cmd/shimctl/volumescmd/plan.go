@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"kineshim/backup/catalog"
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
+	"kineshim/internal/process/service"
 	"kineshim/volumes"
 	"kineshim/volumes/kept"
 	"kineshim/volumes/restore"
@@ -20,6 +23,13 @@ import (
 // phrases confirm the operations.
 var phrases = map[volumes.Operation]string{
 	volumes.Restore: "replace files", volumes.Release: "skip the backup", volumes.Move: "restart pods",
+}
+
+// outliveTerminal keeps a dropped SSH session from leaving pods stopped. It must precede the start of
+// child processes, which inherit it. A confirmation that is still open fails with its input.
+func outliveTerminal() {
+	signal.Ignore(syscall.SIGHUP)
+	service.OutliveLog()
 }
 
 func selectClaims(q *restore.Request, args []string) error {
@@ -35,7 +45,8 @@ func (s *session) restorer(x restore.Extractor) restore.Restorer {
 	x.Out = belowProgress{s.app.Stdout, uploading}
 	x.Kept = kept.In(stateDir())
 	return restore.Restorer{Extractor: x, Host: s.host, Kube: s.kube, KV: s.kv, RequireOff: s.requireOff,
-		Poll: transfer.DefaultPoll, Uploading: uploading.BytesSoFar}
+		Poll: transfer.DefaultPoll, Uploading: uploading.BytesSoFar, BackUp: s.backUpAll,
+		HeartbeatEvery: volumes.HeartbeatEvery, ReadyTimeout: volumes.ReadyTimeout}
 }
 
 // belowProgress clears a line of progress before it writes.

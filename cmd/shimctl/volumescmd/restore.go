@@ -87,6 +87,10 @@ func (o *restoreOptions) repeatFlag(f *pflag.Flag) {
 }
 
 func (o *restoreOptions) run(ctx context.Context, s *session, _ []string) error {
+	if o.to == "" {
+		outliveTerminal()
+	}
+
 	stored, err := s.readBackups(ctx, &o.from)
 	if err != nil {
 		return err
@@ -137,6 +141,7 @@ func newRelease(a *command.App) *cobra.Command {
 its pods. Its next backup supersedes the earlier ones, which then expire.`,
 		Example: "  sudo shimctl volumes release shop/cache", Args: cobra.MinimumNArgs(1),
 		RunE: withSession(a, func(ctx context.Context, s *session, args []string) error {
+			outliveTerminal()
 			q := restore.Request{Operation: volumes.Release, Claims: args}
 			return s.restore(ctx, s.restorer(restore.Extractor{}), q, yes)
 		}),
