@@ -153,3 +153,25 @@ func sentAlarms(t *testing.T, r health.Report) (texts string) {
 	}
 	return texts
 }
+
+func TestWait_IgnoresOnlyThisServersMaintenance(t *testing.T) {
+	for _, own := range []bool{true, false} {
+		st := Current()
+		server := st.GetNode()
+		if !own {
+			server = "other"
+		}
+
+		report := healthtest.Report(*health.MaintenanceOn.Check()).Where(func(c health.Condition) bool {
+			return c.Code != health.MaintenanceOn && c.Code != health.NodeUnschedulable
+		})
+		checks.Publish(st, append(report, health.Fail(health.MaintenanceOn, server, "It is in maintenance."),
+			health.Unsure(health.NodeUnschedulable, server, "It is in maintenance.")))
+
+		node := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
+		got := shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--ignore-maintenance", "--timeout", "1ns")
+		if (got.Code == 0) != own {
+			t.Errorf("with %s in maintenance, wait exits with %d: %s", server, got.Code, got.Stderr)
+		}
+	}
+}

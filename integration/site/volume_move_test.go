@@ -59,17 +59,21 @@ func TestVolumeMove_ThereAndBackLosesNoWrite(t *testing.T) {
 }
 
 func TestVolumeMove_RunsUnwatched(t *testing.T) {
+	const soonUnit = "systemd-run --on-active 5 --timer-property AccuracySec=1 systemctl start kineshim-volumes"
 	page := ReadSection(t, movePage, aroundReboot)
 	s := newOffice(t, "400m")
 	Wait(s.Node1.Start(installRestic), s.Node2.Start(installRestic))
 	s.awaitHealthy()
 	s.Node1.Run(setUpVolumes + "; " + runUnit)
 
+	s.makePrimary(s.Node2)
 	advice := s.Node1.Run(page.Command("maintenance start"))
+	s.Node1.Run(soonUnit)
 	s.move(s.Node2, s.advisedOn(s.Node2, advice)[0])
 	s.Node1.Reboot(page.Command("sudo reboot"))
 	s.Node1.Run(page.Command("maintenance end"))
-	s.Node1.Until("shimctl status", "the old copy of default/books from a move")
+	s.Node1.Until("shimctl status || true", "the old copy of default/books from a move")
+	s.Node2.Run(soonUnit)
 	s.move(s.Node1, page.Command("--server node2"))
 	page.RequireAllUsed()
 

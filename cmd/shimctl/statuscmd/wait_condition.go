@@ -110,9 +110,10 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	if c.ignoreRestarts {
 		report = report.WithoutPendingRestarts()
 	}
-	if c.ignoreMaintenance {
+	if c.ignoreMaintenance && report.Get(health.MaintenanceOn, st.GetNode()).Fails() {
 		report = report.Where(func(one health.Condition) bool {
-			return one.Code != health.MaintenanceOn || one.Subject != st.GetNode()
+			isExpected := one.Code == health.MaintenanceOn || (one.Code == health.NodeUnschedulable && !one.Fails())
+			return !isExpected || one.Subject != st.GetNode()
 		})
 	}
 	if c.ignore != nil {
