@@ -77,7 +77,7 @@ func (s Server) Loss(context.Context, *pb.LossRequest) (*pb.LossVerdict, error) 
 	}
 	if v.Silent && standing.PeerHeard.IsZero() {
 		r.SilentMs = time.Since(v.Heard).Milliseconds()
-		r.Lost = v.Lost && standing.Primary && standing.Majority
+		r.Lost = v.Lost && standing.Primary
 		r.Off = in.proof != ""
 	}
 

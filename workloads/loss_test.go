@@ -12,12 +12,11 @@ import (
 func TestLoss_OnlyAConfirmedSilencePermitsARecovery(t *testing.T) {
 	const lost = "the machine is lost"
 	for name, inject := range map[string]func(*world){
-		lost:                        func(w *world) { w.node2.unplugged = true },
-		"only kineshim is stopped":  func(w *world) { w.node2.kineshimStopped = true },
-		"the witness hears it":      func(w *world) { w.peerLinkCut = true },
-		"the witness is down too":   func(w *world) { w.node2.unplugged, w.witnessDown = true, true },
-		"failover is paused":        func(w *world) { w.node2.unplugged, w.paused = true, true },
-		"the leader lease has gone": func(w *world) { w.node2.unplugged, w.leaseExpired = true, true },
+		lost:                       func(w *world) { w.node2.unplugged = true },
+		"only kineshim is stopped": func(w *world) { w.node2.kineshimStopped = true },
+		"the witness hears it":     func(w *world) { w.peerLinkCut = true },
+		"the witness is down too":  func(w *world) { w.node2.unplugged, w.witnessDown = true, true },
+		"failover is paused":       func(w *world) { w.node2.unplugged, w.paused = true, true },
 	} {
 		simulate(t, func(w *world) {
 			inject(w)

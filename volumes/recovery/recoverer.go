@@ -26,6 +26,9 @@ import (
 // The delay after a failure doubles, because each attempt may download everything again.
 const firstRetry, lastRetry = 15 * time.Second, time.Hour
 
+// errUnconfirmed is often over within seconds, so it keeps the download.
+var errUnconfirmed = errors.New("the witness hasn't confirmed the loss, or the server still has time to return")
+
 var nodeLeases = kube.Resource{API: "/apis/coordination.k8s.io/v1", Plural: "leases"}.In(core.NamespaceNodeLease)
 
 // Destination has the stored backups.
@@ -48,8 +51,8 @@ type Recoverer struct {
 	// mu is held throughout a Run. It guards failures, which are by candidate.
 	mu       sync.Mutex
 	failures map[string]failure
-	// forecast is the last one of Watch.
-	forecast health.Condition
+	// These are the last results of Watch. They stand during a Run, so that one alarm names all of its claims.
+	forecast, recovered health.Condition
 }
 
 type failure struct {
@@ -189,8 +192,10 @@ func (r *Recoverer) confirm(ctx context.Context, planned candidate, lastAlive ti
 		return fmt.Errorf("%w: the application of %s has changed", restore.ErrCalledOff, planned)
 	case all[i].Obstacle != "":
 		return fmt.Errorf("%w: %s", restore.ErrCalledOff, all[i].Obstacle)
-	case !f.permits(all[i]) || !f.lastAlive().Equal(lastAlive):
+	case !f.silentFor(After) || !f.lastAlive().Equal(lastAlive):
 		return fmt.Errorf("%s: %w", planned, restore.ErrSourceAlive)
+	case !f.permits(all[i]):
+		return errUnconfirmed
 	}
 	return nil
 }

@@ -61,11 +61,11 @@ func (f facts) lastAlive() time.Time {
 	return f.renewed
 }
 
-func (f facts) longSilent() bool { return f.verdict.GetSilentMs() >= After.Milliseconds() }
+func (f facts) silentFor(d time.Duration) bool { return f.verdict.GetSilentMs() >= d.Milliseconds() }
 
 // permits reports whether the candidate's recovery may begin now.
 func (f facts) permits(c candidate) bool {
-	return c.Obstacle == "" && f.longSilent() && f.verdict.GetLost() && !rules.Ready(f.other)
+	return c.Obstacle == "" && f.silentFor(After) && f.verdict.GetLost() && !rules.Ready(f.other)
 }
 
 func (f facts) candidates() (all []candidate) {
@@ -115,8 +115,6 @@ func (f facts) serverObstacle() string {
 		return rules.Machine(f.own) + " is cordoned, or has been in maintenance"
 	case f.renewed.IsZero(), f.other.Annotations[rules.VacatedAnnotation] != "":
 		return "k3s on " + server + " wasn't working, so it is unknown how long its pods kept writing"
-	case f.longSilent() && !f.verdict.GetLost():
-		return "the witness hasn't confirmed that " + server + " is lost, or it still has time to return"
 	}
 	return ""
 }

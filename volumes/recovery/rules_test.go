@@ -90,7 +90,7 @@ func TestFacts_Refuse(t *testing.T) {
 	}{
 		{"", func(f *facts) { f.verdict.SilentMs-- }},
 		{"", func(f *facts) { f.other.Status.Conditions = []core.NodeCondition{{Type: "Ready", Status: "True"}} }},
-		{"hasn't confirmed", func(f *facts) { f.verdict.Lost, f.verdict.Off = false, true }},
+		{"", func(f *facts) { f.verdict.Lost, f.verdict.Off = false, true }},
 		{"paused", func(f *facts) { f.verdict.Obstacle = "paused" }},
 		{"on purpose", func(f *facts) { f.other.Annotations[rules.ShutdownAnnotation] = "then" }},
 		{"cordoned", func(f *facts) { f.other.Spec.Unschedulable = true }},

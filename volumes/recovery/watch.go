@@ -18,16 +18,19 @@ import (
 // reportedFor is how long VolumeRecovered lasts. The lost server then reports its files itself.
 const reportedFor = 24 * time.Hour
 
+// doubtGrace keeps one late answer of the witness from being reported as an obstacle.
+const doubtGrace = time.Minute
+
 // Watch implements backups.Recovery. It doesn't access the destination.
 func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	known volumes.Catalog) (_ []health.Condition, due, expected bool) {
 	here := r.Restorer.Host.Server
-	done := recovered(here, all, known)
 	if !r.mu.TryLock() {
-		return []health.Condition{r.forecast, done}, false, true
+		return []health.Condition{r.forecast, r.recovered}, false, true
 	}
 	defer r.mu.Unlock()
 
+	r.recovered = recovered(here, all, known)
 	r.forecast = health.Fail(health.VolumeRecoveryUnready, "",
 		"%s may not be able to recover an application automatically.", here).
 		Do("Fix the cause, or remove the annotation " + volumes.RecoverAnnotation + ": see docs/set-up/recovery.md")
@@ -41,7 +44,7 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	}
 
 	for _, c := range candidates {
-		r.addToForecast(c)
+		r.addToForecast(f, c)
 		due = due || r.isDue(f, c)
 
 		awaited := f.verdict.GetSilentMs() > 0 && c.Obstacle == ""
@@ -51,7 +54,7 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	if len(r.forecast.Details) == 0 {
 		r.forecast = health.Condition{Code: r.forecast.Code, Status: health.OK, Recoveries: r.forecast.Recoveries}
 	}
-	return []health.Condition{r.forecast, done}, due, expected
+	return []health.Condition{r.forecast, r.recovered}, due, expected
 }
 
 // assess returns the candidates, including the obstacles that the restore's own plan would find.
@@ -89,15 +92,18 @@ func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, 
 	return f, candidates, nil
 }
 
-func (r *Recoverer) addToForecast(c candidate) {
+func (r *Recoverer) addToForecast(f facts, c candidate) {
 	if c.resumes {
 		c.Obstacle, c.late = "", ""
 	}
 
-	failed := r.failures[c.String()].err
-	calledOff := errors.Is(failed, restore.ErrCalledOff) || errors.Is(failed, restore.ErrSourceAlive)
-	if failed != nil && !calledOff {
-		c.Obstacle = cmp.Or(c.Obstacle, "the last attempt has failed: "+firstLine(failed))
+	switch failed := r.failures[c.String()].err; {
+	case c.Obstacle != "":
+	case f.silentFor(After+doubtGrace) && !f.verdict.GetLost():
+		c.Obstacle = errUnconfirmed.Error()
+	case errors.Is(failed, restore.ErrCalledOff), errors.Is(failed, restore.ErrSourceAlive):
+	case failed != nil && !errors.Is(failed, errUnconfirmed):
+		c.Obstacle = "the last attempt has failed: " + firstLine(failed)
 	}
 
 	for _, name := range c.Workloads {
