@@ -881,7 +881,7 @@ type LossVerdict struct {
 	Server         string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`                                          // the other one
 	SilentMs       int64                  `protobuf:"varint,2,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`                     // how long its machine has been silent; 0: it answers
 	HeardUnixMilli int64                  `protobuf:"varint,3,opt,name=heard_unix_milli,json=heardUnixMilli,proto3" json:"heard_unix_milli,omitempty"` // when it last answered; 0: not since this kineshim started
-	Lost           bool                   `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`                                             // the witness agrees, there is no hold-off, and this server has the majority
+	Lost           bool                   `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`                                             // the witness agrees, there is no hold-off, and this server is the primary
 	Off            bool                   `protobuf:"varint,5,opt,name=off,proto3" json:"off,omitempty"`                                               // there is proof that it is off
 	Obstacle       string                 `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                      // why nothing may be recovered, however long the silence lasts
 	unknownFields  protoimpl.UnknownFields

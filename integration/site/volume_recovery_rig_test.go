@@ -89,6 +89,14 @@ func (s *bank) awaitRecovered(since time.Time) {
 		time.Sleep(retryEvery)
 		return problem(contains(s.inbox.last(alarm.LostWrites).Text, []string{"lacks the changes from", dir}))
 	})
+
+	s.inbox.mu.Lock()
+	defer s.inbox.mu.Unlock()
+	for _, m := range s.inbox.all {
+		if strings.Contains(m.Text, "shimctl volumes restore") {
+			s.t.Errorf("an alarm has advised a restore by hand: %s", m.Text)
+		}
+	}
 }
 
 func (s *Site) requireRecoveredInTime(since time.Time) {

@@ -10,11 +10,12 @@ type Recovery struct {
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-// recoveryOf returns false unless the application has opted in, and a server has a current forecast.
-func (r Report) recoveryOf(application string) (Recovery, bool) {
+// recoveryOf returns false unless the application has opted in, and a server that it isn't on has a
+// current forecast.
+func (r Report) recoveryOf(application string, on ...string) (Recovery, bool) {
 	for i := range r {
 		for _, one := range r[i].Recoveries {
-			if one.Application == application {
+			if one.Application == application && !slices.Contains(on, r[i].Subject) {
 				return one, true
 			}
 		}
@@ -48,7 +49,7 @@ func (r Report) explainRecoveries(c Condition) Condition {
 
 // addRecovery corrects the forecast of an application that only its volumes would keep down.
 func (a *Application) addRecovery(r Report) {
-	switch one, optedIn := r.recoveryOf(a.Name); {
+	switch one, optedIn := r.recoveryOf(a.Name, a.On...); {
 	case !optedIn || a.IfFails != StaysDown:
 	case one.Obstacle == "":
 		a.IfFails = Recovers

@@ -48,9 +48,13 @@ type Recoverer struct {
 	// Installed fails if this server lacks restic.
 	Installed func(context.Context) error
 
-	// mu is held throughout a Run. It guards failures, which are by candidate.
+	// mu is held throughout a Run. It guards failures, which are by candidate, and the two fields after it.
 	mu       sync.Mutex
 	failures map[string]failure
+	// restored has the workloads of the last Run, which has ended at ranAt.
+	restored []string
+	ranAt    time.Time
+
 	// These are the last results of Watch. They stand during a Run, so that one alarm names all of its claims.
 	forecast, recovered health.Condition
 }
@@ -119,13 +123,18 @@ func (r *Recoverer) Run(ctx context.Context) (failed error) {
 	if r.failures == nil {
 		r.failures = map[string]failure{}
 	}
+	r.restored = nil
 	for _, c := range due {
 		if err := r.recover(ctx, f, c); err != nil {
 			delay := min(lastRetry, max(firstRetry, 2*r.failures[c.String()].delay))
 			r.failures[c.String()] = failure{err, time.Now(), delay}
 			failed = errors.Join(failed, err)
+		} else {
+			r.restored = append(r.restored, c.Workloads...)
 		}
 	}
+
+	r.ranAt = time.Now()
 	return failed
 }
 

@@ -15,11 +15,15 @@ import (
 	"kineshim/volumes/restore"
 )
 
-// reportedFor is how long VolumeRecovered lasts. The lost server then reports its files itself.
-const reportedFor = 24 * time.Hour
-
-// doubtGrace keeps one late answer of the witness from being reported as an obstacle.
-const doubtGrace = time.Minute
+const (
+	// reportedFor is how long VolumeRecovered lasts. The lost server then reports its files itself.
+	reportedFor = 24 * time.Hour
+	// doubtGrace keeps one late answer of the witness from being reported as an obstacle.
+	doubtGrace = time.Minute
+	// daemonLag is how long a restored application stays in the forecast. The daemon may still count
+	// it as pinned, and would advise a restore by hand.
+	daemonLag = time.Minute
+)
 
 // Watch implements backups.Recovery. It doesn't access the destination.
 func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
@@ -49,6 +53,12 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 
 		awaited := f.verdict.GetSilentMs() > 0 && c.Obstacle == ""
 		expected = expected || awaited || c.resumes
+	}
+
+	if time.Since(r.ranAt) < daemonLag {
+		for _, name := range r.restored {
+			r.forecast.Recoveries = append(r.forecast.Recoveries, health.Recovery{Application: name})
+		}
 	}
 
 	if len(r.forecast.Details) == 0 {

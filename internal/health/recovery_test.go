@@ -1,0 +1,33 @@
+package health
+
+import (
+	"slices"
+	"testing"
+)
+
+var forecastOfNode2 = Report{{Code: VolumeRecoveryUnready, Subject: "node2", Recoveries: []Recovery{
+	{Application: "shop/wiki"}, {Application: "shop/till", Obstacle: "too old"},
+}}}
+
+func TestReport_AdvisesWaitingOnlyIfAllApplicationsRecover(t *testing.T) {
+	for second, waits := range map[string]bool{"shop/wiki": true, "shop/till": false, "shop/other": false} {
+		c := Fail(PodsPinned, "", "down").Do("restore")
+		c.Applications = []string{"shop/wiki", second}
+
+		got := forecastOfNode2.explainRecoveries(c)
+		if got.Waiting != waits || slices.Contains(got.Remedy, "restore") == waits {
+			t.Errorf("with %s: %+v", second, got)
+		}
+	}
+}
+
+func TestApplication_RecoversOnlyByTheOtherServersForecast(t *testing.T) {
+	for _, c := range []struct{ name, on, want string }{
+		{"shop/wiki", "node1", Recovers}, {"shop/wiki", "node2", StaysDown}, {"shop/till", "node1", StaysDown},
+	} {
+		a := Application{Name: c.name, On: []string{c.on}, IfFails: StaysDown}
+		if a.addRecovery(forecastOfNode2); a.IfFails != c.want {
+			t.Errorf("%s on %s %s, want: %s", c.name, c.on, a.IfFails, c.want)
+		}
+	}
+}
