@@ -94,7 +94,7 @@ func TestVolumeMove_RunsUnwatched(t *testing.T) {
 	s.Logf("a move is killed, and then its target is lost")
 	s.Node2.Run(fmt.Sprintf(killRestore, "shimctl volumes move default/index --yes", "the last changes", 0.0), "Lost")
 	s.awaitAlarm("wrong", health.PodsPending, "on node2: sudo shimctl volumes move default/")
-	refuses(t, s.Node1, "shimctl wait --for healthy --timeout 2s", "a move of their volumes has failed")
+	refuses(t, s.Node1, "shimctl wait --for healthy --timeout 2s", "default/scanner to node2 was interrupted")
 
 	s.Node2.PowerOff()
 	s.Node1.AwaitCondition(health.PodsPinned, "", health.Failing) // books
@@ -116,7 +116,7 @@ func (s office) move(to *Host, command string) {
 	for name := range officePorts {
 		s.awaitWrite(name, to)
 		s.requireReceipts(name, time.Now())
-		s.Logf("%s was down for %.1f s; the goal is 30", name, s.longestGap(name, began).Seconds())
+		s.Logf("%s was down for %.1f s", name, s.longestGap(name, began).Seconds())
 	}
 	s.requireNoEmptyStart(to)
 }
