@@ -29,7 +29,8 @@ var podChecks = []Check{
 			"isn't over.",
 		Remedy: "Bring the server back. Or switch it off, and run `sudo shimctl node off NAME`."},
 	{Code: PodsPending, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: failover,
-		Meaning: "A server is down, and an application's replacement pods don't become ready.",
+		Meaning: "A server is down, and an application's replacement pods don't become ready. Or a " +
+			"[move](../operate/move.md#if-it-fails-or-is-interrupted) has left it down.",
 		Remedy: "End any maintenance. `kubectl describe pod` shows other causes, such as a lack of memory or a " +
 			"missing image."},
 	{Code: PodsPinned, Scope: Cluster, Impact: ApplicationsDown, Alarm: "workloads", Grace: reboot,
