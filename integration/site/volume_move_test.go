@@ -73,6 +73,7 @@ func TestVolumeMove_RunsUnwatched(t *testing.T) {
 	s.Node1.Reboot(page.Command("sudo reboot"))
 	s.Node1.Run(page.Command("maintenance end"))
 	s.Node1.Until("shimctl status || true", "the old copy of default/books from a move")
+	s.Node1.Run(page.Exactly("sudo shimctl wait --for healthy"))
 	s.Node2.Run(soonUnit)
 	s.move(s.Node1, page.Command("--server node2"))
 	page.RequireAllUsed()

@@ -31,7 +31,12 @@ func (r Restorer) load(ctx context.Context, named []string) (c cluster, err erro
 	if own == nil {
 		return c, fmt.Errorf("there is no Node %s yet: wait until k3s has started on this server", r.Host.Server)
 	}
-	c.node = *own
+	c.node = *own.DeepCopy()
+
+	// A cordon is checked by itself. Its taint outlasts it, for as long as the controllers elect a leader.
+	c.node.Spec.Taints = slices.DeleteFunc(c.node.Spec.Taints, func(t core.Taint) bool {
+		return t.Key == core.TaintNodeUnschedulable
+	})
 
 	if c.pods, err = kube.List[core.Pod](ctx, r.Kube, kube.Pods, kube.Selector{}); err != nil {
 		return c, err

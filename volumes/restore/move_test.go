@@ -246,6 +246,13 @@ func TestMove_Scenarios(t *testing.T) {
 		p.want("directories that node1 has set aside", len(aside), 2)
 	})
 
+	run("a cordon's taint outlasts it", func(p *pair) {
+		p.change(func() {
+			p.nodes["node2"].Spec.Taints = []core.Taint{{Key: core.TaintNodeUnschedulable, Effect: "NoSchedule"}}
+		})
+		must(p.t, p.runOn("node2", moveAll))
+	})
+
 	run("an older restic extracts once", func(p *pair) {
 		p.Incremental = false
 		must(p.t, p.runOn("node2", moveAll))

@@ -71,7 +71,7 @@ func (c *condition) describe() string {
 // reached returns the message for a condition that holds.
 func (c *condition) reached(st *proto.StatusResponse) string {
 	if c.kind == untilHealthy && !checks.Report(st).Healthy() {
-		return "The cluster is healthy, except that a server needs a restart."
+		return "The cluster is healthy, except for what was to be ignored."
 	}
 
 	text := c.describe() + "."
