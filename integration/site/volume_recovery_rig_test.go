@@ -115,7 +115,7 @@ func (s *bank) requireSetAside(want string) {
 	for _, c := range s.cashiers() {
 		aside := s.Node1.Until("ls -d " + c.dir(s.Node2) + ".replaced-*")
 		s.Node1.Run("sqlite3 "+aside+"/bank.db 'SELECT DISTINCT number FROM receipts' | xargs", want)
-		s.Node1.Run("shimctl volumes", aside)
+		s.Node1.Until("shimctl volumes", aside) // k3s restarts if it has lost a leader lease
 	}
 
 	s.requireReceipts(s.Node2, "1")
