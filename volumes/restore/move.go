@@ -162,12 +162,13 @@ func (o *operation) backUpArrivals(ctx context.Context) {
 	hasArrived := slices.ContainsFunc(o.app, func(it *Item) bool {
 		return it.Holder != "" || it.unfinished.From != o.Host.Server
 	})
-	if !hasArrived {
+	covered := o.app.those(func(it *Item) bool { return !it.Excluded() })
+	if !hasArrived || len(covered) == 0 {
 		return
 	}
 
-	if err := o.BackUp(ctx, o.app.refs()); err != nil {
+	if err := o.BackUp(ctx, covered.refs()); err != nil {
 		fmt.Fprintf(o.Out, "Warning: %v\nKeep the other server's copy until this has succeeded here: "+
-			"sudo shimctl volumes backup %s\n", err, o.app)
+			"sudo shimctl volumes backup %s\n", err, covered)
 	}
 }

@@ -357,6 +357,24 @@ func TestMove_Scenarios(t *testing.T) {
 		}))
 	})
 
+	run("the source returns during the restore of a dead move", func(p *pair) {
+		killAfterFetch(p, "data")
+		p.change(func() {
+			p.silenceNode1()
+			p.proof = true
+		})
+		p.Extract = func(ctx context.Context, b volumes.Backup, dir string) error {
+			p.change(p.reviveNode1)
+			return p.extractBackup(ctx, b, dir)
+		}
+		refusal := p.runOn("node2", restoreOf("node1"))
+		p.want("the restore has ended", errors.Is(refusal, ErrSourceAlive), true)
+
+		p.Extract = p.extractSnapshot
+		must(p.t, p.runOn("node2", p.advised(refusal)))
+		p.requireOn("node2")
+	})
+
 	run("a restored datastore has the journal from before the way back", func(p *pair) {
 		killAfterFetch(p, "media")
 		keys, pod := k3stest.Keys(p.t, kv), p.pod

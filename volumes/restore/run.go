@@ -71,6 +71,8 @@ type operation struct {
 	app  Application
 	// begun means that this or an earlier attempt may have stopped the pods.
 	begun bool
+	// saved means that this attempt has begun to write its journals.
+	saved bool
 }
 
 // step is a part of an operation, for one claim.
@@ -171,7 +173,7 @@ func (o *operation) stop(ctx context.Context, app Application) error {
 		return err
 	}
 
-	o.begun = true
+	o.begun, o.saved = true, true
 	return app.each(ctx, o.save, o.deletePV, o.stopPodsPatiently)
 }
 

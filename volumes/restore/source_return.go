@@ -62,7 +62,9 @@ func (a Application) committed() bool {
 // requireSourceDown abandons the operation after a sign of life, until the first PV is deleted.
 func (o *operation) requireSourceDown(ctx context.Context) error {
 	if o.app.committed() {
-		return nil
+		// A dead move has deleted the PVs, but can be finished for as long as the journals are its own.
+		ofMove := o.app.those(func(it *Item) bool { return it.unfinished.Operation == volumes.Move && !o.saved })
+		return ofMove.each(ctx, o.checkOutage)
 	}
 
 	err := o.app.each(ctx, o.checkOutage)
