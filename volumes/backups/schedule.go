@@ -108,7 +108,7 @@ func (r *scheduler) startDue(ctx context.Context, st State) {
 	before := len(r.running)
 	r.startMove(ctx)
 	r.startBackups(ctx, st)
-	if st.upkeepIsDue() && len(r.running) == before && !r.awaitsRecovery { // they would be in each other's way
+	if st.upkeepIsDue() && len(r.running) == before && !r.running[recoveryKey] { // they would be in each other's way
 		r.start(ctx, upkeepKey, "check the backups", func() error { return r.Maintain(ctx, false) })
 	}
 }

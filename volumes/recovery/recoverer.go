@@ -45,8 +45,6 @@ type Recoverer struct {
 	Open     func(context.Context) (Destination, error)
 	Snapshot func(context.Context) (*rules.Cluster, error)
 	Loss     func(context.Context) (*pb.LossVerdict, error)
-	// Installed fails if this server lacks restic.
-	Installed func(context.Context) error
 
 	// mu is held throughout a Run. It guards failures, which are by candidate, and the two fields after it.
 	mu       sync.Mutex
@@ -99,7 +97,10 @@ func (r *Recoverer) observe(ctx context.Context) (f facts, err error) {
 		f.renewed = lease.Spec.RenewTime.Time
 	}
 
-	f.verdict, err = r.Loss(ctx)
+	if f.verdict, err = r.Loss(ctx); err != nil {
+		return f, err
+	}
+	f.heard, err = f.lastHeard(host.StateDir)
 	return f, err
 }
 

@@ -32,6 +32,8 @@ type facts struct {
 	verdict    *pb.LossVerdict
 	// renewed is the last renewal of the other Node's Lease, by that server's clock; zero: unknown.
 	renewed time.Time
+	// heard is the result of lastHeard.
+	heard time.Time
 }
 
 // candidate is an application of the other server that has asked for recovery.
@@ -55,8 +57,8 @@ func (c candidate) refs() (all []string) {
 
 // lastAlive also counts the machine's last answer, because pods keep writing while k3s is stopped.
 func (f facts) lastAlive() time.Time {
-	if heard := time.UnixMilli(f.verdict.GetHeardUnixMilli()); heard.After(f.renewed) {
-		return heard
+	if f.heard.After(f.renewed) {
+		return f.heard
 	}
 	return f.renewed
 }
@@ -80,6 +82,7 @@ func (f facts) candidates() (all []candidate) {
 		return ephemeral || (v.Server != f.other.Name && !f.isRecovering(v))
 	})
 
+	free := f.cluster.FreeAfterLoss(f.other, f.own)
 	for _, claims := range volumes.Applications(theirs, shared) {
 		c := candidate{claims: claims, resumes: slices.ContainsFunc(claims, f.isRecovering)}
 		if !c.resumes && !slices.ContainsFunc(claims, volumes.Volume.WantsRecovery) {
@@ -89,6 +92,9 @@ func (f facts) candidates() (all []candidate) {
 		c.Recovery = f.cluster.Recovery(c.refs(), f.other, f.own)
 		if c.resumes || len(c.Workloads) > 0 { // without pods, nothing is down
 			c.Obstacle = cmp.Or(f.serverObstacle(), f.claimsObstacle(claims), c.Obstacle, f.proofObstacle(c))
+			if c.Obstacle == "" {
+				c.Obstacle = free.Reserve(c.Requests)
+			}
 			c.late = f.lateBackup(claims)
 			all = append(all, c)
 		}

@@ -97,7 +97,7 @@ func TestFacts_Refuse(t *testing.T) {
 		{"maintenance", func(f *facts) { f.own.Annotations[rules.LiftedAnnotation] = "then" }},
 
 		{"more than 15m", func(f *facts) { f.renewed = lostAt.Add(time.Second) }},
-		{"more than 15m", func(f *facts) { f.verdict.HeardUnixMilli = lostAt.Add(time.Hour).UnixMilli() }},
+		{"more than 15m", func(f *facts) { f.heard = lostAt.Add(time.Hour) }},
 		{"unknown", func(f *facts) { f.renewed = time.Time{} }},
 		{"unknown", func(f *facts) { f.renewed = lostAt.Add(-time.Hour) }},
 		{"unknown", func(f *facts) { f.other.Annotations[rules.VacatedAnnotation] = "then" }},
@@ -121,6 +121,14 @@ func TestFacts_Refuse(t *testing.T) {
 		{"lacks the image", func(f *facts) { f.own.Status.Images = nil }},
 		{"/dev/ttyUSB0", func(f *facts) {
 			f.mount("stick", core.VolumeSource{HostPath: &core.HostPathVolumeSource{Path: "/dev/ttyUSB0"}})
+		}},
+		{"CPU", func(f *facts) {
+			f.pod().Spec.Containers[0].Resources.Requests = core.ResourceList{"cpu": resource.MustParse("1")}
+		}},
+		{"host port 53", func(f *facts) {
+			f.pod().Spec.Containers[0].Ports = []core.ContainerPort{{HostPort: 53}}
+			rival := core.Pod{Spec: core.PodSpec{NodeName: "node2", Containers: f.pod().Spec.Containers}}
+			f.cluster.Pods = append(f.cluster.Pods, rival)
 		}},
 		{"memory", func(f *facts) {
 			f.pod().Spec.Containers[0].Resources.Requests = core.ResourceList{"memory": resource.MustParse("1Gi")}
@@ -162,5 +170,34 @@ func TestFacts_ChooseOnlyTheCatalogsLastBackups(t *testing.T) {
 	other.Time = lostAt.Add(time.Hour)
 	if got, err := f.choose(c, append(last, other)); err == nil {
 		t.Errorf("after a rollback of the datastore: %v", got)
+	}
+}
+
+func TestFacts_PromiseOnlyWhatFitsTogether(t *testing.T) {
+	f := recoverable()
+	f.own.Status.Allocatable = core.ResourceList{"memory": resource.MustParse("3Gi")}
+	f.pod().Spec.Containers[0].Resources.Requests = core.ResourceList{"memory": resource.MustParse("2Gi")}
+
+	second := *f.pod()
+	f.pod().Spec.Volumes, second.Spec.Volumes = second.Spec.Volumes[:1], second.Spec.Volumes[1:]
+	f.cluster.Pods = append(f.cluster.Pods, second)
+
+	if all := f.candidates(); !f.permits(all[0]) || f.permits(all[1]) {
+		t.Errorf("obstacles %q and %q, want one for the second only", all[0].Obstacle, all[1].Obstacle)
+	}
+}
+
+func TestFacts_RememberAMachineThatOutlivedItsLease(t *testing.T) {
+	f, dir, later := recoverable(), t.TempDir(), lostAt.Add(time.Hour)
+	for _, step := range []struct {
+		daemonSays int64
+		want       time.Time
+	}{
+		{later.UnixMilli(), later}, {0, later}, {lostAt.UnixMilli(), lostAt}, {0, time.Time{}},
+	} {
+		f.verdict.HeardUnixMilli = step.daemonSays
+		if got, err := f.lastHeard(dir); err != nil || !got.Equal(step.want) {
+			t.Fatalf("got %v, %v; want %v", got, err, step.want)
+		}
 	}
 }

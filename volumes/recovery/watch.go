@@ -12,6 +12,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/internal/health"
 	"kineshim/volumes"
+	"kineshim/volumes/restic"
 	"kineshim/volumes/restore"
 )
 
@@ -69,9 +70,15 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 
 // assess returns the candidates, including the obstacles that the restore's own plan would find.
 func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, _ []candidate, err error) {
-	if !slices.ContainsFunc(all, volumes.Volume.WantsRecovery) {
-		return f, nil, nil
+	journals, err := volumes.LoadJournals(ctx, r.Restorer.KV)
+	concerned := func(v volumes.Volume) bool { return v.WantsRecovery() || !journals[v.UID].LastAlive.IsZero() }
+	if !slices.ContainsFunc(all, concerned) {
+		return f, nil, nil // an error is left to the next run, since it may concern no recovery
 	}
+	if err != nil {
+		return f, nil, err
+	}
+
 	if f, err = r.observe(ctx); err != nil {
 		return f, nil, err
 	}
@@ -90,12 +97,13 @@ func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, 
 		return f, candidates, nil
 	}
 
+	trial.Incremental = restic.KeepsHoles(ctx)
 	plan, err := trial.Plan(ctx, request)
 	if err != nil {
 		return f, nil, err
 	}
 
-	missing := r.Installed(ctx)
+	missing := restic.Installed(ctx)
 	for i, c := range candidates {
 		candidates[i].Obstacle = cmp.Or(c.Obstacle, firstLine(missing), firstLine(plan.Refusals[c.claims[0].Ref()]))
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	core "k8s.io/api/core/v1"
+	"k8s.io/component-helpers/resource"
 )
 
 // Recovery is what the pods of some local claims mean for restoring those without an operator.
@@ -16,6 +17,24 @@ type Recovery struct {
 	Obstacle string
 	// NeedsProof is why a pod may only be deleted if its machine is known to be off; "": none needs that.
 	NeedsProof string
+	Requests   Resources
+}
+
+// Resources are what the scheduler counts.
+type Resources struct{ MemoryBytes, MilliCPU int64 }
+
+// Reserve subtracts requests from free resources, or returns why they don't fit.
+func (free *Resources) Reserve(requests Resources) (obstacle string) {
+	switch {
+	case requests.MemoryBytes > max(0, free.MemoryBytes):
+		return "its pods request more memory than would be left"
+	case requests.MilliCPU > max(0, free.MilliCPU):
+		return "its pods request more CPU than would be left"
+	}
+
+	free.MemoryBytes -= requests.MemoryBytes
+	free.MilliCPU -= requests.MilliCPU
+	return ""
 }
 
 // Recovery judges the pods that use the claims, which are given as namespace/name.
@@ -43,9 +62,8 @@ func (c *Cluster) Recovery(claims []string, from, to *core.Node) (r Recovery) {
 	}
 
 	// The unscheduled ones usually replace the others.
-	if max(totalMemory(placed), totalMemory(unscheduled)) > max(0, c.memoryAfterLoss(from, to)) {
-		r.Obstacle = cmp.Or(r.Obstacle, to.Name+" would have too little memory left for its pods' requests")
-	}
+	old, next := requestsOf(placed), requestsOf(unscheduled)
+	r.Requests = Resources{max(old.MemoryBytes, next.MemoryBytes), max(old.MilliCPU, next.MilliCPU)}
 	return r
 }
 
@@ -63,7 +81,26 @@ func (c *Cluster) recoveryObstacle(p *core.Pod, to *core.Node) string {
 			return fmt.Sprintf("%s lacks the image %s: sudo shimctl images pull", to.Name, container.Image)
 		}
 	}
+
+	for _, rival := range c.podsOn(to.Name) {
+		for _, port := range hostPorts(p) {
+			if slices.Contains(hostPorts(rival), port) {
+				return fmt.Sprintf("pod %s on %s has its host port %s", rival.Name, to.Name, port)
+			}
+		}
+	}
 	return ""
+}
+
+func hostPorts(p *core.Pod) (all []string) {
+	for _, container := range p.Spec.Containers {
+		for _, port := range container.Ports {
+			if port.HostPort != 0 {
+				all = append(all, fmt.Sprint(port.HostPort, "/", port.Protocol))
+			}
+		}
+	}
+	return all
 }
 
 // needsProof takes such a pod too. Being a StatefulSet's isn't enough: the owner has accepted a second
@@ -100,20 +137,25 @@ func writesTo(p *core.Pod, v core.Volume) bool {
 	return isDevice || mountsWritable(p, v)
 }
 
-// memoryAfterLoss returns the bytes that are left on a node once the other one's stateless pods have moved.
-func (c *Cluster) memoryAfterLoss(lost, survivor *core.Node) int64 {
-	free := c.freeMemory()
+// FreeAfterLoss returns what is left on a node once the other one's stateless pods have moved.
+func (c *Cluster) FreeAfterLoss(lost, survivor *core.Node) Resources {
+	pods, memory := slices.Clone(c.podsOn(survivor.Name)), c.freeMemory()
 	for _, p := range byPriority(c.podsOn(lost.Name)) {
-		if kind, _ := c.Classify(p); kind == Stateless && p.DeletionTimestamp == nil {
-			c.place(p, free)
+		if kind, _ := c.Classify(p); kind != Stateless || p.DeletionTimestamp != nil {
+			continue
+		}
+		if n, obstacle := c.place(p, memory); obstacle == "" && n.Name == survivor.Name {
+			pods = append(pods, p)
 		}
 	}
-	return free[survivor.Name]
+	return Resources{memory[survivor.Name], survivor.Status.Allocatable.Cpu().MilliValue() - requestsOf(pods).MilliCPU}
 }
 
-func totalMemory(pods []*core.Pod) (bytes int64) {
+func requestsOf(pods []*core.Pod) (sum Resources) {
 	for _, p := range pods {
-		bytes += memoryOf(p)
+		requests := resource.PodRequests(p, resource.PodResourcesOptions{})
+		sum.MemoryBytes += requests.Memory().Value()
+		sum.MilliCPU += requests.Cpu().MilliValue()
 	}
-	return bytes
+	return sum
 }

@@ -7,7 +7,6 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/proto"
 	"kineshim/volumes/recovery"
-	"kineshim/volumes/restic"
 	"kineshim/volumes/restore"
 	"kineshim/workloads"
 	"kineshim/workloads/rules"
@@ -15,7 +14,7 @@ import (
 
 func (s *session) recoverer() *recovery.Recoverer {
 	return &recovery.Recoverer{
-		Restorer: s.restorer(restore.Extractor{}), Open: s.openForRecovery, Loss: s.loss, Installed: restic.Installed,
+		Restorer: s.restorer(restore.Extractor{}), Open: s.openForRecovery, Loss: s.loss,
 		Snapshot: func(ctx context.Context) (*rules.Cluster, error) { return workloads.Snapshot(ctx, s.kube) },
 	}
 }
