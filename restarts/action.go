@@ -42,7 +42,10 @@ func (a Action) command() string { return restartCommand + wordings[a].flag }
 func (a Action) cures(c health.Condition) bool {
 	switch c.Code {
 	case health.SettingsUnapplied:
-		needsMore := func(warning string) bool { return !strings.Contains(warning, health.PhraseRestartToApply) }
+		needsMore := func(warning string) bool {
+			return !strings.Contains(warning, health.PhraseRestartToApply) &&
+				!strings.Contains(warning, health.PhraseNotPreloaded)
+		}
 		return !slices.ContainsFunc(c.Lines(), needsMore)
 	case health.K3sCertificateExpired:
 		return a == K3s // a reboot needs a server that can take the pods

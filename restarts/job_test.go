@@ -87,7 +87,7 @@ func TestJob_IgnoresOnlyWhatItCures(t *testing.T) {
 	}{
 		// These outlast node2's restart, so node1 is spared.
 		{K3s, expired, "node2 k3s"},
-		{Kineshim, health.Settings("node2", []string{pending}), "node2 kineshim"},
+		{Kineshim, health.Settings("node2", []string{pending, health.PhraseNotPreloaded}), "node2 kineshim"},
 
 		{Kineshim, expired, ""},
 		{Kineshim, health.Settings("witness", []string{pending}), ""},

@@ -158,7 +158,7 @@ func (q Request) Remedy() (steps []string) {
 			"systemctl status %s.timer %[2]s", t.Server, health.RestartUnit))
 	}
 
-	return append(steps, "when the problem is fixed, start again: "+q.next().Action.command(),
+	return append(steps, "when the problem is fixed, start again, for both servers: "+q.next().Action.command(),
 		"or, to leave the servers as they are: "+CancelCommand)
 }
 

@@ -108,7 +108,7 @@ func (s *step) windowCondition(work Work) health.Condition {
 	case work.Action != "" && time.Now().After(s.memory.Due.By) && !runsLate:
 		return health.Fail(c.Code, self, "The update window has passed, and %s must still %s.", self, work.Action.Verb()).
 			Because(self+": "+work.Why, s.memory.Due.Prevented).
-			Do("when the cluster is otherwise healthy: " + work.Action.command())
+			Do("when the cluster is otherwise healthy, for both servers: " + work.Action.command())
 	}
 
 	c.Summary = "The update window is " + s.window.String() + "."

@@ -8,7 +8,7 @@ var restartChecks = []Check{
 	{Code: RestartNeeded, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		Meaning: "An update has replaced PostgreSQL's files, " +
 			"or the databases need more connections or a preloaded library.",
-		Remedy: "Run [`sudo shimctl maintenance restart`](../operate/maintenance.md#restart-kineshim)."},
+		Remedy: "Run [`sudo shimctl maintenance restart`](../operate/updates.md#restart-both-servers)."},
 }
 
 // Restart returns the result of RestartNeeded for the server self.
@@ -17,7 +17,9 @@ func Restart(self string, reasons []string) Condition {
 	for _, reason := range reasons {
 		c = c.Because("PostgreSQL on " + self + " must restart to " + reason)
 	}
-	return c.Do("once there is no other problem, on either server: sudo shimctl maintenance restart").PassIfEmpty()
+	return c.Do("on either server: sudo shimctl maintenance restart",
+		"if another problem prevents that, on the standby and then on the primary: "+
+			"sudo shimctl wait && sudo systemctl restart kineshim").PassIfEmpty()
 }
 
 // WithoutPendingRestarts returns the report for deciding whether a server may be restarted or

@@ -14,8 +14,9 @@ const (
 	PhraseDisowned  = "this node has probably been replaced"
 	PhraseWait      = "wait: "
 
-	// PhraseRestartToApply tells a rolling restart which warnings about settings it cures.
+	// These tell a rolling restart which warnings about settings it cures.
 	PhraseRestartToApply = "the service must be restarted to apply "
+	PhraseNotPreloaded   = "isn't preloaded yet"
 
 	PhraseBackupBehind     = "the backup lacks the changes since "
 	PhraseBackupDamaged    = "the backup failed its verification"

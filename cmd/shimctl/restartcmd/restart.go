@@ -109,11 +109,10 @@ func (s *server) request(ctx context.Context, o options) error {
 			"with shimctl wait before each", health.RestartUnit)
 	}
 
-	view, err := s.View(ctx)
+	q, err := s.newRequest(ctx, o)
 	if err != nil {
 		return err
 	}
-	q := restarts.NewRequest(rand.Text(), client.Operator(), o.action(), o.wait, view)
 	s.printPlan(ctx, q)
 
 	if err := s.requireReady(ctx, q); err != nil {
@@ -129,7 +128,9 @@ func (s *server) request(ctx context.Context, o options) error {
 		}
 	}
 
-	q.Asked = time.Now() // the question may have waited for long
+	if q, err = s.newRequest(ctx, o); err != nil { // a server may have returned during the wait or the question
+		return err
+	}
 	switch err := s.store().Submit(ctx, q); {
 	case errors.Is(err, restarts.ErrInProgress):
 		return &exitcode.Error{Code: exitcode.Unsafe, Err: err}
@@ -141,6 +142,11 @@ func (s *server) request(ctx context.Context, o options) error {
 		"To watch it again, on either server: %s\n", restarts.FollowCommand)
 	s.triggerJob(ctx)
 	return s.follow(ctx, q.ID)
+}
+
+func (s *server) newRequest(ctx context.Context, o options) (restarts.Request, error) {
+	view, err := s.View(ctx)
+	return restarts.NewRequest(rand.Text(), client.Operator(), o.action(), o.wait, view), err
 }
 
 // requireReady spares the operator a request that could only wait. Each server checks again for itself.

@@ -15,6 +15,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgpackages"
 	"kineshim/failover/postgres/pgsession"
+	"kineshim/internal/health"
 )
 
 //go:embed extensions.sql
@@ -146,8 +147,8 @@ func (ad *Admin) ensureExtension(ctx context.Context, database, user string, pla
 		switch {
 		case err == nil:
 		case ad.conf.AwaitsPreload(e.Name):
-			return fmt.Errorf("the extension %s isn't preloaded yet: first restart kineshim, as shimctl status shows (%w)",
-				e.Name, err)
+			return fmt.Errorf("the extension %s %s: first restart kineshim, as shimctl status shows (%w)",
+				e.Name, health.PhraseNotPreloaded, err)
 		case isRejection(err):
 			return fmt.Errorf("%w: %w", RejectedExtension{Database: database, Entry: plan.entry}, err)
 		default:
