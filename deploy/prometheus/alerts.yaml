@@ -109,8 +109,15 @@ groups:
         annotations:
           summary: "A certificate on {{ $labels.subject }} expires soon, and is not renewed automatically."
           action: Run shimctl status on either server. It names the certificate, and the command that renews it.
+      - alert: KineshimVolumeRecovered
+        expr: kineshim_condition{code="volume_recovered"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.subject }} has recovered a volume from its backup, without its latest changes."
+          action: Run shimctl status on either server. It names the lost period, and where those files are.
       - alert: KineshimNotice
-        expr: kineshim_condition{impact="notice", code!="renewal_due"} == 1
+        expr: kineshim_condition{impact="notice", code!="renewal_due", code!="volume_recovered"} == 1
         for: 1h
         labels: {severity: info}
         annotations:
