@@ -62,10 +62,15 @@ const identityFile = "identity.json"
 var ErrNotEnrolled = errors.New("not enrolled")
 
 // NewServerID generates a server ID that no earlier voter of this name had.
-func NewServerID(name string) string {
+func NewServerID(name string) string { return name + "-" + randomDigits() }
+
+// NewRemoteServerID is NewServerID for a witness outside the site.
+func NewRemoteServerID(name string) string { return name + "-" + record.RemoteMark + randomDigits() }
+
+func randomDigits() string {
 	b := make([]byte, 4)
 	rand.Read(b)
-	return name + "-" + hex.EncodeToString(b)
+	return hex.EncodeToString(b)
 }
 
 // clusterIDBytes is the length of a cluster ID, which is written in hexadecimal.
