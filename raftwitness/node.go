@@ -60,8 +60,9 @@ type Config struct {
 	Clock func() time.Duration
 	// Alarms returns the JSON response to another member's query about alarms. It may be nil.
 	Alarms func() []byte
-	// Report returns this member's encoded health report, for the other voters. It may be nil.
-	Report func() []byte
+	// Report returns this member's encoded health report, for the other voters. It may be nil. known
+	// is that of transport.AskAlarms.
+	Report func(known string) []byte
 	// Journal returns its encoded incidents, likewise.
 	Journal func() []byte
 	// Settings answers a data node's request about the cluster settings. It may be nil.

@@ -57,13 +57,14 @@ func (a *AlarmAnswer) ask(n *Node, query transport.AskAlarms) {
 }
 
 // reportFor withholds the report from a replaced member, whose certificate may still be valid.
-func (n *Node) reportFor(caller string, journal bool) []byte {
-	source := n.cfg.Report
-	if journal {
-		source = n.cfg.Journal
+func (n *Node) reportFor(caller string, query transport.AskAlarms) []byte {
+	_, votes := n.voterOf(caller)
+	switch {
+	case !votes:
+	case query.Journal && n.cfg.Journal != nil:
+		return n.cfg.Journal()
+	case !query.Journal && n.cfg.Report != nil:
+		return n.cfg.Report(query.Known)
 	}
-	if _, votes := n.voterOf(caller); !votes || source == nil {
-		return nil
-	}
-	return source()
+	return nil
 }

@@ -16,7 +16,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 	c := newTestCluster(t, votertest.Promise)
 	c.secure(votertest.NewAuthority(t, c.ids["a"].ClusterID))
 	c.nodes["a"].cfg.Alarms = func() []byte { return []byte(`{"able":true}`) }
-	c.nodes["a"].cfg.Report = func() []byte { return make([]byte, 9000) } // longer than a reply
+	c.nodes["a"].cfg.Report = func(string) []byte { return make([]byte, 9000) } // longer than a reply
 	for _, name := range votertest.Names {
 		c.start(name)
 	}
@@ -42,7 +42,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 func TestReportIsWithheldFromReplacedMember(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, votertest.Promise)
-	c.nodes["a"].cfg.Report = func() []byte { return []byte("[]") }
+	c.nodes["a"].cfg.Report = func(string) []byte { return []byte("[]") }
 	c.start("a")
 	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID, false) == nil || a.reportFor("w-replaced", false) != nil {
 		t.Error("only voters may get the report")

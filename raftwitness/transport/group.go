@@ -54,7 +54,7 @@ type Config struct {
 	// Alarms answers AskAlarms, as JSON; nil: there is no answer.
 	Alarms func() []byte
 	// Report returns the health report or the journal for a caller; nil: it gets none.
-	Report func(caller string, journal bool) []byte
+	Report func(caller string, query AskAlarms) []byte
 	// Settings answers the request of an ExchangeSettings by a data node; nil: there is no answer.
 	Settings func(caller string, request []byte) []byte
 	// Health answers a Probe by the given server; nil: there is no answer.
@@ -276,7 +276,7 @@ func (g *Group) act(c net.Conn, call Call) (r Reply, err error) {
 			r.Alarms = g.cfg.Alarms()
 		}
 		if (m.Report || m.Journal) && g.cfg.Report != nil {
-			r.Report = g.cfg.Report(call.From, m.Journal)
+			r.Report = g.cfg.Report(call.From, m)
 			r.HasReport = r.Report != nil
 		}
 	case Probe:

@@ -34,8 +34,12 @@ type (
 	Ask struct{ Rival string }
 	// AskAlarms asks the called voter about alarms; see package alarm. Older versions treat it as
 	// Ask. Report asks for its health report too, which versions before 0.4.0 leave out.
-	// Journal asks for its incidents instead of the report.
-	AskAlarms struct{ Report, Journal bool }
+	// Journal asks for its incidents instead of the report. Known identifies the report that the
+	// caller already has, so that "unchanged" can be the answer.
+	AskAlarms struct {
+		Report, Journal bool
+		Known           string
+	}
 	// Departed announces that the caller's process has exited, and that it led in no term beyond
 	// Term.
 	Departed struct{ Term uint64 }
@@ -70,7 +74,7 @@ func (Probe) put(h *hello)     { h.Meet, h.Probe = true, true }
 func (m Ask) put(h *hello)     { h.Ask, h.Rival = true, m.Rival }
 func (m AskAlarms) put(h *hello) {
 	h.Ask, h.Alarms = true, true
-	h.Report, h.Journal = m.Report, m.Journal
+	h.Report, h.Journal, h.Known = m.Report, m.Journal, m.Known
 }
 func (m Departed) put(h *hello)         { h.Departed = m.Term }
 func (m GiveUp) put(h *hello)           { h.Void = m.Why }
@@ -115,6 +119,7 @@ type hello struct {
 	Ping      bool              `json:"ping,omitempty"`
 	Report    bool              `json:"report,omitempty"`
 	Journal   bool              `json:"journal,omitempty"`
+	Known     string            `json:"known,omitempty"`
 }
 
 // message is the message in the hello. No version sends several in one. If a caller does, the one
@@ -130,7 +135,7 @@ func (h hello) message() Message {
 	case h.Void != "":
 		return GiveUp{h.Void}
 	case h.Ask && h.Alarms:
-		return AskAlarms{h.Report, h.Journal}
+		return AskAlarms{h.Report, h.Journal, h.Known}
 	case h.Ask:
 		return Ask{h.Rival}
 	case h.Meet && h.Settings:

@@ -151,7 +151,8 @@ func (n *node) startVoter(context.Context) (stop func() error, err error) {
 		Identity: n.id, Credentials: n.certs.Credentials,
 		Certify: n.certs.SignMemberRequest, Listener: n.listener, Log: n.log,
 		Address: func(name string) string { return n.cfg.Members[name].Raft }, OnLead: n.deathwatch.Leads,
-		Alarms: n.alarms.Answer, Report: n.alarms.EncodedReport, Journal: n.alarms.Journal,
+		Alarms: n.alarms.Answer, Journal: n.alarms.Journal,
+		Report: func(string) []byte { return n.alarms.EncodedReport() },
 		Settings: n.settings.Answer, Dial: n.hosts.DialTimeout, Hosts: n.hosts,
 	})
 	if err != nil {
