@@ -18,15 +18,21 @@ type AlarmAnswer struct {
 	Report []byte
 }
 
-// AskAlarms asks all other members, concurrently, and returns within about two seconds.
-func (n *Node) AskAlarms(withReports bool) []AlarmAnswer {
+// AskAlarms asks all other members, concurrently, and returns within about two seconds. Unless
+// known is nil, it asks for their reports too, and known returns the argument of their Config.Report.
+func (n *Node) AskAlarms(known func(record.Member) string) []AlarmAnswer {
 	var all []AlarmAnswer
 	for _, m := range n.OtherVoters() {
 		all = append(all, AlarmAnswer{Member: m})
 	}
+
 	var wg sync.WaitGroup
 	for i := range all {
-		wg.Go(func() { all[i].ask(n, transport.AskAlarms{Report: withReports}) })
+		var query transport.AskAlarms
+		if known != nil {
+			query = transport.AskAlarms{Report: true, Known: known(all[i].Member)}
+		}
+		wg.Go(func() { all[i].ask(n, query) })
 	}
 	wg.Wait()
 	return all

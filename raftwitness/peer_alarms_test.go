@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"kineshim/internal/record"
+	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/testkit/testenv"
 )
@@ -16,7 +18,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 	c := newTestCluster(t, votertest.Promise)
 	c.secure(votertest.NewAuthority(t, c.ids["a"].ClusterID))
 	c.nodes["a"].cfg.Alarms = func() []byte { return []byte(`{"able":true}`) }
-	c.nodes["a"].cfg.Report = func(string) []byte { return make([]byte, 9000) } // longer than a reply
+	c.nodes["a"].cfg.Report = func(known string) []byte { return make([]byte, 3000*len(known)) } // longer than a reply
 	for _, name := range votertest.Names {
 		c.start(name)
 	}
@@ -25,7 +27,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 		var got []string
 		testenv.Until(t, fmt.Sprintf("%s: %q", when, want), func() bool {
 			got = nil
-			for _, a := range c.node("w").AskAlarms(true) {
+			for _, a := range c.node("w").AskAlarms(func(record.Member) string { return "abc" }) {
 				got = append(got, fmt.Sprintf("%s %s %v %d %s", a.Name, a.Role, a.Answered, len(a.Report), a.Answer))
 			}
 			slices.Sort(got)
@@ -44,7 +46,8 @@ func TestReportIsWithheldFromReplacedMember(t *testing.T) {
 	c := newTestCluster(t, votertest.Promise)
 	c.nodes["a"].cfg.Report = func(string) []byte { return []byte("[]") }
 	c.start("a")
-	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID, false) == nil || a.reportFor("w-replaced", false) != nil {
+	query := transport.AskAlarms{Report: true}
+	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID, query) == nil || a.reportFor("w-replaced", query) != nil {
 		t.Error("only voters may get the report")
 	}
 }

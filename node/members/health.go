@@ -45,6 +45,7 @@ func NewHealth(l *List) *Health {
 func (h *Health) Run(ctx context.Context, report func() health.Report) {
 	var last string
 	var changed, asked time.Time
+	known := map[string]knownReport{}
 	for {
 		voter := h.list.voter.Load()
 		_, applied := voter.Record()
@@ -54,7 +55,7 @@ func (h *Health) Run(ctx context.Context, report func() health.Report) {
 		}
 		if time.Since(changed) < busyFor || time.Since(asked) >= pollEvery {
 			asked = time.Now()
-			h.ask()
+			h.ask(known)
 		}
 		if !timers.Sleep(ctx, timers.Align(pollOften)) {
 			return
@@ -67,20 +68,25 @@ func (h *Health) WatchRoutes(ctx context.Context, resolve routes.Resolve) {
 	h.routes.Run(ctx, h.list.id.Name, h.list.voter.Load().OtherAddresses, resolve)
 }
 
-func (h *Health) ask() {
+// ask asks the other members once, and updates known, which is by name.
+func (h *Health) ask(known map[string]knownReport) {
+	query := func(m record.Member) string { return known[m.Name].query() }
+
 	var others []alarm.Other
 	reports, began := map[string]health.Report{}, time.Now()
-	for _, a := range h.list.voter.Load().AskAlarms(true) {
+	for _, a := range h.list.voter.Load().AskAlarms(query) {
 		o := alarm.NewOther(a.Member, a.Answered, a.Answer)
 		if a.Report == nil {
 			reports[a.Name] = o.Answer.Cluster.Report()
-		} else if r, err := health.Decode(a.Report); err == nil {
-			reports[a.Name] = r
+		} else if r, next, err := known[a.Name].decode(a.Report); err == nil {
+			reports[a.Name], known[a.Name] = r, next
 		} else {
+			delete(known, a.Name)
 			o.Answered = false // so that its conditions are unknown, rather than unsupported
 		}
 		others = append(others, o)
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.others, h.reports, h.askedAt = others, reports, began

@@ -74,11 +74,11 @@ func (a *Alarms) view() (alarm.View, bool) {
 	return alarm.View{Report: n.Report(), Record: rec, Others: others}, true
 }
 
-// EncodedReport returns the health report for the other members.
-func (a *Alarms) EncodedReport() []byte {
+// EncodedReport returns the health report for another member; see members.EncodeReport.
+func (a *Alarms) EncodedReport(known string) []byte {
 	v, ok := a.view()
 	if !ok {
 		v.Report = a.Health.Report(nil, a.Failures())
 	}
-	return v.Report.Encode(a.self)
+	return members.EncodeReport(v.Report, a.self, known)
 }

@@ -152,7 +152,7 @@ func (n *node) startVoter(context.Context) (stop func() error, err error) {
 		Certify: n.certs.SignMemberRequest, Listener: n.listener, Log: n.log,
 		Address: func(name string) string { return n.cfg.Members[name].Raft }, OnLead: n.deathwatch.Leads,
 		Alarms: n.alarms.Answer, Journal: n.alarms.Journal,
-		Report: func(string) []byte { return n.alarms.EncodedReport() },
+		Report:   n.alarms.EncodedReport,
 		Settings: n.settings.Answer, Dial: n.hosts.DialTimeout, Hosts: n.hosts,
 	})
 	if err != nil {

@@ -165,9 +165,9 @@ func (w *witness) startVoters(context.Context) (stop func() error, err error) {
 		n, err := m.open(raftwitness.Config{
 			Listener: w.listener, Dial: w.hosts.DialTimeout, Log: log, Alarms: v.alarms.Answer, Journal: v.alarms.Journal,
 			Hosts: w.hosts, Address: func(name string) string { return w.cfg.Members[name].Raft },
-			Settings: v.settings.AnswerAsWitness, Report: func(string) []byte {
+			Settings: v.settings.AnswerAsWitness, Report: func(known string) []byte {
 				<-opened
-				return w.report(*v).Encode(m.id.Name)
+				return members.EncodeReport(w.report(*v), m.id.Name, known)
 			},
 		})
 		v.node, v.err = n, service.ExplainAccess(err, w.cfg.DataDir)

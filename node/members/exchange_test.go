@@ -1,0 +1,134 @@
+package members
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/internal/health"
+)
+
+// reportOwner is node1, with a real collector.
+type reportOwner struct {
+	collector *health.Collector
+	now       time.Time
+	own       []health.Condition
+	otherAge  time.Duration
+}
+
+func newReportOwner() *reportOwner {
+	return &reportOwner{collector: &health.Collector{Self: "node1"}, now: time.Unix(1e9, 0), own: []health.Condition{
+		health.Pass(health.DatastoreUnavailable, ""), health.Pass(health.FailoverNotArmed, ""),
+		health.Pass(health.DiskTrouble, "node1"), health.Pass(health.MemberUnreachable, "node2"),
+		health.Pass(health.BackupBehind, ""),
+	}}
+}
+
+func (o *reportOwner) reportAfter(d time.Duration) health.Report {
+	o.now = o.now.Add(d)
+	return o.collector.Collect(o.now, o.own, []health.Member{
+		{Name: "node1", Server: true, Primary: true},
+		{Name: "node2", Server: true, Answered: true, Age: o.otherAge, Report: health.Report{health.Disk("node2", true)}},
+	})
+}
+
+func (o *reportOwner) change(rnd *rand.Rand) {
+	c := &o.own[rnd.IntN(len(o.own))]
+	switch rnd.IntN(7) {
+	case 0:
+		*c = health.Pass(c.Code, c.Subject)
+	case 1:
+		*c = health.Unsure(c.Code, c.Subject, "")
+	case 2:
+		*c = health.Fail(c.Code, c.Subject, "It fails.").Wait("wait", "restart it", "")
+	case 3:
+		c.Details = []string{fmt.Sprint("<cause>\n", rnd.IntN(2))}
+	case 4:
+		c.At = o.now
+	case 5: // a change that is over before the next poll, so that only the age shows it
+		before := *c
+		*c = health.Fail(c.Code, c.Subject, "It fails briefly.")
+		o.reportAfter(time.Second)
+		*c = before
+	case 6: // a restart
+		o.collector = &health.Collector{Self: "node1"}
+	}
+	o.reportAfter(time.Second)
+}
+
+func TestExchange_CallerHasWhatAFullReportWouldSay(t *testing.T) {
+	var unchanged int
+	for seed := range uint64(10) {
+		rnd, owner := rand.New(rand.NewPCG(seed, 0)), newReportOwner()
+		var known knownReport
+		for step := range 100 {
+			if rnd.IntN(3) == 0 {
+				owner.change(rnd)
+			}
+			report := owner.reportAfter(time.Duration(rnd.Int64N(int64(20 * time.Second))))
+			full := report.Encode("node1")
+
+			answer := EncodeReport(report, "node1", known.query())
+			switch rnd.IntN(10) {
+			case 0: // the answer is lost
+				continue
+			case 1: // the owner was rolled back
+				answer = full
+			}
+			if len(answer) < len(full)/10 {
+				unchanged++
+			}
+
+			got, next, err := known.decode(answer)
+			want, _ := health.Decode(full)
+			if err != nil || !reflect.DeepEqual(got, want) {
+				t.Fatalf("seed %d, step %d: decode() = %v, %v; want %v", seed, step, got, err, want)
+			}
+			known = next
+		}
+	}
+
+	if unchanged < 100 {
+		t.Errorf("only %d answers were short", unchanged)
+	}
+}
+
+func TestExchange_TimeAloneChangesNothing(t *testing.T) {
+	owner := newReportOwner()
+	owner.reportAfter(0)
+	owner.own[2] = health.Disk("node1", true)
+	owner.reportAfter(time.Minute)
+	_, known, err := knownReport{}.decode(EncodeReport(owner.reportAfter(time.Second), "node1", noDigest))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	owner.otherAge = time.Hour
+	if answer := EncodeReport(owner.reportAfter(pollEvery), "node1", known.query()); len(answer) > 100 {
+		t.Errorf("the answer has %d bytes; want at most 100", len(answer))
+	}
+}
+
+func TestExchange_OlderCallerGetsTheFullReport(t *testing.T) {
+	owner := newReportOwner()
+	owner.reportAfter(0)
+	report := owner.reportAfter(time.Minute)
+	if got, want := EncodeReport(report, "node1", ""), report.Encode("node1"); string(got) != string(want) {
+		t.Errorf("EncodeReport() = %s; want %s", got, want)
+	}
+}
+
+func TestExchange_InvalidAnswerDropsTheKnownReport(t *testing.T) {
+	known := knownReport{"abc", health.Report{health.Disk("node1", false)}}
+	for _, answer := range []string{
+		``, `[`, `null`, `{}`, `{"digest":"other"}`, `{"digest":"abc","report":7}`,
+		`{"report":[],"digest":"` + strings.Repeat("x", 3000) + `"}`,
+	} {
+		if got, next, err := known.decode([]byte(answer)); err == nil || next.query() != noDigest {
+			t.Errorf("decode(%.40q) = %v, %v, %v; want an error, and no known report", answer, got, next, err)
+		}
+	}
+}
