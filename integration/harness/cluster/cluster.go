@@ -73,6 +73,9 @@ type Options struct {
 	// Network makes the members join by tokens, and leaves their configurations to init and join.
 	// The cluster then runs when New returns. Not for clusters with a Place.
 	Network Network
+	// RemoteWitness enrolls the witness as a remote one, which never dials. It needs Binaries.Shimctl.
+	// The cluster then runs when New returns.
+	RemoteWitness bool
 	// InitFlags are added to kineshim init, such as --from. Only for clusters with a Network.
 	InitFlags []string
 	// AfterInit are binaries that nodes use once init has generated the tokens.
@@ -136,6 +139,12 @@ func New(ctx context.Context, dir string, opts Options) (*Cluster, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("new cluster: %w", err)
+	}
+
+	if opts.RemoteWitness && !resumed {
+		if err := c.startWithRemoteWitness(ctx); err != nil {
+			return nil, fmt.Errorf("new cluster: %w", errors.Join(err, c.Abandon()))
+		}
 	}
 	return c, nil
 }
