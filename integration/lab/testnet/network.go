@@ -33,6 +33,9 @@ const (
 // Network is a switch with hosts on it, and a directory for their files. It is safe for concurrent
 // use.
 type Network struct {
+	// Uplink is nil until MoveOffSite.
+	Uplink *Uplink
+
 	dir   string
 	hosts []string
 	first netip.Addr // of the first host
@@ -155,6 +158,10 @@ func (s *Network) namespace(host string) string { return filepath.Base(s.dir) + 
 
 // Address returns the host's IPv4 address, which nothing outside this network uses.
 func (s *Network) Address(host string) string {
+	if s.Uplink != nil && s.Uplink.host == host {
+		return remoteAddress
+	}
+
 	a := s.first.As4()
 	a[3] += byte(slices.Index(s.hosts, host))
 	return netip.AddrFrom4(a).String()
@@ -226,7 +233,13 @@ func (s *Network) Run(host, input, name string, args ...string) (out string, err
 
 // Close kills the hosts' remaining processes, unmounts the disks, and removes the namespaces and
 // the directory.
-func (s *Network) Close() error { return remove(filepath.Base(s.dir)) }
+func (s *Network) Close() error {
+	err := remove(filepath.Base(s.dir))
+	if s.Uplink != nil {
+		err = errors.Join(err, s.Uplink.close())
+	}
+	return err
+}
 
 // command runs a program on this machine.
 func command(args ...string) (string, error) { return output(exec.Command(args[0], args[1:]...)) }
