@@ -110,13 +110,18 @@ func (n *Node) enrolledTooEarly(server string) {
 	}
 }
 
-// send sends the message to the member and returns its verified reply.
+// send sends the message to the member and returns its verified reply. It opens a new connection if it
+// can, on which both voters present their current certificates.
 func (n *Node) send(m record.Member, message transport.Message) (transport.Reply, error) {
+	return n.sendBy(transport.Direct, m, message)
+}
+
+func (n *Node) sendBy(route transport.Route, m record.Member, message transport.Message) (transport.Reply, error) {
 	address, ok := n.addressOf(m)
 	if !ok {
 		return transport.Reply{}, fmt.Errorf("no address for %s", m.Name)
 	}
-	return n.group.Call(m.ServerID, address, sendTimeout, message)
+	return n.group.Call(route, m.ServerID, address, sendTimeout, message)
 }
 
 // isMember reports whether this voter votes in the newest Raft configuration that it knows.

@@ -131,7 +131,7 @@ func (n *Node) renew() error {
 			continue
 		}
 		err := n.cfg.Credentials.Renew(func(request []byte) ([]byte, error) {
-			r, err := n.send(p.Member, transport.RenewCertificate{Request: request})
+			r, err := n.sendBy(transport.PreferLink, p.Member, transport.RenewCertificate{Request: request})
 			return r.Certificate, err
 		})
 		if err == nil {
@@ -144,7 +144,7 @@ func (n *Node) renew() error {
 
 // clockOf returns the member's time, or this voter's own if the member doesn't report it.
 func (n *Node) clockOf(m record.Member) time.Time {
-	r, err := n.send(m, transport.Ask{})
+	r, err := n.sendBy(transport.PreferLink, m, transport.Ask{})
 	if err != nil || r.Clock.IsZero() {
 		return time.Now()
 	}

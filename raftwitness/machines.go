@@ -8,10 +8,15 @@ import (
 
 	"kineshim/internal/record"
 	"kineshim/raftwitness/transport"
+	"kineshim/raftwitness/transport/link"
 )
 
 // pingTimeout leaves time for the witness's reply within the timeout of a hello.
 const pingTimeout = time.Second
+
+// linksOpenWithin is how long a running server may need to open its link to a witness that has just
+// started: to give up the old link, and for one failed attempt.
+const linksOpenWithin = link.MaxSilence + 2*(sendTimeout+relinkMaxDelay)
 
 // PingPeer tests whether the other data node's machine is up, even if nothing runs on it.
 func (n *Node) PingPeer() transport.Sighting { return n.pingPeerOf(n.cfg.Identity.ServerID) }
@@ -22,20 +27,24 @@ func (n *Node) AskWitnessAboutPeer() transport.Sighting {
 		if m.Role != record.Witness {
 			continue
 		}
-		if r, err := n.send(m, transport.PingPeer{}); err == nil && r.Server == m.ServerID {
+		if r, err := n.sendBy(transport.PreferLink, m, transport.PingPeer{}); err == nil && r.Server == m.ServerID {
 			return r.Peer
 		}
 	}
 	return transport.Unknown
 }
 
-// pingPeerOf connects to all addresses of the data node other than the given one.
+// pingPeerOf tests the data node other than the given one. On site, it connects to all its addresses.
 func (n *Node) pingPeerOf(server string) transport.Sighting {
 	var addresses []string
 	for _, m := range n.OtherVoters() {
-		if m.Role == record.Data && m.ServerID != server {
-			addresses = append(addresses, n.addresses(m)...)
+		if m.Role != record.Data || m.ServerID == server {
+			continue
 		}
+		if n.isRemote() {
+			return n.pingOverLink(m)
+		}
+		addresses = append(addresses, n.addresses(m)...)
 	}
 	results := make(chan transport.Sighting, len(addresses))
 	for _, address := range addresses {
@@ -51,6 +60,19 @@ func (n *Node) pingPeerOf(server string) transport.Sighting {
 		}
 	}
 	return all
+}
+
+// pingOverLink is a remote witness's test. The server's address means nothing where it runs, or belongs
+// to another machine. A stopped kineshim is silent too, but the other server's own ping hears its kernel.
+func (n *Node) pingOverLink(m record.Member) transport.Sighting {
+	_, err := n.askOverLink(pingTimeout, m.ServerID, transport.Ask{})
+	switch {
+	case err == nil || n.runsWithoutLink(m):
+		return transport.Heard
+	case time.Since(n.started) < linksOpenWithin:
+		return transport.Unknown
+	}
+	return transport.Silent
 }
 
 // ping relies on the machine's kernel, which refuses a connection if the voter isn't running.

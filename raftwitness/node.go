@@ -129,6 +129,7 @@ type Node struct {
 	volatile string
 	probes   probeResults
 	callers  callers
+	started  time.Time
 
 	mu         sync.Mutex // guards the fields below
 	waiters    map[chan struct{}]struct{}
@@ -186,7 +187,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{
 		cfg: cfg, leaderCh: make(chan bool, 8), leadershipLines: loglimit.New(loglimit.EveryMinute),
-		stopped: make(chan struct{}), dialTCP: dialTCP,
+		stopped: make(chan struct{}), dialTCP: dialTCP, started: time.Now(),
 		pendingEntries: make(chan struct{}, maxPendingEntries), certificates: make(chan struct{}, 1),
 		waiters:    map[chan struct{}]struct{}{},
 		complained: map[string]time.Time{}, refusals: map[string]refused{}, called: map[string]time.Time{},
@@ -399,7 +400,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.voter.Run(inner, n.stopped) })
 	for _, run := range []func(context.Context){
 		n.lead, n.announce, n.align, n.registry.Run, n.renewCertificates, n.probeOthers, n.checkDisk,
-		n.repairSnapshot,
+		n.repairSnapshot, n.keepLink,
 	} {
 		wg.Go(func() { run(inner) })
 	}

@@ -135,6 +135,10 @@ func (n verifier) Admit(c transport.Call) error {
 // earlier voter at this address. In another generation, this voter is the abandoned one, regardless
 // of its name there.
 func (n verifier) isGivenUp(c transport.Call) bool {
+	if n.isRemote() && n.replaced(n.cfg.Identity.ServerID) { // its own record confirms it
+		return true
+	}
+
 	mine := n.lineage()
 	return c.Role == pki.Data && c.Claim.Supersedes(mine) &&
 		(c.To == n.cfg.Identity.ServerID || c.Claim.GenerationID != mine.GenerationID)
@@ -160,8 +164,8 @@ func (n verifier) verify(c transport.Call) error {
 }
 
 // duplicate detects a copy of a running voter. When a known voter starts a new run, this voter asks
-// who is listening at its address. If that is the known run, the caller is the copy. If there is no
-// response, the caller is accepted, and any other run that responds there later is refused.
+// who answers over its link or at its address. If that is the known run, the caller is the copy. If
+// there is no response, the caller is accepted, and any other run that responds there later is refused.
 func (n verifier) duplicate(c transport.Call) string {
 	k := n.registry.Of(c.From)
 	if k.Log == "" || c.Claim.Log == "" || c.Claim.Run <= k.Run {
@@ -171,7 +175,12 @@ func (n verifier) duplicate(c transport.Call) string {
 	if !ok {
 		return ""
 	}
-	r, err := n.askAt(address, c.From, c.Claim.Nonce)
+
+	ask := transport.Ask{Rival: c.Claim.Nonce}
+	r, err := n.askOverLink(n.duplicateTimeout(), c.From, ask)
+	if err != nil {
+		r, err = n.askDirectly(askTimeout, address, c.From, ask)
+	}
 	if err != nil || r.Server != c.From || r.Claim.Log != k.Log || r.Claim.Run != k.Run || r.Claim.Nonce != k.Nonce {
 		return ""
 	}
@@ -180,27 +189,12 @@ func (n verifier) duplicate(c transport.Call) string {
 		"the caller, in run %d, has a copy of its directory", address, k.Run, c.Claim.Run)
 }
 
-// askAt asks who answers at the address, which should be the server; see transport.Ask about rival.
-func (n *Node) askAt(address, server, rival string) (transport.Reply, error) {
-	return n.askWithTimeout(askTimeout, address, server, rival)
-}
-
-// askWithTimeout is askAt with a different connect timeout.
-func (n *Node) askWithTimeout(toConnect time.Duration, address, server, rival string) (transport.Reply, error) {
-	return n.question(toConnect, address, server, transport.Ask{Rival: rival})
-}
-
-// question sends a message that every member answers, even if it rejects this voter's log.
-func (n *Node) question(toConnect time.Duration, address, server string, m transport.Message) (transport.Reply, error) {
-	began := time.Now()
-	c, err := n.cfg.Dial(address, toConnect)
-	if err != nil {
-		return transport.Reply{}, err
+// duplicateTimeout leaves time for the reply to the caller, and on site for a direct attempt before.
+func (n *Node) duplicateTimeout() time.Duration {
+	if n.isRemote() {
+		return pingTimeout
 	}
-	defer c.Close()
-	roundTrip := time.Since(began) / 2 // one for TCP and one for TLS
-	c.SetDeadline(time.Now().Add(askTimeout + roundTrip))
-	return n.group.Send(c, server, incarnation.Claim{}, m)
+	return askTimeout / 2
 }
 
 // Answered is part of transport.Verifier.

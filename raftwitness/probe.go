@@ -22,6 +22,8 @@ import (
 //
 // Data nodes probe the witness. The witness probes the data nodes that don't lead and reports the
 // result in its replies: if its log is the longer one, it must win the election and call the standby.
+//
+// With a remote witness, most probes use the link instead: see probe_remote.go.
 
 // Probe is the latest result of testing whether a voter's vote can be counted on.
 type Probe struct {
@@ -46,8 +48,8 @@ type Probe struct {
 const (
 	// probeEvery is the interval of probes, each of which costs a TLS handshake, and of disk checks.
 	probeEvery = 2 * time.Second
-	// leaderProbeEvery replaces it on a primary whose heartbeats are answered.
-	leaderProbeEvery = 6 * time.Second
+	// inTouchProbeEvery replaces it while other traffic shows that the voter is reachable.
+	inTouchProbeEvery = 6 * time.Second
 	// reprobeEvery replaces it after a bad result, so that a recovery shows soon.
 	reprobeEvery = 500 * time.Millisecond
 	// probeGrace is how long probes must fail before that is reported. It covers two timeouts in a
@@ -70,6 +72,8 @@ type probeState struct {
 	health *transport.Health
 	// err is the error of the last probe.
 	err error
+	// rehearsal is the last successful probe on a new connection.
+	rehearsal rehearsal
 }
 
 // failure returns the error of the last probe if probes have failed for probeGrace.
@@ -131,11 +135,11 @@ func (n *Node) probeVoter(ctx context.Context, server string) {
 		began := time.Now()
 		p, isVoter := n.voterOf(server)
 		_, leader := n.raft.LeaderWithID()
+		leads := p.Role == record.Data && string(leader) == server
 		switch {
-		case !isVoter || n.voided.Load() || p.Role == record.Data && string(leader) == server:
+		case !isVoter || n.voided.Load(), leads && !n.lacksLink(server):
 			s = probeState{}
-		case s.healthy() && n.isPrimary() && n.answersHeartbeats(server) &&
-			began.Sub(probed) < leaderProbeEvery-timers.Every:
+		case s.healthy() && n.isInTouch(p.Member, s) && began.Sub(probed) < inTouchProbeEvery-timers.Every:
 			s.answered, s.succeeded = began, began
 		default:
 			s, probed = n.probeOnce(p, s), began
@@ -151,6 +155,17 @@ func (n *Node) probeVoter(ctx context.Context, server string) {
 
 func (s probeState) healthy() bool { return s.err == nil && s.health != nil && s.health.Problem == "" }
 
+// isInTouch reports whether other traffic shows that the voter is reachable, so that fewer probes suffice.
+func (n *Node) isInTouch(m record.Member, s probeState) bool {
+	switch {
+	case n.isRemote():
+		return !n.lacksLink(m.ServerID) && time.Since(n.lastCall(m.ServerID)) < hearsWithin
+	case m.Remote() && s.rehearsal.due(n.group.Link(m.ServerID)):
+		return false
+	}
+	return n.isPrimary() && n.answersHeartbeats(m.ServerID)
+}
+
 func (n *Node) isPrimary() bool {
 	r, _ := n.Record()
 	return r.Primary == n.cfg.Identity.Name
@@ -165,7 +180,7 @@ func (n *Node) probeOnce(p member.Peer, s probeState) probeState {
 	if s.succeeded.IsZero() {
 		s = probeState{answered: time.Now(), succeeded: time.Now(), plausible: time.Now()}
 	}
-	r, err := n.send(p.Member, transport.Probe{})
+	r, err := n.sendProbe(p.Member, &s.rehearsal)
 	if r.Server == p.ServerID {
 		s.answered = time.Now()
 	}
@@ -232,6 +247,8 @@ func (n *Node) health(caller string) transport.Health {
 	case !n.isMember() || !n.votes(caller):
 		h.Problem = fmt.Sprintf("its Raft configuration doesn't include both it and %s yet: "+
 			"if this persists, check its connection to the primary", name)
+	case n.isRemote():
+		h.Problem = n.linkProblem(caller)
 	case err != nil && n.cfg.Identity.Role == record.Witness:
 		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v)", name, err)
 		if move, moved := n.moveOf(p.Member); moved {

@@ -69,7 +69,7 @@ func (n *Node) Survivor() (server string, doubt error) {
 
 // survivorAt is Survivor for one address.
 func (n *Node) survivorAt(m record.Member, address string) (server string, doubt error) {
-	a, err := n.askWithTimeout(survivorTimeout, address, m.ServerID, "")
+	a, err := n.askDirectly(survivorTimeout, address, m.ServerID, transport.Ask{})
 	if err == nil && a.Server == "" { // it doesn't recognize this node as a member
 		err = errors.New(a.Error)
 	}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
+	"time"
 
-	"kineshim/internal/pki"
 	"kineshim/raftwitness/incarnation"
+	"kineshim/raftwitness/transport/link"
 )
 
 // maxAccepted limits the accepted connections of one group. A voter opens about five to another.
@@ -17,7 +19,7 @@ const maxAccepted = 64
 // connection.
 var errLevelRaised = errors.New("the cluster record has reached a level that the other voter doesn't understand")
 
-// conn is a connection for Raft, which the group can close.
+// conn is a connection for Raft or a link, which the group can close.
 type conn struct {
 	net.Conn
 	group *Group
@@ -27,6 +29,27 @@ type conn struct {
 	// understands.
 	server string
 	level  uint32
+	// link is what the connection carries; nil if it is for Raft.
+	link *link.Link
+	// lastRead is when something last arrived for Raft, as the time since opened.
+	opened   time.Time
+	lastRead atomic.Int64
+}
+
+func (g *Group) newConn(c net.Conn, among map[*conn]struct{}, server string, level uint32) *conn {
+	return &conn{Conn: c, group: g, among: among, server: server, level: level, opened: time.Now()}
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.lastRead.Store(int64(time.Since(c.opened)))
+	}
+	return n, err
+}
+
+func (c *conn) idleFor() time.Duration {
+	return time.Since(c.opened) - time.Duration(c.lastRead.Load())
 }
 
 func (c *conn) Close() error {
@@ -40,16 +63,13 @@ func (c *conn) Close() error {
 func (g *Group) take(c net.Conn, from string, level uint32) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.closed || g.isolated {
-		return net.ErrClosed
-	}
-	if level < g.level {
-		return errLevelRaised
+	if err := g.mayUse(level); err != nil {
+		return err
 	}
 	if len(g.accepted) >= maxAccepted {
 		return fmt.Errorf("%d connections are open", maxAccepted)
 	}
-	gc := &conn{c, g, g.accepted, from, level}
+	gc := g.newConn(c, g.accepted, from, level)
 	select {
 	case g.conns <- gc:
 		g.accepted[gc] = struct{}{}
@@ -63,21 +83,26 @@ func (g *Group) take(c net.Conn, from string, level uint32) error {
 func (g *Group) keep(c net.Conn, to string, level uint32) (net.Conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.closed {
+	if err := g.mayUse(level); err != nil {
 		c.Close()
-		return nil, net.ErrClosed
+		return nil, err
 	}
-	if g.isolated {
-		c.Close()
-		return nil, incarnation.ErrVoid
-	}
-	if level < g.level {
-		c.Close()
-		return nil, errLevelRaised
-	}
-	d := &conn{c, g, g.dialled, to, level}
+	d := g.newConn(c, g.dialled, to, level)
 	g.dialled[d] = struct{}{}
 	return d, nil
+}
+
+// mayUse returns nil if a new connection with a voter of that level may be used. g.mu is held.
+func (g *Group) mayUse(level uint32) error {
+	switch {
+	case g.closed:
+		return net.ErrClosed
+	case g.isolated:
+		return incarnation.ErrVoid
+	case level < g.level:
+		return errLevelRaised
+	}
+	return nil
 }
 
 // closeMatching closes the connections in the set for which is returns true. g.mu is held.
@@ -90,10 +115,11 @@ func closeMatching(among map[*conn]struct{}, is func(*conn) bool) {
 	}
 }
 
-// closeAll is closeMatching for the connections of both directions.
+// closeAll is closeMatching for the connections of both directions, and the links.
 func (g *Group) closeAll(is func(*conn) bool) {
 	closeMatching(g.accepted, is)
 	closeMatching(g.dialled, is)
+	closeMatching(g.linked, is)
 }
 
 // Disconnect closes all connections with the server. They are from a previous run, which may still
@@ -113,8 +139,9 @@ func (g *Group) DisconnectUnless(trusted func(*x509.Certificate) bool) bool {
 	defer g.mu.Unlock()
 	server := ""
 	g.closeAll(func(c *conn) bool {
-		tc, secure := c.Conn.(*pki.Conn)
-		if !secure || server != "" && c.server != server || trusted(tc.ConnectionState().PeerCertificates[0]) {
+		certificate := certificateOf(c.Conn)
+		ofAnother := server != "" && c.server != server
+		if certificate == nil || ofAnother || trusted(certificate) {
 			return false
 		}
 		server = c.server
@@ -123,11 +150,24 @@ func (g *Group) DisconnectUnless(trusted func(*x509.Certificate) bool) bool {
 	return server != ""
 }
 
-// DisconnectCallers closes the connections that these servers have opened.
+// DisconnectCallers closes the connections over which these servers can call.
 func (g *Group) DisconnectCallers(these func(server string) bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	closeMatching(g.accepted, func(c *conn) bool { return these(c.server) })
+	closeMatching(g.linked, func(c *conn) bool { return these(c.server) })
+}
+
+// idleAfter spans several heartbeats, and is less than it takes to detect a silent link.
+const idleAfter = 2 * time.Second
+
+// DisconnectIdle closes the idle connections in Raft's pool for the server. A router that has dropped
+// the link has probably dropped those too, and a vote request would time out on them. Connections
+// whose heartbeats are answered stay open, because the lease may depend on them.
+func (g *Group) DisconnectIdle(server string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	closeMatching(g.dialled, func(c *conn) bool { return c.server == server && c.idleFor() > idleAfter })
 }
 
 // Isolate closes all connections, and prevents new ones, permanently: this voter is void.

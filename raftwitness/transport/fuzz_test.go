@@ -107,7 +107,7 @@ func FuzzWelcome(f *testing.F) {
 	f.Add([]byte{accept.TLSHandshake, 3, 1, 0, 4, 1, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c := &said{r: bytes.NewReader(b)}
-		if err := l.handshake(c); err == nil && !c.closed {
+		if err := l.handshake(&handshake{conn: c}); err == nil && !c.closed {
 			t.Fatal("the connection was accepted")
 		}
 		if len(g.conns) > 0 || len(g.accepted) > 0 {

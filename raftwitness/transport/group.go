@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/pki"
+	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 
@@ -77,8 +78,9 @@ type Group struct {
 	mu     sync.Mutex // guards the fields below
 	closed bool
 	// accepted has the connections that other voters have opened, including those that still wait
-	// in conns. dialled has the connections that this voter has opened.
-	accepted, dialled map[*conn]struct{}
+	// in conns. dialled has the connections that this voter has opened. linked has those that carry
+	// links, at most one for each server.
+	accepted, dialled, linked map[*conn]struct{}
 	// isolated: this voter opens and accepts no more connections.
 	isolated bool
 	// level is the level of the cluster record that the other voters must understand.
@@ -94,8 +96,8 @@ const acceptBacklog = 16
 func NewGroup(cfg Config) *Group {
 	return &Group{
 		cfg: cfg, id: cfg.Identity, conns: make(chan net.Conn, acceptBacklog), done: make(chan struct{}),
-		departures: make(chan Departure),
-		accepted:   map[*conn]struct{}{}, dialled: map[*conn]struct{}{}, shown: map[string]*x509.Certificate{},
+		departures: make(chan Departure), linked: map[*conn]struct{}{},
+		accepted: map[*conn]struct{}{}, dialled: map[*conn]struct{}{}, shown: map[string]*x509.Certificate{},
 	}
 }
 
@@ -154,14 +156,20 @@ func (g *Group) Close() error {
 	return nil
 }
 
-// Dial opens a connection for Raft.
+// Dial opens a connection for Raft. A data node doesn't use its link for that, so that heartbeats and
+// votes never wait behind other traffic.
 func (g *Group) Dial(server raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	address, ok := g.cfg.Address(string(server))
 	if !ok {
 		return nil, fmt.Errorf("dial %q: not a voter of this cluster", server)
 	}
 	timeout = min(timeout, helloTimeout) // the listener waits no longer
-	c, err := g.cfg.Dial(address, timeout)
+
+	route := Direct
+	if g.id.Role == record.Witness {
+		route = PreferLink
+	}
+	c, err := g.open(route, string(server), address, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -177,8 +185,8 @@ func (g *Group) Dial(server raft.ServerAddress, timeout time.Duration) (net.Conn
 
 // Call sends the message, which isn't Connect, to the server at the address, and returns its
 // verified reply.
-func (g *Group) Call(server, address string, timeout time.Duration, m Message) (Reply, error) {
-	c, err := g.cfg.Dial(address, timeout)
+func (g *Group) Call(route Route, server, address string, timeout time.Duration, m Message) (Reply, error) {
+	c, err := g.open(route, server, address, timeout)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -210,6 +218,9 @@ func (g *Group) call(c net.Conn, server, address string, m Message) (Reply, erro
 	// A replaced voter may still answer at the address. Its claim says nothing about its successor.
 	if v != nil && (err == nil && r.Server == server || r.Breach != "") {
 		err = errors.Join(err, v.Answered(server, r))
+	}
+	if err == nil && r.Server == server {
+		g.endOutdatedLink(c, server)
 	}
 	return r, err
 }
@@ -267,7 +278,7 @@ func SameCluster(c Call, id member.Identity) error {
 
 // act executes an admitted message and returns the reply fields that belong to it.
 func (g *Group) act(c net.Conn, call Call) (r Reply, err error) {
-	peer, secure := c.(*pki.Conn)
+	peer, secure := tlsOf(c)
 	switch m := call.Message.(type) {
 	case Ask:
 		r.Clock = time.Now().UTC()
@@ -279,7 +290,12 @@ func (g *Group) act(c net.Conn, call Call) (r Reply, err error) {
 			r.Report = g.cfg.Report(call.From, m)
 			r.HasReport = r.Report != nil
 		}
+	case Introduce:
+		g.endOutdatedLink(c, call.From)
+	case OpenLink:
+		r.Link, err = true, g.admitLink(c, call.Role)
 	case Probe:
+		g.endOutdatedLink(c, call.From)
 		if g.cfg.Health != nil {
 			r.Health = g.cfg.Health(call.From)
 		}

@@ -36,7 +36,7 @@ func TestCall_DoesNotAttributeReplyOfReplacedVoterToItsSuccessor(t *testing.T) {
 
 	old := ids["a"].ServerID
 	for _, server := range []string{"a-00000000", old} {
-		if _, err := witness.Call(server, address, time.Second, Ask{}); err != nil {
+		if _, err := witness.Call(Direct, server, address, time.Second, Ask{}); err != nil {
 			t.Fatal(err)
 		}
 	}

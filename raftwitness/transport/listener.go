@@ -10,25 +10,13 @@ import (
 	"time"
 
 	"kineshim/internal/netio/accept"
-	"kineshim/internal/netio/connlimit"
 	"kineshim/internal/netio/rawio"
-)
-
-const (
-	// maxHandshakes limits the connections whose hello hasn't arrived: each costs a TLS handshake and
-	// about 50 KB.
-	maxHandshakes = 256
-	// maxHandshakesPerHost limits those from one address, so that a flood from there doesn't lock out the
-	// voters. A voter opens a handful at a time, and there may be several clusters behind one
-	// address.
-	maxHandshakesPerHost = 32
 )
 
 // Listener is one port that the voters of several clusters share. Each hello names its cluster.
 type Listener struct {
-	ln net.Listener
-	// handshakes limits the connections whose hello hasn't arrived.
-	handshakes *connlimit.Limiter
+	ln         net.Listener
+	handshakes *handshakes
 	refused    *refusedLog
 	wg         sync.WaitGroup
 
@@ -51,7 +39,7 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 // NewListener serves ln until Close.
 func NewListener(ln net.Listener, log *slog.Logger) *Listener {
 	l := &Listener{
-		ln: rawio.Listener(ln), groups: map[string]*Group{}, handshakes: connlimit.New(maxHandshakes, maxHandshakesPerHost),
+		ln: rawio.Listener(ln), groups: map[string]*Group{}, handshakes: newHandshakes(),
 		refused: newRefusedLog(log), changed: time.Now(),
 	}
 	l.wg.Go(l.run)
@@ -65,8 +53,7 @@ func (l *Listener) Addr() net.Addr { return l.ln.Addr() }
 // because there were too many of them.
 func (l *Listener) Greeting() (open int, refused uint64) { return l.handshakes.Count() }
 
-// Know reserves connection slots for a host of the cluster, so that other clients can't exhaust
-// them.
+// Know gives a host of the cluster its own limit of handshakes, apart from its IPv6 network's.
 func (l *Listener) Know(host string) { l.handshakes.CountSeparately(host) }
 
 // Close closes the port and waits for its goroutines. The owners of the groups close those.
@@ -89,21 +76,25 @@ func (l *Listener) run() {
 }
 
 func (l *Listener) handle(c net.Conn) {
-	leave, err := l.handshakes.Enter(c.RemoteAddr())
+	pending, err := l.handshakes.begin(c)
 	if err != nil {
 		c.Close()
 		l.refused.connection(c.RemoteAddr(), fmt.Errorf("before its hello: %w", err))
 		return
 	}
 	l.wg.Go(func() {
-		defer leave()
-		if err := l.handshake(c); err != nil {
-			if !l.isTransient(err) {
-				l.refused.connection(c.RemoteAddr(), err)
-			}
-			c.Close()
+		defer l.handshakes.end(pending)
+		if err := l.handshake(pending); err != nil {
+			l.refuse(c, err)
 		}
 	})
+}
+
+func (l *Listener) refuse(c net.Conn, why error) {
+	if !l.isTransient(why) {
+		l.refused.connection(c.RemoteAddr(), why)
+	}
+	c.Close()
 }
 
 // voterGrace is how long the port may be open before a voter has read its log, or after it has
@@ -123,16 +114,23 @@ func (l *Listener) isTransient(err error) bool {
 	return errors.Is(err, ErrStarting) || errors.Is(err, errUnknownCluster) && time.Since(l.changed) < voterGrace
 }
 
-// handshake reads the hello, answers it, and gives the connection to the group if Raft's requests
-// follow.
-func (l *Listener) handshake(c net.Conn) error {
-	c.SetDeadline(time.Now().Add(helloTimeout))
+// handshake authenticates a new connection, and answers it.
+func (l *Listener) handshake(pending *handshake) error {
+	pending.conn.SetDeadline(time.Now().Add(helloTimeout))
 	ctx, cancel := context.WithTimeout(context.Background(), helloTimeout)
 	defer cancel()
-	c, err := l.secure(ctx, c)
+	c, err := l.secure(ctx, pending.conn)
 	if err != nil || c == nil {
 		return err
 	}
+	if _, authenticated := tlsOf(c); authenticated {
+		l.handshakes.authenticated(pending)
+	}
+	return l.answer(c)
+}
+
+// answer reads the hello, answers it, and gives the connection to the group if it stays open.
+func (l *Listener) answer(c net.Conn) error {
 	var h hello
 	if err := readFrame(c, &h); err != nil {
 		return err
@@ -148,6 +146,11 @@ func (l *Listener) handshake(c net.Conn) error {
 	}
 	if err != nil {
 		return err
+	}
+	if r.Link {
+		// It exits when the group is closed, at the latest. The data node logs why a link has ended.
+		go g.serveLink(c, call.From, call.Claim.UnderstoodLevel())
+		return nil
 	}
 	if r.HasReport {
 		defer c.Close()

@@ -16,8 +16,8 @@ import (
 	"kineshim/raftwitness/incarnation"
 )
 
-// Message is a request from one voter to another. Only Connect and ExchangeSettings keep the
-// connection open.
+// Message is a request from one voter to another. Only Connect, OpenLink and ExchangeSettings keep
+// the connection open.
 type Message interface {
 	put(*hello)
 }
@@ -56,6 +56,9 @@ type (
 	// PingPeer asks the witness whether the other data node's machine is up. Older versions treat it
 	// as Introduce.
 	PingPeer struct{}
+	// OpenLink makes a data node's connection its link to the witness. Older versions treat it as
+	// Introduce.
+	OpenLink struct{}
 )
 
 // Sighting is the result of testing whether a machine is up.
@@ -82,6 +85,7 @@ func (m RenewCertificate) put(h *hello) { h.Renew = m.Request }
 func (m TrustAuthority) put(h *hello)   { h.Authority = m.Authority }
 func (ExchangeSettings) put(h *hello)   { h.Meet, h.Settings = true, true }
 func (PingPeer) put(h *hello)           { h.Meet, h.Ping = true, true }
+func (OpenLink) put(h *hello)           { h.Meet, h.Link = true, true }
 
 // Call is a message with its caller, as the called voter gets it.
 type Call struct {
@@ -120,6 +124,7 @@ type hello struct {
 	Report    bool              `json:"report,omitempty"`
 	Journal   bool              `json:"journal,omitempty"`
 	Known     string            `json:"known,omitempty"`
+	Link      bool              `json:"link,omitempty"`
 }
 
 // message is the message in the hello. No version sends several in one. If a caller does, the one
@@ -140,6 +145,8 @@ func (h hello) message() Message {
 		return Ask{h.Rival}
 	case h.Meet && h.Settings:
 		return ExchangeSettings{}
+	case h.Meet && h.Link:
+		return OpenLink{}
 	case h.Meet && h.Ping:
 		return PingPeer{}
 	case h.Meet && h.Probe:
@@ -180,6 +187,8 @@ type Reply struct {
 	Settings bool `json:"settings,omitempty"`
 	// Peer answers PingPeer. Versions that don't know that message leave it out.
 	Peer Sighting `json:"peer,omitempty"`
+	// Link answers OpenLink. Versions that don't know that message leave it out.
+	Link bool `json:"link,omitempty"`
 	// Role is that of the voter that answers, by its certificate.
 	Role pki.Role `json:"-"`
 }

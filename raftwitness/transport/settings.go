@@ -15,6 +15,8 @@ import (
 const (
 	// maxSettings limits each of them. It allows for all sections twice, in base64.
 	maxSettings = 8 << 20
+	// maxSettingsOnLink keeps a large request from delaying the replies to a witness that leads.
+	maxSettingsOnLink = 16 << 10
 	// settingsTimeout limits the whole exchange, in which the called member applies the settings.
 	settingsTimeout = 30 * time.Second
 )
@@ -24,7 +26,12 @@ const (
 func (g *Group) ExchangeSettings(
 	ctx context.Context, server string, role pki.Role, address string, request []byte,
 ) ([]byte, error) {
-	c, err := g.cfg.Dial(address, helloTimeout)
+	route := PreferLink
+	if len(request) > maxSettingsOnLink {
+		route = Direct
+	}
+
+	c, err := g.open(route, server, address, helloTimeout)
 	if err != nil {
 		return nil, err
 	}

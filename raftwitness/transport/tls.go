@@ -13,6 +13,7 @@ import (
 
 	"kineshim/internal/netio/accept"
 	"kineshim/internal/pki"
+	"kineshim/raftwitness/transport/link"
 )
 
 // Protocol is the ALPN name of the protocol between voters.
@@ -124,7 +125,7 @@ func (g *Group) authenticate(c net.Conn, server string) (pki.Role, error) {
 		p, _ := g.id.PeerByName(server[:max(0, strings.LastIndex(server, "-"))])
 		return pki.Role(p.Role), nil
 	}
-	tc, ok := c.(*pki.Conn)
+	tc, ok := tlsOf(c)
 	switch {
 	case !ok:
 		return "", errPlain
@@ -133,8 +134,27 @@ func (g *Group) authenticate(c net.Conn, server string) (pki.Role, error) {
 	case tc.Peer.Server != server:
 		return "", fmt.Errorf("it claims to be %q, but its certificate belongs to %q", server, tc.Peer.Server)
 	}
-	g.mu.Lock()
-	g.shown[server] = tc.ConnectionState().PeerCertificates[0]
-	g.mu.Unlock()
+	if _, onLink := c.(*link.Stream); !onLink { // a link's certificate may be outdated
+		g.mu.Lock()
+		g.shown[server] = certificateOf(c)
+		g.mu.Unlock()
+	}
 	return tc.Peer.Role, nil
+}
+
+// tlsOf returns the TLS connection that c is, or that carries it.
+func tlsOf(c net.Conn) (_ *pki.Conn, secure bool) {
+	if stream, ok := c.(*link.Stream); ok {
+		c = stream.Link.Conn()
+	}
+	tc, secure := c.(*pki.Conn)
+	return tc, secure
+}
+
+// certificateOf returns the other end's certificate; nil without TLS.
+func certificateOf(c net.Conn) *x509.Certificate {
+	if tc, secure := tlsOf(c); secure {
+		return tc.ConnectionState().PeerCertificates[0]
+	}
+	return nil
 }

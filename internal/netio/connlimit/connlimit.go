@@ -60,7 +60,14 @@ func (l *Limiter) CountSeparately(host string) {
 
 func normalize(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
 
-// source returns the source that a connection counts for. The caller holds l.mu.
+// SourceOf returns the source that a connection counts for.
+func (l *Limiter) SourceOf(from net.Addr) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.source(from)
+}
+
+// source is SourceOf for a caller that holds l.mu.
 func (l *Limiter) source(from net.Addr) string {
 	if len(l.separate) > 0 && from != nil {
 		if at, err := netip.ParseAddrPort(from.String()); err == nil && l.separate[normalize(at.Addr())] {
