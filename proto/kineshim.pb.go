@@ -111,8 +111,9 @@ type NodeState struct {
 	// A new random value for each start of the process.
 	Instance string `protobuf:"bytes,4,opt,name=instance,proto3" json:"instance,omitempty"`
 	// The nonce of the last rebuild that finished in this process, successfully or not.
-	Rebuilt string `protobuf:"bytes,5,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
-	Leaving bool   `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"` // the process is being stopped
+	Rebuilt               string `protobuf:"bytes,5,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
+	Leaving               bool   `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                            // the process is being stopped
+	SupportsRemoteWitness bool   `protobuf:"varint,7,opt,name=supports_remote_witness,json=supportsRemoteWitness,proto3" json:"supports_remote_witness,omitempty"` // false before 0.6.0
 	// The cluster record as applied here.
 	Epoch           uint64 `protobuf:"varint,10,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	AppliedIndex    uint64 `protobuf:"varint,11,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
@@ -258,6 +259,13 @@ func (x *NodeState) GetRebuilt() string {
 func (x *NodeState) GetLeaving() bool {
 	if x != nil {
 		return x.Leaving
+	}
+	return false
+}
+
+func (x *NodeState) GetSupportsRemoteWitness() bool {
+	if x != nil {
+		return x.SupportsRemoteWitness
 	}
 	return false
 }
@@ -2260,14 +2268,17 @@ func (x *UpgradePostgresResponse) GetObstacles() []string {
 }
 
 type ReplaceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the history
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`   // the new voter's Raft address, host:port; empty: unchanged
-	Alive         bool                   `protobuf:"varint,4,opt,name=alive,proto3" json:"alive,omitempty"`      // replace the member even if it is alive
-	Check         bool                   `protobuf:"varint,5,opt,name=check,proto3" json:"check,omitempty"`
-	TokenValidMs  int64                  `protobuf:"varint,6,opt,name=token_valid_ms,json=tokenValidMs,proto3" json:"token_valid_ms,omitempty"` // how long the join token is valid; 0: no token
-	NoFile        bool                   `protobuf:"varint,7,opt,name=no_file,json=noFile,proto3" json:"no_file,omitempty"`                     // don't create an enrollment file
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Node         string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Operator     string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"` // the operator's name, for the history
+	Address      string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`   // the new voter's Raft address, host:port; empty: unchanged
+	Alive        bool                   `protobuf:"varint,4,opt,name=alive,proto3" json:"alive,omitempty"`      // replace the member even if it is alive
+	Check        bool                   `protobuf:"varint,5,opt,name=check,proto3" json:"check,omitempty"`
+	TokenValidMs int64                  `protobuf:"varint,6,opt,name=token_valid_ms,json=tokenValidMs,proto3" json:"token_valid_ms,omitempty"` // how long the join token is valid; 0: no token
+	NoFile       bool                   `protobuf:"varint,7,opt,name=no_file,json=noFile,proto3" json:"no_file,omitempty"`                     // don't create an enrollment file
+	// Where the new witness is. With neither, a remote one stays remote. Versions before 0.6.0 ignore both.
+	Remote        bool `protobuf:"varint,8,opt,name=remote,proto3" json:"remote,omitempty"`
+	OnSite        bool `protobuf:"varint,9,opt,name=on_site,json=onSite,proto3" json:"on_site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2351,6 +2362,20 @@ func (x *ReplaceRequest) GetNoFile() bool {
 	return false
 }
 
+func (x *ReplaceRequest) GetRemote() bool {
+	if x != nil {
+		return x.Remote
+	}
+	return false
+}
+
+func (x *ReplaceRequest) GetOnSite() bool {
+	if x != nil {
+		return x.OnSite
+	}
+	return false
+}
+
 type ReplaceResponse struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
 	Done                  bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`    // with check: it is possible
@@ -2363,6 +2388,7 @@ type ReplaceResponse struct {
 	IssuesTokens          bool                   `protobuf:"varint,8,opt,name=issues_tokens,json=issuesTokens,proto3" json:"issues_tokens,omitempty"`                                 // false: the primary's version only creates enrollment files
 	Token                 string                 `protobuf:"bytes,9,opt,name=token,proto3" json:"token,omitempty"`                                                                    // for kineshim join, or raftwitness join, instead of the file
 	TokenExpiresUnixMilli int64                  `protobuf:"varint,10,opt,name=token_expires_unix_milli,json=tokenExpiresUnixMilli,proto3" json:"token_expires_unix_milli,omitempty"` // by the primary's clock
+	Remote                bool                   `protobuf:"varint,11,opt,name=remote,proto3" json:"remote,omitempty"`                                                                // the new member is a remote witness, which gets no token
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -2465,6 +2491,13 @@ func (x *ReplaceResponse) GetTokenExpiresUnixMilli() int64 {
 		return x.TokenExpiresUnixMilli
 	}
 	return 0
+}
+
+func (x *ReplaceResponse) GetRemote() bool {
+	if x != nil {
+		return x.Remote
+	}
+	return false
 }
 
 type PreviewAloneRequest struct {
@@ -3563,6 +3596,8 @@ type NodeStatus struct {
 	Exclusion string `protobuf:"bytes,13,opt,name=exclusion,proto3" json:"exclusion,omitempty"`
 	// The Raft leader, if only that can't reach this witness, while the reporting node can.
 	UnreachableFrom string `protobuf:"bytes,14,opt,name=unreachable_from,json=unreachableFrom,proto3" json:"unreachable_from,omitempty"`
+	Remote          bool   `protobuf:"varint,15,opt,name=remote,proto3" json:"remote,omitempty"`                                   // a witness outside the site
+	RemoteAddress   string `protobuf:"bytes,16,opt,name=remote_address,json=remoteAddress,proto3" json:"remote_address,omitempty"` // its host:port in the cluster record
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3691,6 +3726,20 @@ func (x *NodeStatus) GetExclusion() string {
 func (x *NodeStatus) GetUnreachableFrom() string {
 	if x != nil {
 		return x.UnreachableFrom
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetRemote() bool {
+	if x != nil {
+		return x.Remote
+	}
+	return false
+}
+
+func (x *NodeStatus) GetRemoteAddress() string {
+	if x != nil {
+		return x.RemoteAddress
 	}
 	return ""
 }
@@ -5444,14 +5493,15 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\xab\x10\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xe3\x10\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x1a\n" +
 	"\binstance\x18\x04 \x01(\tR\binstance\x12\x18\n" +
 	"\arebuilt\x18\x05 \x01(\tR\arebuilt\x12\x18\n" +
-	"\aleaving\x18\x06 \x01(\bR\aleaving\x12\x14\n" +
+	"\aleaving\x18\x06 \x01(\bR\aleaving\x126\n" +
+	"\x17supports_remote_witness\x18\a \x01(\bR\x15supportsRemoteWitness\x12\x14\n" +
 	"\x05epoch\x18\n" +
 	" \x01(\x04R\x05epoch\x12#\n" +
 	"\rapplied_index\x18\v \x01(\x04R\fappliedIndex\x12)\n" +
@@ -5649,7 +5699,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\bpause_ms\x18\x05 \x01(\x03R\apauseMs\x12\x14\n" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x12\x1c\n" +
-	"\tobstacles\x18\a \x03(\tR\tobstacles\"\xc5\x01\n" +
+	"\tobstacles\x18\a \x03(\tR\tobstacles\"\xf6\x01\n" +
 	"\x0eReplaceRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x18\n" +
@@ -5657,7 +5707,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05alive\x18\x04 \x01(\bR\x05alive\x12\x14\n" +
 	"\x05check\x18\x05 \x01(\bR\x05check\x12$\n" +
 	"\x0etoken_valid_ms\x18\x06 \x01(\x03R\ftokenValidMs\x12\x17\n" +
-	"\ano_file\x18\a \x01(\bR\x06noFile\"\xba\x02\n" +
+	"\ano_file\x18\a \x01(\bR\x06noFile\x12\x16\n" +
+	"\x06remote\x18\b \x01(\bR\x06remote\x12\x17\n" +
+	"\aon_site\x18\t \x01(\bR\x06onSite\"\xd2\x02\n" +
 	"\x0fReplaceResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
@@ -5669,7 +5721,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\rissues_tokens\x18\b \x01(\bR\fissuesTokens\x12\x14\n" +
 	"\x05token\x18\t \x01(\tR\x05token\x127\n" +
 	"\x18token_expires_unix_milli\x18\n" +
-	" \x01(\x03R\x15tokenExpiresUnixMilli\"\x15\n" +
+	" \x01(\x03R\x15tokenExpiresUnixMilli\x12\x16\n" +
+	"\x06remote\x18\v \x01(\bR\x06remote\"\x15\n" +
 	"\x13PreviewAloneRequest\"\xcd\x03\n" +
 	"\x14PreviewAloneResponse\x12\x1a\n" +
 	"\bpossible\x18\x01 \x01(\bR\bpossible\x12\x16\n" +
@@ -5749,7 +5802,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x03R\x06tookMs\"\x0f\n" +
-	"\rStatusRequest\"\x93\x03\n" +
+	"\rStatusRequest\"\xd2\x03\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -5766,7 +5819,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x14\n" +
 	"\x05level\x18\f \x01(\rR\x05level\x12\x1c\n" +
 	"\texclusion\x18\r \x01(\tR\texclusion\x12)\n" +
-	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\"\xe5\x03\n" +
+	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\x12\x16\n" +
+	"\x06remote\x18\x0f \x01(\bR\x06remote\x12%\n" +
+	"\x0eremote_address\x18\x10 \x01(\tR\rremoteAddress\"\xe5\x03\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +

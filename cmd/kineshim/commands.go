@@ -11,6 +11,7 @@ import (
 
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/internal/cli"
+	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/config"
 	"kineshim/internal/process/service"
 	"kineshim/internal/record"
@@ -76,15 +77,19 @@ With --from, the new cluster restores a backup: its keys, alarms, application da
 addresses. If the backup has k3s's tokens, that implies --k3s. init first downloads and verifies
 all of it. The cluster then continues to back up to the same place, in a new history.
 
+With --witness, the witness is outside the site, and needs no route to the servers. The cluster
+starts when the other server has joined, and init prints a pipe that then enrolls the witness.
+
 With --enrolments, it uses no tokens: the configuration must name all members, and init writes an
 enrolment file for each of the other two.`,
 		Example: `  kineshim init                        at the address of the default route
   kineshim init --k3s --vip 192.168.1.50
   kineshim init --advertise 192.168.1.10 --vip 192.168.1.50/24
+  kineshim init --witness vps.example.org
   kineshim init --from /mnt/nas/kineshim --recovery-key-file FILE
   kineshim init --config FILE --enrolments DIR`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if err := o.checkBackupFlags(backup); err != nil {
+		Args: func(cmd *cobra.Command, args []string) error {
+			if err := cmp.Or(o.checkBackupFlags(backup), o.checkWitness(cmd)); err != nil {
 				return err
 			}
 			if o.DryRun && o.Enrolments != "" {
@@ -109,6 +114,7 @@ enrolment file for each of the other two.`,
 	}
 	f := cmd.Flags()
 	o.addMachine(f)
+	o.addWitness(f)
 	f.Var(cli.List(&o.VIP), "vip", "virtual `address` for the primary, such as 192.168.1.50/24, which serves the "+
 		"Kubernetes API at port 7443; can be repeated")
 	f.DurationVar(&o.ValidFor, "valid-for", 0, "lifetime of the tokens (default 2h)")
@@ -180,8 +186,12 @@ func (o *options) tokenCommand() *cobra.Command {
 		Use:   "token",
 		Short: "print new tokens for the machines that have not joined yet",
 		Example: `  kineshim token                       after the tokens have expired
-  kineshim token --for data            also forget the server that has used its token`,
-		Args: func(_ *cobra.Command, args []string) error {
+  kineshim token --for data            also forget the server that has used its token
+  kineshim token --witness HOST        use a remote witness after all`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if err := o.checkWitness(cmd); err != nil {
+				return err
+			}
 			if o.ForRole != "" && o.ForRole != string(record.Data) && o.ForRole != string(record.Witness) {
 				return fmt.Errorf("--for=%s: must be data or witness", o.ForRole)
 			}
@@ -191,6 +201,7 @@ func (o *options) tokenCommand() *cobra.Command {
 			return service.ExplainRoot(o.NewTokens(cmd.Context(), cmd.OutOrStdout()), cmd.CommandPath())
 		}),
 	}
+	o.addWitness(cmd.Flags())
 	cmd.Flags().StringVar(&o.ForRole, "for", "", "only for this `role`: data or witness")
 	cmd.Flags().DurationVar(&o.ValidFor, "valid-for", 0, "lifetime of the tokens (default 2h)")
 	return cmd
@@ -254,6 +265,27 @@ func (o *options) addMachine(f *pflag.FlagSet) {
 	f.StringVar(&o.DataDir, "data-dir", config.DefaultNodeDir, "the server's data `directory`")
 	f.BoolVar(&o.DryRun, "dry-run", false, "print what would be done, and change nothing")
 	o.addOverrides(f)
+}
+
+func (o *options) addWitness(f *pflag.FlagSet) {
+	f.StringVar(&o.Witness, "witness", "", "use a witness outside the site, at `HOST[:PORT]` (default port 2384)")
+}
+
+// checkWitness validates --witness, and adds the default port.
+func (o *options) checkWitness(cmd *cobra.Command) (err error) {
+	switch {
+	case !cmd.Flags().Changed("witness"):
+		return nil
+	case o.Enrolments != "":
+		return errors.New("--witness only works with tokens: omit --enrolments")
+	case o.ForRole != "":
+		return errors.New("--witness and --for can't be combined")
+	}
+
+	if o.Witness, err = witnesspipe.ParseAddress(o.Witness); err != nil {
+		return fmt.Errorf("--witness: %w", err)
+	}
+	return nil
 }
 
 // addOverrides adds the flags that set keys of the configuration.

@@ -80,10 +80,13 @@ func (o *options) joinCommand() *cobra.Command {
 		Long: `join reads a token from standard input, writes the certificate and, if it is missing, the
 configuration, and starts the service. Run it as root. A witness can join several clusters.
 
-Instead of a token, it takes a file from "kineshim init --enrolments" or "shimctl witness replace".`,
+Instead of a token, it takes a file from "kineshim init --enrolments" or "shimctl witness replace".
+With -, it reads that from standard input, which is how a remote witness joins. A new configuration
+then listens on the port that the servers dial.`,
 		Example: `  echo TOKEN | raftwitness join
   echo TOKEN | raftwitness join --dry-run
-  raftwitness join witness.json`,
+  raftwitness join witness.json
+  sudo shimctl witness replace --remote --raft HOST --out - | ssh HOST sudo raftwitness join -`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
@@ -105,6 +108,7 @@ Instead of a token, it takes a file from "kineshim init --enrolments" or "shimct
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.Advertise, "advertise", "", "this machine's `address` for the other members, with port 2384")
+	f.StringVar(&o.Listen, "listen", "", "`[HOST]:PORT` for a new configuration, such as the target of a forwarded port")
 	f.StringVar(&o.Name, "name", "", "this machine's `name` in its clusters (default: the host name)")
 	f.StringVar(&o.DataDir, "data-dir", config.DefaultWitnessDir, "the witness's data `directory`")
 	f.BoolVar(&o.DryRun, "dry-run", false, "print what would be done, and change nothing")

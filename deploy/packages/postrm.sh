@@ -99,6 +99,10 @@ if [ -d "$data" ] && ! find "$data/" -xdev -mindepth 1 -delete; then
 fi
 rmdir "$data" 2>/dev/null || rm -f "$data" 2>/dev/null || true
 rm -rf "$config"
+if [ "$name" = raftwitness ]; then
+	rm -f /etc/systemd/system/raftwitness.service.d/low-port.conf
+	rmdir /etc/systemd/system/raftwitness.service.d 2>/dev/null || true
+fi
 [ "$name" != kineshim ] || rm -rf --one-file-system /var/lib/kineshim-volumes /var/lib/kineshim-restart /etc/kineshim-volumes.conf || true
 if owns_user; then
 	userdel "$name" >/dev/null 2>&1 || true

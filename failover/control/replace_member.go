@@ -24,8 +24,8 @@ const replaceTimeout = 15 * time.Second
 
 // Enroller creates what a machine needs to take a member's place.
 type Enroller interface {
-	// NewServerID generates a server ID for the named member.
-	NewServerID(name string) string
+	// NewServerID generates a server ID for the named member, which may be a remote witness.
+	NewServerID(name string, remote bool) string
 	// Enroll adds the requested file and token to the response, for a member that has just got a new
 	// server ID in the record.
 	Enroll(rec *record.Record, q *pb.ReplaceRequest, r *pb.ReplaceResponse) error
@@ -66,7 +66,7 @@ func replaceMember(
 	if !r.Done || in.Check {
 		return r, nil
 	}
-	r.ServerId = e.NewServerID(in.Node)
+	r.ServerId = e.NewServerID(in.Node, r.Remote)
 	rec, err := replace(ctx, n, in, r)
 	if err != nil || rec == nil {
 		r.Done = false
@@ -157,7 +157,9 @@ func mayReplace(n *datanode.Node, q *pb.ReplaceRequest) *pb.ReplaceResponse {
 			"the new member. Bring %s back first; if it is permanently lost too, use shimctl serve --alone",
 			third, q.Node, n.Self, third, third)
 	}
-	r.Done = true
+
+	r.Remote, r.Reason = becomesRemote(m, q), placementRefusal(v, m, q)
+	r.Done = r.Reason == ""
 	return r
 }
 

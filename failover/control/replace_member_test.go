@@ -35,7 +35,12 @@ func replacer(t *testing.T, rec *record.Record) (nodetest.Node, Server) {
 
 type enroller struct{}
 
-func (enroller) NewServerID(name string) string { return name + "-new" }
+func (enroller) NewServerID(name string, remote bool) string {
+	if remote {
+		return name + "-" + record.RemoteMark + "new"
+	}
+	return name + "-new"
+}
 
 func (enroller) Enroll(rec *record.Record, q *pb.ReplaceRequest, r *pb.ReplaceResponse) error {
 	m, _ := rec.Member(q.Node)

@@ -196,8 +196,8 @@ func (s Server) ServeAlone(_ context.Context, in *pb.ServeAloneRequest) (*pb.Ser
 		why += fmt.Sprintf(", and had been declared void by %s (%s)", v.By, v.Breach)
 	}
 	c := record.Command{
-		Kind: record.Alone, Epoch: rec.Epoch, By: n.Self, Node: n.Self, ServerID: s.Enroller.NewServerID(n.Self), Why: why,
-		AtUnixMilli: n.Now().UnixMilli(),
+		Kind: record.Alone, Epoch: rec.Epoch, By: n.Self, Node: n.Self, ServerID: s.Enroller.NewServerID(n.Self, false),
+		Why: why, AtUnixMilli: n.Now().UnixMilli(),
 	}
 	c.SystemID = returnsTo(n, &rec)
 	next, err := rec.Apply(c)

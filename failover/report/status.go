@@ -59,6 +59,7 @@ func Status(node *datanode.Node, v *datanode.View) *pb.StatusResponse {
 			n.Exclusion = string(rs.Exclusions[n.Name])
 		}
 	}
+	noteRemote(w, v)
 	setLag(r)
 	return r
 }
@@ -303,6 +304,21 @@ func witnessStatus(v *datanode.View, other *pb.NodeStatus) *pb.NodeStatus {
 		w.Health = problem
 	}
 	return w
+}
+
+// noteRemote completes the status of a remote witness.
+func noteRemote(w *pb.NodeStatus, v *datanode.View) {
+	m, _ := v.Record.Member(v.Witness)
+	if !m.Remote() {
+		return
+	}
+	w.Remote, w.RemoteAddress = true, m.Address
+
+	// kineshim init --witness only reserves the witness's place, until a replacement fills it.
+	neverPaired := v.Record.StartLevel() != 0
+	if neverPaired && len(v.Record.Replaced) == 0 && !w.Reachable {
+		w.Health, w.Exclusion = health.PhraseNotJoined, string(health.NotJoined)
+	}
 }
 
 // withCertificate adds a warning to a member's health if its certificate expires soon.

@@ -19,7 +19,12 @@ type enroller struct {
 	authority *pki.Authority
 }
 
-func (enroller) NewServerID(name string) string { return member.NewServerID(name) }
+func (enroller) NewServerID(name string, remote bool) string {
+	if remote {
+		return member.NewRemoteServerID(name)
+	}
+	return member.NewServerID(name)
+}
 
 func (enroller) Defer(*pb.ReplaceRequest, *pb.ReplaceResponse) error { return errors.ErrUnsupported }
 

@@ -2,8 +2,10 @@ package checks
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 )
@@ -21,6 +23,8 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 
 	c := health.Unreachable(n.GetName(), n.GetRole() != pb.WitnessRole)
 	switch {
+	case n.GetRemote():
+		c.Remedy = slices.Insert(c.Remedy, 0, "check this site's uplink, and that it reaches "+n.GetRemoteAddress())
 	case !n.GetState().GetLeaving():
 	case n.GetHeardMs() >= c.Code.Check().Grace.Milliseconds():
 		c.Summary = n.GetName() + " is unreachable, because it was shut down."
@@ -54,6 +58,11 @@ func (v view) included(n *pb.NodeStatus) health.Condition {
 				"on %[1]s, shimctl serve --alone --force", name))
 	case exclusion == "" || v.isArmed():
 		return health.Pass(health.MemberExcluded, name)
+	case exclusion == health.NotJoined && n.GetRemote():
+		return health.Fail(health.MemberExcluded, name, "%s has not joined yet.", name).Do(
+			fmt.Sprintf("join %s, on either server: %s", name, witnesspipe.Command(n.GetRemoteAddress(), false)),
+			fmt.Sprintf("if that has succeeded, check that raftwitness is running, and that the firewalls admit "+
+				"connections to %s", n.GetRemoteAddress()))
 	case exclusion == health.NotJoined:
 		program, replace := "kineshim", "shimctl node replace"
 		if n.GetRole() == pb.WitnessRole {

@@ -68,7 +68,12 @@ func New(ctx context.Context, cfg Config, port *transport.Listener) *Service {
 }
 
 // NewServerID is part of control.Enroller.
-func (s *Service) NewServerID(name string) string { return member.NewServerID(name) }
+func (s *Service) NewServerID(name string, remote bool) string {
+	if remote {
+		return member.NewRemoteServerID(name)
+	}
+	return member.NewServerID(name)
+}
 
 // Enroll is part of control.Enroller.
 func (s *Service) Enroll(rec *record.Record, q *pb.ReplaceRequest, r *pb.ReplaceResponse) error {
@@ -89,7 +94,7 @@ func (s *Service) Enroll(rec *record.Record, q *pb.ReplaceRequest, r *pb.Replace
 		}
 		r.Enrolment = append(r.Enrolment, '\n')
 	}
-	if q.TokenValidMs <= 0 {
+	if q.TokenValidMs <= 0 || m.Remote() { // a token's holder must dial this node
 		return nil
 	}
 	return s.invite(m, join.Terms{WithFile: !q.NoFile}, q, r)

@@ -235,7 +235,7 @@ func isLocal(host string) bool { return CanListen(net.JoinHostPort(host, "0")) =
 func (cl Client) send(ctx context.Context, key *ecdsa.PrivateKey,
 	complete func(*Request, net.IP) error) (Answer, Request, error) {
 	q := cl.Request
-	q.Secret = cl.Token.Secret[:]
+	q.Secret, q.SupportsRemoteWitness = cl.Token.Secret[:], true
 	var a Answer
 	var err error
 	if q.CSR, err = pki.Request(key); err != nil {

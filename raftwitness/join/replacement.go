@@ -158,6 +158,9 @@ func (r *Replacements) answer(ctx context.Context, q Request, from string, now t
 		a.Expected = &expected
 		return a, nil
 	}
+	if err := checkRemoteSupport(q, view.Members); err != nil {
+		return Answer{}, err
+	}
 	if err := checkWordSize(q.PostgresBits, view.PostgresBits); err != nil {
 		return Answer{}, err
 	}
@@ -174,6 +177,7 @@ func (r *Replacements) answer(ctx context.Context, q Request, from string, now t
 		a.Settings = view.Settings
 	}
 	if q.Dry {
+		a.Unreachable = dialBack(ctx, q, next.Raft)
 		return a, nil
 	}
 	pending.Joiner = &Joiner{Peer: next, Key: key, Host: q.Host, From: from, At: now.UTC()}

@@ -114,6 +114,9 @@ func (h *Server) answer(ctx context.Context, q Request, from string, now time.Ti
 		return Answer{}, err
 	}
 	a := Answer{Founder: f.Founder.Name, Missing: f.Missing()}
+	if q.Dry {
+		a.Unreachable = dialBack(ctx, q, joiner.Raft)
+	}
 	if joiner.Role == record.Data { // it shows in advance what it would write, and which ports it needs
 		a.Settings, err = h.Settings()
 	}

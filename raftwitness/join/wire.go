@@ -38,6 +38,10 @@ type Request struct {
 	PostgresBits int `json:"postgresBits,omitempty"`
 	// Dry asks whether the joiner would be admitted, and changes nothing.
 	Dry bool `json:"dry,omitempty"`
+	// DialBack asks the server to try a connection to Raft, in a dry request.
+	DialBack bool `json:"dialBack,omitempty"`
+	// SupportsRemoteWitness is false before 0.6.0.
+	SupportsRemoteWitness bool `json:"supportsRemoteWitness,omitempty"`
 }
 
 // Answer is the founder's reply.
@@ -59,6 +63,8 @@ type Answer struct {
 	Expected *Expected `json:"expected,omitempty"`
 	// Waiting is why a replacement isn't possible at the moment. The joiner should ask again.
 	Waiting string `json:"waiting,omitempty"`
+	// Unreachable is the error of the connection that DialBack has asked for.
+	Unreachable string `json:"unreachable,omitempty"`
 }
 
 // Expected is what the cluster expects of a machine that replaces a member.

@@ -101,13 +101,19 @@ func ReadEnrolment(path string) (Enrolment, error) {
 	if err != nil {
 		return e, fmt.Errorf("read enrollment file: %w", err)
 	}
-	if err := textinput.JSON(b, &e); err != nil {
+	if e, err = ParseEnrolment(b); err != nil {
 		return e, fmt.Errorf("read enrollment file %s: %w", path, err)
 	}
-	if err := e.Check(); err != nil {
-		return e, fmt.Errorf("%s: %w", path, err)
-	}
 	return e, nil
+}
+
+// ParseEnrolment decodes and validates the content of an enrollment file.
+func ParseEnrolment(text []byte) (Enrolment, error) {
+	var e Enrolment
+	if err := textinput.JSON(text, &e); err != nil {
+		return e, err
+	}
+	return e, e.Check()
 }
 
 // Check validates the enrollment.

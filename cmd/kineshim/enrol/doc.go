@@ -21,6 +21,8 @@ type Options struct {
 	// cluster, and VIP the virtual addresses, separated by commas.
 	Advertise, Name, VIP string
 	DataDir              string
+	// Witness is the host:port of a remote witness; "": the witness joins with a token.
+	Witness string
 	// ForRole is the role that a new token is for; "": all roles that are missing.
 	ForRole string
 	// ValidFor is the lifetime of tokens and operators' certificates.

@@ -244,8 +244,12 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 	if o.Rehearsal {
 		then = "as a rehearsal: it makes no\nbackups, and sends no alarms"
 	}
-	fmt.Fprintf(stdout, "\nWhen both have joined, the cluster restores the backup, %s. "+
+	fmt.Fprintf(stdout, "\nWhen it has started, the cluster restores the backup, %s. "+
 		"Until it is done, shimctl status on this machine shows a warning.\n", then)
+	if o.Witness == "" {
+		fmt.Fprintln(stdout, "The witness's token is for a witness on site. For a remote one, run here instead: "+
+			"kineshim token --witness HOST")
+	}
 	if o.backup.File != "" {
 		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
 	}

@@ -28,7 +28,7 @@ const (
 )
 
 // InitWithTokens creates a cluster with this machine as its first node, and prints a token for each
-// of the other two.
+// of the other two, or the pipe for a remote witness.
 func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	shared, err := config.SharedYAML(o.vips(), o.apiServer(), o.k3sPort())
 	if err != nil {
@@ -73,6 +73,14 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	if err := join.CanListen(s.ownListeners()...); err != nil {
 		return err
 	}
+
+	self.ServerID = member.NewServerID(self.Name)
+	f := join.New(member.NewClusterID(), s.cfg.Timing.HeartbeatTimeout, self)
+	if err := o.reserveWitness(f, s.cfg); err != nil {
+		return err
+	}
+	o.warnOfWitnessName(ctx)
+
 	k3s, err := o.newK3sSettings(s.cfg)
 	if err != nil {
 		return err
@@ -84,19 +92,19 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	if o.DryRun {
 		return o.printInitPlan(ctx, s, self, stdout)
 	}
-	tokens, err := o.bootstrap(ctx, s, self, k3s)
+	tokens, err := o.bootstrap(ctx, s, f, k3s)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(stdout, "Cluster %s is being created; this machine is its node %s, at %s.\n",
-		tokens[0].Cluster, self.Name, join.HostOf(self.Raft))
+		f.Cluster, self.Name, join.HostOf(self.Raft))
 	started, err := s.start(ctx, stdout)
 	if err != nil {
 		err = fmt.Errorf("%w. The cluster has been created nevertheless. Fix that, then: systemctl start kineshim", err)
 	}
 	o.printFirewall(ctx, s.withMembers(self).cfg, stdout)
 
-	fmt.Fprint(stdout, instructions(tokens)) // the tokens can't be shown again
+	fmt.Fprint(stdout, instructions(f, tokens)) // the tokens can't be shown again
 	o.printRecoverySteps(stdout)
 	o.finishK3s(ctx, s.withMembers(self).cfg, stdout)
 	if s.Text != nil && clients == config.AcceptPlainText {
@@ -123,7 +131,12 @@ func (o Options) printInitPlan(ctx context.Context, s nodeSetup, self member.Pee
 	fmt.Fprintf(stdout, "  create a cluster, with this machine as %s at %s, Raft %s, peer %s, "+
 		"PostgreSQL %d at %s\n", self.Name, join.HostOf(self.Raft), self.Raft, self.Peer, major, self.Postgres)
 	fmt.Fprintf(stdout, "  keep its identity, its certificate authority and its data in %s\n", s.cfg.DataDir)
-	fmt.Fprintf(stdout, "  print a command for the other server and one for the witness, valid for %s\n", o.ValidFor)
+	if o.Witness == "" {
+		fmt.Fprintf(stdout, "  print a command for the other server and one for the witness, valid for %s\n", o.ValidFor)
+	} else {
+		fmt.Fprintf(stdout, "  print a command for the other server, valid for %s, and the pipe for the witness at %s\n",
+			o.ValidFor, o.Witness)
+	}
 	if o.backup != nil {
 		fmt.Fprintln(stdout, "  restore that backup when both have joined, and continue to back up to the same place")
 	}
@@ -155,10 +168,9 @@ func (o Options) apiServer() string {
 
 // bootstrap writes the first node's files. The list of invitations comes last: until it exists,
 // init can be repeated.
-func (o Options) bootstrap(ctx context.Context, s nodeSetup, self member.Peer,
+func (o Options) bootstrap(ctx context.Context, s nodeSetup, f *join.Bootstrap,
 	k3s *k3ssetup.Settings) ([]join.Token, error) {
-	cluster := member.NewClusterID()
-	self.ServerID = member.NewServerID(self.Name)
+	cluster, self := f.Cluster, f.Founder
 	now := time.Now()
 	if err := pki.CheckClock(now); err != nil {
 		return nil, err
@@ -172,7 +184,6 @@ func (o Options) bootstrap(ctx context.Context, s nodeSetup, self member.Peer,
 	if err != nil {
 		return nil, err
 	}
-	f := join.New(cluster, s.cfg.Timing.HeartbeatTimeout, self)
 	var tokens []join.Token
 	for _, role := range f.Missing() {
 		t, err := f.Invite(role, authority.Fingerprint(), o.ValidFor, now)
@@ -210,7 +221,7 @@ func (o Options) bootstrap(ctx context.Context, s nodeSetup, self member.Peer,
 }
 
 // instructions explains how to use the tokens.
-func instructions(tokens []join.Token) string {
+func instructions(f *join.Bootstrap, tokens []join.Token) string {
 	var b strings.Builder
 	for _, t := range tokens {
 		where := "On the other server"
@@ -220,9 +231,19 @@ func instructions(tokens []join.Token) string {
 		fmt.Fprintf(&b, "\n%s, as root, before %s:\n\n  %s\n", where,
 			t.Expires.UTC().Format("2006-01-02 15:04 UTC"), t.Command())
 	}
+
+	if witness := f.RemoteWitness(); witness != "" {
+		if len(tokens) > 0 {
+			fmt.Fprintf(&b, "\nIt connects to %s. The cluster starts when it has joined: shimctl status.\n"+
+				"The token admits one machine, once. Keep it secret until then. For a new one: kineshim token.\n",
+				f.Founder.Raft)
+		}
+		return b.String() + pipeInstructions(witness)
+	}
+
 	fmt.Fprintf(&b, "\nThe two machines connect to %s. The cluster starts when both have joined: shimctl status.\n"+
 		"Each token admits one machine, once. Keep it secret until then. For new ones: kineshim token.\n",
-		tokens[0].Addresses[0])
+		f.Founder.Raft)
 	return b.String()
 }
 
@@ -237,13 +258,22 @@ func (o Options) NewTokens(ctx context.Context, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+	o.warnOfWitnessName(ctx)
+
 	var tokens []join.Token
-	_, err = join.Store{Dir: cfg.DataDir}.Change(func(f *join.Bootstrap) (bool, error) {
+	f, err := join.Store{Dir: cfg.DataDir}.Change(func(f *join.Bootstrap) (bool, error) {
+		if err := o.reserveWitness(f, cfg); err != nil {
+			return false, err
+		}
+		if o.ForRole == string(record.Witness) && f.RemoteWitness() != "" && !f.Complete() {
+			o.Warn("the witness is no longer remote: with a token, it must be able to connect to both servers")
+		}
+
 		missing := f.Missing()
 		if o.ForRole != "" {
 			missing = []record.Role{record.Role(o.ForRole)}
 		}
-		if len(missing) == 0 {
+		if len(missing) == 0 && f.RemoteWitness() == "" {
 			return false, fmt.Errorf("all three members of cluster %s have joined:\n%s\n"+
 				"To resume an interrupted join, run the same command again. "+
 				"If its token is lost, or to replace a machine: shimctl node replace, shimctl witness replace",
@@ -266,6 +296,6 @@ func (o Options) NewTokens(ctx context.Context, stdout io.Writer) error {
 	if err = s.Own(cfg.DataDir); err == nil && os.Geteuid() == 0 {
 		_, err = s.startService(ctx)
 	}
-	fmt.Fprint(stdout, instructions(tokens)) // the tokens can't be shown again
+	fmt.Fprint(stdout, instructions(f, tokens)) // the tokens can't be shown again
 	return err
 }

@@ -325,8 +325,8 @@ const (
 	statusTimeout = 3 * time.Second
 )
 
-// awaitArmed prints the node's progress until failover is armed. An interruption doesn't affect the
-// node.
+// awaitArmed prints the node's progress until failover is armed, or only lacks a remote witness. An
+// interruption doesn't affect the node.
 func awaitArmed(ctx context.Context, socket string, stdout io.Writer) error {
 	conn, err := dialControl(socket)
 	if err != nil {
@@ -335,12 +335,12 @@ func awaitArmed(ctx context.Context, socket string, stdout io.Writer) error {
 	defer conn.Close()
 	control, last := pb.NewControlClient(conn), ""
 	for {
-		line, armed := joinProgress(ctx, control)
+		line, done := joinProgress(ctx, control)
 		if line != last {
 			fmt.Fprintln(stdout, line)
 			last = line
 		}
-		if armed {
+		if done {
 			return nil
 		}
 		select {
@@ -351,8 +351,8 @@ func awaitArmed(ctx context.Context, socket string, stdout io.Writer) error {
 	}
 }
 
-// joinProgress returns the cluster's state in one line.
-func joinProgress(ctx context.Context, control pb.ControlClient) (line string, armed bool) {
+// joinProgress returns the cluster's state in one line, or the final message.
+func joinProgress(ctx context.Context, control pb.ControlClient) (line string, done bool) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	st, err := control.Status(ctx, &pb.StatusRequest{})
@@ -361,6 +361,10 @@ func joinProgress(ctx context.Context, control pb.ControlClient) (line string, a
 	}
 	if st.GetArmed() {
 		return ownWarnings(st) + "Automatic failover is armed.", true
+	}
+	if address, awaited := awaitedWitness(st); awaited {
+		next := strings.TrimSuffix(pipeInstructions(address), "\n")
+		return ownWarnings(st) + "Both servers are running. The witness has not joined yet.\n" + next, true
 	}
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetName() == st.GetNode() && p.GetWhat() != "" {

@@ -289,7 +289,9 @@ func membersSoFar(f *join.Bootstrap, now time.Time) []string {
 		if now.After(i.Expires) {
 			expires = "expired"
 		}
-		if g := i.Joiner; g != nil {
+		if g := i.Joiner; g != nil && g.Remote() {
+			all = append(all, fmt.Sprintf("the remote witness at %s joins once both servers are running", g.Raft))
+		} else if g != nil {
 			all = append(all, fmt.Sprintf("%s, the %s, at %s", g.Name, join.Words(g.Role), join.HostOf(g.Raft)))
 		} else {
 			all = append(all, fmt.Sprintf("the %s has not joined, and its token %s on %s", join.Words(i.Role),

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
@@ -65,7 +66,8 @@ func (o Options) OpenContainer() (*Container, error) {
 		c.setup.Text = nil
 	case c.token == "":
 		err = fmt.Errorf("this witness has not joined a cluster: set %s to the witness's token from kineshim init. "+
-			"If it has joined before, mount its volume at %s", TokenEnv, dataDir)
+			"If it has joined before, mount its volume at %s. For a remote witness, see %s",
+			TokenEnv, dataDir, witnesspipe.Manual)
 	}
 	return c, ExplainVolume(err, dataDir)
 }

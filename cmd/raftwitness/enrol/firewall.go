@@ -6,6 +6,7 @@ import (
 
 	"kineshim/cmd/internal/hostfirewall"
 	"kineshim/internal/record"
+	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )
 
@@ -16,11 +17,20 @@ func (o Options) printFirewall(ctx context.Context, s witnessSetup, servers []st
 		Servers: servers,
 		Open:    []hostfirewall.Port{hostfirewall.TCP(s.cfg.Listen)},
 	}
+	if len(servers) == 0 { // they arrive from the internet
+		own, _ := join.OwnAddress() // without a default route, firewalld's default zone is used
+		needs.Own = append(needs.Own, own)
+	}
 	needs.Print(ctx, stdout)
 }
 
-// serversOf returns the Raft addresses of the cluster's servers.
+// serversOf returns the Raft addresses of the cluster's servers. They mean nothing in the network of a
+// remote witness, which gets none.
 func serversOf(id member.Identity) (all []string) {
+	if id.Self().Remote() {
+		return nil
+	}
+
 	for _, p := range id.Peers {
 		if p.Role == record.Data {
 			all = append(all, p.Raft)

@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"kineshim/cmd/internal/setup"
+	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
@@ -32,14 +33,14 @@ var packaged = setup.Service{Unit: UnitName, DefaultConfig: config.DefaultWitnes
 type Options struct {
 	// Config is the path of the configuration, which is written if it doesn't exist.
 	Config string
-	// Enrolment is a file to join with; "" joins with a token.
+	// Enrolment is a file to join with, or "-" for standard input; "" joins with a token.
 	Enrolment string
 	// Advertise is the address at which the others reach this machine, and Name what it is called
 	// in its clusters. Both are detected if empty.
 	Advertise, Name string
 	DataDir         string
-	// HTTPListen is for a generated configuration.
-	HTTPListen string
+	// Listen and HTTPListen are for a generated configuration.
+	Listen, HTTPListen string
 	// Check stops after the validation, and DryRun after asking the cluster.
 	Check, DryRun bool
 	// Warn prints a warning.
@@ -51,7 +52,7 @@ type Options struct {
 // Join makes this machine the witness of a cluster. An interrupted call can simply be repeated.
 func (o Options) Join(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	if o.Enrolment != "" {
-		return o.joinByFile(ctx, stdout)
+		return o.joinByFile(ctx, stdin, stdout)
 	}
 	return o.joinByToken(ctx, stdin, stdout)
 }
@@ -82,7 +83,7 @@ func (o Options) newSetup() (witnessSetup, error) {
 			return s, err
 		}
 	}
-	listen := net.JoinHostPort("", strconv.Itoa(config.DefaultRaftPort))
+	listen := cmp.Or(o.Listen, net.JoinHostPort("", strconv.Itoa(config.DefaultRaftPort)))
 	s.Text = config.WitnessFile("raftwitness join", o.Name, o.DataDir, listen, o.HTTPListen)
 	s.cfg, err = config.ParseWitness("the configuration to be written to "+o.Config, s.Text)
 	return s, err
@@ -90,28 +91,44 @@ func (o Options) newSetup() (witnessSetup, error) {
 
 // joinByFile joins with the file that kineshim init or shimctl witness replace has written for this
 // witness.
-func (o Options) joinByFile(ctx context.Context, stdout io.Writer) error {
-	e, err := member.ReadEnrolment(o.Enrolment)
+func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	e, err := o.readEnrolment(ctx, stdin)
 	if err != nil {
 		return err
 	}
 	if e.Identity.Role != record.Witness {
 		return fmt.Errorf("%s is for the data node %q. On its machine: kineshim join %s",
-			o.Enrolment, e.Identity.Name, o.Enrolment)
+			o.source(), e.Identity.Name, o.Enrolment)
 	}
-	if _, err := os.Stat(o.Config); errors.Is(err, fs.ErrNotExist) && o.Name == "" {
-		o.Name = e.Identity.Name
+
+	// Other files only store the identity, as they always have: they may be applied on another machine.
+	self := e.Identity.Self()
+	setsUpHost := o.piped() || self.Remote()
+
+	if _, err := os.Stat(o.Config); errors.Is(err, fs.ErrNotExist) {
+		o.Name = cmp.Or(o.Name, e.Identity.Name)
+		if setsUpHost {
+			o.Listen = cmp.Or(o.Listen, anyHost(self.Raft))
+		}
 	}
 	s, err := o.newSetup()
 	if err != nil {
 		return err
 	}
-	if e.Identity.Name != s.cfg.Name {
+
+	// A member keeps its name when it moves, so a shared host may have another one in each cluster.
+	if e.Identity.Name != s.cfg.Name && !setsUpHost {
 		return fmt.Errorf("%s is for %q, this witness is %q", o.Enrolment, e.Identity.Name, s.cfg.Name)
 	}
 	if err := o.validate(ctx, s, stdout); err != nil || o.Check {
 		return err
 	}
+	if setsUpHost {
+		if err := o.checkPort(s, self.Raft); err != nil {
+			return err
+		}
+	}
+
 	if err := s.Save(s.cfg.DataDir); err != nil {
 		return err
 	}
@@ -119,7 +136,7 @@ func (o Options) joinByFile(ctx context.Context, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if old != "" {
+	if old != "" && !setsUpHost {
 		fmt.Fprintf(stdout, "%s is no longer valid. Start raftwitness, or restart it if it is running.\n", old)
 	}
 	o.printFirewall(ctx, s, serversOf(e.Identity), stdout)
@@ -128,7 +145,10 @@ func (o Options) joinByFile(ctx context.Context, stdout io.Writer) error {
 	if err := (join.Client{Dir: filepath.Join(s.cfg.DataDir, e.Identity.ClusterID)}).Forget(); err != nil {
 		return err
 	}
-	return s.Own(s.cfg.DataDir)
+	if err := s.Own(s.cfg.DataDir); err != nil || !setsUpHost {
+		return err
+	}
+	return s.start(ctx, stdout)
 }
 
 // joinByToken joins the cluster that issued the token.
@@ -194,7 +214,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s witnessSe
 	}
 	v.SetAddresses = func(q *join.Request, local net.IP) error { return o.setAddresses(s, q, local) }
 	if o.DryRun {
-		a, q, err := v.Check(ctx)
+		a, q, err := v.CheckReachable(ctx, s.cfg.Listen)
 		if err != nil {
 			return err
 		}
@@ -203,6 +223,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s witnessSe
 		setup.PrintConfigPlan(stdout, s.ConfigFile)
 		fmt.Fprintf(stdout, "  keep its identity and its certificate in %s\n", v.Dir)
 		warnIfVolatile(v.Dir, stdout)
+		o.warnIfUnreachable(a, q)
 		return nil
 	}
 	e, _, err := v.Join(ctx)
@@ -215,7 +236,23 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s witnessSe
 	if _, err := save(s.cfg, e, stdout); err != nil {
 		return err
 	}
+
+	// The join has succeeded, whatever this finds.
+	if a, q, err := v.CheckReachable(ctx, s.cfg.Listen); err != nil {
+		o.Warn(fmt.Sprintf("can't check that the servers reach this witness (%v): see shimctl status", err))
+	} else {
+		o.warnIfUnreachable(a, q)
+	}
 	return v.Finish()
+}
+
+func (o Options) warnIfUnreachable(a join.Answer, q join.Request) {
+	if a.Unreachable == "" {
+		return
+	}
+	o.Warn(fmt.Sprintf("%s can't connect to this witness at %s (%s). Automatic failover is not armed until both "+
+		"servers can: open or publish that port. If this machine is outside the site, or behind address translation, "+
+		"see %s", a.Founder, q.Raft, a.Unreachable, witnesspipe.Manual))
 }
 
 // setAddresses completes the request with the address at which the others reach this witness.
@@ -255,6 +292,9 @@ func (s witnessSetup) start(ctx context.Context, stdout io.Writer) error {
 		fmt.Fprintf(stdout, "Start it, or restart it if it is running: %s\n",
 			service.CommandAsOwner(s.cfg.DataDir, "raftwitness --config "+s.Path))
 		return nil
+	}
+	if err := s.allowLowPort(ctx, stdout); err != nil {
+		return err
 	}
 	if err := service.RestartUnit(ctx, UnitName); err != nil {
 		return fmt.Errorf("%w\nsee journalctl -u raftwitness, then run this command again", err)

@@ -33,6 +33,9 @@ func (o Options) validate(ctx context.Context, s witnessSetup, stdout io.Writer)
 	if o.DataDir != config.DefaultWitnessDir && filepath.Clean(o.DataDir) != filepath.Clean(s.cfg.DataDir) {
 		o.Warn(fmt.Sprintf("--data-dir is ignored, because %s exists: set data_dir there", s.Path))
 	}
+	if s.Text == nil && o.Listen != "" && o.Listen != s.cfg.Listen {
+		o.Warn(fmt.Sprintf("--listen is ignored, because %s exists: set listen there", s.Path))
+	}
 	if s.Text == nil && o.HTTPListen != "" && o.HTTPListen != s.cfg.HTTPListen {
 		o.Warn(fmt.Sprintf("--http-listen is ignored, because %s exists: set http_listen there", s.Path))
 	}

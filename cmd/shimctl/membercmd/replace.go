@@ -24,11 +24,14 @@ import (
 	"kineshim/raftwitness/join"
 )
 
+const seeStatus = "shimctl status shows when failover is armed again.\n"
+
 // replacement has the flags of witness replace and node replace.
 type replacement struct {
 	node, address, out string
 	alive, dryRun      bool
-	noFile             bool
+	noFile, piped      bool
+	remote, onSite     bool
 	validFor           time.Duration
 }
 
@@ -46,14 +49,30 @@ Run it on either server. Both must be running, because the change needs a quorum
 alone (shimctl serve --alone).
 
 Without --no-file, it also writes an enrollment file, which can be used instead of the command's
-token. Whichever is used first invalidates the other.`,
+token. Whichever is used first invalidates the other.
+
+A remote witness is outside the site, and needs no route to the servers. It gets no token: pipe its
+enrollment over ssh. Its successors are remote too, at the same address, unless you pass --on-site
+or --raft. With --out -, stdout has only the enrollment, and you can repeat a pipe that has failed.`,
 		Example: `  sudo shimctl witness replace --no-file    prints the command for the new witness
   sudo shimctl witness replace              also writes ./witness.json
-  sudo shimctl witness replace --dry-run    only checks whether it is possible`,
+  sudo shimctl witness replace --dry-run    only checks whether it is possible
+  sudo shimctl witness replace --remote --raft HOST --out - | ssh HOST sudo raftwitness join -`,
 		Args: command.NoArgs,
-		RunE: command.Run(func(ctx context.Context, _ []string) error { return replaceMember(ctx, a, r) }),
+		RunE: command.Run(func(ctx context.Context, _ []string) error {
+			if err := r.checkWitnessFlags(a); err != nil {
+				return err
+			}
+			return replaceMember(ctx, a, r)
+		}),
 	}
+
 	r.flags(replace)
+	f := replace.Flags()
+	f.Lookup("raft").Usage = "the new witness's address, `HOST[:PORT]`; with a token, it is detected"
+	f.Lookup("out").Usage = "the `file` to write, or - for stdout; by default NAME.json in the current directory"
+	f.BoolVar(&r.remote, "remote", false, "the new witness is outside the site, at --raft")
+	f.BoolVar(&r.onSite, "on-site", false, "the new witness is on site, although the old one is remote")
 	return command.Group("witness", "replace the witness", replace)
 }
 
@@ -131,7 +150,7 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		return exitcode.Errorf(exitcode.Unsafe, "only the primary can create an enrollment file for %s: run this there",
 			r.node)
 	}
-	if r.noFile = r.noFile || r.node == n.Status.GetNode(); !r.noFile {
+	if r.noFile = r.noFile || r.node == n.Status.GetNode(); !r.noFile && !r.piped {
 		if r.out, err = filepath.Abs(cmp.Or(r.out, r.node+".json")); err != nil {
 			return err
 		}
@@ -140,15 +159,20 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		}
 	}
 
+	messages := a.Stdout
+	if r.piped {
+		messages, r.validFor = a.Stderr, 0 // no token
+	}
+
 	// This comes before the check, which refuses to replace a running server without --yes.
 	isSelf := r.node == n.Status.GetNode()
 	excludesNow := r.alive && !r.dryRun
 	canMove := isSelf || (n.Status.Member(r.node).GetReachable() && !excludesNow)
 	applications := proto.ApplicationsOf(n.Status.GetApplications())
-	fmt.Fprint(a.Stdout, renderVolumesLeft(applications, r.node, n.Status.OtherData(r.node), canMove))
+	fmt.Fprint(messages, renderVolumesLeft(applications, r.node, n.Status.OtherData(r.node), canMove))
 
 	req := &proto.ReplaceRequest{Node: r.node, Operator: client.Operator(), Address: r.address, Alive: r.alive,
-		Check:  true,
+		Check: true, Remote: r.remote, OnSite: r.onSite,
 		NoFile: r.noFile, TokenValidMs: r.validFor.Milliseconds()}
 	resp, err := askReplace(ctx, a, n, req)
 	if err != nil {
@@ -158,20 +182,33 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		return exitcode.Errorf(exitcode.Unsafe,
 			"the primary runs a version before 0.3.0, which issues no tokens: omit --no-file")
 	}
-	fmt.Fprint(a.Stdout, renderReplacement(n.Status, r, resp))
+	if err := r.checkStaysRemote(n.Status, resp); err != nil {
+		return err
+	}
+
+	fmt.Fprint(messages, renderReplacement(n.Status, r, resp))
 	if r.dryRun {
-		fmt.Fprintln(a.Stdout, "Nothing has changed.")
+		fmt.Fprintln(messages, "Nothing has changed.")
 		return nil
 	}
 	req.Check = false
 	if resp, err = askReplace(ctx, a, n, req); err != nil {
 		return err
 	}
+
+	if r.piped {
+		return pipeEnrollment(a, r, resp)
+	}
 	if !r.noFile {
 		if err := fsutil.WriteDurably(r.out, resp.GetEnrolment(), 0o600); err != nil {
 			return fmt.Errorf("%s is now %s, but writing its enrollment file failed: %w\nfree some space and run this again",
 				r.node, resp.GetServerId(), err)
 		}
+	}
+
+	if resp.GetRemote() {
+		fmt.Fprint(a.Stdout, renderRemoteEnrollment(n.Status, r, resp))
+		return nil
 	}
 	text, err := renderEnrollment(r, resp)
 	fmt.Fprint(a.Stdout, text)
@@ -215,6 +252,12 @@ func renderReplacement(st *proto.StatusResponse, r replacement, p *proto.Replace
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s gets a new identity in place of %s.\n", r.node, p.GetOldServerId())
+	switch {
+	case p.GetRemote():
+		fmt.Fprintf(&b, "The new one is remote, at %s: a failover needs this site's uplink.\n", r.remoteAddress(st))
+	case r.piped || r.onSite:
+		b.WriteString("The new one is on site: it must be able to connect to both servers. Otherwise, use --remote.\n")
+	}
 	if p.GetAlive() {
 		fmt.Fprintf(&b, "It is still running: it will be excluded and stop participating immediately.\n")
 	}
@@ -226,6 +269,10 @@ func renderReplacement(st *proto.StatusResponse, r replacement, p *proto.Replace
 	return b.String()
 }
 
+func renderNewID(r replacement, p *proto.ReplaceResponse) string {
+	return fmt.Sprintf("%s is now %s. %s is no longer valid.\n", r.node, p.GetServerId(), p.GetOldServerId())
+}
+
 // renderEnrollment explains what to do on the new machine.
 func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 	program := "kineshim"
@@ -234,7 +281,7 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 	}
 	var b strings.Builder
 	if p.GetServerId() != "" {
-		fmt.Fprintf(&b, "%s is now %s. %s is no longer valid.\n", r.node, p.GetServerId(), p.GetOldServerId())
+		b.WriteString(renderNewID(r, p))
 	}
 	withFile := "On " + r.node + ", with the file"
 	if p.GetToken() != "" {
@@ -261,6 +308,6 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 		fmt.Fprintf(&b, "Add its three new addresses under members.%s to the configuration of the other data node, "+
 			"and restart that node when convenient.\n", r.node)
 	}
-	b.WriteString("shimctl status shows when failover is armed again.\n")
+	b.WriteString(seeStatus)
 	return b.String(), nil
 }

@@ -54,6 +54,9 @@ func BeginRestart(ctx context.Context, services ...string) error {
 	return systemctl(ctx, append([]string{"--no-block", "try-restart"}, services...)...)
 }
 
+// ReloadUnitFiles makes systemd read changed units and drop-ins.
+func ReloadUnitFiles(ctx context.Context) error { return systemctl(ctx, "daemon-reload") }
+
 // BeginReboot asks systemd for an orderly reboot.
 func BeginReboot(ctx context.Context) error { return systemctl(ctx, "reboot") }
 
