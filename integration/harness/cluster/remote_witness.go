@@ -42,7 +42,7 @@ func (c *Cluster) startWithRemoteWitness(ctx context.Context) error {
 func (c *Cluster) EnrollRemoteWitness(ctx context.Context, via string) error {
 	address := fmt.Sprintf("%s:%d", cmp.Or(c.plan.Hosts[Witness], c.host(Witness)), c.Ports(Witness).Raft)
 	replace := exec.CommandContext(ctx, c.opts.Binaries.Shimctl, "--socket", c.SocketPath(via),
-		"witness", "replace", "--remote", "--address", address, "--yes", "--out", "-")
+		"witness", "replace", "--remote", "--raft", address, "--yes", "--out", "-")
 	var enrollment, messages strings.Builder
 	replace.Stdout, replace.Stderr = &enrollment, &messages
 	if err := c.runOnHost(via, replace); err != nil {
