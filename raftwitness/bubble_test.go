@@ -62,7 +62,10 @@ func newBubble(t *testing.T, seed uint64, dir string) *bubble {
 	return newBubbleWithPromise(t, seed, dir, bubblePromise)
 }
 
-func newBubbleWithPromise(t *testing.T, seed uint64, dir string, promise time.Duration) *bubble {
+// newBubbleWithPromise calls prepare before the voters start.
+func newBubbleWithPromise(
+	t *testing.T, seed uint64, dir string, promise time.Duration, prepare ...func(*bubble),
+) *bubble {
 	b := &bubble{
 		t: t, rng: rand.New(rand.NewPCG(seed, 4)), net: memnet.New(seed), nodes: map[string]*bubbleNode{},
 		begun: time.Now(), applied: map[uint64]string{},
@@ -78,6 +81,12 @@ func newBubbleWithPromise(t *testing.T, seed uint64, dir string, promise time.Du
 			BeforeWrite: n.disk.write,
 		}
 		b.nodes[name] = n
+	}
+
+	for _, change := range prepare {
+		change(b)
+	}
+	for _, name := range votertest.Names {
 		b.start(name)
 	}
 	return b

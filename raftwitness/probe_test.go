@@ -35,10 +35,10 @@ func (d *testDisk) write() error {
 const defaultPromise = 500 * time.Millisecond
 
 // inLedBubble runs the test on a cluster with default timing that a leads.
-func inLedBubble(t *testing.T, seed uint64, test func(*testing.T, *bubble)) {
+func inLedBubble(t *testing.T, seed uint64, test func(*testing.T, *bubble), prepare ...func(*bubble)) {
 	dir := votertest.MemoryDir(t)
 	synctest.Test(t, func(t *testing.T) {
-		b := newBubbleWithPromise(t, seed, dir, defaultPromise)
+		b := newBubbleWithPromise(t, seed, dir, defaultPromise, prepare...)
 		defer func() {
 			for _, name := range votertest.Names {
 				b.nodes[name].disk.broken.Store(false)

@@ -181,7 +181,7 @@ func (p *protocolTest) hear(name, hello string) string {
 		p.t.Error(err)
 	}
 	kind := "connect"
-	for _, k := range []string{"departed", "ask", "meet", "probe", "void", "renew"} {
+	for _, k := range []string{"departed", "ask", "meet", "probe", "link", "void", "renew"} {
 		if h[k] != nil {
 			kind = k
 		}

@@ -70,6 +70,7 @@ var machineFaults = map[string]injector{
 	"cut":       func(m, o *machine, _ time.Duration) func() { return m.w.cutBetween(m, o) },
 	"isolate":   func(m, _ *machine, _ time.Duration) func() { return m.isolate() },
 	"lossy":     lossy,
+	"half-open": once((*machine).forgetConnections),
 	"slow-disk": func(m, _ *machine, d time.Duration) func() { return m.slowDisk(min(d/8, 4*second)) },
 	"full-disk": counted(func(m *machine) *int { return &m.fullDisk }),
 	"read-only": func(m, o *machine, d time.Duration) func() {

@@ -39,6 +39,7 @@ var incidents = map[string]func(site){
 	"a late return":                site.returnLate,
 	"a saturated disk":             site.saturateDisk,
 	"a restart of the switch":      site.restartSwitch,
+	"a restart of the router":      func(s site) { s.w.suffer("half-open", 0); s.pause(10 * second) },
 	"a lasting cut":                func(s site) { s.cutLink(); s.sleep(25 * second) },
 	"a handover":                   site.handOver,
 	"a handover without a witness": func(s site) { s.killWitness(); s.handOver() },
@@ -48,6 +49,7 @@ var incidents = map[string]func(site){
 func runHonestHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) {
 	r := rand.New(rand.NewPCG(seed, 6))
 	o := options{seed: seed, timing: defaultTiming, skew: 0.01, snapshotAfter: 256, clientEvery: 200 * ms}
+	o.remote = seed%3 == 0
 
 	simulate(t, o, inputs, func(w *world) {
 		s := site{w, r}

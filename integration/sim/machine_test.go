@@ -57,6 +57,10 @@ type machine struct {
 // install creates the machines and a cluster on them.
 func (w *world) install() {
 	ids := votertest.Identities(w.timing.Silence, map[string]string{"a": "a", "b": "b", "w": "w"})
+	if w.remote {
+		votertest.MakeRemote(ids)
+	}
+
 	var err error
 	w.authority, err = pki.NewAuthority(ids["a"].ClusterID, time.Now())
 	w.require(err == nil, "create the CA: %v", err)

@@ -161,6 +161,8 @@ func (p *process) dial(address string, timeout time.Duration) (net.Conn, error) 
 	if !p.alive() {
 		return nil, errDead
 	}
+	p.m.w.check.must(p.m.pg != nil || !p.m.w.remote, "the remote witness dials %s", address)
+
 	c, err := p.m.w.net.Dialer(p.m.name)(address, timeout)
 	if err == nil && !p.alive() {
 		c.Close()

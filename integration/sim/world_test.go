@@ -43,6 +43,8 @@ type options struct {
 	catchUpTakes time.Duration
 	// upgraded: the cluster is at level 1, because its witness ran 0.1.0 until it was first armed.
 	upgraded bool
+	// remote: the witness is outside the site, and must never dial.
+	remote bool
 	// whileNew, if set, runs before the cluster is first armed.
 	whileNew func(*world)
 }

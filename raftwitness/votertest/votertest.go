@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -58,6 +59,17 @@ func Identities(promise time.Duration, address map[string]string) map[string]mem
 		ids[id.Name] = id
 	}
 	return ids
+}
+
+// MakeRemote turns the witness of a new cluster into a remote one.
+func MakeRemote(ids map[string]member.Identity) {
+	witness := ids["w"]
+	witness.ServerID = member.NewRemoteServerID("w")
+	ids["w"] = witness
+
+	for _, id := range ids {
+		id.Peers[slices.Index(Names, "w")].ServerID = witness.ServerID
+	}
 }
 
 // MemoryDir creates a directory in memory, if the machine has such a file system. Virtual time

@@ -103,6 +103,19 @@ func (n *Network) Crash(node string, mute bool) {
 	}
 }
 
+// Forget silently discards whatever one node sends to another on their current connections, as a router
+// does that has lost its mappings. Both ends stay open, and new connections work.
+func (n *Network) Forget(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	for c := range n.open {
+		if c.from == to && c.to == from {
+			c.deaf = true
+		}
+	}
+}
+
 // memAddr is the name of a node.
 type memAddr string
 
@@ -201,6 +214,8 @@ type memConn struct {
 	net      *Network
 	from, to string // this end and the other one
 	peer     *memConn
+	// deaf: nothing arrives anymore. net.mu guards it.
+	deaf bool
 
 	mu       sync.Mutex // guards the fields below
 	in       []packet
@@ -236,7 +251,7 @@ func (c *memConn) poke() {
 func (c *memConn) Read(b []byte) (int, error) {
 	for {
 		c.net.mu.Lock()
-		cut, changed := c.net.cut[[2]string{c.to, c.from}], c.net.changed
+		cut, changed := c.deaf || c.net.cut[[2]string{c.to, c.from}], c.net.changed
 		c.net.mu.Unlock()
 		c.mu.Lock()
 		now := time.Now()

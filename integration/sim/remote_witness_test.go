@@ -1,0 +1,59 @@
+package sim
+
+import "kineshim/raftwitness/transport/link"
+
+// forgetConnections leaves a data node's connections with the witness half-open: it no longer receives
+// anything on them. On the witness, it silences those with both data nodes, in both directions.
+func (m *machine) forgetConnections() {
+	w := m.w
+	if m != w.w {
+		w.net.Forget(w.w.name, m.name)
+		return
+	}
+
+	for _, server := range []*machine{w.a, w.b} {
+		w.net.Forget(m.name, server.name)
+		w.net.Forget(server.name, m.name)
+	}
+}
+
+// leaveStandbyBehind commits two entries that b lacks.
+func (w *world) leaveStandbyBehind() {
+	w.net.SetRefused("a", "b", true)
+	w.net.Forget("a", "b")
+
+	w.fillLog(2)
+	w.require(len(w.b.newestRecord().History) < len(w.w.newestRecord().History), "b has the newest entry")
+}
+
+// remoteScenarios run with a remote witness.
+var remoteScenarios = []scenario{
+	{"only the remote witness has the newest entry", func(w *world) {
+		w.leaveStandbyBehind()
+		off(w.a)
+		w.net.SetRefused("a", "b", false)
+
+		w.b.takesOver(10 * second)
+	}},
+	{"only the remote witness has the newest entry, and its link is half-open", func(w *world) {
+		w.leaveStandbyBehind()
+		off(w.a)
+		w.net.SetRefused("a", "b", false)
+		w.w.forgetConnections()
+
+		w.b.takesOver(10*second + link.MaxSilence)
+	}},
+	{"the router forgets its connections", func(w *world) {
+		w.w.forgetConnections()
+		w.stays("a serves, paired", 10*second, func() bool { return w.a.serves() && w.paired() })
+		w.require(w.armed(), "not armed")
+
+		off(w.a)
+		w.b.takesOver(3 * second)
+	}},
+	{"the uplink is lost", func(w *world) {
+		w.w.isolate()
+		w.stays("a serves", 30*second, w.a.serves)
+		w.require(!w.armed(), "armed without a witness")
+	}},
+}
