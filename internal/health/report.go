@@ -114,16 +114,26 @@ func (r Report) Notices() Report {
 
 // Doubts names the checks that should have a result and have none, with a line for each reason.
 func (r Report) Doubts() (lines []string) {
-	doubtful := r.Where(Condition.IsDoubtful)
-	for _, c := range doubtful {
-		keys := doubtful.Where(func(o Condition) bool { return o.Summary == c.Summary }).Keys()
+	var reasons []string
+	keysOf := map[string][]string{}
+	for i := range r {
+		if c := &r[i]; c.IsDoubtful() {
+			if keysOf[c.Summary] == nil {
+				reasons = append(reasons, c.Summary)
+			}
+			keysOf[c.Summary] = append(keysOf[c.Summary], c.Key())
+		}
+	}
+
+	for _, reason := range reasons {
+		keys := keysOf[reason]
 		subject := keys[0] + " has"
 		if len(keys) > 1 {
 			subject = strings.Join(keys, ", ") + " have"
 		}
-		lines = append(lines, subject+" no result. "+cmp.Or(c.Summary, "No member has reported it yet."))
+		lines = append(lines, subject+" no result. "+cmp.Or(reason, "No member has reported it yet."))
 	}
-	return union(lines)
+	return lines
 }
 
 // Lines returns the details, or the summary if there are none.
