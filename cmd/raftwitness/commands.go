@@ -32,7 +32,7 @@ rarely writes to disk. Without a command, it runs the witness in --config.`
 	all.BoolVar(&o.Check, "check", false, "only check the configuration, and change nothing")
 	all.StringVar(&o.HTTPListen, "http-listen", "", "`host:port` of the health checks, metrics and status page")
 	all.Bool("version", false, "print the version")
-	root.AddCommand(o.joinCommand(), o.runCommand(), o.statusCommand(),
+	root.AddCommand(o.joinCommand(), o.runCommand(), o.statusCommand(), o.renameCommand(), o.leaveCommand(),
 		o.configuredCommand("reload", "make the running witness validate and apply its configuration file", o.reload),
 		o.configuredCommand("notify-test", "send a test message to each alarm channel, as the service's user",
 			o.notifyTest))
@@ -60,16 +60,21 @@ func (o *options) configuredCommand(use, short string, f func(*cobra.Command) er
 			return f(cmd)
 		}),
 	}
-	// An error, where other commands' flags only get a warning.
+	o.addHiddenDryRun(cmd)
+	return cmd
+}
+
+// addHiddenDryRun lets a command refuse --dry-run, where other commands' flags only get a warning.
+func (o *options) addHiddenDryRun(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "")
 	cmd.Flags().Lookup("dry-run").Hidden = true
-	return cmd
 }
 
 func (o *options) statusCommand() *cobra.Command {
 	cmd := o.configuredCommand("status", "show what is up in each cluster, and what to do", o.status)
 	cmd.RunE = cli.Action(o.status) // --check has its own meaning here
 	cmd.Flags().BoolVar(&o.Check, "check", false, "fail unless every cluster is healthy")
+	cmd.Flags().StringVar(&o.onlySite, "site", "", "show only the cluster with this `name` or ID, in detail")
 	return cmd
 }
 

@@ -39,7 +39,11 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 // options is the command line.
-type options struct{ enrol.Options }
+type options struct {
+	enrol.Options
+	// onlySite limits the status to one cluster.
+	onlySite string
+}
 
 // load returns the configuration with the flags applied, and its misread values.
 func (o *options) load() (config.Witness, configcheck.Problems, error) {
@@ -107,7 +111,7 @@ func (o *options) status(cmd *cobra.Command) error {
 		return service.ExplainRoot(err, cmd.CommandPath())
 	}
 	misread.Print(o.Warn)
-	code, err := status(cmd.Context(), cfg, o.Check, cmd.OutOrStdout())
+	code, err := status(cmd.Context(), cfg, o.onlySite, o.Check, cmd.OutOrStdout())
 	switch {
 	case err != nil:
 		return o.explainService(cmd.Context(), err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,9 +9,12 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
 
+	"kineshim/cmd/raftwitness/sites"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
 	"kineshim/internal/health/overview"
@@ -21,8 +25,8 @@ import (
 
 const (
 	statusTimeout = 5 * time.Second
-	// maxView limits the witness's response, which has a few kilobytes per cluster.
-	maxView = 16 << 20
+	// maxView limits the witness's response, which has about 30 KB per cluster.
+	maxView = 64 << 20
 )
 
 // The exit codes of status are those of shimctl status, for the cluster in the worst state.
@@ -32,8 +36,8 @@ const (
 )
 
 // status prints the state of each of the running witness's clusters, and returns the exit code. With
-// check, that is 0 only if all of them are healthy.
-func status(ctx context.Context, cfg config.Witness, check bool, stdout io.Writer) (int, error) {
+// check, that is 0 only if all of them are healthy. site, unless it is "", selects one cluster.
+func status(ctx context.Context, cfg config.Witness, site string, check bool, stdout io.Writer) (int, error) {
 	v, err := askWitness(ctx, cfg)
 	if err != nil {
 		return 1, fmt.Errorf("query the witness on this machine: %w", err)
@@ -41,20 +45,66 @@ func status(ctx context.Context, cfg config.Witness, check bool, stdout io.Write
 	if check && len(v.Clusters) == 0 {
 		return 1, errors.New("this witness is in no cluster: see raftwitness join --help")
 	}
+	if site != "" {
+		if v, err = selectCluster(v, site); err != nil {
+			return 1, err
+		}
+	}
+
+	code := 0
+	for _, c := range v.Clusters {
+		code = max(code, exitCodeFor(c, check))
+	}
+
+	if len(v.Sites) > 0 {
+		return code, printSites(v.Sites, stdout)
+	}
+	return code, printClusters(v.Clusters, stdout)
+}
+
+func selectCluster(v statuspage.View, site string) (statuspage.View, error) {
+	var all []sites.Site
+	for _, c := range v.Clusters {
+		all = append(all, sites.Site{Cluster: c.ID, Name: c.Site})
+	}
+	found, err := sites.Find(all, site)
+	if err != nil {
+		return v, err
+	}
+
+	v.Sites = nil
+	v.Clusters = []statuspage.Cluster{v.Clusters[slices.Index(all, found)]}
+	return v, nil
+}
+
+func printSites(all []statuspage.Site, stdout io.Writer) error {
+	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "SITE\tCLUSTER\tSTATE")
+	for _, s := range all {
+		state := strings.TrimSpace(s.Headline + " " + s.Cause)
+		fmt.Fprintf(table, "%s\t%s\t%s\n", termsafe.Line(cmp.Or(s.Name, "-")), termsafe.Line(s.ID), termsafe.Line(state))
+	}
+
+	fmt.Fprintln(table, "\nFor the details and what to do: raftwitness status --site NAME, or with the cluster ID")
+	return table.Flush()
+}
+
+func printClusters(all []statuspage.Cluster, stdout io.Writer) error {
 	var t terminal.Text
 	t.Columns, _ = termsafe.Size(stdout)
 	now := time.Now()
-	code := 0
-	for i, c := range v.Clusters {
+
+	for i, c := range all {
 		if i > 0 {
 			t.WriteString("\n")
 		}
+		t.Lines("site ", c.Site)
 		t.Lines("cluster ", c.ID)
 		t.Overview(overviewOf(c, now), now)
-		code = max(code, exitCodeFor(c, check))
 	}
-	_, err = io.WriteString(stdout, t.String())
-	return code, err
+
+	_, err := io.WriteString(stdout, t.String())
+	return err
 }
 
 // overviewOf also accepts the view of an older witness that is still running.

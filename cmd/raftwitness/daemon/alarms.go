@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"sync"
 
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
@@ -17,49 +16,60 @@ import (
 	"kineshim/node/members"
 )
 
-// runAlarms runs the notifiers, and asks the servers for their reports, until ctx is canceled.
-func (w *witness) runAlarms(ctx context.Context) {
-	var wg sync.WaitGroup
-	for _, v := range w.running() {
-		wg.Go(func() { v.alarms.Run(ctx) })
-		wg.Go(func() { v.health.Run(ctx, func() health.Report { return w.report(v) }) })
-		wg.Go(func() { v.health.WatchRoutes(ctx, w.hosts.First) })
-	}
-	wg.Wait()
-}
-
 // allAvailable reports whether the datastore of every cluster is known to be available. The witness's
 // file has one heartbeat, and a healthy cluster must not hide the outage of another.
 func (w *witness) allAvailable() bool {
-	for _, v := range w.voters {
+	all := w.all()
+	for _, v := range all {
 		if !w.report(v).Available() {
 			return false
 		}
 	}
-	return true
+	return len(all) > 0 // none while the witness starts
 }
 
-// newNotifier creates a cluster's notifier. It must exist before v's node, which passes it other
-// members' queries. It has no settings yet.
-func (w *witness) newNotifier(m membership, v *voter) *alarm.Service {
-	return alarm.NewService(alarm.Config{
-		Self: m.id.Self().Member, Cluster: m.cluster,
-		File: filepath.Join(m.dir, "alarms.json"), Log: w.log.With("cluster", m.cluster),
+// newNotifiers creates a voter's notifiers. They must exist before its node, which passes on other
+// members' queries. They have no settings yet.
+func (w *witness) newNotifiers(v *voter) (cluster, host *alarm.Service) {
+	cfg := alarm.Config{
+		Self: record.Member{Name: w.self(v), ServerID: v.id.ServerID, Role: record.Witness}, Cluster: v.cluster,
+		File: filepath.Join(v.dir, "alarms.json"), Log: v.log,
 		Ask:   func() []alarm.Other { return members.AskAlarms(v.node) },
 		Fetch: func(from record.Member) ([]byte, error) { return v.node.FetchJournal(from) },
-		See:   func() (alarm.View, bool) { return w.alarmView(*v) },
-	})
+		See:   func() (alarm.View, bool) { return w.alarmView(v), v.err() == nil && v.node.Void() == nil },
+		Site: func() string {
+			if !w.shared.Load() {
+				return ""
+			}
+			return v.site().Name
+		},
+	}
+	cluster = alarm.NewService(cfg)
+
+	cfg.File = filepath.Join(v.dir, "host-alarms.json")
+	cfg.See = func() (alarm.View, bool) { return w.alarmView(v), true }
+	return cluster, alarm.NewHostService(cfg)
 }
 
-// alarmView returns the state that alarms are based on; false if the witness is out of the cluster.
-func (w *witness) alarmView(v voter) (alarm.View, bool) {
-	rec, _ := v.node.Record()
+// alarmView returns the state that alarms are based on.
+func (w *witness) alarmView(v *voter) alarm.View {
 	r := w.report(v)
-	if v.cluster != w.running()[0].cluster { // one alarm for the disk, however many clusters there are
+	if w.diskReporter() != v {
 		r = r.Where(func(c health.Condition) bool { return c.Code != health.DiskTrouble })
 	}
+
 	others, _, _ := v.health.Others()
-	return alarm.View{Report: r, Record: rec, Others: others}, v.node.Void() == nil
+	return alarm.View{Report: r, Record: v.record(), Others: others}
+}
+
+// diskReporter returns the one voter that sends alarms about the disk, however many there are.
+func (w *witness) diskReporter() *voter {
+	for _, v := range w.all() {
+		if v.err() == nil && v.node.Void() == nil {
+			return v
+		}
+	}
+	return nil
 }
 
 // TryAlarms sends a test message over each channel that one of the clusters uses. It also sends
@@ -83,13 +93,17 @@ func TryAlarms(ctx context.Context, cfg config.Witness) (results []alarm.Result,
 	return results, nil
 }
 
-// usedAlarms returns the distinct alarm settings of the witness's clusters; the file's if it has
-// joined none.
+// usedAlarms returns the distinct alarm settings of the witness's clusters, and the file's unless it
+// has exactly one cluster.
 func usedAlarms(cfg config.Witness) (all []config.Alarms) {
 	clusters, err := memberships(cfg.DataDir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return []config.Alarms{cfg.Alarms}
 	}
+	if len(clusters) > 1 {
+		all = append(all, cfg.Alarms)
+	}
+
 	for _, m := range clusters {
 		stored, _ := settings.Read(m.dir) // the service ignores unreadable ones, too
 		alarms, _, _ := stored.WitnessAlarms(cfg)

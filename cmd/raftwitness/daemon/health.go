@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"kineshim/internal/bytesize"
@@ -17,14 +18,43 @@ import (
 	"kineshim/raftwitness"
 )
 
+// sharedReportAge is how long a shared witness reuses a report. It limits what pages, metrics and alarms
+// cost the process that votes, however many of them ask.
+const sharedReportAge = time.Second
+
+// observation is a health report with its time.
+type observation struct {
+	at     time.Time
+	report health.Report
+	// line returns the site's line on the page, without its name.
+	line func() statuspage.Site
+}
+
 // report returns the witness's health report about a cluster. It doesn't block.
-func (w *witness) report(v voter) health.Report {
-	if v.err != nil {
-		return (&health.Collector{Self: w.cfg.Name}).Collect(time.Now(),
-			excluded(w.cfg.Name, "This witness does not vote in this cluster.", v.err.Error()),
-			[]health.Member{{Name: w.cfg.Name}})
+func (w *witness) report(v *voter) health.Report { return w.observe(v).report }
+
+func (w *witness) observe(v *voter) *observation {
+	if last := v.observed.Load(); last != nil && w.shared.Load() && time.Since(last.at) < sharedReportAge {
+		return last
 	}
-	self := v.node.Identity().Name
+
+	o := &observation{at: time.Now(), report: w.collect(v)}
+	o.line = sync.OnceValue(func() statuspage.Site {
+		line := statuspage.Site{ID: v.cluster}
+		line.Show(o.report, facts(v.record(), w.self(v), o.at))
+		return line
+	})
+	v.observed.Store(o)
+	return o
+}
+
+func (w *witness) collect(v *voter) health.Report {
+	self := w.self(v)
+	if err := v.err(); err != nil {
+		return (&health.Collector{Self: self}).Collect(time.Now(),
+			excluded(self, "This witness does not vote in this cluster.", err.Error()), []health.Member{{Name: self}})
+	}
+
 	rec, _ := v.node.Record()
 	others, reports, asked := v.health.Others()
 	own := []health.Condition{disk(self, w.disk.last()), certificate(self, v.node.Certificates()[self], time.Now())}
@@ -37,7 +67,7 @@ func (w *witness) report(v voter) health.Report {
 	} else if asked {
 		own = append(own, inferred(rec, s, self, others, reports)...)
 	}
-	return v.health.Report(own, v.alarms.Failures())
+	return v.health.Report(own, append(v.alarms.Failures(), v.hostAlarms.Failures()...))
 }
 
 func excluded(self, headline, why string) []health.Condition {

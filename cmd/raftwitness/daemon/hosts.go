@@ -2,9 +2,12 @@ package daemon
 
 import (
 	"context"
+	"errors"
+	"net/netip"
 
 	"kineshim/internal/netio/hostcache"
 	"kineshim/node/members"
+	"kineshim/node/routes"
 )
 
 // awaitOwnAddresses waits for DNS if the witness listens on a host name that has never been
@@ -25,8 +28,21 @@ func (w *witness) memberAddresses() []string {
 	for _, m := range w.cfg.Members {
 		all = append(all, m.Raft)
 	}
-	for i, m := range w.memberships {
-		all = append(all, members.RaftAddresses(m.id, w.voters[i].node)...)
+	for _, v := range w.running() {
+		if !v.id.Self().Remote() {
+			all = append(all, members.RaftAddresses(v.id, v.node)...)
+		}
 	}
 	return all
+}
+
+var errRemote = errors.New("a remote witness doesn't dial its servers")
+
+// resolver returns how the route check finds a voter's servers. A remote witness uses no route to them,
+// and their names and addresses may belong to other machines in its network.
+func (w *witness) resolver(v *voter) routes.Resolve {
+	if v.id.Self().Remote() {
+		return func(context.Context, string) (netip.Addr, error) { return netip.Addr{}, errRemote }
+	}
+	return w.hosts.First
 }

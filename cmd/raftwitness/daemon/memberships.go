@@ -6,7 +6,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 
+	"kineshim/cmd/raftwitness/sites"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/incarnation"
@@ -29,7 +31,7 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 	}
 	var all []membership
 	for _, e := range entries {
-		if !e.IsDir() {
+		if !e.IsDir() || strings.HasSuffix(e.Name(), sites.LeavingSuffix) {
 			continue
 		}
 		m := membership{cluster: e.Name(), dir: filepath.Join(dataDir, e.Name())}

@@ -20,27 +20,51 @@ import (
 // pages returns the handler of the health checks and the status page, and its TLS settings; see
 // statuspage.Page.Secure.
 func (w *witness) pages(ctx context.Context) (http.Handler, *tls.Config) {
-	page := &statuspage.Page{View: w.view, History: w.history}
+	page := &statuspage.Page{View: w.view, Live: w.live}
 	config := page.Secure(w.config.Current().Page, w.cfg.DataDir, w.log)
 	return statuspage.Beside(monitor.WitnessPages(w.probes), page.Handler(ctx)), config
 }
 
+// view returns all that the witness knows, for raftwitness status.
 func (w *witness) view() statuspage.View {
-	v := statuspage.View{Node: w.cfg.Name, Version: version.Version}
-	for _, one := range w.voters {
-		v.Clusters = append(v.Clusters, one.view(w.report(one), w.cfg.Name))
+	all := w.all()
+	view := statuspage.View{Node: w.cfg.Name, Version: version.Version, Shared: len(all) > 1}
+	if view.Shared {
+		view.Sites = w.lines(all)
 	}
-	return v
+
+	for _, v := range all {
+		view.Clusters = append(view.Clusters, w.describe(v))
+	}
+	return view
 }
 
-func (w *witness) history() map[string][]statuspage.Entry {
-	all := map[string][]statuspage.Entry{}
-	for _, v := range w.voters {
-		if v.node != nil {
-			r, _ := v.node.Record()
-			all[v.cluster] = statuspage.History(r.Events())
-		}
+// live returns what an open page shows: the chosen or only cluster, or else a line for each.
+func (w *witness) live(cluster string) (statuspage.View, map[string][]statuspage.Entry) {
+	all := w.all()
+	view := statuspage.View{Node: w.cfg.Name, Version: version.Version, Shared: len(all) > 1}
+
+	v := w.voterOf(cluster)
+	if len(all) == 1 {
+		v = all[0]
 	}
+	if v == nil {
+		view.Sites = w.lines(all)
+		return view, map[string][]statuspage.Entry{}
+	}
+
+	view.Clusters = []statuspage.Cluster{w.describe(v)}
+	return view, map[string][]statuspage.Entry{v.cluster: statuspage.History(v.record().Events())}
+}
+
+func (w *witness) lines(voters []*voter) []statuspage.Site {
+	all := make([]statuspage.Site, len(voters))
+	for i, v := range voters {
+		all[i] = w.observe(v).line()
+		all[i].Name = v.site().Name
+	}
+
+	statuspage.SortSites(all)
 	return all
 }
 
@@ -48,26 +72,25 @@ func (w *witness) history() map[string][]statuspage.Entry {
 // It is many times the leader lease.
 const leaderSilent = 5 * time.Second
 
-// view describes the cluster.
-func (v voter) view(report health.Report, self string) statuspage.Cluster {
-	c := statuspage.Cluster{ID: v.cluster}
-	if v.err != nil {
-		c.Show(report, facts(&record.Record{}, self))
-		return c
-	}
-	r, _ := v.node.Record()
-	self = v.node.Identity().Name
-	c = withMembers(c, report, r, v.node.Status(), self)
+// describe returns the details of a voter's cluster.
+func (w *witness) describe(v *voter) statuspage.Cluster {
+	observed := w.observe(v)
+	r := v.record()
+	c := statuspage.Cluster{ID: v.cluster, Site: v.site().Name}
+	f := facts(r, w.self(v), observed.at)
 
-	f := facts(r, self)
-	others, _, _ := v.health.Others()
-	f.AlarmChannels = v.alarms.ChannelKinds(others)
-	c.Show(report, f)
+	if v.err() == nil {
+		c = withMembers(c, observed.report, r, v.node.Status(), w.self(v))
+		others, _, _ := v.health.Others()
+		f.AlarmChannels = v.alarms.ChannelKinds(others)
+	}
+
+	c.Show(observed.report, f)
 	return c
 }
 
-func facts(r *record.Record, self string) overview.Facts {
-	f := overview.Facts{Now: time.Now(), Witness: self, Primary: r.Primary, Solo: r.Solo(), MayLack: r.Solo()}
+func facts(r *record.Record, self string, now time.Time) overview.Facts {
+	f := overview.Facts{Now: now, Witness: self, Primary: r.Primary, Solo: r.Solo(), MayLack: r.Solo()}
 	for _, m := range r.Members {
 		f.Members = append(f.Members, overview.Member{Name: m.Name, Witness: m.Role == record.Witness})
 	}

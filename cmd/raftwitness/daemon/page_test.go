@@ -26,7 +26,7 @@ func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage
 	}
 	report := (&health.Collector{Self: "w"}).Collect(time.Now(), inferred(r, s, "w", servers, reports), members)
 	c := withMembers(statuspage.Cluster{}, report, r, s, "w")
-	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w"))
+	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w", time.Now()))
 	return c
 }
 

@@ -10,11 +10,11 @@ func (w *witness) probes() monitor.Witness {
 	h := monitor.Witness{Node: w.cfg.Name, Version: version.Version, Started: w.started,
 		Certificates: map[string]monitor.Certificate{}, Disk: w.disk.last()}
 	_, h.Refused = w.listener.Greeting()
-	for _, v := range w.voters {
+	for _, v := range w.all() {
 		one := v.probes()
 		one.Report = w.report(v)
 		h.Voters = append(h.Voters, one)
-		if v.node != nil {
+		if v.err() == nil {
 			own := v.node.Certificates()[v.node.Identity().Name]
 			h.Certificates[v.cluster] = monitor.Certificate{Begins: own.NotBefore, Ends: own.NotAfter}
 		}
@@ -22,10 +22,10 @@ func (w *witness) probes() monitor.Witness {
 	return h
 }
 
-func (v voter) probes() monitor.WitnessVoter {
-	h := monitor.WitnessVoter{Cluster: v.cluster}
-	if v.err != nil {
-		h.Broken = v.err.Error()
+func (v *voter) probes() monitor.WitnessVoter {
+	h := monitor.WitnessVoter{Cluster: v.cluster, Site: v.site().Name}
+	if err := v.err(); err != nil {
+		h.Broken = err.Error()
 		return h
 	}
 	s := v.node.Status()
@@ -33,7 +33,7 @@ func (v voter) probes() monitor.WitnessVoter {
 	h.Leader, h.Leads, h.LeaderHeard = s.LeaderName, s.Leader, s.LeaderHeard
 	h.Broken, h.Term, h.Apart = s.Void, s.Term, len(s.Apart)
 	h.CommitIndex, h.AppliedIndex = s.CommitIndex, applied
-	h.AlarmChannels = v.alarms.Channels()
+	h.AlarmChannels = append(v.alarms.Channels(), v.hostAlarms.Channels()...)
 	h.Epoch, h.Primary, h.Mode, h.Paused = rec.Epoch, rec.Primary, rec.Mode(), rec.Paused
 	return h
 }

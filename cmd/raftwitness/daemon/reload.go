@@ -25,7 +25,7 @@ type File struct {
 // openConfig registers the parts that change in place.
 func (w *witness) openConfig(file *File) {
 	w.config = reload.New(file.Config, reload.Options[config.Witness]{
-		Validate: func(cfg config.Witness) error { return cfg.Validate() }, Log: w.log,
+		Validate: func(cfg config.Witness) error { return cfg.Validate() }, Rescan: w.rescan, Log: w.log,
 		Load: func(ctx context.Context) (cfg config.Witness, warnings []string, err error) {
 			cfg, all, err := file.Load(ctx)
 			if err != nil {
@@ -38,20 +38,21 @@ func (w *witness) openConfig(file *File) {
 	})
 	w.config.Add(reload.Part[config.Witness]{
 		Keys: []string{"log.level", "alarms"},
-		Apply: func(ctx context.Context, cfg config.Witness) error {
+		Apply: func(_ context.Context, cfg config.Witness) error {
 			file.LogLevel.Set(cfg.Log.SlogLevel())
-			w.configureAlarms(ctx)
+			w.configureAlarms(w.all()...)
 			return nil
 		},
 	})
 }
 
 // openSettings opens a cluster's settings. Like the notifier, they must exist before the voter.
-func (w *witness) openSettings(m membership, log *slog.Logger) *settings.Member {
-	store := settings.Open(m.dir, m.cluster, log)
+func (w *witness) openSettings(v *voter) *settings.Member {
+	store := settings.Open(v.dir, v.cluster, v.log)
 	return &settings.Member{
-		Store: store, Apply: w.configureAlarms,
-		FileHasAlarms: func() bool { return settings.Overridable(w.config.File().Alarms) },
+		Store: store, Apply: func(context.Context) { w.configureAlarms(v) },
+		// A shared witness keeps the channels of its file, whatever a cluster sets.
+		FileHasAlarms: func() bool { return !w.shared.Load() && settings.Overridable(w.config.File().Alarms) },
 		Warnings: func() []string {
 			_, _, unfit := store.Snapshot().WitnessAlarms(w.config.Current())
 			return append(unfit.Warnings(), w.config.Warnings()...)
@@ -59,30 +60,28 @@ func (w *witness) openSettings(m membership, log *slog.Logger) *settings.Member 
 	}
 }
 
-// startAlarms sends alarms about each cluster in which this witness votes.
-func (w *witness) startAlarms(ctx context.Context) (stop func() error, err error) {
-	w.alarmsMu.Lock()
-	w.notified = w.running()
-	w.alarmsMu.Unlock()
-	w.configureAlarms(ctx)
-	return w.group.Worker(w.runAlarms)(ctx)
-}
-
 // configureAlarms gives each notifier its cluster's alarms, or else those of the file.
-func (w *witness) configureAlarms(context.Context) {
+func (w *witness) configureAlarms(voters ...*voter) {
 	w.alarmsMu.Lock()
 	defer w.alarmsMu.Unlock()
 	file := w.config.Current()
 	if !reflect.DeepEqual(w.fileAlarms, file.Alarms) {
 		w.fileAlarms, w.heartbeat = file.Alarms, alarm.NewHeartbeat(file.Alarms, w.allAvailable, w.log)
 	}
-	for _, v := range w.notified {
+
+	var host config.Alarms
+	if w.shared.Load() {
+		host = file.Alarms
+	}
+
+	for _, v := range voters {
 		alarms, fromCluster, _ := v.settings.Store.Snapshot().WitnessAlarms(file)
 		heartbeat := w.heartbeat
 		if fromCluster {
 			available := func() bool { return w.report(v).Available() }
-			heartbeat = alarm.NewHeartbeat(alarms, available, w.log.With("cluster", v.cluster))
+			heartbeat = alarm.NewHeartbeat(alarms, available, v.log)
 		}
 		v.alarms.Configure(alarms, heartbeat)
+		v.hostAlarms.ConfigureHost(host, alarms)
 	}
 }

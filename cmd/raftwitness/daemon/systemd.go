@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/process/service"
 	"kineshim/internal/timers"
 )
 
@@ -20,15 +19,15 @@ const statusInterval = 2 * time.Second
 // showStatus shows the headline of the cluster with the worst impact in `systemctl status`, until ctx is
 // canceled.
 func (w *witness) showStatus(ctx context.Context) {
-	running := w.running()
 	for {
+		running := w.running()
 		var worst health.Report
 		for _, v := range running {
 			if r := w.report(v); worst == nil || r.Worst().Rank() > worst.Worst().Rank() {
 				worst = r
 			}
 		}
-		w.systemd.Status(votesLine(len(running), len(w.voters)-len(running)) + ". " + worst.Headline())
+		w.systemd.Status(votesLine(len(running), len(w.all())-len(running)) + ". " + worst.Headline())
 		if !timers.Sleep(ctx, timers.Align(statusInterval)) {
 			return
 		}
@@ -48,23 +47,34 @@ func votesLine(votes, broken int) string {
 
 // pingWatchdog pings the systemd watchdog each time that all voters have shown that they are alive,
 // until ctx is canceled.
-func pingWatchdog(ctx context.Context, systemd *service.Notifier, voters []voter) {
-	if systemd.HeartbeatInterval() == 0 {
+func (w *witness) pingWatchdog(ctx context.Context) {
+	if w.systemd.HeartbeatInterval() == 0 {
 		return
 	}
-	t := time.NewTicker(systemd.HeartbeatInterval())
+	t := time.NewTicker(w.systemd.HeartbeatInterval())
 	defer t.Stop()
 	for {
-		for _, v := range voters {
-			if v.node.CheckLiveness(ctx) != nil {
-				return // ctx is canceled
-			}
+		for _, v := range w.running() {
+			v.awaitLiveness(ctx)
 		}
-		systemd.Heartbeat()
+		if ctx.Err() != nil {
+			return
+		}
+
+		w.systemd.Heartbeat()
 		select {
 		case <-t.C:
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// awaitLiveness returns once the voter has shown that it is alive, it has stopped, or ctx is canceled.
+func (v *voter) awaitLiveness(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(v.voting, cancel)()
+
+	_ = v.node.CheckLiveness(ctx) // its only error is the context's
 }

@@ -37,7 +37,9 @@ type Options[T any] struct {
 	Validate func(T) error
 	// Override, if not nil, applies the cluster settings. The strings are warnings.
 	Override func(T) (T, []string)
-	Log      *slog.Logger
+	// Rescan, if not nil, applies changes in the data directory, on request and with each reload.
+	Rescan func() (Outcome, error)
+	Log    *slog.Logger
 }
 
 // Part is something in a daemon that can change while it runs.

@@ -22,17 +22,20 @@ import (
 // SIGHUP stops all released versions, which may still be running after a package upgrade.
 const (
 	// SocketName is the socket's name in the data directory.
-	SocketName = "reload.sock"
-	request    = "reload\n"
+	SocketName    = "reload.sock"
+	reloadRequest = "reload\n"
 	// requestTimeout closes connections on which no request arrives.
 	requestTimeout = 2 * time.Second
 	// replyTimeout is below the 90 s after which systemd aborts a reload.
 	replyTimeout = 80 * time.Second
 )
 
+// ErrNoService means that nothing listens on the socket.
+var ErrNoService = errors.New("no service answers")
+
 type reply struct {
-	Lines []string `json:"lines,omitempty"`
-	Error string   `json:"error,omitempty"`
+	Outcome
+	Error string `json:"error,omitempty"`
 }
 
 // Listen returns the component that serves reload requests. It must start after the daemon has
@@ -98,12 +101,26 @@ func withSocketPath(dataDir string, f func(path string) error) error {
 func (r *Reloader[T]) answer(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	c.SetReadDeadline(time.Now().Add(requestTimeout))
-	got := make([]byte, len(request))
-	if _, err := io.ReadFull(c, got); err != nil || string(got) != request {
+	got := make([]byte, len(reloadRequest))
+	_, err := io.ReadFull(c, got)
+	if err != nil {
 		return
 	}
-	lines, err := r.Reload(ctx)
-	result := reply{Lines: lines}
+
+	var lines []string
+	switch string(got) {
+	case reloadRequest:
+		lines, err = r.Reload(ctx)
+	case rescanRequest:
+	default:
+		return
+	}
+
+	var result reply
+	if err == nil {
+		result.Outcome, err = r.rescan()
+	}
+	result.Lines = append(lines, result.Lines...)
 	if err != nil {
 		result.Error = err.Error()
 	}
@@ -115,36 +132,55 @@ func (r *Reloader[T]) answer(ctx context.Context, c net.Conn) {
 // the error from reading that file for dataDir. It only counts if the daemon can't be found,
 // because the daemon's flags may complete the file.
 func Request(ctx context.Context, dataDir string, fileErr error, stdout io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
-	var c net.Conn
-	err := withSocketPath(dataDir, func(path string) (err error) {
-		c, err = new(net.Dialer).DialContext(ctx, "unix", path)
-		return err
-	})
-	switch {
-	case err != nil && fileErr != nil:
+	c, err := dial(ctx, dataDir)
+	if err != nil && fileErr != nil {
 		return fmt.Errorf("nothing was changed: %w", fileErr)
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("no service answers at %s: it isn't running yet, is older than 0.3.0, or was started with "+
-			"another data_dir. Restart it instead", filepath.Join(dataDir, SocketName))
-	case err != nil:
-		return fmt.Errorf("connect to %s: %w", filepath.Join(dataDir, SocketName), err)
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
-	var result reply
-	if _, err = io.WriteString(c, request); err == nil {
-		err = json.NewDecoder(c).Decode(&result)
 	}
 	if err != nil {
-		return fmt.Errorf("the service didn't report the outcome of the reload; see its log: %w", err)
+		return err
 	}
+
+	result, err := exchange(ctx, c, reloadRequest)
 	for _, line := range result.Lines {
 		fmt.Fprintln(stdout, line)
 	}
-	if result.Error != "" {
-		return errors.New(result.Error)
+	return err
+}
+
+func dial(ctx context.Context, dataDir string) (c net.Conn, err error) {
+	err = withSocketPath(dataDir, func(path string) (err error) {
+		c, err = (&net.Dialer{Timeout: replyTimeout}).DialContext(ctx, "unix", path)
+		return err
+	})
+
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
+		return nil, fmt.Errorf("%w at %s: it isn't running yet, is older than 0.3.0, or was started with "+
+			"another data_dir. Restart it instead", ErrNoService, filepath.Join(dataDir, SocketName))
+	case err != nil:
+		return nil, fmt.Errorf("connect to %s: %w", filepath.Join(dataDir, SocketName), err)
 	}
-	return nil
+	return c, nil
+}
+
+// exchange sends the request, reads the reply, and closes the connection.
+func exchange(ctx context.Context, c net.Conn, request string) (Outcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
+	defer cancel()
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+
+	var result reply
+	_, err := io.WriteString(c, request)
+	if err == nil {
+		err = json.NewDecoder(c).Decode(&result)
+	}
+	if err != nil {
+		return Outcome{}, fmt.Errorf("the service didn't report the outcome of the reload; see its log: %w", err)
+	}
+
+	if result.Error != "" {
+		return result.Outcome, errors.New(result.Error)
+	}
+	return result.Outcome, nil
 }

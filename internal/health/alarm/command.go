@@ -26,7 +26,7 @@ func (c command) send(ctx context.Context, msg Message) error {
 	out := procgroup.Output{Limit: maxOutput}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &out, &out
 	cmd.Env = append(pgenv.Environ(), "KINESHIM_ALARM="+string(msg.Kind), "KINESHIM_STATE="+msg.State,
-		"KINESHIM_HEADLINE="+msg.Headline,
+		"KINESHIM_HEADLINE="+msg.Headline, "KINESHIM_SITE="+msg.Site,
 		"KINESHIM_TEXT="+msg.Text, "KINESHIM_NODE="+msg.Node, "KINESHIM_CLUSTER="+msg.Cluster)
 	switch err = procgroup.Run(cmd); {
 	case err == nil:

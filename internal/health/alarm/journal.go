@@ -32,6 +32,7 @@ type entries struct {
 // journal is what the members remember together: faults, and which alarms await their closing message. Each
 // has a copy, with or without alarm channels. It is safe for concurrent use.
 type journal struct {
+	// file is "" for a journal that is only in memory.
 	file string
 	log  *slog.Logger
 	// stored is the file's content. Only one goroutine may call load and save.
@@ -112,7 +113,7 @@ func (j *journal) export() (encoded []byte, digest string) {
 // save writes the file if the entries have changed. After a failure, the next call tries again.
 func (j *journal) save() {
 	b, _ := j.export()
-	if bytes.Equal(b, j.stored) {
+	if j.file == "" || bytes.Equal(b, j.stored) {
 		return
 	}
 	if err := fsutil.Replace(j.file, b, 0o600, -1, -1, true); err != nil {

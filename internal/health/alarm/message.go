@@ -36,6 +36,8 @@ type Message struct {
 	// Node is the sender.
 	Node    string `json:"node"`
 	Cluster string `json:"cluster,omitempty"`
+	// Site is the cluster's name on a witness that has several. The headline then begins with it.
+	Site string `json:"site,omitempty"`
 	// Text is the whole message in human-readable form.
 	Text string `json:"text"`
 
@@ -189,6 +191,9 @@ const (
 
 // finish cleans the texts, which contain names and errors from elsewhere, and writes Text.
 func (m *Message) finish() {
+	if m.Site != "" {
+		m.Headline = m.Site + ": " + m.Headline
+	}
 	m.Headline, m.Why, m.Do = line(m.Headline), lines(m.Why), lines(m.Do)
 	for i := range m.Story {
 		m.Story[i] = line(m.Story[i])

@@ -34,6 +34,8 @@ type Config struct {
 	// Self is this member, and Cluster the cluster's ID.
 	Self    record.Member
 	Cluster string
+	// Site, if not nil, returns the cluster's name on a shared witness; "": none.
+	Site func() string
 	// File records across restarts which alarms were sent. The journal is stored beside it.
 	File string
 	// See returns this member's view, without blocking; false while the member starts or stops.
@@ -45,6 +47,10 @@ type Config struct {
 	// Heartbeat is this member's; nil: none. Service runs it.
 	Heartbeat *Heartbeat
 	Log       *slog.Logger
+
+	// forHost is set by NewHostService, and clusterSettings by ConfigureHost.
+	forHost         bool
+	clusterSettings config.Alarms
 }
 
 // Notifier sends alarms to the configured channels. It is safe for concurrent use.
@@ -80,6 +86,11 @@ func New(cfg Config) *Notifier {
 	for _, s := range senders(cfg.Settings) {
 		n.targets = append(n.targets, &target{sender: s})
 	}
+
+	if cfg.forHost {
+		n.journal.file = ""
+		n.markHostTargets()
+	}
 	return n
 }
 
@@ -90,7 +101,7 @@ func (n *Notifier) Run(ctx context.Context) {
 	var recording sync.WaitGroup
 	defer recording.Wait()
 	recording.Go(func() { // on its own, so that a slow delivery and a slow disk don't delay each other
-		for timers.Sleep(ctx, timers.Align(recordEvery)) {
+		for !n.cfg.forHost && timers.Sleep(ctx, timers.Align(recordEvery)) {
 			n.record(time.Now())
 			n.journal.save()
 		}
@@ -179,6 +190,7 @@ func (n *Notifier) sendDue(ctx context.Context, v View, now time.Time) {
 	for _, x := range n.targets {
 		if !now.Before(x.retryAt) {
 			due[x], later[x] = n.state.due(x.name, now)
+			due[x] = n.state.dropCovered(x, due[x])
 			due[x] = slices.DeleteFunc(due[x], func(k Kind) bool {
 				return !n.state.Conditions[k].Open && v.contradictsRecovery(k)
 			})
@@ -308,7 +320,11 @@ func (n *Notifier) deliver(ctx context.Context, x *target, msg Message, now time
 // send delivers one message and records the outcome.
 func (n *Notifier) send(ctx context.Context, x *target, msg Message, now time.Time) error {
 	msg.Node, msg.Cluster = n.cfg.Self.Name, n.cfg.Cluster
+	if n.cfg.Site != nil {
+		msg.Site = n.cfg.Site()
+	}
 	msg.finish()
+
 	limited, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	start := time.Now()

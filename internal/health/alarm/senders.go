@@ -32,11 +32,15 @@ type sender struct {
 // identify returns an ID that is the same on all members with this channel. It is too short to confirm a guessed
 // secret.
 func (s sender) identify() string {
-	text := s.title
-	if s.destination != nil {
-		text += s.destination()
+	return fmt.Sprintf("%.2x", sha256.Sum256([]byte(s.address())))
+}
+
+// address is equal for channels with the same destination. It may be secret.
+func (s sender) address() string {
+	if s.destination == nil {
+		return s.title
 	}
-	return fmt.Sprintf("%.2x", sha256.Sum256([]byte(text)))
+	return s.title + s.destination()
 }
 
 // senders returns the configured channels.

@@ -45,13 +45,18 @@ func (s *Service) Run(ctx context.Context) {
 // Configure switches to other settings, unless they are the current ones. heartbeat belongs to
 // them.
 func (s *Service) Configure(settings config.Alarms, heartbeat *Heartbeat) {
+	s.configure(settings, config.Alarms{}, heartbeat)
+}
+
+func (s *Service) configure(settings, clusterSettings config.Alarms, heartbeat *Heartbeat) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	cfg := s.current.Load().cfg
-	if reflect.DeepEqual(cfg.Settings, settings) {
+	if reflect.DeepEqual(cfg.Settings, settings) && reflect.DeepEqual(cfg.clusterSettings, clusterSettings) {
 		return
 	}
 	cfg.Settings, cfg.Heartbeat = settings, heartbeat
+	cfg.clusterSettings = clusterSettings
 	if s.ctx != nil {
 		s.stop()
 		defer s.start()

@@ -18,7 +18,9 @@ const (
 type target struct {
 	sender
 	// id is the result of identify.
-	id         string
+	id string
+	// covered means that a host's channel is also one of the cluster's.
+	covered    bool
 	deliveries deliveries
 	// retries counts the alarms that failed since the last success. Nothing is sent before retryAt.
 	retries int

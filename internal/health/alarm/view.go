@@ -82,12 +82,18 @@ type View struct {
 	Record *record.Record
 	// Others are the other members' recent answers.
 	Others []Other
+
+	// forHost limits the alarms to those of NewHostService.
+	forHost bool
 }
 
 // conditions returns those that the member named self sends as this kind. A member that an operator has
 // abandoned has none.
 func (v View) conditions(k Kind, self string) health.Report {
 	all := v.Report.Where(func(c health.Condition) bool {
+		if v.forHost {
+			return hostKind(c, self) == k
+		}
 		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) && !v.isAbandoned(c.Subject)
 	})
 

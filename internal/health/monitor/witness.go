@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
@@ -48,6 +49,8 @@ type WitnessDisk struct {
 // WitnessVoter is the state of the witness's voter in one cluster.
 type WitnessVoter struct {
 	Cluster string `json:"cluster"`
+	// Site is the cluster's name on this witness; "": none.
+	Site string `json:"site,omitempty"`
 	// Broken is why it doesn't vote; "" if it does. If it never started, the fields below are zero.
 	Broken string `json:"broken,omitempty"`
 	// Leader is the known Raft leader; "": none. Leads means that the witness itself is leading,
@@ -192,10 +195,18 @@ var witnessMetrics = append([]witnessMetric{
 		Labels: []string{"node", "version"}},
 		func(s *Witness, emit func(float64, ...string)) { emit(1, s.Node, s.Version) }},
 	{Metric{Name: "raftwitness_votes", Type: Gauge,
-		Help: "1 if it votes in the cluster, 0 if it could not start there, or is excluded", Labels: []string{"cluster"}},
+		Help:   "1 if it votes in the cluster, 0 if it could not start there, has stopped, or is excluded",
+		Labels: []string{"cluster"}},
 		func(s *Witness, emit func(float64, ...string)) {
 			for _, v := range s.Voters {
 				emit(BoolValue(v.Broken == ""), v.Cluster)
+			}
+		}},
+	{Metric{Name: "raftwitness_site_info", Type: Gauge, Help: "1, with the site's name, or else the cluster ID",
+		Labels: []string{"cluster", "site"}},
+		func(s *Witness, emit func(float64, ...string)) {
+			for _, v := range s.Voters {
+				emit(1, v.Cluster, cmp.Or(v.Site, v.Cluster))
 			}
 		}},
 	witnessConditionMetric(),

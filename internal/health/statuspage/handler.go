@@ -34,6 +34,8 @@ type Page struct {
 	// View and History return what to show. They must not block.
 	View    func() View
 	History func() map[string][]Entry
+	// Live, if not nil, replaces both for an open page. cluster is the ID in its URL, if there is one.
+	Live func(cluster string) (View, map[string][]Entry)
 	// Plots may be nil.
 	Plots  *Plots
 	Access Access
@@ -160,6 +162,13 @@ func sendJSON(w http.ResponseWriter, b []byte) {
 	_, _ = w.Write(b) // the browser may have disconnected
 }
 
+func (p *Page) live(cluster string) (View, map[string][]Entry) {
+	if p.Live != nil {
+		return p.Live(cluster)
+	}
+	return p.View(), p.History()
+}
+
 // stream sends the view and the history whenever they change, as server-sent events.
 func (p *Page) stream(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	select {
@@ -187,7 +196,8 @@ func (p *Page) stream(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	last, sent := map[string][]byte{}, time.Now()
 	for err == nil {
 		changed := false
-		for event, now := range map[string][]byte{"view": encode(p.View()), "history": encode(p.History())} {
+		view, history := p.live(r.URL.Query().Get("cluster"))
+		for event, now := range map[string][]byte{"view": encode(view), "history": encode(history)} {
 			if !bytes.Equal(now, last[event]) {
 				err, changed = errors.Join(err, send(event, now)), true
 				last[event] = now

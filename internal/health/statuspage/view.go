@@ -5,6 +5,7 @@
 package statuspage
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -29,13 +30,19 @@ type View struct {
 	Version string `json:"version"`
 	// Clusters are one on a data node, and any number on a witness.
 	Clusters []Cluster `json:"clusters"`
+	// Shared means that this is a witness of several clusters. Sites has a line for each, the worst first.
+	// An open page gets either those lines or one cluster.
+	Shared bool   `json:"shared,omitempty"`
+	Sites  []Site `json:"sites,omitempty"`
 	// Plots means that plots.json is available.
 	Plots bool `json:"plots"`
 }
 
 // Cluster is one cluster as this machine sees it.
 type Cluster struct {
-	ID       string `json:"id"`
+	ID string `json:"id"`
+	// Site is the cluster's name on a witness; "": none.
+	Site     string `json:"site,omitempty"`
 	State    State  `json:"state"`
 	Headline string `json:"headline"`
 	// Overview is all that the page shows in color; nil from an older release.
@@ -83,14 +90,20 @@ func (c *Cluster) Show(r health.Report, f overview.Facts) {
 	if o.State == Unknown {
 		c.Why = append(c.Why, r.Doubts()...)
 	}
-	if o.Age > 0 { // rounded, so that the view doesn't change all the time
-		c.Since = f.Now.Add(-o.Age).Truncate(time.Second).UnixMilli()
-	}
+	c.Since = cmp.Or(since(o, f.Now), c.Since)
 	for _, row := range o.Machines {
 		if i := slices.IndexFunc(c.Machines, func(m Machine) bool { return m.Name == row.Name }); i >= 0 {
 			c.Machines[i].State = row.Health.State
 		}
 	}
+}
+
+// since returns Cluster.Since. It is rounded, so that the view doesn't change all the time.
+func since(o overview.Overview, now time.Time) int64 {
+	if o.Age <= 0 {
+		return 0
+	}
+	return now.Add(-o.Age).Truncate(time.Second).UnixMilli()
 }
 
 // Forecast is what happens to a server's pods if it is lost now.

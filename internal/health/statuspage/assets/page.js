@@ -47,10 +47,10 @@ function cause(cluster, c) {
       c.codes ? faint("Look up in the troubleshooting guide: " + c.codes.join(", ")) : null));
 }
 
-function banner(cluster, title) {
+function banner(cluster) {
   const o = cluster.overview;
   return make("section", { class: "banner " + o.state },
-    make("div", { class: "headline" }, icon(o.state), make("div", {}, make(title, {}, o.headline),
+    make("div", { class: "headline" }, icon(o.state), make("div", {}, make("h1", {}, o.headline),
       cluster.since ? faint("since ", when(cluster.since)) : null,
       cluster.busy ? faint("In progress: " + cluster.busy) : null)),
     [...some(o.causes), ...some(o.notices)].map((c) => cause(cluster, c)));
@@ -112,7 +112,7 @@ function showHistory() {
   for (const [id, entries] of Object.entries(history)) {
     const at = byId("history-" + id);
     if (!at) continue;
-    const items = entries.map((e) => make("li", {}, faint(when(e.at)),
+    const items = some(entries).map((e) => make("li", {}, faint(when(e.at)),
       make("div", {}, e.failover ? make("strong", {}, e.title) : e.title,
         e.why ? faint("Reason: " + e.why) : null, faint(some(e.phases).join("; ")))));
     const earlier = items.splice(recentEvents);
@@ -125,7 +125,9 @@ function showHistory() {
 function keepingPlace(change) {
   const open = new Map([...document.querySelectorAll("details[id]")].map((d) => [d.id, d.open]));
   const focus = document.activeElement && document.activeElement.closest("details[id]");
+  const link = document.activeElement && document.activeElement.closest("a[id]");
   change();
+  if (link && !link.isConnected && byId(link.id)) byId(link.id).focus({ preventScroll: true });
   for (const [id, was] of open) if (byId(id)) byId(id).open = was;
   if (focus && !focus.isConnected && byId(focus.id)) byId(focus.id).querySelector("summary").focus();
 }
@@ -141,15 +143,49 @@ function update(parent, children) {
   while (parent.children.length > children.length) parent.lastChild.remove();
 }
 
+// siteLine links to the site's own page. The title has what a narrow window cuts off.
+function siteLine(site) {
+  const href = "?cluster=" + encodeURIComponent(site.id);
+  const cause = site.cause || "";
+  return make("a", { class: "site " + site.state, id: "site-" + site.id, href, title: `${site.headline} ${cause}` },
+    icon(site.state), make("strong", {}, site.name || site.id),
+    make("span", {}, site.headline, " ", make("span", { class: "faint" }, cause)),
+    site.since ? faint("since ", when(site.since)) : null);
+}
+
+// siteList returns a banner and a line for each site. The server sends the worst first.
+function siteList(sites) {
+  const labels = { bad: "failing or unreachable", warn: "degraded", unknown: "unknown", good: "healthy" };
+  const counts = Object.entries(labels).map(([state, label]) => [sites.filter((s) => s.state === state).length, label]);
+  const summary = counts.filter(([count]) => count).map((parts) => parts.join(" ")).join(", ");
+  const worst = sites[0].state;
+  return [
+    make("section", { class: "banner sites " + worst },
+      make("div", { class: "headline" }, icon(worst), make("h1", {}, `${sites.length} sites: ${summary}.`))),
+    ...sites.map(siteLine),
+  ];
+}
+
 function showView(view) {
-  const one = some(view.clusters).length === 1;
+  const sites = some(view.sites);
+  const [cluster] = some(view.clusters);
+  const back = view.shared ? [make("a", { class: "back", href: "?" }, "← All sites")] : [];
+  let content = [];
+  let subject = "no cluster";
+  if (sites.length) {
+    content = siteList(sites);
+    subject = sites.length + " sites";
+  } else if (cluster) {
+    content = [...back, banner(cluster), ...details(cluster)];
+    subject = (cluster.site ? cluster.site + ", " : "") + "cluster " + cluster.id;
+  }
+
   keepingPlace(() => {
-    update(byId("clusters"), some(view.clusters).flatMap((c) => (one ? [banner(c, "h1"), ...details(c)]
-      : [banner(c, "h2"), make("details", { class: "cluster", id: "cluster-" + c.id }, make("summary", {}, "Details of cluster " + c.id), details(c))])));
+    update(byId("clusters"), content);
     showHistory();
   });
-  const worst = ["bad", "warn", "unknown", "good"].find((s) => some(view.clusters).some((c) => c.state === s)) || "unknown";
-  const subject = one ? "cluster " + view.clusters[0].id : some(view.clusters).length + " clusters";
+
+  const worst = (sites[0] || cluster || { state: "unknown" }).state;
   byId("cluster").textContent = `${subject}, as seen by ${view.node}`;
   document.title = `${symbols[worst]} ${view.node} – kineshim`;
   byId("footer").textContent = `${view.node} runs version ${view.version}. This page updates automatically and is read-only: use shimctl to make changes.`;
@@ -200,7 +236,8 @@ function contact() {
 
 // A browser doesn't reconnect after an HTTP error, for example while too many pages are open.
 function connect() {
-  const events = new EventSource("?part=events");
+  const cluster = new URLSearchParams(location.search).get("cluster");
+  const events = new EventSource("?part=events" + (cluster ? "&cluster=" + encodeURIComponent(cluster) : ""));
   const on = (name, then) => events.addEventListener(name, (e) => {
     heard = Date.now();
     then(e);
