@@ -1,5 +1,5 @@
 // Package enrol runs init and join on hosts in namespaces, and follows the commands that they print:
-// behind Debian's ufw and firewalld, on a cloned server, and with two versions of PostgreSQL.
+// behind Debian's ufw and firewalld, on a cloned server, with two versions of PostgreSQL, and over ssh.
 package enrol
 
 import (

@@ -184,3 +184,18 @@ func TestPorts_RemediesResolveHostNames(t *testing.T) {
 		deaf{b.raft: os.NewSyscallError("connect", syscall.EHOSTUNREACH)})),
 		"FAIL no route // ip route get $(getent ahosts localhost |")
 }
+
+func TestPorts_RemediesForRemoteWitness(t *testing.T) {
+	n, _, _ := enrolledNode(t, time.Hour)
+	w, stranger := n.member(t, "w"), founded(n.cfg)["w"]
+	w.server = raftmember.NewRemoteServerID("w")
+
+	for address, want := range map[string]string{
+		testenv.Address(t): "FAIL connection refused // ufw allow proto tcp from any to",
+		voter(t, newAuthority(t, stranger.ClusterID), stranger, time.Hour): "FAIL has not joined // | ssh 127.0.0.1 sudo",
+	} {
+		w.raft, n.running = address, true
+		n.only(w)
+		doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{})), want)
+	}
+}

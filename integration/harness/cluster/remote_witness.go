@@ -40,8 +40,12 @@ func (c *Cluster) startWithRemoteWitness(ctx context.Context) error {
 // EnrollRemoteWitness replaces the witness with a remote one at the same address, and starts that.
 // It pipes shimctl on a data node into raftwitness join, as an operator does.
 func (c *Cluster) EnrollRemoteWitness(ctx context.Context, via string) error {
+	c.mu.Lock()
+	shimctl := c.binaries[Witness].Shimctl // the data node may run a release without these flags
+	c.mu.Unlock()
+
 	address := fmt.Sprintf("%s:%d", cmp.Or(c.plan.Hosts[Witness], c.host(Witness)), c.Ports(Witness).Raft)
-	replace := exec.CommandContext(ctx, c.opts.Binaries.Shimctl, "--socket", c.SocketPath(via),
+	replace := exec.CommandContext(ctx, shimctl, "--socket", c.SocketPath(via),
 		"witness", "replace", "--remote", "--raft", address, "--yes", "--out", "-")
 	var enrollment, messages strings.Builder
 	replace.Stdout, replace.Stderr = &enrollment, &messages
