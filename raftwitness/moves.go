@@ -39,7 +39,7 @@ func (n *Node) Moves() (all []Move) {
 
 func (n *Node) moveOf(m record.Member) (_ Move, moved bool) {
 	from, oneWay := n.callers.oneWay(m.ServerID)
-	if !oneWay {
+	if !oneWay || n.isRemote() { // a remote witness only sees the address of their router
 		return Move{}, false
 	}
 

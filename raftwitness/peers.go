@@ -171,6 +171,10 @@ func (n *Node) tryNext(m record.Member, address string) {
 
 // OtherAddresses returns the Raft addresses at which this node dials the other voters, by name.
 func (n *Node) OtherAddresses() map[string]string {
+	if n.isRemote() { // it dials none, and the same addresses may belong to others in its network
+		return nil
+	}
+
 	all := map[string]string{}
 	for _, m := range n.OtherVoters() {
 		if address, ok := n.addressOf(m); ok {

@@ -78,8 +78,12 @@ func (l *List) IsRevoked(operator string) (bool, error) {
 }
 
 // RaftAddresses returns the Raft addresses in the enrollment and, if voter isn't nil, in the
-// cluster record.
+// cluster record. A remote witness dials none, and may be unable to resolve them.
 func RaftAddresses(id member.Identity, voter *raftwitness.Node) (all []string) {
+	if id.Self().Remote() {
+		return nil
+	}
+
 	for _, p := range id.Peers {
 		all = append(all, p.Raft)
 	}

@@ -14,5 +14,6 @@
 // The joiner's private key never leaves its machine.
 //
 // A machine that replaces a member joins in the same way, with the primary in the founder's place;
-// see Replacements.
+// see Replacements. A remote witness can't dial the founder, so its place is only reserved; see
+// Bootstrap.ReserveRemoteWitness.
 package join

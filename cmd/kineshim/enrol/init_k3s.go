@@ -143,7 +143,7 @@ func (o Options) offerMigration(ctx context.Context, cfg config.Node, stdin io.R
 			return nil
 		}
 	}
-	if err := awaitArmed(ctx, cfg.ControlSocket, stdout); err != nil {
+	if err := awaitStage(ctx, cfg.ControlSocket, armed, stdout); err != nil {
 		return err
 	}
 	// Not bound to ctx: it gets the terminal's signals itself, and needs time to roll back.

@@ -151,7 +151,7 @@ func (s nodeSetup) startAndAwaitArmed(ctx context.Context, stdout io.Writer) err
 	if !started {
 		return nil
 	}
-	return awaitArmed(ctx, s.cfg.ControlSocket, stdout)
+	return awaitStage(ctx, s.cfg.ControlSocket, lacksOnlyWitness, stdout)
 }
 
 // restoreConfig writes the configuration of a member that has lost it, for example because the
@@ -325,9 +325,19 @@ const (
 	statusTimeout = 3 * time.Second
 )
 
-// awaitArmed prints the node's progress until failover is armed, or only lacks a remote witness. An
+// joinStage is how far the cluster has come after a join.
+type joinStage int
+
+const (
+	inProgress joinStage = iota
+	// lacksOnlyWitness means that an operator must now enroll the remote witness.
+	lacksOnlyWitness
+	armed
+)
+
+// awaitStage prints the node's progress until it has reached the goal, or a later stage. An
 // interruption doesn't affect the node.
-func awaitArmed(ctx context.Context, socket string, stdout io.Writer) error {
+func awaitStage(ctx context.Context, socket string, goal joinStage, stdout io.Writer) error {
 	conn, err := dialControl(socket)
 	if err != nil {
 		return err
@@ -335,12 +345,12 @@ func awaitArmed(ctx context.Context, socket string, stdout io.Writer) error {
 	defer conn.Close()
 	control, last := pb.NewControlClient(conn), ""
 	for {
-		line, done := joinProgress(ctx, control)
+		line, stage := joinProgress(ctx, control)
 		if line != last {
 			fmt.Fprintln(stdout, line)
 			last = line
 		}
-		if done {
+		if stage >= goal {
 			return nil
 		}
 		select {
@@ -352,29 +362,29 @@ func awaitArmed(ctx context.Context, socket string, stdout io.Writer) error {
 }
 
 // joinProgress returns the cluster's state in one line, or the final message.
-func joinProgress(ctx context.Context, control pb.ControlClient) (line string, done bool) {
+func joinProgress(ctx context.Context, control pb.ControlClient) (line string, _ joinStage) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	st, err := control.Status(ctx, &pb.StatusRequest{})
 	if err != nil {
-		return "waiting for the node to start", false
+		return "waiting for the node to start", inProgress
 	}
 	if st.GetArmed() {
-		return ownWarnings(st) + "Automatic failover is armed.", true
+		return ownWarnings(st) + "Automatic failover is armed.", armed
 	}
 	if address, awaited := awaitedWitness(st); awaited {
 		next := strings.TrimSuffix(pipeInstructions(address), "\n")
-		return ownWarnings(st) + "Both servers are running. The witness has not joined yet.\n" + next, true
+		return ownWarnings(st) + "Both servers are running. The witness has not joined yet.\n" + next, lacksOnlyWitness
 	}
 	for _, n := range st.GetNodes() {
 		if p := n.GetState().GetProgress(); n.GetName() == st.GetNode() && p.GetWhat() != "" {
-			return progressLine(p), false
+			return progressLine(p), inProgress
 		}
 	}
 	if st.GetPrimary() == "" && st.GetLeader() == "" && st.Member(st.OtherData(st.GetNode())).GetState() == nil {
-		return "waiting for contact with the other server: if this persists, see shimctl status", false
+		return "waiting for contact with the other server: if this persists, see shimctl status", inProgress
 	}
-	return "not armed yet: " + strings.Join(st.GetNotArmed(), "; "), false
+	return "not armed yet: " + strings.Join(st.GetNotArmed(), "; "), inProgress
 }
 
 // joinChecks are about what a new server may lack. Others fail until its k3s has started.

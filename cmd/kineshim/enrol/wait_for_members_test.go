@@ -36,7 +36,7 @@ func TestWaitingStatus_IsOneLine(t *testing.T) {
 func TestAwaitArmed_ExplainsInterruption(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := awaitArmed(ctx, filepath.Join(t.TempDir(), "none.sock"), io.Discard); err == nil ||
+	if err := awaitStage(ctx, filepath.Join(t.TempDir(), "none.sock"), armed, io.Discard); err == nil ||
 		!strings.Contains(err.Error(), "interrupted; the node continues") {
 		t.Error(err)
 	}

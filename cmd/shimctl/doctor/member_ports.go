@@ -141,7 +141,11 @@ func programOf(m member) string {
 // openPorts explains how to open a member's firewall for this node, with commands for the common
 // firewalls.
 func (n *node) openPorts(m member, ports []port) string {
-	from := n.sourceTo(ports[0].address)
+	from, whom := "any", "any address, also in its provider's firewall, and check this site's uplink"
+	if !n.isRemote(m) { // a remote witness sees the router's address, which may change
+		from, whom = n.sourceTo(ports[0].address), n.self.name
+	}
+
 	var numbers, added []string
 	for _, p := range ports {
 		_, number, _ := net.SplitHostPort(p.address)
@@ -149,7 +153,7 @@ func (n *node) openPorts(m member, ports []port) string {
 	}
 	return fmt.Sprintf("on %s, open TCP %s for %s\n  ufw allow proto tcp from %s to any port %s\n"+
 		"  firewall-cmd --permanent %s && firewall-cmd --reload",
-		m.name, strings.Join(numbers, ", "), n.self.name, from, strings.Join(numbers, ","), strings.Join(added, " "))
+		m.name, strings.Join(numbers, ", "), whom, from, strings.Join(numbers, ","), strings.Join(added, " "))
 }
 
 // sourceTo returns the address from which this node connects to another one: firewalls take no

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kineshim/internal/config"
+	"kineshim/internal/record"
 	"kineshim/raftwitness/join"
 	raftmember "kineshim/raftwitness/member"
 )
@@ -88,6 +89,15 @@ func (n *node) other() string {
 		return name
 	}
 	return "the other data node"
+}
+
+// isRemote reports whether the member is a remote witness. While kineshim is stopped, that is only known
+// as of this node's enrollment.
+func (n *node) isRemote(m member) bool {
+	if current := n.status.Member(m.name); current != nil {
+		return current.GetRemote()
+	}
+	return m.witness() && record.Member{Name: m.name, Role: record.Witness, ServerID: m.server}.Remote()
 }
 
 // nameOf returns the member's name in a server ID; see raftmember.NewServerID.

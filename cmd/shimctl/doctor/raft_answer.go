@@ -12,6 +12,7 @@ import (
 
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/transport"
 )
@@ -95,6 +96,9 @@ func (n *node) explainAsk(m member, err error) (found, do string) {
 		return fmt.Sprintf("another program is listening there: it isn't %s, because it doesn't use TLS (%v)",
 				programOf(m), err),
 			elsewhere + "\nif it is " + programOf(m) + ", it has too many connections, and its log says so"
+	case strings.Contains(text, unknownCluster) && n.isRemote(m):
+		return fmt.Sprintf("the program there has not joined cluster %s", id.ClusterID),
+			"on this server: " + witnesspipe.Command(m.raft, false)
 	case strings.Contains(text, unknownCluster):
 		return fmt.Sprintf("the program there is not a member of cluster %s: it has not joined yet, or is in another cluster",
 				id.ClusterID),

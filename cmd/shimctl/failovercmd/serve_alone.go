@@ -15,6 +15,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
+	"kineshim/internal/record"
 	"kineshim/proto"
 )
 
@@ -223,6 +224,10 @@ func renderAlone(self string, p *proto.PreviewAloneResponse) string {
 	fmt.Fprintf(&b, "\n  First power off these machines (unplug them), or make sure that they are permanently lost:\n\n")
 	for _, m := range p.GetOthers() {
 		fmt.Fprintf(&b, "    %-10s %-8s %s (%s)\n", m.GetName(), m.GetRole(), m.GetAddress(), m.GetServerId())
+		if (record.Member{Name: m.GetName(), Role: record.Role(m.GetRole()), ServerID: m.GetServerId()}).Remote() {
+			b.WriteString("      It is remote: if only the uplink is down, restore that instead. " +
+				"On a shared host, use raftwitness leave.\n")
+		}
 	}
 	fmt.Fprintf(&b, "\n  If they are still running but unreachable, both they and %s will serve clients until they "+
 		"reconnect. They then\n"+

@@ -188,6 +188,10 @@ func installOn(m upgradeMember, to string) string {
 
 // restartBlockers returns why the next step, or any other restart of a member, must wait.
 func restartBlockers(st *proto.StatusResponse, u upgrade) []string {
+	if why, decided := remoteWitnessBlockers(st, u); decided {
+		return why
+	}
+
 	var why []string
 	for _, n := range st.GetNodes() {
 		if n.GetName() == u.Member && n.IsOutdated(st) && st.GetServing() {
