@@ -130,6 +130,8 @@ type Node struct {
 	probes   probeResults
 	callers  callers
 	started  time.Time
+	// dialedDuring maps a server ID to its link at the time of the last direct question.
+	dialedDuring sync.Map
 
 	mu         sync.Mutex // guards the fields below
 	waiters    map[chan struct{}]struct{}

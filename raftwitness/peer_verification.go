@@ -99,9 +99,7 @@ func (n verifier) Admit(c transport.Call) error {
 		n.callers.askedFrom(c.From, hostcache.IPOf(c.Source))
 		return nil
 	case transport.GiveUp:
-		if n.isGivenUp(c) {
-			n.setVoid(incarnation.Superseded, m.Why, c.From)
-		}
+		n.actOnGiveUp(c, m)
 		return nil
 	}
 	if err := n.MayCall(); err != nil {
@@ -135,10 +133,6 @@ func (n verifier) Admit(c transport.Call) error {
 // earlier voter at this address. In another generation, this voter is the abandoned one, regardless
 // of its name there.
 func (n verifier) isGivenUp(c transport.Call) bool {
-	if n.isRemote() && n.replaced(n.cfg.Identity.ServerID) { // its own record confirms it
-		return true
-	}
-
 	mine := n.lineage()
 	return c.Role == pki.Data && c.Claim.Supersedes(mine) &&
 		(c.To == n.cfg.Identity.ServerID || c.Claim.GenerationID != mine.GenerationID)
@@ -194,7 +188,7 @@ func (n *Node) duplicateTimeout() time.Duration {
 	if n.isRemote() {
 		return pingTimeout
 	}
-	return askTimeout / 2
+	return transport.OnSiteLinkTimeout
 }
 
 // Answered is part of transport.Verifier.

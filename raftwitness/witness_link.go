@@ -1,16 +1,16 @@
 package raftwitness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
-	"kineshim/raftwitness/member"
-	"kineshim/raftwitness/transport"
 )
 
 const (
@@ -31,23 +31,57 @@ func (n *Node) keepLink(ctx context.Context) {
 		return
 	}
 
+	var notices sync.WaitGroup
+	defer notices.Wait()
+
+	for ctx.Err() == nil {
+		witness, ok := n.witness()
+		if !ok {
+			timers.Sleep(ctx, relinkMaxDelay)
+			continue
+		}
+
+		address := n.keepLinkTo(ctx, witness)
+		if witness.Remote() && n.replaced(witness.ServerID) {
+			notices.Go(func() { n.dismissReplaced(ctx, witness.ServerID, address) })
+		}
+	}
+}
+
+// witness returns the witness. While a replacement is in the log but not applied, there are two, and the
+// one that votes counts.
+func (n *Node) witness() (witness record.Member, ok bool) {
+	for _, m := range n.OtherVoters() {
+		if m.Role == record.Witness && (!ok || n.votes(m.ServerID)) {
+			witness, ok = m, true
+		}
+	}
+	return witness, ok
+}
+
+// keepLinkTo returns the witness's last address once it is no longer the witness, or ctx is done.
+func (n *Node) keepLinkTo(ctx context.Context, witness record.Member) (address string) {
 	lines := loglimit.New(loglimit.EveryMinute)
 	for delay := relinkMinDelay; ctx.Err() == nil; delay = min(2*delay, relinkMaxDelay) {
-		if witness, ok := find(n.peers(), func(p member.Peer) bool { return p.Role == record.Witness }); ok {
-			lasted, err := n.holdLink(ctx, witness.Member)
-			switch {
-			case errors.Is(err, errors.ErrUnsupported):
-				n.awaitUpgrade(ctx, witness.ServerID)
-			case lasted > relinkMaxDelay && ctx.Err() == nil:
-				delay = relinkMinDelay
-				if witness.Remote() && lines.Allow(time.Now(), "link", "").Due {
-					n.cfg.Log.Info("the link to the witness has ended; reconnecting", "error", err)
-				}
+		if current, _ := n.witness(); current != witness {
+			break
+		}
+
+		address, _ = n.addressOf(witness) // the dial fails without one
+		lasted, err := n.holdLink(ctx, witness, address)
+		switch {
+		case errors.Is(err, errors.ErrUnsupported):
+			n.awaitUpgrade(ctx, witness.ServerID)
+		case lasted > relinkMaxDelay && ctx.Err() == nil:
+			delay = relinkMinDelay
+			if witness.Remote() && lines.Allow(time.Now(), "link", "").Due {
+				n.cfg.Log.Info("the link to the witness has ended; reconnecting", "error", err)
 			}
 		}
 
 		timers.Sleep(ctx, delay-rand.N(delay/2))
 	}
+	return cmp.Or(witness.Address, address)
 }
 
 // awaitUpgrade waits for relinkOlderDelay, or until the witness is replaced.
@@ -61,32 +95,19 @@ func (n *Node) awaitUpgrade(ctx context.Context, witness string) {
 
 // holdLink opens one link, and returns how long it lasted and why it ended. If none can be opened, the
 // probes report the cause.
-func (n *Node) holdLink(ctx context.Context, witness record.Member) (lasted time.Duration, err error) {
-	address, _ := n.addressOf(witness) // the dial fails without one
-	serve, err := n.group.DialLink(ctx, witness.ServerID, address)
+func (n *Node) holdLink(ctx context.Context, witness record.Member, address string) (time.Duration, error) {
+	serve, reply, err := n.group.DialLink(ctx, witness.ServerID, address)
 	if err != nil {
+		if witness.Remote() {
+			n.dismissIfBreached(witness, reply)
+		}
 		return 0, err
 	}
 
 	began := time.Now()
 	err = serve()
-	if witness.Remote() && ctx.Err() == nil {
+	if witness.Remote() {
 		n.group.DisconnectIdle(witness.ServerID)
-		n.dismissIfReplaced(witness.ServerID, address)
 	}
 	return time.Since(began), err
-}
-
-// dismissIfReplaced tells a remote witness that it was replaced, so that it doesn't report the site as
-// down. A witness on site learns that when its next call is refused.
-func (n *Node) dismissIfReplaced(witness, address string) {
-	if !n.replaced(witness) {
-		return
-	}
-
-	notice := transport.GiveUp{Why: n.refuseNonVoter(witness).Error()}
-	if _, err := n.group.Call(transport.Direct, witness, address, sendTimeout, notice); err != nil {
-		n.cfg.Log.Warn("can't notify the old witness that it was replaced: run raftwitness leave there",
-			"address", address, "error", err)
-	}
 }

@@ -15,6 +15,8 @@ import (
 	"kineshim/raftwitness/votertest/scripted"
 	"kineshim/testkit/memnet"
 	"kineshim/testkit/testenv"
+
+	"github.com/hashicorp/raft"
 )
 
 func neverDials(t *testing.T) dialFunc {
@@ -221,4 +223,44 @@ func TestLink_ReplacedWitnessIsDisconnectedAndNotified(t *testing.T) {
 
 	c.becomesVoid("w", incarnation.Superseded)
 	testenv.Until(t, "both links are closed", func() bool { return c.linkFrom("a") == nil && c.linkFrom("b") == nil })
+}
+
+// Otherwise it would elect b, which has missed that a went solo.
+func TestDismissal_RestoredRemoteWitnessBecomesVoid(t *testing.T) {
+	t.Parallel()
+	c := startRemoteCluster(t)
+	snapshot := c.copyOf("w")
+	c.stop("b")
+	c.propose(record.Command{Kind: record.Solo, By: "a"})
+	c.heldBy("w")
+
+	c.stop("w")
+	c.putBack("w", snapshot)
+	c.start("w")
+
+	c.becomesVoid("w", incarnation.Restored)
+}
+
+func TestDismissal_LateNoticeSparesTheNextRun(t *testing.T) {
+	inRemoteBubble(t, func(t *testing.T, b *bubble) {
+		notice := transport.GiveUp{Why: "a late reply", Breach: incarnation.Restored, Nonce: b.node("w").claim().Nonce}
+		b.stop("w", false, false)
+		b.start("w")
+
+		if _, err := b.node("a").send(b.ids["w"].Self().Member, notice); err != nil || b.node("w").Void() != nil {
+			t.Errorf("error %v, void %v", err, b.node("w").Void())
+		}
+	})
+}
+
+func TestLink_WitnessOnSiteDialsIfItsLinkIsHalfOpen(t *testing.T) {
+	inLedBubble(t, 1, func(t *testing.T, b *bubble) {
+		b.net.Forget("b", "w")
+
+		conn, err := b.node("w").group.Dial(raft.ServerAddress(b.ids["b"].ServerID), time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
+	})
 }

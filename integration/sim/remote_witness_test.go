@@ -1,6 +1,9 @@
 package sim
 
-import "kineshim/raftwitness/transport/link"
+import (
+	pb "kineshim/proto"
+	"kineshim/raftwitness/transport/link"
+)
 
 // forgetConnections leaves a data node's connections with the witness half-open: it no longer receives
 // anything on them. On the witness, it silences those with both data nodes, in both directions.
@@ -50,6 +53,17 @@ var remoteScenarios = []scenario{
 
 		off(w.a)
 		w.b.takesOver(3 * second)
+	}},
+	{"a remote witness is replaced while it is unreachable", func(w *world) {
+		heal := w.w.isolate()
+		w.await("a is solo", 20*second, w.solo)
+		_, err := w.a.process.control.Replace(w.a.process.ctx, &pb.ReplaceRequest{Node: "w", Alive: true})
+		w.require(err == nil, "replace: %v", err)
+		w.w.change(func() { w.w.lost = true })
+		w.sleep(10 * second)
+
+		heal()
+		w.await("it learns that it is void", 40*second, func() bool { return w.w.process.voter.Void() != nil })
 	}},
 	{"the uplink is lost", func(w *world) {
 		w.w.isolate()

@@ -165,22 +165,30 @@ func (g *Group) Dial(server raft.ServerAddress, timeout time.Duration) (net.Conn
 	}
 	timeout = min(timeout, helloTimeout) // the listener waits no longer
 
-	route := Direct
-	if g.id.Role == record.Witness {
-		route = PreferLink
+	onSiteWitness := g.id.Role == record.Witness && !g.id.Self().Remote()
+	if onSiteWitness && g.Link(string(server)) != nil {
+		if c, err := g.connect(PreferLink, string(server), address, min(timeout, OnSiteLinkTimeout)); err == nil {
+			return c, nil
+		}
 	}
-	c, err := g.open(route, string(server), address, timeout)
+	return g.connect(Direct, string(server), address, timeout)
+}
+
+func (g *Group) connect(route Route, server, address string, timeout time.Duration) (net.Conn, error) {
+	c, err := g.open(route, server, address, timeout)
 	if err != nil {
 		return nil, err
 	}
+
 	c.SetDeadline(time.Now().Add(timeout))
-	r, err := g.call(c, string(server), address, Connect{})
+	r, err := g.call(c, server, address, Connect{})
 	if err != nil {
 		c.Close()
 		return nil, err
 	}
+
 	c.SetDeadline(time.Time{})
-	return g.keep(c, string(server), r.Claim.UnderstoodLevel())
+	return g.keep(c, server, r.Claim.UnderstoodLevel())
 }
 
 // Call sends the message, which isn't Connect, to the server at the address, and returns its

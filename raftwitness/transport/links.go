@@ -22,6 +22,10 @@ const (
 	PreferLink
 )
 
+// OnSiteLinkTimeout is how long an urgent call waits for a link, which may be half-open, if a new
+// connection is possible too.
+const OnSiteLinkTimeout = 250 * time.Millisecond
+
 // ErrNoLink means that a data node and the witness have no link.
 var ErrNoLink = errors.New("the server has no link to the witness")
 
@@ -68,14 +72,14 @@ func (g *Group) Link(server string) *link.Link {
 
 // DialLink opens a link to the witness. The caller must then call serve, which returns when the link
 // ends or ctx is done. The error is errors.ErrUnsupported if the witness's version has no links.
-func (g *Group) DialLink(ctx context.Context, server, address string) (serve func() error, err error) {
+func (g *Group) DialLink(ctx context.Context, server, address string) (serve func() error, r Reply, err error) {
 	c, err := g.cfg.Dial(address, helloTimeout)
 	if err != nil {
-		return nil, err
+		return nil, r, err
 	}
 
 	c.SetDeadline(time.Now().Add(helloTimeout))
-	r, err := g.call(c, server, address, OpenLink{})
+	r, err = g.call(c, server, address, OpenLink{})
 	switch {
 	case err != nil:
 	case r.Server != server:
@@ -85,7 +89,7 @@ func (g *Group) DialLink(ctx context.Context, server, address string) (serve fun
 	}
 	if err != nil {
 		c.Close()
-		return nil, err
+		return nil, r, err
 	}
 
 	return func() error {
@@ -95,7 +99,7 @@ func (g *Group) DialLink(ctx context.Context, server, address string) (serve fun
 			defer time.AfterFunc(time.Until(certificate.NotAfter), hangUp).Stop()
 		}
 		return g.serveLink(c, server, r.Claim.UnderstoodLevel())
-	}, nil
+	}, r, nil
 }
 
 // admitLink accepts only a data node's own connection to the witness.

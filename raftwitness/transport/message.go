@@ -43,8 +43,13 @@ type (
 	// Departed announces that the caller's process has exited, and that it led in no term beyond
 	// Term.
 	Departed struct{ Term uint64 }
-	// GiveUp notifies the called voter that an operator has abandoned it, and why.
-	GiveUp struct{ Why string }
+	// GiveUp notifies the called voter that an operator has abandoned it, and why. With Breach, it
+	// notifies a remote witness that its run with the Nonce has lost state.
+	GiveUp struct {
+		Why    string
+		Breach incarnation.Breach
+		Nonce  string
+	}
 	// RenewCertificate asks for a certificate, with a PKCS #10 request.
 	RenewCertificate struct{ Request []byte }
 	// TrustAuthority asks the called voter to trust the cluster's next certificate authority, DER,
@@ -80,7 +85,7 @@ func (m AskAlarms) put(h *hello) {
 	h.Report, h.Journal, h.Known = m.Report, m.Journal, m.Known
 }
 func (m Departed) put(h *hello)         { h.Departed = m.Term }
-func (m GiveUp) put(h *hello)           { h.Void = m.Why }
+func (m GiveUp) put(h *hello)           { h.Void, h.Breach, h.Rival = m.Why, m.Breach, m.Nonce }
 func (m RenewCertificate) put(h *hello) { h.Renew = m.Request }
 func (m TrustAuthority) put(h *hello)   { h.Authority = m.Authority }
 func (ExchangeSettings) put(h *hello)   { h.Meet, h.Settings = true, true }
@@ -105,26 +110,27 @@ type Call struct {
 // message. The fields may not change: voters of different versions talk to each other, and one that
 // doesn't know a field treats the message as Connect and waits for Raft's requests.
 type hello struct {
-	Cluster   string            `json:"cluster"`
-	From      string            `json:"from"`
-	To        string            `json:"to"`
-	Promise   time.Duration     `json:"promise"`
-	Departed  uint64            `json:"departed,omitempty"`
-	Claim     incarnation.Claim `json:"claim,omitzero"`
-	Ask       bool              `json:"ask,omitempty"`
-	Meet      bool              `json:"meet,omitempty"`
-	Void      string            `json:"void,omitempty"`
-	Renew     []byte            `json:"renew,omitempty"`
-	Authority []byte            `json:"authority,omitempty"`
-	Rival     string            `json:"rival,omitempty"`
-	Alarms    bool              `json:"alarms,omitempty"`
-	Probe     bool              `json:"probe,omitempty"`
-	Settings  bool              `json:"settings,omitempty"`
-	Ping      bool              `json:"ping,omitempty"`
-	Report    bool              `json:"report,omitempty"`
-	Journal   bool              `json:"journal,omitempty"`
-	Known     string            `json:"known,omitempty"`
-	Link      bool              `json:"link,omitempty"`
+	Cluster   string             `json:"cluster"`
+	From      string             `json:"from"`
+	To        string             `json:"to"`
+	Promise   time.Duration      `json:"promise"`
+	Departed  uint64             `json:"departed,omitempty"`
+	Claim     incarnation.Claim  `json:"claim,omitzero"`
+	Ask       bool               `json:"ask,omitempty"`
+	Meet      bool               `json:"meet,omitempty"`
+	Void      string             `json:"void,omitempty"`
+	Renew     []byte             `json:"renew,omitempty"`
+	Authority []byte             `json:"authority,omitempty"`
+	Rival     string             `json:"rival,omitempty"`
+	Alarms    bool               `json:"alarms,omitempty"`
+	Probe     bool               `json:"probe,omitempty"`
+	Settings  bool               `json:"settings,omitempty"`
+	Ping      bool               `json:"ping,omitempty"`
+	Report    bool               `json:"report,omitempty"`
+	Journal   bool               `json:"journal,omitempty"`
+	Known     string             `json:"known,omitempty"`
+	Breach    incarnation.Breach `json:"breach,omitempty"`
+	Link      bool               `json:"link,omitempty"`
 }
 
 // message is the message in the hello. No version sends several in one. If a caller does, the one
@@ -138,7 +144,7 @@ func (h hello) message() Message {
 	case h.Authority != nil:
 		return TrustAuthority{h.Authority}
 	case h.Void != "":
-		return GiveUp{h.Void}
+		return GiveUp{h.Void, h.Breach, h.Rival}
 	case h.Ask && h.Alarms:
 		return AskAlarms{h.Report, h.Journal, h.Known}
 	case h.Ask:
