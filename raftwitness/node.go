@@ -393,8 +393,9 @@ func (n *Node) replay() {
 var ErrDisk = errors.New("the disk of the Raft log is not writable")
 
 // Run serves until ctx is done, then shuts Raft down and closes the log. If Raft is blocked on an
-// unwritable disk, Run returns ErrDisk and leaves Raft and its log as they are. Then the process
-// must exit. Run also returns, with an error, if the log is damaged.
+// unwritable disk, Run returns ErrDisk and leaves Raft and its log as they are. The voter is then
+// disconnected, and only another process can open that log. Run also returns, with an error, if the
+// log is damaged.
 func (n *Node) Run(ctx context.Context) error {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -417,7 +418,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Wait()
 	err = errors.Join(n.damaged(n.store.Damage()), err)
 	if errors.Is(err, ErrDisk) {
-		return err
+		return errors.Join(err, n.group.Close())
 	}
 	return errors.Join(err, n.closeFiles())
 }

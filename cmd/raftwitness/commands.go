@@ -115,6 +115,7 @@ then listens on the port that the servers dial.`,
 	f.StringVar(&o.Advertise, "advertise", "", "this machine's `address` for the other members, with port 2384")
 	f.StringVar(&o.Listen, "listen", "", "`[HOST]:PORT` for a new configuration, such as the target of a forwarded port")
 	f.StringVar(&o.Name, "name", "", "this machine's `name` in its clusters (default: the host name)")
+	f.StringVar(&o.Site, "site", "", "the cluster's `name` in this witness's status, page, metrics and alarms")
 	f.StringVar(&o.DataDir, "data-dir", config.DefaultWitnessDir, "the witness's data `directory`")
 	f.BoolVar(&o.DryRun, "dry-run", false, "print what would be done, and change nothing")
 	return cmd

@@ -33,8 +33,10 @@ const (
 	// promise is that of a cluster from kineshim init.
 	promise = 500 * time.Millisecond
 	// lifetime is that of the certificates, which nothing renews.
-	lifetime   = 365 * 24 * time.Hour
-	retryDelay = 50 * time.Millisecond
+	lifetime = 365 * 24 * time.Hour
+	// changeTimeout limits the attempts to change the record.
+	changeTimeout = time.Minute
+	retryDelay    = 50 * time.Millisecond
 )
 
 // Site is a cluster with the servers a and b, and a remote witness named w. One goroutine may use it.
@@ -133,6 +135,9 @@ func (s *Site) ReplaceWitness(ctx context.Context) error {
 		if old.ServerID == serverID {
 			return nil
 		}
+		if r.Paired() {
+			return &record.Command{Kind: record.Solo}
+		}
 		return &record.Command{Kind: record.Replace, Node: "w", ServerID: serverID, OldServerID: old.ServerID}
 	})
 	if err != nil {
@@ -149,6 +154,9 @@ func (s *Site) ReplaceWitness(ctx context.Context) error {
 
 // drive makes the server a propose what next returns, until that is nil.
 func (s *Site) drive(ctx context.Context, next func(*record.Record) *record.Command) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+
 	a, b := s.nodes[0], s.nodes[1]
 	for {
 		r, _ := a.Record()

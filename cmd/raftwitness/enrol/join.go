@@ -39,6 +39,8 @@ type Options struct {
 	// in its clusters. Both are detected if empty.
 	Advertise, Name string
 	DataDir         string
+	// Site is the cluster's name on this witness; "" keeps the one that it has.
+	Site string
 	// Listen and HTTPListen are for a generated configuration.
 	Listen, HTTPListen string
 	// Check stops after the validation, and DryRun after asking the cluster.
@@ -120,6 +122,9 @@ func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writ
 	if e.Identity.Name != s.cfg.Name && !setsUpHost {
 		return fmt.Errorf("%s is for %q, this witness is %q", o.Enrolment, e.Identity.Name, s.cfg.Name)
 	}
+	if err := o.checkSite(s, e.Identity.ClusterID); err != nil {
+		return err
+	}
 	if err := o.validate(ctx, s, stdout); err != nil || o.Check {
 		return err
 	}
@@ -136,19 +141,23 @@ func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writ
 	if err != nil {
 		return err
 	}
-	if old != "" && !setsUpHost {
-		fmt.Fprintf(stdout, "%s is no longer valid. Start raftwitness, or restart it if it is running.\n", old)
-	}
 	o.printFirewall(ctx, s, serversOf(e.Identity), stdout)
 
 	// an earlier attempt with a token may have left its key
 	if err := (join.Client{Dir: filepath.Join(s.cfg.DataDir, e.Identity.ClusterID)}).Forget(); err != nil {
 		return err
 	}
-	if err := s.Own(s.cfg.DataDir); err != nil || !setsUpHost {
+	if votes, err := o.finish(ctx, s, e.Identity.ClusterID, stdout); err != nil || votes {
 		return err
 	}
-	return s.start(ctx, stdout)
+
+	if setsUpHost {
+		return s.start(ctx, stdout)
+	}
+	if old != "" {
+		fmt.Fprintf(stdout, "%s is no longer valid. Start raftwitness, or restart it if it is running.\n", old)
+	}
+	return nil
 }
 
 // joinByToken joins the cluster that issued the token.
@@ -165,6 +174,9 @@ func (o Options) joinByToken(ctx context.Context, stdin io.Reader, stdout io.Wri
 		return err
 	}
 	if s, err = o.setupFor(t, s); err != nil {
+		return err
+	}
+	if err := o.checkSite(s, t.Cluster); err != nil {
 		return err
 	}
 	o.printFirewall(ctx, s, t.Addresses, stdout)
@@ -189,7 +201,7 @@ func (o Options) joinByToken(ctx context.Context, stdin io.Reader, stdout io.Wri
 	if err != nil || o.DryRun {
 		return err
 	}
-	if err := s.Own(s.cfg.DataDir); err != nil {
+	if votes, err := o.finish(ctx, s, t.Cluster, stdout); err != nil || votes {
 		return err
 	}
 	return s.start(ctx, stdout)
