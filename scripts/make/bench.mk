@@ -18,6 +18,11 @@ failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-gr
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/failoverbench
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/failoverbench --rounds $(or $(ROUNDS),50) --out $(or $(OUT),failover.jsonl) $(if $(KINDS),--kinds $(KINDS)) $(if $(KEYS),--keys $(KEYS)) $(if $(BUSY),--busy $(BUSY)) $(if $(AGED),--aged $(AGED)) $(if $(FLUSH),--flush $(FLUSH)) $(if $(filter-out 0,$(COUNT)),--count-flushes)
 
+.PHONY: sites-bench
+sites-bench: setup build ## one witness of SITES=100 clusters: its memory and CPU time, and ROUNDS=5 failovers in each of three cases
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/sitesbench
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/sitesbench --sites $(or $(SITES),100) --rounds $(or $(ROUNDS),5)
+
 .PHONY: workloads-bench
 workloads-bench: setup-lab ## how long applications are down after a power cut in such a site, in ROUNDS=5 of three cases
 	@ROUNDS=$(or $(ROUNDS),5) $(SITE) -run TestPowerCutBenchmark
