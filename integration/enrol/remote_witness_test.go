@@ -92,7 +92,6 @@ func TestRemoteWitness_StaysRemote(t *testing.T) {
 	node2.await("shimctl status -o json | grep '\"streaming\": true'")
 
 	status := node2.run("! shimctl status")
-	t.Log(printed, status)
 	if advised := pipeIn(t, status); advised != pipe {
 		t.Errorf("the status advises %q; want %q", advised, pipe)
 	}
@@ -101,10 +100,11 @@ func TestRemoteWitness_StaysRemote(t *testing.T) {
 	node1.refuses(pipe, "Connection refused")
 	v.startSSH()
 	node1.refuses(strings.Replace(pipe, "|", "| head -c 900 |", 1), "incomplete or damaged")
-	t.Log(node2.run(pipe))
+	node2.run(pipe)
 	v.restartWitness()
 	node1.awaitArmed(true)
-	t.Log(node1.run("shimctl status; shimctl upgrade-check; shimctl doctor | grep witness"), v.run("raftwitness status"))
+	node1.await("shimctl upgrade-check")
+	node1.run("shimctl doctor | grep '^ok .*witness is reachable at vps.example.org:443'")
 
 	t.Log("without --yes, a repetition changes nothing")
 	node1.refuses(pipe, "standard input is empty")
@@ -152,7 +152,7 @@ func TestRemoteWitness_MovesToSharedHostAndBack(t *testing.T) {
 
 	t.Log("a second cluster is restored from its backup, with the witness on the VPS")
 	share := t.TempDir()
-	key := recoveryKey.FindString(node1.run("shimctl backup setup " + share + "/backup"))
+	key := recoveryKey.FindString(node1.run("shimctl backup setup --same-disk " + share + "/backup"))
 	shop1, shop2 := hosts.boot(t, "shop1", "10.88.0.4"), hosts.boot(t, "shop2", "10.88.0.5")
 	v.introduceTo(node1, node2, shop1, shop2)
 	shop1.start("echo " + key + " >/run/key; kineshim init --rehearsal --recovery-key-file /run/key --from " +
@@ -170,11 +170,10 @@ func TestRemoteWitness_MovesToSharedHostAndBack(t *testing.T) {
 	v.restartWitness()
 	node1.awaitArmed(true)
 	shop1.awaitArmed(true)
-	t.Log(v.run("raftwitness status"))
 
-	t.Log("and back")
+	t.Log("and back, to a machine that can't resolve the VPS's name")
 	join := joinCommand.FindString(node2.run("shimctl witness replace --on-site --yes --no-file"))
-	if out := pi.run(join); strings.Contains(out, "can't") {
+	if out := pi.start(join + "; echo finished").await("finished"); strings.Contains(out, "can't") {
 		t.Errorf("the join of a reachable witness warns:\n%s", out)
 	}
 	pi.restartWitness()

@@ -48,15 +48,11 @@ func TestRemoteJoin_Package(t *testing.T) {
 	s.Node1.Run(pipe)
 	s.Node1.Run(wait)
 
-	reinstall := func() {
-		vps.Run(`KINESHIM_PURGE_DATA=yes apt-get purge -y raftwitness >/dev/null &&
-			test ! -e /etc/systemd/system/raftwitness.service.d`)
-		Wait(vps.Install("raftwitness"))
-	}
-
 	s.Logf("the witness moves to port 443, and listens there again after a power cut")
-	reinstall()
-	s.Node1.Run(page.Command(":443 --yes"))
+	move := page.Command(":443 --yes")
+	s.Node1.Run(move, "change listen, stop raftwitness, and repeat the pipe")
+	vps.Run("sed -i s/:2384/:443/ /etc/raftwitness/raftwitness.yaml; systemctl stop raftwitness")
+	s.Node1.Run(move)
 	s.Node1.Run(wait)
 	vps.PowerOff()
 	s.PowerOn(vps)
@@ -64,7 +60,9 @@ func TestRemoteJoin_Package(t *testing.T) {
 	s.Node1.Run(wait)
 
 	s.Logf("the witness returns to the site")
-	reinstall()
+	vps.Run(`KINESHIM_PURGE_DATA=yes apt-get purge -y raftwitness >/dev/null &&
+		test ! -e /etc/systemd/system/raftwitness.service.d`)
+	Wait(vps.Install("raftwitness"))
 	if out := vps.Run(JoinCommands(s.Node1.Run(page.Command("--on-site")))[0]); strings.Contains(out, "can't") {
 		t.Errorf("the join of a reachable witness warns:\n%s", out)
 	}

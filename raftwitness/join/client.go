@@ -184,9 +184,12 @@ func (cl Client) request(ctx context.Context, key *ecdsa.PrivateKey) (Answer, Re
 			ErrRefused, major, err)
 	}
 
+	// Before connecting, because the server doesn't wait for a name server that is down.
+	keepsAddress := a.Expected.Fixed || isLocal(HostOf(a.Expected.At.Raft))
+
 	return cl.send(ctx, key, func(q *Request, local net.IP) error {
 		at := a.Expected.At
-		if !a.Expected.Fixed && !isLocal(HostOf(at.Raft)) {
+		if !keepsAddress {
 			at = at.OnHost(local.String())
 		}
 		q.Raft, q.Peer, q.Postgres = at.Raft, at.Peer, at.Postgres

@@ -87,7 +87,8 @@ func (o Options) checkPort(s witnessSetup, dialed string) error {
 
 	if anyHost(s.cfg.Listen) != anyHost(dialed) && o.Listen != s.cfg.Listen {
 		o.Warn(fmt.Sprintf("the servers will connect to %s, but %s has listen: %s. Unless that port is forwarded, "+
-			"change it there and restart raftwitness, or repeat the pipe with the right port in --raft",
+			"repeat the pipe with this witness's port in --raft. Or, if no other cluster uses this witness: "+
+			"change listen, stop raftwitness, and repeat the pipe",
 			dialed, s.Path, s.cfg.Listen))
 	}
 	return nil

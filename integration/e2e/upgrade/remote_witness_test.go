@@ -52,8 +52,8 @@ func TestRemoteWitness_NeedsTwoNewServers(t *testing.T) {
 				return !s.GetArmed() && strings.Contains(strings.Join(s.GetNotArmed(), " "), "upgrade a")
 			})
 			l.waitWrite(t, via, l.Now())
+			shimctlRefuses(via, "upgrade a first", "witness", "replace", "--yes", "--out", "-")
 		}
-		shimctlRefuses(cluster.B, "upgrade a first", "witness", "replace", "--yes", "--out", "-")
 	}
 	servesUnarmed()
 	r.switchover(t, cluster.A)
