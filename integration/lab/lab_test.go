@@ -68,9 +68,9 @@ func TestRows_HaveAllIDs(t *testing.T) {
 	var want []string
 	variants := map[int]string{
 		20: ",b,c", 29: ",a,b", 53: ",a,b,c", 79: "a,b,c,d,e,f", 80: "a,b,c,d,e", 81: "a,b,c,d,e,f,g", 92: "a,b,c",
-		93: "a,b,c",
+		93: "a,b,c", 94: "a,b,c,d,e,f,g,h,i,j",
 	}
-	for n := 1; n <= 93; n++ {
+	for n := 1; n <= 94; n++ {
 		for letter := range strings.SplitSeq(variants[n], ",") {
 			want = append(want, fmt.Sprint(n, letter))
 		}

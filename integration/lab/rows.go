@@ -32,7 +32,7 @@ const (
 // Rows are all scenarios, in the order of their IDs.
 var Rows = slices.SortedFunc(slices.Values(slices.Concat(processRows, networkRows, vipRows, lanRows, diskRows,
 	clockRows, identityRows, dataRows, lossRows, timingRows, aloneRows, packageRows, slowRows, renewalRows, spaceRows,
-	restartRows, armedRows, applicationRows, addressRows, bulkRows)), byNumber)
+	restartRows, armedRows, applicationRows, addressRows, bulkRows, remoteRows)), byNumber)
 
 // byNumber orders rows by their number, then by their letter.
 func byNumber(a, b Row) int {
@@ -80,6 +80,16 @@ var ownClusters = map[string]Change{
 	"93a": Settings("postgres: {settings: {autovacuum_naptime: 1h}}\n"), // it leaves the work to the engine's vacuum
 	"93b": withUnpacedScrubs,
 	"93c": withDatabases,
+	"94a": withRemoteWitness,
+	"94b": withRemoteWitness,
+	"94c": withRemoteWitness,
+	"94d": withRemoteWitness,
+	"94e": withRemoteWitness,
+	"94f": withRemoteWitness,
+	"94g": withRemoteWitness,
+	"94h": withRemoteWitness,
+	"94i": withRemoteWitness,
+	"94j": withRemoteWitness,
 }
 
 // onLargeDisks are those of ownClusters that need Options.largeDisks.

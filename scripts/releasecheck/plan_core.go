@@ -37,6 +37,7 @@ var coreOfLab = prefixed("TestLab/row",
 	"63", "68", // a crash within a promotion or a switchover
 	"20c", "82", "83", "84", // after a power cut, more WAL wins, or the lost writes are saved
 	"92b", // an application doesn't stop Kubernetes
+	"94b", // a remote witness needs only outbound connections
 )
 
 var coreOfNemesis = []string{"TestNemesis_ClientsNoticeNoFailure"}

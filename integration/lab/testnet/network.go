@@ -159,7 +159,7 @@ func (s *Network) namespace(host string) string { return filepath.Base(s.dir) + 
 // Address returns the host's IPv4 address, which nothing outside this network uses.
 func (s *Network) Address(host string) string {
 	if s.Uplink != nil && s.Uplink.host == host {
-		return remoteAddress
+		return RemoteAddress
 	}
 
 	a := s.first.As4()

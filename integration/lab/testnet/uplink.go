@@ -15,7 +15,8 @@ import (
 
 // The uplink's addresses are reserved for documentation, and exist only in this network.
 const (
-	remoteAddress      = "203.0.113.10"
+	// RemoteAddress is that of the host outside the site.
+	RemoteAddress      = "203.0.113.10"
 	firstPublicAddress = "203.0.113.100"
 )
 
@@ -83,7 +84,7 @@ func (s *Network) MoveOffSite(host, gateway string, roundTrip time.Duration) err
 		router + " address replace " + gateway + "/24 dev br0",
 		router + " link set wan up",
 		remote + " address flush dev " + Interface,
-		remote + " address add " + remoteAddress + "/24 dev wan",
+		remote + " address add " + RemoteAddress + "/24 dev wan",
 		remote + " link set wan up",
 	})
 	if err != nil {
