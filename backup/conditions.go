@@ -39,6 +39,8 @@ func Conditions(s *pb.BackupStatus) (all health.Report) {
 		}
 		return all
 	}
+
+	all = make(health.Report, 0, len(summaries))
 	for _, text := range s.GetProblems() { // from an older release
 		all = append(all, problem(health.ReleasedBackupCode(text), text))
 	}

@@ -15,7 +15,7 @@ import (
 // enrollment before it has a record, and the unapplied ones.
 func (n *Node) peers() []member.Peer {
 	r, _ := n.Record()
-	var ps []member.Peer
+	ps := make([]member.Peer, 0, len(r.Members))
 	if !r.Initialized() {
 		ps = n.cfg.Identity.Voters()
 	}

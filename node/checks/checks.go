@@ -3,6 +3,7 @@
 package checks
 
 import (
+	"slices"
 	"time"
 
 	"kineshim/internal/health"
@@ -29,6 +30,8 @@ var (
 func Datastore(st *pb.StatusResponse, now time.Time) (all []health.Condition) {
 	v := view{st, now}
 	all, excluded := v.ownExclusion()
+	all = slices.Grow(all, len(clusterChecks)+len(st.GetNodes())*len(memberChecks)+2*len(serverChecks))
+
 	for _, check := range clusterChecks {
 		if !excluded {
 			all = append(all, check(v))

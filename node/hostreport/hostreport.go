@@ -42,6 +42,8 @@ func Submit(ctx context.Context, conn grpc.ClientConnInterface, validFor time.Du
 type Store struct {
 	pb.UnimplementedHostChecksControlServer
 	self, dataDir string
+	// checks are those that a unit runs.
+	checks []health.Check
 
 	mu        sync.Mutex // guards the fields below
 	results   map[health.Code]result
@@ -58,6 +60,7 @@ func Open(self, dataDir string) *Store {
 	s := &Store{self: self, dataDir: dataDir, results: map[health.Code]result{}, installed: map[string]bool{}}
 	for _, check := range health.Checks {
 		if check.Unit != "" {
+			s.checks = append(s.checks, check)
 			s.installed[check.Unit] = s.hasMarker(check.Unit)
 		}
 	}
@@ -104,12 +107,14 @@ func (s *Store) subject(code health.Code) string {
 }
 
 // Conditions returns a condition for each check that a unit runs. It doesn't block.
-func (s *Store) Conditions() (all []health.Condition) {
+func (s *Store) Conditions() []health.Condition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, check := range health.Checks {
-		switch r := s.results[check.Code]; {
-		case check.Unit == "":
+
+	all := make([]health.Condition, 0, len(s.checks))
+	for _, check := range s.checks {
+		r := s.results[check.Code]
+		switch {
 		case time.Now().Before(r.expires):
 			all = append(all, r.condition)
 		case s.installed[check.Unit]:

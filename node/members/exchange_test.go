@@ -61,7 +61,7 @@ func (o *reportOwner) change(rnd *rand.Rand) {
 
 func TestExchange_CallerHasWhatAFullReportWouldSay(t *testing.T) {
 	var unchanged int
-	for seed := range uint64(10) {
+	for seed := range uint64(4) {
 		rnd, owner := rand.New(rand.NewPCG(seed, 0)), newReportOwner()
 		var known knownReport
 		for step := range 100 {

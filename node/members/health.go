@@ -34,7 +34,13 @@ type Health struct {
 	others  []alarm.Other
 	reports map[string]health.Report
 	askedAt time.Time
+	// latest is the last result of Report, from builtAt.
+	latest  health.Report
+	builtAt time.Time
 }
+
+// buffers hold the collector's input, which is large, and needed several times a second.
+var buffers = sync.Pool{New: func() any { return new([]health.Condition) }}
 
 // NewHealth starts nothing.
 func NewHealth(l *List) *Health {
@@ -108,8 +114,13 @@ func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health
 	h.mu.Lock()
 	age := time.Since(h.askedAt)
 	h.mu.Unlock()
-	own = append(slices.Clip(own), alarm.Delivery(h.list.id.Self().Member, failures))
+
+	buffer := buffers.Get().(*[]health.Condition)
+	defer buffers.Put(buffer)
+	own = append((*buffer)[:0], own...)
+	own = append(own, alarm.Delivery(h.list.id.Self().Member, failures))
 	own = append(own, h.routes.Conditions()...)
+
 	var primary string
 	if voter := h.list.voter.Load(); voter != nil {
 		rec, _ := voter.Record()
@@ -125,6 +136,7 @@ func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health
 			}
 		}
 	}
+
 	var all []health.Member
 	for _, m := range h.list.All() {
 		one := health.Member{Name: m.Name, Server: m.Role == record.Data, Primary: m.Name == primary}
@@ -134,7 +146,27 @@ func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health
 		}
 		all = append(all, one)
 	}
-	return h.collector.Collect(time.Now(), own, all)
+	*buffer = own
+
+	now := time.Now()
+	r := h.collector.Collect(now, own, all)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.latest, h.builtAt = r, now
+	return r
+}
+
+// Recent returns the last report, unless Run is overdue with the next one: then it calls report. It is
+// for periodic displays, and not for alarms.
+func (h *Health) Recent(report func() health.Report) health.Report {
+	h.mu.Lock()
+	latest, age := h.latest, time.Since(h.builtAt)
+	h.mu.Unlock()
+
+	if age > pollOften+timers.Every {
+		return report()
+	}
+	return latest
 }
 
 func volatile(name, warning string) health.Condition {

@@ -50,22 +50,32 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 
 // report collects the conditions of all parts. st is nil before the agent's first decision.
 func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
-	self, now := n.Config.Name, time.Now()
+	now := time.Now()
+	agent, datastore := n.agentConditions(st, now)
 	own := slices.Concat(n.Workloads.Conditions(), backup.Conditions(b), n.Settings.Conditions(), n.Takeover(),
 		n.Isolation(),
-		[]health.Condition{n.Recovery.Condition(), n.BulkWrite(), certificates(self, n.ownCertificates(), now)})
-	switch since := n.sinceDecided(n.Agent.Metrics()); {
-	case since > monitor.MaxDecisionAge:
-		own = append(own, health.Fail(health.AgentStalled, self, "kineshim on %s is hung.", self).
-			Because("kineshim on "+self+" has stopped making decisions").
-			Do(fmt.Sprintf("check the load and the disk of %s. If it stays hung: systemctl restart kineshim", self)),
-			health.Unsure(health.DatastoreUnavailable, "", "kineshim on "+self+" is hung, so the datastore's state is unknown."))
-	case st == nil:
-		own = append(own, health.Unsure(health.DatastoreUnavailable, "", "kineshim is starting."))
-	default:
-		own = append(append(own, health.Pass(health.AgentStalled, self)), checks.Datastore(st, now)...)
-	}
+		[]health.Condition{n.Recovery.Condition(), n.BulkWrite(), certificates(n.Config.Name, n.ownCertificates(), now)},
+		agent, datastore)
 	return n.Alarms.Health.Report(own, n.Alarms.Failures())
+}
+
+// agentConditions returns whether the agent works, and what its status says about the datastore.
+func (n *Node) agentConditions(st *pb.StatusResponse, now time.Time) (agent, datastore []health.Condition) {
+	self := n.Config.Name
+	unknown := func(why string) health.Report {
+		return health.Report{health.Unsure(health.DatastoreUnavailable, "", why)}
+	}
+
+	switch {
+	case n.sinceDecided(n.Agent.Metrics()) > monitor.MaxDecisionAge:
+		stalled := health.Fail(health.AgentStalled, self, "kineshim on %s is hung.", self).
+			Because("kineshim on " + self + " has stopped making decisions").
+			Do(fmt.Sprintf("check the load and the disk of %s. If it stays hung: systemctl restart kineshim", self))
+		return health.Report{stalled}, unknown("kineshim on " + self + " is hung, so the datastore's state is unknown.")
+	case st == nil:
+		return nil, unknown("kineshim is starting.")
+	}
+	return health.Report{health.Pass(health.AgentStalled, self)}, checks.Datastore(st, now)
 }
 
 // certificates returns the condition of a node's own certificates, by name.

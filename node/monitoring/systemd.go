@@ -69,7 +69,7 @@ func (n *Node) ReportStatus(ctx context.Context, systemd *service.Notifier) erro
 		if why := n.Agent.State().Requests.StopDelayedBy; why != "" {
 			systemd.Status("still serving, and waiting for the standby before stopping: " + why)
 		} else {
-			systemd.Status(n.Report().Headline())
+			systemd.Status(n.Alarms.Health.Recent(n.Report).Headline())
 		}
 		select {
 		case <-t.C:

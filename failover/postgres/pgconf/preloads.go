@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgpackages"
 )
 
@@ -12,7 +13,13 @@ func (w *Writer) Packages() pgpackages.Installation { return pgpackages.At(w.run
 
 // extensionLibraries returns those that the applications' extensions add to shared_preload_libraries.
 func (w *Writer) extensionLibraries() []string {
-	return slices.DeleteFunc(w.Packages().Preloads(w.Applications()...), w.IsLeftOut)
+	applications := w.Applications()
+	hasExtensions := func(a postgres.Application) bool { return len(a.Extensions) > 0 }
+	if !slices.ContainsFunc(applications, hasExtensions) {
+		return nil // each health report asks, and Packages searches the file system
+	}
+
+	return slices.DeleteFunc(w.Packages().Preloads(applications...), w.IsLeftOut)
 }
 
 // LeaveOutLibrary leaves out an extension's library if the log of a failed start blames it, and reports whether

@@ -22,6 +22,9 @@ const (
 	// The heap may grow by these percentages between two collections. A collection costs the same
 	// each time, so frequent ones are only expensive in a burst.
 	busyPercent, quietPercent = 100, 30
+	// quietGrowthBytes is allowed anyway, up to busyPercent. With 30% of a small heap, an idle server
+	// would collect every second or two.
+	quietGrowthBytes = 8 << 20
 	// runtimeBytes is about what the runtime needs besides the heap.
 	runtimeBytes = 32 << 20
 )
@@ -50,9 +53,10 @@ func TuneHeap(ctx context.Context, limit int64) {
 			debug.SetMemoryLimit(next.limit)
 		}
 		if next.percent != before.percent && os.Getenv("GOGC") == "" {
-			if debug.SetGCPercent(next.percent); next.percent == quietPercent {
-				debug.FreeOSMemory()
-			}
+			debug.SetGCPercent(next.percent)
+		}
+		if t.quiet == quietRounds && os.Getenv("GOGC") == "" { // a burst has just ended
+			debug.FreeOSMemory()
 		}
 		if before = next; !timers.Sleep(ctx, timers.Align(tuneEvery)) {
 			return
@@ -84,7 +88,7 @@ func (t *tuner) next(allocated, live int64) setting {
 	// The keys must be in memory, whatever the limit. Too close to it, Go would collect continuously.
 	s := setting{percent: busyPercent, limit: max(t.limit, live+live*quietPercent/100+runtimeBytes)}
 	if t.quiet >= quietRounds {
-		s.percent = quietPercent
+		s.percent = int(min(busyPercent, max(quietPercent, 100*quietGrowthBytes/max(live, 1))))
 	}
 	return s
 }

@@ -65,3 +65,12 @@ func TestTuner_FollowsBurstsAndLiveData(t *testing.T) {
 		t.Errorf("the limit is %d for twice as much live data", s.limit)
 	}
 }
+
+func TestTuner_SmallQuietHeapGrowsByAFixedAmount(t *testing.T) {
+	for live, want := range map[int64]int{0: busyPercent, 4 << 20: busyPercent, 16 << 20: 50, 1 << 30: quietPercent} {
+		quiet := tuner{quiet: quietRounds}
+		if got := quiet.next(0, live).percent; got != want {
+			t.Errorf("percent = %d with %d live bytes; want %d", got, live, want)
+		}
+	}
+}
