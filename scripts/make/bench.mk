@@ -13,6 +13,11 @@ t4-bench: setup build ## kineshim beside k3s's t4 datastore, with a local Seawee
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" scripts/with-backup-servers.sh $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) \
 		--systems kineshim,t4 --only idle,create:1,create:64,get:64,kill-leader,freeze-leader $(BENCHFLAGS)
 
+.PHONY: traffic-bench
+traffic-bench: setup build ## as root: an idle witness's network traffic, on site and remote, in 3 minutes
+	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/trafficbench
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/trafficbench $(BENCHFLAGS)
+
 .PHONY: failover-bench
 failover-bench: setup build ## time failovers: ROUNDS=50 per kind, KINDS=kill-group,kill-node,kill-postgres,silent,switchover, KEYS=n keys in the store, BUSY=10m all cores busy first, AGED=65 spare WAL files, FLUSH=5ms for each fsync, COUNT=1 counts flushes, results in OUT=failover.jsonl
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/failoverbench

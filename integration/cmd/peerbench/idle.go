@@ -16,7 +16,9 @@ const opIdle = "idle"
 // runIdle measures what all systems consume while idle. They are measured at once, since they don't
 // disturb each other.
 func (b *bench) runIdle(ctx context.Context, window time.Duration) error {
-	wait.For(ctx, window/4) // let background work on the first keys finish
+	// Except in a quick run, this outlasts the first scrub, and the frequent health polls after it.
+	wait.For(ctx, window*3/2)
+
 	before := map[string]map[string]time.Duration{}
 	for _, c := range b.contestants {
 		before[c.name] = c.used()
