@@ -102,3 +102,13 @@ func TestHost_IsNotifiedOfItsDiskAndOfAStoppedVoter(t *testing.T) {
 	witness.data = nil
 	h.receives("both not_armed well", "office not_armed well")
 }
+
+func TestHost_WithoutARecordOnlyAStoppedVoterIsReported(t *testing.T) {
+	h := &sharedHost{world: newWorld(t, "abw")}
+	h.rec.Epoch = 0
+	h.members["a"].serves = false
+	h.receives()
+
+	h.members["w"].data = []health.Condition{health.Fail(health.MemberExcluded, "w", "It doesn't vote.")}
+	h.receives("both not_armed wrong", "office not_armed wrong")
+}

@@ -11,17 +11,15 @@ import (
 // problem must last before it fires. For the other kinds, that depends on the check.
 func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, now time.Time) {
 	outage := *a.Conditions[NobodyServes]
-
-	// A cluster that is being created has no clients yet. A stopped voter has no record either, which its
-	// host must learn.
-	beingCreated := !v.Record.Initialized() && !v.forHost
-
 	for _, k := range kinds {
+		aboutStoppedVoter := v.forHost && k == NotArmed // which has no record
+		needsRecord := k.isAboutFailover() && !aboutStoppedVoter
+
 		switch {
 		case k == FailedOver && v.forHost:
 		case k == FailedOver:
 			a.updateTakeovers(takeoversIn(v.Record), v.Report.Available(), now)
-		case k.isAboutFailover() && beingCreated:
+		case needsRecord && !v.Record.Initialized(): // a cluster that is being created has no clients yet
 		case k == Damage && a.noteRepair(v.Report.Get(health.DataRepaired, self)):
 		default:
 			a.track(k, v.conditions(k, self), after, now)

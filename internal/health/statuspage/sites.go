@@ -34,6 +34,9 @@ func (s *Site) Show(r health.Report, f overview.Facts) {
 	if len(o.Causes) > 0 {
 		s.Cause = o.Causes[0].Summary
 	}
+	if datastore := r.Get(health.DatastoreUnavailable, ""); datastore.Status == health.Unknown {
+		s.Cause = cmp.Or(datastore.Summary, s.Cause)
+	}
 }
 
 // SortSites puts the worst first, and sorts equal ones by name.
