@@ -168,7 +168,7 @@ func askWitness(ctx context.Context, cfg config.Witness) (v statuspage.View, err
 		return v, err
 	}
 	r.SetBasicAuth("raftwitness", password)
-	client := http.Client{Transport: &http.Transport{Proxy: nil}}
+	client := http.Client{Transport: &http.Transport{Proxy: nil, DisableKeepAlives: true}}
 	a, err := client.Do(r)
 	if err != nil {
 		return v, fmt.Errorf("%w: is it running? systemctl status raftwitness", err)
