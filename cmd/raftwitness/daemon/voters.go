@@ -65,6 +65,7 @@ func (w *witness) rescan() (reload.Outcome, error) {
 	}
 	shared := len(joined) > 1
 	wasShared := w.shared.Swap(shared)
+	tuneGarbageCollection(shared)
 
 	result := reload.Outcome{Failed: map[string]string{}}
 	for _, v := range w.all() {

@@ -27,6 +27,19 @@ import (
 // allocates little, but its memory matters on a small machine.
 const garbagePercent = 50
 
+// sharedGarbagePercent replaces it with several clusters, whose heap is mostly long-lived buffers.
+const sharedGarbagePercent = 25
+
+func tuneGarbageCollection(shared bool) {
+	switch {
+	case os.Getenv("GOGC") != "":
+	case shared:
+		debug.SetGCPercent(sharedGarbagePercent)
+	default:
+		debug.SetGCPercent(garbagePercent)
+	}
+}
+
 // witness is a running witness.
 type witness struct {
 	// cfg is the configuration at the start. config has the current values of keys that can change.
@@ -60,9 +73,6 @@ func Serve(ctx context.Context, file *File, log *slog.Logger) error {
 	service.ProtectSecrets(cfg.DataDir, log)
 	if _, err := memberships(cfg.DataDir, slog.New(slog.DiscardHandler)); err != nil { // before anything is written
 		return err
-	}
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(garbagePercent)
 	}
 	systemd := service.NewNotifier(log)
 	defer systemd.Close()
