@@ -76,3 +76,27 @@ func (a *alarmState) dropCovered(x *target, due []Kind) (left []Kind) {
 	}
 	return left
 }
+
+// turnForHost decides about an outage that a server has reported. The host's channels that it didn't
+// reach must still hear of it, so only the others are removed from due. It requires mu.
+func (n *Notifier) turnForHost(due map[*target][]Kind, others []Other) verdict {
+	if n.cfg.UsesHostChannels == nil || !n.cfg.UsesHostChannels() {
+		return skip
+	}
+	if slices.ContainsFunc(others, func(o Other) bool { return slices.Contains(o.Answer.Handling, NobodyServes) }) {
+		return wait // for its remaining channels
+	}
+
+	result := skip
+	for _, x := range n.targets {
+		heard := slices.ContainsFunc(n.journal.read().Announced, func(a announcement) bool {
+			return a.Channel == x.id && a.awaits(NobodyServes, "")
+		})
+		if !heard {
+			result = notify
+		} else if len(due[x]) > 0 {
+			due[x] = slices.DeleteFunc(due[x], func(k Kind) bool { return k == NobodyServes })
+		}
+	}
+	return result
+}

@@ -112,3 +112,42 @@ func TestHost_WithoutARecordOnlyAStoppedVoterIsReported(t *testing.T) {
 	h.members["w"].data = []health.Condition{health.Fail(health.MemberExcluded, "w", "It doesn't vote.")}
 	h.receives("both not_armed wrong", "office not_armed wrong")
 }
+
+func TestHost_ChannelsThatTheServersLackHearOfAnOutageOnce(t *testing.T) {
+	w := newWorld(t, "abw")
+	witness := w.members["w"]
+	witness.cfg.UsesHostChannels = func() bool { return true }
+
+	var got []string
+	office := &target{sender: sender{name: "office", send: func(_ context.Context, m Message) error {
+		got = append(got, fmt.Sprintf("%s %s", m.Kind, m.State))
+		return nil
+	}}}
+	witness.targets = append(witness.targets, office)
+	witness.load(w.now)
+	office.id = "office"
+
+	for _, serves := range []bool{false, true} {
+		w.members["a"].serves = serves
+		w.pass(10 * time.Minute)
+	}
+	w.expect("a nobody_serves wrong", "a nobody_serves well")
+	if want := []string{"nobody_serves wrong", "nobody_serves well"}; !slices.Equal(got, want) {
+		t.Errorf("the office received %q; want %q", got, want)
+	}
+}
+
+func TestHost_UnsupportedDiskTroubleNeitherOpensNorClosesAnAlarm(t *testing.T) {
+	h := &sharedHost{world: newWorld(t, "abw")}
+	witness := h.members["w"]
+	witness.data = []health.Condition{health.Disk("w", true)}
+	witness.data[0].Unsupported = true
+	h.receives()
+
+	witness.data[0].Unsupported = false
+	h.receives("office disk wrong")
+	witness.data[0].Unsupported = true
+	h.receives()
+	witness.data = nil
+	h.receives("office disk well")
+}

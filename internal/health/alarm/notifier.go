@@ -36,6 +36,9 @@ type Config struct {
 	Cluster string
 	// Site, if not nil, returns the cluster's name on a shared witness; "": none.
 	Site func() string
+	// UsesHostChannels, if not nil, reports whether Settings are from the file of a shared witness. The
+	// servers may then have other channels.
+	UsesHostChannels func() bool
 	// File records across restarts which alarms were sent. The journal is stored beside it.
 	File string
 	// See returns this member's view, without blocking; false while the member starts or stops.
@@ -199,7 +202,7 @@ func (n *Notifier) sendDue(ctx context.Context, v View, now time.Time) {
 	n.sending, n.later = n.state.toAskAbout(due), n.state.toAskAbout(later)
 	ask := n.sending
 	n.mu.Unlock()
-	held := n.takeTurns(ask, now)
+	held := n.takeTurns(ask, due, now)
 	var wg sync.WaitGroup
 	for x, all := range due {
 		all = slices.DeleteFunc(all, func(k Kind) bool { return held[k] })
@@ -215,8 +218,9 @@ func (n *Notifier) sendDue(ctx context.Context, v View, now time.Time) {
 	n.mu.Unlock()
 }
 
-// takeTurns queries the other members, and returns the kinds that this member must not send now.
-func (n *Notifier) takeTurns(all []Kind, now time.Time) (held map[Kind]bool) {
+// takeTurns queries the other members, and returns the kinds that this member must not send now. It
+// removes from due what only some targets must not get.
+func (n *Notifier) takeTurns(all []Kind, due map[*target][]Kind, now time.Time) (held map[Kind]bool) {
 	if len(all) == 0 {
 		return nil
 	}
@@ -232,6 +236,9 @@ func (n *Notifier) takeTurns(all []Kind, now time.Time) (held map[Kind]bool) {
 			m.Facts.Headline = cutOff(n.cfg.Self.Name, others)
 		}
 		v := turn(n.cfg.Self, k, *m, others, now)
+		if v == skip && k == NobodyServes && m.Open {
+			v = n.turnForHost(due, others)
+		}
 		held[k] = v != notify
 		switch {
 		case v == skip:
