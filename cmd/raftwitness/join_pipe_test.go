@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/raftwitness/member"
 	"kineshim/testkit/testenv"
 )
 
@@ -40,4 +41,35 @@ func TestJoin_BrokenPipeChangesNothing(t *testing.T) {
 	if code, out := join(string(whole)); code != 0 || !strings.Contains(out, "will connect to w.example:2384, but") {
 		t.Errorf("want a warning about the port; exit %d: %s", code, out)
 	}
+}
+
+func TestJoin_DamagedIdentityIsFoundBeforeWriting(t *testing.T) {
+	h := newHost(t)
+	s := h.join("shop")
+	identity := h.damageIdentity(s.ID)
+	certificates := member.CertificatesDir(filepath.Dir(identity))
+	must(t, os.RemoveAll(certificates))
+
+	h.run(1, "move the file aside", "join", s.Enrolment)
+	if _, err := os.Stat(certificates); err == nil {
+		t.Error("the refused join has written certificates")
+	}
+
+	must(t, os.Rename(identity, identity+".damaged"))
+	h.run(0, "joined", "join", s.Enrolment)
+	h.serve()
+}
+
+func TestJoin_AcceptsTheNameOfTheExistingIdentity(t *testing.T) {
+	h := newHost(t)
+	known, other := filepath.Join(h.dir, "known.json"), filepath.Join(h.dir, "other.json")
+	enrolled(t, known, 2)
+	enrolled(t, other, 2)
+	h.run(0, "joined", "join", known)
+
+	text, err := os.ReadFile(h.settings)
+	must(t, err)
+	must(t, os.WriteFile(h.settings, []byte(strings.Replace(string(text), "node: w", "node: hq", 1)), 0o600))
+	h.run(0, "joined", "join", known)
+	h.run(1, `this witness is "hq"`, "join", other)
 }

@@ -39,6 +39,8 @@ type host struct {
 	// exited is closed when the service has returned exitCode.
 	exited   chan struct{}
 	exitCode int
+	// onLog, if not nil, is called before the service continues from a log line.
+	onLog func(line string)
 
 	mu     sync.Mutex // guards the fields below
 	log    strings.Builder
@@ -72,6 +74,10 @@ func newHost(t *testing.T) *host {
 }
 
 func (h *host) Write(b []byte) (int, error) {
+	if h.onLog != nil {
+		h.onLog(string(b))
+	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.log.Write(b)
@@ -246,6 +252,44 @@ func TestSites_DamageOfTheOnlyOneEndsTheProcess(t *testing.T) {
 	h.run(0, "has left", "leave", "former", "--yes")
 
 	h.damageLog(only)
+	h.awaitFailure()
+}
+
+func TestSites_LeavingAllButADamagedOneEndsTheProcess(t *testing.T) {
+	h := newHost(t)
+	h.damageIdentity(h.join("damaged").ID)
+	h.join("healthy")
+	h.serve()
+
+	h.run(0, "has left", "leave", "healthy", "--yes")
+	h.awaitFailure()
+}
+
+func TestSites_LeaveIsRefusedWhileVotersStart(t *testing.T) {
+	h := newHost(t)
+	first := h.join("first")
+	h.join("second")
+
+	refused := make(chan error, 1)
+	h.onLog = func(line string) {
+		if strings.Contains(line, "voting in this cluster") && strings.Contains(line, first.ID) {
+			refused <- h.try(1, "nothing was changed", "leave", "first", "--yes")
+		}
+	}
+	h.serve()
+	must(t, <-refused)
+	h.run(0, "has left", "leave", "first", "--yes")
+}
+
+func (h *host) damageIdentity(cluster string) (path string) {
+	path = filepath.Join(h.dataDir, cluster, "identity.json")
+	must(h.t, os.WriteFile(path, []byte("{"), 0o600))
+	return path
+}
+
+func (h *host) awaitFailure() {
+	t := h.t
+	t.Helper()
 	select {
 	case <-h.exited:
 	case <-time.After(time.Minute):

@@ -43,6 +43,7 @@ func (w *witness) newNotifiers(v *voter) (cluster, host *alarm.Service) {
 			}
 			return v.site().Name
 		},
+		UsesHostChannels: v.usesHostChannels.Load,
 	}
 	cluster = alarm.NewService(cfg)
 
@@ -56,6 +57,11 @@ func (w *witness) alarmView(v *voter) alarm.View {
 	r := w.report(v)
 	if w.diskReporter() != v {
 		r = r.Where(func(c health.Condition) bool { return c.Code != health.DiskTrouble })
+
+		// This raises no alarm, but one that was sent for this cluster stays open until the disk is fine.
+		own := disk(w.self(v), w.disk.last())
+		own.Unsupported = own.Status != health.OK
+		r = append(r, own)
 	}
 
 	others, _, _ := v.health.Others()

@@ -81,6 +81,7 @@ func (w *witness) configureAlarms(voters ...*voter) {
 			available := func() bool { return w.report(v).Available() }
 			heartbeat = alarm.NewHeartbeat(alarms, available, v.log)
 		}
+		v.usesHostChannels.Store(w.shared.Load() && !fromCluster)
 		v.alarms.Configure(alarms, heartbeat)
 		v.hostAlarms.ConfigureHost(host, alarms)
 	}

@@ -36,6 +36,8 @@ type voter struct {
 	health   *members.Health
 	// alarms has the cluster's channels. hostAlarms has those of the file, if the witness is shared.
 	alarms, hostAlarms *alarm.Service
+	// usesHostChannels means that both have those of the file, because the cluster's settings have none.
+	usesHostChannels atomic.Bool
 
 	// voting is canceled, with the reason, once the node doesn't run.
 	voting context.Context

@@ -89,9 +89,14 @@ func (w *witness) rescan() (reload.Outcome, error) {
 		}
 	}
 
-	// A new site must not become the diskReporter, which would close and repeat an open alarm.
+	// A new site must not become the diskReporter, which would repeat an open alarm.
 	slices.SortStableFunc(next, func(a, b *voter) int { return a.started.Compare(b.started) })
-	w.voters.Store(&next)
+	previous := *w.voters.Swap(&next)
+
+	starting := len(previous) == 0 // startVoters reports the failure
+	if !starting && !shared && next[0].err() != nil {
+		w.voterFailed(next[0])
+	}
 
 	if shared != wasShared {
 		w.configureAlarms(next...)

@@ -93,11 +93,12 @@ func (w *witness) run(ctx context.Context) error {
 		w.awaitOwnAddresses,
 		w.startPort,
 		w.openWeb, // before the voters, so that a wrong address doesn't interrupt them
+		// Without the socket, leave assumes that no voter runs. It refuses requests until config.Start.
+		w.config.Listen(w.cfg.DataDir, nil),
 		w.startVoters,
 		g.Worker(func(ctx context.Context) { w.hosts.Run(ctx, w.memberAddresses) }),
 		w.config.Restartable(w.startWeb, "http_listen", "page"),
 		w.config.Start,
-		w.config.Listen(w.cfg.DataDir, nil),
 		g.Worker(w.showStatus),
 		w.notifySystemd,
 	)

@@ -91,6 +91,15 @@ func (o Options) newSetup() (witnessSetup, error) {
 	return s, err
 }
 
+// identityIn returns the witness's identity in a cluster, which is empty if it hasn't joined.
+func (s witnessSetup) identityIn(cluster string) (member.Identity, error) {
+	id, err := member.LoadIdentity(filepath.Join(s.cfg.DataDir, cluster))
+	if err != nil && !errors.Is(err, member.ErrNotEnrolled) {
+		return id, fmt.Errorf("%w\nNothing was changed here. Fix that on this machine first, then repeat the command", err)
+	}
+	return id, nil
+}
+
 // joinByFile joins with the file that kineshim init or shimctl witness replace has written for this
 // witness.
 func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
@@ -118,8 +127,14 @@ func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writ
 		return err
 	}
 
+	existing, err := s.identityIn(e.Identity.ClusterID)
+	if err != nil {
+		return err
+	}
+
 	// A member keeps its name when it moves, so a shared host may have another one in each cluster.
-	if e.Identity.Name != s.cfg.Name && !setsUpHost {
+	knownName := e.Identity.Name == s.cfg.Name || e.Identity.Name == existing.Name
+	if !knownName && !setsUpHost {
 		return fmt.Errorf("%s is for %q, this witness is %q", o.Enrolment, e.Identity.Name, s.cfg.Name)
 	}
 	if err := o.checkSite(s, e.Identity.ClusterID); err != nil {
@@ -212,6 +227,15 @@ func (o Options) setupFor(t join.Token, s witnessSetup) (_ witnessSetup, err err
 	if t.Replaces == "" {
 		return s, nil
 	}
+
+	existing, err := s.identityIn(t.Cluster)
+	if err != nil {
+		return s, err
+	}
+	if existing.Name == t.Replaces { // a pipe may have enrolled it under another name than the file's
+		s.cfg.Name = existing.Name
+	}
+
 	if o.Name, err = setup.ReplacedName(t, o.Name, s.cfg.Name, s.ConfigFile); err != nil || s.Text == nil {
 		return s, err
 	}
