@@ -48,7 +48,7 @@ func (n *Node) dismissReplaced(ctx context.Context, witness, address string) {
 
 		if !warned {
 			n.cfg.Log.Warn("can't notify the old witness that it was replaced: if its host returns, "+
-				"run raftwitness leave there", "address", address, "error", err)
+				"run raftwitness leave there, or stop raftwitness if this is its only site", "address", address, "error", err)
 		}
 		if !timers.Sleep(ctx, dismissEvery) {
 			return

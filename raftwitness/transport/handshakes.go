@@ -69,7 +69,7 @@ func (hs *handshakes) begin(c net.Conn) (*handshake, error) {
 	return h, nil
 }
 
-// evictFor reports whether it has closed a connection to make room for one from the source.
+// evictFor reports whether it has closed a connection to admit one from the source.
 func (hs *handshakes) evictFor(source string) bool {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()

@@ -51,6 +51,19 @@ func (r *replacement) remoteAddress(st *proto.StatusResponse) string {
 	return cmp.Or(r.address, st.Member(r.node).GetRemoteAddress())
 }
 
+// renderOldHost returns the step for the host that a remote witness moves away from. The servers notify
+// that host only until they restart. Another address may still be the same machine.
+func renderOldHost(oldAddress, cluster string, r replacement) string {
+	moves := cmp.Or(r.address, oldAddress) != oldAddress || r.onSite
+	if oldAddress == "" || !moves {
+		return ""
+	}
+	return fmt.Sprintf("On the old witness's host (%s), unless the new one runs there too:\n"+
+		"  sudo raftwitness leave %s --yes\n"+
+		"Or, if this is its only site:\n"+
+		"  sudo systemctl disable --now raftwitness\n", oldAddress, cluster)
+}
+
 // pipeEnrollment writes the enrollment to stdout. The advice comes first, because SIGPIPE terminates
 // this process if ssh has already failed.
 func pipeEnrollment(a *command.App, r replacement, p *proto.ReplaceResponse) error {

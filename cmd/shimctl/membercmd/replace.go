@@ -196,6 +196,7 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		return err
 	}
 
+	fmt.Fprint(messages, renderOldHost(n.Status.Member(r.node).GetRemoteAddress(), n.Status.GetClusterId(), r))
 	if r.piped {
 		return pipeEnrollment(a, r, resp)
 	}
