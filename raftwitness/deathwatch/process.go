@@ -31,8 +31,9 @@ const (
 	maxAttempts    = 3
 	attemptTimeout = 300 * time.Millisecond
 	retryDelay     = 50 * time.Millisecond
-	// headStart limits how long the second notice waits for the first.
-	headStart = 50 * time.Millisecond
+	// headStart limits how long the second notice waits for the first. A data node that campaigns before
+	// a distant witness has its notice loses that election, and takes over later than without any notice.
+	headStart = 250 * time.Millisecond
 	// orphanTimeout limits the wait to become an orphan, which happens right after the pipe is
 	// closed.
 	orphanTimeout = 500 * time.Millisecond
