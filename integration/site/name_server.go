@@ -17,6 +17,9 @@ const (
 	internetAddress = "203.0.113.7"
 )
 
+// remoteName is that of a host outside the site, as in the docs.
+const remoteName = "vps.example.org"
+
 const maxDNSMessageBytes = 1500
 
 // serveDNS makes the router a name server. Its answers have a TTL of 0, so that no cache hides a
@@ -72,6 +75,8 @@ func addressOf(question dnsmessage.Name) string {
 		return router
 	case name == internetName:
 		return internetAddress
+	case name == remoteName:
+		return testnet.RemoteAddress
 	}
 	return ""
 }

@@ -62,8 +62,10 @@ type shop struct {
 	onOff                 func()
 }
 
-func newShop(t *testing.T) *shop {
-	s := &shop{Site: NewFrom(t, K3s)}
+func newShop(t *testing.T) *shop { return deployShop(NewFrom(t, K3s)) }
+
+func deployShop(site *Site) *shop {
+	s := &shop{Site: site}
 	s.Node1.Write("/root/apps.yaml", fmt.Sprintf(workloadFormat, "Deployment", "web", 2, webPort, "stateless", "60")+
 		fmt.Sprintf(workloadFormat, "Deployment", "till", 1, tillPort, "stateless", "60")+
 		fmt.Sprintf(workloadFormat, "StatefulSet", "db", 1, dbPort, "exclusive", "0.2"))
