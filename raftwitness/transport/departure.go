@@ -47,24 +47,7 @@ func (g *Group) Depart(ctx context.Context, to member.Peer, term uint64) error {
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
 	}
-	err := g.departOnce(ctx, to, term, deadline)
-	var other *otherServer
-	if errors.As(err, &other) { // re-enrolled since the identity was read: notify the current voter
-		to.ServerID = other.server
-		err = g.departOnce(ctx, to, term, deadline)
-	}
-	return err
-}
 
-// otherServer: another server of the cluster answers at the address.
-type otherServer struct {
-	server string
-	err    error
-}
-
-func (o *otherServer) Error() string { return o.err.Error() }
-
-func (g *Group) departOnce(ctx context.Context, to member.Peer, term uint64, deadline time.Time) error {
 	c, err := g.cfg.Dial(to.Raft, max(time.Millisecond, time.Until(deadline)))
 	if err != nil {
 		return fmt.Errorf("notify %s of the departure: %w", to.Name, err)
@@ -72,11 +55,13 @@ func (g *Group) departOnce(ctx context.Context, to member.Peer, term uint64, dea
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	c.SetDeadline(deadline)
+
+	if tc, secure := tlsOf(c); secure { // it may have been re-enrolled since the identity was read
+		to.ServerID = tc.Peer.Server
+	}
 	r, err := g.Send(c, to.ServerID, incarnation.Claim{}, Departed{term})
 	switch {
 	case err != nil:
-	case r.Error != "" && r.Server != "" && r.Server != to.ServerID:
-		err = &otherServer{r.Server, errors.New(r.Error)}
 	case r.Error != "":
 		err = errors.New(r.Error)
 	case r.Departed != term:

@@ -86,11 +86,19 @@ func TestOnlyVotersOfTheClusterAnnounceDepartures(t *testing.T) {
 // A deathwatch knows the voters as they were when its process started. Its notice must reach the
 // current ones.
 func TestDepart_ReachesReenrolledVoter(t *testing.T) {
-	ids, w := listening(t)
+	l := listen(t, "w")
+	ids := votertest.Identities(votertest.Promise,
+		map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:1", "w": l.Addr().String()})
+	authority := votertest.NewAuthority(t, ids["a"].ClusterID)
+	w := testGroup(t, ids["w"], l, func(cfg *Config) {
+		cfg.TLS = votertest.Enrolled(t, authority, ids["w"], time.Hour).Server(AnyMember, Protocol)
+	})
+	credentials := votertest.Enrolled(t, authority, ids["a"], time.Hour)
+
 	old := votertest.Peer(t, ids["a"], "w")
 	old.ServerID = member.NewServerID("w")
 	result := make(chan error, 1)
-	go func() { result <- Depart(votertest.Timeout(t, votertest.Patience), nil, ids["a"], old, 7) }()
+	go func() { result <- Depart(votertest.Timeout(t, votertest.Patience), credentials, ids["a"], old, 7) }()
 	select {
 	case d := <-w.departures:
 		if d.Server != ids["a"].ServerID || d.Term != 7 {
