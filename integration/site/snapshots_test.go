@@ -5,6 +5,7 @@ import "testing"
 // It follows docs/recover/snapshots.md through a restore and a disaster, and then docs/operate/remove.md.
 func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
 	page := ReadPage(t, "docs/recover/snapshots.md", "Import") // make e2e has the servers for imports
+	steps := ReadSection(t, "docs/recover/restore.md", "Go back to a moment")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("--k3s --vip " + VIP)
@@ -19,13 +20,13 @@ func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
 	restore := func() string {
 		t.Helper()
 		s.makePrimary(s.Node1)
-		s.Node1.Run(page.Command("stop k3s"))
+		s.Node1.Run(steps.Command("stop k3s"))
 		return s.Node1.Run(answer("replace all keys", page.Command("restore --replace")), "on the other server")
 	}
 	s.Node1.Run("k3s kubectl delete daemonset shop")
 	restore()
-	s.Node2.Run(page.Exactly("sudo shimctl k3s repair"))
-	s.Node1.Run(page.Command("start k3s"))
+	s.Node2.Run(steps.Exactly("sudo shimctl k3s repair"))
+	s.Node1.Run(steps.Command("start k3s"))
 	s.Node1.Run("k3s kubectl get daemonset shop")
 
 	s.Logf("all machines are lost, and k3s starts once on the new ones")
@@ -36,7 +37,7 @@ func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
 	s.Node1.Run("mkdir /backup; cp /lab/share/today.snap /backup/")
-	s.Node2.Run(page.Command("stop k3s"))
+	s.Node2.Run(steps.Command("stop k3s"))
 	s.must(contains(restore(), []string{"don't start k3s yet", "different token"}))
 	s.Node2.Run("shimctl doctor || true", "encrypted with a different token")
 	s.Node1.fails(1, "echo wrong >/root/k3s-token; "+page.Command("repair --token-file"), "the one in --token-file")

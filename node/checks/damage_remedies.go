@@ -161,7 +161,7 @@ func applicationRepair(primary, standby *pb.NodeStatus) []string {
 	// WAL would carry either of those to the good copy.
 	if standby.GetReachable() && damagepb.Verdict(standby.GetState()).MayOutdo(damagepb.Verdict(primary.GetState())) {
 		otherwise = fmt.Sprintf("a table that is damaged on only one server can be dumped on the other, so do that "+
-			"first (docs/recover/emergency.md#each-server-has-another-damaged-table); %s", otherwise)
+			"first (docs/recover/emergency.md#the-servers-have-different-damaged-tables); %s", otherwise)
 	}
 	return []string{
 		fmt.Sprintf("only applications' databases are damaged on %s. If the finding names an index, REINDEX it as "+

@@ -54,11 +54,11 @@ func TestRemedy_EachCopyHasAnotherDamagedTable(t *testing.T) {
 	r.flipByte(a, sold)
 	r.flipByte(b, other)
 	r.bothFindDamage(a)
-	r.advice(a, "emergency.md#each-server-has-another-damaged-table")
+	r.advice(a, "emergency.md#the-servers-have-different-damaged-tables")
 	dump := strings.NewReplacer(
 		"sudo", "PGPASSWORD="+shopPassword, "/var/lib/kineshim", r.DataDir(b), "5433", fmt.Sprint(r.Ports(b).Postgres),
 		"TABLE", "sold",
-	).Replace(emergencyLines(t, "Each server has another damaged table", "^    .*")[0])
+	).Replace(emergencyLines(t, "The servers have different damaged tables", "^    .*")[0])
 	r.runAsOwner(r.DataDir(b), dump+"\n"+r.restoreCommand(a, "sold.dump"))
 	r.runVerify(a)
 	r.endsHealthy()
