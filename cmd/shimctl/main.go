@@ -1,6 +1,7 @@
 // Command shimctl is the operators' tool: it shows a cluster's state and controls which node is the
-// primary. It uses the API kineshim.v1.Control through a data node's socket. The nodes decide what
-// is safe; shimctl only explains their responses.
+// primary. It uses the API kineshim.v1.Control through a data node's socket. The nodes decide
+// whether a change to the cluster is safe. Work that needs root is shimctl's own: it configures k3s,
+// and the units in deploy/systemd run it for checks, images, workloads, volumes and restarts.
 //
 // This package only arranges the commands. They are in the packages whose names end in cmd, and
 // what they share is in internal/.
@@ -34,6 +35,7 @@ import (
 	"kineshim/cmd/shimctl/workloadscmd"
 	"kineshim/internal/process/pgenv"
 	"kineshim/internal/process/service"
+	"kineshim/internal/version"
 )
 
 func main() {
@@ -74,6 +76,12 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
   shimctl --credentials alice.json status    from another machine`,
 	}
 	a.SetUp(root)
+
+	// The flag isn't persistent, because k3s install-command has a --version of its own.
+	root.Flags().Bool("version", false, "print the version")
+	root.Version = version.Version
+	root.SetVersionTemplate("{{.Version}}\n")
+
 	addGroup(root, "everyday", "Everyday Commands:",
 		statuscmd.NewStatus(a),
 		statuscmd.NewWait(a),

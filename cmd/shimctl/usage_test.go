@@ -9,6 +9,7 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/version"
 	"kineshim/proto"
 )
 
@@ -41,6 +42,18 @@ func TestUsage_ErrorsSendNoRequest(t *testing.T) {
 			t.Errorf("%v asked the node", args)
 		}
 	}
+}
+
+func TestVersionFlag_BelongsToTheRootOnly(t *testing.T) {
+	r := shimctl.Invoke(t, nil, "", "--version")
+	r.Expect(t, exitcode.OK)
+	if want := version.Version + "\n"; r.Stdout != want {
+		t.Errorf("--version printed %q, want %q", r.Stdout, want)
+	}
+
+	shimctl.Invoke(t, nil, "", "status", "--version").Expect(t, exitcode.Usage, "stderr: unknown flag")
+	shimctl.Invoke(t, nil, "", "k3s", "install-command", "--version").
+		Expect(t, exitcode.Usage, "stderr: flag needs an argument")
 }
 
 func TestHelp_HasExamples(t *testing.T) {
