@@ -123,7 +123,11 @@ func settled(t *testing.T, dir string) (files map[string]livedir.Entry) {
 
 func TestIdleWitnessWritesNothing(t *testing.T) {
 	t.Parallel()
-	const idle = 10 * time.Second
+	idle := snapshotCheckEvery
+	if testing.Short() {
+		idle = probeEvery // still covers heartbeats
+	}
+
 	c, w := startWithChild(t, 2*time.Second, "w") // long enough that there are no elections, which cost writes
 	c.initialize()
 	dir, pid := c.nodes["w"].cfg.Dir, w.cmd.Process.Pid

@@ -87,7 +87,7 @@ func (unserved) Route() kineshim.Route { return kineshim.Route{} }
 // etcdAPI is what clients of etcd find at client_listen.
 func etcdAPI(t *testing.T, metrics http.Handler) (items []string) {
 	e, err := kineshim.New(kineshim.Options{Node: "a", Gate: unserved{}, Router: unserved{},
-		Engine: daemon.KineEngine, Log: slog.New(slog.DiscardHandler)})
+		MaxWait: -1, Engine: daemon.KineEngine, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
