@@ -10,20 +10,21 @@ DIST := dist
 # Where `make run` keeps its cluster.
 RUN := run
 
+quote = '$(subst ','\'',$(1))'
+
 # The same for all that is built, checked and tested, so that each package is compiled once.
 export CGO_ENABLED := 0
-export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
+export GOFLAGS := $(or $(shell scripts/go-flags.sh $(call quote,$(GOFLAGS))),$(error scripts/go-flags.sh failed))
 # A plain go test skips the slow tests. Each target selects its own.
 export KINESHIM_SLOW := 1
 
 # What we ship, and the tests of it, use a Go with the current security fixes, which Go downloads if
 # necessary. GOTOOLCHAIN=local overrides that. All other targets use the installed Go.
 SHIPPING := cross packages repository image vulncheck release-check packages-test image-test site-test site workloads-bench
-$(SHIPPING): export GOTOOLCHAIN ?= go1.27.3
+$(SHIPPING): export GOTOOLCHAIN ?= go1.27.5
 
 VERSION := $(or $(shell scripts/version.sh),$(error scripts/version.sh failed))
-# -buildvcs=false: the version is stamped here, and a checkout that belongs to another user must build too.
-GOBUILD := go build -buildvcs=false -ldflags "-s -w -X kineshim/internal/version.Version=$(VERSION)"
+GOBUILD := go build -ldflags "-s -w -X kineshim/internal/version.Version=$(VERSION)"
 PRODUCTS := ./cmd/kineshim ./cmd/raftwitness ./cmd/shimctl
 DEMO := ./integration/cmd/devcluster ./integration/cmd/kv
 TOOLS := bin/tools
@@ -37,7 +38,6 @@ FORMATS := deb rpm
 # The contact in the packages. Set it to your own if you publish them.
 MAINTAINER := kineshim maintainers <maintainers@kineshim.invalid>
 # The environment of the scripts in deploy/.
-quote = '$(subst ','\'',$(1))'
 PACKAGING = $(foreach name,VERSION ARCHS FORMATS MAINTAINER PREFIX DESTDIR BIN URL KEY PASSPHRASE_FILE,$(name)=$(call quote,$($(name)))) \
 	DIST="$$(realpath -m $(call quote,$(DIST)))" NFPM=$(TOOLS)/nfpm MANUAL=$(MANUAL)
 
@@ -57,7 +57,7 @@ build: $(MANUAL) $(LICENSES) ## build kineshim, raftwitness, shimctl, and devclu
 	@$(if $(LICENSES),$(LICENSES) $(BIN) $(PRODUCTS))
 
 .PHONY: run
-run: setup build ## start two data nodes and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
+run: setup-run build ## start two data nodes and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
 	@exec $(BIN)/devcluster --dir $(RUN) $(if $(filter-out 0,$(K3S)),--k3s)
 
 .PHONY: test

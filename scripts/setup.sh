@@ -7,7 +7,7 @@
 # setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
 # runs as root; only root can create them. setup.sh all adds the rest for `make test-all`,
 # setup.sh long for `make long-test` and `make cluster-test`, and setup.sh release for
-# `make release-check`. setup.sh lint installs only what `make lint` needs.
+# `make release-check`. setup.sh run and setup.sh lint install only what those targets need.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -174,7 +174,7 @@ if ! dir=$(find_postgres); then
 		"Supported are PostgreSQL $oldest to $newest; found: $(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | tr '\n' ' ')"
 fi
 echo "setup: Go $go_version, PostgreSQL $(major "$dir") in $dir"
-install_volumes
+[[ ${1:-} == run ]] || install_volumes
 case ${1:-} in
 lab) install_lab ;;
 all) install_lab && install_rest ;;

@@ -35,12 +35,9 @@ step() {
 
 minutes() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
 
-# compile COMMAND... runs a build. Compilers exit before garbage collection pays off.
-compile() { GOGC=off GOMEMLIMIT=1GiB "$@"; }
-
 # build_programs builds the product once for all tests.
 build_programs() {
-	step "build" compile make --no-print-directory build BIN="$bin" DEMO= MANUAL= LICENSES=
+	step "build" make --no-print-directory build BIN="$bin" DEMO= MANUAL= LICENSES=
 	export KINESHIM_BIN_DIR=$bin
 }
 

@@ -39,7 +39,7 @@ fi
 lint() {
 	# At the lowest priority, it would never finish next to a busy process.
 	renice -n 5 "$BASHPID" >/dev/null 2>&1 || true # fails if it is already lower
-	compile make --no-print-directory lint
+	make --no-print-directory lint
 }
 
 # run_units runs more packages at a time than there are CPUs, because many of them wait.
@@ -52,7 +52,7 @@ run_units() {
 	)
 
 	background servers run_tests -count=1 -p 1 "$@" "${in_full[@]}"
-	compile run_tests "${unit_flags[@]}" -p $((2 * $(nproc))) "$@" "$voters" "${units[@]}" || code=1
+	run_tests "${unit_flags[@]}" -p $((2 * $(nproc))) "$@" "$voters" "${units[@]}" || code=1
 	join servers || code=1
 	return "$code"
 }

@@ -16,6 +16,10 @@ cross: $(LICENSES) ## build the programs for ARCHS="amd64 arm64 armv7 armv6" int
 		GOOS=linux GOARCH=$$goarch GOARM=$$goarm $(LICENSES) "$(DIST)/linux-$$arch" $(PRODUCTS); \
 	done
 
+.PHONY: checksums
+checksums: packages ## build the packages, and list the checksums of those in dist/ in dist/SHA256SUMS
+	@cd $(call quote,$(DIST)) && sha256sum -- $(addprefix *.,$(FORMATS)) >SHA256SUMS
+
 .PHONY: repository
 repository: ## build signed apt and rpm repositories and install.sh in dist/repository: URL=where you publish it, KEY=OpenPGP secret key file; ARCHS and FORMATS as for packages
 	@$(PACKAGING) deploy/repository/build.sh --check

@@ -10,6 +10,12 @@ long-test: setup-long build ## the tests without clusters, with the cases that C
 	@$(LONG_TEST) -skip '$(ENDURANCE)|^TestEveryReleaseOfKine' $(TESTFLAGS) $$(for set in quick engines tools; do scripts/test-packages.sh $$set; done)
 	@go -C integration/engine/oracle test -count=1 -timeout 1h $(TESTFLAGS) ./...
 
+.PHONY: race-test
+race-test: setup ## the unit tests of the concurrent packages with the race detector (needs a C compiler): ONLY=failover for one directory
+	@packages=$$(scripts/test-packages.sh concurrent | grep $(call quote,^kineshim/$(ONLY))) || \
+		{ echo "ONLY selects no concurrent package: name a directory, such as failover" >&2; exit 1; }; \
+		CGO_ENABLED=1 scripts/in-memory.sh go test -race -short -vet=off $(TESTFLAGS) $$packages
+
 .PHONY: cluster-test
 cluster-test: setup-long build ## all tests of integration/e2e, lab and nemesis at full length, and the status page in Chromium; some need root
 	@$(LONG_TEST) -p 1 -skip '$(ENDURANCE)' $(TESTFLAGS) ./integration/{e2e,lab,nemesis}
@@ -118,10 +124,10 @@ image-test: setup-lab build image ## check the image, and run it as a cluster's 
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" deploy/oci/test.sh $(TOOLS)/oci "$(DIST)" $(ARCHS)
 
 SITE_FILES := /var/tmp/kineshim-site
-SITE := K3S="$(K3S)" scripts/site-test.sh $(SITE_FILES) $(BIN)/site
+SITE := K3S="$(K3S)" K3S_INSTALLER="$(K3S_INSTALLER)" scripts/site-test.sh $(SITE_FILES) $(BIN)/site
 
 .PHONY: site-test
-site-test: setup-lab ## run the manual's commands on hosts that boot systemd, with the packages and Kubernetes, as root: ONLY=Quickstart for some tests, K3S=/path/to/k3s instead of the stand-in, HOLD=10m keeps each site running
+site-test: setup-lab ## run the manual's commands on hosts that boot systemd, with the packages and Kubernetes, as root: ONLY=Quickstart for some tests, K3S=/path/to/k3s and K3S_INSTALLER=/path/to/install.sh instead of the stand-ins, HOLD=10m keeps each site running
 	@SITE_HOLD=$(HOLD) $(SITE) $(if $(ONLY),-run '$(ONLY)') $(TESTFLAGS)
 
 .PHONY: site

@@ -4,6 +4,10 @@
 setup: ## install PostgreSQL 14-18 if it is missing, check Go
 	@scripts/setup.sh
 
+.PHONY: setup-run
+setup-run:
+	@scripts/setup.sh run
+
 .PHONY: setup-lab
 setup-lab:
 	@scripts/setup.sh lab
