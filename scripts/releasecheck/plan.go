@@ -62,7 +62,7 @@ func projectPlan() (plan, error) {
 	for _, s := range suites {
 		for _, function := range src.functions(s.dir) {
 			if excluded[function] == "" {
-				s.tests = append(s.tests, split(s.name, function)...)
+				s.tests = append(s.tests, split(function, src.body(s.dir, function))...)
 			}
 		}
 	}
@@ -94,10 +94,8 @@ func clusterSuites() []*suite {
 }
 
 // split returns the subtests by which a test function resumes, or else the function itself.
-func split(suiteName, function string) []string {
-	isPerRelease := suiteName == "releases" && !slices.Contains([]string{
-		"TestReleaseIsBuilt", "TestBuild_ExplainsMissingRelease", "TestBackup_HasBothServersFilesAndReleaseRestoresIt",
-	}, function)
+func split(function, body string) []string {
+	isPerRelease := strings.Contains(body, "eachRelease(") || strings.Contains(body, "t.Run(release.Name,")
 
 	var subtests []string
 	switch {
@@ -192,9 +190,8 @@ func commandSuites(src testSources) []*suite {
 	}, {
 		// Judged by its exit code: -short skips what needs servers.
 		name: "race", areas: "failover engine", guess: 3 * time.Minute,
-		tests: words("backup cmd failover internal kineshim node raftwitness volumes workloads"),
-		command: "CGO_ENABLED=1 " + inMemory +
-			`go test -race -short -vet=off $(scripts/test-packages.sh concurrent | grep "^kineshim/$TEST")`,
+		tests:   words("backup cmd failover internal kineshim node proto raftwitness scripts volumes workloads"),
+		command: `make race-test ONLY="$TEST"`,
 	}, {
 		name: "vet", areas: "install", guess: 5 * time.Minute, tests: words("modules"),
 		command: "make vet",

@@ -74,6 +74,36 @@ func TestPlan_HasEveryPackageThatCILeavesOut(t *testing.T) {
 	}
 }
 
+func (p plan) testsOf(name string) []string {
+	return p.suites[slices.IndexFunc(p.suites, func(s *suite) bool { return s.name == name })].tests
+}
+
+func TestPlan_SplitsOnlyTestsWithASubtestPerRelease(t *testing.T) {
+	p, _ := loadProject(t)
+
+	for _, want := range []string{
+		"TestSettings_AcrossVersions/0.5.0", "TestBackup_OfReleaseIsRestored/0.5.0",
+		"TestReleaseIsBuilt", "TestRemoteWitness_NeedsTwoNewServers", "TestHandover_WithoutWitnessToRelease",
+	} {
+		if !slices.Contains(p.testsOf("releases"), want) {
+			t.Errorf("the suite releases lacks %s", want)
+		}
+	}
+}
+
+func TestPlan_RaceDetectorHasEveryConcurrentPackage(t *testing.T) {
+	p, _ := loadProject(t)
+
+	out, err := exec.Command("scripts/test-packages.sh", "concurrent").Output()
+	must(t, err)
+	for name := range strings.FieldsSeq(string(out)) {
+		dir, _, _ := strings.Cut(strings.TrimPrefix(name, "kineshim/"), "/")
+		if !slices.Contains(p.testsOf("race"), dir) {
+			t.Errorf("the suite race leaves out %s: add %s in plan.go", name, dir)
+		}
+	}
+}
+
 func TestResults_TrackedFileBelongsToThePlan(t *testing.T) {
 	p, _ := loadProject(t)
 

@@ -53,6 +53,13 @@ func (all testSources) functions(dir string) []string {
 	return names
 }
 
+// body returns the source of a function in a directory, up to the next unindented closing brace.
+func (all testSources) body(dir, function string) string {
+	_, rest, _ := strings.Cut(all[dir], "\nfunc "+function+"(")
+	body, _, _ := strings.Cut(rest, "\n}")
+	return body
+}
+
 // matching returns the directories whose tests contain the pattern.
 func (all testSources) matching(pattern *regexp.Regexp) []string {
 	dirs := slices.Sorted(maps.Keys(all))
