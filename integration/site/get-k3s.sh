@@ -1,6 +1,6 @@
 #!/bin/sh
 # The lab serves this at https://get.k3s.io. It takes the arguments and variables of k3s's installer,
-# and installs /lab/bin/k3s with a unit like k3s's own.
+# and installs /lab/bin/k3s with a unit like k3s's own, or with the real installer if the lab has it.
 set -eu
 
 # shellcheck disable=SC2086 # the variable has several words
@@ -28,6 +28,13 @@ pause-image: lab.invalid/busybox:1
 snapshotter: native
 disable: [coredns, local-storage, metrics-server, servicelb, traefik]
 END
+
+if [ -e /lab/bin/k3s-install.sh ]; then
+	# An air-gapped installation. The arguments already include INSTALL_K3S_EXEC.
+	mkdir -p "/etc/systemd/system/$unit.d"
+	printf '[Service]\nNice=0\n' >"/etc/systemd/system/$unit.d/lab.conf"
+	exec env -u INSTALL_K3S_EXEC INSTALL_K3S_SKIP_DOWNLOAD=true /lab/bin/k3s-install.sh "$@"
+fi
 
 (umask 077 && { env | grep '^K3S_' || true; } >"/etc/systemd/system/$unit.env")
 cat >"/etc/systemd/system/$unit" <<END

@@ -238,3 +238,23 @@ func (h *Host) SetCable(plugged bool) {
 	h.unplugged = !plugged
 	h.site.must(h.site.Net.SetPort(h.Name, plugged))
 }
+
+// saveLogs copies the journal of a running host to dir, and the logs that aren't in the journal.
+func (h *Host) saveLogs(dir string) (err error) {
+	save := func(suffix string, text []byte) error {
+		return os.WriteFile(filepath.Join(dir, h.Name+suffix), text, 0o600)
+	}
+
+	if h.isOn() {
+		journal, _ := h.execute("journalctl --no-pager -o short-precise", "") // an error is in the output
+		err = save(".log", []byte(journal))
+	}
+
+	for _, file := range []string{"console", "lib/rancher/k3s/agent/containerd/containerd.log"} {
+		text, readErr := os.ReadFile(filepath.Join(h.dir, file))
+		if !errors.Is(readErr, os.ErrNotExist) {
+			err = errors.Join(err, readErr, save("."+filepath.Base(file), text))
+		}
+	}
+	return err
+}

@@ -1,7 +1,7 @@
 #!/bin/bash
 # host.sh HOST [COMMAND]: a root shell on a running host of the site in this directory.
 # host.sh --power off|on HOST: its power button, while the site is held.
-# The lab also calls it with --boot, which continues with --init in the host's new namespaces.
+# The lab also calls it with --boot, which continues with --fork and --init in the host's new namespaces.
 set -euo pipefail
 site=$(dirname "$(realpath "$0")")
 cd /
@@ -14,7 +14,17 @@ boot() {
 	while read -r cgroup; do echo $$ >"$cgroup/cgroup.procs"; done <"$site/$1/cgroups"
 	echo $$ >"$site/$1/pid"
 	renice -n -10 $$ >/dev/null || true
-	exec unshare --cgroup --mount --uts --ipc --pid --fork --kill-child "$site/host.sh" --init "$1"
+	exec unshare --cgroup "$site/host.sh" --fork "$1"
+}
+
+# fork HOST becomes the parent of process 1. It first leaves the host's root cgroup, because systemd
+# can't enable the memory controller there while it has a process, and can't move this one.
+fork() {
+	local scope
+	scope=$(head -1 "$site/$1/cgroups")/init.scope
+	mkdir "$scope"
+	echo $$ >"$scope/cgroup.procs"
+	exec unshare --mount --uts --ipc --pid --fork --kill-child "$site/host.sh" --init "$1"
 }
 
 init() {
@@ -68,6 +78,7 @@ enter() {
 
 case ${1:?usage: host.sh HOST [COMMAND]} in
 --boot) boot "$2" ;;
+--fork) fork "$2" ;;
 --init) init "$2" ;;
 --power)
 	[[ $# == 3 && $2 =~ ^(off|on)$ ]] || { echo "usage: host.sh --power off|on HOST" >&2; exit 2; }

@@ -20,6 +20,21 @@ func TestLab_RunsK3sWithoutKineshim(t *testing.T) {
 	s.Node1.CheckApplication()
 }
 
+// A real k3s needs the memory controller, which can't be enabled in a cgroup that has processes.
+func TestLab_LeavesRootCgroupEmpty(t *testing.T) {
+	const isEmpty = `processes=$(cat /sys/fs/cgroup/cgroup.procs); test -z "$processes"`
+	s := New(t, Bare)
+	s.NoCluster = true
+	s.Node1.Run(isEmpty)
+
+	s.Node1.Reboot("reboot")
+	s.Node1.Run(isEmpty)
+
+	s.Node1.PowerOff()
+	s.PowerOn(s.Node1)
+	s.Node1.Run(isEmpty)
+}
+
 // bios is how long a small server takes until its kernel boots.
 const bios = 25 * time.Second
 

@@ -156,10 +156,7 @@ func (s *Site) close() {
 		dir := filepath.Join(cmp.Or(os.Getenv("SITE_OUT"), "/tmp/kineshim-site"), strings.ReplaceAll(s.t.Name(), "/", "-"))
 		err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700))
 		for _, h := range hosts {
-			if h.isOn() {
-				journal, _ := h.execute("journalctl --no-pager -o short-precise", "") // an error is in the output
-				err = errors.Join(err, os.WriteFile(filepath.Join(dir, h.Name+".log"), []byte(journal), 0o600))
-			}
+			err = errors.Join(err, h.saveLogs(dir))
 		}
 		if s.Logf("the hosts' journals are in %s", dir); err != nil {
 			s.t.Error(err)
