@@ -77,6 +77,10 @@ func TestApplications_VolumeHasItsClaimsBackup(t *testing.T) {
 			t.Errorf("%q: %s", uid, got)
 		}
 	}
+
+	if got := (health.Volume{BackupAt: at}).Backup(at.Add(59 * time.Second)); got != "backed up just now" {
+		t.Errorf("Backup() = %q, want just now", got)
+	}
 }
 
 func TestManager_OrdinaryReturnIsQuiet(t *testing.T) {

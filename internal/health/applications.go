@@ -87,6 +87,8 @@ func (v Volume) Backup(now time.Time) string {
 		return "empty"
 	case v.BackupAt.IsZero():
 		return "no backup"
+	case age < time.Minute:
+		return "backed up just now"
 	case age < 2*time.Hour:
 		return fmt.Sprintf("backed up %d min ago", age/time.Minute)
 	case age < 48*time.Hour:

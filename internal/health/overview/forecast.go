@@ -75,9 +75,10 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 	case uncertain:
 		return Cell{Warn, text + mayNotRecover}
 	case len(stranded) == 1:
-		return Cell{Warn, fmt.Sprintf("%s %s stays down until you act.", text, stranded[0].Name)}
+		return Cell{Warn, fmt.Sprintf("%s %s stays down until you %s.", text, stranded[0].Name, revival(stranded, m.Name))}
 	case len(stranded) > 1:
-		return Cell{Warn, fmt.Sprintf("%s %d applications stay down until you act.", text, len(stranded))}
+		return Cell{Warn, fmt.Sprintf("%s %d applications stay down until you %s.", text, len(stranded),
+			revival(stranded, m.Name))}
 	case v.isUnprepared(survivor):
 		return Cell{Warn, text + mayNotRecover}
 	case !v.Applications.Watched:
@@ -86,6 +87,25 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 		return Cell{Unknown, text + " The effect on applications is unknown."}
 	}
 	return Cell{Good, text + " Applications recover."}
+}
+
+// revival returns an action that starts all of the applications that a server's loss has stranded.
+func revival(stranded []health.Application, server string) string {
+	onlyNeedProof, restorable := true, true
+	for _, a := range stranded {
+		if a.IfFails != health.NeedsNodeOff {
+			onlyNeedProof = false
+			restorable = restorable && len(a.Volumes) > 0 && !slices.ContainsFunc(a.Volumes, health.Volume.LacksBackup)
+		}
+	}
+
+	switch {
+	case onlyNeedProof:
+		return "unplug " + server + " and run shimctl node off"
+	case restorable:
+		return "bring " + server + " back or restore its volumes"
+	}
+	return "bring " + server + " back"
 }
 
 // recoveries returns a sentence about a server's applications that would be restored automatically, if any.
