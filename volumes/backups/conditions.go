@@ -140,8 +140,9 @@ func (st State) rebindRemedy(v volumes.Volume, journals map[string]volumes.Journ
 		return ""
 	case j.Operation == volumes.Move:
 		return fmt.Sprintf("Unless it is still running, repeat sudo shimctl volumes move %s on %s. "+
-			"Only if that is refused because %s is lost, restore the volume: that loses its latest changes",
-			v.Ref(), j.Target.Server, j.From)
+			"If %[2]s is down, run it on the other server. "+
+			"Only if it says to, restore the volume: that loses its latest changes",
+			v.Ref(), j.Target.Server)
 	case unfinished:
 		return fmt.Sprintf("Unless it is still running, repeat sudo shimctl volumes %s %s on %s, with the same options",
 			cmp.Or(j.Operation, volumes.Restore), v.Ref(), j.Target.Server)

@@ -157,6 +157,8 @@ func TestBackupAge_AdvisesRepeatingInterruptedCommand(t *testing.T) {
 		"move shop/data on node1":    {Operation: volumes.Move, Began: st.Now.Add(-time.Hour)},
 		"release shop/data on node1": {Operation: volumes.Release, Began: st.Now.Add(time.Hour)},
 		"restore shop/data on node1": {}, // from an older release
+
+		"If node1 is down, run it on the other server": {Operation: volumes.Move},
 	} {
 		j.Target.Server = "node1"
 		expectCondition(t, st.backupAge(map[string]volumes.Journal{"data": j}), want)
