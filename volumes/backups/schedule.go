@@ -21,6 +21,8 @@ const (
 	pollEvery = 10 * time.Second
 	// patience is how long an idle run waits for Kubernetes, as after a boot.
 	patience = time.Minute
+	// forecastGrace is how long the recovery's forecast outlasts failed reads, as during a failover.
+	forecastGrace = 3 * pollEvery
 	// recoveryKey names the recovery among the jobs.
 	recoveryKey = "recovery"
 )
@@ -35,6 +37,10 @@ type scheduler struct {
 	done    chan string
 	// awaitsRecovery keeps the run going, because the timer would add up to a minute.
 	awaitsRecovery bool
+	// failingSince is when the reads for the forecast began to fail. It is zero while they succeed.
+	failingSince time.Time
+	// sparesForecast keeps the run going until that failure has ended, or has been reported.
+	sparesForecast bool
 }
 
 // Run starts the work that is due, and keeps doing so and reporting until none is left. Uploads continue
@@ -60,7 +66,7 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 		r.logFailure(ctx, "delete kept copies", r.sweepKept(st, err))
 		switch {
 		case err != nil:
-			report(Unobserved(err))
+			report(r.spareForecast(Unobserved(err), err))
 		case repository != "" && repository != st.repository():
 			return
 		default:
@@ -72,7 +78,7 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 			}
 		}
 
-		idle := len(r.running) == 0 && !r.awaitsRecovery
+		idle := len(r.running) == 0 && !r.awaitsRecovery && !r.sparesForecast
 		finished := idle && (err == nil || time.Since(began) > patience)
 		if finished || errors.Is(err, ErrOff) {
 			return
@@ -93,12 +99,29 @@ func (r *scheduler) watchRecovery(ctx context.Context, st State, report func([]h
 		return
 	}
 
-	conditions, due, expected := r.Recovery.Watch(ctx, st.Volumes, st.Known)
-	report(conditions)
+	conditions, due, expected, err := r.Recovery.Watch(ctx, st.Volumes, st.Known)
+	report(r.spareForecast(conditions, err))
 	r.awaitsRecovery = expected
 	if due && mayStart {
 		r.start(ctx, recoveryKey, "recover applications", func() error { return r.Recovery.Run(ctx) })
 	}
+}
+
+// spareForecast omits the recovery's forecast during a brief failure, so that the daemon keeps the last
+// one. Without a forecast, the alarm advises a manual restore of what is about to be recovered.
+func (r *scheduler) spareForecast(all []health.Condition, err error) []health.Condition {
+	failed := r.Recovery != nil && err != nil && !errors.Is(err, ErrOff)
+	if !failed {
+		r.failingSince = time.Time{}
+	} else if r.failingSince.IsZero() {
+		r.failingSince = time.Now()
+	}
+
+	r.sparesForecast = failed && time.Since(r.failingSince) < forecastGrace
+	if !r.sparesForecast {
+		return all
+	}
+	return health.Report(all).Where(func(c health.Condition) bool { return c.Code != health.VolumeRecoveryUnready })
 }
 
 func (r *scheduler) startDue(ctx context.Context, st State) {

@@ -40,8 +40,9 @@ type Server struct {
 
 // Recovery restores a lost server's applications.
 type Recovery interface {
-	// Watch returns its conditions, whether Run is due, and whether it may soon be.
-	Watch(context.Context, []volumes.Volume, volumes.Catalog) (_ []health.Condition, due, expected bool)
+	// Watch returns its conditions, whether Run is due, and whether it may soon be. After an error,
+	// the conditions describe it.
+	Watch(context.Context, []volumes.Volume, volumes.Catalog) (_ []health.Condition, due, expected bool, _ error)
 	Run(context.Context) error
 }
 

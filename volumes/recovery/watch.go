@@ -28,10 +28,10 @@ const (
 
 // Watch implements backups.Recovery. It doesn't access the destination.
 func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
-	known volumes.Catalog) (_ []health.Condition, due, expected bool) {
+	known volumes.Catalog) (_ []health.Condition, due, expected bool, _ error) {
 	here := r.Restorer.Host.Server
 	if !r.mu.TryLock() {
-		return []health.Condition{r.forecast, r.recovered}, false, true
+		return []health.Condition{r.forecast, r.recovered}, false, true, nil
 	}
 	defer r.mu.Unlock()
 
@@ -43,7 +43,9 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	f, candidates, err := r.assess(ctx, all)
 	if err != nil {
 		r.forecast = r.forecast.Because(firstLine(err))
+		return []health.Condition{r.forecast, r.recovered}, false, false, err
 	}
+
 	if f.verdict.GetSilentMs() == 0 && !slices.ContainsFunc(candidates, func(c candidate) bool { return c.resumes }) {
 		clear(r.failures)
 	}
@@ -65,7 +67,7 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	if len(r.forecast.Details) == 0 {
 		r.forecast = health.Condition{Code: r.forecast.Code, Status: health.OK, Recoveries: r.forecast.Recoveries}
 	}
-	return []health.Condition{r.forecast, r.recovered}, due, expected
+	return []health.Condition{r.forecast, r.recovered}, due, expected, nil
 }
 
 // assess returns the candidates, including the obstacles that the restore's own plan would find.
