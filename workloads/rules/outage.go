@@ -57,6 +57,7 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 			hasLocalClaim := c.anyNode(func(n *core.Node) bool { return len(c.localClaims(p, n)) > 0 })
 			return isNew && !down[p.Spec.NodeName] && !hasLocalClaim
 		}
+		isElsewhere := func(p *core.Pod) bool { return p.Spec.NodeName != "" && !down[p.Spec.NodeName] }
 		isStarting := func(p *core.Pod) bool {
 			return c.anyNode(func(n *core.Node) bool {
 				mayRunThere := p.Spec.NodeName == n.Name || p.Spec.NodeName == ""
@@ -73,6 +74,8 @@ func (c *Cluster) Outage(silent string, now time.Time) (o Outage) {
 			o.Pending = append(o.Pending, w)
 		case stranded(Exclusive) || stranded(Stateless):
 			o.Waiting = append(o.Waiting, w)
+		case w.Kind == "DaemonSet" && stranded(Pinned) && has(isElsewhere):
+			o.Pending = append(o.Pending, w)
 		case stranded(Pinned):
 			o.Pinned = append(o.Pinned, w)
 		case has(isStarting):

@@ -81,6 +81,16 @@ func TestOutage_FollowsNodesAndPods(t *testing.T) {
 			lose(c)
 			c.mountLocal(fresh(c.add("StatefulSet", "db", "node1")), "node1")
 		}, Outage{Down: down}},
+		"a DaemonSet whose other pod isn't ready": {"", func(c *Cluster) {
+			lose(c)
+			unready(c.add("DaemonSet", "dns", "node1", "node2"))
+		}, Outage{Down: down, Pending: []Workload{{"DaemonSet", "shop", "dns"}}}},
+		"a DaemonSet whose other pod is being replaced": {"", func(c *Cluster) {
+			lose(c)
+			terminating(c.add("DaemonSet", "dns", "node1", "node2"))
+		}, Outage{Down: down, Pending: []Workload{{"DaemonSet", "shop", "dns"}}}},
+		"a DaemonSet on one server": {"", func(c *Cluster) { lose(c); c.add("DaemonSet", "dns", "node2") },
+			Outage{Down: down, Pinned: []Workload{{"DaemonSet", "shop", "dns"}}}},
 		"a job": {"", func(c *Cluster) { lose(c); c.add("Job", "report", "node2") }, Outage{Down: down}},
 		"just returned": {"", func(c *Cluster) {
 			setReady(c, core.ConditionTrue, time.Second)
