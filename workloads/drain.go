@@ -14,10 +14,35 @@ import (
 	"kineshim/workloads/rules"
 )
 
-// drainEvery is the pause between two steps of a drain.
-const drainEvery = 500 * time.Millisecond
+const (
+	// drainEvery is the pause between two steps of a drain.
+	drainEvery = 500 * time.Millisecond
+	// silenceGrace is how long a drain waits for the other server, which may be busy starting the moved pods.
+	silenceGrace = 5 * time.Second
+)
 
-// drainable returns this server's Node if its pods have somewhere to go.
+// awaitDrainable returns a current snapshot and this server's Node, if its pods have somewhere to go.
+func (m *Manager) awaitDrainable(ctx context.Context,
+	snapshot func() (*rules.Cluster, error)) (*rules.Cluster, *core.Node, error) {
+	for began := time.Now(); ; {
+		c, err := snapshot()
+		if err != nil {
+			return nil, nil, err
+		}
+
+		own, err := m.drainable(c)
+		standing := m.cfg.Standing()
+		if err != nil || !standing.PeerHeard.IsZero() {
+			return c, own, err
+		}
+
+		if standing.PeerStopping || time.Since(began) >= silenceGrace || !timers.Sleep(ctx, drainEvery) {
+			return nil, nil, refuse("%s can't take pods: it is down or unreachable. See shimctl status", m.cfg.Other)
+		}
+	}
+}
+
+// drainable returns this server's Node if the other server's Node accepts its pods.
 func (m *Manager) drainable(c *rules.Cluster) (*core.Node, error) {
 	own, other := c.Server(m.cfg.Self), c.Server(m.cfg.Other)
 	switch {
@@ -25,7 +50,7 @@ func (m *Manager) drainable(c *rules.Cluster) (*core.Node, error) {
 		return nil, refuse("%s has no node in Kubernetes yet: see kubectl get nodes", m.cfg.Self)
 	case other != nil && other.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance:
 		return nil, refuse("%s is in maintenance: first run shimctl maintenance end there", m.cfg.Other)
-	case !rules.AcceptsPods(other) || m.cfg.Standing().PeerHeard.IsZero():
+	case !rules.AcceptsPods(other):
 		return nil, refuse("%s can't take pods: it is down, not ready or cordoned. See kubectl get nodes", m.cfg.Other)
 	}
 	return own, nil
@@ -67,15 +92,16 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 	defer a.flush(ctx)
 	began := time.Now()
 	var attached []core.UniqueVolumeName
-	for ; ; timers.Sleep(ctx, drainEvery) {
+	observe := func() (*rules.Cluster, error) {
 		c, err := a.snapshot(ctx, withPods)
-		if err == nil {
-			err = m.observe(ctx, a, c)
-		}
 		if err != nil {
-			return err
+			return nil, err
 		}
-		own, err := m.drainable(c)
+		return c, m.observe(ctx, a, c)
+	}
+
+	for ; ; timers.Sleep(ctx, drainEvery) {
+		c, own, err := m.awaitDrainable(ctx, observe)
 		if err != nil {
 			return err
 		}

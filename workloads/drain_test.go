@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	pb "kineshim/proto"
 )
 
 func TestManager_SpreadsAtEveryPhaseOfTheKubelet(t *testing.T) {
@@ -23,6 +25,23 @@ func TestManager_RefusesSecondMaintenance(t *testing.T) {
 		w.require("the second is refused", w.node1.startMaintenance() != nil)
 		w.require("node1 isn't cordoned", !w.node1.node.Spec.Unschedulable)
 	})
+}
+
+func TestManager_DrainWaitsOutOnlyBriefSilence(t *testing.T) {
+	for _, request := range []*pb.DrainRequest{{Check: true}, {}} {
+		simulate(t, func(w *world) {
+			w.peerLinkCut = true
+			w.require("a lasting silence is refused", w.node1.drain(request) != nil)
+			w.require("node1 isn't cordoned", !w.node1.node.Spec.Unschedulable)
+		})
+
+		simulate(t, func(w *world) {
+			began := time.Now()
+			w.peerLinkCut = true
+			w.afterTick = func() { w.peerLinkCut = time.Since(began) < time.Second }
+			w.require("the drain succeeds", w.node1.drain(request) == nil)
+		})
+	}
 }
 
 func TestManager_LiftsMaintenanceOfSurvivor(t *testing.T) {

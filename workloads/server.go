@@ -121,10 +121,7 @@ func (s Server) Drain(in *pb.DrainRequest, stream pb.WorkloadsControl_DrainServe
 	}
 	switch {
 	case in.Check:
-		var c *rules.Cluster
-		if c, err = a.snapshot(ctx, withNodes); err == nil {
-			_, err = s.drainable(c)
-		}
+		_, _, err = s.awaitDrainable(ctx, func() (*rules.Cluster, error) { return a.snapshot(ctx, withNodes) })
 	case in.Shutdown:
 		err = s.announceShutdown(ctx, a)
 	}
