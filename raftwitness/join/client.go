@@ -281,15 +281,32 @@ func (cl Client) dial(ctx context.Context) (*tls.Conn, error) {
 		c := tls.Client(raw, cl.Token.tls())
 		if err := c.HandshakeContext(ctx); err != nil {
 			raw.Close()
-			if !errors.Is(err, ErrRefused) && cl.Token.Replaces == "" {
-				err = fmt.Errorf("%w %s yet (%w)", errUnknownCluster, cl.Token.Cluster, err)
-			}
-			errs = append(errs, fmt.Errorf("%s: %w", address, err))
+			errs = append(errs, fmt.Errorf("%s: %w", address, cl.Token.explainHandshake(err)))
 			continue
 		}
 		return c, nil
 	}
 	return nil, errors.Join(errs...)
+}
+
+// explainHandshake says what a failed TLS handshake means for the joiner.
+func (t Token) explainHandshake(err error) error {
+	const noApplicationProtocol = tls.AlertError(120)
+	const noJoins = "the program that listens there accepts no joins, which is normal while kineshim starts"
+
+	op, ok := errors.AsType[*net.OpError](err)
+	lacksProtocol := ok && op.Err.Error() == noApplicationProtocol.Error() // a received alert has no exported type
+
+	switch {
+	case lacksProtocol && t.Replaces != "":
+		return errors.New(noJoins)
+	case lacksProtocol:
+		return fmt.Errorf("%s. If the cluster is already complete, get a new token on a server, with %s",
+			noJoins, replaceCommand(t.Role, "NAME"))
+	case errors.Is(err, ErrRefused), t.Replaces != "":
+		return err
+	}
+	return fmt.Errorf("%w %s yet (%w)", errUnknownCluster, t.Cluster, err)
 }
 
 // tls accepts only the founder, by the fingerprint in the token.

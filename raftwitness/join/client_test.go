@@ -268,3 +268,26 @@ func TestJoin_WaitsForTheFounder(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestClient_ExplainsServerThatAcceptsNoJoins(t *testing.T) {
+	f := newFounder(t)
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := transport.NewListener(ln, slog.New(slog.DiscardHandler))
+	defer l.Close()
+	for _, protocol := range []string{Protocol, ReplaceProtocol} {
+		l.Receive(f.data.Cluster, protocol, f.credentials.AnonymousServer("another"), f.host.Serve)
+	}
+
+	for _, replaces := range []string{"", "b"} {
+		token := f.data
+		token.Addresses, token.Replaces = []string{ln.Addr().String()}, replaces
+
+		_, _, err := f.visit(t, token, "b").Check(t.Context())
+		if err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "accepts no joins") {
+			t.Errorf("replacing %q: Check() = %v, want an explanation that allows a retry", replaces, err)
+		}
+	}
+}
