@@ -50,9 +50,7 @@ func TestRemoteJoin_Package(t *testing.T) {
 
 	s.Logf("the witness moves to port 443, and listens there again after a power cut")
 	move := page.Command(":443 --yes")
-	s.Node1.Run(move, "change listen, stop raftwitness, and repeat the pipe")
-	vps.Run("sed -i s/:2384/:443/ /etc/raftwitness/raftwitness.yaml; systemctl stop raftwitness")
-	s.Node1.Run(move)
+	s.Node1.Run(move, "Changed listen")
 	s.Node1.Run(wait)
 	vps.PowerOff()
 	s.PowerOn(vps)

@@ -144,6 +144,9 @@ func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writ
 		return err
 	}
 	if setsUpHost {
+		if err := o.followPort(&s, existing, e.Identity, stdout); err != nil {
+			return err
+		}
 		if err := o.checkPort(s, self.Raft); err != nil {
 			return err
 		}
