@@ -57,7 +57,7 @@ func (e Events) Run(ctx context.Context) (r Result) {
 	}
 	var streams []etcdserverpb.Watch_WatchClient
 	for i := range Watchers {
-		stream, err := e.watch(ctx, i, last.Revision+1)
+		stream, err := e.Watches.watch(ctx, i, e.Prefix, last.Revision+1)
 		if err != nil {
 			r.fail(fmt.Errorf("watch %s: %w", e.Prefix, err))
 			return r
@@ -79,14 +79,14 @@ func (e Events) Run(ctx context.Context) (r Result) {
 	return r
 }
 
-// watch opens a stream that delivers all events from a revision onward.
-func (e Events) watch(ctx context.Context, i int, from int64) (etcdserverpb.Watch_WatchClient, error) {
-	stream, err := etcdserverpb.NewWatchClient(e.Watches.conns[i%connections]).Watch(ctx)
+// watch opens a stream that delivers all events from a revision onward; 0 means from now.
+func (s *Server) watch(ctx context.Context, i int, prefix string, from int64) (etcdserverpb.Watch_WatchClient, error) {
+	stream, err := etcdserverpb.NewWatchClient(s.conns[i%connections]).Watch(ctx)
 	if err != nil {
 		return nil, err
 	}
 	create := &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: &etcdserverpb.WatchCreateRequest{
-		Key: []byte(e.Prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(e.Prefix)), StartRevision: from}}
+		Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), StartRevision: from}}
 	if err := stream.Send(&etcdserverpb.WatchRequest{RequestUnion: create}); err != nil {
 		return nil, err
 	}

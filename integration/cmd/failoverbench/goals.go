@@ -48,6 +48,8 @@ func (s summary) goals(k kind) []benchmark.Goal {
 				Value: survivor[beyondFlight].Max})
 	}
 	out = append(out,
+		benchmark.Goal{What: "cached GET after the next write, max", Unit: " ms", Value: s.CachedGet.Max,
+			Least: 300, Aim: 300},
 		benchmark.Goal{What: "watches broken off", Value: float64(brokenOff(s.Watches))},
 		benchmark.Goal{What: "guarantees violated, such as acknowledged writes lost", Value: float64(s.Violations)})
 	for i := range out {

@@ -44,11 +44,17 @@ const noticedWithin = time.Second
 // lasts until the load's end. If the old primary lingers, it ends with the longest pause between
 // acknowledged writes; of a planned one, only that pause counts.
 func (s span) outage(entries []audit.Entry, client string) time.Duration {
+	from, to := s.outageBetween(entries, client)
+	return time.Duration(to - from)
+}
+
+// outageBetween returns when the outage starts and ends.
+func (s span) outageBetween(entries []audit.Entry, client string) (int64, int64) {
 	if !s.kind.lingers {
 		if e, ok := audit.FirstWriteAfter(entries, s.struck, client); ok {
-			return time.Duration(e.End - s.fault)
+			return s.fault, e.End
 		}
-		return time.Duration(s.end - s.fault)
+		return s.fault, s.end
 	}
 	acknowledged := []int64{s.end}
 	for _, e := range entries {
@@ -68,9 +74,9 @@ func (s span) outage(entries []audit.Entry, client string) time.Duration {
 		last = at
 	}
 	if s.kind.planned {
-		return time.Duration(to - from)
+		return from, to
 	}
-	return time.Duration(to - s.fault)
+	return s.fault, to
 }
 
 // hitUntil returns when the last write began that the fault may have hit. A lingering primary is

@@ -36,6 +36,8 @@ type roundResult struct {
 	// PhasesMS are those of the surviving node, as far as they happened there.
 	PhasesMS map[string]float64 `json:"phasesMs,omitempty"`
 	ArmedMS  float64            `json:"armedMs"`
+	// CachedGetMS is the getDelay at the surviving node, which counts from its next write.
+	CachedGetMS float64 `json:"cachedGetMs,omitempty"`
 	// Spares are the standby's spare WAL files before the round, Flushes those of its disk in the failover.
 	Spares  int `json:"spares,omitempty"`
 	Flushes int `json:"flushes,omitempty"`
@@ -124,6 +126,13 @@ func (b *bench) runRound(ctx context.Context, k kind, number int) (roundResult, 
 		flushes = logFlushes(ctx, b.disks.Disk(cluster.Other(m.result.Primary)))
 		defer flushes.stop()
 	}
+
+	stopGets, err := m.startGets(ctx, cluster.Other(m.result.Primary))
+	if err != nil {
+		return m.result, err
+	}
+	defer stopGets()
+
 	wait.For(ctx, warmUp)
 	fault, err := m.strike(func() error { return k.strike(b.c, m.result.Primary) })
 	if err != nil {
@@ -146,8 +155,14 @@ func (b *bench) runRound(ctx context.Context, k kind, number int) (roundResult, 
 	}
 	m.result.ArmedMS = benchmark.Milliseconds(time.Since(fault))
 	wait.For(ctx, coolDown)
-	err = m.check(ctx)
-	if err == nil && flushes != nil {
+	gets := stopGets()
+	if err := m.check(ctx); err != nil {
+		return m.result, err
+	}
+
+	_, resumed := m.span.outageBetween(m.Entries(), clientSurvivor)
+	m.result.CachedGetMS = benchmark.Milliseconds(getDelay(gets, resumed))
+	if flushes != nil {
 		m.result.Flushes, err = flushes.count(k, fault, m.result)
 	}
 	return m.result, err

@@ -21,6 +21,8 @@ type summary struct {
 	Violations int    `json:"violations"`
 	// Flushes is the median; 0 if they weren't counted.
 	Flushes float64 `json:"flushes,omitempty"`
+	// CachedGet is the spread of the rounds' CachedGetMS.
+	CachedGet benchmark.Spread `json:"cachedGet,omitzero"`
 	// Clients are the measured quantities by kind of client.
 	Clients map[string]map[string]benchmark.Spread `json:"clients"`
 	Watches map[string]watchResult                 `json:"watches"`
@@ -56,6 +58,7 @@ func (b *bench) runKind(ctx context.Context, k kind, rounds int) error {
 	fmt.Fprintf(b.out, "\n%s: %d rounds, milliseconds; %d keys were loaded before\n", s.Kind, s.Rounds, s.Keys)
 	printPhases(b.out, results)
 	s.print(b.out)
+	fmt.Fprintf(b.out, "cached GET after the next write: p50 %.0f, max %.0f\n", s.CachedGet.P50, s.CachedGet.Max)
 	b.goals = append(b.goals, s.goals(k)...)
 	return errors.Join(broken, b.enc.Encode(s))
 }
@@ -65,9 +68,10 @@ func summarize(results []roundResult) summary {
 	s := summary{Kind: results[0].Kind, Keys: results[0].Keys, Rounds: len(results),
 		Clients: map[string]map[string]benchmark.Spread{},
 		Watches: map[string]watchResult{}}
-	var flushes []float64
+	var flushes, cachedGets []float64
 	for _, r := range results {
 		flushes = append(flushes, float64(r.Flushes))
+		cachedGets = append(cachedGets, r.CachedGetMS)
 		s.Violations += len(r.Violations)
 		for at, w := range r.Watches {
 			sum := s.Watches[at]
@@ -76,6 +80,7 @@ func summarize(results []roundResult) summary {
 		}
 	}
 	s.Flushes = benchmark.SpreadOf(flushes).P50
+	s.CachedGet = benchmark.SpreadOf(cachedGets)
 	for _, name := range clientNames {
 		s.Clients[name] = map[string]benchmark.Spread{}
 		for _, quantity := range quantities {

@@ -83,9 +83,9 @@ func (m *measurement) prepare(ctx context.Context) (bool, error) {
 	}
 	m.releases = append(m.releases, m.server.Close)
 	switch m.l.op {
-	case opWatchSame:
+	case opWatchSame, opCachedSame:
 		m.watched = m.server
-	case opWatchOther, opGetOther, opCreateOther:
+	case opWatchOther, opCachedOther, opGetOther, opCreateOther:
 		address, release, err := m.other(ctx)
 		if release != nil {
 			m.releases = append(m.releases, release)
@@ -98,7 +98,7 @@ func (m *measurement) prepare(ctx context.Context) (bool, error) {
 			return false, err
 		}
 		m.releases = append(m.releases, other.Close)
-		if m.l.op == opWatchOther {
+		if m.l.op == opWatchOther || m.l.op == opCachedOther {
 			m.watched = other
 		} else {
 			m.server = other
@@ -155,9 +155,13 @@ func (m *measurement) openIdle(ctx context.Context) error {
 func (m *measurement) slice(ctx context.Context, t timing) {
 	runtime.GC() // so that the generator's garbage collection doesn't slow down another system
 	before := m.used()
-	if m.watched != nil {
+	switch m.l.op {
+	case opWatchSame, opWatchOther:
 		m.sum.Add(m.events(t).Run(ctx))
-	} else {
+	case opCachedSame, opCachedOther:
+		m.sum.Add(benchmark.CachedGets{Writes: m.server, Reads: m.watched, Workers: m.l.workers, ValueBytes: valueBytes,
+			Warm: t.warm, Window: t.window}.Run(ctx))
+	default:
 		m.sum.Add(benchmark.Load{Server: m.server, Workers: m.l.workers, Do: m.keys.operation(m.l),
 			Warm: t.warm, Window: t.window, Grace: t.grace}.Run(ctx))
 	}

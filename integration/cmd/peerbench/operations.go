@@ -30,6 +30,10 @@ const (
 	opHot         = "hot"
 	opWatchSame   = "watch-same"
 	opWatchOther  = "watch-other"
+
+	// A GET from kube-apiserver's watch cache.
+	opCachedSame  = "cached-same"
+	opCachedOther = "cached-other"
 )
 
 // operation returns what the workers of a line do.

@@ -111,6 +111,7 @@ func longLines() []line {
 		out = append(out, linesOf(op, allWorkers...)...)
 	}
 	out = append(out, linesOf(opCreateOther, 1, 64)...)
+	out = slices.Concat(out, linesOf(opCachedSame, 1, 16), linesOf(opCachedOther, 1, 16))
 	out = slices.Concat(out, linesOf(opGetOther, 16), linesOf(opCountFew, 64), watchLines(), linesOf(opCreateIdle, 64),
 		linesOf(opHot, allWorkers...))
 	for _, keys := range growth {
