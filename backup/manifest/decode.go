@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/client-go/kubernetes/scheme"
+
+	"kineshim/internal/k3s/k3sdata"
 )
 
 // The prefixes of stored values. JSON has none.
@@ -36,6 +38,8 @@ func decode(value []byte) (*unstructured.Unstructured, error) {
 			e = encryptedError{string(p[2]), string(p[4])}
 		}
 		return nil, e
+	case k3sdata.IsCompressed(value):
+		return nil, k3sdata.ErrCompressed
 	case bytes.HasPrefix(value, []byte(protobufPrefix)):
 		typed, gvk, err := protobuf.NewSerializer(scheme.Scheme, scheme.Scheme).Decode(value, nil, nil)
 		if err == nil {

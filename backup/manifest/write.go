@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"kineshim/internal/cli/termsafe"
+
+	"kineshim/internal/k3s/k3sdata"
 )
 
 // maxNamed limits the keys that one note names.
@@ -93,7 +95,7 @@ func (o *output) add(e entry) error {
 		document, err := toYAML(object.Object)
 		o.documents = append(o.documents, document)
 		return err
-	case errors.As(e.err, &encryptedError{}):
+	case errors.As(e.err, &encryptedError{}), errors.Is(e.err, k3sdata.ErrCompressed) && !e.raw:
 		note(fmt.Sprintf("not printed: %v. To read it, restore the whole backup on a trial cluster", e.err))
 	case !e.raw:
 		note(fmt.Sprintf("not printed: %v. Name the key to get its bytes", e.err))

@@ -247,7 +247,9 @@ func (src *Source) String() string {
 	if provenance := src.data.Catalog.Provenance(src.data.Base.History); provenance != "" {
 		fmt.Fprintf(&b, "  origin    %s\n", provenance)
 	}
-	if version := src.K3s.ServerVersion(); version != "" {
+	if err := src.K3s.Unreadable; err != nil {
+		fmt.Fprintf(&b, "  k3s       unknown: %v\n", err)
+	} else if version := src.K3s.ServerVersion(); version != "" {
 		fmt.Fprintf(&b, "  k3s       %s\n", version)
 	}
 	for _, d := range src.dumps {

@@ -110,7 +110,12 @@ func BeforeStart(ctx context.Context, h volumes.Host, kv etcdserverpb.KVClient, 
 	if err != nil {
 		return err
 	}
+
 	all, err := Stored(ctx, kv)
+	if err != nil { // the list may lack volumes, for example if their objects are compressed
+		err = errors.Join(err, WithoutDatastore(h, out))
+	}
+
 	// The state directory makes later starts check too, when the Node may have another name.
 	errs := []error{err, os.MkdirAll(h.StateDir, 0o700), Retire(ctx, h, kv, out)}
 	for _, v := range all {

@@ -92,6 +92,9 @@ func RequireStoredIn(ctx context.Context, admin *kube.Client, kv etcdserverpb.KV
 		return err
 	}
 	stored, err := k3sdata.Read(ctx, kv)
+	if err == nil && stored.UID == "" {
+		err = stored.Unreadable
+	}
 	if err == nil && stored.UID != string(system.UID) {
 		err = errors.New("the kubeconfig's cluster isn't stored in this kineshim: name another with --kubeconfig, " +
 			"or first run shimctl k3s migrate")

@@ -139,7 +139,7 @@ func (o *Options) adoptTokens() error {
 		return err
 	}
 	if o.backup.Tokens == nil && !o.K3s && o.K3sTokenFile == "" {
-		if o.backup.K3s.ServerVersion() != "" {
+		if o.backup.K3s.ServerVersion() != "" || o.backup.K3s.Unreadable != nil {
 			o.Warn("the backup lacks k3s's token. Before you install k3s, run this on both servers: " +
 				"shimctl k3s configure --token-file FILE")
 		}
@@ -171,7 +171,7 @@ func (o Options) k3sSettingsFromBackup(cfg config.Node, k k3sconfig.Server) (*k3
 	if s.Server == "" {
 		s.Tokens = k3ssetup.NewTokens()
 	}
-	if o.backup.K3s.UID != "" {
+	if o.backup.K3s.Exists() {
 		s.RestoreOn = cfg.Name
 	}
 	return s, s.Check()

@@ -36,7 +36,7 @@ func (o Options) newK3sSettings(cfg config.Node) (*k3ssetup.Settings, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.backup != nil && (o.backupTokens.Server != "" || o.backup.K3s.UID != "" || k.HasData) {
+	if o.backup != nil && (o.backupTokens.Server != "" || o.backup.K3s.Exists() || k.HasData) {
 		return o.k3sSettingsFromBackup(cfg, k)
 	}
 	given, err := o.givenK3sTokens()

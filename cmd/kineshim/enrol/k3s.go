@@ -187,7 +187,7 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 func installSteps(s k3ssetup.Settings, k k3sconfig.Server, c *k3sdata.Cluster) string {
 	const pinned = "\n\n  shimctl k3s install-command | sh\n"
 	switch {
-	case s.MigrateFrom != "" && (c == nil || c.UID == ""):
+	case s.MigrateFrom != "" && (c == nil || !c.Exists()):
 		return "Don't install k3s here before shimctl k3s migrate has finished on " + s.MigrateFrom + ". Then, as root:" +
 			pinned
 	case s.RestoreOn != "":
@@ -199,6 +199,9 @@ func installSteps(s k3ssetup.Settings, k k3sconfig.Server, c *k3sdata.Cluster) s
 	}
 	if b, err := c.Bootstrap(s.Server); err != nil || b != nil && b.Tokens != s.Tokens {
 		return "But k3s's tokens have changed since they were stored. As root, run shimctl k3s configure, and then:" + pinned
+	}
+	if c.Unreadable != nil {
+		return "The cluster's k3s version is unknown: " + c.Unreadable.Error() + ". Then, as root:" + pinned
 	}
 	if version := c.ServerVersion(); version != "" {
 		if _, err := c.OptionsToInherit(k); err != nil {

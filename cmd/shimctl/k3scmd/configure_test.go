@@ -150,6 +150,28 @@ func TestK3sInstallCommand_WaitsForTheRecovery(t *testing.T) {
 	m.expect(exitcode.OK, pinnedInstall, installing(restored))
 }
 
+func TestK3sInstallCommand_RefusesUnreadableObjects(t *testing.T) {
+	m := newK3sMachine(t, nil)
+	m.expect(exitcode.OK, "Wrote", configuring(&k3sdata.Cluster{}, ""))
+	node := k3stest.NodeAt("control-plane", "v1.34.10+k3s1")
+
+	for value, cause := range map[string]string{
+		"\x00k8s\x01":              "--storage-compression-config",
+		"k8s:enc:aescbc:v1:key:":   "encrypted",
+		`{"kind": "Node"}`:         "isn't protobuf",
+		string(node[:len(node)/2]): "isn't protobuf",
+	} {
+		for _, key := range []string{"/registry/minions/node1", "/registry/namespaces/kube-system"} {
+			c := &k3sdata.Cluster{}
+			c.Add(key, []byte(value), 1)
+			m.expect(exitcode.Unsafe, cause, installing(c))
+
+			c.Add("/registry/minions/node2", node, 1) // the unreadable server may be newer
+			m.expect(exitcode.Unsafe, key, installing(c))
+		}
+	}
+}
+
 func TestK3sInstallCommand_ForAgents(t *testing.T) {
 	forAgent := func(a *command.App, h k3shost.Host) error {
 		return printAgentInstall(a, h, runningK3s(t, "servers", "it's").ServerVersion())

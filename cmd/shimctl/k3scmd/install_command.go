@@ -57,6 +57,8 @@ that is more than one minor version above the oldest server's, and a rolling res
 			}
 
 			switch {
+			case agent && c.Unreadable != nil:
+				return unknownVersionError(c)
 			case version != "" && agent:
 				return printAgentUpgrade(a, h, c, version)
 			case version != "":
@@ -85,8 +87,11 @@ func readRegisteredK3s(ctx context.Context, a *command.App, configPath string) (
 		if err != nil || waited >= registerTimeout {
 			return h, c, err
 		}
-		switch restoring := awaitsBackup(h, c); {
-		case !restoring && (c.UID == "" || c.ServerVersion() != ""):
+
+		restoring := awaitsBackup(h, c)
+		registering := c.UID != "" && c.ServerVersion() == "" && c.Unreadable == nil
+		switch {
+		case !restoring && !registering:
 			return h, c, nil
 		case waited > 0:
 		case restoring:
@@ -102,7 +107,11 @@ func readRegisteredK3s(ctx context.Context, a *command.App, configPath string) (
 
 // awaitsBackup reports whether k3s, or its applications, would start without their restored data.
 func awaitsBackup(h k3shost.Host, c *k3sdata.Cluster) bool {
-	return h.Settings != nil && h.Settings.RestoreOn != "" && (c.UID == "" || recovery.Restoring(h.Config.DataDir))
+	return h.Settings != nil && h.Settings.RestoreOn != "" && (!c.Exists() || recovery.Restoring(h.Config.DataDir))
+}
+
+func unknownVersionError(c *k3sdata.Cluster) error {
+	return exitcode.Errorf(exitcode.Unsafe, "the cluster's k3s version and options are unknown: %w", c.Unreadable)
 }
 
 // planServerInstall returns the options to inherit, or why k3s must not be installed yet.
@@ -127,6 +136,8 @@ func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (map[string]string, e
 			"First run: shimctl k3s configure")
 	case err != nil:
 		return nil, err
+	case c.Unreadable != nil: // after the other refusals, because its remedy may be to install k3s by hand
+		return nil, unknownVersionError(c)
 	case b == nil && c.UID == "" && h.Settings != nil && h.Settings.MigrateFrom != "":
 		return nil, exitcode.Errorf(exitcode.Unsafe, "the datastore is empty, so k3s would create a new cluster. "+
 			"First run this on %s: shimctl k3s migrate", h.Settings.MigrateFrom)

@@ -39,6 +39,9 @@ func (h *Host) Leave(ctx context.Context, toEtcd bool) error {
 	if err != nil {
 		return err
 	}
+	if c.Unreadable != nil {
+		return refuse("the cluster's servers are unknown: %v", c.Unreadable)
+	}
 	if c.UID == "" {
 		return refuse("kineshim has no Kubernetes cluster to export")
 	}

@@ -178,6 +178,9 @@ func (h *Host) preview(ctx context.Context, m *migration) (*k3sdata.Cluster, err
 		h.say("etcd doesn't answer (%v). Reading its file instead.", err)
 		c, err = h.Datastore.Preview(ctx, h.dbPath("etcd/member/snap/db"))
 	}
+	if err == nil && c.Unreadable != nil {
+		return nil, refuse("the cluster's servers are unknown: %v", c.Unreadable)
+	}
 	if err == nil && c.UID == "" {
 		err = fmt.Errorf("%s has no readable namespace kube-system, so the result couldn't be verified: "+
 			"use shimctl import", m.source)

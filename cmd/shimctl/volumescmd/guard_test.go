@@ -24,6 +24,7 @@ func badK3sConfig(s *server)   { s.write(k3sconfig.DefaultFile, "{") }
 func badAllowedFile(s *server) { s.write(volumes.AllowedFile+"/file", "in a directory") }
 func badAllowedLine(s *server) { s.write(volumes.AllowedFile, "relative") }
 func badCatalog(s *server)     { s.store.Set(volumes.CatalogPrefix+"uid2", "{") }
+func compressedPV(s *server)   { s.store.Set("/registry/persistentvolumes/pv1", "\x00k8s\x01") }
 func daemonDown(s *server)     { s.socket = DeadSocket(s.t) }
 func daemonRestarts(s *server) { s.restarting.Store(true) }
 func failover(s *server)       { s.store.FailReads(1) }
@@ -50,6 +51,8 @@ func TestGuard_PreventsOnlyUncheckedFirstStart(t *testing.T) {
 			prepare: steps{badCatalog}, code: exitcode.Failed, evidence: "stderr: " + volumes.CatalogPrefix},
 		"first start, bad catalog, disabled": {
 			prepare: steps{badCatalog, disabled}, evidence: "stderr: " + volumes.CatalogPrefix},
+		"first start, compressed": {
+			prepare: steps{compressedPV}, code: exitcode.Failed, evidence: "stderr: --storage-compression-config"},
 		"first start, bad storage list": {
 			prepare: steps{badAllowedFile}, code: exitcode.Failed, evidence: "stderr: " + volumes.AllowedFile},
 		"first start, bad line in the storage list": {
@@ -61,6 +64,10 @@ func TestGuard_PreventsOnlyUncheckedFirstStart(t *testing.T) {
 			prepare: steps{k3sHasRun, hadVolume, daemonDown}, blocked: true, evidence: "stderr: dead.sock"},
 		"later start, unreadable configuration": {
 			prepare: steps{k3sHasRun, hadVolume, badK3sConfig}, evidence: "stderr: can't check the volumes"},
+		"later start, compressed, files lost": {
+			prepare: steps{k3sHasRun, hadVolume, compressedPV}, blocked: true, evidence: "stderr: compressed"},
+		"later start, compressed, files present": {
+			prepare: steps{k3sHasRun, hadVolume, (*server).fillVolume, compressedPV}, evidence: "stderr: compressed"},
 		"later start, bad catalog": {
 			prepare: steps{k3sHasRun, hadVolume, badCatalog}, evidence: "stderr: " + volumes.CatalogPrefix},
 		"later start, bad storage list": {

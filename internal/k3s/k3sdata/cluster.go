@@ -2,6 +2,7 @@ package k3sdata
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,9 @@ type Cluster struct {
 	// UID is that of the namespace kube-system, which lasts as long as the cluster.
 	UID   string
 	Nodes []Node
+	// Unreadable is why kube-system or a Node can't be decoded. UID may then be empty although there is a
+	// cluster, and a Node may be a server without saying so.
+	Unreadable error
 
 	bootstrap map[string]*mvccpb.KeyValue
 	rootCA    string
@@ -63,6 +67,7 @@ func (c *Cluster) Add(key string, value []byte, modRevision int64) {
 	}
 	switch {
 	case key == systemNamespaceKey:
+		c.Unreadable = cmp.Or(c.Unreadable, checkReadable(key, value))
 		c.UID = string(object(value).first(objectMetadata).first(metaUID))
 	case key == rootCAKey:
 		c.rootCA = dataOf(value, "ca.crt")
@@ -72,6 +77,7 @@ func (c *Cluster) Add(key string, value []byte, modRevision int64) {
 		}
 		c.bootstrap[key] = keep()
 	case strings.HasPrefix(key, nodesPrefix):
+		c.Unreadable = cmp.Or(c.Unreadable, checkReadable(key, value))
 		labels := object(value).first(objectMetadata).entries(metaLabels)
 		addresses := object(value).first(nodeStatus).entries(statusAddresses)
 		c.Nodes = append(c.Nodes, Node{
@@ -96,6 +102,9 @@ func Read(ctx context.Context, kv etcdserverpb.KVClient) (*Cluster, error) {
 	}
 	return c, nil
 }
+
+// Exists reports whether the datastore has a Kubernetes cluster, even an unreadable one.
+func (c *Cluster) Exists() bool { return c.UID != "" || c.Unreadable != nil }
 
 // HasCAIn reports whether a server directory has the CA that this cluster's pods trust. That shows
 // whose files they are, even if the bootstrap data can't be decrypted.

@@ -15,11 +15,10 @@ func Objects[T any, P interface {
 	found, err := get(ctx, kv, prefix)
 	all := make([]T, len(found))
 	for i, one := range found {
-		encoded := object(one.Value)
-		if encoded == nil {
-			return nil, fmt.Errorf("decode %s: it is encrypted, or isn't protobuf", one.Key)
+		if err := checkReadable(string(one.Key), one.Value); err != nil {
+			return nil, err
 		}
-		if err := P(&all[i]).Unmarshal(encoded); err != nil {
+		if err := P(&all[i]).Unmarshal(object(one.Value)); err != nil {
 			return nil, fmt.Errorf("decode %s: %w", one.Key, err)
 		}
 	}

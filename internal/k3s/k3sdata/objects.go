@@ -33,7 +33,7 @@ const (
 	etcdAnnotationPrefix = "etcd.k3s.cattle.io/"
 )
 
-// message is an encoded protobuf message. A malformed or encrypted one has no fields.
+// message is an encoded protobuf message. A malformed, compressed or encrypted one has no fields.
 type message []byte
 
 // object returns the object in a stored value.
@@ -84,7 +84,7 @@ func (m message) entries(field protowire.Number) map[string][]string {
 	return all
 }
 
-// dataOf returns an item of a stored Secret or ConfigMap; "" if it is missing or encrypted.
+// dataOf returns an item of a stored Secret or ConfigMap; "" if it is missing or unreadable.
 func dataOf(value []byte, item string) string {
 	return strings.Join(object(value).entries(objectData)[item], "")
 }

@@ -22,6 +22,10 @@ func flagsOf(node []byte) k3sconfig.Flags {
 
 // otherServers returns the servers whose flags are known, except for the one of k.
 func (c *Cluster) otherServers(k k3sconfig.Server) (others []Node, own *Node, err error) {
+	if c.Unreadable != nil {
+		return nil, nil, c.Unreadable
+	}
+
 	name, err := k.NodeName()
 	for i, n := range c.Nodes {
 		switch {

@@ -76,6 +76,8 @@ func checkOptions(ctx context.Context, f *finding.Group, k k3sconfig.Server, kv 
 		differences, compared, err = c.CompareOptions(k)
 	}
 	switch {
+	case c != nil && c.Unreadable != nil:
+		f.Unsure(k3sdata.UnreadableRemedy, "can't compare the servers' k3s options and versions: %v", c.Unreadable)
 	case err != nil:
 		f.Unsure("run this again", "can't compare the servers' k3s options: %v", err)
 	case len(differences) > 0:

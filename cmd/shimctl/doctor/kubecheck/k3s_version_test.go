@@ -39,3 +39,12 @@ func TestCheckOptions_WarnsOnTheOlderServer(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckOptions_NamesCompression(t *testing.T) {
+	kv := k3stest.Datastore(t)
+	k3stest.Store(t, kv, map[string][]byte{"/registry/minions/node2": []byte("\x00k8s\x01")})
+
+	f := finding.Group{Check: DatastoreCheck}
+	checkOptions(t.Context(), &f, k3sconfig.Server{HasData: true}, kv)
+	doctortest.Expect(t, f.All, "warn --storage-compression-config // Compressed objects")
+}
