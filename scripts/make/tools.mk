@@ -24,8 +24,9 @@ setup-long:
 setup-lint:
 	@scripts/setup.sh lint
 
-# These modules are separate because they need more than the product may link.
-OTHER_MODULES := integration/engine/oracle integration/engine/kubernetes integration/e2e/controlplane integration/engine/kinereleases integration/e2e/browser integration/site/csi deploy/oci
+# These modules are separate because they need more than the product may link. The list omits
+# integration/engine/kubernetes, which needs a newer Go: make e2e compiles it.
+OTHER_MODULES := integration/engine/oracle integration/e2e/controlplane integration/engine/kinereleases integration/e2e/browser integration/site/csi deploy/oci
 changed = $(shell git diff --quiet $(call quote,$(VET_SINCE)) -- $(1) 2>/dev/null || echo $(1))
 
 .PHONY: vet

@@ -2,4 +2,7 @@
 // kineshim (run.sh).
 package kubernetes
 
-import _ "k8s.io/apiserver/pkg/storage/etcd3"
+import (
+	_ "k8s.io/apiserver/pkg/storage/cacher"
+	_ "k8s.io/apiserver/pkg/storage/etcd3"
+)

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs the storage tests of k8s.io/apiserver against kineshim: their own code, except for the one
-# file that starts the server. KINESHIM_BIN_DIR holds the engineserver; without it, it is built.
-# OLDER=1 uses an older release of Kubernetes, that of older.mod. Arguments are passed on to go
-# test.
+# Runs the tests of k8s.io/apiserver's storage layer and watch cache against kineshim: their own
+# code, except for the package that starts the server. KINESHIM_BIN_DIR holds the engineserver;
+# without it, it is built. OLDER=1 runs the storage layer's tests of an older Kubernetes, that of
+# older.mod. Arguments are passed on to go test.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -36,12 +36,17 @@ done
 export CONTROL
 
 mod=go
+tags=
+packages=(k8s.io/apiserver/pkg/storage/etcd3)
 if [[ -n ${OLDER:-} ]]; then
 	mod=older
+	tags=older
+else
+	packages+=(k8s.io/apiserver/pkg/storage/cacher)
+	export GOTOOLCHAIN=auto # go.mod needs a newer Go than the product does
 fi
 cp "$mod.mod" "$work/go.mod"
 cp "$mod.sum" "$work/go.sum"
-cp overlay/test_server.go "$work/test_server.go"
 
 # Overlays can't replace files in Go's module cache, so the test server is replaced in a copy of the
 # module. With -trimpath, the copy's location doesn't affect the build, so the next run can use the
@@ -52,10 +57,7 @@ cp -r "$apiserver" "$work/apiserver"
 chmod -R u+w "$work/apiserver"
 # A compaction may take longer than 100 ms while other tests run.
 sed -i 's/waitTimeout = 100 \* waitDelay/waitTimeout = 2000 * waitDelay/' "$work/apiserver/pkg/storage/etcd3/compact_test.go"
-if ! grep -rq 'func NewKVRecorder(.*, ' "$work/apiserver/pkg/storage/testing"; then # before 1.37, recorders didn't know each other
-	sed -i 's/NewKVRecorder(client.KV, recorder)/NewKVRecorder(client.KV)/' "$work/test_server.go"
-fi
+cp overlay/*.go "$work/apiserver/pkg/storage/etcd3/testserver/"
 go mod edit -replace "k8s.io/apiserver=$work/apiserver" "$work/go.mod"
-printf '{"Replace": {"%s": "%s"}}\n' "$work/apiserver/pkg/storage/etcd3/testserver/test_server.go" "$work/test_server.go" >"$work/overlay.json"
 # -vet=off: Kubernetes vets its own code.
-go test -vet=off -trimpath -modfile="$work/go.mod" -overlay "$work/overlay.json" -count=1 -timeout 30m "$@" k8s.io/apiserver/pkg/storage/etcd3
+go test -vet=off -trimpath -modfile="$work/go.mod" -tags="$tags" -count=1 -timeout 30m "$@" "${packages[@]}"

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -19,22 +18,22 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
 	"google.golang.org/grpc"
-	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
 // startTimeout is how long a fresh store may take, on a machine that runs other tests as well.
 const startTimeout = time.Minute
 
-// NewTestConfig returns a configuration of which RunEtcd uses only WatchProgressNotifyInterval.
-func NewTestConfig(t testing.TB) *embed.Config {
-	cfg := embed.NewConfig()
-	cfg.WatchProgressNotifyInterval = 0
-	cfg.Dir = t.TempDir()
-	return cfg
+// T is the part of a test that this package needs.
+type T interface {
+	zaptest.TestingT
+	Cleanup(func())
+	Fatal(args ...any)
+	Helper()
 }
 
-// RunEtcd starts a fresh store, which stops with the test, and returns its client.
-func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
+// start starts a fresh store, which stops with the test, and returns its client. Of cfg, which may
+// be nil, it uses only WatchProgressNotifyInterval.
+func start(t T, cfg *embed.Config) *kubernetes.Client {
 	t.Helper()
 	form := url.Values{}
 	if cfg != nil && cfg.WatchProgressNotifyInterval > 0 {
@@ -54,14 +53,12 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	recorder := storagetesting.NewKubernetesRecorder(client.Kubernetes)
-	client.KV = storagetesting.NewKVRecorder(client.KV, recorder)
-	client.Kubernetes = recorder
+	t.Cleanup(func() { _ = client.Close() }) // most tests have closed it already
 	return client
 }
 
 // post sends a request to the engineserver.
-func post(t testing.TB, what string, form url.Values) []byte {
+func post(t T, what string, form url.Values) []byte {
 	t.Helper()
 	client := http.Client{Timeout: startTimeout}
 	response, err := client.PostForm(fmt.Sprintf("http://%s/%s", os.Getenv("CONTROL"), what), form)
@@ -74,7 +71,7 @@ func post(t testing.TB, what string, form url.Values) []byte {
 		t.Fatal(err)
 	}
 	if response.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s: %s", what, response.Status, body)
+		t.Fatal(what, response.Status, string(body))
 	}
 	return body
 }
