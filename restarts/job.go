@@ -150,6 +150,7 @@ func (s *step) endIfOutdated() {
 		q.Stopped = fmt.Sprintf("after %v, %s", AcknowledgeWithin, q.Progress())
 	case needsWindow && !s.inWindow():
 		q.Canceled = "the window is over, and " + q.Progress()
+	case needsWindow: // its end limits the wait
 	case !q.has(Asked) && time.Since(s.since) > q.Patience:
 		q.Stopped = fmt.Sprintf("after %v, %s", q.Patience, q.Progress())
 	}

@@ -99,6 +99,19 @@ func TestWindow_NothingBeginsAfterItsEnd(t *testing.T) {
 	})
 }
 
+func TestWindow_WaitsForABusyServerWhileItIsOpen(t *testing.T) {
+	withWork(t, Kineshim, "", func(w *world) {
+		w.put(WindowKey, []byte("daily 01:00-03:00 UTC"))
+		w.servers[1].busy = errors.New("a move")
+		w.run(150 * time.Minute)
+		w.expect("")
+
+		w.servers[1].busy = nil
+		w.run(time.Hour)
+		w.expect("node1 kineshim")
+	})
+}
+
 func TestWindow_StoppedRunBlocksUntilCanceled(t *testing.T) {
 	withWork(t, Kineshim, "", func(w *world) {
 		w.servers[0].unstartable = errors.New("unknown key")
