@@ -143,6 +143,8 @@ func (s *step) endIfOutdated() {
 
 	needsWindow := q.Unattended && !q.has(Begun) && !q.has(Back)
 	switch {
+	case q.Failed() && s.memory.Current != q.ID:
+		q.Canceled = "it was restored with the datastore"
 	case !q.isOpen():
 	case s.memory.Open != q.ID:
 		q.Canceled = "it was restored with the datastore, or is too old by the clock of " + s.view.Self

@@ -122,6 +122,24 @@ func TestJob_RestoredKeyDoesNothing(t *testing.T) {
 	}
 }
 
+func TestJob_RestoredKeyRaisesNoDismissedAlarm(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.servers[1].unstartable = errors.New("unknown key")
+		w.ask(Reboot)
+		w.run(10 * time.Minute)
+		w.expect("", health.RestartStopped)
+
+		w.cancel()
+		w.run(2 * time.Minute)
+
+		for _, value := range w.history {
+			w.put(RequestKey, value)
+			w.run(4 * time.Minute)
+			w.expect("")
+		}
+	})
+}
+
 func TestJob_ReplacedServerEndsItsTurn(t *testing.T) {
 	simulate(t, func(w *world) {
 		lost := w.servers[1]

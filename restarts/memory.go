@@ -23,6 +23,8 @@ type memory struct {
 	// Seen has the IDs of the latest requests. Open is the only one for which this server may act.
 	Seen []string `json:"seen,omitempty"`
 	Open string   `json:"open,omitempty"`
+	// Current is the latest request, until it is canceled, succeeds or is gone. Only it raises an alarm.
+	Current string `json:"current,omitempty"`
 	// ActedFor is the last request for which it has acted, and Acted its turn in that one.
 	ActedFor string `json:"actedFor,omitempty"`
 	Acted    Turn   `json:"acted,omitzero"`
@@ -71,9 +73,14 @@ func (m memory) save(path string) error {
 func (m *memory) note(q Request, own Turn) {
 	if q.ID != "" && !slices.Contains(m.Seen, q.ID) {
 		m.Seen = append(m.Seen[max(0, len(m.Seen)+1-maxSeen):], q.ID)
+		m.Current = q.ID
 		if own.Phase == Asked && !q.isVoid() {
 			m.Open = q.ID
 		}
+	}
+
+	if m.Current != q.ID || q.Canceled != "" || q.Succeeded() {
+		m.Current = ""
 	}
 
 	rolledBack := m.ActedFor == q.ID && (own.Phase == Asked || own.Phase == Acknowledged)
