@@ -150,9 +150,12 @@ func (s *server) requireNoVolumeOperation(ctx context.Context) error {
 		return fmt.Errorf("%s is moving or restoring volumes", s.status.GetNode())
 	}
 
+	// An interrupted operation's journal can outlive its claim. While it matters, the health report fails.
 	journals, err := volumes.LoadJournals(ctx, s.store().KV)
-	if len(journals) > 0 {
-		return errors.New("a move or restore of volumes is unfinished: see shimctl status")
+	for _, j := range journals {
+		if j.Running(time.Now()) {
+			return fmt.Errorf("%s is moving or restoring volumes", j.Target.Server)
+		}
 	}
 	return err
 }

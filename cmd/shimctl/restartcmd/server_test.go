@@ -1,11 +1,13 @@
 package restartcmd
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -64,8 +66,12 @@ func TestServer_RequireQuiet(t *testing.T) {
 
 	must(t, s.RequireQuiet(t.Context()))
 
-	keys.Set(volumes.JournalPrefix+"uid", `{"pv": {"spec": {"claimRef": {"uid": "uid"}}}}`)
-	expectBusy("unfinished")
+	const journal = `{"pv": {"spec": {"claimRef": {"uid": "uid"}}}, "target": {"server": "other"}, "began": %q}`
+	keys.Set(volumes.JournalPrefix+"uid", fmt.Sprintf(journal, time.Now().Format(time.RFC3339)))
+	expectBusy("other is moving or restoring")
+	keys.Set(volumes.JournalPrefix+"uid", fmt.Sprintf(journal, time.Now().Add(-time.Hour).Format(time.RFC3339)))
+	must(t, s.RequireQuiet(t.Context()))
+
 	t.Setenv("UNIT", "ActiveState=active Job=17")
 	expectBusy("about to start or stop")
 	t.Setenv("UNIT", "ActiveState=activating")
