@@ -247,3 +247,9 @@ func (a *Agent) logUnpaired(v *datanode.View) {
 			"why", strings.Join(report.Status(a.Node, v).NotArmed, "; "))
 	}
 }
+
+// ReportDatabaseLoad shows this node as busy until done is called, so that no rolling restart begins.
+func (a *Agent) ReportDatabaseLoad() (done func()) {
+	a.Transact(func(v *datanode.View) { v.Requests.DatabaseLoads++ })
+	return func() { a.Transact(func(v *datanode.View) { v.Requests.DatabaseLoads-- }) }
+}

@@ -359,6 +359,8 @@ func busyText(v *datanode.View) string {
 		return "stopping as soon as " + v.Other + " can take over"
 	case v.Requests.Leaving:
 		return "stopping"
+	case v.Requests.DatabaseLoads > 0:
+		return "restoring or importing a database"
 	}
 	if p := v.Plan.Postgres; p.Action != decide.None && v.Lanes[state.PostgresLane].Running == p.Action {
 		return string(p.Action) + ": " + p.Why

@@ -40,6 +40,8 @@ type Requests struct {
 	Replace string
 	// Restores counts the snapshots that are being restored or imported.
 	Restores int
+	// DatabaseLoads counts the same for applications' databases. It only appears in the status.
+	DatabaseLoads int
 	// Migrating: the other node is taking over with a new database. WritesStopped: nothing is written
 	// to this one anymore.
 	Migrating, WritesStopped bool

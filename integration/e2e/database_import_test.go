@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -117,7 +118,16 @@ func TestDatabaseCommand_Import(t *testing.T) {
 		t.Error("a dump has written a file")
 	}
 
-	// The primary dies during an import.
+	// The primary is busy only during an import, and then dies.
+	awaitBusy := func(want string) {
+		r.eventually(t, "the status shows the work in progress", func(ctx context.Context) error {
+			if st, err := r.Status(ctx, primary.node); err != nil || st.GetBusy() != want {
+				return fmt.Errorf("busy: %q, error: %v; want %q", st.GetBusy(), err, want)
+			}
+			return nil
+		})
+	}
+	awaitBusy("")
 	cmd := standby.command("import shop --replace")
 	cmd.Stdin = strings.NewReader("CREATE TABLE x (); SELECT pg_sleep(60)")
 	ended := make(chan error, 1)
@@ -125,6 +135,7 @@ func TestDatabaseCommand_Import(t *testing.T) {
 	r.eventually(t, "the import runs", func(context.Context) error {
 		return prints(primary.command("psql shop -- -c", "SELECT usename FROM pg_stat_activity"), 0, "kineshim-staging")
 	})
+	awaitBusy("restoring or importing a database")
 	must(t, r.KillNode(primary.node))
 	must(t, <-ended)
 	r.eventually(t, "the failover", func(context.Context) error { return prints(standby.command("create shop"), 0) })

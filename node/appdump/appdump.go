@@ -36,6 +36,8 @@ type Databases struct {
 	Disconnect func(pids []int)
 	// CheckSpace returns an error while a disk is too full for applications' writes.
 	CheckSpace func() error
+	// ReportLoad is called when a restore or an import begins.
+	ReportLoad func() (done func())
 }
 
 func (d Databases) find(name string) (postgres.Application, error) {

@@ -51,6 +51,7 @@ func disconnect(pids []int) {
 
 func databases(n *Node, primary bool) Databases {
 	return Databases{Postgres: n.Server, IsPrimary: func() bool { return primary }, Disconnect: disconnect,
+		ReportLoad: func() func() { return func() {} },
 		CheckSpace: func() error { return nil },
 		Applications: func() (all []config.Application) {
 			for _, a := range n.Config.Applications {

@@ -29,6 +29,9 @@ var damagedByTerminal = regexp.MustCompile(`SET client_encoding = '\w+';\r\n`)
 func (d Databases) Import(
 	ctx context.Context, r *pb.ImportDatabaseRequest, dump io.Reader,
 ) (notes []string, err error) {
+	done := d.ReportLoad()
+	defer done()
+
 	ctx, finish := d.watchSpace(ctx)
 	defer finish(&err)
 	if err := d.mayImport(ctx, r); err != nil {

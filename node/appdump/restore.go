@@ -35,6 +35,9 @@ const maxStatement = 200
 func (d Databases) Restore(
 	ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader,
 ) (_ *pb.RestoreDatabaseResponse, err error) {
+	done := d.ReportLoad()
+	defer done()
+
 	ctx, finish := d.watchSpace(ctx)
 	defer finish(&err)
 	var skipped []string

@@ -43,6 +43,7 @@ func (n *node) databases() appdump.Databases {
 		Applications: func() []config.Application { return n.config.Current().Applications.Databases },
 		Disconnect:   func(pids []int) { n.applications.Load().Disconnect(pids) },
 		CheckSpace:   func() error { return n.applications.Load().CheckSpace() },
+		ReportLoad:   n.agent.ReportDatabaseLoad,
 	}
 }
 
