@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"kineshim/internal/cli/termsafe"
-
 	"kineshim/internal/k3s/k3sdata"
 )
 
