@@ -34,9 +34,8 @@ func (n *Node) AskWitnessAboutPeer() transport.Sighting {
 	return transport.Unknown
 }
 
-// pingPeerOf tests the data node other than the given one. On site, it connects to all its addresses.
+// pingPeerOf tests the data node other than the given one.
 func (n *Node) pingPeerOf(server string) transport.Sighting {
-	var addresses []string
 	for _, m := range n.OtherVoters() {
 		if m.Role != record.Data || m.ServerID == server {
 			continue
@@ -44,12 +43,19 @@ func (n *Node) pingPeerOf(server string) transport.Sighting {
 		if n.isRemote() {
 			return n.pingOverLink(m)
 		}
-		addresses = append(addresses, n.addresses(m)...)
+		return n.pingAddresses(m)
 	}
+	return transport.Unknown
+}
+
+// pingAddresses connects to all of a server's addresses.
+func (n *Node) pingAddresses(m record.Member) transport.Sighting {
+	addresses := n.addresses(m)
 	results := make(chan transport.Sighting, len(addresses))
 	for _, address := range addresses {
-		go func() { results <- ping(n.dialTCP, address) }() // exits within pingTimeout
+		go func() { results <- n.pingAddress(m, address) }() // each of its steps has a timeout
 	}
+
 	all := transport.Unknown
 	for range addresses {
 		switch <-results {
@@ -60,6 +66,27 @@ func (n *Node) pingPeerOf(server string) transport.Sighting {
 		}
 	}
 	return all
+}
+
+// pingAddress allows for a witness's file, whose addresses apply to all its clusters: a server of the
+// same name at another site says nothing about this one.
+func (n *Node) pingAddress(m record.Member, address string) transport.Sighting {
+	enrolled, _ := n.cfg.Identity.PeerByName(m.Name)
+	fromWitnessFile := n.cfg.Identity.Role == record.Witness && address != m.Address && address != enrolled.Raft
+
+	sighting := ping(n.dialTCP, address)
+	if sighting == transport.Heard && fromWitnessFile && n.anotherAnswers(m, address) {
+		return transport.Unknown
+	}
+	return sighting
+}
+
+// anotherAnswers reports whether something other than the server's voter answers at the address.
+func (n *Node) anotherAnswers(m record.Member, address string) bool {
+	r, err := n.askDirectly(askTimeout, address, m.ServerID, transport.Ask{})
+	failure, _ := errors.AsType[net.Error](err)
+	stoppedOrHung := errors.Is(err, syscall.ECONNREFUSED) || (failure != nil && failure.Timeout())
+	return !stoppedOrHung && r.Server != m.ServerID
 }
 
 // pingOverLink is a remote witness's test. The server's address means nothing where it runs, or belongs

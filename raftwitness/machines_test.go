@@ -55,3 +55,27 @@ func TestAskWitnessAboutPeer_ReportsTheMachine(t *testing.T) {
 	c.stop("w")
 	says("the witness is down", transport.Unknown)
 }
+
+func TestAskWitnessAboutPeer_CountsAConfiguredAddressOnlyForItsServer(t *testing.T) {
+	t.Parallel()
+	const configured = "192.0.2.7:2384"
+
+	for listener, want := range map[string]transport.Sighting{"b": transport.Heard, "a": transport.Silent} {
+		c := newTestCluster(t, votertest.Promise)
+		witness := &c.nodes["w"].cfg
+		witness.Address = func(name string) string { return map[string]string{"b": configured}[name] }
+		witness.Dial = func(address string, timeout time.Duration) (net.Conn, error) {
+			if address != configured {
+				return nil, syscall.EHOSTUNREACH
+			}
+			return transport.DialTCP(c.nodes[listener].port.Addr().String(), timeout)
+		}
+
+		for _, name := range votertest.Names {
+			c.start(name)
+		}
+		testenv.Until(t, listener+" listens there: "+string(want), func() bool {
+			return c.node("a").AskWitnessAboutPeer() == want
+		})
+	}
+}
