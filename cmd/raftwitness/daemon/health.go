@@ -148,6 +148,12 @@ func certificate(self string, v pki.Validity, now time.Time) health.Condition {
 	if !v.Overdue(now) {
 		return health.Pass(health.CertificateExpiring, self)
 	}
+
+	if now.After(v.NotAfter) {
+		return health.Fail(health.CertificateExpiring, self, "The certificate of %s has expired.", self).
+			Because(fmt.Sprintf("%s: its certificate expired on %s", self, v.NotAfter.UTC().Format(time.DateTime))).
+			Do(fmt.Sprintf("check the clock of %s. If it is right, run shimctl witness replace on the primary", self))
+	}
 	return health.Fail(health.CertificateExpiring, self, "The certificate of %s expires soon.", self).
 		Because(fmt.Sprintf("%s: its certificate expires on %s and was not renewed", self,
 			v.NotAfter.UTC().Format(time.DateTime))).
