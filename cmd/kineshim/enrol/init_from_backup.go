@@ -249,6 +249,9 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 	if o.Witness == "" {
 		fmt.Fprintln(stdout, "The witness's token is for a witness on site. For a remote one, run here instead: "+
 			"kineshim token --witness HOST")
+	} else if !o.Rehearsal {
+		fmt.Fprintln(stdout, "If the witness also served the lost cluster, remove that site there afterwards: "+
+			"see raftwitness leave --help")
 	}
 	if o.backup.File != "" {
 		fmt.Fprintf(stdout, "The old configuration file is in %s, for reference only.\n", o.Config+oldConfigSuffix)
