@@ -22,7 +22,6 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/statedir"
-	"kineshim/internal/fsutil"
 	"kineshim/internal/record"
 )
 
@@ -150,31 +149,4 @@ func TimelineOfFile(name string) (uint32, error) {
 	}
 	n, err := strconv.ParseUint(name[:8], 16, 32)
 	return uint32(n), err
-}
-
-// RemoveUnentered deletes the history files of later timelines than any that the stopped data directory
-// has entered. A walreceiver fetches them even if it can't follow, and the next recovery would aim at
-// the newest: it would skip the WAL that only this node has, or fail.
-func (s *Store) RemoveUnentered(d postgres.DataState) error {
-	files, err := os.ReadDir(s.dir.WALDir())
-	if err != nil {
-		return err
-	}
-	entered := d.Timeline
-	for _, f := range files {
-		timeline, _, ok := parseWALName(f.Name(), d.WALSegmentBytes)
-		if ok && !strings.HasSuffix(f.Name(), retiredSuffix) {
-			entered = max(entered, timeline)
-		}
-	}
-	for _, f := range files {
-		timeline, err := TimelineOfFile(f.Name())
-		if err != nil || timeline <= entered || !strings.HasSuffix(f.Name(), ".history") {
-			continue
-		}
-		if err := fsutil.Remove(filepath.Join(s.dir.WALDir(), f.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
 }
