@@ -81,6 +81,10 @@ func TestReplace_KeepsMachinesAndData(t *testing.T) {
 
 	join := joinCommand(t, s.Node1.Run(page.Command("witness replace")+" --yes"))
 	s.Node1.Run("shimctl certificates renew && systemctl restart kineshim")
+
+	// The restart has switched over, and a token works only while its issuer is the primary.
+	s.Spare.Until("! "+join, "node2 is the primary now")
+	s.Node1.Until("shimctl promote node1")
 	s.Spare.Until(join+" --dry-run", "would accept this machine")
 	s.Spare.Run(join)
 	s.Primary()
