@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"kineshim/failover/disk"
 	"kineshim/failover/postgres/pgsession"
@@ -106,6 +108,38 @@ func (t *Trial) reportsReadOnly(node string, words ...string) {
 	})
 }
 
+// spillWithBlockedLeader sorts in parallel workers whose leader can't notice that its client is gone,
+// as when it waits for the disk. It returns once the workers have exited.
+func (a application) spillWithBlockedLeader() {
+	conn := a.session("SET parallel_tuple_cost = 0; SET min_parallel_table_scan_size = 0")
+	defer pgsession.CloseSession(conn)
+	leader := int(conn.PID())
+
+	// The delay leaves time to stop the leader.
+	const sort = "SELECT x.body, y.body FROM e x, e y " +
+		"WHERE pg_sleep_until(statement_timestamp() + '2 s') IS NOT NULL ORDER BY x.g + y.g OFFSET 1e9"
+	conn.Frontend().SendQuery(&pgproto3.Query{String: sort})
+	a.Must(conn.Frontend().Flush())
+
+	const assertWorkers = "DO $$ BEGIN ASSERT (SELECT count(*) FROM pg_stat_activity WHERE leader_pid = %d) = %d; END $$"
+	a.gets("", fmt.Sprintf(assertWorkers, leader, 2))
+	a.Must(syscall.Kill(leader, syscall.SIGSTOP))
+	defer func() { _ = syscall.Kill(leader, syscall.SIGCONT) }() // a failover may have killed it
+
+	a.Until("the workers have exited", serveWithin, func(context.Context) string {
+		d, err := disk.Look(a.Net.Disk(a.A).Path)
+		a.Must(err)
+		if d.Free < d.LowMark() {
+			a.Must(fmt.Errorf("the workers have left only %d MiB", d.Free>>20))
+		}
+
+		if err := a.once(fmt.Sprintf(assertWorkers, leader, 0)); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+}
+
 func spillsWithoutEnd(t *Trial) {
 	chat := application{t, Client, "chat"}
 	other := application{t, Client, "git"}.session("CREATE TABLE t (n int)")
@@ -126,6 +160,10 @@ func spillsWithoutEnd(t *Trial) {
 		sessions.Wait()
 		t.Must(pgsession.Execute(t.ctx, other, "INSERT INTO t VALUES (1)"))
 	}
+
+	chat.spillWithBlockedLeader()
+	t.Must(pgsession.Execute(t.ctx, other, "INSERT INTO t VALUES (1)"))
+
 	t.logs(t.A, "iB of temporary files")
 	if line := t.lastLine(t.A, "NOSPACE"); line != "" {
 		t.Failf("%s", line)

@@ -59,6 +59,10 @@ func (g *spaceGuard) abortSpilling() {
 	}
 	g.relay.CloseBackends(s.sessions,
 		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", s.database, bytesize.Format(s.bytes)))
+	if err := g.terminateWorkers(s.sessions); err != nil && g.logLimit.Allow(time.Now(), "terminate", "").Due {
+		g.log.Warn("can't terminate parallel workers that write temporary files", "error", err)
+	}
+
 	if s.bytes > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
 		g.abortedBytes = s.bytes
 		g.abortedAt = time.Now()

@@ -2,14 +2,8 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"os"
-	"path/filepath"
-	"regexp"
-	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -19,8 +13,6 @@ import (
 
 // tempShare limits the temporary files of one process to 1/tempShare of the disk.
 const tempShare = 10
-
-var workerTitle = regexp.MustCompile(`^postgres: (?:\S+: )?parallel worker for PID (\d{1,9})`)
 
 // limitTempFiles sets the role's limit, which it can't change, unless the operator has set one for all.
 func (ad *Admin) limitTempFiles(ctx context.Context, conn *pgconn.PgConn, user string) error {
@@ -83,46 +75,4 @@ func (ad *Admin) OwnUsage(ctx context.Context) (own OwnUsage, err error) {
 		return err
 	})
 	return own, err
-}
-
-// TempFiles returns the size of each session's temporary files, by its process ID. It runs no
-// query, which would wait for the CPU behind the statements that write them. pg_ls_tmpdir would
-// also miss the directories that parallel workers share.
-func (ad *Admin) TempFiles() (map[int]int64, error) {
-	bytes := map[int]int64{}
-	dir := os.DirFS(filepath.Join(ad.cfg.DataDir, "base", "pgsql_tmp"))
-	err := fs.WalkDir(dir, ".", func(path string, entry fs.DirEntry, err error) error {
-		var info fs.FileInfo
-		if err == nil {
-			info, err = entry.Info()
-		}
-		if errors.Is(err, fs.ErrNotExist) { // the statement has ended
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		var pid int
-		if _, err := fmt.Sscanf(path, "pgsql_tmp%d.", &pid); err == nil {
-			bytes[pid] += info.Size()
-		}
-		return nil
-	})
-	sessions := map[int]int64{}
-	for pid, size := range bytes {
-		sessions[sessionOf(pid)] += size
-	}
-	return sessions, err
-}
-
-// sessionOf returns the leader of a parallel worker, and any other process itself. The title names
-// the leader even if update_process_title is off.
-func sessionOf(pid int) int {
-	title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have exited
-	match := workerTitle.FindSubmatch(title)
-	if match == nil {
-		return pid
-	}
-	leader, _ := strconv.Atoi(string(match[1])) // it has only digits
-	return leader
 }
