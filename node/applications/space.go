@@ -44,8 +44,6 @@ type spaceGuard struct {
 	log       *slog.Logger
 	logLimit  *loglimit.Limiter
 
-	terminateWorkers func(sessions []int) error
-
 	// input is locked while applications' input is held back.
 	input sync.RWMutex
 	// failing is nil unless writes are stopped.
@@ -76,7 +74,6 @@ func (s *Server) newSpaceGuard(relay *pgproxy.Relay) *spaceGuard {
 		self: s.Config.Name, disks: s.Machines.Disks, primary: s.Gate.Admits, usages: s.Postgres.DatabaseUsages,
 		ownUsage: s.Postgres.OwnUsage, tempFiles: s.Postgres.TempFiles,
 		relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute), shortAt: map[string]time.Time{},
-		terminateWorkers: s.Postgres.TerminateSpillingWorkers,
 	}
 }
 

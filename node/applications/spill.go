@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"kineshim/failover/postgres/admin"
 	"kineshim/internal/bytesize"
 )
 
@@ -59,7 +60,7 @@ func (g *spaceGuard) abortSpilling() {
 	}
 	g.relay.CloseBackends(s.sessions,
 		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", s.database, bytesize.Format(s.bytes)))
-	if err := g.terminateWorkers(s.sessions); err != nil && g.logLimit.Allow(time.Now(), "terminate", "").Due {
+	if err := admin.TerminateWorkers(s.sessions); err != nil && g.logLimit.Allow(time.Now(), "terminate", "").Due {
 		g.log.Warn("can't terminate parallel workers that write temporary files", "error", err)
 	}
 
