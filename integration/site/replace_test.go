@@ -82,7 +82,10 @@ func TestReplace_KeepsMachinesAndData(t *testing.T) {
 	join := joinCommand(t, s.Node1.Run(page.Command("witness replace")+" --yes"))
 	s.Node1.Run("shimctl certificates renew && systemctl restart kineshim")
 
-	// The restart has switched over, and a token works only while its issuer is the primary.
+	// The renewal disconnects the standby, so the restart may or may not have switched over.
+	s.Node1.Until("shimctl promote node2 || true", "node2 is already the primary")
+
+	// A token works only while its issuer is the primary.
 	s.Spare.Until("! "+join, "node2 is the primary now")
 	s.Node1.Until("shimctl promote node1")
 	s.Spare.Until(join+" --dry-run", "would accept this machine")
