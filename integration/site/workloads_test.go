@@ -17,7 +17,10 @@ import (
 const steady, settled = 11 * time.Second, 9 * time.Second
 
 func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
-	s := newShop(t)
+	site := NewFrom(t, K3s)
+	moveLeaderLeases(site, site.Node2, site.Node1)
+
+	s := deployShop(site)
 	page := ReadPage(t, "docs/set-up/workloads.md", "Volumes") // the site has no Longhorn
 	s.Node2.Run(page.Command("workloads enable"), "enabled on both")
 	s.Node1.Run("k3s kubectl run bare --image " + ContainerImage + ` --overrides '{"spec": {"nodeName": "node1"}}'`)
@@ -70,6 +73,18 @@ func TestWorkloads_MoveOnlyWhenTheyShould(t *testing.T) {
 	s.Node1.Run(page.Command("workloads disable") + " && ! k3s kubectl get clusterrole kineshim")
 	s.Node2.Run("shimctl workloads", "isn't enabled")
 	page.RequireAllUsed()
+}
+
+// moveLeaderLeases decides where the controllers and the scheduler run. Either server may have won
+// their leases at boot.
+func moveLeaderLeases(s *Site, from, to *Host) {
+	s.t.Helper()
+	from.Run("systemctl stop k3s")
+	to.Until("k3s kubectl -n kube-system get lease kube-controller-manager kube-scheduler --no-headers | "+
+		"grep -c ' "+to.Name+"_'", "2")
+
+	from.Run("systemctl start k3s")
+	s.AwaitNodes(from)
 }
 
 func problem(err error) string {
