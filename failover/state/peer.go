@@ -134,11 +134,16 @@ func (p *Peer) dateLSN(m *pb.NodeState, asked time.Time) {
 
 	switch {
 	case m.FlushLsnAgeMs >= 0 && !asked.IsZero():
-		p.lsnAt = asked.Add(-time.Duration(m.FlushLsnAgeMs) * time.Millisecond)
+		p.lsnAt = asked.Add(-longestOnLocalClock(time.Duration(m.FlushLsnAgeMs) * time.Millisecond))
 	case !sameHistory || m.FlushLsn < old.GetFlushLsn():
 		p.lsnAt = time.Time{}
 	}
 }
+
+// longestOnLocalClock converts a duration that the other node has measured. Its clock may be slower.
+// Without a margin, a position that is never read again would seem ever more recent. This one covers
+// clocks that are each 20% off.
+func longestOnLocalClock(d time.Duration) time.Duration { return d + d/2 }
 
 func (p *Peer) input(now, started, leaderSince time.Time) decide.Peer {
 	m := p.Last

@@ -80,7 +80,8 @@ func TestPeer_PositionPending(t *testing.T) {
 		messages []message // all a second after the local PostgreSQL started
 		outdated bool
 	}{
-		"read after the start":         {[]message{{lsn: 5, ageMs: 999}}, false},
+		"read after the start":         {[]message{{lsn: 5, ageMs: 666}}, false},
+		"within the clocks' margin":    {[]message{{lsn: 5, ageMs: 667}}, true},
 		"read before the start":        {[]message{{lsn: 5, ageMs: 1001}}, true},
 		"never read":                   {[]message{{lsn: 5, ageMs: -1}}, true},
 		"from an older version":        {[]message{{lsn: 5}}, false},
@@ -100,6 +101,26 @@ func TestPeer_PositionPending(t *testing.T) {
 		}
 		if got := f.input().Peer.PositionPending; got != c.outdated {
 			t.Errorf("%s: outdated is %v", name, got)
+		}
+	}
+}
+
+func TestPeer_OldPositionStaysOutdatedIfItsClockIsSlower(t *testing.T) {
+	const slowerRate = 0.85 / 1.15
+
+	f := newFixture("a", recordtest.Paired())
+	readAt := f.Now
+	f.wait(time.Second)
+	f.PostgresStarted(f.Now)
+
+	for range 60 {
+		f.wait(time.Second)
+		age := f.Now.Sub(readAt)
+		ageMs := int64(float64(age.Milliseconds()) * slowerRate)
+		f.receive(&pb.NodeState{Node: "b", Role: "standby", FlushLsn: 5, FlushLsnAgeMs: ageMs}, f.Now)
+
+		if !f.input().Peer.PositionPending {
+			t.Fatalf("after %v, a position from before the start counts as current", age)
 		}
 	}
 }
