@@ -289,12 +289,13 @@ func witnessStatus(v *datanode.View, other *pb.NodeStatus) *pb.NodeStatus {
 	otherLeads := other.Reachable && other.State.GetLeaseLeftMs() > 0
 	// A deposed leader whose disk is stuck still has its own, outdated view.
 	hasLeadersView := rs.LeaseLeft > 0 || (otherLeads && !rs.Leader)
+	leaderLostContact := w.HeardMs >= 0 || !v.In.Raft.WitnessHearsOther
 
 	switch {
 	case w.Reachable || !answersProbes:
 	case !hasLeadersView: // this node's own probes decide
 		w.Reachable, w.Health, w.HeardMs = true, "ok", -1
-	case otherLeads && !v.In.Raft.WitnessHearsOther:
+	case otherLeads && leaderLostContact:
 		w.UnreachableFrom, w.Health = v.Other, "answers "+v.Self+", but not "+v.Other
 	case w.HeardMs < 0: // it answers a new leader only once it has stored the term
 		w.Reachable = true

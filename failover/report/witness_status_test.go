@@ -27,3 +27,21 @@ func TestWitnessStatus_DeposedLeaderTrustsItsProbes(t *testing.T) {
 		}
 	}
 }
+
+// When a cut link returns, the witness hears the leader before the leader has its answer.
+func TestWitnessStatus_StandbyNamesTheLeadersLink(t *testing.T) {
+	silentMs := 2 * state.VoterReachable.Milliseconds()
+	leader := &pb.NodeState{Leader: true, LeaseLeftMs: 200, WitnessContactMs: silentMs}
+
+	for _, hearsLeader := range []bool{false, true} {
+		v := &datanode.View{State: &state.State{}}
+		v.Other, v.Witness, v.Peer.Last = "a", "w", leader
+		v.In.Raft.WitnessHearsOther = hearsLeader
+		v.Raft.Probes = map[string]state.Probe{"w": {LastSucceeded: true}}
+
+		got := witnessStatus(v, &pb.NodeStatus{Reachable: true, State: leader})
+		if got.UnreachableFrom != "a" {
+			t.Errorf("hears the leader: %v: witnessStatus() = %v, want unreachable from a", hearsLeader, got)
+		}
+	}
+}
