@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"kineshim/failover/datanode"
+	"kineshim/failover/decide"
 	"kineshim/failover/postgres"
-	"kineshim/internal/record"
 )
 
 // decide/pending_snapshot.go explains these actions.
@@ -28,11 +28,11 @@ func startFollowing(ctx context.Context, n *datanode.Node) error {
 
 // finishRecoveryAndStart starts the primary's PostgreSQL after ErrSnapshotPending.
 func finishRecoveryAndStart(
-	ctx context.Context, n *datanode.Node, rec *record.Record, progress func(postgres.Progress),
+	ctx context.Context, n *datanode.Node, in *decide.Input, progress func(postgres.Progress),
 ) error {
 	n.Log.Warn("finishing the recovery of the primary's data without a standby's checks",
 		"why", postgres.ErrSnapshotPending)
-	if err := finishRecovery(ctx, n, rec); err != nil {
+	if err := finishRecovery(ctx, n, in); err != nil {
 		return err
 	}
 
@@ -43,12 +43,9 @@ func finishRecoveryAndStart(
 	return err
 }
 
-// finishRecovery begins a timeline after a forced or unverified promotion. It must not in other epochs,
-// whose rules count the timelines, or take a new one as proof that the WAL is complete.
-func finishRecovery(ctx context.Context, n *datanode.Node, rec *record.Record) error {
-	epoch := rec.EpochState()
-	if epoch.Phase == record.PhasePromoting && epoch.LossyEpoch == rec.Epoch {
-		return n.Postgres.FinishRecoveryOnNewTimeline(ctx, rec.Epoch)
+func finishRecovery(ctx context.Context, n *datanode.Node, in *decide.Input) error {
+	if in.RecoveryNeedsNewTimeline() {
+		return n.Postgres.FinishRecoveryOnNewTimeline(ctx, in.Record.Epoch)
 	}
 	return n.Postgres.FinishRecovery(ctx)
 }

@@ -41,8 +41,16 @@ func initDB(ctx context.Context, n *datanode.Node) error {
 func start(ctx context.Context, n *datanode.Node) error {
 	return startBy(ctx, n, func(ctx context.Context, progress func(postgres.Progress)) error {
 		err := n.Postgres.Start(ctx, progress)
-		if v := n.View(); errors.Is(err, postgres.ErrSnapshotPending) && v.In.MayFinishRecovery() {
-			return finishRecoveryAndStart(ctx, n, v.Record, progress)
+		if !errors.Is(err, postgres.ErrSnapshotPending) {
+			return err
+		}
+
+		// The timeline may have changed while PostgreSQL last ran.
+		if inspectErr := n.Inspect(ctx); inspectErr != nil {
+			return errors.Join(err, inspectErr)
+		}
+		if v := n.View(); v.In.MayFinishRecovery() {
+			return finishRecoveryAndStart(ctx, n, &v.In, progress)
 		}
 		return err
 	})

@@ -202,6 +202,9 @@ type Local struct {
 	// SnapshotPending is true if PostgreSQL is stopped, and needs the end of a transaction to start; see
 	// pending_snapshot.go. FollowFailed is true if it then got no WAL from a primary that answers.
 	SnapshotPending, FollowFailed bool
+	// FinishedRecovery is true if this node has ended a pending snapshot by writing WAL of its own, and
+	// has not been promoted or cloned since.
+	FinishedRecovery bool
 	// RewoundEpoch is the epoch of the last rewind: there is only one attempt in each epoch.
 	RewoundEpoch uint64
 	// Successor is the system identifier of a complete new database beside this one, or of one that

@@ -147,8 +147,7 @@ var postgresRules = []rule{
 		when: func(in *Input) bool {
 			detached := in.Local.Frozen || in.Local.UpstreamUnclear
 			mayBePromoted := in.Raft.Leader || in.forces()
-			mayHaveOtherWAL := in.foreignTimeline() || in.Local.LostWAL
-			return in.otherIsPrimary() && in.Local.Role == Standby && detached && !mayBePromoted && !mayHaveOtherWAL
+			return in.otherIsPrimary() && in.Local.Role == Standby && detached && !mayBePromoted && !in.mayHaveOtherWAL()
 		},
 		do:  do(Follow),
 		why: because("the other node is the primary"),

@@ -47,6 +47,8 @@ func (in *Input) cloneNeeded() string {
 		return local.Unstartable()
 	case local.Timeline > rec.Timeline:
 		return "the database here is on a timeline that is unknown to the cluster"
+	case local.FinishedRecovery:
+		return "this node has finished its recovery as the primary, and may have other WAL than its successor"
 	case in.foreignTimeline():
 		return "the database here has a timeline ID that another node has used too"
 	case local.Timeline < rec.Timeline && !in.knowsFork():
@@ -77,6 +79,12 @@ func (in *Input) rewindNeeded() string {
 // cannotFollow reports whether nothing streams although the standby runs and the primary serves.
 func (in *Input) cannotFollow() bool {
 	return in.Local.Role == Standby && !in.Local.Frozen && !in.Local.Streaming && in.Local.NotStreaming > followTimeout
+}
+
+// mayHaveOtherWAL reports whether this node may have other records than the primary at the same
+// positions of a timeline. PostgreSQL doesn't check for that before it follows or is rewound.
+func (in *Input) mayHaveOtherWAL() bool {
+	return in.foreignTimeline() || in.Local.LostWAL || in.Local.FinishedRecovery
 }
 
 // foreignTimeline reports whether this node began its timeline in an epoch in which, by the record,

@@ -53,6 +53,9 @@ func (in *Input) otherHasAllWrites() bool {
 // ProvesWALComplete reports whether the input shows that the last start of PostgreSQL has cost this
 // node no acknowledged write. That then holds until the next start.
 func (in *Input) ProvesWALComplete() bool {
+	if in.Local.FinishedRecovery { // it has written its last WAL itself, perhaps in place of lost WAL
+		return false
+	}
 	if in.WAL == HasAllWAL && in.otherHasAllWrites() {
 		return true
 	}

@@ -128,6 +128,9 @@ type Promotion struct {
 	Timeline uint32 `json:"timeline"`
 	// SwitchLSN is where Timeline left its parent.
 	SwitchLSN record.LSN `json:"switchLSN"`
+	// FinishedRecovery is true if the node has since finished a recovery after ErrSnapshotPending, or
+	// has begun to. That writes WAL at a position which was never compared with the peer's.
+	FinishedRecovery bool `json:"finishedRecovery,omitempty"`
 }
 
 // Verified is verified.json: the last complete scrub of the data directory that found no damage. It

@@ -28,7 +28,8 @@
 //     that forked it exits.
 //   - data.json records whether DataDir is complete. It is marked incomplete from before the first
 //     destructive step until after the last one.
-//   - promotion.json records which epoch began the timeline that the data directory is on.
+//   - promotion.json records which epoch began the timeline that the data directory is on, and
+//     whether a recovery was finished since. It is written before either writes WAL.
 //   - DataDir.new and DataDir.old are leftovers of a clone; the next one removes them.
 //   - DataDir.previous is the data that a clone has replaced. Only DiscardPrevious removes it, or a
 //     clone that needs its space.

@@ -34,6 +34,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		UpFor: Since(now, s.Run.UpSince), DownFor: Since(now, pg.DownSince),
 		StartFailed: pg.FailedStarts > 0, StartFailures: pg.dataFailures, WALMissing: pg.walMissing,
 		Unread: pg.Unread != "", AccessDenied: now.Before(s.Rebuild.deniedUntil),
+		FinishedRecovery: pg.Data.Promotion.FinishedRecovery,
 		Disk: decide.Disk{
 			Low: env.Disk.Low, Roomy: env.Disk.Roomy, Full: env.Disk.Full, Failing: env.Disk.Failing != "",
 			Damage: pg.Data.Damage.Scope(),

@@ -87,6 +87,7 @@ func (s *State) PromotionBegins() {
 // Promoted notes that PostgreSQL has become read-write on a new timeline. It may have exited since.
 func (s *State) Promoted(epoch uint64, timeline uint32, switchLSN record.LSN) {
 	s.Postgres.Data.Promotion.Epoch, s.Postgres.Data.Promotion.Timeline = epoch, timeline
+	s.Postgres.Data.Promotion.FinishedRecovery = false
 	s.Tenure.tookOverAt = min(s.Tenure.tookOverAt, switchLSN) // without an incomplete last record
 	if !s.Run.Up {
 		return

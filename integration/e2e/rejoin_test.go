@@ -199,6 +199,38 @@ func TestOpenSavepoints_DivergedPrimaryIsClonedWithoutAlarm(t *testing.T) {
 	r.verify(t)
 }
 
+func TestOpenSavepoints_InterruptedTakeoverForksAtItsWAL(t *testing.T) {
+	t.Parallel()
+	r, ctx := ownCluster(t, func(*cluster.Options) {})
+	_, former, survivor := r.openSavepoints(ctx, t)
+	r.create(t, former, "/savepoints/acknowledged")
+	timeline := r.queryValue(ctx, t, former, `SELECT timeline_id FROM pg_control_checkpoint()`)
+
+	must(t, r.FreezeProcess(survivor, "startup")) // so the promotion can't finish
+	r.killWithTail(ctx, t, former)
+	r.reports(t, survivor, func(s *proto.StatusResponse) string {
+		if s.GetPrimary() != survivor {
+			return "it has not taken over"
+		}
+		return ""
+	})
+	received := r.queryValue(ctx, t, survivor, `SELECT pg_last_wal_receive_lsn()`)
+	must(t, r.KillNode(survivor))
+
+	r.start(t, survivor, former)
+	r.waitArmed(t)
+
+	history := r.queryValue(ctx, t, survivor,
+		`SELECT pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history')`)
+	if !strings.Contains(history, "\n"+timeline+"\t"+received+"\t") {
+		t.Errorf("timeline %s doesn't end with the received WAL, at %s:\n%s", timeline, received, history)
+	}
+	if !r.has(t, survivor, "/savepoints/acknowledged") {
+		t.Error("an acknowledged write is missing")
+	}
+	r.verify(t)
+}
+
 func TestOpenSavepoints_PrintedRemedyReplacesLostPrimary(t *testing.T) {
 	t.Parallel()
 	r, ctx := ownCluster(t, func(*cluster.Options) {})

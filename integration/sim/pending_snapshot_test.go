@@ -82,7 +82,11 @@ func (s server) FinishRecoveryOnNewTimeline(ctx context.Context, epoch uint64) e
 
 func (s server) finishRecovery(ctx context.Context, write func(*dataDir)) error {
 	s.m.w.locked(func() { s.m.w.check.finishesRecovery(s.process) })
-	return s.after(ctx, startTakes, func() error { write(&s.db.dir); return nil })
+	return s.after(ctx, startTakes, func() error {
+		write(&s.db.dir)
+		s.db.dir.marker.FinishedRecovery = true
+		return nil
+	})
 }
 
 // finishesRecovery requires that the committed record names the node the primary. It may have been

@@ -93,11 +93,41 @@ var rejoinScenarios = []scenario{
 		on(w.b, w.w)
 		w.forcePendingStandby()
 		w.require(w.wal.holds(w.b.pg.dir.tip, acknowledged), "b lacks acknowledged writes")
+		w.requireExactFork()
+	}},
+	{"open savepoints: a takeover is interrupted", func(w *world) {
+		w.replicateSavepoints()
+		w.interruptTakeover()
+		on(w.b)
+		w.b.takesOver(time.Minute)
+		w.requireExactFork()
 
-		// a saves its WAL only from the fork on.
-		fork, _ := w.b.pg.forkPoint(w.a.pg.dir.timeline)
-		common := w.wal[w.wal.common(w.a.pg.dir.tip, w.b.pg.dir.tip)].depth
-		w.require(fork == common, "the timelines fork at record %d, but the WAL differs after %d", fork, common)
+		on(w.a)
+		w.b.rearms()
+	}},
+	{"open savepoints: an interrupted takeover loses WAL", func(w *world) {
+		w.replicateSavepoints()
+		w.interruptTakeover()
+		w.b.damage(shortenWAL)
+		on(w.a, w.b)
+
+		w.a.savesLostWrites()
+		w.b.rearms()
+	}},
+	{"open savepoints: the primary loses the commit", func(w *world) {
+		commit := w.replicateSavepoints()
+		beforeCommit := w.a.pg.dir.tip
+		commit()
+		w.sleep(second)
+		w.blackout()
+		w.a.damage(func(_ *world, d *dataDir) { d.tip = beforeCommit })
+
+		on(w.a, w.w)
+		w.await("a has finished its recovery", 10*second, w.a.pg.runs)
+		on(w.b)
+
+		w.b.rearms()
+		w.a.wasRebuilt(0, 1)
 	}},
 	{"open savepoints: the standby loses its primary while it waits", func(w *world) {
 		w.replicateSavepoints()
@@ -119,6 +149,27 @@ func (w *world) failOverWithTail() {
 	w.b.takesOver(5 * second)
 	w.sleep(10 * second)
 	w.require(!w.wal.holds(w.b.pg.dir.tip, w.a.pg.dir.tip), "a has not diverged")
+}
+
+// interruptTakeover leaves both nodes powered off. The record names b the primary, which has not been
+// promoted, and a has one record that b lacks.
+func (w *world) interruptTakeover() {
+	w.catch("a has one more record", func() bool { return w.a.pg.depth() == w.b.pg.depth()+1 })
+	heal := w.a.isolate()
+	off(w.a)
+
+	w.catch("b is about to be promoted", w.b.wants("promote"))
+	off(w.b)
+	heal()
+	w.require(w.b.pg.dir.timeline == w.a.pg.dir.timeline, "b has begun a timeline")
+}
+
+// requireExactFork requires that b's history says where its WAL differs from a's. From that position
+// on, a is rewound, and saves its lost writes.
+func (w *world) requireExactFork() {
+	fork, _ := w.b.pg.forkPoint(w.a.pg.dir.timeline)
+	common := w.wal[w.wal.common(w.a.pg.dir.tip, w.b.pg.dir.tip)].depth
+	w.require(fork == common, "the timelines fork at record %d, but the WAL differs after %d", fork, common)
 }
 
 func (w *world) replicateSavepoints() (commit func()) {

@@ -305,8 +305,22 @@ func (b *Builder) FinishRecovery(ctx context.Context) error {
 	if b.process.Running() {
 		return fmt.Errorf("finish recovery: %w", postgres.ErrRunning)
 	}
+
+	if err := b.markRecoveryFinished(); err != nil {
+		return fmt.Errorf("finish recovery: %w", err)
+	}
 	if err := b.recoverSingleUser(ctx); err != nil {
 		return fmt.Errorf("finish recovery: %w", err)
 	}
 	return nil
+}
+
+func (b *Builder) markRecoveryFinished() error {
+	marker, err := b.dir.ReadPromotion()
+	if err != nil {
+		return err
+	}
+
+	marker.FinishedRecovery = true
+	return b.dir.WriteMarker(b.dir.PromotionMarkerPath(), marker)
 }

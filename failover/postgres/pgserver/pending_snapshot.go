@@ -80,7 +80,8 @@ func (s *Server) promoteWithoutSession(ctx context.Context, epoch uint64) error 
 		return err
 	}
 
-	if err := s.Dir.WriteMarker(s.Dir.PromotionMarkerPath(), postgres.Promotion{Epoch: epoch}); err != nil {
+	marker := postgres.Promotion{Epoch: epoch, FinishedRecovery: true}
+	if err := s.Dir.WriteMarker(s.Dir.PromotionMarkerPath(), marker); err != nil {
 		return err
 	}
 	if err := s.Dir.WriteFile(filepath.Join(s.Config.DataDir, "promote"), nil); err != nil {

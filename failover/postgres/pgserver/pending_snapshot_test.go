@@ -40,9 +40,15 @@ func TestPendingSnapshot_StandbyWithoutPrimary(t *testing.T) {
 	if _, fork, err := b.History.SwitchPoint(data.Timeline); err != nil || fork != end {
 		t.Errorf("SwitchPoint() = %v, %v; want the end of the received WAL, %v", fork, err, end)
 	}
+	if !data.Promotion.FinishedRecovery {
+		t.Errorf("the marker is %+v, want a finished recovery", data.Promotion)
+	}
 
 	b.StartPrimary(ctx, 2)
 	if got := b.Value(ctx, `SELECT sum(i) FROM t`); got != "1" {
 		t.Errorf("the rows' sum is %s, want 1", got)
+	}
+	if marker, err := b.Dir.ReadPromotion(); err != nil || marker.FinishedRecovery {
+		t.Errorf("after the promotion, ReadPromotion() = %+v, %v; want no finished recovery", marker, err)
 	}
 }

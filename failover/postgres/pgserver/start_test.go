@@ -117,6 +117,12 @@ func TestFinishRecovery_AfterInterruptedTransaction(t *testing.T) {
 	if got := n.Value(ctx, `SELECT sum(i) FROM t`); got != "1" {
 		t.Errorf("the rows' sum is %s", got)
 	}
+
+	data, err := n.Inspect(ctx)
+	Check(t, "inspect", err)
+	if marker := data.Promotion; !marker.FinishedRecovery || marker.Timeline != data.Timeline {
+		t.Errorf("the marker is %+v, want a finished recovery on timeline %d", marker, data.Timeline)
+	}
 }
 
 func TestStart_LeavesOutASettingThatUsedToWork(t *testing.T) {
