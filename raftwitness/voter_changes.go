@@ -33,7 +33,8 @@ func (n *Node) align(ctx context.Context) {
 	defer stop()
 	t := timers.NewTicker(alignEvery)
 	defer t.Stop()
-	for {
+
+	for step := n.alignOnce; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -43,11 +44,27 @@ func (n *Node) align(ctx context.Context) {
 		if n.raft.State() != raft.Leader || n.barrierTerm.Load() != n.raft.CurrentTerm() || n.registry.Void() != nil {
 			continue
 		}
+
 		// Raft never answers for a change that it was applying when it was shut down.
-		if err := await(ctx, n.alignOnce); err != nil && ctx.Err() == nil && !errors.Is(err, raft.ErrNotLeader) {
+		err := await(ctx, step)
+		if err == nil {
+			step = n.alignOnce
+			continue
+		}
+
+		step = n.rewriteConfiguration
+		if ctx.Err() == nil && !errors.Is(err, raft.ErrNotLeader) {
 			n.cfg.Log.Warn("can't update Raft's voters to match the cluster record; retrying", "error", err)
 		}
 	}
+}
+
+// rewriteConfiguration appends the unchanged configuration to the log. hashicorp/raft adopts a change
+// even if it has failed to store it, as on a full disk. The change would then seem done, but the other
+// voters would never learn of it.
+func (n *Node) rewriteConfiguration() error {
+	self := n.cfg.Identity.ServerID
+	return n.raft.AddVoter(raft.ServerID(self), raft.ServerAddress(self), 0, alignTimeout).Error()
 }
 
 // alignOnce makes one change, if one is due.

@@ -105,6 +105,16 @@ var recoveryScenarios = []scenario{
 		w.b.suffer("replace", 0)
 		w.await("b learns that it is out", 10*second, w.b.wants("void"))
 	}},
+	{"the leader's disk is full when it adds a voter", func(w *world) {
+		w.replaceTakes = 5 * second
+		w.w.suffer("replace", 0)
+		w.await("the new witness starts", 10*second, func() bool { return !w.w.lost })
+
+		w.b.suffer("full-disk", 10*second) // so that b doesn't lead and add the voter itself
+		w.a.suffer("full-disk", 5*second)
+		w.sleep(10 * second)
+		w.a.rearms()
+	}},
 	{"the primary returns without data", func(w *world) { w.primaryReturnsWith(dataDir{}) }},
 	{"the primary returns with an old image", func(w *world) {
 		old := w.a.pg.dir
