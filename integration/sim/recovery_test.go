@@ -115,6 +115,12 @@ var recoveryScenarios = []scenario{
 		w.sleep(10 * second)
 		w.a.rearms()
 	}},
+	{"the primary's disk fails while the witness restarts", func(w *world) {
+		w.w.suffer("kill", 2*second)
+		w.sleep(400 * ms)
+		w.a.suffer("read-only", forever)
+		w.b.takesOver(15 * second)
+	}},
 	{"the primary returns without data", func(w *world) { w.primaryReturnsWith(dataDir{}) }},
 	{"the primary returns with an old image", func(w *world) {
 		old := w.a.pg.dir

@@ -1,7 +1,6 @@
 package election
 
 import (
-	"errors"
 	"time"
 
 	"kineshim/internal/timers"
@@ -9,29 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errDeposed is returned for a delayed heartbeat if this server lost its leadership in the
-// meantime. Raft logs it during many handovers, although nothing has failed. But an unsuccessful
-// response instead could make Raft step down in its next term as leader.
-var errDeposed = errors.New("this server is no longer the leader")
-
 // heartbeatsPerPromise is the minimum number of heartbeats that a data node sends per promise
 // period.
 const heartbeatsPerPromise = 5
 
 // alignHeartbeat delays a heartbeat until those to all voters are due, but no longer than Raft
-// itself might have waited. It reports whether this server still leads. Raft's shutdown waits for
-// it.
-func (v *Voter) alignHeartbeat(id raft.ServerID, term uint64) bool {
+// itself might have waited. Raft's shutdown waits for it.
+func (v *Voter) alignHeartbeat(id raft.ServerID) {
 	last, ok := v.answered.Load(id)
 	if !ok || v.raft == nil {
-		return true
+		return
 	}
-	wait := timers.Within(min(timers.Every, last.(time.Duration)+v.cfg.Promise/heartbeatsPerPromise-v.cfg.Clock()))
-	if wait == 0 {
-		return true
-	}
-	time.Sleep(wait)
-	return v.raft.State() == raft.Leader && v.raft.CurrentTerm() == term
+
+	due := last.(time.Duration) + v.cfg.Promise/heartbeatsPerPromise
+	time.Sleep(timers.Within(min(timers.Every, due-v.cfg.Clock())))
 }
 
 // logPosition is what an empty AppendEntries conveys to a follower that is up to date: the end of

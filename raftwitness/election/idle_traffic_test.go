@@ -24,9 +24,7 @@ func TestHeartbeats_AreAligned(t *testing.T) {
 		leaves := func(id raft.ServerID, due, want time.Duration) {
 			t.Helper()
 			time.Sleep(due - time.Since(began))
-			if !v.alignHeartbeat(id, 5) {
-				t.Errorf("%s: not sent", id)
-			}
+			v.alignHeartbeat(id)
 			v.answered.Store(id, v.cfg.Clock())
 			if at := time.Since(began); at != want {
 				t.Errorf("the heartbeat to %s, due after %v, leaves after %v, want %v", id, due, at, want)
@@ -41,9 +39,10 @@ func TestHeartbeats_AreAligned(t *testing.T) {
 		leaves("w", 201*ms, 201*ms) // 100 ms after the last, as late as Raft itself would send it
 
 		time.Sleep(60 * ms)
-		leader.set(raft.Follower, 5)
-		if v.alignHeartbeat("b", 5) {
-			t.Error("a server that has stepped down sends a heartbeat")
+		time.AfterFunc(ms, func() { leader.set(raft.Follower, 5) })
+		err := v.AppendEntries("w", "w", &raft.AppendEntriesRequest{Term: 5}, &raft.AppendEntriesResponse{})
+		if !errors.Is(err, errDeposed) {
+			t.Errorf("after stepping down during the delay, AppendEntries() = %v, want %v", err, errDeposed)
 		}
 	})
 }

@@ -159,10 +159,25 @@ func (v *Voter) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.A
 // errStalled: this leader stays silent, so that the other voters elect another.
 var errStalled = errors.New("the disk hasn't accepted an entry of the Raft log for too long")
 
+// errDeposed is returned for a request of a term in which this server no longer leads. Raft logs it
+// during many handovers, although nothing has failed. But an unsuccessful response instead could make
+// Raft step down in its next term as leader.
+var errDeposed = errors.New("this server is no longer the leader")
+
+func (v *Voter) leadsIn(term uint64) bool {
+	return v.raft.State() == raft.Leader && v.raft.CurrentTerm() == term
+}
+
 // AppendEntries sends a heartbeat or entries. A success extends the lease.
 func (v *Voter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
-	if namesNoEntry(req) && !v.alignHeartbeat(id, req.Term) {
+	if namesNoEntry(req) {
+		v.alignHeartbeat(id)
+	}
+
+	// Raft stops replicating only once it has stored the newer term, which a failed disk prevents. Each
+	// request would renew the promise of a voter that is still in the old term, and block all elections.
+	if v.raft != nil && !v.leadsIn(req.Term) {
 		return errDeposed
 	}
 	if v.cfg.Stalled != nil && v.cfg.Stalled() {
@@ -242,7 +257,7 @@ func (v *Voter) isVoid(id raft.ServerID) bool { return v.cfg.IsVoid != nil && v.
 // An answer that names a later term counts too. Raft ignores it in heartbeats, and steps down only
 // if it is the response to a request with entries.
 func (v *Voter) awaitAnswer(id raft.ServerID, term uint64, after time.Duration) (answered bool) {
-	for v.raft != nil && v.raft.State() == raft.Leader && v.raft.CurrentTerm() == term && !v.isVoid(id) {
+	for v.raft != nil && v.leadsIn(term) && !v.isVoid(id) {
 		if sent, ok := v.answered.Load(id); ok && sent.(time.Duration) > after {
 			return true
 		}
@@ -272,7 +287,7 @@ func (v *Voter) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raf
 	// Only the leader of a term may offer it. Raft may get here long after it has stepped down, in
 	// another's term.
 	term := v.raft.CurrentTerm()
-	if v.raft.State() != raft.Leader || v.raft.CurrentTerm() != term {
+	if !v.leadsIn(term) {
 		return errors.New("offer leadership: this server is no longer the leader")
 	}
 	v.lease.Forfeit(term) // before anyone may act on the offer
