@@ -38,10 +38,17 @@ func (p *prober) probe(ctx context.Context, n *datanode.Node) {
 	v := n.View()
 	primary, began := &v.Primary, v.Now
 
-	// Not during a switchover: this write would be WAL that only this node has.
-	if !v.Run.Up || primary.Epoch == 0 || !primary.Session.EpochCommitted || v.Requests.SwitchTo != "" {
+	if !v.Run.Up || primary.Epoch == 0 || !primary.Session.EpochCommitted {
 		return
 	}
+
+	// During a switchover, this write may be WAL that only this node has. But a failure must not go
+	// unchecked: this node would ask to be relieved before the standby has every write.
+	recheck := !primary.WritesFailingSince.IsZero() && !v.Requests.Drained
+	if v.Requests.SwitchTo != "" && !recheck {
+		return
+	}
+
 	healthy := primary.WriteTrouble == "" && primary.WritesFailingSince.IsZero()
 	if n.Calm.Load() && healthy && began.Sub(p.last) < probeCalm-probeEvery/2 {
 		return

@@ -176,6 +176,17 @@ var staleFactScenarios = []scenario{
 		w.b.rearms()
 		w.requireNoLoss()
 	}},
+	{"a failed probe precedes a slow switchover", func(w *world) {
+		w.locked(func() { w.catchUpTakes = 10 * second })
+		w.a.suffer("hung-monitor", 2500*ms)
+		w.sleep(second)
+		w.b.suffer("short-wal", 100*ms)
+		w.sleep(1200 * ms)
+
+		w.b.suffer("switchover", 0)
+		w.await("a waits for b's WAL", second, w.a.wants("drain"))
+		w.stays("a is writable again, and keeps leading", 5*second, w.a.leads)
+	}},
 }
 
 // awaitUnobservedWrite waits until no agent of the machines has seen the newest acknowledged write.
