@@ -34,7 +34,9 @@ func stopEngine(ctx context.Context, n *datanode.Node) (requests time.Duration) 
 	n.Engine.Drain(ctx)
 	requests = n.Now().Sub(began)
 	n.Engine.StopEngine()
-	n.Update(func(s *state.State, _ time.Time) { s.Primary.Session.Engine = false })
+	n.Update(func(s *state.State, _ time.Time) {
+		s.Primary.Session.Engine, s.Primary.Session.StoppedForHandover = false, true
+	})
 	return requests
 }
 

@@ -59,6 +59,8 @@ type Primary struct {
 type Session struct {
 	// Open: it has a sentinel. EpochCommitted: its barrier is durable. Engine: the engine runs.
 	Open, EpochCommitted, Engine bool
+	// StoppedForHandover is true from the engine's stop for a switchover or an upgrade, until that ends.
+	StoppedForHandover bool
 	// Proven: every commit has been shown to wait for the standby. Slot: the standby has its slot.
 	Proven, Slot bool
 	// StalledSince is when the standby stopped keeping up; zero: it keeps up.

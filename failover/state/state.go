@@ -85,6 +85,12 @@ func (s *State) Note(env *Env) (elected bool) {
 		s.Primary.SuspectCatalogs(env.Now) // a failed lookup may be why a write has failed
 	}
 
+	// Stopping the engine may interrupt a commit too, so an abandoned handover needs another barrier.
+	handsOver := s.Requests.SwitchTo != "" || s.Requests.Migrating
+	if session := &s.Primary.Session; session.StoppedForHandover && !handsOver {
+		session.StoppedForHandover, session.EpochCommitted = false, false
+	}
+
 	s.notePeerDamage(env)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)
 }

@@ -143,6 +143,8 @@ var mutants = []mutant{
 	broken("raise-ends-rollback", "only a new cluster raises its own level",
 		byScenario("an upgraded cluster keeps its level"),
 		inside(inRecord, "StartLevel() (level uint32) {", "return NewestLevel")),
+	broken("abandoned-without-barrier", "after an abandoned switchover, the engine starts behind another barrier",
+		byScenario("a switchover is abandoned while a commit"), never(inState, "session.StoppedForHandover && !handsOver")),
 	broken("stop-doesnt-wait", "a primary that is stopped waits for a standby that is restarting",
 		byScenario("the primary is stopped while the standby restarts"),
 		inside(inDecide, "func (in *Input) MayHandOverSoon() bool {", "return false")),

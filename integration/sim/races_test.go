@@ -192,6 +192,15 @@ var raceScenarios = []scenario{
 		w.b.takesOver(15 * second)
 		w.require(w.record().SystemID == upgraded, "b serves the former database")
 	}},
+	{"a switchover is abandoned while a commit waits for the standby", func(w *world) {
+		w.w.suffer("stalled-disk", 4*second) // so that a stays paired
+		off(w.b)
+		w.sleep(300 * ms)
+
+		w.a.suffer("low-disk", forever)
+		w.await("a stops its engine", second, w.a.wants("drain"))
+		w.a.takesOver(30 * second)
+	}},
 }
 
 // losesAcknowledgments lets the machine's last proposal reach the others, and cuts it off before
