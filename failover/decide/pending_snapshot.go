@@ -18,9 +18,18 @@ import "kineshim/internal/record"
 // Finishing a recovery writes WAL. Otherwise: the standby node2 does so, then follows node1, and has
 // other records than node1 at the same positions.
 func (in *Input) MayFinishRecovery() bool {
-	// A leading standby hands back only to a primary whose PostgreSQL runs.
+	// A leading standby that reaches the primary hands back only once that one's PostgreSQL runs.
 	peerConfirms := in.peerFresh() && in.Peer.Confirmed && in.Peer.Epoch == in.Record.Epoch
 	return in.isPrimary() && (in.recordIsConfirmed() || peerConfirms)
+}
+
+// primaryMayAwaitConfirmation reports whether the other node, the only one that may serve, is starting
+// and doesn't hear this leader. If it has to finish a recovery, it needs the leadership first.
+func (in *Input) primaryMayAwaitConfirmation() bool {
+	starting := in.Peer.Role == Stopped && !in.Peer.CannotStart
+	onlyWitnessReachesIt := in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther
+
+	return starting && !in.Peer.Confirmed && onlyWitnessReachesIt && in.mayNotTakeOver()
 }
 
 // RecoveryNeedsNewTimeline reports whether the primary must begin a timeline to finish its recovery,

@@ -133,7 +133,8 @@ var raftRules = []rule{
 			keepsWaiting := in.Peer.Relief && in.awaitsOtherWAL()
 			needsLeadership := in.takeOverBecause() != "" || in.forces() || keepsWaiting
 
-			primaryIsReady := in.peerFresh() && in.Peer.SinceLeader && in.Peer.Role.Runs()
+			primaryCanRun := in.Peer.Role.Runs() || in.primaryMayAwaitConfirmation()
+			primaryIsReady := in.peerFresh() && in.Peer.SinceLeader && primaryCanRun
 			return in.Raft.Leads() && in.otherIsPrimary() && primaryIsReady && !needsLeadership
 		},
 		do: func(in *Input) Step {

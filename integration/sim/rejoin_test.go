@@ -66,6 +66,16 @@ var rejoinScenarios = []scenario{
 		w.b.wasRebuilt(0, 0)
 		w.requireNoAlarm()
 	}},
+	{"open savepoints: the primary can't hear the leading standby", func(w *world) {
+		w.replicateSavepoints()
+		w.cut([2]*machine{w.b, w.a})
+		w.await("a is solo", 5*second, w.solo)
+		off(w.a)
+		w.await("b leads", 10*second, w.b.leads)
+
+		on(w.a)
+		w.a.takesOver(time.Minute)
+	}},
 	{"open savepoints: the former primary has diverged", func(w *world) {
 		w.replicateSavepoints()
 		w.failOverWithTail()
