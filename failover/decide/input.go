@@ -125,6 +125,8 @@ type Local struct {
 	UnverifiedSinceStart bool
 	// UpFor is the time since that start.
 	UpFor time.Duration
+	// LackedWALAgo is how long ago the comparison was last LacksWAL; 0 if it wasn't since that start.
+	LackedWALAgo time.Duration
 	// Checked: since PostgreSQL started, the table has been compared with its digests, and it isn't
 	// known to end before the other node's. CheckFailingFor is how long that has been impossible.
 	Checked         bool

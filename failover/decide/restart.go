@@ -89,7 +89,18 @@ func (in *Input) awaitsOtherWAL() bool {
 }
 
 // waited returns how long this node has had both a running PostgreSQL and a majority.
-func (in *Input) waited() time.Duration { return min(in.Local.UpFor, in.Raft.LeadsFor) }
+//
+// The wait starts over if the other node has shown more WAL, and then goes silent. Otherwise: node1
+// has lost WAL, a pause keeps node2 from taking over, node2 restarts, and node1 serves at once.
+func (in *Input) waited() time.Duration {
+	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
+
+	stoppedReporting := in.WAL == WALUnknown || in.Peer.Leaving
+	if in.Local.LackedWALAgo != 0 && stoppedReporting {
+		return min(waited, in.Local.LackedWALAgo)
+	}
+	return waited
+}
 
 // waitLimit returns how long a node with unverified WAL waits for the other node.
 func (in *Input) waitLimit() time.Duration {

@@ -79,6 +79,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		in.Streaming, in.SettingsTooSmall = standby.UnstreamedSince.IsZero(), standby.Replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = Since(now, standby.UnstreamedSince), standby.WALRemoved
 		in.UnverifiedSinceStart = !s.Run.Verification.Done
+		in.LackedWALAgo = Since(now, s.Run.Verification.lackedAt)
 	case decide.Primary:
 		if primary.Timeline != 0 {
 			in.Timeline = primary.Timeline

@@ -111,6 +111,10 @@ type Changes struct {
 // Decide replaces Plan, and advances everything that depends on it.
 func (s *State) Decide(in *decide.Input, now time.Time) (c Changes) {
 	s.verifyWAL(in)
+	if in.WAL == decide.LacksWAL {
+		s.Run.Verification.lackedAt = now
+	}
+
 	plan := decide.Decide(in)
 	c.Relief = plan.Relief != s.Plan.Relief
 	s.Plan, s.NotArmed = plan, append(s.unresponsivePrimary(in), decide.NotArmed(in)...)

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"time"
+
 	"kineshim/failover/decide"
 	"kineshim/internal/record"
 )
@@ -55,6 +57,8 @@ type Verification struct {
 	// target is the primary's first current position, or 0. Under load, a streaming standby may never
 	// reach the primary's latest one.
 	target record.LSN
+	// lackedAt is when the other node was last seen to have more WAL.
+	lackedAt time.Time
 }
 
 // verifyWAL advances the verification.

@@ -41,6 +41,21 @@ var staleFactScenarios = []scenario{
 		w.a.stop(forever)
 		w.b.takesOver(time.Minute)
 	}},
+	{"a paused cluster's standby has more WAL, and is briefly gone", func(w *world) {
+		w.a.setPaused(true, 0)
+		w.sleep(second)
+		w.a.crashWithShortWAL()
+
+		for _, absence := range []string{"stop", "isolate", "kill-postgres"} {
+			w.sleep(w.timing.RestartWait + second)
+			w.b.suffer(absence, 2*second)
+			w.staysUnavailable(5 * second)
+		}
+
+		w.a.setPaused(false, 10*second)
+		w.b.takesOver(20 * second)
+		w.requireNoLoss()
+	}},
 	{"a standby loses WAL between its takeover and its promotion", func(w *world) {
 		off(w.a)
 		w.catch("b's takeover is committed", func() bool { return w.primary() == w.b })
