@@ -40,7 +40,7 @@ func (h *honestChecker) sample() {
 	for _, m := range w.machines {
 		for _, o := range w.machines {
 			if !m.runs() || !o.runs() || !w.connected(m, o) {
-				h.lastApart[[2]*machine{m, o}] = w.now()
+				h.noteApart(m, o)
 			}
 		}
 	}
@@ -59,6 +59,8 @@ func (h *honestChecker) sample() {
 		}
 	}
 }
+
+func (h *honestChecker) noteApart(m, o *machine) { h.lastApart[[2]*machine{m, o}] = h.w.now() }
 
 func (h *honestChecker) checkNoHarmClaimed(m *machine, report health.Report, text string) {
 	for _, c := range report.Where(health.Condition.Fails) {

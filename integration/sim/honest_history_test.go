@@ -39,7 +39,7 @@ var incidents = map[string]func(site){
 	"a late return":                site.returnLate,
 	"a saturated disk":             site.saturateDisk,
 	"a restart of the switch":      site.restartSwitch,
-	"a restart of the router":      func(s site) { s.w.suffer("half-open", 0); s.pause(10 * second) },
+	"a restart of the router":      site.restartRouter,
 	"a lasting cut":                func(s site) { s.cutLink(); s.sleep(25 * second) },
 	"a handover":                   site.handOver,
 	"a handover without a witness": func(s site) { s.killWitness(); s.handOver() },
@@ -191,6 +191,14 @@ func (s site) restartSwitch() {
 		m.suffer("isolate", down+upTo(s.r, 4*second))
 	}
 	s.sleep(down + 4*second)
+}
+
+// restartRouter silences the open connections with the witness, which takes seconds to notice.
+func (s site) restartRouter() {
+	s.w.suffer("half-open", 0)
+	s.honest.noteApart(s.a, s.w)
+	s.honest.noteApart(s.b, s.w)
+	s.pause(10 * second)
 }
 
 // handOver is a clean stop or a switchover, which another failure may interrupt.
