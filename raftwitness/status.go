@@ -47,6 +47,8 @@ type Status struct {
 	// Probes has, by name, the latest result of testing each voter, including this one. A voter that
 	// has not been tested yet is missing. Data nodes don't test each other; see probe.go.
 	Probes map[string]Probe
+	// Uptime is the time on the lease's clock, which keeps running while the machine is suspended.
+	Uptime time.Duration
 }
 
 // Status returns this voter's current view.
@@ -54,7 +56,7 @@ func (n *Node) Status() Status {
 	term := n.raft.CurrentTerm()
 	s := Status{
 		Term: term, CommitIndex: n.raft.CommitIndex(), Heard: map[string]time.Duration{},
-		Followed: map[string]time.Duration{},
+		Followed: map[string]time.Duration{}, Uptime: n.cfg.Clock(),
 	}
 	if v := n.registry.Void(); v != nil {
 		s.Void = v.Why

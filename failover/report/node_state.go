@@ -70,12 +70,13 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 	return s
 }
 
-// lsnAgeMs returns the age of the reported WAL position, rounded up; -1 before the first observation.
+// lsnAgeMs returns the age of the reported WAL position, rounded up; -1 if it is unknown.
 func lsnAgeMs(v *datanode.View) int64 {
-	if v.Run.ObsBegan.IsZero() {
+	age, known := v.PositionAge(v.Now)
+	if !known {
 		return -1
 	}
-	return v.Now.Sub(v.Run.ObsBegan).Milliseconds() + 1
+	return age.Milliseconds() + 1
 }
 
 // integrity returns what is known about this node's copy of the data.

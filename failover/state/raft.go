@@ -30,6 +30,8 @@ type RaftStatus struct {
 	Programs map[string]record.Program
 	// Probes has, by name, this voter's latest test of each voter; see raftwitness.Probe.
 	Probes map[string]Probe
+	// Uptime includes the time for which the machine was suspended.
+	Uptime time.Duration
 }
 
 // Probe is the result of testing whether a voter could vote.

@@ -45,6 +45,7 @@ type State struct {
 	Rebuild    Rebuild
 	Reindexing Reindexing
 	delays     delays
+	suspends   suspends
 
 	// Plan is the last decision, and NotArmed why a failover would not have succeeded then.
 	Plan     decide.Plan
@@ -91,6 +92,7 @@ func (s *State) Note(env *Env) (elected bool) {
 		session.StoppedForHandover, session.EpochCommitted = false, false
 	}
 
+	s.suspends.note(env.Now, env.Raft.Uptime)
 	s.notePeerDamage(env)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)
 }

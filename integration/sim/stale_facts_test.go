@@ -41,6 +41,16 @@ var staleFactScenarios = []scenario{
 		w.a.stop(forever)
 		w.b.takesOver(time.Minute)
 	}},
+	{"the primary's PostgreSQL loses WAL while the standby is suspended", func(w *world) {
+		w.awaitUnobservedWrite(w.a, w.b)
+		w.b.suffer("hung-monitor", 4*second) // so that its first answer has the old position
+		w.b.suffer("suspend", 3*second)
+		w.a.crashWithShortWAL()
+
+		w.sleep(second)
+		w.b.takesOver(20 * second)
+		w.requireNoLoss()
+	}},
 	{"a paused cluster's standby has more WAL, and is briefly gone", func(w *world) {
 		w.a.setPaused(true, 0)
 		w.sleep(second)

@@ -38,7 +38,7 @@ func (s Store) Status() state.RaftStatus {
 	return state.RaftStatus{
 		Leader: r.Leader, Barrier: r.Barrier, Forfeited: r.Forfeited, LeaderName: r.LeaderName,
 		Term: r.Term, CommitIndex: r.CommitIndex, LeaseLeft: r.LeaseLeft, Heard: r.Heard, Followed: r.Followed,
-		Void: r.Void, Apart: r.Apart, Exclusions: r.Exclusions, Programs: r.Programs, Probes: probes,
+		Void: r.Void, Apart: r.Apart, Exclusions: r.Exclusions, Programs: r.Programs, Probes: probes, Uptime: r.Uptime,
 	}
 }
 
