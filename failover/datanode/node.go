@@ -31,7 +31,8 @@ type Node struct {
 	// Calm is state.Calm at the last decision.
 	Calm atomic.Bool
 
-	// stopped is closed by Stop, which waits for tasks.
+	// stopped is closed by Stop, which waits for tasks. stopping orders that with their starts.
+	stopping sync.Mutex
 	stopped  chan struct{}
 	tasks    sync.WaitGroup
 	failures *loglimit.Limiter
@@ -213,8 +214,18 @@ func (n *Node) LogFailure(ctx context.Context, what string, err error) {
 	}
 }
 
-// Go runs f in a goroutine that Stop waits for.
-func (n *Node) Go(f func()) { n.tasks.Go(f) }
+// Go runs f in a goroutine that Stop waits for. Once Stop has begun, it does nothing: requests and the
+// engine may still call it then.
+func (n *Node) Go(f func()) {
+	n.stopping.Lock()
+	defer n.stopping.Unlock()
+
+	select {
+	case <-n.stopped:
+	default:
+		n.tasks.Go(f)
+	}
+}
 
 // OnClosed runs f once c is closed, unless the node stops first. A nil c is never closed.
 func (n *Node) OnClosed(c <-chan struct{}, f func()) {
@@ -232,6 +243,9 @@ func (n *Node) Stopped() <-chan struct{} { return n.stopped }
 
 // Stop waits for all goroutines. Their contexts must have been canceled.
 func (n *Node) Stop() {
+	n.stopping.Lock()
 	close(n.stopped)
+	n.stopping.Unlock()
+
 	n.tasks.Wait()
 }
