@@ -43,6 +43,7 @@ const (
 
 // startingWaits is how many times Timing.RestartWait a node waits for the other one while that is
 // reachable and its PostgreSQL doesn't answer yet, since crash recovery on a slow disk takes a while.
+// It waits as long for a node that has more WAL.
 const startingWaits = 3
 
 // otherHasAllWrites reports whether, by the record, the other node has every acknowledged write.
@@ -126,7 +127,9 @@ func (in *Input) waitLimit() time.Duration {
 		return Never
 	case starting, peer.PositionPending:
 		return startingWaits * wait
-	case in.WAL == LacksWAL && couldServeInstead, triesAgain && couldServeInstead:
+	case in.WAL == LacksWAL && couldServeInstead: // a late answer with more WAL must not end the wait
+		return startingWaits * wait
+	case triesAgain && couldServeInstead:
 		return wait
 	}
 	return 0 // the other node has no usable copy of this timeline

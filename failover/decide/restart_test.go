@@ -184,6 +184,19 @@ func TestRestart_StandbyKeepsTheLeadershipWhileItWaits(t *testing.T) {
 	}
 }
 
+// A primary whose PostgreSQL has hung reports its position before it withdraws its request for relief.
+func TestRestart_LateAnswerWithMoreWALDoesNotEndTheWait(t *testing.T) {
+	in := leadingStandby()
+	in.Local.UnverifiedSinceStart, in.Peer.Relief, in.WAL = true, true, LacksWAL
+
+	if s := Decide(with(in, waited(2*in.Timing.RestartWait))).Raft; s.Action != None {
+		t.Errorf("during the wait: rule %q, want none", s.Rule)
+	}
+	if s := Decide(with(in, waited(startingWaits*in.Timing.RestartWait))).Raft; s.Rule != "take-over" {
+		t.Errorf("after the wait: rule %q, want take-over", s.Rule)
+	}
+}
+
 // The primary may have yielded because it has lost writes, so it must not become the fallback.
 func TestRestart_StandbyWithMoreHasNoFallback(t *testing.T) {
 	in := leadingStandby()
