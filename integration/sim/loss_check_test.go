@@ -73,9 +73,19 @@ func (c *checker) proposesPromotion(m *machine, command record.Command) {
 		"%s drops acknowledged writes after waiting only %v for %s", m.name, waited, other.name)
 }
 
-// resumesWithLoss checks the unlabeled promotion of a node that lacks acknowledged writes.
+// resumesWithLoss checks the promotion of a node that lacks acknowledged writes, if no label in the
+// record has accounted for them yet.
 func (c *checker) resumesWithLoss(m *machine) {
 	other := m.other()
+
+	epoch := c.rec.EpochState()
+	lostSinceLabel := epoch.Phase == record.PhaseProvisional && epoch.LossyEpoch == c.rec.Epoch && m.pg.injured
+	if lostSinceLabel {
+		c.must(!c.reportsWAL(other), "%s drops acknowledged writes, although %s reports them", m.name, other.name)
+		c.loses(m)
+		return
+	}
+
 	c.must(m.pg.injured && !c.rec.Promotable(other.name),
 		"%s is promoted in epoch %d without revision %d", m.name, c.rec.Epoch, c.w.wal[c.floor].revision)
 

@@ -51,6 +51,16 @@ var staleFactScenarios = []scenario{
 		w.b.takesOver(20 * second)
 		w.requireNoLoss()
 	}},
+	{"a standby loses WAL between an unverified takeover and its promotion", func(w *world) {
+		w.blackout()
+		on(w.b, w.w)
+		w.catch("b's takeover is committed", func() bool { return w.primary() == w.b })
+		w.b.crashWithShortWAL()
+		w.b.takesOver(time.Minute)
+
+		on(w.a)
+		w.a.savesLostWrites()
+	}},
 	{"a paused cluster's standby has more WAL, and is briefly gone", func(w *world) {
 		w.a.setPaused(true, 0)
 		w.sleep(second)
