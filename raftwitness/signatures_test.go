@@ -50,7 +50,9 @@ func (s *thief) appends(to string, l raft.Log) string {
 	req := raft.AppendEntriesRequest{
 		RPCHeader: s.header(), Term: s.term, PrevLogEntry: l.Index - 1, PrevLogTerm: last.Term, Entries: []*raft.Log{&l},
 	}
-	if err := s.node("w").voter.AppendEntries(raft.ServerID(server), raft.ServerAddress(server), &req,
+
+	wire := s.node("w").voter.NetworkTransport // an honest voter sends nothing unless it leads
+	if err := wire.AppendEntries(raft.ServerID(server), raft.ServerAddress(server), &req,
 		&raft.AppendEntriesResponse{}); err != nil {
 		return err.Error()
 	}
