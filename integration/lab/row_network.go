@@ -53,10 +53,11 @@ var networkRows = []Row{
 			t.Repair()
 			t.armedWith(t.A)
 		}},
-	{"20c", "A's port for Raft out of reach after a power cut; B returns first",
+	{"20c", "A's port for Raft and its link to W out of reach after a power cut; B returns first",
 		"B can't return the leadership, and takes over; no write lost", "B", func(t *Trial) {
 			t.Fault("kill-node", t.A, t.B)
 			t.blockRaftPort(t.A)
+			t.Fault("cut", t.A+">"+t.W)
 			t.Heal("kill-node", t.B)
 			t.isDown(t.B, "is waiting for "+t.A)
 			t.Heal("kill-node", t.A)
@@ -78,6 +79,22 @@ var networkRows = []Row{
 			t.Serves(t.B)
 			t.Repair()
 			t.armedWith(t.B)
+		}},
+	{"20d", "A's port for Raft out of reach after a power cut; B returns first, with less WAL",
+		"W passes the leadership on over A's link; no write lost", "A", func(t *Trial) {
+			t.Fault("kill-node", t.B)
+			_, err := t.Query(t.ctx, t.A, `SELECT pg_switch_wal()`) // it writes WAL without waiting for B
+			t.Must(err)
+			t.Fault("kill-node", t.A)
+
+			t.blockRaftPort(t.A)
+			t.Heal("kill-node", t.B)
+			t.isDown(t.B, "is waiting for "+t.A)
+			t.Heal("kill-node", t.A)
+
+			t.Serves(t.A)
+			t.Repair()
+			t.armedWith(t.A)
 		}},
 	// It lasts until the record no longer counts on the witness, and a little longer.
 	{"21", "{W} cut off from {A,B}", "full service", "A", func(t *Trial) {
