@@ -37,6 +37,17 @@ func (in *Input) PeerServes() bool {
 	return in.otherIsPrimary() && in.peerFresh() && promoted && timelineIsRecorded
 }
 
+// peerIsStarting reports whether the other node is reachable, and its PostgreSQL is about to run.
+func (in *Input) peerIsStarting() bool {
+	return in.peerFresh() && in.Peer.Role == Stopped && !in.Peer.CannotStart
+}
+
+// onlyWitnessReachesOther reports whether the other node's voter doesn't answer this leader,
+// although the witness hears it.
+func (in *Input) onlyWitnessReachesOther() bool {
+	return in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther
+}
+
 // SharesTimeline reports whether the other node's PostgreSQL runs on this node's timeline, so that
 // the longer WAL includes the shorter one.
 func (in *Input) SharesTimeline() bool {

@@ -26,10 +26,7 @@ func (in *Input) MayFinishRecovery() bool {
 // primaryMayAwaitConfirmation reports whether the other node, the only one that may serve, is starting
 // and doesn't hear this leader. If it has to finish a recovery, it needs the leadership first.
 func (in *Input) primaryMayAwaitConfirmation() bool {
-	starting := in.Peer.Role == Stopped && !in.Peer.CannotStart
-	onlyWitnessReachesIt := in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther
-
-	return starting && !in.Peer.Confirmed && onlyWitnessReachesIt && in.mayNotTakeOver()
+	return in.peerIsStarting() && !in.Peer.Confirmed && in.onlyWitnessReachesOther() && in.mayNotTakeOver()
 }
 
 // RecoveryNeedsNewTimeline reports whether the primary must begin a timeline to finish its recovery,

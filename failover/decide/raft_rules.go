@@ -138,7 +138,7 @@ var raftRules = []rule{
 			return in.Raft.Leads() && in.otherIsPrimary() && primaryIsReady && !needsLeadership
 		},
 		do: func(in *Input) Step {
-			if in.Raft.OtherSilent > voterLate && in.Raft.WitnessHearsOther { // only the witness can reach it
+			if in.onlyWitnessReachesOther() {
 				return Step{Action: HandOver, To: in.Witness}
 			}
 			return Step{Action: HandOver, To: in.Other}

@@ -106,7 +106,7 @@ func (in *Input) waited() time.Duration {
 // waitLimit returns how long a node with unverified WAL waits for the other node.
 func (in *Input) waitLimit() time.Duration {
 	peer, wait := &in.Peer, in.Timing.RestartWait
-	starting := in.peerFresh() && peer.Role == Stopped && !peer.CannotStart
+	starting := in.peerIsStarting()
 
 	// A solo primary is the only node that may serve, so it waits only for an answer that is coming.
 	if !in.otherHasAllWrites() {
