@@ -133,6 +133,26 @@ func (x *Index) Head(key string) (Change, bool) {
 	return Change{Item: r.item(key), Deleted: r.dead()}, true
 }
 
+// Has reports whether a row of a key has been appended, and is neither pruned nor rolled back.
+func (x *Index) Has(key string, id int64) bool {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+
+	r := x.tree.find(key)
+	if r == nil {
+		return false
+	}
+
+	found := r.id() == id
+	if !found && r.old != nil {
+		r.old.above(id-1, func(next *revision) bool {
+			found = next.id() == id
+			return false
+		})
+	}
+	return found
+}
+
 // Get returns a key as it was at revision at, if it existed.
 func (x *Index) Get(key string, at int64) (Item, bool) {
 	x.mu.RLock()

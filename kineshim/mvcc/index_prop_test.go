@@ -125,6 +125,11 @@ func (w *twin) checkHead(t fataler, s Span, keys []string) {
 		if got, held := w.x.Head(key); held != ok || got != want {
 			t.Fatalf("head of %q: %+v, %v; want %+v, %v", key, got, held, want, ok)
 		}
+		for _, row := range w.m.byKey[key] {
+			if got, want := w.x.Has(key, row.ID), !w.m.pruned[row.ID]; got != want {
+				t.Fatalf("Has(%q, %d) = %v; want %v", key, row.ID, got, want)
+			}
+		}
 	}
 	n, rows := w.m.held()
 	if w.x.Keys() != n || w.x.Revisions() != rows {

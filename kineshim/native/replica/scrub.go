@@ -253,7 +253,9 @@ func (s *scrub) history(ctx context.Context) error {
 	return nil
 }
 
-// strayRows looks for keys that were deleted and compacted, and that a stale page has brought back.
+// strayRows looks for compacted rows that a stale page has brought back. No compaction would delete
+// them again, because the index lacks them. So even a replaced row of an existing key is damage: once
+// the key is deleted and compacted, the next load would take that row for the key's newest.
 func (s *scrub) strayRows(ctx context.Context) error {
 	s.progress("looking for deleted keys", 0, 0)
 	for before, more := int64(0), true; more; {
@@ -277,18 +279,20 @@ func (s *scrub) strayRows(ctx context.Context) error {
 	return nil
 }
 
-// checkKnown returns a mismatch for a row whose key the index lacks, unless its deletion is in progress.
+// checkKnown returns a mismatch for a row that the index lacks, unless its deletion is in progress.
 func (s *scrub) checkKnown(ctx context.Context, row kinetable.LoadedRow) error {
-	if _, ok := s.k.Index.Head(row.Key); ok {
+	if s.k.Index.Has(row.Key, row.ID) {
 		return nil
 	}
+
 	var swept int64
 	if revision := s.k.DeletedRev.Load(); s.engine == nil && revision > 0 {
 		swept = s.k.CompactedRow(revision)
 	}
+
 	exists, err := s.table.Survives(ctx, row.ID, swept)
 	if err == nil && exists {
-		return damage.Mismatch("row %d is back, although its key was deleted and compacted", row.ID)
+		return damage.Mismatch("row %d is back, although a compaction has deleted it", row.ID)
 	}
 	return err
 }

@@ -230,6 +230,8 @@ func written(t *testing.T, pg *pgtest.Server, database string) (n *replicaNode, 
 	edit("CREATE TABLE stale AS SELECT * FROM kine WHERE name = 'forgotten'")
 	remove("forgotten")
 	put("rewritten")
+	edit("CREATE TABLE replaced AS SELECT * FROM kine WHERE name = 'rewritten'")
+	put("rewritten")
 	must(e.Compact(ctx, new(engine.Call), &pb.CompactionRequest{Revision: n.keys().Committed(), Physical: true}))
 	must(e.(engine.AccessEngine).RoleAdd(ctx, new(engine.Call), &pb.AuthRoleAddRequest{Name: "reader"}))
 	put("rewritten")
@@ -287,6 +289,14 @@ func TestVerdict_FindsWhatPassesChecksums(t *testing.T) {
 			}
 		})
 	}
+	t.Run("a replaced row is back", func(t *testing.T) {
+		n, edit := written(t, pg, "replaced")
+		edit("INSERT INTO kine SELECT * FROM replaced")
+		_, err := n.scrub(t.Context())
+		if f := damage.In(err); f.Scope != damage.Keys || f.Check != damage.Memory {
+			t.Errorf("the scrub: %#v", err)
+		}
+	})
 	t.Run("the users", func(t *testing.T) {
 		n, edit := written(t, pg, "users")
 		edit("UPDATE kineshim_state SET access = NULL" + keepXID)
