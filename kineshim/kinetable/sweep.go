@@ -58,6 +58,18 @@ func (s *Store) Sweep(ctx context.Context, ids []int64, upto, revision int64) er
 	return nil
 }
 
+// SweptID returns the row up to which the table records all garbage as deleted.
+func (s *Store) SweptID(ctx context.Context) (id int64, err error) {
+	const sql = `SELECT coalesce(prev_revision, 0)::bigint FROM kine WHERE name = '` + rowname.Compact + `'`
+	err = s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, sql).Scan(&id)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("read the last deletion: %w", err)
+	}
+	return id, nil
+}
+
 // SaveLeaseClock stores the lease clock, unless the stored one is later. It doesn't wait for the
 // disk.
 func (s *Store) SaveLeaseClock(ctx context.Context, d time.Duration) error {

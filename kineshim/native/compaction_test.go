@@ -101,6 +101,7 @@ func TestCompact_DelaysDeletion(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *delayed){
 		"until the batch is complete": deletesBatchAndVacuums,
 		"through a restart":           delaysThroughRestart,
+		"unless rows are back":        deletesLeftoversAtStart,
 		"unless it is physical": func(_ *testing.T, d *delayed) {
 			d.churn(true)
 			d.expectRows(churnKeys)
@@ -141,7 +142,22 @@ func (d *delayed) awaitVacuumEnd() {
 	})
 }
 
+func deletesLeftoversAtStart(t *testing.T, d *delayed) {
+	_, err := d.sql.Exec(t.Context(), "CREATE TABLE stale AS SELECT * FROM kine WHERE name = 'churn/0000'")
+	must(t, err)
+	d.churn(true)
+	d.churn(false)
+
+	_, err = d.sql.Exec(t.Context(), "SET kineshim.writer = on; INSERT INTO kine SELECT * FROM stale")
+	must(t, err)
+	d.expectRows(2*churnKeys + 1)
+
+	d.restart()
+	d.awaitDeletion()
+}
+
 func delaysThroughRestart(t *testing.T, d *delayed) {
+	d.churn(true) // a finished deletion leaves nothing that would end the next one's delay
 	d.churn(false)
 	compacted := &pb.RangeRequest{Key: []byte("churn/0000"), Revision: d.Keys.Compacted() - 1}
 	for range 2 {

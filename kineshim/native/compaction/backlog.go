@@ -51,6 +51,9 @@ func (b *backlog) inherit(revision int64, now time.Time) {
 	}
 }
 
+// expire ends the delay.
+func (b *backlog) expire(now time.Time) { b.deadline = now }
+
 // observe records the newest compaction.
 func (b *backlog) observe(revision int64, now time.Time) {
 	if revision == b.revision {

@@ -57,7 +57,7 @@ type Compactor struct {
 	interrupt atomic.Pointer[context.CancelFunc]
 	// reclaim has an element when the space of deleted rows should be freed; see RunTidy.
 	reclaim chan struct{}
-	// pressed has an element when the pressure has risen.
+	// pressed has an element when the pressure has risen, or a failed deletion may now succeed.
 	pressed chan struct{}
 	// compactions counts the successful calls of Compact, and waiters the running calls of Wait.
 	compactions, waiters atomic.Int64
@@ -166,6 +166,10 @@ func (c *Compactor) Run(ctx context.Context) {
 	c.Keys.Forget(ctx)
 	b := backlog{batch: c.Batch, maxRows: c.MaxOldRows}
 	b.inherit(c.Keys.Compacted(), time.Now())
+	if err := c.expediteLeftovers(ctx, &b); err != nil && ctx.Err() == nil {
+		c.Log.Warn("checking for leftover rows failed; the next compaction deletes any", "error", err)
+	}
+
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
