@@ -282,13 +282,15 @@ func (c *trial) failOver() {
 }
 
 // takesOver waits until the standby serves. It returns false only for the limit that
-// docs/reference/damage-checks.md states under "A standby's WAL": an armed standby may lack a WAL
-// file, and the cluster then waits for the primary.
+// docs/reference/damage-checks.md states under "A standby's WAL": an armed standby may have a deleted
+// or unreadable WAL file, and the cluster then waits for the primary.
 func (c *trial) takesOver(standby string) (serves bool) {
-	lacksWAL := standby == c.victim && !c.repaired && c.kind == deleted && walSegment.MatchString(c.file)
+	lostFile := c.kind == deleted || c.kind == unreadable
+	lacksWAL := standby == c.victim && !c.repaired && lostFile && walSegment.MatchString(c.file)
+
 	c.untilStatus(standby, standby+" serves", func(s *proto.StatusResponse) bool {
 		serves = cluster.Self(s).GetGateOpen()
-		return serves || lacksWAL && cluster.Self(s).GetRole() == string(decide.Stopped)
+		return serves || (lacksWAL && cluster.Self(s).GetRole() == string(decide.Stopped))
 	})
 	if !serves {
 		c.logf("exception: %s can't take over without %s", standby, c.file)
