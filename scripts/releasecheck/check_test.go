@@ -189,6 +189,20 @@ func TestCheck_SoakTakesNewSeedsAndKeepsItsFindings(t *testing.T) {
 	p.wantStatus("1000", failed)
 }
 
+func TestCheck_ExplainedSeedsMakeWayForNewOnes(t *testing.T) {
+	p := newProject(t)
+	p.fault = "1000=fail"
+	p.check(exitNotPassed, "-part=soak")
+	p.fault = ""
+	p.check(exitNotPassed, "-part=soak")
+	p.explain("1000")
+
+	p.change("next release")
+	p.check(0, "-part=soak", "-since=HEAD")
+	p.wantStarted("1002", "1003")
+	p.wantStatus("1000", flaky)
+}
+
 func TestCheck_RenamingATestClearsNoFailure(t *testing.T) {
 	p := newProject(t)
 	p.write(resultsPath, "script\trenamed\tfailed\t1\t0123abcd\nscript\tdeleted\tpassed\t1\t0123abcd\n")

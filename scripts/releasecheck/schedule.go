@@ -17,7 +17,8 @@ const (
 )
 
 // testsOf returns all tests of a suite. Those of a soak are its recorded seeds that still count or
-// have failed, followed by as many new seeds as fill its time.
+// have failed, followed by as many new seeds as fill its time. An old failure with an explanation
+// stays in the report, but takes none of that time.
 func (c *check) testsOf(s *suite) []test {
 	var tests []test
 	for _, name := range s.tests {
@@ -35,9 +36,13 @@ func (c *check) testsOf(s *suite) []test {
 		}
 
 		next = max(next, seed+1)
-		if r := c.results[k]; c.history.counts(r.commit) || r.hasFailure() {
-			t := test{s, k.test}
+
+		t, r := test{s, k.test}, c.results[k]
+		isRecent := c.history.counts(r.commit)
+		if isRecent || r.hasFailure() {
 			tests = append(tests, t)
+		}
+		if isRecent || r.blocks(soak) {
 			left -= c.estimate(t)
 		}
 	}
@@ -97,6 +102,11 @@ func (c *check) needsRun(t test) bool {
 	r, hasRun := c.results[t.key()]
 	if r.status == failed {
 		return r.blocks(t.part())
+	}
+
+	isExplainedSeed := t.suite.soakFor > 0 && r.hasFailure() && !r.blocks(soak)
+	if isExplainedSeed {
+		return false // a new seed takes its place
 	}
 	return !hasRun || !c.history.counts(r.commit)
 }
