@@ -26,6 +26,7 @@ func startup(pairs ...string) []byte {
 func FuzzStartup(f *testing.F) {
 	f.Add(startup("user", "clerk", "database", "shop"))
 	f.Add(startup("user", "clerk"))
+	f.Add(startup())
 	f.Add(append(startup("user", "clerk"), "more"...))
 	f.Add([]byte{0, 0, 0, 8, 4, 210, 22, 47})
 	f.Add([]byte{0, 0, 0, 16, 4, 210, 22, 46, 0, 0, 0, 1, 0, 0, 0, 2})
@@ -47,6 +48,14 @@ func FuzzStartup(f *testing.F) {
 		if code>>16 != 3 {
 			t.Fatalf("code %d is taken for protocol 3", code)
 		}
+
+		// The other decoder needs a parameter. PostgreSQL reads an empty list, and then refuses it for
+		// lack of a user, as the proxy does.
+		isEmptyList := string(packet[8:]) == "\x00"
+		if isEmptyList && len(params) == 0 {
+			return
+		}
+
 		var theirs pgproto3.StartupMessage
 		if err := theirs.Decode(packet[4:]); err != nil {
 			if code == pgproto3.ProtocolVersion30 {
