@@ -203,6 +203,14 @@ func TestCheck_ExplainedSeedsMakeWayForNewOnes(t *testing.T) {
 	p.wantStatus("1000", flaky)
 }
 
+func TestCheck_ContinuesAfterAFuzzTestSavesItsInput(t *testing.T) {
+	p := newProject(t)
+	p.fault = "TestFirst=fuzz"
+	p.check(exitNotPassed, "-only=unit")
+	p.wantStatus("TestFirst", failed)
+	p.wantStatus("TestLast", passed)
+}
+
 func TestCheck_RenamingATestClearsNoFailure(t *testing.T) {
 	p := newProject(t)
 	p.write(resultsPath, "script\trenamed\tfailed\t1\t0123abcd\nscript\tdeleted\tpassed\t1\t0123abcd\n")

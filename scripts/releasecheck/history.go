@@ -10,6 +10,8 @@ import (
 const (
 	// sources is git's name for all files but the results, whose commits change nothing under test.
 	sources = ":!" + resultsPath
+	// exceptFuzzInputs leaves out the directories in which a failing fuzz test saves its input.
+	exceptFuzzInputs = ":(exclude,glob)**/testdata/fuzz/**"
 	// fixesPrefix starts a line of a commit message that names the tests or suites that it fixes.
 	fixesPrefix = "Fixes:"
 	hashLength  = 8
@@ -80,7 +82,7 @@ func (h history) requireUnchanged() error {
 	if err != nil {
 		return err
 	}
-	changes, err := git("status", "--porcelain", "--", sources)
+	changes, err := git("status", "--porcelain", "--untracked-files=all", "--", sources, exceptFuzzInputs)
 	if err != nil {
 		return err
 	}

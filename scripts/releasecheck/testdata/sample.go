@@ -47,6 +47,11 @@ func act(t *testing.T) {
 		t.Run("sub", func(t *testing.T) { t.Skip("needs the program restic") })
 	case "kernel":
 		t.Skip("needs a newer kernel")
+	case "fuzz":
+		if err := os.MkdirAll("testdata/fuzz/FuzzSample", 0o755); err != nil {
+			t.Fatal(err)
+		}
+		t.Error("saved the failing input:", os.WriteFile("testdata/fuzz/FuzzSample/input", nil, 0o644))
 	case "edit":
 		if err := os.WriteFile("go.mod", nil, 0o644); err != nil {
 			t.Fatal(err)
