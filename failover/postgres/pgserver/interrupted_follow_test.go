@@ -32,7 +32,8 @@ func TestStart_AfterInterruptedSwitchOfTimeline(t *testing.T) {
 	b.MakePrimary(ctx, 2)
 
 	name := timelines.WALName(timeline, end, segment)
-	wal := ReadAll(t, filepath.Join(b.Dir.WALDir(), name))
+	wal, err := os.ReadFile(filepath.Join(b.Dir.WALDir(), name))
+	Check(t, "read the WAL", err)
 	history := ReadAll(t, b.History.HistoryPath(timeline))
 
 	lastPage := int(end%segment) / page
@@ -42,7 +43,7 @@ func TestStart_AfterInterruptedSwitchOfTimeline(t *testing.T) {
 
 		path := filepath.Join(a.Dir.WALDir(), name)
 		Check(t, "write the history", a.Dir.WriteDurably(a.History.HistoryPath(timeline), []byte(history)))
-		Check(t, "write the WAL", a.Dir.WriteDurably(path, []byte(wal[:pages*page])))
+		Check(t, "write the WAL", a.Dir.WriteDurably(path, wal[:pages*page]))
 		Check(t, "fill it with zeros", os.Truncate(path, segment))
 
 		Check(t, "start", a.Start(ctx, nil))
