@@ -102,6 +102,10 @@ func TestCompact_DelaysDeletion(t *testing.T) {
 		"until the batch is complete": deletesBatchAndVacuums,
 		"through a restart":           delaysThroughRestart,
 		"unless rows are back":        deletesLeftoversAtStart,
+		"through a restart after a deletion": func(t *testing.T, d *delayed) {
+			d.churn(true)
+			delaysThroughRestart(t, d)
+		},
 		"unless it is physical": func(_ *testing.T, d *delayed) {
 			d.churn(true)
 			d.expectRows(churnKeys)
@@ -157,7 +161,6 @@ func deletesLeftoversAtStart(t *testing.T, d *delayed) {
 }
 
 func delaysThroughRestart(t *testing.T, d *delayed) {
-	d.churn(true) // a finished deletion leaves nothing that would end the next one's delay
 	d.churn(false)
 	compacted := &pb.RangeRequest{Key: []byte("churn/0000"), Revision: d.Keys.Compacted() - 1}
 	for range 2 {
