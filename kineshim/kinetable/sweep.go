@@ -3,10 +3,12 @@ package kinetable
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/kineshim/kinetable/connpool"
 	"kineshim/kineshim/kinetable/rowname"
@@ -54,6 +56,27 @@ func (s *Store) Sweep(ctx context.Context, ids []int64, upto, revision int64) er
 	})
 	if err != nil {
 		return fmt.Errorf("delete compacted rows: %w", err)
+	}
+	return nil
+}
+
+// IsValueDeleted reports whether Sweep has met a row whose TOAST chunks are deleted already.
+// PostgreSQL can delete such a row only after those are vacuumed.
+func IsValueDeleted(err error) bool {
+	e, fromServer := errors.AsType[*pgconn.PgError](err)
+	return fromServer && e.Routine == "simple_heap_delete" // "tuple concurrently deleted" has no SQLSTATE of its own
+}
+
+// Touch writes a new version of each row, with the same contents. It doesn't access their TOAST chunks.
+func (s *Store) Touch(ctx context.Context, ids []int64) error {
+	err := s.helpers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return connpool.Synchronously(ctx, conn, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, `UPDATE kine SET lease = lease WHERE id = ANY ($1::bigint[])`, ids)
+			return err
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("update compacted rows: %w", err)
 	}
 	return nil
 }

@@ -57,12 +57,14 @@ type Compactor struct {
 	interrupt atomic.Pointer[context.CancelFunc]
 	// reclaim has an element when the space of deleted rows should be freed; see RunTidy.
 	reclaim chan struct{}
-	// pressed has an element when the pressure has risen, or a failed deletion may now succeed.
+	// pressed has an element when the pressure has risen.
 	pressed chan struct{}
 	// compactions counts the successful calls of Compact, and waiters the running calls of Wait.
 	compactions, waiters atomic.Int64
 	// standbyAbsent is when background work began to wait for the standby; see awaitStandby.
 	standbyAbsent atomic.Pointer[time.Time]
+	// garbageTouched is true once vacuumLeftovers has updated the rows. Only Run's goroutine uses it.
+	garbageTouched bool
 
 	mu      sync.Mutex // guards the fields below
 	done    int64      // deletions are complete up to this revision
@@ -207,6 +209,12 @@ func (c *Compactor) work(ctx context.Context, b *backlog) error {
 		return nil
 	}
 	rows, err := c.sweep(ctx, b.revision)
+	if kinetable.IsValueDeleted(err) {
+		if err := c.vacuumLeftovers(ctx, b.revision); err != nil {
+			return fmt.Errorf("vacuum the values of leftover rows: %w", err)
+		}
+		rows, err = c.sweep(ctx, b.revision)
+	}
 	if err != nil {
 		return err
 	}
@@ -416,15 +424,23 @@ func nextDeletion(dead []mvcc.Outdated, atOnce int) (now, rest []mvcc.Outdated) 
 // deleteRows deletes rows. Afterwards no row is left that was garbage at row upto, which belongs to
 // the revision.
 func (c *Compactor) deleteRows(ctx context.Context, outdated []mvcc.Outdated, upto, revision int64) error {
-	dead, ids := make([]mvcc.Dead, len(outdated)), make([]int64, len(outdated))
+	dead := make([]mvcc.Dead, len(outdated))
 	for n, o := range outdated {
-		dead[n], ids[n] = o.Dead, o.ID
+		dead[n] = o.Dead
 	}
 	return c.changeRows(ctx, func() error {
-		if err := c.Store.Sweep(ctx, ids, upto, revision); err != nil {
+		if err := c.Store.Sweep(ctx, rowIDs(outdated), upto, revision); err != nil {
 			return err
 		}
 		c.Keys.Prune(dead)
 		return nil
 	})
+}
+
+func rowIDs(outdated []mvcc.Outdated) []int64 {
+	ids := make([]int64, len(outdated))
+	for n, o := range outdated {
+		ids[n] = o.ID
+	}
+	return ids
 }

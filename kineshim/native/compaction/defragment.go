@@ -106,7 +106,6 @@ func (c *Compactor) RunTidy(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			c.Log.Warn("table maintenance failed and will be retried", "error", err)
 		}
-		notify(c.pressed) // leftover rows may have needed the vacuum
 	}
 }
 

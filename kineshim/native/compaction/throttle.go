@@ -28,11 +28,7 @@ func (c *Compactor) deletionSize(ctx context.Context, dead []mvcc.Outdated) (int
 		return deleteAtOnce, nil
 	}
 
-	ids := make([]int64, min(len(dead), deleteAtOnce))
-	for n := range ids {
-		ids[n] = dead[n].ID
-	}
-	lengths, err := c.Store.ValueLengths(ctx, ids)
+	lengths, err := c.Store.ValueLengths(ctx, rowIDs(dead[:min(len(dead), deleteAtOnce)]))
 	if err != nil {
 		return 0, err
 	}
