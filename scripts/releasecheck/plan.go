@@ -32,6 +32,8 @@ var acceptedSkips = []string{
 	": this release ",
 	"this PostgreSQL is built without ICU",
 	"databases sort by ICU since PostgreSQL 15",
+	// Kubernetes' storage tests have no expected result for these cases, with etcd too.
+	"scenario not supported",
 	// It depends on the kernel or the container.
 	"EIO needs root and Linux 6.14",
 	"needs Linux 6.12 or later",
