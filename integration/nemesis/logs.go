@@ -22,7 +22,7 @@ var alarms = []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", `"level"
 // diskErrors are excused only on a member whose own disk had a fault in the same burst. Log entries
 // have no codes, so these are phrases.
 var diskErrors = []string{
-	"the disk is not writable", "the disk is still not writable", "its disk is not writable",
+	"the disk is not writable", "the disk is still not writable", "its disk is not writable", "its disk is full",
 	"input/output error", "Input/output error", // Go's spelling, and PostgreSQL's
 }
 

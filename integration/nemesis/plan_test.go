@@ -118,6 +118,9 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 	write(`{"level":"INFO","msg":"gate closed"}` + "\n" +
 		`{"level":"ERROR","msg":"the disk is not writable: this voter cannot vote"}` + "\n")
 	expect(0)
+	const full = `{"level":"ERROR","msg":"this voter can't store a vote","why":"its disk is full: free some space"}`
+	write(full + "\n")
+	expect(0)
 	const damaged = `{"level":"ERROR","msg":"this node's data is damaged: check the disk","found":"ERROR: `
 	write(damaged + `could not read block 8: Input/output error (SQLSTATE 58030)"}` + "\n")
 	expect(0)
@@ -127,7 +130,8 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 	hadDiskFault = false
 	write(damaged + `could not read block 8: Input/output error (SQLSTATE 58030)"}` + "\n")
 	write(`{"level":"ERROR","msg":"the disk is not writable: this voter cannot vote"}` + "\n")
-	expect(2)
+	write(full + "\n")
+	expect(3)
 
 	write(`{"level":"ERROR","msg":"command refused"}` + "\nWARNING: DATA RACE\n")
 	expect(2)
