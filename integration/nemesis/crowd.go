@@ -130,7 +130,7 @@ var watchKinds = []struct {
 // requests progress; or a quiet one that only watches everything.
 func (c *crowd) watch(ctx context.Context, node, name string, all bool) {
 	s := watchcheck.NewStream(name, node, pb.NewWatchClient(c.connect(node)), c.Lives, c.Load.Saw)
-	s.AsksProgress, s.MayCompact = all, func() bool { return c.Load.HasJumped(c.Context()) }
+	s.AsksProgress, s.Jumped = all, func() bool { return c.Load.HasJumped(c.Context()) }
 	c.add(s, 0, c.Load.First)
 	if all {
 		for kind := range watchKinds[1:] {

@@ -29,7 +29,7 @@ const (
 const maxOfWatch = 10
 
 // Check compares what a watch received with the guarantees. The timeline is the store's whole
-// history; all events up to the revision through must have arrived.
+// history; all events up to the revision through must have arrived, unless the watch was compacted.
 func Check(w *Watch, timeline *Timeline, through int64) []Violation {
 	c := &checker{w: w, timeline: timeline, expected: w.expects(timeline.Events)}
 	for _, why := range w.Broken {
@@ -45,7 +45,9 @@ func Check(w *Watch, timeline *Timeline, through int64) []Violation {
 			c.response(item)
 		}
 	}
-	if c.next < len(c.expected) && c.expected[c.next].Revision <= through {
+
+	endsEarly := c.next < len(c.expected) && c.expected[c.next].Revision <= through
+	if endsEarly && !w.Compacted {
 		c.violate(Gap, "at the end, after revision %d, lacks %v", c.last, c.expected[c.next])
 	}
 	if c.count > maxOfWatch {

@@ -36,9 +36,9 @@ type Stream struct {
 	// there. The stream then has a single watch, with an ID that the server chooses, because kine
 	// accepts no other. If StateAt is nil, a canceled watch is a violation.
 	StateAt func(ctx context.Context, revision int64) (map[string]KV, error)
-	// MayCompact, if set, reports whether the server has a reason to cancel watches as compacted.
-	// They are then checked up to their end.
-	MayCompact func() bool
+	// Jumped, if set, reports whether revisions may have jumped. The server then closes the stream,
+	// and cancels the resumed watches as compacted. They are checked up to their end.
+	Jumped func() bool
 
 	client pb.WatchClient
 	lives  *Lives
@@ -96,7 +96,9 @@ func (s *Stream) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if s.lives != nil && s.lives.Of(s.Node) == life && established && !life.Ending {
+
+		survived := s.lives != nil && s.lives.Of(s.Node) == life && !life.Ending
+		if established && survived && !s.hasJumped() {
 			s.mu.Lock()
 			s.breaks = append(s.breaks, fmt.Sprintf("%s: the stream closed: %v", now(), err))
 			s.mu.Unlock()
@@ -104,6 +106,8 @@ func (s *Stream) Run(ctx context.Context) {
 		wait.For(ctx, reopenAfter)
 	}
 }
+
+func (s *Stream) hasJumped() bool { return s.Jumped != nil && s.Jumped() }
 
 // now is the time of day, for messages.
 func now() string { return time.Now().Format("15:04:05.000") }
@@ -226,7 +230,7 @@ func (s *Stream) receive(r *pb.WatchResponse) {
 	revision := r.GetHeader().GetRevision()
 	if r.WatchId == everyWatch && !r.Canceled && !r.Created {
 		for _, t := range s.watches {
-			if t.created {
+			if t.created && !t.canceled {
 				t.mark(revision)
 			}
 		}
@@ -239,8 +243,8 @@ func (s *Stream) receive(r *pb.WatchResponse) {
 	}
 	t := s.watches[r.WatchId-1]
 	switch {
-	case r.Canceled && r.CompactRevision > 0 && s.MayCompact != nil && s.MayCompact():
-		t.canceled = true
+	case r.Canceled && r.CompactRevision > 0 && s.hasJumped():
+		t.canceled, t.Compacted = true, true
 	case r.Canceled:
 		t.canceled = true
 		t.Broken = append(t.Broken,
@@ -337,7 +341,7 @@ func (s *Stream) Watches() []*Watch {
 	return out
 }
 
-// Breaks returns the stream closures that no stopped process explains.
+// Breaks returns the stream closures that neither a stopped process nor a revision jump explains.
 func (s *Stream) Breaks() []Violation {
 	s.mu.Lock()
 	defer s.mu.Unlock()

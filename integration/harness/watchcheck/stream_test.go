@@ -165,6 +165,46 @@ func TestStream_CanceledWatchIsViolation(t *testing.T) {
 	})
 }
 
+func TestStream_OnlyAJumpExplainsCloseAndCompaction(t *testing.T) {
+	for _, jumped := range []bool{true, false} {
+		within(t, func(t *testing.T, s *Stream, _ *Lives, first *fakeStream, streams chan *fakeStream) {
+			s.Jumped = func() bool { return jumped }
+
+			first.ended <- errors.New("watches are no longer served")
+			next := <-streams
+			next.answers <- &pb.WatchResponse{WatchId: 1, Canceled: true, CompactRevision: 9}
+			next.answers <- &pb.WatchResponse{WatchId: 2, Canceled: true, CancelReason: "another reason"}
+			synctest.Wait()
+
+			if excused := len(s.Breaks()) == 0; excused != jumped {
+				t.Errorf("jumped: %v; breaks: %v", jumped, s.Breaks())
+			}
+
+			compacted, other := s.Watches()[0], s.Watches()[1]
+			if excused := len(compacted.Broken) == 0; excused != jumped || compacted.Compacted != jumped {
+				t.Errorf("jumped: %v; the compacted watch: %+v", jumped, compacted)
+			}
+			if other.Compacted || len(other.Broken) != 1 {
+				t.Errorf("jumped: %v; the other watch: %+v", jumped, other)
+			}
+		})
+	}
+}
+
+func TestStream_ProgressCountsUntilTheWatchIsCanceled(t *testing.T) {
+	within(t, func(t *testing.T, s *Stream, _ *Lives, first *fakeStream, _ chan *fakeStream) {
+		first.answers <- mark(everyWatch, 7)
+		first.answers <- &pb.WatchResponse{WatchId: 1, Canceled: true, CompactRevision: 9}
+		first.answers <- mark(everyWatch, 10)
+		synctest.Wait()
+
+		canceled, open := s.Watches()[0], s.Watches()[1]
+		if len(canceled.Items) != 1 || canceled.Items[0].Revision != 7 || len(open.Items) != 2 {
+			t.Errorf("canceled: %+v; open: %+v", canceled, open)
+		}
+	})
+}
+
 func TestStream_RestartsFromStateAfterCompaction(t *testing.T) {
 	within(t, func(t *testing.T, s *Stream, _ *Lives, first *fakeStream, streams chan *fakeStream) {
 		s.StateAt = func(context.Context, int64) (map[string]KV, error) { return map[string]KV{"a": {Mod: 9}}, nil }

@@ -44,6 +44,8 @@ type Watch struct {
 	Items   []Item
 	// Broken are closures of the watch that no killed process explains.
 	Broken []string
+	// Compacted: the server had a reason to cancel the watch as compacted. It owes no later events.
+	Compacted bool
 }
 
 // expects returns the events that the watch must show.
