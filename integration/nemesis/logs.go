@@ -10,6 +10,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab"
+	pb "kineshim/proto"
 )
 
 // logAtMost is how large a node's log may grow before it is emptied. It holds many bursts.
@@ -26,30 +27,44 @@ var diskErrors = []string{
 	"input/output error", "Input/output error", // Go's spelling, and PostgreSQL's
 }
 
+// writesInFlight marks a former primary's report of commits that its standby never received. After an
+// unverified promotion it can't prove that they were unacknowledged. The load's check can.
+const writesInFlight = `"doubt":"` + pb.DoubtInFlight + `"`
+
+// excuses returns the phrases of the errors that the node may log after this burst's faults.
+func excuses(t *lab.Trial, node string) (phrases []string) {
+	if t.HadDiskFault(node) {
+		phrases = append(phrases, diskErrors...)
+	}
+	if t.Load.HasJumped(t.Context()) {
+		phrases = append(phrases, writesInFlight)
+	}
+	return phrases
+}
+
 // logs is how far each log has been read, in bytes.
 type logs map[string]int
 
 // alarms returns new lines in the nodes' logs that must not be there.
 func (l logs) alarms(t *lab.Trial) (found []string) {
 	for _, node := range cluster.Nodes {
-		lines, err := l.look(t.LogPath(node), t.HadDiskFault(node))
+		lines, err := l.look(t.LogPath(node), excuses(t, node))
 		t.Must(err)
 		found = append(found, lines...)
 	}
 	return found
 }
 
-// look reads new lines, and returns those with alarms. It empties large logs: the processes append,
-// so they continue at the beginning.
-func (l logs) look(path string, hadDiskFault bool) (found []string, err error) {
+// look reads new lines, and returns those with alarms and no excuse. It empties large logs: the
+// processes append, so they continue at the beginning.
+func (l logs) look(path string, excuses []string) (found []string, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	for line := range bytes.Lines(b[l[path]:]) {
 		has := func(text string) bool { return strings.Contains(string(line), text) }
-		excused := hadDiskFault && slices.ContainsFunc(diskErrors, has)
-		if slices.ContainsFunc(alarms, has) && !excused {
+		if slices.ContainsFunc(alarms, has) && !slices.ContainsFunc(excuses, has) {
 			found = append(found, fmt.Sprintf("%s says: %s", filepath.Base(path), bytes.TrimSpace(line)))
 		}
 	}

@@ -107,10 +107,10 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l, hadDiskFault := logs{}, true
+	l, excused := logs{}, diskErrors
 	expect := func(want int) {
 		t.Helper()
-		found, err := l.look(path, hadDiskFault)
+		found, err := l.look(path, excused)
 		if err != nil || len(found) != want {
 			t.Errorf("found %v, %v, not %d", found, err, want)
 		}
@@ -127,7 +127,17 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 	write(damaged + `invalid page in block 8 (SQLSTATE XX001)"}` + "\n")
 	expect(1)
 
-	hadDiskFault = false
+	const saved = `{"level":"ERROR","msg":"this node has committed writes that the primary lacks","doubt":`
+	write(saved + `"in_flight"}` + "\n")
+	expect(1)
+
+	excused = []string{writesInFlight}
+	write(saved + `"in_flight"}` + "\n")
+	expect(0)
+	write(saved + `""}` + "\n" + saved + `"unknown"}` + "\n")
+	expect(2)
+
+	excused = nil
 	write(damaged + `could not read block 8: Input/output error (SQLSTATE 58030)"}` + "\n")
 	write(`{"level":"ERROR","msg":"the disk is not writable: this voter cannot vote"}` + "\n")
 	write(full + "\n")
