@@ -31,12 +31,12 @@ var diskErrors = []string{
 // unverified promotion it can't prove that they were unacknowledged. The load's check can.
 const writesInFlight = `"doubt":"` + pb.DoubtInFlight + `"`
 
-// excuses returns the phrases of the errors that the node may log after this burst's faults.
-func excuses(t *lab.Trial, node string) (phrases []string) {
-	if t.HadDiskFault(node) {
+// excuses returns the phrases of the errors that a node may log after a burst.
+func excuses(hadDiskFault, jumped bool) (phrases []string) {
+	if hadDiskFault {
 		phrases = append(phrases, diskErrors...)
 	}
-	if t.Load.HasJumped(t.Context()) {
+	if jumped {
 		phrases = append(phrases, writesInFlight)
 	}
 	return phrases
@@ -47,8 +47,10 @@ type logs map[string]int
 
 // alarms returns new lines in the nodes' logs that must not be there.
 func (l logs) alarms(t *lab.Trial) (found []string) {
+	jumped := t.Load.HasJumped(t.Context())
+
 	for _, node := range cluster.Nodes {
-		lines, err := l.look(t.LogPath(node), excuses(t, node))
+		lines, err := l.look(t.LogPath(node), excuses(t.HadDiskFault(node), jumped))
 		t.Must(err)
 		found = append(found, lines...)
 	}
@@ -57,14 +59,14 @@ func (l logs) alarms(t *lab.Trial) (found []string) {
 
 // look reads new lines, and returns those with alarms and no excuse. It empties large logs: the
 // processes append, so they continue at the beginning.
-func (l logs) look(path string, excuses []string) (found []string, err error) {
+func (l logs) look(path string, excused []string) (found []string, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	for line := range bytes.Lines(b[l[path]:]) {
 		has := func(text string) bool { return strings.Contains(string(line), text) }
-		if slices.ContainsFunc(alarms, has) && !slices.ContainsFunc(excuses, has) {
+		if slices.ContainsFunc(alarms, has) && !slices.ContainsFunc(excused, has) {
 			found = append(found, fmt.Sprintf("%s says: %s", filepath.Base(path), bytes.TrimSpace(line)))
 		}
 	}

@@ -107,10 +107,10 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l, excused := logs{}, diskErrors
+	l, hadDiskFault, jumped := logs{}, true, false
 	expect := func(want int) {
 		t.Helper()
-		found, err := l.look(path, excused)
+		found, err := l.look(path, excuses(hadDiskFault, jumped))
 		if err != nil || len(found) != want {
 			t.Errorf("found %v, %v, not %d", found, err, want)
 		}
@@ -131,13 +131,13 @@ func TestLogs_AlarmsAreFoundOnce(t *testing.T) {
 	write(saved + `"in_flight"}` + "\n")
 	expect(1)
 
-	excused = []string{writesInFlight}
+	hadDiskFault, jumped = false, true
 	write(saved + `"in_flight"}` + "\n")
 	expect(0)
 	write(saved + `""}` + "\n" + saved + `"unknown"}` + "\n")
 	expect(2)
 
-	excused = nil
+	jumped = false
 	write(damaged + `could not read block 8: Input/output error (SQLSTATE 58030)"}` + "\n")
 	write(`{"level":"ERROR","msg":"the disk is not writable: this voter cannot vote"}` + "\n")
 	write(full + "\n")
