@@ -26,6 +26,7 @@ import (
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 	"kineshim/raftwitness"
+	"kineshim/raftwitness/deathwatch"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -321,18 +322,23 @@ func (p *process) announceDeath() {
 	if term == 0 || p.agent == nil {
 		return
 	}
-	server := p.credentials.Server(transport.AnyMember, transport.Protocol)
-	dial := p.credentials.DialTLS(w.net.Dialer(p.m.name), transport.AnyMember, transport.Protocol)
-	for i, to := range []*machine{w.w, p.m.other()} {
-		peer, _ := p.id.PeerByName(to.name)
-		w.tasks.Go(func() {
-			time.Sleep(time.Duration(i)*5*ms + w.random(10*ms))
-			ctx, cancel := context.WithTimeout(context.Background(), 2*second)
-			defer cancel()
-			// The message may be lost.
-			_ = transport.NewGroup(transport.Config{Identity: p.id, Dial: dial, TLS: server}).Depart(ctx, peer, term)
-		})
+
+	group := transport.NewGroup(transport.Config{
+		Identity: p.id, TLS: p.credentials.Server(transport.AnyMember, transport.Protocol),
+		Dial: p.credentials.DialTLS(w.net.Dialer(p.m.name), transport.AnyMember, transport.Protocol),
+	})
+	message := deathwatch.Message{
+		First: w.w.name, Second: p.m.other().name, Log: slog.New(slog.DiscardHandler),
+		Notify: func(ctx context.Context, voter string, term uint64) error {
+			peer, _ := p.id.PeerByName(voter)
+			return group.Depart(ctx, peer, term)
+		},
 	}
+
+	w.tasks.Go(func() {
+		time.Sleep(w.random(10 * ms)) // until it has become an orphan
+		message.Send(term)
+	})
 }
 
 // diskWatch is a datanode.Disk that notices a fault at once.

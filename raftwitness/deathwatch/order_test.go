@@ -29,7 +29,7 @@ func TestMessage_SecondWaitsForADistantFirst(t *testing.T) {
 			}
 
 			began := time.Now()
-			Message{First: "witness", Second: "node2", Notify: notify, Log: slog.New(slog.DiscardHandler)}.send(1)
+			Message{First: "witness", Second: "node2", Notify: notify, Log: slog.New(slog.DiscardHandler)}.Send(1)
 			if took := time.Since(began); !slices.Equal(notified, want) || took > exitTimeout-orphanTimeout {
 				t.Errorf("with a delay of %v, notified %v in %v; want %v before the exit", delay, notified, took, want)
 			}

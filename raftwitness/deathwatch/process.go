@@ -73,7 +73,7 @@ func Main(parse func(orders json.RawMessage) (Message, error)) error {
 	if !orphaned(o.Parent) {
 		return fmt.Errorf("the pipe of process %d is closed, but the process is alive: not notifying the voters", o.Parent)
 	}
-	m.send(term)
+	m.Send(term)
 	return nil
 }
 
@@ -88,8 +88,8 @@ func orphaned(parent int) bool {
 	return true
 }
 
-// send notifies both voters, with retries.
-func (m Message) send(term uint64) {
+// Send notifies both voters, with retries. The caller must have proof that the process has exited.
+func (m Message) Send(term uint64) {
 	tried := make(chan struct{}) // closed after the first attempt
 	var wg sync.WaitGroup
 	wg.Go(func() { m.notify(m.First, term, sync.OnceFunc(func() { close(tried) })) })
