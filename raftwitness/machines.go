@@ -94,7 +94,7 @@ func (n *Node) anotherAnswers(m record.Member, address string) bool {
 func (n *Node) pingOverLink(m record.Member) transport.Sighting {
 	_, err := n.askOverLink(pingTimeout, m.ServerID, transport.Ask{})
 	switch {
-	case err == nil || n.runsWithoutLink(m):
+	case err == nil || n.prober.runsWithoutLink(m):
 		return transport.Heard
 	case time.Since(n.started) < linksOpenWithin:
 		return transport.Unknown

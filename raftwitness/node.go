@@ -104,6 +104,7 @@ type Node struct {
 	fsm       *fsm
 	group     *transport.Group
 	registry  *registry.Registry
+	prober    *prober
 	// barrierTerm is the term in which this server, as the leader, has applied everything from
 	// before it.
 	barrierTerm atomic.Uint64
@@ -124,12 +125,9 @@ type Node struct {
 	// statementKey seals what a data node states about its log; nil on a witness.
 	statementKey []byte
 	// newest is the newest record that the log had when Raft started, committed or not; nil before.
-	newest atomic.Pointer[record.Record]
-	// volatile is why this voter's directory may not survive a reboot; "" if it will.
-	volatile string
-	probes   probeResults
-	callers  callers
-	started  time.Time
+	newest  atomic.Pointer[record.Record]
+	callers callers
+	started time.Time
 	// dialedDuring maps a server ID to its link at the time of the last direct question.
 	dialedDuring sync.Map
 
@@ -194,7 +192,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		waiters:    map[chan struct{}]struct{}{},
 		complained: map[string]time.Time{}, refusals: map[string]refused{}, called: map[string]time.Time{},
 		route:    map[string]int{},
-		programs: map[string]record.Program{}, volatile: fsutil.VolatileWarning(cfg.Dir),
+		programs: map[string]record.Program{},
 	}
 	n.cfg.Dial = n.notesOutcome(cfg.Dial)
 	n.fsm = newFSM(cfg.Log, n.recordChanged)
@@ -272,6 +270,7 @@ func (n *Node) start() error {
 		return fmt.Errorf("start Raft: %w", err)
 	}
 	n.voter.Start(n.raft, n.store)
+	n.prober = newProber(n)
 	if err := n.loadState(); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}
@@ -282,8 +281,10 @@ func (n *Node) newGroup() *transport.Group {
 	cfg := transport.Config{
 		Identity: n.cfg.Identity, Listener: n.cfg.Listener, Dial: n.dial, Address: n.address, Astray: n.astray,
 		Verifier: verifier{n},
-		Certify:  n.cfg.Certify, Alarms: n.cfg.Alarms, Settings: n.cfg.Settings, Health: n.health,
+		Certify:  n.cfg.Certify, Alarms: n.cfg.Alarms, Settings: n.cfg.Settings,
 		PingPeer: n.pingPeerOf, Report: n.reportFor,
+		// These parts are created later, but before the group receives its first call.
+		Health: func(caller string) transport.Health { return n.prober.health(caller) },
 	}
 	if n.cfg.Credentials != nil {
 		cfg.TLS = n.cfg.Credentials.Server(transport.AnyMember, transport.Protocol)
@@ -402,8 +403,8 @@ func (n *Node) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { n.voter.Run(inner, n.stopped) })
 	for _, run := range []func(context.Context){
-		n.lead, n.announce, n.align, n.registry.Run, n.renewCertificates, n.probeOthers, n.checkDisk,
-		n.repairSnapshot, n.keepLink,
+		n.lead, n.announce, n.align, n.registry.Run, n.renewCertificates, n.repairSnapshot, n.keepLink,
+		n.prober.probeOthers, n.prober.checkDisk,
 	} {
 		wg.Go(func() { run(inner) })
 	}

@@ -183,3 +183,10 @@ func (n *Node) OtherAddresses() map[string]string {
 	}
 	return all
 }
+
+// lastCall returns when the server was last admitted.
+func (n *Node) lastCall(server string) time.Time {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.called[server]
+}

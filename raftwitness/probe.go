@@ -4,12 +4,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
+	"kineshim/internal/fsutil"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
+	"kineshim/raftwitness/election"
+	"kineshim/raftwitness/incarnation/registry"
 	"kineshim/raftwitness/member"
+	"kineshim/raftwitness/storage"
 	"kineshim/raftwitness/transport"
 
 	"github.com/hashicorp/raft"
@@ -105,19 +110,61 @@ func (r *probeResults) set(server string, s probeState) {
 	r.byServer[server] = s
 }
 
+// prober tests the other voters and this voter's disk, and answers the others' probes. It only reads
+// the voter's state.
+type prober struct {
+	voter    probingVoter
+	identity member.Identity
+	raft     *raft.Raft
+	lease    *election.Lease
+	group    *transport.Group
+	store    *storage.Store
+	registry *registry.Registry
+	isVoid   func() bool
+	log      *slog.Logger
+	dir      string
+	// volatile is why dir may not survive a reboot; "" if it will.
+	volatile string
+	results  probeResults
+}
+
+// probingVoter is what a prober needs of its Node.
+type probingVoter interface {
+	Record() (*record.Record, uint64)
+	Changes() (c <-chan struct{}, stop func())
+	OtherVoters() []record.Member
+	peers() []member.Peer
+	voterOf(server string) (member.Peer, bool)
+	replaced(server string) bool
+	votes(server string) bool
+	isMember() bool
+	isRemote() bool
+	lastCall(server string) time.Time
+	moveOf(record.Member) (_ Move, moved bool)
+	sendBy(transport.Route, record.Member, transport.Message) (transport.Reply, error)
+}
+
+func newProber(n *Node) *prober {
+	return &prober{
+		voter: n, identity: n.cfg.Identity, raft: n.raft, lease: n.lease, group: n.group, store: n.store,
+		registry: n.registry, isVoid: n.voided.Load, log: n.cfg.Log,
+		dir: n.cfg.Dir, volatile: fsutil.VolatileWarning(n.cfg.Dir),
+	}
+}
+
 // probeOthers probes until ctx is done. Each voter has its own goroutine, so that one that is down
 // doesn't delay the probes of another.
-func (n *Node) probeOthers(ctx context.Context) {
+func (pr *prober) probeOthers(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	changes, stop := n.Changes()
+	changes, stop := pr.voter.Changes()
 	defer stop()
 	started := map[string]bool{}
 	for ctx.Err() == nil {
-		for _, p := range n.peers() {
-			if p.Role != n.cfg.Identity.Role && !started[p.ServerID] {
+		for _, p := range pr.voter.peers() {
+			if p.Role != pr.identity.Role && !started[p.ServerID] {
 				started[p.ServerID] = true
-				wg.Go(func() { n.probeVoter(ctx, p.ServerID) })
+				wg.Go(func() { pr.probeVoter(ctx, p.ServerID) })
 			}
 		}
 		select {
@@ -128,23 +175,23 @@ func (n *Node) probeOthers(ctx context.Context) {
 }
 
 // probeVoter probes the server until it is replaced or ctx is done.
-func (n *Node) probeVoter(ctx context.Context, server string) {
+func (pr *prober) probeVoter(ctx context.Context, server string) {
 	var s probeState
 	var probed time.Time
-	for ctx.Err() == nil && !n.replaced(server) {
+	for ctx.Err() == nil && !pr.voter.replaced(server) {
 		began := time.Now()
-		p, isVoter := n.voterOf(server)
-		_, leader := n.raft.LeaderWithID()
+		p, isVoter := pr.voter.voterOf(server)
+		_, leader := pr.raft.LeaderWithID()
 		leads := p.Role == record.Data && string(leader) == server
 		switch {
-		case !isVoter || n.voided.Load(), leads && !n.lacksLink(server):
+		case !isVoter || pr.isVoid(), leads && !pr.lacksLink(server):
 			s = probeState{}
-		case s.healthy() && n.isInTouch(p.Member, s) && began.Sub(probed) < inTouchProbeEvery-timers.Every:
+		case s.healthy() && pr.isInTouch(p.Member, s) && began.Sub(probed) < inTouchProbeEvery-timers.Every:
 			s.answered, s.succeeded = began, began
 		default:
-			s, probed = n.probeOnce(p, s), began
+			s, probed = pr.probeOnce(p, s), began
 		}
-		n.probes.set(server, s)
+		pr.results.set(server, s)
 		every := probeEvery
 		if !isVoter || s != (probeState{}) && !s.healthy() {
 			every = reprobeEvery
@@ -156,52 +203,52 @@ func (n *Node) probeVoter(ctx context.Context, server string) {
 func (s probeState) healthy() bool { return s.err == nil && s.health != nil && s.health.Problem == "" }
 
 // isInTouch reports whether other traffic shows that the voter is reachable, so that fewer probes suffice.
-func (n *Node) isInTouch(m record.Member, s probeState) bool {
+func (pr *prober) isInTouch(m record.Member, s probeState) bool {
 	switch {
-	case n.isRemote():
-		return !n.lacksLink(m.ServerID) && time.Since(n.lastCall(m.ServerID)) < hearsWithin
-	case m.Remote() && s.rehearsal.due(n.group.Link(m.ServerID)):
+	case pr.voter.isRemote():
+		return !pr.lacksLink(m.ServerID) && time.Since(pr.voter.lastCall(m.ServerID)) < hearsWithin
+	case m.Remote() && s.rehearsal.due(pr.group.Link(m.ServerID)):
 		return false
 	}
-	return n.isPrimary() && n.answersHeartbeats(m.ServerID)
+	return pr.isPrimary() && pr.answersHeartbeats(m.ServerID)
 }
 
-func (n *Node) isPrimary() bool {
-	r, _ := n.Record()
-	return r.Primary == n.cfg.Identity.Name
+func (pr *prober) isPrimary() bool {
+	r, _ := pr.voter.Record()
+	return r.Primary == pr.identity.Name
 }
 
-func (n *Node) answersHeartbeats(server string) bool {
-	age, ok := n.lease.Age(server, n.raft.CurrentTerm())
-	return ok && age < probeEvery && n.raft.State() == raft.Leader
+func (pr *prober) answersHeartbeats(server string) bool {
+	age, ok := pr.lease.Age(server, pr.raft.CurrentTerm())
+	return ok && age < probeEvery && pr.raft.State() == raft.Leader
 }
 
-func (n *Node) probeOnce(p member.Peer, s probeState) probeState {
+func (pr *prober) probeOnce(p member.Peer, s probeState) probeState {
 	if s.succeeded.IsZero() {
 		s = probeState{answered: time.Now(), succeeded: time.Now(), plausible: time.Now()}
 	}
-	r, err := n.sendProbe(p.Member, &s.rehearsal)
+	r, err := pr.sendProbe(p.Member, &s.rehearsal)
 	if r.Server == p.ServerID {
 		s.answered = time.Now()
 	}
 	if s.err = err; err == nil {
 		s.succeeded, s.health = time.Now(), &r.Health
 	}
-	if err == nil || time.Since(n.lastCall(p.ServerID)) > probeGrace {
+	if err == nil || time.Since(pr.voter.lastCall(p.ServerID)) > probeGrace {
 		s.plausible = time.Now()
 	}
 	return s
 }
 
 // probesOf is Status.Probes. A reason in apart explains a failure better than its error does.
-func (n *Node) probesOf(peers []member.Peer, apart map[string]string) map[string]Probe {
-	own := Probe{Reachable: true, Problem: n.store.Problem(), Warning: n.volatile, Unwritable: n.store.Unwritable()}
-	if v := n.registry.Void(); v != nil {
+func (pr *prober) probesOf(peers []member.Peer, apart map[string]string) map[string]Probe {
+	own := Probe{Reachable: true, Problem: pr.store.Problem(), Warning: pr.volatile, Unwritable: pr.store.Unwritable()}
+	if v := pr.registry.Void(); v != nil {
 		own.Problem = "it is out of the cluster: " + v.Why
 	}
-	all := map[string]Probe{n.cfg.Identity.Name: own}
+	all := map[string]Probe{pr.identity.Name: own}
 	for _, p := range peers {
-		s := n.probes.of(p.ServerID)
+		s := pr.results.of(p.ServerID)
 		result := Probe{Reachable: true}
 		if s.health != nil {
 			result.Problem, result.Warning = s.health.Problem, s.health.Warning
@@ -216,13 +263,13 @@ func (n *Node) probesOf(peers []member.Peer, apart map[string]string) map[string
 		case err != nil && time.Since(s.answered) > probeGrace:
 			result.Reachable = false
 			result.Problem = fmt.Sprintf("%s can't connect to it (%v): check that it is running, "+
-				"and the network and firewall between the two", n.cfg.Identity.Name, err)
+				"and the network and firewall between the two", pr.identity.Name, err)
 		case err != nil:
-			result.Problem = fmt.Sprintf("it answers, but can't vote with %s: %v", n.cfg.Identity.Name, err)
+			result.Problem = fmt.Sprintf("it answers, but can't vote with %s: %v", pr.identity.Name, err)
 		case s.health == nil:
 			continue
 		}
-		if move, moved := n.moveOf(p.Member); moved && !result.Reachable {
+		if move, moved := pr.voter.moveOf(p.Member); moved && !result.Reachable {
 			result.Problem = move.String()
 		}
 		if why := apart[p.Name]; why != "" && s.failure() != nil {
@@ -234,27 +281,27 @@ func (n *Node) probesOf(peers []member.Peer, apart map[string]string) map[string
 }
 
 // health answers a probe by an admitted caller.
-func (n *Node) health(caller string) transport.Health {
-	h := transport.Health{Warning: n.volatile, Unwritable: n.store.Unwritable()}
-	if n.cfg.Identity.Role == record.Witness {
-		h.Hears = n.hears()
+func (pr *prober) health(caller string) transport.Health {
+	h := transport.Health{Warning: pr.volatile, Unwritable: pr.store.Unwritable()}
+	if pr.identity.Role == record.Witness {
+		h.Hears = pr.hears()
 	}
-	p, _ := n.voterOf(caller)
+	p, _ := pr.voter.voterOf(caller)
 	name := cmp.Or(p.Name, caller)
-	switch problem, err := n.store.Problem(), n.probes.of(caller).failure(); {
+	switch problem, err := pr.store.Problem(), pr.results.of(caller).failure(); {
 	case problem != "":
 		h.Problem = problem
-	case !n.isMember() || !n.votes(caller):
+	case !pr.voter.isMember() || !pr.voter.votes(caller):
 		h.Problem = fmt.Sprintf("its Raft configuration doesn't include both it and %s yet: "+
 			"if this persists, check its connection to the primary", name)
-	case n.isRemote():
-		h.Problem = n.linkProblem(caller)
-	case err != nil && n.cfg.Identity.Role == record.Witness:
+	case pr.voter.isRemote():
+		h.Problem = pr.linkProblem(caller)
+	case err != nil && pr.identity.Role == record.Witness:
 		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v)", name, err)
-		if move, moved := n.moveOf(p.Member); moved {
+		if move, moved := pr.voter.moveOf(p.Member); moved {
 			h.Problem = fmt.Sprintf("%.200s: set the new address under members in raftwitness.yaml, and restart the "+
 				"witness. Or, if both servers are running: shimctl witness replace --yes", move)
-		} else if time.Since(n.probes.of(caller).plausible) > oneWayGrace {
+		} else if time.Since(pr.results.of(caller).plausible) > oneWayGrace {
 			h.Problem += ": check the address of " + name + ", and the network and firewall between the two. " +
 				"If the address has changed, run: shimctl witness replace --yes"
 		}
@@ -262,19 +309,13 @@ func (n *Node) health(caller string) transport.Health {
 	return h
 }
 
-func (n *Node) lastCall(server string) time.Time {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.called[server]
-}
-
 // hears returns the names of the data nodes that have recently called this voter or led it.
-func (n *Node) hears() (names []string) {
-	_, leader := n.raft.LeaderWithID()
-	for _, p := range n.peers() {
-		last := n.lastCall(p.ServerID)
+func (pr *prober) hears() (names []string) {
+	_, leader := pr.raft.LeaderWithID()
+	for _, p := range pr.voter.peers() {
+		last := pr.voter.lastCall(p.ServerID)
 		if p.ServerID == string(leader) {
-			last = n.raft.LastContact()
+			last = pr.raft.LastContact()
 		}
 		if p.Role == record.Data && time.Since(last) <= hearsWithin {
 			names = append(names, p.Name)
@@ -284,19 +325,19 @@ func (n *Node) hears() (names []string) {
 }
 
 // checkDisk tests this voter's disk until ctx is done, and logs changes.
-func (n *Node) checkDisk(ctx context.Context) {
-	if n.volatile != "" {
-		n.cfg.Log.Warn("this voter's state is volatile", "why", n.volatile, "dir", n.cfg.Dir)
+func (pr *prober) checkDisk(ctx context.Context) {
+	if pr.volatile != "" {
+		pr.log.Warn("this voter's state is volatile", "why", pr.volatile, "dir", pr.dir)
 	}
 	for was := ""; ctx.Err() == nil; timers.Sleep(ctx, timers.Align(probeEvery)) {
-		n.store.Check()
-		switch problem := n.store.Problem(); {
+		pr.store.Check()
+		switch problem := pr.store.Problem(); {
 		case problem == was:
 		case problem == "":
-			n.cfg.Log.Info("this voter can store a vote again")
+			pr.log.Info("this voter can store a vote again")
 			was = ""
 		default:
-			n.cfg.Log.Error("this voter can't store a vote", "why", problem, "dir", n.cfg.Dir)
+			pr.log.Error("this voter can't store a vote", "why", problem, "dir", pr.dir)
 			was = problem
 		}
 	}

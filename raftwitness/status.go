@@ -69,7 +69,7 @@ func (n *Node) Status() Status {
 		id = "" // it has no leader, although Raft still elects it if it is the only voter in its generation
 	}
 	peers := n.peers()
-	s.Programs, s.Probes = n.programsOf(peers), n.probesOf(peers, s.Apart)
+	s.Programs, s.Probes = n.programsOf(peers), n.prober.probesOf(peers, s.Apart)
 	for _, p := range peers {
 		if p.ServerID == string(id) {
 			s.LeaderName = p.Name
