@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"kineshim/internal/pki"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/record"
+	"kineshim/raftwitness/incarnation"
+	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 )
 
@@ -36,64 +39,98 @@ func CertificateCheckPause(v pki.Validity) time.Duration {
 	return checkCertificate
 }
 
+// CertificateRenewer renews a voter's certificate, and takes part in a renewal of the cluster's CA.
+type CertificateRenewer struct {
+	voter    renewingVoter
+	identity member.Identity
+	// credentials is nil without TLS.
+	credentials *pki.Credentials
+	// hasAuthorityKey is true on a data node, which issues its own certificates.
+	hasAuthorityKey bool
+	group           *transport.Group
+	log             *slog.Logger
+	// checkNow triggers an immediate check by renewCertificates.
+	checkNow chan struct{}
+}
+
+// renewingVoter is what a CertificateRenewer needs of its Node.
+type renewingVoter interface {
+	Joined(server string) bool
+	Void() *incarnation.Void
+	peers() []member.Peer
+	peerByName(name string) (member.Peer, bool)
+	send(record.Member, transport.Message) (transport.Reply, error)
+	sendBy(transport.Route, record.Member, transport.Message) (transport.Reply, error)
+}
+
+func newCertificateRenewer(n *Node) *CertificateRenewer {
+	return &CertificateRenewer{
+		voter: n, identity: n.cfg.Identity, credentials: n.cfg.Credentials, hasAuthorityKey: n.cfg.Certify != nil,
+		group: n.group, log: n.cfg.Log, checkNow: make(chan struct{}, 1),
+	}
+}
+
+// Renewer returns the part of this voter that renews certificates.
+func (n *Node) Renewer() *CertificateRenewer { return n.renewer }
+
 // renewCertificates keeps this voter's certificate valid until ctx is done. Data nodes have the key
 // of the CA and renew their own; a witness asks either of them. This voter presents each new
 // certificate to the others, because an open connection keeps the one that it was established with.
-func (n *Node) renewCertificates(ctx context.Context) {
-	if n.cfg.Credentials == nil {
+func (cr *CertificateRenewer) renewCertificates(ctx context.Context) {
+	if cr.credentials == nil {
 		return
 	}
 	said, shown := loglimit.New(loglimit.Once), map[string]pki.Validity{}
-	first := n.cfg.Credentials.Validity()
+	first := cr.credentials.Validity()
 	// The first check waits, so that it doesn't compete with the election after a power cut.
 	askClock := time.Now().Add(checkCertificate)
 	for ctx.Err() == nil {
-		n.exchangeCertificates(shown, first)
-		if n.cfg.Certify == nil && (n.due(time.Now()) || time.Now().After(askClock)) && n.registry.Void() == nil {
+		cr.exchangeCertificates(shown, first)
+		if !cr.hasAuthorityKey && (cr.due(time.Now()) || time.Now().After(askClock)) && cr.voter.Void() == nil {
 			askClock = time.Now().Add(askClockEvery)
-			err := n.renew()
+			err := cr.renew()
 			switch {
 			case errors.Is(err, errNotDue):
 			case err == nil:
-				n.cfg.Log.Info("this voter's certificate was renewed", "ends", n.cfg.Credentials.Validity().NotAfter)
+				cr.log.Info("this voter's certificate was renewed", "ends", cr.credentials.Validity().NotAfter)
 				said.Forget(renewalLine)
-				n.exchangeCertificates(shown, first)
+				cr.exchangeCertificates(shown, first)
 			case errors.Is(err, pki.ErrOldAuthority): // the data nodes wait until all voters know the new CA
 			case said.Allow(time.Now(), renewalLine, err.Error()).Due: // it may last for months
-				n.cfg.Log.Warn("can't renew this voter's certificate yet; retrying",
-					"ends", n.cfg.Credentials.Validity().NotAfter, "error", err)
+				cr.log.Warn("can't renew this voter's certificate yet; retrying",
+					"ends", cr.credentials.Validity().NotAfter, "error", err)
 			}
 		}
-		n.endRenewal()
-		pause := n.lookAgain()
-		if n.endOldConnections() {
+		cr.endRenewal()
+		pause := cr.lookAgain()
+		if cr.endOldConnections() {
 			pause = checkShort
 		}
 		select {
 		case <-ctx.Done():
-		case <-n.certificates:
+		case <-cr.checkNow:
 		case <-time.After(pause):
 		}
 	}
 }
 
-func (n *Node) due(now time.Time) bool {
-	c := n.cfg.Credentials
+func (cr *CertificateRenewer) due(now time.Time) bool {
+	c := cr.credentials
 	return c.Due(now) || c.Outdated()
 }
 
-func (n *Node) lookAgain() time.Duration {
-	if n.cfg.Credentials.Renewing() {
+func (cr *CertificateRenewer) lookAgain() time.Duration {
+	if cr.credentials.Renewing() {
 		return checkShort
 	}
-	return CertificateCheckPause(n.cfg.Credentials.Validity())
+	return CertificateCheckPause(cr.credentials.Validity())
 }
 
 // CheckCertificates triggers an immediate check of whether to renew this voter's certificate or
 // present it to the others.
-func (n *Node) CheckCertificates() {
+func (cr *CertificateRenewer) CheckCertificates() {
 	select {
-	case n.certificates <- struct{}{}:
+	case cr.checkNow <- struct{}{}:
 	default: // a check is already pending
 	}
 }
@@ -102,16 +139,16 @@ func (n *Node) CheckCertificates() {
 // a renewal of the CA it also calls those that seem behind, because a late call can hide a voter's
 // new certificate. shown is the last certificate sent to each, and first is the one that this voter
 // started with.
-func (n *Node) exchangeCertificates(shown map[string]pki.Validity, first pki.Validity) {
-	now, renewing := n.cfg.Credentials.Validity(), n.cfg.Credentials.Renewing()
-	for _, p := range n.peers() {
-		if p.ServerID == n.cfg.Identity.ServerID {
+func (cr *CertificateRenewer) exchangeCertificates(shown map[string]pki.Validity, first pki.Validity) {
+	now, renewing := cr.credentials.Validity(), cr.credentials.Renewing()
+	for _, p := range cr.voter.peers() {
+		if p.ServerID == cr.identity.ServerID {
 			continue
 		}
-		if cmp.Or(shown[p.ServerID], first) == now && !(renewing && n.behind(p.ServerID)) {
+		if cmp.Or(shown[p.ServerID], first) == now && !(renewing && cr.behind(p.ServerID)) {
 			continue
 		}
-		if _, err := n.send(p.Member, transport.Introduce{}); err == nil { // else the next check retries
+		if _, err := cr.voter.send(p.Member, transport.Introduce{}); err == nil { // else the next check retries
 			shown[p.ServerID] = now
 		}
 	}
@@ -121,17 +158,17 @@ func (n *Node) exchangeCertificates(shown map[string]pki.Validity, first pki.Val
 var errNotDue = errors.New("the certificate is not due for renewal")
 
 // renew asks each data node in turn for a new certificate, if one is due by that node's clock.
-func (n *Node) renew() error {
+func (cr *CertificateRenewer) renew() error {
 	var errs []error
-	for _, p := range n.peers() {
+	for _, p := range cr.voter.peers() {
 		if p.Role != record.Data {
 			continue
 		}
-		if !n.due(n.clockOf(p.Member)) {
+		if !cr.due(cr.clockOf(p.Member)) {
 			continue
 		}
-		err := n.cfg.Credentials.Renew(func(request []byte) ([]byte, error) {
-			r, err := n.sendBy(transport.PreferLink, p.Member, transport.RenewCertificate{Request: request})
+		err := cr.credentials.Renew(func(request []byte) ([]byte, error) {
+			r, err := cr.voter.sendBy(transport.PreferLink, p.Member, transport.RenewCertificate{Request: request})
 			return r.Certificate, err
 		})
 		if err == nil {
@@ -143,26 +180,10 @@ func (n *Node) renew() error {
 }
 
 // clockOf returns the member's time, or this voter's own if the member doesn't report it.
-func (n *Node) clockOf(m record.Member) time.Time {
-	r, err := n.sendBy(transport.PreferLink, m, transport.Ask{})
+func (cr *CertificateRenewer) clockOf(m record.Member) time.Time {
+	r, err := cr.voter.sendBy(transport.PreferLink, m, transport.Ask{})
 	if err != nil || r.Clock.IsZero() {
 		return time.Now()
 	}
 	return r.Clock
-}
-
-// Certificates returns the validity of each voter's newest known certificate, by name. It is empty
-// without TLS.
-func (n *Node) Certificates() map[string]pki.Validity {
-	out := map[string]pki.Validity{}
-	if n.cfg.Credentials == nil {
-		return out
-	}
-	for _, p := range n.peers() {
-		if c := n.group.Certificate(p.ServerID); c != nil {
-			out[p.Name] = pki.ValidityOf(c)
-		}
-	}
-	out[n.cfg.Identity.Name] = n.cfg.Credentials.Validity()
-	return out
 }

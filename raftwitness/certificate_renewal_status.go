@@ -11,17 +11,17 @@ import (
 
 // certificateProblems returns, by name, the voters that this one can't connect to because of an
 // expired certificate or a wrong clock, with the cause and its remedy.
-func (n *Node) certificateProblems() map[string]string {
+func (cr *CertificateRenewer) certificateProblems() map[string]string {
 	out := map[string]string{}
-	if n.cfg.Credentials == nil {
+	if cr.credentials == nil {
 		return out
 	}
-	for _, p := range n.peers() {
-		r, ok := n.cfg.Credentials.Rejection(p.ServerID)
+	for _, p := range cr.voter.peers() {
+		r, ok := cr.credentials.Rejection(p.ServerID)
 		if !ok {
 			continue
 		}
-		if why := n.explainRejection(p.Member, r); why != "" {
+		if why := cr.explainRejection(p.Member, r); why != "" {
 			out[p.Name] = why
 		}
 	}
@@ -29,16 +29,16 @@ func (n *Node) certificateProblems() map[string]string {
 }
 
 // explainRejection returns "" if the rejection is out of date.
-func (n *Node) explainRejection(m record.Member, r pki.Rejection) string {
+func (cr *CertificateRenewer) explainRejection(m record.Member, r pki.Rejection) string {
 	date := func(t time.Time) string { return t.UTC().Format(time.DateTime) }
-	now, own, self := time.Now(), n.cfg.Credentials.Validity(), n.cfg.Identity
+	now, own, self := time.Now(), cr.credentials.Validity(), cr.identity
 	refusesUs := r.Expired == pki.Validity{}
-	shown := n.group.Certificate(m.ServerID)
+	shown := cr.group.Certificate(m.ServerID)
 	switch {
 	case refusesUs && self.Role == record.Witness && now.After(own.NotAfter):
 		return fmt.Sprintf("it refuses this witness's certificate, which expired on %s: run shimctl witness replace "+
 			"on the primary's machine", date(own.NotAfter))
-	case refusesUs && n.cfg.Credentials.Renewing(): // it may not trust the new CA yet
+	case refusesUs && cr.credentials.Renewing(): // it may not trust the new CA yet
 		return ""
 	case refusesUs:
 		return fmt.Sprintf("it refuses the certificate of %s, which is valid until %s: "+
@@ -54,4 +54,20 @@ func (n *Node) explainRejection(m record.Member, r pki.Rejection) string {
 		return why + ": check the clocks of both machines"
 	}
 	return why + ". If that clock is right, " + incarnation.Wiped.Remedy(m)
+}
+
+// Certificates returns the validity of each voter's newest known certificate, by name. It is empty
+// without TLS.
+func (n *Node) Certificates() map[string]pki.Validity {
+	out := map[string]pki.Validity{}
+	if n.cfg.Credentials == nil {
+		return out
+	}
+	for _, p := range n.peers() {
+		if c := n.group.Certificate(p.ServerID); c != nil {
+			out[p.Name] = pki.ValidityOf(c)
+		}
+	}
+	out[n.cfg.Identity.Name] = n.cfg.Credentials.Validity()
+	return out
 }

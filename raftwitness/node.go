@@ -105,6 +105,7 @@ type Node struct {
 	group     *transport.Group
 	registry  *registry.Registry
 	prober    *prober
+	renewer   *CertificateRenewer
 	// barrierTerm is the term in which this server, as the leader, has applied everything from
 	// before it.
 	barrierTerm atomic.Uint64
@@ -115,8 +116,6 @@ type Node struct {
 	leadershipLines *loglimit.Limiter
 	// pendingEntries is a semaphore with one slot per entry that is pending in Raft.
 	pendingEntries chan struct{}
-	// certificates triggers an immediate check by renewCertificates.
-	certificates chan struct{}
 	// voided: this voter is void.
 	voided atomic.Bool
 	// ready: Raft runs, and what is known to be committed is applied. Before that, no messages are
@@ -188,9 +187,9 @@ func Open(cfg Config) (_ *Node, err error) {
 	n := &Node{
 		cfg: cfg, leaderCh: make(chan bool, 8), leadershipLines: loglimit.New(loglimit.EveryMinute),
 		stopped: make(chan struct{}), dialTCP: dialTCP, started: time.Now(),
-		pendingEntries: make(chan struct{}, maxPendingEntries), certificates: make(chan struct{}, 1),
-		waiters:    map[chan struct{}]struct{}{},
-		complained: map[string]time.Time{}, refusals: map[string]refused{}, called: map[string]time.Time{},
+		pendingEntries: make(chan struct{}, maxPendingEntries),
+		waiters:        map[chan struct{}]struct{}{},
+		complained:     map[string]time.Time{}, refusals: map[string]refused{}, called: map[string]time.Time{},
 		route:    map[string]int{},
 		programs: map[string]record.Program{},
 	}
@@ -271,6 +270,7 @@ func (n *Node) start() error {
 	}
 	n.voter.Start(n.raft, n.store)
 	n.prober = newProber(n)
+	n.renewer = newCertificateRenewer(n)
 	if err := n.loadState(); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}
@@ -289,7 +289,7 @@ func (n *Node) newGroup() *transport.Group {
 	if n.cfg.Credentials != nil {
 		cfg.TLS = n.cfg.Credentials.Server(transport.AnyMember, transport.Protocol)
 		cfg.Trust = func(authority []byte) error {
-			defer n.CheckCertificates()
+			defer n.renewer.CheckCertificates()
 			return n.cfg.Credentials.Trust(authority)
 		}
 	}
@@ -403,8 +403,8 @@ func (n *Node) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { n.voter.Run(inner, n.stopped) })
 	for _, run := range []func(context.Context){
-		n.lead, n.announce, n.align, n.registry.Run, n.renewCertificates, n.repairSnapshot, n.keepLink,
-		n.prober.probeOthers, n.prober.checkDisk,
+		n.lead, n.announce, n.align, n.registry.Run, n.repairSnapshot, n.keepLink,
+		n.prober.probeOthers, n.prober.checkDisk, n.renewer.renewCertificates,
 	} {
 		wg.Go(func() { run(inner) })
 	}

@@ -190,3 +190,7 @@ func (n *Node) lastCall(server string) time.Time {
 	defer n.mu.Unlock()
 	return n.called[server]
 }
+
+// Joined reports whether the server has ever taken part: it has exchanged a message with this
+// voter, or it votes in Raft's configuration, to which the leader adds it after its first call.
+func (n *Node) Joined(server string) bool { return n.registry.Of(server).Log != "" || n.votes(server) }

@@ -258,7 +258,7 @@ func TestCARenewal_ClosesOldConnections(t *testing.T) {
 		if err := credentials(name).Trust(next.DER()); err != nil {
 			t.Fatal(err)
 		}
-		c.node(name).CheckCertificates()
+		c.node(name).Renewer().CheckCertificates()
 	}
 	for _, name := range []string{"a", "b"} {
 		id := c.ids[name].Subject()
@@ -268,14 +268,15 @@ func TestCARenewal_ClosesOldConnections(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		c.node(name).CheckCertificates()
+		c.node(name).Renewer().CheckCertificates()
 	}
 	for _, name := range []string{"a", "b"} {
-		testenv.Until(t, name+" knows everybody's new certificate", func() bool { return c.node(name).Behind() == "" })
+		renewer := c.node(name).Renewer()
+		testenv.Until(t, name+" knows everybody's new certificate", func() bool { return renewer.Behind() == "" })
 		if err := credentials(name).TrustNewestOnly(); err != nil {
 			t.Fatal(err)
 		}
-		c.node(name).CheckCertificates()
+		c.node(name).Renewer().CheckCertificates()
 	}
 	testenv.Until(t, "all connections from before are closed", func() bool {
 		for conn := range all.open() {
@@ -306,7 +307,7 @@ func TestCARenewal_NotBlockedByLateCallWithOldCertificate(t *testing.T) {
 		if err := c.nodes[name].cfg.Credentials.Trust(next.DER()); err != nil {
 			t.Fatal(err)
 		}
-		c.node(name).CheckCertificates()
+		c.node(name).Renewer().CheckCertificates()
 	}
 	knowsNew := func() bool {
 		shown := c.node(follower).group.Certificate(c.ids["w"].ServerID)

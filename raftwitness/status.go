@@ -118,7 +118,7 @@ const refusedFor = 10 * time.Second
 
 // apart returns Status.Apart and Status.Exclusions.
 func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclusion) {
-	reasons, kinds = n.certificateProblems(), map[string]health.Exclusion{}
+	reasons, kinds = n.renewer.certificateProblems(), map[string]health.Exclusion{}
 	for name := range reasons {
 		kinds[name] = health.Refused
 	}

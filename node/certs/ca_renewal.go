@@ -185,7 +185,7 @@ func (r *Renewer) advanceAuthority(ctx context.Context) string {
 	if !s.Credentials.Renewing() {
 		return ""
 	}
-	if name := r.Voter.Behind(); name != "" {
+	if name := r.Voter.Renewer().Behind(); name != "" {
 		return name + " has no certificate from the new authority yet"
 	}
 	err := s.Credentials.TrustNewestOnly()
@@ -211,7 +211,7 @@ func (r *Renewer) advanceRenewal(ctx context.Context) string {
 // sendAuthority makes another member take the first step.
 func (r *Renewer) sendAuthority(ctx context.Context, m record.Member, next *pki.Authority) error {
 	if m.Role == record.Witness {
-		return r.Voter.TellAuthority(m.Name, next.DER())
+		return r.Voter.Renewer().TellAuthority(m.Name, next.DER())
 	}
 	b, err := next.Encode()
 	if err != nil {

@@ -109,7 +109,7 @@ func (r *Renewer) renewAll(ctx context.Context) error {
 	now := time.Now()
 	// In this order; see renewOwn.
 	err := errors.Join(r.renewPostgres(ctx), r.Store.renewOwn(now, r.Log), r.Store.renewClients(now, r.Log))
-	r.Voter.CheckCertificates()
+	r.Voter.Renewer().CheckCertificates()
 	return err
 }
 
