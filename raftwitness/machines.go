@@ -19,15 +19,16 @@ const pingTimeout = time.Second
 const linksOpenWithin = link.MaxSilence + 2*(sendTimeout+relinkMaxDelay)
 
 // PingPeer tests whether the other data node's machine is up, even if nothing runs on it.
-func (n *Node) PingPeer() transport.Sighting { return n.pingPeerOf(n.cfg.Identity.ServerID) }
+func (sc *SideChannel) PingPeer() transport.Sighting { return sc.pingPeerOf(sc.identity.ServerID) }
 
 // AskWitnessAboutPeer has the witness do the same.
-func (n *Node) AskWitnessAboutPeer() transport.Sighting {
-	for _, m := range n.OtherVoters() {
+func (sc *SideChannel) AskWitnessAboutPeer() transport.Sighting {
+	for _, m := range sc.voter.OtherVoters() {
 		if m.Role != record.Witness {
 			continue
 		}
-		if r, err := n.sendBy(transport.PreferLink, m, transport.PingPeer{}); err == nil && r.Server == m.ServerID {
+		r, err := sc.voter.sendBy(transport.PreferLink, m, transport.PingPeer{})
+		if err == nil && r.Server == m.ServerID {
 			return r.Peer
 		}
 	}
@@ -35,25 +36,25 @@ func (n *Node) AskWitnessAboutPeer() transport.Sighting {
 }
 
 // pingPeerOf tests the data node other than the given one.
-func (n *Node) pingPeerOf(server string) transport.Sighting {
-	for _, m := range n.OtherVoters() {
+func (sc *SideChannel) pingPeerOf(server string) transport.Sighting {
+	for _, m := range sc.voter.OtherVoters() {
 		if m.Role != record.Data || m.ServerID == server {
 			continue
 		}
-		if n.isRemote() {
-			return n.pingOverLink(m)
+		if sc.voter.isRemote() {
+			return sc.pingOverLink(m)
 		}
-		return n.pingAddresses(m)
+		return sc.pingAddresses(m)
 	}
 	return transport.Unknown
 }
 
 // pingAddresses connects to all of a server's addresses.
-func (n *Node) pingAddresses(m record.Member) transport.Sighting {
-	addresses := n.addresses(m)
+func (sc *SideChannel) pingAddresses(m record.Member) transport.Sighting {
+	addresses := sc.voter.addresses(m)
 	results := make(chan transport.Sighting, len(addresses))
 	for _, address := range addresses {
-		go func() { results <- n.pingAddress(m, address) }() // each of its steps has a timeout
+		go func() { results <- sc.pingAddress(m, address) }() // each of its steps has a timeout
 	}
 
 	all := transport.Unknown
@@ -70,20 +71,20 @@ func (n *Node) pingAddresses(m record.Member) transport.Sighting {
 
 // pingAddress allows for a witness's file, whose addresses apply to all its clusters: a server of the
 // same name at another site says nothing about this one.
-func (n *Node) pingAddress(m record.Member, address string) transport.Sighting {
-	enrolled, _ := n.cfg.Identity.PeerByName(m.Name)
-	fromWitnessFile := n.cfg.Identity.Role == record.Witness && address != m.Address && address != enrolled.Raft
+func (sc *SideChannel) pingAddress(m record.Member, address string) transport.Sighting {
+	enrolled, _ := sc.identity.PeerByName(m.Name)
+	fromWitnessFile := sc.identity.Role == record.Witness && address != m.Address && address != enrolled.Raft
 
-	sighting := ping(n.dialTCP, address)
-	if sighting == transport.Heard && fromWitnessFile && n.anotherAnswers(m, address) {
+	sighting := ping(sc.dialTCP, address)
+	if sighting == transport.Heard && fromWitnessFile && sc.anotherAnswers(m, address) {
 		return transport.Unknown
 	}
 	return sighting
 }
 
 // anotherAnswers reports whether something other than the server's voter answers at the address.
-func (n *Node) anotherAnswers(m record.Member, address string) bool {
-	r, err := n.askDirectly(askTimeout, address, m.ServerID, transport.Ask{})
+func (sc *SideChannel) anotherAnswers(m record.Member, address string) bool {
+	r, err := sc.voter.askDirectly(askTimeout, address, m.ServerID, transport.Ask{})
 	failure, _ := errors.AsType[net.Error](err)
 	stoppedOrHung := errors.Is(err, syscall.ECONNREFUSED) || (failure != nil && failure.Timeout())
 	return !stoppedOrHung && r.Server != m.ServerID
@@ -91,12 +92,12 @@ func (n *Node) anotherAnswers(m record.Member, address string) bool {
 
 // pingOverLink is a remote witness's test. The server's address means nothing where it runs, or belongs
 // to another machine. A stopped kineshim is silent too, but the other server's own ping hears its kernel.
-func (n *Node) pingOverLink(m record.Member) transport.Sighting {
-	_, err := n.askOverLink(pingTimeout, m.ServerID, transport.Ask{})
+func (sc *SideChannel) pingOverLink(m record.Member) transport.Sighting {
+	_, err := sc.voter.askOverLink(pingTimeout, m.ServerID, transport.Ask{})
 	switch {
-	case err == nil || n.prober.runsWithoutLink(m):
+	case err == nil || sc.runsWithoutLink(m):
 		return transport.Heard
-	case time.Since(n.started) < linksOpenWithin:
+	case time.Since(sc.started) < linksOpenWithin:
 		return transport.Unknown
 	}
 	return transport.Silent

@@ -45,7 +45,8 @@ func TestAskWitnessAboutPeer_ReportsTheMachine(t *testing.T) {
 	}
 	says := func(when string, want transport.Sighting) {
 		t.Helper()
-		testenv.Until(t, when+": "+string(want), func() bool { return c.node("a").AskWitnessAboutPeer() == want })
+		a := c.node("a").SideChannel()
+		testenv.Until(t, when+": "+string(want), func() bool { return a.AskWitnessAboutPeer() == want })
 	}
 	says("all run", transport.Heard)
 	c.stop("b")
@@ -75,7 +76,7 @@ func TestAskWitnessAboutPeer_CountsAConfiguredAddressOnlyForItsServer(t *testing
 			c.start(name)
 		}
 		testenv.Until(t, listener+" listens there: "+string(want), func() bool {
-			return c.node("a").AskWitnessAboutPeer() == want
+			return c.node("a").SideChannel().AskWitnessAboutPeer() == want
 		})
 	}
 }

@@ -93,7 +93,6 @@ type OlderVersion struct {
 // Node is one voter of one cluster.
 type Node struct {
 	cfg       Config
-	dialTCP   func(address string, timeout time.Duration) (net.Conn, error) // cfg.Dial without TLS
 	raft      *raft.Raft
 	store     *storage.Store
 	snapshots *storage.Snapshots
@@ -104,8 +103,6 @@ type Node struct {
 	fsm       *fsm
 	group     *transport.Group
 	registry  *registry.Registry
-	prober    *prober
-	renewer   *CertificateRenewer
 	// barrierTerm is the term in which this server, as the leader, has applied everything from
 	// before it.
 	barrierTerm atomic.Uint64
@@ -126,9 +123,11 @@ type Node struct {
 	// newest is the newest record that the log had when Raft started, committed or not; nil before.
 	newest  atomic.Pointer[record.Record]
 	callers callers
-	started time.Time
-	// dialedDuring maps a server ID to its link at the time of the last direct question.
-	dialedDuring sync.Map
+
+	// The parts that have no say in votes or leases.
+	prober      *prober
+	renewer     *CertificateRenewer
+	sideChannel *SideChannel
 
 	mu         sync.Mutex // guards the fields below
 	waiters    map[chan struct{}]struct{}
@@ -186,7 +185,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{
 		cfg: cfg, leaderCh: make(chan bool, 8), leadershipLines: loglimit.New(loglimit.EveryMinute),
-		stopped: make(chan struct{}), dialTCP: dialTCP, started: time.Now(),
+		stopped:        make(chan struct{}),
 		pendingEntries: make(chan struct{}, maxPendingEntries),
 		waiters:        map[chan struct{}]struct{}{},
 		complained:     map[string]time.Time{}, refusals: map[string]refused{}, called: map[string]time.Time{},
@@ -206,7 +205,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	if err := n.openStore(); err != nil {
 		return nil, err
 	}
-	return n, n.start()
+	return n, n.start(dialTCP)
 }
 
 func (n *Node) openStore() (err error) {
@@ -229,7 +228,8 @@ func (n *Node) damaged(err error) error {
 }
 
 // start opens this voter's connections, its registry and its stores, and then starts Raft.
-func (n *Node) start() error {
+// dialTCP is Config.Dial without TLS.
+func (n *Node) start(dialTCP dialFunc) error {
 	id, logger := n.cfg.Identity, newLogger(n.cfg.Log)
 	n.group = n.newGroup()
 	n.voter = n.newVoter(logger)
@@ -271,6 +271,7 @@ func (n *Node) start() error {
 	n.voter.Start(n.raft, n.store)
 	n.prober = newProber(n)
 	n.renewer = newCertificateRenewer(n)
+	n.sideChannel = newSideChannel(n, dialTCP)
 	if err := n.loadState(); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}
@@ -282,9 +283,10 @@ func (n *Node) newGroup() *transport.Group {
 		Identity: n.cfg.Identity, Listener: n.cfg.Listener, Dial: n.dial, Address: n.address, Astray: n.astray,
 		Verifier: verifier{n},
 		Certify:  n.cfg.Certify, Alarms: n.cfg.Alarms, Settings: n.cfg.Settings,
-		PingPeer: n.pingPeerOf, Report: n.reportFor,
 		// These parts are created later, but before the group receives its first call.
-		Health: func(caller string) transport.Health { return n.prober.health(caller) },
+		Health:   func(caller string) transport.Health { return n.prober.health(caller) },
+		PingPeer: func(caller string) transport.Sighting { return n.sideChannel.pingPeerOf(caller) },
+		Report:   func(caller string, q transport.AskAlarms) []byte { return n.sideChannel.reportFor(caller, q) },
 	}
 	if n.cfg.Credentials != nil {
 		cfg.TLS = n.cfg.Credentials.Server(transport.AnyMember, transport.Protocol)

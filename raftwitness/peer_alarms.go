@@ -20,9 +20,9 @@ type AlarmAnswer struct {
 
 // AskAlarms asks all other members, concurrently, and returns within about two seconds. Unless
 // known is nil, it asks for their reports too, and known returns the argument of their Config.Report.
-func (n *Node) AskAlarms(known func(record.Member) string) []AlarmAnswer {
+func (sc *SideChannel) AskAlarms(known func(record.Member) string) []AlarmAnswer {
 	var all []AlarmAnswer
-	for _, m := range n.OtherVoters() {
+	for _, m := range sc.voter.OtherVoters() {
 		all = append(all, AlarmAnswer{Member: m})
 	}
 
@@ -32,30 +32,31 @@ func (n *Node) AskAlarms(known func(record.Member) string) []AlarmAnswer {
 		if known != nil {
 			query = transport.AskAlarms{Report: true, Known: known(all[i].Member)}
 		}
-		wg.Go(func() { all[i].ask(n, query) })
+		wg.Go(func() { sc.ask(&all[i], query) })
 	}
 	wg.Wait()
 	return all
 }
 
 // FetchJournal returns the result of another member's Config.Journal.
-func (n *Node) FetchJournal(m record.Member) ([]byte, error) {
+func (sc *SideChannel) FetchJournal(m record.Member) ([]byte, error) {
 	a := AlarmAnswer{Member: m}
-	a.ask(n, transport.AskAlarms{Journal: true})
+	sc.ask(&a, transport.AskAlarms{Journal: true})
 	if a.Report == nil {
 		return nil, fmt.Errorf("%s sent no journal", m.Name)
 	}
 	return a.Report, nil
 }
 
-func (a *AlarmAnswer) ask(n *Node, query transport.AskAlarms) {
-	address, ok := n.addressOf(a.Member)
+// ask fills in the answer of a's member.
+func (sc *SideChannel) ask(a *AlarmAnswer, query transport.AskAlarms) {
+	address, ok := sc.voter.addressOf(a.Member)
 	if !ok {
 		return
 	}
-	r, err := n.question(survivorTimeout, address, a.ServerID, query)
+	r, err := sc.question(survivorTimeout, address, a.ServerID, query)
 	if r.Server != a.ServerID { // a follower may make no other calls that would find the right address
-		n.tryNext(a.Member, address)
+		sc.voter.tryNext(a.Member, address)
 	}
 	if err == nil && r.Server == a.ServerID && r.Error == "" {
 		a.Answered, a.Answer, a.Report = true, r.Alarms, r.Report
@@ -63,14 +64,14 @@ func (a *AlarmAnswer) ask(n *Node, query transport.AskAlarms) {
 }
 
 // reportFor withholds the report from a replaced member, whose certificate may still be valid.
-func (n *Node) reportFor(caller string, query transport.AskAlarms) []byte {
-	_, votes := n.voterOf(caller)
+func (sc *SideChannel) reportFor(caller string, query transport.AskAlarms) []byte {
+	_, votes := sc.voter.voterOf(caller)
 	switch {
 	case !votes:
-	case query.Journal && n.cfg.Journal != nil:
-		return n.cfg.Journal()
-	case !query.Journal && n.cfg.Report != nil:
-		return n.cfg.Report(query.Known)
+	case query.Journal && sc.journal != nil:
+		return sc.journal()
+	case !query.Journal && sc.report != nil:
+		return sc.report(query.Known)
 	}
 	return nil
 }

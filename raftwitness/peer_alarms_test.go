@@ -27,7 +27,7 @@ func TestMembersAnswerAboutAlarms(t *testing.T) {
 		var got []string
 		testenv.Until(t, fmt.Sprintf("%s: %q", when, want), func() bool {
 			got = nil
-			for _, a := range c.node("w").AskAlarms(func(record.Member) string { return "abc" }) {
+			for _, a := range c.node("w").SideChannel().AskAlarms(func(record.Member) string { return "abc" }) {
 				got = append(got, fmt.Sprintf("%s %s %v %d %s", a.Name, a.Role, a.Answered, len(a.Report), a.Answer))
 			}
 			slices.Sort(got)
@@ -47,7 +47,8 @@ func TestReportIsWithheldFromReplacedMember(t *testing.T) {
 	c.nodes["a"].cfg.Report = func(string) []byte { return []byte("[]") }
 	c.start("a")
 	query := transport.AskAlarms{Report: true}
-	if a := c.node("a"); a.reportFor(c.ids["w"].ServerID, query) == nil || a.reportFor("w-replaced", query) != nil {
+	a := c.node("a").SideChannel()
+	if a.reportFor(c.ids["w"].ServerID, query) == nil || a.reportFor("w-replaced", query) != nil {
 		t.Error("only voters may get the report")
 	}
 }

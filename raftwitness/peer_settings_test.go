@@ -29,7 +29,8 @@ func TestExchangeSettings_OnlyDataNodesMayCall(t *testing.T) {
 	c.leader()
 	request := bytes.Repeat([]byte("x"), 1<<20)
 	exchange := func(from, to string) ([]byte, error) {
-		return c.node(from).ExchangeSettings(t.Context(), votertest.Peer(t, c.ids[from], to).Member, request)
+		peer := votertest.Peer(t, c.ids[from], to)
+		return c.node(from).SideChannel().ExchangeSettings(t.Context(), peer.Member, request)
 	}
 	for _, to := range []string{"a", "w"} {
 		if reply, err := exchange("b", to); err != nil || !bytes.Equal(reply, bytes.ToUpper(request)) {

@@ -194,3 +194,13 @@ func (n *Node) lastCall(server string) time.Time {
 // Joined reports whether the server has ever taken part: it has exchanged a message with this
 // voter, or it votes in Raft's configuration, to which the leader adds it after its first call.
 func (n *Node) Joined(server string) bool { return n.registry.Of(server).Log != "" || n.votes(server) }
+
+// OtherVoters returns the voters besides this one.
+func (n *Node) OtherVoters() (all []record.Member) {
+	for _, p := range n.peers() {
+		if p.ServerID != n.cfg.Identity.ServerID {
+			all = append(all, p.Member)
+		}
+	}
+	return all
+}

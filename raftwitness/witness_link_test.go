@@ -134,7 +134,7 @@ func TestProbe_NamesAServerWithoutALink(t *testing.T) {
 			shows := func() bool { return strings.Contains(b.node("b").Status().Probes["w"].Problem, "upgrade "+older) }
 			b.within(15*time.Second, "the standby names "+older, shows)
 			b.throughout(20*time.Second, "the standby names "+older, shows)
-			if got := b.node(other(older)).AskWitnessAboutPeer(); got != transport.Heard {
+			if got := b.node(other(older)).SideChannel().AskWitnessAboutPeer(); got != transport.Heard {
 				t.Errorf("%s is %q", older, got)
 			}
 
@@ -149,14 +149,14 @@ func TestProbe_NamesAServerWithoutALink(t *testing.T) {
 func TestAskWitnessAboutPeer_RemoteWitnessAsksOverTheLink(t *testing.T) {
 	inRemoteBubble(t, func(t *testing.T, b *bubble) {
 		says := func(want transport.Sighting) func() bool {
-			return func() bool { return b.node("a").AskWitnessAboutPeer() == want }
+			return func() bool { return b.node("a").SideChannel().AskWitnessAboutPeer() == want }
 		}
 		b.throughout(linksOpenWithin, "b is heard", says(transport.Heard))
 
 		b.stop("w", true, false)
 		b.start("w")
 		b.throughout(2*linksOpenWithin, "b isn't silent after the witness's reboot", func() bool {
-			return b.node("w").pingPeerOf(b.ids["a"].ServerID) != transport.Silent
+			return b.node("w").SideChannel().pingPeerOf(b.ids["a"].ServerID) != transport.Silent
 		})
 
 		b.stop("b", true, false)

@@ -80,7 +80,7 @@ func (h *Health) ask(known map[string]knownReport) {
 
 	var others []alarm.Other
 	reports, began := map[string]health.Report{}, time.Now()
-	for _, a := range h.list.voter.Load().AskAlarms(query) {
+	for _, a := range h.list.voter.Load().SideChannel().AskAlarms(query) {
 		o := alarm.NewOther(a.Member, a.Answered, a.Answer)
 		if a.Report == nil {
 			reports[a.Name] = o.Answer.Cluster.Report()

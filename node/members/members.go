@@ -99,7 +99,7 @@ func RaftAddresses(id member.Identity, voter *raftwitness.Node) (all []string) {
 // AskAlarms asks the other members for their alarm state.
 func AskAlarms(voter *raftwitness.Node) []alarm.Other {
 	var all []alarm.Other
-	for _, a := range voter.AskAlarms(nil) {
+	for _, a := range voter.SideChannel().AskAlarms(nil) {
 		all = append(all, alarm.NewOther(a.Member, a.Answered, a.Answer))
 	}
 	return all

@@ -30,7 +30,9 @@ func NewAlarms(cfg config.Node, id member.Identity, all *members.List, log *slog
 	a.Service = alarm.NewService(alarm.Config{
 		Settings: cfg.Alarms, Self: id.Self().Member, Cluster: id.ClusterID,
 		File: filepath.Join(cfg.DataDir, "alarms.json"), See: a.view, Ask: a.askOthers, Log: log,
-		Fetch:     func(from record.Member) ([]byte, error) { return a.node.Load().Voter.FetchJournal(from) },
+		Fetch: func(from record.Member) ([]byte, error) {
+			return a.node.Load().Voter.SideChannel().FetchJournal(from)
+		},
 		Heartbeat: alarm.NewHeartbeat(cfg.Alarms, a.datastoreAvailable, log),
 	})
 	return a

@@ -159,7 +159,7 @@ func (n *node) startVoter(context.Context) (stop func() error, err error) {
 		return nil, err
 	}
 	n.members.SetVoter(n.raft)
-	n.settings.Network = n.raft
+	n.settings.Network = n.raft.SideChannel()
 	return n.group.Go(n.raft.Run), nil
 }
 

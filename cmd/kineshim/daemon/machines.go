@@ -36,8 +36,8 @@ func (m machines) PeerLost() bool {
 		return false
 	}
 	witness := make(chan transport.Sighting, 1)
-	go func() { witness <- n.raft.AskWitnessAboutPeer() }()
-	own := n.raft.PingPeer()
+	go func() { witness <- n.raft.SideChannel().AskWitnessAboutPeer() }()
+	own := n.raft.SideChannel().PingPeer()
 	return <-witness == transport.Silent && own == transport.Silent &&
 		time.Since(n.agent.State().Peer.At) >= n.config.Current().Workloads.MoveAfter
 }

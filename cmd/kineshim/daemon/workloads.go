@@ -29,7 +29,7 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 		Settings: func() config.Workloads { return n.config.Current().Workloads },
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
 		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
-		Ping: asPing(n.raft.PingPeer), WitnessPing: asPing(n.raft.AskWitnessAboutPeer),
+		Ping: asPing(n.raft.SideChannel().PingPeer), WitnessPing: asPing(n.raft.SideChannel().AskWitnessAboutPeer),
 		Catalog: n.volumeCatalog,
 	})
 	n.observed.Workloads = n.workloads

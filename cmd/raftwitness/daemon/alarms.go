@@ -35,7 +35,7 @@ func (w *witness) newNotifiers(v *voter) (cluster, host *alarm.Service) {
 		Self: record.Member{Name: w.self(v), ServerID: v.id.ServerID, Role: record.Witness}, Cluster: v.cluster,
 		File: filepath.Join(v.dir, "alarms.json"), Log: v.log,
 		Ask:   func() []alarm.Other { return members.AskAlarms(v.node) },
-		Fetch: func(from record.Member) ([]byte, error) { return v.node.FetchJournal(from) },
+		Fetch: func(from record.Member) ([]byte, error) { return v.node.SideChannel().FetchJournal(from) },
 		See:   func() (alarm.View, bool) { return w.alarmView(v), v.err() == nil && v.node.Void() == nil },
 		Site: func() string {
 			if !w.shared.Load() {
