@@ -3598,8 +3598,12 @@ type NodeStatus struct {
 	UnreachableFrom string `protobuf:"bytes,14,opt,name=unreachable_from,json=unreachableFrom,proto3" json:"unreachable_from,omitempty"`
 	Remote          bool   `protobuf:"varint,15,opt,name=remote,proto3" json:"remote,omitempty"`                                   // a witness outside the site
 	RemoteAddress   string `protobuf:"bytes,16,opt,name=remote_address,json=remoteAddress,proto3" json:"remote_address,omitempty"` // its host:port in the cluster record
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If it is unreachable, how the reporting node's last connection to its Raft port has failed: "no_answer",
+	// "refused", "handshake_timeout", "not_authenticated", "unresolved" or "no_route". Empty: not known.
+	DialFailure   string `protobuf:"bytes,17,opt,name=dial_failure,json=dialFailure,proto3" json:"dial_failure,omitempty"`
+	DialAddress   string `protobuf:"bytes,18,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"` // the host:port of that connection
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -3740,6 +3744,20 @@ func (x *NodeStatus) GetRemote() bool {
 func (x *NodeStatus) GetRemoteAddress() string {
 	if x != nil {
 		return x.RemoteAddress
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetDialFailure() string {
+	if x != nil {
+		return x.DialFailure
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetDialAddress() string {
+	if x != nil {
+		return x.DialAddress
 	}
 	return ""
 }
@@ -5802,7 +5820,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x03R\x06tookMs\"\x0f\n" +
-	"\rStatusRequest\"\xd2\x03\n" +
+	"\rStatusRequest\"\x98\x04\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -5821,7 +5839,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\texclusion\x18\r \x01(\tR\texclusion\x12)\n" +
 	"\x10unreachable_from\x18\x0e \x01(\tR\x0funreachableFrom\x12\x16\n" +
 	"\x06remote\x18\x0f \x01(\bR\x06remote\x12%\n" +
-	"\x0eremote_address\x18\x10 \x01(\tR\rremoteAddress\"\xe5\x03\n" +
+	"\x0eremote_address\x18\x10 \x01(\tR\rremoteAddress\x12!\n" +
+	"\fdial_failure\x18\x11 \x01(\tR\vdialFailure\x12!\n" +
+	"\fdial_address\x18\x12 \x01(\tR\vdialAddress\"\xe5\x03\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
+	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	"kineshim/raftwitness/election"
@@ -126,6 +127,7 @@ type prober struct {
 	// volatile is why dir may not survive a reboot; "" if it will.
 	volatile string
 	results  probeResults
+	dials    lastDials
 }
 
 // probingVoter is what a prober needs of its Node.
@@ -263,7 +265,7 @@ func (pr *prober) probesOf(peers []member.Peer, apart map[string]string) map[str
 		case err != nil && time.Since(s.answered) > probeGrace:
 			result.Reachable = false
 			result.Problem = fmt.Sprintf("%s can't connect to it (%v): check that it is running, "+
-				"and the network and firewall between the two", pr.identity.Name, err)
+				"and the network and firewall between the two", pr.identity.Name, pr.evidence(p, err))
 		case err != nil:
 			result.Problem = fmt.Sprintf("it answers, but can't vote with %s: %v", pr.identity.Name, err)
 		case s.health == nil:
@@ -278,6 +280,16 @@ func (pr *prober) probesOf(peers []member.Peer, apart map[string]string) map[str
 		all[p.Name] = result
 	}
 	return all
+}
+
+// evidence describes the error of a probe with its likely causes, if the probe failed to connect. A failed
+// authentication has a more specific error.
+func (pr *prober) evidence(p member.Peer, err error) string {
+	last := pr.dials.failureOf(p.ServerID)
+	if last.Kind == "" || last.Kind == dialfailure.NotAuthenticated || last.Kind != dialfailure.KindOf(err) {
+		return err.Error()
+	}
+	return last.Describe(dialfailure.Member{Name: p.Name, Server: p.Role == record.Data, Remote: p.Remote()})
 }
 
 // health answers a probe by an admitted caller.
@@ -297,7 +309,7 @@ func (pr *prober) health(caller string) transport.Health {
 	case pr.voter.isRemote():
 		h.Problem = pr.linkProblem(caller)
 	case err != nil && pr.identity.Role == record.Witness:
-		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v)", name, err)
+		h.Problem = fmt.Sprintf("it can't connect to %s (%.200v)", name, pr.evidence(p, err))
 		if move, moved := pr.voter.moveOf(p.Member); moved {
 			h.Problem = fmt.Sprintf("%.200s: set the new address under members in raftwitness.yaml, and restart the "+
 				"witness. Or, if both servers are running: shimctl witness replace --yes", move)

@@ -57,6 +57,7 @@ func Status(node *datanode.Node, v *datanode.View) *pb.StatusResponse {
 		n.Health = withCertificate(n.Health, certificates[n.Name], v.Now)
 		if !n.Reachable {
 			n.Exclusion = string(rs.Exclusions[n.Name])
+			n.DialFailure, n.DialAddress = string(rs.DialFailures[n.Name].Kind), rs.DialFailures[n.Name].Address
 		}
 	}
 	noteRemote(w, v)

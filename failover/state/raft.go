@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/internal/health"
+	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/record"
 )
 
@@ -30,6 +31,8 @@ type RaftStatus struct {
 	Programs map[string]record.Program
 	// Probes has, by name, this voter's latest test of each voter; see raftwitness.Probe.
 	Probes map[string]Probe
+	// DialFailures has, by name, how the last connection to a voter has failed, if it has.
+	DialFailures map[string]dialfailure.Failure
 	// Uptime includes the time for which the machine was suspended.
 	Uptime time.Duration
 }

@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/health"
+	"kineshim/internal/netio/dialfailure"
 	pb "kineshim/proto"
 )
 
@@ -17,15 +18,21 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 	if leader := n.GetUnreachableFrom(); leader != "" {
 		return cutLink(leader, n.GetName())
 	}
-	if v.GetOtherMayServe() && n.GetRole() != pb.WitnessRole && !n.GetState().GetLeaving() {
-		return cutLink(v.GetNode(), n.GetName())
+
+	failure := dialfailure.Failure{Kind: dialfailure.Kind(n.GetDialFailure()), Address: n.GetDialAddress()}
+	dialed := dialfailure.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole, Remote: n.GetRemote()}
+	if v.GetOtherMayServe() && dialed.Server && !n.GetState().GetLeaving() {
+		return cutLink(v.GetNode(), n.GetName()).Because(failure.Evidence())
 	}
 
-	c := health.Unreachable(n.GetName(), n.GetRole() != pb.WitnessRole)
-	switch {
-	case n.GetRemote():
+	c := health.Unreachable(n.GetName(), dialed.Server)
+	if n.GetRemote() {
 		c.Remedy = slices.Insert(c.Remedy, 0, "check this site's uplink, and that it reaches "+n.GetRemoteAddress())
+	}
+
+	switch {
 	case !n.GetState().GetLeaving():
+		return failure.Explain(c, v.GetNode(), dialed)
 	case n.GetHeardMs() >= c.Code.Check().Grace.Milliseconds():
 		c.Summary = n.GetName() + " is unreachable, because it was shut down."
 		c.Remedy = []string{

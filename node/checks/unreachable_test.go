@@ -1,0 +1,42 @@
+package checks
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+func TestReachable_ShowsTheEvidence(t *testing.T) {
+	members := []*pb.NodeStatus{
+		{Name: "b"}, {Name: "w", Role: pb.WitnessRole}, {Name: "w", Role: pb.WitnessRole, Remote: true},
+	}
+	for kind, want := range map[string]struct {
+		says        []string
+		blamesPower bool
+	}{
+		"no_answer":            {[]string{"no answer from host:2384", "firewall drops"}, true},
+		"refused":              {[]string{"host:2384 refused", "is stopped", "without a rate limit"}, false},
+		"handshake_timeout":    {[]string{"handshake timed out", "is hung", "large packets"}, false},
+		"not_authenticated":    {[]string{"didn't authenticate", "lost its state"}, false},
+		"unresolved":           {[]string{"can't be resolved", "DNS record"}, false},
+		"no_route":             {[]string{"no route to host:2384", "ip route"}, false},
+		"":                     {nil, true},
+		"from_a_later_release": {nil, true},
+	} {
+		for _, n := range members {
+			n.DialFailure, n.DialAddress = kind, "host:2384"
+			st := &pb.StatusResponse{Node: "a", Nodes: []*pb.NodeStatus{n}}
+			c := health.Report(Datastore(st, time.Now())).Get(health.MemberUnreachable, n.Name)
+
+			text := strings.Join(slices.Concat(c.Details, c.Remedy), "\n")
+			lacksWords := slices.ContainsFunc(want.says, func(words string) bool { return !strings.Contains(text, words) })
+			if !c.Fails() || lacksWords || strings.Contains(text, "check the power") != want.blamesPower {
+				t.Errorf("%q, %v: got\n%s\nwant %+v", kind, n, text, want)
+			}
+		}
+	}
+}
