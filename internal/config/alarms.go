@@ -25,7 +25,7 @@ type Alarms struct {
 	// CAFile has certificate authorities that are trusted besides the system's, PEM.
 	CAFile string `yaml:"ca_file,omitempty"`
 	// NobodyServesAfter and NotArmedAfter are how long a problem must last before an alarm is sent; 0
-	// selects the default.
+	// selects the default. NobodyServesAfter has two defaults, so it must stay 0 unless an operator sets it.
 	NobodyServesAfter time.Duration `yaml:"nobody_serves_after,omitempty"`
 	NotArmedAfter     time.Duration `yaml:"not_armed_after,omitempty"`
 }
@@ -97,6 +97,9 @@ const (
 const (
 	// DefaultNobodyServesAfter is longer than a failover or the start of a server takes.
 	DefaultNobodyServesAfter = 30 * time.Second
+	// DefaultSiteUnreachableAfter replaces it for a remote witness that hears no server. It is enough for a
+	// router's reboot.
+	DefaultSiteUnreachableAfter = 5 * time.Minute
 	// DefaultNotArmedAfter is enough for a reboot.
 	DefaultNotArmedAfter = 5 * time.Minute
 	// DefaultHeartbeatInterval keeps three members below Healthchecks' limit of five pings a minute.

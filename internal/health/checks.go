@@ -113,7 +113,8 @@ var Checks = slices.Concat(datastoreChecks, isolationChecks,
 var datastoreChecks = []Check{
 	{Code: DatastoreUnavailable, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover,
 		Meaning: "No server answers etcd clients, so `kubectl` fails. Without a primary, websites at the " +
-			"virtual address and application databases are down too. Running pods keep running.",
+			"virtual address and application databases are down too. Running pods keep running. On a remote " +
+			"witness, `SITE UNREACHABLE` may only mean [a lost uplink](../set-up/alarms.md#a-remote-witness).",
 		Remedy: "Follow the `do:` lines, or [emergency recovery](emergency.md)."},
 	{Code: WritesStalled, Scope: Cluster, Impact: Unavailable, Alarm: "nobody_serves", Grace: failover, Explains: true,
 		Meaning: "The primary serves, but its writes don't complete.",

@@ -66,6 +66,7 @@ func (col *Collector) Collect(now time.Time, own []Condition, members []Member) 
 		case c.Code == CheckUnknown:
 			r[i] = r.lastingUnknowns(c)
 			col.age(&r[i], now)
+		case c.SiteUnreachable: // the unreachable servers are its effect, not its cause
 		case c.Fails() && (c.Code == DatastoreUnavailable || c.Code == FailoverNotArmed):
 			r[i] = r.explain(c)
 		case c.Fails() && c.Code == PodsPinned:
@@ -184,8 +185,9 @@ func (col *Collector) age(c *Condition, now time.Time) {
 	key := [2]string{string(c.Code), c.Subject}
 	a := col.since[key]
 	// The time in which a check couldn't have a result doesn't count against it.
-	if a.status != c.Status || a.doubtful != c.IsDoubtful() || now.Before(a.since) {
-		a = aging{status: c.Status, doubtful: c.IsDoubtful(), since: now, advanced: now}
+	doubtful := c.IsDoubtful() || c.SiteUnreachable
+	if a.status != c.Status || a.doubtful != doubtful || now.Before(a.since) {
+		a = aging{status: c.Status, doubtful: doubtful, since: now, advanced: now}
 	}
 	// A symptom outlasts its cause, as a Node isn't Ready when its server returns. Its grace begins then.
 	if c.Fails() && c.ImpliedBy != "" && c.Impact == Attention {

@@ -77,6 +77,9 @@ type Condition struct {
 	Defers []string `json:"defers,omitempty"`
 	// CallsFrom is the IP address of a subject that has moved. MemberUnreachable has it.
 	CallsFrom string `json:"callsFrom,omitempty"`
+	// SiteUnreachable means that a remote witness hears no server, although they may be serving.
+	// DatastoreUnavailable has it.
+	SiteUnreachable bool `json:"siteUnreachable,omitempty"`
 	// Waiting means that the remedy is to wait.
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.

@@ -55,6 +55,9 @@ func (r Report) Available() bool {
 	return r.Serving() && !r.Get(DatastoreUnavailable, "").Unsupported && !r.Get(WritesStalled, "").Fails()
 }
 
+// SiteUnreachable reports whether it is from a remote witness that hears no server.
+func (r Report) SiteUnreachable() bool { return r.Get(DatastoreUnavailable, "").SiteUnreachable }
+
 // Armed reports whether an automatic failover is known to be possible.
 func (r Report) Armed() bool { return r.Get(FailoverNotArmed, "").Status == OK }
 

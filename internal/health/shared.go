@@ -30,6 +30,18 @@ func Unreachable(name string, server bool) Condition {
 			fmt.Sprintf("only if %s is permanently lost, or its log reports damaged state: %s", name, replace))
 }
 
+// UnreachableSite returns the failing condition DatastoreUnavailable of a remote witness that hears no server.
+// To that witness, a lost uplink and a power cut look the same.
+func UnreachableSite(witness string) Condition {
+	site := Fail(DatastoreUnavailable, "", "SITE UNREACHABLE: %s hears neither server.", witness).
+		Because("the site has lost its uplink or its power. If it is only the uplink, two running servers "+
+			"keep serving, without automatic failover").
+		Do("check the site's uplink (router, modem, provider) and its power",
+			fmt.Sprintf("if both work, check that the servers are running, and the network and firewall of %s", witness))
+	site.SiteUnreachable = true
+	return site
+}
+
 // Disk returns the failing condition DiskTrouble.
 func Disk(name string, writable bool) Condition {
 	if writable {

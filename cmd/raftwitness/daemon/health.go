@@ -95,12 +95,20 @@ func inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 	if !sit.Armed {
 		failover = failover.Because(whyNotArmed(r, s, sit)...).Do(fmt.Sprintf("on %s: shimctl status", r.Primary))
 	}
+
+	me, _ := r.Member(self)
+	hearsSite := sit.Serving || slices.ContainsFunc(servers, func(o alarm.Other) bool { return o.Answered })
+	if me.Remote() && !hearsSite {
+		for _, o := range servers {
+			all = append(all, health.Fail(health.MemberUnreachable, o.Name, "%s is unreachable.", o.Name))
+		}
+		return append(all, health.UnreachableSite(self).Because(whyApart(s)...), failover)
+	}
+
 	if !sit.Serving {
 		datastore = health.Fail(health.DatastoreUnavailable, "",
-			"DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.", r.Primary)
-		for _, name := range slices.Sorted(maps.Keys(s.Apart)) {
-			datastore = datastore.Because(name + ": " + s.Apart[name])
-		}
+			"DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.", r.Primary).
+			Because(whyApart(s)...)
 		for _, o := range servers {
 			if o.IsActive() || !sit.Unreachable[o.Name] {
 				datastore = datastore.Do(fmt.Sprintf("on %s: shimctl status", o.Name))
@@ -114,6 +122,13 @@ func inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 		failover.Summary += " This is unconfirmed, because no server reports its state."
 	}
 	return append(all, datastore, failover)
+}
+
+func whyApart(s raftwitness.Status) (all []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.Apart)) {
+		all = append(all, name+": "+s.Apart[name])
+	}
+	return all
 }
 
 func whyNotArmed(r *record.Record, s raftwitness.Status, sit statuspage.Situation) (all []string) {

@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,6 +87,33 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 			!strings.Contains(strings.Join(got.Do, "; "), c.do) || got.Machines[1].Role != c.b {
 			t.Errorf("%s: %s, %q, %q, b %q", name, got.State, got.Headline, got.Do, got.Machines[1].Role)
 		}
+	}
+}
+
+func TestSeen_RemoteWitnessClaimsNoOutage(t *testing.T) {
+	r := &record.Record{Epoch: 1, Primary: "a", InSync: []string{"a", "b"}, Members: []record.Member{
+		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data},
+		{Name: "w", Role: record.Witness, ServerID: "w-" + record.RemoteMark + "01"},
+	}}
+	silent := raftwitness.Status{LeaderName: "a", LeaderHeard: time.Minute}
+
+	c := seen(r, silent, nil, nil)
+	wantCodes := []string{"datastore_unavailable", "member_unreachable (a)", "member_unreachable (b)"}
+	if c.State != statuspage.Bad || c.Conditions.Serving() || !slices.Equal(c.Codes, wantCodes) {
+		t.Errorf("state %s, codes %q; want those of a witness on site", c.State, c.Codes)
+	}
+	if len(c.Overview.Causes) != 1 || !strings.Contains(c.Overview.Causes[0].Do[0], "uplink") {
+		t.Errorf("causes = %+v; want one, which begins with the uplink", c.Overview.Causes)
+	}
+
+	shown := fmt.Sprint(c.Headline, c.Why, c.Do, c.Machines, *c.Overview)
+	if claim := regexp.MustCompile(`(?i)datastore (is )?unavailable|failed|not serving`).FindString(shown); claim != "" {
+		t.Errorf("the page says %q: %s", claim, shown)
+	}
+
+	outage := (&health.Brief{Headline: "DATASTORE UNAVAILABLE"}).Report()
+	if c := seen(r, silent, nil, outage); !strings.HasPrefix(c.Overview.Headline, "DATASTORE UNAVAILABLE") {
+		t.Errorf("headline = %q, although b reports an outage", c.Overview.Headline)
 	}
 }
 

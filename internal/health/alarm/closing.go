@@ -131,10 +131,19 @@ func (n *Notifier) closeOrphan(ctx context.Context, x *target, a announcement, v
 	if !a.Kind.isShared() {
 		msg.Headline = a.Sender + ": " + msg.Headline
 	}
-	msg.addStory(n.journal.read().Faults, a.Sender, v.Record, now)
+	n.addHistory(&msg, a.Kind, a.Sender, v, now)
 	if err := n.deliver(ctx, x, msg, now); err != nil {
 		return err
 	}
 	n.markClosed(x, closed)
 	return nil
+}
+
+// addHistory tells what has happened, in a message about the end of a member's alarm.
+func (n *Notifier) addHistory(msg *Message, k Kind, member string, v View, now time.Time) {
+	if faults := n.journal.read().Faults; k == siteUnreachable {
+		msg.addSiteHistory(faults, v, now)
+	} else {
+		msg.addStory(faults, member, v.Record, now)
+	}
 }

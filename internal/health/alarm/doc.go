@@ -6,7 +6,8 @@
 // Answer). It skips an incident that one of them has reported, and waits while a member with higher
 // priority is able to send. The data nodes come first, by name, and then the witness. This works
 // whether one, two or all members have alarms configured; if the first one is down or offline, the
-// next one takes over. Each member reports on its own disk and certificates without asking.
+// next one takes over. Each member reports on its own disk and certificates without asking, and so
+// does a remote witness on a site that it can't reach.
 //
 // The member that sent an alarm also closes it. If it can't, another one does: each has a copy of the
 // journal, with the open announcements, and the faults that closing messages describe.

@@ -65,7 +65,7 @@ func (t takeover) facts() Facts {
 
 // compose creates the message about a condition. now is the current report.
 func compose(k Kind, m condition, now health.Report) Message {
-	msg := Message{Kind: k, State: stateFiring, Since: m.From, Until: m.Until}
+	msg := Message{Kind: k.sentAs(), State: stateFiring, Since: m.From, Until: m.Until}
 	f := m.Facts
 	f.Why, f.Do, f.Codes = slices.Clone(f.Why), slices.Clone(f.Do), slices.Clone(f.Codes)
 	switch {
@@ -85,7 +85,7 @@ func compose(k Kind, m condition, now health.Report) Message {
 	if k == FailedOver && (now.Armed() || slices.ContainsFunc(now, isSwitchedOff)) {
 		f.Do = nil // it is back, or waiting won't bring it back
 	}
-	if k == FailedOver && now.Worst() == health.Unavailable {
+	if k == FailedOver && now.Worst() == health.Unavailable && !now.SiteUnreachable() {
 		f.Headline = "There was a failover, but the datastore is unavailable now."
 	}
 	if !f.Act { // only the whole report can say that no action is required
@@ -153,6 +153,8 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		if failover.Fails() { // it is listed as still open
 			f.Headline = "The datastore is available again."
 		}
+	case siteUnreachable:
+		f.Headline = "The site is reachable again."
 	case NotArmed:
 		f.Headline = strings.TrimSpace("Resolved: " + failover.Summary)
 	case Damage:

@@ -83,6 +83,8 @@ func New(cfg Config) *Notifier {
 		NobodyServes: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultNobodyServesAfter),
 		NotArmed:     cmp.Or(cfg.Settings.NotArmedAfter, config.DefaultNotArmedAfter),
 		Disk:         health.DiskTrouble.Check().Grace, Certificate: health.CertificateExpiring.Check().Grace,
+
+		siteUnreachable: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultSiteUnreachableAfter),
 	}}
 	n.journal = &journal{file: filepath.Join(filepath.Dir(cfg.File), "incidents.json"), log: cfg.Log,
 		merged: map[string]string{}}
@@ -294,12 +296,13 @@ func (n *Notifier) notifyOf(ctx context.Context, x *target, k Kind, v View, now 
 	msg := compose(k, m, v.Report)
 	msg.LeftOut = leftOut
 	awaiting := n.awaiting(x, k, n.cfg.Self.Name, v)
-	if msg.State == stateResolved || m.OutageOver {
-		msg.addStory(n.journal.read().Faults, n.cfg.Self.Name, v.Record, now)
-	}
-	if msg.State == stateResolved && !announced && len(awaiting) == 0 {
+	isOver := msg.State == stateResolved
+	if isOver && !announced && len(awaiting) == 0 {
 		msg.State = stateInfo
 		msg.Headline = "Already over: " + m.Facts.Headline
+	}
+	if isOver || m.OutageOver {
+		n.addHistory(&msg, k, n.cfg.Self.Name, v, now)
 	}
 	if err := n.deliver(ctx, x, msg, now); err != nil {
 		return err

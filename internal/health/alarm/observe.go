@@ -20,6 +20,8 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 		case k == FailedOver:
 			a.updateTakeovers(takeoversIn(v.Record), v.Report.Available(), now)
 		case needsRecord && !v.Record.Initialized(): // a cluster that is being created has no clients yet
+		case k == siteUnreachable:
+			a.trackSite(v.conditions(k, self), after, now)
 		case k == Damage && a.noteRepair(v.Report.Get(health.DataRepaired, self)):
 		default:
 			a.track(k, v.conditions(k, self), after, now)

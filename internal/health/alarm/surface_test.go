@@ -22,7 +22,7 @@ func TestReleasesAreKept(t *testing.T) {
 
 func kindsAndStates() (items []string) {
 	for _, k := range append(slices.Clone(kinds), Trial) {
-		items = append(items, "kind "+string(k))
+		items = append(items, "kind "+string(k.sentAs()))
 	}
 	return append(items,
 		"state of a problem: "+compose(Disk, condition{Open: true}, nil).State,

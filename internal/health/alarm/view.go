@@ -30,7 +30,8 @@ const (
 )
 
 // kinds are those that alarmState tracks, in the order in which they are sent.
-var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Damage, Disk, Certificate, LostWrites, Workloads, Backup, Health}
+var kinds = []Kind{NobodyServes, FailedOver, NotArmed, Damage, Disk, Certificate, LostWrites, Workloads, Backup, Health,
+	siteUnreachable}
 
 // isShared reports whether several members see this kind of problem, so that only one reports it.
 func (k Kind) isShared() bool {
@@ -90,17 +91,22 @@ type View struct {
 // conditions returns those that the member named self sends as this kind. A member that an operator has
 // abandoned has none.
 func (v View) conditions(k Kind, self string) health.Report {
+	sentAs := k.sentAs()
 	all := v.Report.Where(func(c health.Condition) bool {
 		if v.forHost {
-			return hostKind(c, self) == k
+			return hostKind(c, self) == sentAs
 		}
-		return Kind(c.Code.Check().Alarm) == k && (k.isShared() || c.Subject == self) && !v.isAbandoned(c.Subject)
+		concernsSelf := sentAs.isShared() || c.Subject == self
+		return Kind(c.Code.Check().Alarm) == sentAs && concernsSelf && !v.isAbandoned(c.Subject)
 	})
 
 	// As a symptom it doesn't fire, but it still keeps an alarm open that was sent earlier.
 	for i, c := range all {
 		if c.Fails() && v.Report.AwaitsWindow(c) {
 			all[i].ImpliedBy = health.WindowMissed
+		}
+		if c.Fails() && c.SiteUnreachable != (k == siteUnreachable) { // it belongs to the other kind
+			all[i].ImpliedBy = health.DatastoreUnavailable
 		}
 	}
 	return all
@@ -110,6 +116,13 @@ func (v View) conditions(k Kind, self string) health.Report {
 // is over. They are fetched just before a closing message, whereas the report takes several seconds
 // to call a silent member unreachable.
 func (v View) contradictsRecovery(k Kind) bool {
+	if v.Report.SiteUnreachable() {
+		return k.sentAs() == NobodyServes || k == NotArmed
+	}
+	if k == siteUnreachable {
+		return slices.ContainsFunc(v.Others, func(o Other) bool { return o.Role == record.Witness && !o.Answered })
+	}
+
 	return k == NotArmed && slices.ContainsFunc(v.Others, func(o Other) bool {
 		isReportedReachable := v.Report.Get(health.MemberUnreachable, o.Name).Status == health.OK
 		return isReportedReachable && !o.Answered && !v.isAbandoned(o.Name)

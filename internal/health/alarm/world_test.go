@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthtest"
 	"kineshim/internal/record"
@@ -24,6 +25,8 @@ type world struct {
 	// members, by name. armed is what the data nodes report while the datastore is available.
 	members map[string]*simulated
 	armed   bool
+	// remote means that the witness is outside the site.
+	remote bool
 	// observed are further conditions, as both data nodes see them. They replace those of a healthy cluster.
 	observed []health.Condition
 	// got are the messages, such as "a not_armed wrong".
@@ -37,6 +40,7 @@ type simulated struct {
 	self      record.Member
 	cluster   string
 	alarms    bool
+	settings  config.Alarms // only their delays apply
 	dead      bool
 	disk      bool // its disk is full
 	isolated  bool // it reaches no other member
@@ -75,7 +79,7 @@ func newWorld(t *testing.T, alarms string) *world {
 // start starts the member's process, with what it has on disk.
 func (s *simulated) start(file string) {
 	s.Notifier = New(Config{Self: s.self, Cluster: s.cluster, File: file, See: s.update, Ask: s.ask,
-		Fetch: s.fetch, Log: slog.New(slog.DiscardHandler)})
+		Fetch: s.fetch, Settings: s.settings, Log: slog.New(slog.DiscardHandler)})
 	s.collector = &health.Collector{Self: s.self.Name}
 	if s.alarms {
 		s.targets = []*target{{sender: sender{name: "mail", send: s.deliver}}}
@@ -161,6 +165,9 @@ func (s *simulated) collect() health.Report {
 		datastore := health.Pass(health.DatastoreUnavailable, "")
 		if !serving {
 			datastore = health.Fail(health.DatastoreUnavailable, "", "unavailable").Do("look")
+		}
+		if w.remote && s.self.Role == record.Witness {
+			datastore = health.UnreachableSite(name)
 		}
 		own = append(own, datastore, health.Failover("a", "b", w.armed && serving).Wait("wait: a moment", "", ""))
 	}

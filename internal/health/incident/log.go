@@ -22,6 +22,10 @@ const (
 	podDetection = 90 * time.Second
 )
 
+// siteUnreachable is the code of the fault that a remote witness records while it hears no server. Only the
+// servers can record an outage. It is no check, so all releases tell it by its summary.
+const siteUnreachable health.Code = "site_unreachable"
+
 // Fault is a period in which a check failed, or an application was down.
 type Fault struct {
 	Code        health.Code `json:"code"`
@@ -69,7 +73,8 @@ func (l Log) Observe(o Observation) Log {
 	l = slices.Clone(l)
 	var current Log
 	for _, c := range slices.Backward(o.Report) { // a lost server comes before its applications
-		if isWorthRecording(c) {
+		partOfSite := c.Code == health.MemberUnreachable && o.Report.SiteUnreachable()
+		if isWorthRecording(c) && !partOfSite {
 			current = append(current, faultsOf(c, o.Now)...)
 		}
 	}
@@ -110,6 +115,9 @@ func isWorthRecording(c health.Condition) bool {
 
 func faultsOf(c health.Condition, now time.Time) (all Log) {
 	from := stamp(now.Add(-c.Age))
+	if c.SiteUnreachable {
+		return Log{{Code: siteUnreachable, Summary: c.Observer + " could not reach the site.", From: from}}
+	}
 	if len(c.Applications) == 0 {
 		return Log{{Code: c.Code, Subject: c.Subject, Summary: c.Summary, From: from}}
 	}

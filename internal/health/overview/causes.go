@@ -49,6 +49,13 @@ func (v view) root(c health.Condition) health.Condition {
 
 // parents returns the conditions whose failure would explain c, the most likely first.
 func (v view) parents(c health.Condition) (all health.Report) {
+	if c.SiteUnreachable {
+		return nil
+	}
+	if c.Code == health.MemberUnreachable && v.SiteUnreachable() {
+		return health.Report{v.Get(health.DatastoreUnavailable, "")}
+	}
+
 	if c.ImpliedBy != "" {
 		others := v.Where(func(o health.Condition) bool { return o.Code == c.ImpliedBy })
 		return append(health.Report{v.Get(c.ImpliedBy, c.Subject)}, others...)
@@ -104,7 +111,8 @@ func describe(root health.Condition, group health.Report, said lines) Cause {
 
 // quiet leaves capital letters to the headline.
 var quiet = strings.NewReplacer("APPLICATIONS ARE DOWN", "Applications are down",
-	"DATASTORE UNAVAILABLE", "The datastore is unavailable", "WRITES ARE STALLED", "Writes are stalled")
+	"DATASTORE UNAVAILABLE", "The datastore is unavailable", "WRITES ARE STALLED", "Writes are stalled",
+	"SITE UNREACHABLE", "The site is unreachable")
 
 func sentence(c health.Condition) string {
 	if c.Code == health.FailoverNotArmed {

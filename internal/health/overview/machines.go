@@ -98,6 +98,8 @@ func (v view) machine(m Member) Machine {
 		return c.Subject == m.Name && c.Fails() && c.Impact != health.Notice
 	})
 	switch {
+	case !m.Witness && v.SiteUnreachable():
+		row.Health = unknown
 	case slices.Contains(states, Bad):
 		row.Health = Cell{Bad, "failed"}
 	case slices.Contains(states, Warn) || troubled:

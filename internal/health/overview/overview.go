@@ -88,6 +88,8 @@ func (v view) headline() string {
 	unheld := slices.ContainsFunc(v.servers(), func(server string) bool { return v.fails(server, health.AddressNotHeld) })
 
 	switch worst := v.Worst(); {
+	case datastore.SiteUnreachable:
+		return "SITE UNREACHABLE: it has lost its uplink or its power."
 	case datastore.Fails() && v.Witness != "" && datastore.Observer == v.Witness:
 		return "DATASTORE UNAVAILABLE, as far as this witness can tell."
 	case datastore.Fails():
@@ -138,6 +140,8 @@ func (v view) failover() Cell {
 		primary = v.Primary + " is the primary. "
 	}
 	switch c := v.Get(health.FailoverNotArmed, ""); {
+	case v.SiteUnreachable():
+		return Cell{Warn, "Automatic failover is NOT ARMED. " + v.Primary + " was the last primary."}
 	case v.fails("", health.DatastoreUnavailable) && v.Primary != "":
 		return Cell{Bad, "No primary answers here. " + v.Primary + " was the last primary."}
 	case v.fails("", health.DatastoreUnavailable):
