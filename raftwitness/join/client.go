@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/internal/netio/mss"
 	"kineshim/internal/netio/subnets"
 	"kineshim/internal/pki"
 	"kineshim/internal/timers"
@@ -271,9 +272,13 @@ func (cl Client) send(ctx context.Context, key *ecdsa.PrivateKey,
 
 // dial connects to the first address of the founder that answers.
 func (cl Client) dial(ctx context.Context) (*tls.Conn, error) {
+	dialer := net.Dialer{Control: func(network, address string, raw syscall.RawConn) error {
+		return errors.Join(preferStableAddress(network, address, raw), mss.Limit(network, address, raw))
+	}}
+
 	var errs []error
 	for _, address := range cl.Token.Addresses {
-		raw, err := (&net.Dialer{Control: preferStableAddress}).DialContext(ctx, "tcp", address)
+		raw, err := dialer.DialContext(ctx, "tcp", address)
 		if err != nil {
 			errs = append(errs, err)
 			continue

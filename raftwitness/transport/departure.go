@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"kineshim/internal/netio/mss"
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
@@ -31,9 +32,13 @@ var errDepartUnsupported = errors.New("this voter's version doesn't act on depar
 //
 // The credentials are those of the server that has exited. ctx limits the whole call.
 func Depart(ctx context.Context, credentials *pki.Credentials, id member.Identity, to member.Peer, term uint64) error {
-	cfg := Config{Identity: id, Dial: DialTCP}
+	dial := func(address string, timeout time.Duration) (net.Conn, error) {
+		return (&net.Dialer{Timeout: timeout, Control: mss.Limit}).Dial("tcp", address)
+	}
+
+	cfg := Config{Identity: id, Dial: dial}
 	if credentials != nil {
-		cfg.TLS, cfg.Dial = credentials.Server(AnyMember, Protocol), credentials.DialTLS(DialTCP, AnyMember, Protocol)
+		cfg.TLS, cfg.Dial = credentials.Server(AnyMember, Protocol), credentials.DialTLS(dial, AnyMember, Protocol)
 	}
 	return NewGroup(cfg).Depart(ctx, to, term)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/netio/accept"
+	"kineshim/internal/netio/mss"
 	"kineshim/internal/netio/rawio"
 )
 
@@ -27,12 +28,20 @@ type Listener struct {
 	changed time.Time
 }
 
-// Listen opens the port, host:port. Its keep-alives detect a dead peer within seconds; until then,
-// an incomplete transfer would block this voter.
+// keepAlive detects a dead peer within seconds; until then, an incomplete transfer would block this voter.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
+
+// Listen opens a data node's port, host:port.
 func Listen(ctx context.Context, address string) (net.Listener, error) {
-	c := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
-		Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3,
-	}}
+	c := net.ListenConfig{KeepAliveConfig: keepAlive}
+	return c.Listen(ctx, "tcp", address)
+}
+
+// ListenAsWitness is Listen with small segments, which servers before 0.7.0 don't ask for. A server's port
+// keeps full segments, so that doctor can test the path that the WAL takes.
+func ListenAsWitness(ctx context.Context, address string) (net.Listener, error) {
+	c := net.ListenConfig{KeepAliveConfig: keepAlive, Control: mss.Limit}
+	c.SetMultipathTCP(false) // Go's default for listeners, with which most kernels refuse the limit
 	return c.Listen(ctx, "tcp", address)
 }
 

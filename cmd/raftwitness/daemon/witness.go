@@ -120,7 +120,7 @@ func (w *witness) startDiskWatch(ctx context.Context) (stop func() error, err er
 }
 
 func (w *witness) startPort(ctx context.Context) (stop func() error, err error) {
-	ln, err := w.hosts.Listen(ctx, w.cfg.Listen, transport.Listen)
+	ln, err := w.hosts.Listen(ctx, w.cfg.Listen, transport.ListenAsWitness)
 	if err != nil {
 		return nil, err
 	}

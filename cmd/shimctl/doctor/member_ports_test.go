@@ -134,6 +134,8 @@ func (d deaf) Dial(_ context.Context, address string) (net.Conn, error) {
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: d[address]}
 }
 
+func (d deaf) ToWitness() probe.Network { return d }
+
 func (deaf) Ask(context.Context, net.Conn, probe.Caller) (transport.Answer, error) {
 	return transport.Answer{}, errors.New("nobody is asked")
 }

@@ -34,18 +34,31 @@ func TestMTU_ReportsDroppedLargePackets(t *testing.T) {
 			t.Fatalf("%s: %v, %s", program, err, out)
 		}
 	}
-	run("ip", "link", "set", "lo", "up")
+	run("ip", "link", "set", "lo", "up", "gso_max_segs", "1") // so that nft sees single packets
 	n, _, _ := enrolledNode(t, 365*24*time.Hour)
-	w := n.member(t, "w")
+	b, w := n.member(t, "b"), n.member(t, "w")
+	b.raft = voter(t, authorityOf(t, n), otherIdentity(n, "b"), 365*24*time.Hour)
 	w.raft = voter(t, authorityOf(t, n), otherIdentity(n, "w"), 365*24*time.Hour)
-	n.only(w)
-	doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{})), "ok w is reachable at")
-	port := w.raft[strings.LastIndexByte(w.raft, ':')+1:]
-	run("nft", "add table inet m; add chain inet m o { type filter hook output priority 0; }; "+
-		"add rule inet m o meta length > 1400 tcp dport "+port+" drop; add rule inet m o meta length > 1400 tcp sport "+
-		port+" drop")
-	doctortest.Expect(t, n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{})),
-		"FAIL small packets arrive, but large ones are dropped // ping -M do")
+	b.peer = "" // it remains a server, with one port besides Raft's
+	b.postgres = b.raft
+	n.others = []member{b, w}
+
+	expect := func(ofServer, ofWitness string) {
+		t.Helper()
+		found := n.checkPorts(n.reachAll(t.Context(), probe.LocalNetwork{}))
+		doctortest.Expect(t, found, ofServer, "ok (PostgreSQL)", ofWitness)
+	}
+	dropAbove := func(bytes string) {
+		run("nft", "add table inet m; add chain inet m o { type filter hook output priority 0; }; "+
+			"add rule inet m o meta length > "+bytes+" drop")
+	}
+
+	const dropped = "FAIL small packets arrive, but large ones are dropped // ping -M do"
+	expect("ok b is reachable at", "ok w is reachable at")
+	dropAbove("1280")
+	expect(dropped, "ok w is reachable at") // only the WAL needs more
+	dropAbove("1000")
+	expect(dropped, dropped)
 }
 
 func TestMTU_IPv6Headers(t *testing.T) {

@@ -67,6 +67,10 @@ func (n *node) reachAll(ctx context.Context, network probe.Network) []reached {
 }
 
 func (n *node) reach(ctx context.Context, network probe.Network, m member) reached {
+	if m.witness() {
+		network = network.ToWitness()
+	}
+
 	r := reached{member: m, dials: map[string]error{}}
 	var mu sync.Mutex // guards r.dials
 	var ports sync.WaitGroup

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kineshim/internal/netio/mss"
 	"kineshim/internal/pki"
 	raftmember "kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
@@ -21,6 +22,8 @@ type Network interface {
 	Dial(ctx context.Context, address string) (net.Conn, error)
 	// Ask calls transport.Identify with this node's identity. It closes the connection.
 	Ask(ctx context.Context, c net.Conn, e Caller) (transport.Answer, error)
+	// ToWitness returns the network as kineshim uses it to reach the witness: with small segments.
+	ToWitness() Network
 }
 
 // Caller is this node's identity, and the server ID that the peer should have.
@@ -31,11 +34,13 @@ type Caller struct {
 }
 
 // LocalNetwork connects from this machine.
-type LocalNetwork struct{}
+type LocalNetwork struct{ dialer net.Dialer }
 
-func (LocalNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+func (n LocalNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return n.dialer.DialContext(ctx, "tcp", address)
 }
+
+func (LocalNetwork) ToWitness() Network { return LocalNetwork{net.Dialer{Control: mss.Limit}} }
 
 func (LocalNetwork) Ask(ctx context.Context, c net.Conn, a Caller) (transport.Answer, error) {
 	return transport.Identify(ctx, c, a.Credentials, a.ID, a.To)
@@ -52,10 +57,10 @@ const (
 // LosesLarge sends a large ClientHello. Whichever program listens there, its kernel acknowledges
 // what arrives. Large packets are lost if a part of the path only accepts smaller ones and doesn't
 // report that, which happens with tunnels behind a firewall that drops ICMP.
-func (LocalNetwork) LosesLarge(ctx context.Context, address string) bool {
+func (n LocalNetwork) LosesLarge(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, largeFor)
 	defer cancel()
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	c, err := n.Dial(ctx, address)
 	if err != nil {
 		return false
 	}
