@@ -2,6 +2,7 @@ package vip
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"net"
 	"net/netip"
@@ -32,19 +33,22 @@ var (
 	allNodesMAC = net.HardwareAddr{0x33, 0x33, 0, 0, 0, 1}
 )
 
-// probeFrames ask who has the address. They contain no sender address, so they update no host's
-// cache.
+// probeFrames ask who has the address. Without an Asker they contain no sender address, so they
+// update no host's cache.
 func probeFrames(p Place) [][]byte {
 	addr := p.Address.Addr()
 	if addr.Is4() {
-		return [][]byte{arpFrame(p.MAC, arpRequest, netip.IPv4Unspecified(), addr, zeroMAC)}
+		return [][]byte{arpFrame(p.MAC, arpRequest, cmp.Or(p.Asker, netip.IPv4Unspecified()), addr, zeroMAC)}
 	}
 	a := addr.As16()
 	// The solicited-node address.
 	group := netip.AddrFrom16([16]byte{0xff, 0x02, 11: 1, 12: 0xff, 13: a[13], 14: a[14], 15: a[15]})
 	body := append([]byte{icmpNeighbourSolicitation, 0, 0, 0, 0, 0, 0, 0}, a[:]...)
-	return [][]byte{icmpFrame(p.MAC, net.HardwareAddr{0x33, 0x33, 0xff, a[13], a[14], a[15]}, netip.IPv6Unspecified(),
-		group, body)}
+	if p.Asker.IsValid() {
+		body = append(append(body, 1, 1), p.MAC...) // option: the source's link-layer address
+	}
+	groupMAC := net.HardwareAddr{0x33, 0x33, 0xff, a[13], a[14], a[15]}
+	return [][]byte{icmpFrame(p.MAC, groupMAC, cmp.Or(p.Asker, netip.IPv6Unspecified()), group, body)}
 }
 
 // announceFrames claim the address. Some hosts accept only requests, some only replies.

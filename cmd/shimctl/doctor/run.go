@@ -31,17 +31,18 @@ const (
 
 // Probes are the checks' access to the machine.
 type Probes struct {
-	Files    access.Files
-	Users    access.Users
-	Systemd  probe.Systemd
-	Network  probe.Network
-	Clock    probe.Clock
-	Disk     probe.Disk
-	Postgres probe.Postgres
-	Host     vip.Host
-	Ports    probe.Ports
-	StatusOf StatusOf
-	KeysOf   kubecheck.KeysOf
+	Files     access.Files
+	Users     access.Users
+	Systemd   probe.Systemd
+	Network   probe.Network
+	Clock     probe.Clock
+	Disk      probe.Disk
+	Postgres  probe.Postgres
+	Host      vip.Host
+	Ports     probe.Ports
+	Claimants FindClaimants
+	StatusOf  StatusOf
+	KeysOf    kubecheck.KeysOf
 	// Root is the directory below which k3s's and k0s's files are; "" is /.
 	Root string
 	// Version is the version of the running program.
@@ -57,6 +58,7 @@ func Local() (p Probes, close func()) {
 		Files: access.LocalFiles{}, Users: access.LocalUsers{}, Systemd: probe.Systemctl{}, Network: probe.LocalNetwork{},
 		Clock: probe.KernelClock{}, Disk: probe.LocalDisk{},
 		Postgres: probe.LocalPostgres{Etc: probe.DebianClusters}, Host: kernel, Ports: probe.LocalPorts{}, Now: time.Now,
+		Claimants: kernel.Claimants,
 	}, kernel.Close
 }
 
@@ -114,6 +116,9 @@ func Run(ctx context.Context, path string, p Probes) finding.Report {
 		{configCheck, func(context.Context) []finding.Finding { return n.storedSettings }},
 		{enrollmentCheck, func(context.Context) []finding.Finding { return n.checkEnrollment(p.Files) }},
 		{portsCheck, func(ctx context.Context) []finding.Finding { return n.checkNetwork(ctx, p) }},
+		{conflictsCheck, func(ctx context.Context) []finding.Finding {
+			return n.checkAddressConflicts(ctx, p.Claimants)
+		}},
 		{diskCheck, func(ctx context.Context) []finding.Finding { return n.checkDisk(ctx, p.Disk) }},
 		{postgresCheck, func(ctx context.Context) []finding.Finding {
 			return n.checkPostgres(ctx, p.Postgres, p.Files, p.Users)

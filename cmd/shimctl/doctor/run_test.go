@@ -32,8 +32,9 @@ func fakeProbes(n *node) Probes {
 		Network: deaf{}, Clock: fakeClock{yes: true},
 		Disk:     fakeDisk{took: syncs(100, 0, 0), space: probe.Space{State: state(10240, 20480)}},
 		Postgres: fakePostgres{found: pgexec.Programs{Major: 16}}, Host: fakeHost{}, Ports: fakePorts{},
-		StatusOf: func(context.Context, string) (*proto.StatusResponse, error) { return runningStatus(), nil },
-		Root:     n.cfg.DataDir, Version: "v1", Now: func() time.Time { return noon },
+		Claimants: claimants{"192.168.1.10": {Own: true}}.find,
+		StatusOf:  func(context.Context, string) (*proto.StatusResponse, error) { return runningStatus(), nil },
+		Root:      n.cfg.DataDir, Version: "v1", Now: func() time.Time { return noon },
 	}
 }
 
@@ -44,7 +45,7 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 	for _, f := range r.Findings {
 		order = append(order, f.Check)
 	}
-	want := []string{configCheck, enrollmentCheck, portsCheck, clocksCheck, diskCheck, postgresCheck,
+	want := []string{configCheck, enrollmentCheck, portsCheck, clocksCheck, conflictsCheck, diskCheck, postgresCheck,
 		vipCheck, bindCheck, systemdCheck, backupCheck, daemonCheck}
 	if got := slices.Compact(order); !slices.Equal(got, want) {
 		t.Errorf("order of the checks: %v, want %v", got, want)

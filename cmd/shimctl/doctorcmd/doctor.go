@@ -40,8 +40,8 @@ func NewDoctor(a *command.App) *cobra.Command {
 		Annotations: map[string]string{command.OnlyHere: ""},
 		Long: `doctor checks a server for problems, including those that would only appear during a failover. It
 covers the configuration, enrollment and certificates, connectivity and latency to the other two
-machines, clocks, the disk, PostgreSQL, virtual addresses, systemd, and the running kineshim. It
-changes nothing and takes at most 15 seconds. Run it as root on both servers.
+machines, clocks, address conflicts, the disk, PostgreSQL, virtual addresses, systemd, and the
+running kineshim. It changes nothing and takes at most 15 seconds. Run it as root on both servers.
 
 Each result is ok, warn (works, but should be improved), or FAIL (doesn't work, or won't when it is
 needed). The exit code is 1 if any check failed, otherwise 0.`,
