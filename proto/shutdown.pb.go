@@ -80,7 +80,8 @@ type ShutdownResponse struct {
 	Done          bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`                                     // this node has stopped. The other fields are set only then
 	OtherStopped  bool                   `protobuf:"varint,2,opt,name=other_stopped,json=otherStopped,proto3" json:"other_stopped,omitempty"` // the other data node has confirmed that it has stopped too
 	StartsInMs    int64                  `protobuf:"varint,3,opt,name=starts_in_ms,json=startsInMs,proto3" json:"starts_in_ms,omitempty"`
-	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // what failed while this node stopped; "": nothing
+	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`                             // what failed while this node stopped; "": nothing
+	MustReturn    string                 `protobuf:"bytes,5,opt,name=must_return,json=mustReturn,proto3" json:"must_return,omitempty"` // the data node without which the cluster can't resume; "": none is known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,13 +144,23 @@ func (x *ShutdownResponse) GetError() string {
 	return ""
 }
 
+func (x *ShutdownResponse) GetMustReturn() string {
+	if x != nil {
+		return x.MustReturn
+	}
+	return ""
+}
+
 type ShutdownState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StartsInMs    int64                  `protobuf:"varint,1,opt,name=starts_in_ms,json=startsInMs,proto3" json:"starts_in_ms,omitempty"`
-	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
-	Primary       bool                   `protobuf:"varint,3,opt,name=primary,proto3" json:"primary,omitempty"` // the node was the primary when its shutdown began
-	Stopped       bool                   `protobuf:"varint,4,opt,name=stopped,proto3" json:"stopped,omitempty"` // its agent and its PostgreSQL have stopped
-	Begun         bool                   `protobuf:"varint,5,opt,name=begun,proto3" json:"begun,omitempty"`     // false in a response: the sender's time is up, so the receiver keeps running
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	StartsInMs int64                  `protobuf:"varint,1,opt,name=starts_in_ms,json=startsInMs,proto3" json:"starts_in_ms,omitempty"`
+	Operator   string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	Primary    bool                   `protobuf:"varint,3,opt,name=primary,proto3" json:"primary,omitempty"` // the node was the primary when its shutdown began
+	Stopped    bool                   `protobuf:"varint,4,opt,name=stopped,proto3" json:"stopped,omitempty"` // its agent and its PostgreSQL have stopped
+	Begun      bool                   `protobuf:"varint,5,opt,name=begun,proto3" json:"begun,omitempty"`     // false in a response: the sender's time is up, so the receiver keeps running
+	// Once it has stopped, the node reports from its cluster record. Versions before 0.7.0 don't.
+	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	MustReturn    string `protobuf:"bytes,7,opt,name=must_return,json=mustReturn,proto3" json:"must_return,omitempty"` // the only data node that may serve without an operator; "": either may
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +230,20 @@ func (x *ShutdownState) GetBegun() bool {
 	return false
 }
 
+func (x *ShutdownState) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ShutdownState) GetMustReturn() string {
+	if x != nil {
+		return x.MustReturn
+	}
+	return ""
+}
+
 var File_shutdown_proto protoreflect.FileDescriptor
 
 const file_shutdown_proto_rawDesc = "" +
@@ -226,20 +251,25 @@ const file_shutdown_proto_rawDesc = "" +
 	"\x0eshutdown.proto\x12\vkineshim.v1\"D\n" +
 	"\x0fShutdownRequest\x12\x15\n" +
 	"\x06for_ms\x18\x01 \x01(\x03R\x05forMs\x12\x1a\n" +
-	"\boperator\x18\x02 \x01(\tR\boperator\"\x83\x01\n" +
+	"\boperator\x18\x02 \x01(\tR\boperator\"\xa4\x01\n" +
 	"\x10ShutdownResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12#\n" +
 	"\rother_stopped\x18\x02 \x01(\bR\fotherStopped\x12 \n" +
 	"\fstarts_in_ms\x18\x03 \x01(\x03R\n" +
 	"startsInMs\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\x97\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1f\n" +
+	"\vmust_return\x18\x05 \x01(\tR\n" +
+	"mustReturn\"\xce\x01\n" +
 	"\rShutdownState\x12 \n" +
 	"\fstarts_in_ms\x18\x01 \x01(\x03R\n" +
 	"startsInMs\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x18\n" +
 	"\aprimary\x18\x03 \x01(\bR\aprimary\x12\x18\n" +
 	"\astopped\x18\x04 \x01(\bR\astopped\x12\x14\n" +
-	"\x05begun\x18\x05 \x01(\bR\x05begun2Z\n" +
+	"\x05begun\x18\x05 \x01(\bR\x05begun\x12\x14\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12\x1f\n" +
+	"\vmust_return\x18\a \x01(\tR\n" +
+	"mustReturn2Z\n" +
 	"\x0fShutdownControl\x12G\n" +
 	"\bShutdown\x12\x1c.kineshim.v1.ShutdownRequest\x1a\x1d.kineshim.v1.ShutdownResponse2R\n" +
 	"\fShutdownPeer\x12B\n" +

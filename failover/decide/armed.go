@@ -87,7 +87,7 @@ func NotArmed(in *Input) []string {
 		add(unready, strings.Join(in.Peer.Unready, "; "))
 		witness := WitnessCannotVote(in)
 		add(witness != "" && !(unready && slices.Contains(in.Peer.Unready, witness)), witness)
-		add(rec.Paired() && in.Request.Waiver != NoWaiver, "the servers are paired only for a handover without the witness")
+		add(in.pairedByWaiver(), "the servers are paired only for "+in.Request.Waiver.purpose())
 	}
 
 	standbyIsReady := in.CanHandOver() && in.Peer.Streaming

@@ -114,7 +114,7 @@ var raftRules = []rule{
 		},
 		why: func(in *Input) string {
 			if !in.WitnessCanVote() {
-				return "for a handover without the witness: every commit waits for the standby"
+				return "for " + in.Request.Waiver.purpose() + ": every commit waits for the standby"
 			}
 			return "all three are healthy and every commit waits for the standby"
 		},
@@ -194,7 +194,7 @@ func (in *Input) mayPair() bool {
 	mayPropose := raft.Leads() && raft.LeaseLeft > 0 && in.Record.Solo() && !in.Pairing
 	commitsWait := !local.Solo && local.Proven && in.standbyEligible()
 
-	votersSuffice := in.standbyCanVote() && (in.WitnessCanVote() || in.Request.Waiver == WaiverActive)
+	votersSuffice := in.standbyCanVote() && (in.WitnessCanVote() || in.Request.Waiver.holds())
 	busy := in.givesUpRole() || in.Request.Replace != ""
 
 	return serving && mayPropose && commitsWait && votersSuffice && !busy

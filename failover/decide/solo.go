@@ -37,7 +37,7 @@ func (in *Input) soloBecause() string {
 // witnessLostBecause has the witness's part of soloBecause.
 func (in *Input) witnessLostBecause() string {
 	switch {
-	case in.Request.Waiver == WaiverActive:
+	case in.Request.Waiver.holds():
 		return ""
 	case in.Request.Waiver == WaiverExpired && !in.WitnessCanVote():
 		return "the witness can't vote, and the handover without it has failed"

@@ -30,8 +30,10 @@ type Requests struct {
 	unableSince time.Time
 	// noSwitchoverUntil delays the next automatic switchover.
 	noSwitchoverUntil time.Time
-	// waivedUntil is when the decide.Waiver expires; zero: there is none.
+	// waivedUntil is when a handover's decide.Waiver expires; zero: there is none.
 	waivedUntil time.Time
+	// shutdownUntil is the same for a shutdown's waiver.
+	shutdownUntil time.Time
 	// ForceUntil is how long a forced promotion of this node is tried; zero: none is wanted.
 	ForceUntil time.Time
 	// AcceptLoss: an operator wants this primary to serve its damaged table.
@@ -62,9 +64,11 @@ func (r *Requests) BeginSwitchover(to, why string, now time.Time) {
 }
 
 func (r *Requests) beginAutomaticSwitchover(to, why string, now time.Time) (began bool) {
-	if r.SwitchTo != "" || r.Leaving || now.Before(r.noSwitchoverUntil) {
+	stops := r.Leaving || r.waiver(now) == decide.WaiverForShutdown
+	if r.SwitchTo != "" || stops || now.Before(r.noSwitchoverUntil) {
 		return false
 	}
+
 	r.noSwitchoverUntil = now.Add(automaticSwitchoverPause)
 	r.BeginSwitchover(to, why, now)
 	return true

@@ -6,6 +6,10 @@ import (
 	"kineshim/failover/decide"
 )
 
+// ShutdownWaiverTimeout ends a shutdown's waiver if the agent is still running, because another part
+// of the node doesn't stop. The standby has long stopped waiting for it by then.
+const ShutdownWaiverTimeout = time.Minute
+
 // WaiveWitness lets the record be paired without the witness, for one SwitchoverTimeout. It reports
 // false while an earlier waiver is in effect, so that repeated requests can't prolong the pairing.
 func (r *Requests) WaiveWitness(now time.Time) bool {
@@ -17,7 +21,15 @@ func (r *Requests) WaiveWitness(now time.Time) bool {
 	return true
 }
 
-// EndWaiver ends a waiver early, unless a switchover is using it.
+// WaiveWitnessForShutdown lets the record be paired without the witness until the agent stops.
+// Repeated calls don't prolong that.
+func (r *Requests) WaiveWitnessForShutdown(now time.Time) {
+	if r.shutdownUntil.IsZero() {
+		r.shutdownUntil = now.Add(ShutdownWaiverTimeout)
+	}
+}
+
+// EndWaiver ends a handover's waiver early, unless a switchover is using it.
 func (r *Requests) EndWaiver(now time.Time) {
 	if r.waiver(now) == decide.WaiverActive && r.SwitchTo == "" {
 		r.waivedUntil = now
@@ -26,6 +38,8 @@ func (r *Requests) EndWaiver(now time.Time) {
 
 func (r *Requests) waiver(now time.Time) decide.Waiver {
 	switch {
+	case now.Before(r.shutdownUntil):
+		return decide.WaiverForShutdown
 	case r.waivedUntil.IsZero():
 		return decide.NoWaiver
 	case now.Before(r.waivedUntil):

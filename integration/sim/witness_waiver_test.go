@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,8 +12,8 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-// waiverScenarios are about planned handovers while the witness is down.
-var waiverScenarios = []scenario{
+// waiverScenarios are about planned handovers and shutdowns while the witness is down.
+var waiverScenarios = slices.Concat(shutdownScenarios, []scenario{
 	{"both servers reboot in turn without the witness", func(w *world) {
 		w.loseWitness()
 		for _, primary := range []*machine{w.a, w.b} {
@@ -85,7 +86,7 @@ var waiverScenarios = []scenario{
 
 		w.await("both have stopped", 3*second, func() bool { return w.a.stopped() && w.b.stopped() })
 	}},
-}
+})
 
 // No write is lost, and the two servers recover without the witness and without an operator.
 func TestWitnessWaiver_ServerFailsAtEachStep(t *testing.T) {

@@ -59,7 +59,7 @@ type heldServer struct {
 
 // Shutdown reports the result. A repeated request doesn't change when the node starts.
 func (s heldServer) Shutdown(context.Context, *pb.ShutdownRequest) (*pb.ShutdownResponse, error) {
-	r := &pb.ShutdownResponse{Done: true, OtherStopped: s.c.note(nil), StartsInMs: s.c.state().GetStartsInMs()}
+	r := s.c.Result()
 	if s.failure != nil {
 		r.Error = s.failure.Error()
 	}

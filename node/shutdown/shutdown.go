@@ -1,13 +1,13 @@
 // Package shutdown stops both data nodes without a failover, and keeps them stopped for a limited
 // time. It implements shimctl shutdown.
 //
-// The order leaves the cluster record as it is, so that a paired cluster can resume with either
-// data node:
+// If the standby is in sync, the order leaves the cluster record paired, so that the cluster can
+// resume with either data node:
 //
-//  1. The primary stops its agent and PostgreSQL. Its voter keeps leading, so the standby can't
-//     take over.
-//  2. The standby stops. The primary's agent is gone, so it can't go solo.
-//  3. The primary stops its voter.
+//  1. The primary writes a checkpoint, and then pairs, if necessary without the witness.
+//  2. It stops its agent and PostgreSQL. Its voter keeps leading, so the standby can't take over.
+//  3. The standby stops. The primary's agent is gone, so it can't go solo.
+//  4. The primary stops its voter.
 //
 // Safety doesn't depend on the order: any other is a failure that the cluster handles anyway. So
 // each wait has a limit, after which the node stops regardless.
@@ -34,8 +34,9 @@ const (
 	MinDuration, MaxDuration = time.Second, 24 * time.Hour
 	// checkpointTimeout limits the primary's checkpoint, because the battery is running out.
 	checkpointTimeout = 10 * time.Second
-	// peerTimeout limits a wait for the other node: its checkpoint, and PostgreSQL's shutdown.
-	peerTimeout = checkpointTimeout + 20*time.Second
+	// peerTimeout limits a wait for the other node: its checkpoint, its pairing, and PostgreSQL's
+	// shutdown.
+	peerTimeout = checkpointTimeout + 25*time.Second
 	// silentFor is how long the other node may fail to respond before it counts as down.
 	silentFor = time.Second
 	// exchangeEvery is the pause between exchanges during a wait.
@@ -44,10 +45,14 @@ const (
 
 // Config connects a Coordinator to its node.
 type Config struct {
-	Peer      pb.ShutdownPeerClient
-	IsPrimary func() bool
+	// Self is this node's name.
+	Self  string
+	Voter Voter
+	Peer  pb.ShutdownPeerClient
 	// Checkpoint makes PostgreSQL write all changes to its data files.
 	Checkpoint func(context.Context) error
+	// Pair tries for a few seconds to pair the record, and keeps it paired until the agent stops.
+	Pair func()
 	// Heartbeat is called at least once a second during each wait, for systemd's watchdog.
 	Heartbeat func()
 	Log       *slog.Logger
@@ -64,6 +69,8 @@ type Coordinator struct {
 	operator         string
 	primary, stopped bool
 	otherStopped     bool
+	// own and other are what the nodes' records said when they had stopped.
+	own, other outcome
 }
 
 // New returns a coordinator whose shutdown hasn't begun.
@@ -91,7 +98,8 @@ func (c *Coordinator) begin(s *pb.ShutdownState) {
 		return
 	}
 	d := time.Duration(min(s.GetStartsInMs(), MaxDuration.Milliseconds())) * time.Millisecond
-	c.until, c.operator, c.primary = time.Now().Add(d), s.GetOperator(), c.cfg.IsPrimary()
+	rec, _ := c.cfg.Voter.Record()
+	c.until, c.operator, c.primary = time.Now().Add(d), s.GetOperator(), rec.Primary == c.cfg.Self
 	c.cfg.Log.Warn("shutting the cluster down", "operator", c.operator, "startsAgainIn", d)
 	close(c.begun)
 }
@@ -100,14 +108,17 @@ func (c *Coordinator) state() *pb.ShutdownState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return &pb.ShutdownState{StartsInMs: max(0, time.Until(c.until).Milliseconds()), Operator: c.operator,
-		Primary: c.primary, Stopped: c.stopped, Begun: c.HasBegun()}
+		Primary: c.primary, Stopped: c.stopped, Begun: c.HasBegun(), Epoch: c.own.epoch, MustReturn: c.own.mustReturn}
 }
 
 // note records the other node's state, and returns whether it has ever reported that it stopped.
 func (c *Coordinator) note(other *pb.ShutdownState) (stopped bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.otherStopped = c.otherStopped || c.HasBegun() && other.GetStopped()
+
+	if c.HasBegun() && other.GetStopped() {
+		c.otherStopped, c.other = true, outcome{epoch: other.GetEpoch(), mustReturn: other.GetMustReturn()}
+	}
 	return c.otherStopped
 }
 
@@ -123,19 +134,25 @@ func (c *Coordinator) AwaitTurn() {
 		c.awaitPeer(func(other *pb.ShutdownState) bool { return !other.GetPrimary() })
 		return
 	}
+
 	// A primary is only stopped by an immediate shutdown. This leaves it little to replay.
 	ctx, cancel := context.WithTimeout(context.Background(), checkpointTimeout)
 	defer cancel()
 	if err := c.cfg.Checkpoint(ctx); err != nil {
 		c.cfg.Log.Warn("checkpoint failed: PostgreSQL's next start may take longer", "error", err)
 	}
+
+	// This comes last: while it is paired without the witness, the primary can't outlive its standby.
+	c.cfg.Pair()
 }
 
 // AgentStopped returns when this node may stop its voter: immediately, if no shutdown has begun.
 func (c *Coordinator) AgentStopped() {
+	own := c.readOutcome()
 	c.mu.Lock()
-	c.stopped = true
+	c.stopped, c.own = true, own
 	c.mu.Unlock()
+
 	if c.HasBegun() {
 		c.awaitPeer(func(*pb.ShutdownState) bool { return false })
 	}

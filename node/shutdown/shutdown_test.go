@@ -23,8 +23,9 @@ func (f peerFunc) Exchange(ctx context.Context, s *pb.ShutdownState, _ ...grpc.C
 	return f(ctx, s)
 }
 
-func newCoordinator(primary bool, peer peerFunc) *Coordinator {
-	return New(Config{Peer: peer, IsPrimary: func() bool { return primary }, Heartbeat: func() {},
+// newCoordinator returns that of the node named "primary" or "standby".
+func newCoordinator(self string, peer peerFunc) *Coordinator {
+	return New(Config{Self: self, Voter: logOf(paired, paired), Peer: peer, Pair: func() {}, Heartbeat: func() {},
 		Checkpoint: func(context.Context) error { time.Sleep(3 * time.Second); return nil },
 		Log:        slog.New(slog.DiscardHandler)})
 }
@@ -40,7 +41,7 @@ func TestCoordinator_StopsInOrder(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				nodes := map[string]*Coordinator{}
 				for name, other := range map[string]string{"primary": "standby", "standby": "primary"} {
-					nodes[name] = newCoordinator(name == "primary",
+					nodes[name] = newCoordinator(name,
 						func(ctx context.Context, s *pb.ShutdownState) (*pb.ShutdownState, error) {
 							return PeerServer{Coordinator: nodes[other]}.Exchange(ctx, s)
 						})
@@ -88,7 +89,7 @@ func TestCoordinator_LimitsWaitForOtherNode(t *testing.T) {
 	}{"down": {status.Error(codes.Unavailable, ""), silentFor}, "never stops": {nil, peerTimeout}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				node := newCoordinator(true, func(context.Context, *pb.ShutdownState) (*pb.ShutdownState, error) {
+				node := newCoordinator("primary", func(context.Context, *pb.ShutdownState) (*pb.ShutdownState, error) {
 					return &pb.ShutdownState{Begun: true}, c.err
 				})
 				if err := request(node, time.Minute); err != nil {
@@ -105,7 +106,7 @@ func TestCoordinator_LimitsWaitForOtherNode(t *testing.T) {
 }
 
 func TestCoordinator_DoesNotBegin(t *testing.T) {
-	c := newCoordinator(true, func(context.Context, *pb.ShutdownState) (*pb.ShutdownState, error) {
+	c := newCoordinator("primary", func(context.Context, *pb.ShutdownState) (*pb.ShutdownState, error) {
 		return nil, status.Error(codes.Unimplemented, "unknown service")
 	})
 	for d, want := range map[time.Duration]string{

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"kineshim/cmd/kineshim/enrol"
+	"kineshim/failover/control"
 	"kineshim/node/controlapi"
 	"kineshim/node/shutdown"
 	pb "kineshim/proto"
@@ -14,9 +15,9 @@ import (
 // newShutdown creates this node's part in shimctl shutdown.
 func (n *node) newShutdown() *shutdown.Coordinator {
 	return shutdown.New(shutdown.Config{
-		Peer:       pb.NewShutdownPeerClient(n.peer),
-		IsPrimary:  func() bool { return n.agent.View().Record.Primary == n.cfg.Name },
-		Checkpoint: n.pg.Checkpoint, Heartbeat: n.systemd.Heartbeat, Log: n.log,
+		Self: n.cfg.Name, Voter: n.raft, Peer: pb.NewShutdownPeerClient(n.peer),
+		Checkpoint: n.pg.Checkpoint, Pair: func() { control.PairForShutdown(n.agent.Node) },
+		Heartbeat: n.systemd.Heartbeat, Log: n.log,
 	})
 }
 

@@ -36,6 +36,9 @@ func NewShutdown(a *command.App) *cobra.Command {
 returns, the machines can be powered off in any order. It doesn't power them off, and asks for no
 confirmation. Run it on either server, or on both.
 
+If the standby is in sync, either server can then resume with the witness, even if the witness is
+down during the shutdown. Otherwise the command names the server that must return.
+
 The cluster starts again by itself: when the machines boot or, if they stay on, after the time given
 by --for. To start it earlier, run systemctl restart kineshim on both servers.`,
 		Example: `  sudo shimctl shutdown
@@ -60,15 +63,28 @@ func shutDown(ctx context.Context, a *command.App, d time.Duration) error {
 	case err != nil:
 		return err
 	case r.GetError() != "":
+		printWhoMustReturn(a, r)
 		return fmt.Errorf("this node did not stop cleanly: %s; see its log (journalctl -u kineshim)", r.GetError())
 	case r.GetOtherStopped():
 		fmt.Fprintln(a.Stdout, "Both data nodes have stopped. The machines can be powered off in any order.")
 	default:
 		fmt.Fprintln(a.Stdout, "This node has stopped. The other one did not confirm: if it is running, run this there too.")
 	}
+
+	printWhoMustReturn(a, r)
 	fmt.Fprintf(a.Stdout, "kineshim starts again at the next boot, or in %v.\n",
 		(time.Duration(r.GetStartsInMs()) * time.Millisecond).Round(time.Second))
 	return nil
+}
+
+func printWhoMustReturn(a *command.App, r *proto.ShutdownResponse) {
+	switch {
+	case r.GetMustReturn() != "":
+		fmt.Fprintf(a.Stdout, "%s must return: the other server won't take over, because it may lack writes "+
+			"or failover is paused.\n", r.GetMustReturn())
+	case !r.GetOtherStopped():
+		fmt.Fprintln(a.Stdout, "If the other server has continued without this one, it must return.")
+	}
 }
 
 // awaitShutdown repeats the request until the node has stopped. Even the first one may find the
