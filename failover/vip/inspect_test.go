@@ -53,7 +53,7 @@ func TestInspect_ProbesAndChangesNothing(t *testing.T) {
 					t.Errorf("the place is %+v", got.Place)
 				}
 				got.Place = Place{}
-				if d := cmp.Diff(tc.want, got, cmpopts.EquateComparable(netip.Prefix{})); d != "" {
+				if d := cmp.Diff(tc.want, got, cmpopts.EquateComparable(netip.Prefix{}, netip.Addr{})); d != "" {
 					t.Error(d)
 				}
 				if d := cmp.Diff(tc.done, h.log()); d != "" {

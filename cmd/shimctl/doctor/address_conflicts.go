@@ -83,7 +83,7 @@ func answersForAll(mac string, all []claimed) bool {
 func (c claimed) evaluate(f *finding.Group) {
 	addr := c.port.Addr()
 	remedy := fmt.Sprintf("find that device by its MAC address, in the router's list of clients, and give it another "+
-		"address\nexclude %s from the router's DHCP range", addr)
+		"address\nexclude %s from the router's DHCP range\nthen, on the other members: ip neigh flush to %[1]s", addr)
 	conflict := func(do string, macs []string) {
 		f.Fail(do, "another device has %s, the address of %s: %s", addr, c.member, strings.Join(macs, ", "))
 	}
