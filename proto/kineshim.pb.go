@@ -152,6 +152,8 @@ type NodeState struct {
 	// Why this voter is permanently excluded: it was wiped, restored from a backup, copied, replaced
 	// or abandoned by serve --alone. Empty: it votes.
 	Void string `protobuf:"bytes,55,opt,name=void,proto3" json:"void,omitempty"`
+	// The members whose committed histories contradict this node's.
+	SplitFrom []string `protobuf:"bytes,56,rep,name=split_from,json=splitFrom,proto3" json:"split_from,omitempty"`
 	// The disk.
 	DiskTrouble string `protobuf:"bytes,70,opt,name=disk_trouble,json=diskTrouble,proto3" json:"disk_trouble,omitempty"`  // a problem, for operators; empty: none
 	DiskLow     bool   `protobuf:"varint,71,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`             // nearly full: a primary hands over its role if the other node has enough space
@@ -485,6 +487,13 @@ func (x *NodeState) GetVoid() string {
 		return x.Void
 	}
 	return ""
+}
+
+func (x *NodeState) GetSplitFrom() []string {
+	if x != nil {
+		return x.SplitFrom
+	}
+	return nil
 }
 
 func (x *NodeState) GetDiskTrouble() string {
@@ -4886,7 +4895,9 @@ type ReadIndexResponse struct {
 	// The primary's clock, which determines when tokens expire.
 	UnixMilli int64 `protobuf:"varint,3,opt,name=unix_milli,json=unixMilli,proto3" json:"unix_milli,omitempty"`
 	// The compacted revision.
-	Compacted     int64 `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	Compacted int64 `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	// The engine that has this revision; see FollowResponse. 0 before 0.7.0.
+	Engine        int64 `protobuf:"varint,5,opt,name=engine,proto3" json:"engine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4945,6 +4956,13 @@ func (x *ReadIndexResponse) GetUnixMilli() int64 {
 func (x *ReadIndexResponse) GetCompacted() int64 {
 	if x != nil {
 		return x.Compacted
+	}
+	return 0
+}
+
+func (x *ReadIndexResponse) GetEngine() int64 {
+	if x != nil {
+		return x.Engine
 	}
 	return 0
 }
@@ -5511,7 +5529,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\xe3\x10\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\x82\x11\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -5554,7 +5572,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\rlease_left_ms\x184 \x01(\x03R\vleaseLeftMs\x12,\n" +
 	"\x12witness_contact_ms\x185 \x01(\x03R\x10witnessContactMs\x12!\n" +
 	"\fcommit_index\x186 \x01(\x04R\vcommitIndex\x12\x12\n" +
-	"\x04void\x187 \x01(\tR\x04void\x12!\n" +
+	"\x04void\x187 \x01(\tR\x04void\x12\x1d\n" +
+	"\n" +
+	"split_from\x188 \x03(\tR\tsplitFrom\x12!\n" +
 	"\fdisk_trouble\x18F \x01(\tR\vdiskTrouble\x12\x19\n" +
 	"\bdisk_low\x18G \x01(\bR\adiskLow\x12\x1d\n" +
 	"\n" +
@@ -5955,13 +5975,14 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\tR\x05since\x12\x12\n" +
 	"\x04last\x18\x05 \x01(\tR\x04last\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\tR\x05error\"\x12\n" +
-	"\x10ReadIndexRequest\"\x84\x01\n" +
+	"\x10ReadIndexRequest\"\x9c\x01\n" +
 	"\x11ReadIndexResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x16\n" +
 	"\x06access\x18\x02 \x01(\x04R\x06access\x12\x1d\n" +
 	"\n" +
 	"unix_milli\x18\x03 \x01(\x03R\tunixMilli\x12\x1c\n" +
-	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\"\x97\x01\n" +
+	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\x16\n" +
+	"\x06engine\x18\x05 \x01(\x03R\x06engine\"\x97\x01\n" +
 	"\rFollowRequest\x12\x18\n" +
 	"\alineage\x18\x01 \x01(\x03R\alineage\x12\x10\n" +
 	"\x03row\x18\x02 \x01(\x03R\x03row\x12\x1a\n" +
