@@ -201,6 +201,11 @@ func (e *ledgerEngine) Compact(
 	return &pb.CompactionResponse{Header: e.header()}, nil
 }
 
+// ledgerEngineID is that of all ledger engines, which share one history.
+const ledgerEngineID = 77
+
+func (e *ledgerEngine) EngineID() int64 { return ledgerEngineID }
+
 func (e *ledgerEngine) CompactedRevision() int64 { return e.l.compacted.Load() }
 
 func (e *ledgerEngine) LeaseGrant(
@@ -251,6 +256,7 @@ type fakeReplica struct {
 	position  int64
 	revision  int64
 	compacted int64
+	source    int64
 	lacks     bool // it can't serve
 	changed   chan struct{}
 	onWatch   func(pb.Watch_WatchServer) error
@@ -259,7 +265,9 @@ type fakeReplica struct {
 var _ engine.Replica = (*fakeReplica)(nil)
 
 func newFakeReplica() *fakeReplica {
-	return &fakeReplica{position: 10, revision: 1 << 40, compacted: 1, changed: make(chan struct{})}
+	return &fakeReplica{
+		position: 10, revision: 1 << 40, compacted: 1, source: ledgerEngineID, changed: make(chan struct{}),
+	}
 }
 
 func (r *fakeReplica) set(change func(*fakeReplica)) {
@@ -345,6 +353,12 @@ func (r *fakeReplica) Permit(context.Context, any, engine.AccessPoint) error { r
 
 // Guarded returns false: access control is disabled.
 func (r *fakeReplica) Guarded() bool { return false }
+
+func (r *fakeReplica) Source() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.source
+}
 
 func (r *fakeReplica) Compacted() (int64, bool) {
 	r.mu.Lock()

@@ -49,6 +49,8 @@ type indexRequest struct {
 type readPoint struct {
 	revision, compacted int64
 	access              engine.AccessPoint
+	// engine is the ID of the engine whose history that is; 0 if it is unknown.
+	engine int64
 }
 
 // revision returns a revision that was durable on the primary at some moment during this call. It
@@ -175,7 +177,7 @@ func (l *indexStream) ask() (readPoint, error) {
 	answer, err := l.stream.Recv()
 	switch {
 	case err == nil:
-		at := readPoint{answer.Revision, answer.Compacted, engine.AccessPoint{Version: answer.Access}}
+		at := readPoint{answer.Revision, answer.Compacted, engine.AccessPoint{Version: answer.Access}, answer.Engine}
 		if answer.UnixMilli != 0 {
 			at.access.Clock = time.Until(time.UnixMilli(answer.UnixMilli))
 		}
@@ -221,6 +223,7 @@ func (s readsServer) ReadIndex(stream pb.Reads_ReadIndexServer) error {
 		}
 		err = stream.Send(&pb.ReadIndexResponse{
 			Revision: at.revision, Compacted: at.compacted, Access: at.access.Version, UnixMilli: time.Now().UnixMilli(),
+			Engine: at.engine,
 		})
 		if err != nil {
 			return err
@@ -248,6 +251,9 @@ func (s readsServer) revision(epoch uint64) (at readPoint, err error) {
 	}
 	if access, ok := session.engine.(interface{ AccessVersion() uint64 }); ok {
 		at.access.Version = access.AccessVersion()
+	}
+	if e, ok := session.engine.(interface{ EngineID() int64 }); ok {
+		at.engine = e.EngineID()
 	}
 	select {
 	case <-session.engine.Failed(): // after a restore, the next engine has different data

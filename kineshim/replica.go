@@ -61,20 +61,32 @@ func (rs *replicaServer) awaitCompaction(ctx context.Context, revision int64) er
 	return nil
 }
 
-// readPermitted reads from the replica if the caller is authorized. It checks again afterwards,
-// because the data may have been written after the permission was revoked.
+// readPermitted reads from the replica if it has the primary's history, and the caller is authorized.
+// It checks both again afterwards, because the replica may have been reloaded, and the data may have
+// been written after the permission was revoked.
 func (rs *replicaServer) readPermitted(ctx context.Context, req any, at readPoint) (any, error) {
-	if err := rs.data.Permit(ctx, req, at.access); err != nil {
+	if err := rs.checkRead(ctx, req, at); err != nil {
 		return nil, err
 	}
+
 	response, err := rs.read(ctx, req, at.revision)
 	if err != nil {
 		return nil, err
 	}
-	if err := rs.data.Permit(ctx, req, at.access); err != nil {
+
+	if err := rs.checkRead(ctx, req, at); err != nil {
 		return nil, err
 	}
 	return response, nil
+}
+
+// checkRead returns nil if the replica may answer. Its revision alone doesn't show that: after a forced
+// promotion or a split, it may have other writes than the primary under the same revisions.
+func (rs *replicaServer) checkRead(ctx context.Context, req any, at readPoint) error {
+	if at.engine != 0 && rs.data.Source() != at.engine {
+		return engine.ErrNotInReplica
+	}
+	return rs.data.Permit(ctx, req, at.access)
 }
 
 func (rs *replicaServer) read(ctx context.Context, req any, atLeast int64) (any, error) {

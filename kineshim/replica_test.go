@@ -60,6 +60,18 @@ func TestReplica_ServesReads(t *testing.T) {
 	}
 }
 
+func TestReplica_OfAnotherHistoryForwardsLinearizableReads(t *testing.T) {
+	c := startCluster(t)
+	c.b.replica.set(func(r *fakeReplica) { r.source = ledgerEngineID + 1 })
+
+	if _, from, err := readKey(t, c.b, false); err != nil || from != "a" {
+		t.Errorf("a linearizable read came from %q, %v; want the primary's answer", from, err)
+	}
+	if _, from, err := readKey(t, c.b, true); err != nil || from != "replica" {
+		t.Errorf("a serializable read came from %q, %v; want the replica's answer", from, err)
+	}
+}
+
 func TestReplica_ServesReadOnlyTxns(t *testing.T) {
 	c := startCluster(t)
 	for _, s := range []struct {

@@ -33,6 +33,8 @@ type Replica interface {
 	Permit(ctx context.Context, request any, at AccessPoint) error
 	// Guarded reports whether access control is enabled, as far as the replica knows.
 	Guarded() bool
+	// Source returns the ID of the last engine that has vouched for the replica's history; 0 if none has.
+	Source() int64
 	// Position returns the replica's newest row ID, or 0 if it isn't loaded.
 	Position() int64
 	// Compacted returns the replica's compacted revision; ok is false if it isn't loaded.

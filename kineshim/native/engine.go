@@ -84,6 +84,7 @@ type Capabilities interface {
 	Revision() int64
 	CommittedRevision() int64
 	CompactedRevision() int64
+	EngineID() int64
 	AccessVersion() uint64
 	WritesStalledFor() time.Duration
 }
@@ -287,6 +288,9 @@ func (e *Engine) Close() error {
 	})
 	return err
 }
+
+// EngineID returns ID, by which the standby knows whether its replica has this engine's history.
+func (e *Engine) EngineID() int64 { return e.ID }
 
 // Revision returns the newest durable revision. The standby requests it when a client reads there,
 // and that read waits until the replica has reached it. So the call also signals Awaited.

@@ -260,6 +260,14 @@ func (r *Replica) Position() int64 {
 	return 0
 }
 
+// Source returns the ID of the last engine that wrote or sent the replica's commits; 0 if there is none.
+func (r *Replica) Source() int64 {
+	if k := r.keys.Load(); k != nil {
+		return k.Source.Load()
+	}
+	return 0
+}
+
 // Compacted returns the replica's compacted revision; ok is false if it isn't loaded.
 func (r *Replica) Compacted() (revision int64, ok bool) {
 	if k := r.keys.Load(); k != nil {
