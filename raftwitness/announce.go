@@ -25,68 +25,94 @@ const (
 	sendTimeout = 2 * time.Second
 )
 
-// announce introduces this voter to each of the others once per run, until ctx is done. Otherwise
-// the witness and the standby might first meet after the primary, which knew both, has failed. A
-// data node calls the witness again whenever its statement changes. It also notifies members that
-// the operator has abandoned.
-func (n *Node) announce(ctx context.Context) {
-	met := map[string]incarnation.Known{}
-	changes, stop := n.Changes()
-	defer stop()
-	pause := announceMinDelay
-	for ctx.Err() == nil {
-		var again <-chan time.Time
-		if n.registry.Void() == nil && !n.announceOnce(met) {
-			if !n.isMember() {
-				pause = announceRetryDelay // the leader waits for it
+// announceTo returns a task that introduces this voter to the others with the role, until ctx is done.
+// Otherwise the witness and the standby might first meet after the primary, which knew both, has failed.
+// A data node calls again whenever it has news. It also notifies members that the operator has abandoned.
+//
+// Each role has its own task, so that a server that is down doesn't delay the calls to the witness.
+func (n *Node) announceTo(role record.Role) func(context.Context) {
+	return func(ctx context.Context) {
+		met := map[string]news{}
+		changes, stop := n.Changes()
+		defer stop()
+
+		for pause := announceMinDelay; ctx.Err() == nil; {
+			var again <-chan time.Time
+			if n.registry.Void() == nil && !n.announceOnce(role, met) {
+				if !n.isMember() {
+					pause = announceRetryDelay // the leader waits for it
+				}
+				again, pause = time.After(pause), min(2*pause, announceMaxDelay)
+			} else {
+				pause = announceMinDelay
 			}
-			again, pause = time.After(pause), min(2*pause, announceMaxDelay)
-		} else {
-			pause = announceMinDelay
-		}
-		select {
-		case <-ctx.Done():
-		case <-again:
-		case <-changes:
-			timers.Sleep(ctx, announceMinDelay)
+
+			select {
+			case <-ctx.Done():
+			case <-again:
+			case <-changes:
+				timers.Sleep(ctx, announceMinDelay)
+			}
 		}
 	}
 }
 
-// announceOnce reports whether all voters know this one. met maps each server to the statement that
-// it has received; the value is empty for a data node, which needs none.
-func (n *Node) announceOnce(met map[string]incarnation.Known) bool {
+// news is what a data node's hello tells another voter. It is zero for a witness.
+type news struct {
+	// statement is for the witness, and the rest for the other data node.
+	statement incarnation.Known
+	history   record.Mark
+	witness   incarnation.RunID
+}
+
+func (n *Node) newsFor(role record.Role) (latest news) {
+	claim := n.claim()
+	switch {
+	case role == record.Witness && claim.Statement != nil:
+		latest.statement = claim.Statement.Known
+	case role == record.Data && n.cfg.Identity.Role == record.Data:
+		witness, _ := n.witness()
+		latest.history, latest.witness = claim.History, claim.Witnesses[witness.ServerID]
+	}
+	return latest
+}
+
+// announceOnce reports whether all voters with the role know this one. met has the news that each server
+// has received.
+func (n *Node) announceOnce(role record.Role, met map[string]news) bool {
 	all := true
-	r, _ := n.Record()
-	for _, p := range n.peers() {
-		var states incarnation.Known
-		if s := n.claim().Statement; s != nil && p.Role == record.Witness {
-			states = s.Known
-		}
-		has, ok := met[p.ServerID]
-		if p.ServerID == n.cfg.Identity.ServerID || ok && has == states && n.isMember() {
+	for _, m := range n.OtherVoters() {
+		if m.Role != role {
 			continue
 		}
-		if _, err := n.send(p.Member, transport.Introduce{}); err != nil {
-			n.cfg.Log.Debug("failed to announce this voter", "to", p.ServerID, "error", err)
+
+		latest := n.newsFor(role)
+		if has, ok := met[m.ServerID]; ok && has == latest && n.isMember() {
+			continue
+		}
+		if _, err := n.send(m, transport.Introduce{}); err != nil {
+			n.cfg.Log.Debug("failed to announce this voter", "to", m.ServerID, "error", err)
 			if errors.Is(err, pki.ErrOtherAuthority) && !n.isMember() {
-				n.enrolledTooEarly(p.ServerID)
+				n.enrolledTooEarly(m.ServerID)
 			}
 			all = false
 			continue
 		}
-		met[p.ServerID] = states
+		met[m.ServerID] = latest
 		all = all && n.isMember()
 	}
+
+	r, _ := n.Record()
 	for _, m := range r.Members {
-		if _, ok := met[m.ServerID]; !m.Lost || ok || n.cfg.Identity.Role != record.Data {
+		_, notified := met[m.ServerID]
+		if !m.Lost || m.Role != role || notified || n.cfg.Identity.Role != record.Data {
 			continue
 		}
 		if _, err := n.send(m, transport.GiveUp{Why: lostBecause(r)}); err != nil {
 			all = false
 			continue
 		}
-		met[m.ServerID] = incarnation.Known{}
+		met[m.ServerID] = news{}
 		n.cfg.Log.Warn("notified a member that it was abandoned", "server", m.ServerID)
 	}
 	return all

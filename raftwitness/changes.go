@@ -41,6 +41,22 @@ func (n *Node) wake() {
 	}
 }
 
+// beforeApply stores how far the log is committed, so that a restarted voter knows it without a leader.
+//
+// A change of voters must be on disk first. So must this node's going solo: it then acknowledges writes
+// alone, and after a crash needs the event to see a split. Its promotion is written in the background,
+// since PostgreSQL's takes longer.
+func (n *Node) beforeApply(index uint64, old, next *record.Record) {
+	isPrimary, isNewEpoch := next.Primary == n.cfg.Identity.Name, next.Epoch != old.Epoch
+	goesSolo := isPrimary && !isNewEpoch && old.Paired() && next.Solo()
+	changesVoters := next.Incarnation != old.Incarnation
+
+	isNews := n.registry.Applies(index, changesVoters || goesSolo)
+	if isNews && isPrimary && isNewEpoch {
+		n.registry.Hurry()
+	}
+}
+
 // recordChanged acts on a new record: voters that it excludes lose their connections and promises.
 func (n *Node) recordChanged() {
 	if !n.ready.Load() {
@@ -56,6 +72,7 @@ func (n *Node) recordChanged() {
 		n.requireLevel()
 	}
 	n.checkSelf()
+	n.forgetEndedSplit()
 	n.wake()
 }
 

@@ -2,10 +2,10 @@ package raftwitness
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"kineshim/internal/pki"
-	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/transport"
@@ -18,17 +18,18 @@ import (
 // A witness is usually replaced because it is unreachable, so its notice is repeated.
 const dismissEvery, dismissFor = 30 * time.Second, 7 * 24 * time.Hour
 
-// dismissIfBreached notifies a remote witness whose reply shows that it has lost state. The next attempt
-// to open the link repeats that.
-func (n *Node) dismissIfBreached(witness record.Member, r transport.Reply) {
-	if r.Server != witness.ServerID || r.Claim.Void {
+// dismissIfBreached notifies a remote witness whose reply was refused permanently. The refusal of its
+// next reply repeats that. Another process may answer at the address by now, so the notice names the run.
+func (n *Node) dismissIfBreached(server string, claim incarnation.Claim, refusal error) {
+	breach, isBreach := errors.AsType[*incarnation.Refusal](refusal)
+	witness, _ := n.voterOf(server)
+	if !isBreach || !witness.Remote() || claim.Void {
 		return
 	}
 
-	breach, why := n.registry.Of(witness.ServerID).Judge(r.Claim)
-	if breach != "" {
-		why = breach.Explain(witness.ServerID, why, witness)
-		_, _ = n.send(witness, transport.GiveUp{Why: why, Breach: breach, Nonce: r.Claim.Nonce}) // its reply is refused too
+	if address, ok := n.addressOf(witness.Member); ok {
+		notice := transport.GiveUp{Why: breach.Why, Breach: breach.Breach, Nonce: claim.Nonce}
+		_, _ = n.askDirectly(sendTimeout, address, server, notice)
 	}
 }
 
@@ -40,13 +41,16 @@ func (n verifier) isBreachNotice(c transport.Call, m transport.GiveUp) bool {
 // dismissReplaced notifies a remote witness that it was replaced, until it or its successor answers.
 func (n *Node) dismissReplaced(ctx context.Context, witness, address string) {
 	notice := transport.GiveUp{Why: n.refuseNonVoter(witness).Error()}
-	for began, warned := time.Now(), false; time.Since(began) < dismissFor; warned = true {
+	// One that neither server has met has probably never run: init --witness only reserves its place.
+	quiet := n.registry.Of(witness).Log == ""
+
+	for began := time.Now(); time.Since(began) < dismissFor; quiet = true {
 		r, err := n.group.Call(transport.Direct, witness, address, sendTimeout, notice)
 		if r.Server != "" {
 			return
 		}
 
-		if !warned {
+		if !quiet {
 			n.cfg.Log.Warn("can't notify the old witness that it was replaced: if its host returns, "+
 				"run raftwitness leave there, or stop raftwitness if this is its only site", "address", address, "error", err)
 		}

@@ -34,9 +34,9 @@ type fsm struct {
 	// applying is held by Apply.
 	applying sync.Mutex
 	state    atomic.Pointer[applied]
-	// before is called with each command before state changes, and with whether it changes the
-	// voters. Set it before Raft starts.
-	before   func(index uint64, voters bool)
+	// before is called with each command's index, and the records before and after it, before state
+	// changes. Set it before Raft starts.
+	before   func(index uint64, old, next *record.Record)
 	onChange func()
 	// replayTo is the last entry that the log had at the start. Earlier runs have already logged
 	// those entries, so they are logged at debug level. Set it before Raft starts.
@@ -48,7 +48,10 @@ type fsm struct {
 }
 
 func newFSM(log *slog.Logger, onChange func()) *fsm {
-	f := &fsm{log: log, started: time.Now(), before: func(uint64, bool) {}, onChange: onChange, decode: record.Decode}
+	f := &fsm{
+		log: log, started: time.Now(), onChange: onChange, decode: record.Decode,
+		before: func(uint64, *record.Record, *record.Record) {},
+	}
 	f.state.Store(&applied{})
 	return f
 }
@@ -69,7 +72,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 			next = r
 		}
 	}
-	f.before(l.Index, next.Incarnation != old.Record.Incarnation)
+	f.before(l.Index, &old.Record, &next)
 	f.state.Store(&applied{l.Index, next})
 	switch {
 	case errors.Is(err, record.ErrInvariant):

@@ -26,6 +26,7 @@ import (
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/incarnation/registry"
 	"kineshim/raftwitness/member"
+	"kineshim/raftwitness/split"
 	"kineshim/raftwitness/storage"
 	"kineshim/raftwitness/transport"
 
@@ -103,6 +104,7 @@ type Node struct {
 	fsm       *fsm
 	group     *transport.Group
 	registry  *registry.Registry
+	splits    *split.Store
 	// barrierTerm is the term in which this server, as the leader, has applied everything from
 	// before it.
 	barrierTerm atomic.Uint64
@@ -123,6 +125,8 @@ type Node struct {
 	// newest is the newest record that the log had when Raft started, committed or not; nil before.
 	newest  atomic.Pointer[record.Record]
 	callers callers
+
+	reportedWitness reportedRun
 
 	// The parts that have no say in votes or leases.
 	prober      *prober
@@ -257,7 +261,10 @@ func (n *Node) start(dialTCP dialFunc) error {
 				"if the Raft log is lost, the witness can't prove it. Free some disk space, then restart", "error", err)
 		}
 	}
-	n.registry.OnNewRun, n.fsm.before = n.group.Disconnect, n.registry.Applies
+	if n.splits, err = split.Open(filepath.Dir(n.cfg.Dir)); err != nil {
+		n.cfg.Log.Warn("the cluster was split, but the details are unreadable", "error", err)
+	}
+	n.registry.OnOutdated, n.fsm.before = n.dropRun, n.beforeApply
 	if n.registry.Void() != nil {
 		n.voided.Store(true)
 		n.group.Isolate()
@@ -281,8 +288,8 @@ func (n *Node) start(dialTCP dialFunc) error {
 func (n *Node) newGroup() *transport.Group {
 	cfg := transport.Config{
 		Identity: n.cfg.Identity, Listener: n.cfg.Listener, Dial: n.dial, Address: n.address, Astray: n.astray,
-		Verifier: verifier{n},
-		Certify:  n.cfg.Certify, Alarms: n.cfg.Alarms, Settings: n.cfg.Settings,
+		Verifier: verifier{n}, Excluded: n.excluded, AnswersVoid: n.cfg.Hosts.Reject,
+		Certify: n.cfg.Certify, Alarms: n.cfg.Alarms, Settings: n.cfg.Settings,
 		// These parts are created later, but before the group receives its first call.
 		Health:   func(caller string) transport.Health { return n.prober.health(caller) },
 		PingPeer: func(caller string) transport.Sighting { return n.sideChannel.pingPeerOf(caller) },
@@ -323,6 +330,7 @@ func (n *Node) newVoter(logger hclog.Logger) *election.Voter {
 		}),
 		Promise: id.Promise, Clock: n.cfg.Clock, Campaigns: id.Role == record.Data, Others: n.others, IsVoid: n.replaced,
 		Stored:  func(server string, term, held, commit uint64) { n.registry.Stored(server, term, held, commit) },
+		Applied: func() uint64 { return n.registry.Applied() }, OnConflict: n.noteConflict,
 		Stalled: n.log.Stalled, WriteTime: n.store.WriteTime,
 		Signatures: signed, Departures: n.group.Departures(), Log: n.cfg.Log,
 	})
@@ -405,7 +413,8 @@ func (n *Node) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { n.voter.Run(inner, n.stopped) })
 	for _, run := range []func(context.Context){
-		n.lead, n.announce, n.align, n.registry.Run, n.repairSnapshot, n.keepLink,
+		n.lead, n.announceTo(record.Data), n.announceTo(record.Witness),
+		n.align, n.registry.Run, n.repairSnapshot, n.keepLink,
 		n.prober.probeOthers, n.prober.checkDisk, n.renewer.renewCertificates,
 	} {
 		wg.Go(func() { run(inner) })

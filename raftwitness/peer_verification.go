@@ -3,6 +3,7 @@ package raftwitness
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kineshim/internal/netio/hostcache"
@@ -15,7 +16,8 @@ import (
 )
 
 // verifier is the transport.Verifier of a Node. It refuses servers that the record excludes, voters
-// that have lost their state (see package incarnation), and versions that are too old.
+// that have lost their state (see package incarnation) or have another history, and versions that are
+// too old.
 type verifier struct{ *Node }
 
 const (
@@ -64,7 +66,15 @@ func (n verifier) Claim(rival string) incarnation.Claim {
 		s := incarnation.Statement{Known: own, Rival: rival}.Sealed(n.cfg.Identity.ServerID, n.statementKey)
 		c.Statement = &s
 	}
+
+	r, index := n.Record()
+	c.Witnesses, c.History = n.knownWitnesses(), r.Mark(index)
+	for _, m := range n.splitFrom() {
+		c.SplitFrom = append(c.SplitFrom, m.ServerID)
+	}
+
 	if n.cfg.Older != nil {
+		c = c.Brief()
 		n.cfg.Older.Claims(&c)
 	}
 	return c
@@ -114,7 +124,11 @@ func (n verifier) Admit(c transport.Call) error {
 	if _, ok := c.Message.(transport.Departed); ok { // from a deathwatch, which has no log to verify
 		return nil
 	}
-	if err := n.verify(c); err != nil || renews { // a version that is too old needs its certificate to rejoin later
+	// A version that is too old needs its certificate to rejoin later.
+	if err := n.verify(c.From, c.Claim); err != nil || renews {
+		return err
+	}
+	if err := n.compareHistory(c.From, c.Claim); err != nil {
 		return err
 	}
 	if err := n.checkVersion(c.From, c.Claim); err != nil {
@@ -138,57 +152,106 @@ func (n verifier) isGivenUp(c transport.Call) bool {
 		(c.To == n.cfg.Identity.ServerID || c.Claim.GenerationID != mine.GenerationID)
 }
 
-// verify refuses a caller that has lost its state, or is a copy.
-func (n verifier) verify(c transport.Call) error {
-	m, isVoter := n.voterOf(c.From)
-	if !isVoter {
-		m = member.Peer{Member: record.Member{Name: c.From}}
+// verify refuses a server that has lost its state, or is a copy. It takes in the claim of any other.
+func (n verifier) verify(server string, claim incarnation.Claim) error {
+	m, known := n.memberOf(server), n.registry.Of(server)
+	if err := n.judge(m, known, claim); err != nil {
+		return err
 	}
-	if b, why := n.registry.Of(c.From).Judge(c.Claim); b != "" {
-		return n.refuse(c.From, m.Member, b, why)
+	if why := n.duplicate(m, claim); why != "" {
+		return n.refuse(server, m, incarnation.Duplicated, why)
 	}
-	if why := n.duplicate(c); why != "" {
-		return n.refuse(c.From, m.Member, incarnation.Duplicated, why)
+
+	if m.Role == record.Witness && known.IsNew(claim) {
+		if err := n.shareWitness(server, claim); err != nil {
+			return err
+		}
 	}
-	b, why, err := n.registry.Accept(c.From, c.Claim)
+
+	b, why, err := n.registry.Accept(server, claim)
 	if b != "" {
-		return n.refuse(c.From, m.Member, b, why)
+		return n.refuse(server, m, b, why)
+	}
+	if err == nil {
+		n.adoptWitnesses(server, claim)
 	}
 	return err
 }
 
-// duplicate detects a copy of a running voter. When a known voter starts a new run, this voter asks
-// who answers over its link or at its address. If that is the known run, the caller is the copy. If
-// there is no response, the caller is accepted, and any other run that responds there later is refused.
-func (n verifier) duplicate(c transport.Call) string {
-	k := n.registry.Of(c.From)
-	if k.Log == "" || c.Claim.Log == "" || c.Claim.Run <= k.Run {
+// memberOf returns the voter with the server ID. One that only a newer record has is named by that ID.
+func (n *Node) memberOf(server string) record.Member {
+	if p, isVoter := n.voterOf(server); isVoter {
+		return p.Member
+	}
+	return record.Member{Name: server, ServerID: server}
+}
+
+// judge refuses a claim that contradicts what is known.
+func (n verifier) judge(m record.Member, known incarnation.Known, claim incarnation.Claim) error {
+	breach, why := known.Judge(claim)
+	if breach == "" {
+		return nil
+	}
+
+	// The other server's witness lacks this side's terms and entries. If it were voided for that, the
+	// side that still serves would lose its majority.
+	other, _ := n.otherServer()
+	isOthersWitness := known.Adopted && !known.Contested && claim.RunID() == known.RunID()
+	if isOthersWitness && n.isSplitFrom(other.ServerID) {
+		return errors.New(n.explainSplit(m))
+	}
+	return n.refuse(m.ServerID, m, breach, why)
+}
+
+// duplicate detects a copy of a running voter. When a known voter has started a new run, this voter asks
+// who answers over its link or at its address. If that is the known run, the new one is the copy. If
+// there is no response, the new one is accepted, and any other run that responds there later is refused.
+func (n verifier) duplicate(m record.Member, claim incarnation.Claim) string {
+	known := n.registry.Of(m.ServerID)
+	if known.Log == "" || claim.Log == "" || claim.Run <= known.Run {
 		return ""
 	}
-	address, ok := n.address(c.From)
+	address, ok := n.address(m.ServerID)
 	if !ok {
 		return ""
 	}
 
-	ask := transport.Ask{Rival: c.Claim.Nonce}
-	r, err := n.askOverLink(n.duplicateTimeout(), c.From, ask)
-	if err != nil {
-		r, err = n.askDirectly(askTimeout, address, c.From, ask)
+	ask := transport.Ask{Rival: claim.Nonce}
+	r, err := n.askOverLink(n.duplicateTimeout(m), m.ServerID, ask)
+	if err != nil && !m.Remote() { // the new run of a remote witness has just answered at its address
+		r, err = n.askDirectly(askTimeout, address, m.ServerID, ask)
 	}
-	if err != nil || r.Server != c.From || r.Claim.Log != k.Log || r.Claim.Run != k.Run || r.Claim.Nonce != k.Nonce {
+
+	isKnownRun := err == nil && r.Server == m.ServerID && r.Claim.RunID() == known.RunID()
+	if !isKnownRun {
 		return ""
 	}
-	n.registry.KeepStatement(c.From, r.Claim.Statement)
+	n.registry.KeepStatement(m.ServerID, r.Claim.Statement)
 	return fmt.Sprintf("the voter at %s is alive, in run %d on its log: "+
-		"the caller, in run %d, has a copy of its directory", address, k.Run, c.Claim.Run)
+		"the other process, in run %d, has a copy of its directory", address, known.Run, claim.Run)
 }
 
-// duplicateTimeout leaves time for the reply to the caller, and on site for a direct attempt before.
-func (n *Node) duplicateTimeout() time.Duration {
-	if n.isRemote() {
+// duplicateTimeout limits the question over the link to the member.
+func (n *Node) duplicateTimeout(m record.Member) time.Duration {
+	switch {
+	case m.Remote(): // a round trip of 300 ms, and lost packets
+		return sendTimeout
+	case n.isRemote(): // the caller waits for the reply
 		return pingTimeout
 	}
-	return transport.OnSiteLinkTimeout
+	return transport.OnSiteLinkTimeout // a direct attempt follows
+}
+
+// excluded reports whether a server that was admitted with the claim would be refused now.
+func (n *Node) excluded(server string, claim incarnation.Claim) bool {
+	breach, _ := n.registry.Of(server).Judge(claim)
+	return breach != "" || n.isSplitFrom(server)
+}
+
+// dropRun stops relying on the process that has voted as the server so far.
+func (n *Node) dropRun(server string) {
+	n.group.Disconnect(server)
+	n.lease.Revoke(server)
 }
 
 // Answered is part of transport.Verifier.
@@ -199,15 +262,22 @@ func (n verifier) Answered(server string, r transport.Reply) error {
 		}
 		return nil
 	}
-	b, why, err := n.registry.Accept(server, r.Claim)
-	if b != "" {
-		m, _ := n.voterOf(server)
-		return n.refuse(server, m.Member, b, why)
+
+	if r.Claim.Void { // it answers only notices, and must not displace its original
+		return nil
 	}
-	if _, votes := n.voterOf(server); err == nil && votes { // the others are only told that they were abandoned
-		err = n.checkVersion(server, r.Claim)
+	if err := n.verify(server, r.Claim); err != nil {
+		n.dismissIfBreached(server, r.Claim, err)
+		return err
 	}
-	return err
+	if _, votes := n.voterOf(server); !votes { // it is only told that it was abandoned
+		return nil
+	}
+
+	if err := n.compareHistory(server, r.Claim); err != nil {
+		return err
+	}
+	return n.checkVersion(server, r.Claim)
 }
 
 // refuseNonVoter returns why the server isn't a voter.
@@ -262,11 +332,18 @@ func (n verifier) refuse(server string, m record.Member, b incarnation.Breach, w
 // Refused is part of transport.Verifier. What is known about the server takes precedence over the
 // reason that it gives: a wiped voter may not know this one, nor that it was wiped.
 func (n verifier) Refused(server string, r transport.Reply) {
-	if b, why := n.registry.Of(server).Judge(r.Claim); b != "" {
-		m, _ := n.voterOf(server)
-		_ = n.refuse(server, m.Member, b, why) // the connection has failed already
+	if err := n.judge(n.memberOf(server), n.registry.Of(server), r.Claim); err != nil {
+		n.dismissIfBreached(server, r.Claim, err)
 		return
 	}
+
+	// A voter that has found a split refuses every call, so this is the only way to learn from it.
+	foundSplit := slices.Contains(r.Claim.SplitFrom, n.cfg.Identity.ServerID)
+	if foundSplit && !r.Claim.Void && n.verify(server, r.Claim) == nil {
+		_ = n.compareHistory(server, r.Claim) // the connection has failed already
+		return
+	}
+
 	why := r.Error
 	if b, _ := n.verdict(r); b == "" && r.Breach != "" {
 		why = fmt.Sprintf("%s refuses this node, but doesn't prove its reason. "+

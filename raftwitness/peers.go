@@ -66,6 +66,17 @@ func (n *Node) voterOf(serverID string) (member.Peer, bool) {
 	return find(n.peers(), func(p member.Peer) bool { return p.ServerID == serverID })
 }
 
+// otherVoter returns another voter with the role. While a replacement is in the log but not applied,
+// there are two, and the one that votes counts.
+func (n *Node) otherVoter(role record.Role) (voter record.Member, ok bool) {
+	for _, m := range n.OtherVoters() {
+		if m.Role == role && (!ok || n.votes(m.ServerID)) {
+			voter, ok = m, true
+		}
+	}
+	return voter, ok
+}
+
 func (n *Node) peerByName(name string) (member.Peer, bool) {
 	return find(n.peers(), func(p member.Peer) bool { return p.Name == name })
 }

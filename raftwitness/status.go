@@ -1,6 +1,7 @@
 package raftwitness
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -39,6 +40,10 @@ type Status struct {
 	// Exclusions classifies those reasons.
 	Apart      map[string]string
 	Exclusions map[string]health.Exclusion
+	// SplitFrom has the names of the voters whose committed histories contradict this one's. WasSplit
+	// stays true after one side has been replaced, until the servers are paired again.
+	SplitFrom []string
+	WasSplit  bool
 	// Programs maps voter names to the versions that they are known to run.
 	Programs map[string]record.Program
 	// LeaderHeard is, on a follower, the time since the leader was last heard, or centuries if none
@@ -64,12 +69,22 @@ func (n *Node) Status() Status {
 	// In this order, as in LeaseLeft.
 	s.Leader = n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && s.Void == ""
 	s.Apart, s.Exclusions = n.apart()
+	s.WasSplit = n.splits.Any()
+	for _, m := range n.splitFrom() {
+		s.SplitFrom = append(s.SplitFrom, m.Name)
+		s.Apart[m.Name], s.Exclusions[m.Name] = n.explainSplit(m), health.Refused
+	}
 	_, id := n.raft.LeaderWithID()
 	if s.Void != "" {
 		id = "" // it has no leader, although Raft still elects it if it is the only voter in its generation
 	}
 	peers := n.peers()
 	s.Programs, s.Probes = n.programsOf(peers), n.prober.probesOf(peers, s.Apart)
+	if witness, problem := n.witnessDifference(); problem != "" && s.Probes[witness].Reachable {
+		probe := s.Probes[witness]
+		probe.Problem = cmp.Or(probe.Problem, problem)
+		s.Probes[witness] = probe
+	}
 	for _, p := range peers {
 		if p.ServerID == string(id) {
 			s.LeaderName = p.Name

@@ -48,16 +48,8 @@ func (n *Node) keepLink(ctx context.Context) {
 	}
 }
 
-// witness returns the witness. While a replacement is in the log but not applied, there are two, and the
-// one that votes counts.
-func (n *Node) witness() (witness record.Member, ok bool) {
-	for _, m := range n.OtherVoters() {
-		if m.Role == record.Witness && (!ok || n.votes(m.ServerID)) {
-			witness, ok = m, true
-		}
-	}
-	return witness, ok
-}
+// witness returns the witness, unless this voter is the witness.
+func (n *Node) witness() (record.Member, bool) { return n.otherVoter(record.Witness) }
 
 // keepLinkTo returns the witness's last address once it is no longer the witness, or ctx is done.
 func (n *Node) keepLinkTo(ctx context.Context, witness record.Member) (address string) {
@@ -96,11 +88,8 @@ func (n *Node) awaitUpgrade(ctx context.Context, witness string) {
 // holdLink opens one link, and returns how long it lasted and why it ended. If none can be opened, the
 // probes report the cause.
 func (n *Node) holdLink(ctx context.Context, witness record.Member, address string) (time.Duration, error) {
-	serve, reply, err := n.group.DialLink(ctx, witness.ServerID, address)
+	serve, err := n.group.DialLink(ctx, witness.ServerID, address)
 	if err != nil {
-		if witness.Remote() {
-			n.dismissIfBreached(witness, reply)
-		}
 		return 0, err
 	}
 

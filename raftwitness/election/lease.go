@@ -24,6 +24,8 @@ type Lease struct {
 
 	mu       sync.Mutex         // guards the fields below
 	contacts map[string]contact // by server ID of the other voters
+	// revoked has, by server ID, the time up to which its answers don't count; see Revoke.
+	revoked map[string]time.Duration
 	// forfeited is the newest term in which leadership was, or may have been, handed over. The lease
 	// of that term can never be renewed.
 	forfeited uint64
@@ -46,7 +48,10 @@ const LeasePerMille = 700
 
 // NewLease returns a lease based on promises of the given length.
 func NewLease(promise time.Duration, now func() time.Duration) *Lease {
-	return &Lease{now: now, length: promise * LeasePerMille / 1000, contacts: map[string]contact{}}
+	return &Lease{
+		now: now, length: promise * LeasePerMille / 1000,
+		contacts: map[string]contact{}, revoked: map[string]time.Duration{},
+	}
 }
 
 // Contacted records that the voter, in the given term, has answered a request that was sent at the
@@ -102,6 +107,14 @@ func (l *Lease) Forget(gone func(server string) bool) {
 	maps.DeleteFunc(l.contacts, func(server string, _ contact) bool { return gone(server) })
 }
 
+// Revoke stops relying on the server's answers to the requests sent so far. Another process votes
+// for it now, which may be a copy that has made no promise.
+func (l *Lease) Revoke(server string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.revoked[server] = l.now()
+}
+
 // Forfeit gives up the lease of the term permanently. Call it before leadership is offered to
 // anyone.
 func (l *Lease) Forfeit(term uint64) {
@@ -126,8 +139,8 @@ func (l *Lease) Left(term uint64) time.Duration {
 		return 0
 	}
 	var end time.Duration
-	for _, c := range l.contacts {
-		if c.term == term {
+	for server, c := range l.contacts {
+		if c.term == term && c.sent >= l.revoked[server] {
 			end = max(end, c.sent+l.length)
 		}
 	}

@@ -134,3 +134,21 @@ func TestLease_IgnoresReplacedVoter(t *testing.T) {
 		t.Error(l.Left(3))
 	}
 }
+
+func TestLease_RevokedAnswersDoNotCount(t *testing.T) {
+	l, c := newTestLease()
+	sent := c.at
+	l.Contacted("w", 3, sent)
+
+	c.at += time.Millisecond
+	l.Revoke("w")
+	l.Contacted("w", 3, sent) // an answer that was in flight
+	if _, heard := l.Age("w", 3); l.Left(3) != 0 || !heard {
+		t.Errorf("Left() = %v, heard: %v; want no lease, but the contact", l.Left(3), heard)
+	}
+
+	l.Contacted("w", 3, c.at)
+	if l.Left(3) == 0 {
+		t.Error("a later answer gives no lease")
+	}
+}

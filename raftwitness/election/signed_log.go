@@ -3,6 +3,7 @@ package election
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 
@@ -45,6 +46,9 @@ func (v *Voter) signEntries(entries []*raft.Log) error {
 	return nil
 }
 
+// errConflict means that a leader would overwrite a committed entry.
+var errConflict = errors.New("the leader is not a voter of this cluster, or has lost its log")
+
 // checkEntries returns why this data node must not accept the entries.
 func (v *Voter) checkEntries(entries []*raft.Log) error {
 	if v.cfg.Signatures == nil || len(entries) == 0 {
@@ -56,9 +60,8 @@ func (v *Voter) checkEntries(entries []*raft.Log) error {
 		if l.Index <= snapshot || err == nil && term == l.Term {
 			continue // this server has it, and keeps its own
 		}
-		if err == nil && l.Index <= v.raft.CommitIndex() {
-			return fmt.Errorf("entry %d of the Raft log is committed here with different content: "+
-				"the leader is not a voter of this cluster, or has lost its log", l.Index)
+		if err == nil && l.Index <= v.committed() {
+			return fmt.Errorf("entry %d of the Raft log is committed here with different content: %w", l.Index, errConflict)
 		}
 		if isEmpty(l) || !v.cfg.Signatures.Required() {
 			continue
@@ -68,6 +71,14 @@ func (v *Voter) checkEntries(entries []*raft.Log) error {
 		}
 	}
 	return nil
+}
+
+// committed is the last entry that is known to be committed. Raft forgets that in a restart.
+func (v *Voter) committed() uint64 {
+	if v.cfg.Applied == nil {
+		return v.raft.CommitIndex()
+	}
+	return max(v.raft.CommitIndex(), v.cfg.Applied())
 }
 
 // isEmpty reports whether the entry changes nothing. Each new leader writes such entries.

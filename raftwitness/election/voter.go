@@ -96,6 +96,10 @@ type Config struct {
 	// Stored is called when a server has stored the term and all entries up to held, while entries up
 	// to commit are committed.
 	Stored func(server string, term, held, commit uint64)
+	// Applied returns the last entry that this server has applied, in this run or an earlier one.
+	Applied func() uint64
+	// OnConflict is called when a current leader has other entries than those committed here.
+	OnConflict func(leader string)
 	// Stalled reports that the Raft log has been blocked for too long for a leader.
 	Stalled func() bool
 	// WriteTime is how long the last write to this server's disk took.
@@ -410,6 +414,10 @@ func (v *Voter) handle(ctx context.Context, done <-chan struct{}, rpc raft.RPC) 
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if err := v.checkEntries(req.Entries); err != nil {
+			// A deposed leader may have such entries, since it doesn't know that they were overwritten.
+			if errors.Is(err, errConflict) && req.Term >= v.raft.CurrentTerm() && v.cfg.OnConflict != nil {
+				v.cfg.OnConflict(string(req.ID))
+			}
 			rpc.Respond(nil, err)
 			return
 		}

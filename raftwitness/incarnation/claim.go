@@ -1,6 +1,7 @@
 package incarnation
 
 import (
+	"kineshim/internal/record"
 	"kineshim/raftwitness/member"
 )
 
@@ -22,8 +23,31 @@ type Claim struct {
 	Void bool `json:"void,omitempty"`
 	// Statement is what others may show to this voter later. A witness makes none.
 	Statement *Statement `json:"statement,omitempty"`
+	// Witnesses has the run of each witness that a data node knows, by server ID.
+	Witnesses map[string]RunID `json:"witnesses,omitempty"`
+	// History is the end of the voter's committed history. SplitFrom has the server IDs of the voters
+	// whose histories it has found to contradict that.
+	History   record.Mark `json:"history,omitzero"`
+	SplitFrom []string    `json:"splitFrom,omitempty"`
 	member.Lineage
 }
+
+// Brief returns the claim without what it says about other voters and the history, as versions before
+// 0.7.0 send it.
+func (c Claim) Brief() Claim {
+	c.Witnesses, c.History, c.SplitFrom = nil, record.Mark{}, nil
+	return c
+}
+
+// RunID identifies one process that votes.
+type RunID struct {
+	Log   string `json:"log"`
+	Run   uint64 `json:"life"`
+	Nonce string `json:"nonce"`
+}
+
+// RunID is that of the voter that makes the claim.
+func (c Claim) RunID() RunID { return RunID{c.Log, c.Run, c.Nonce} }
 
 // UnderstoodLevel is the newest level of the cluster record that the voter understands.
 func (c Claim) UnderstoodLevel() uint32 { return max(1, c.Level) }

@@ -9,7 +9,7 @@
 // time the log is opened, and a random nonce. Both are on disk before the voter sends its first
 // message. In each hello, a voter claims which incarnation it is, and where its log ends ([Claim]).
 // The others remember that ([Known]), and refuse, permanently, a claim that contradicts it
-// ([Breach]).
+// ([Breach]). The data nodes also adopt each other's knowledge of the witness's run ([Known.Adopt]).
 //
 // A voter that has lost its identity too doesn't start at all: see package member.
 //

@@ -70,3 +70,41 @@ func TestBreach_NamesTheRemedy(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestKnown_Adopt(t *testing.T) {
+	known := Known{Log: "l1", Run: 5, Nonce: "n5", Term: 7, Index: 40}
+	original := Claim{Log: "l1", Run: 5, Nonce: "n5", Term: 7, Index: 40}
+	next := Claim{Log: "l1", Run: 6, Nonce: "n6", Term: 7, Index: 40}
+	oldCopy := Claim{Log: "l1", Run: 6, Nonce: "n6", Term: 7, Index: 39}
+
+	for name, tc := range map[string]struct {
+		report RunID
+		claim  Claim
+		want   Breach
+	}{
+		"no report":                       {RunID{}, original, ""},
+		"an older report":                 {RunID{"l1", 4, "n4"}, original, ""},
+		"the same run":                    {original.RunID(), original, ""},
+		"a newer run is accepted":         {next.RunID(), next, ""},
+		"a newer run voids the original":  {next.RunID(), original, Restored},
+		"a newer run must have the log":   {next.RunID(), oldCopy, Restored},
+		"an equal run voids the original": {RunID{"l1", 5, "other"}, original, Duplicated},
+		"an equal run is void too":        {RunID{"l1", 5, "other"}, Claim{Log: "l1", Run: 5, Nonce: "other"}, Duplicated},
+		"another log voids the original":  {RunID{"l2", 1, "x"}, original, Duplicated},
+		"a run after equal ones":          {RunID{"l1", 5, "other"}, next, ""},
+	} {
+		if got, why := known.Adopt(tc.report).Judge(tc.claim); got != tc.want {
+			t.Errorf("%s: Judge() = %q (%s); want %q", name, got, why, tc.want)
+		}
+	}
+}
+
+// Its first hello is compared with the earlier run. After that, hellos may arrive in any order.
+func TestKnown_AdoptedRunIsComparedOnce(t *testing.T) {
+	first := Claim{Log: "l", Run: 2, Nonce: "b", Term: 9}
+	known := Known{Log: "l", Run: 1, Nonce: "a", Term: 7}.Adopt(first.RunID()).With(first)
+
+	if b, why := known.Judge(Claim{Log: "l", Run: 2, Nonce: "b", Term: 8}); b != "" || known.IsNew(first) {
+		t.Errorf("Judge() = %q (%s), IsNew() = %v; want an accepted run", b, why, known.IsNew(first))
+	}
+}

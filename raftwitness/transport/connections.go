@@ -19,6 +19,9 @@ const maxAccepted = 64
 // connection.
 var errLevelRaised = errors.New("the cluster record has reached a level that the other voter doesn't understand")
 
+// errExcluded: the other voter was excluded between a hello and the use of its connection.
+var errExcluded = errors.New("the other voter has just been excluded")
+
 // conn is a connection for Raft or a link, which the group can close.
 type conn struct {
 	net.Conn
@@ -60,16 +63,16 @@ func (c *conn) Close() error {
 }
 
 // take queues an accepted connection for Accept.
-func (g *Group) take(c net.Conn, from string, level uint32) error {
+func (g *Group) take(c net.Conn, from string, claim incarnation.Claim) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err := g.mayUse(level); err != nil {
+	if err := g.mayUse(from, claim); err != nil {
 		return err
 	}
 	if len(g.accepted) >= maxAccepted {
 		return fmt.Errorf("%d connections are open", maxAccepted)
 	}
-	gc := g.newConn(c, g.accepted, from, level)
+	gc := g.newConn(c, g.accepted, from, claim.UnderstoodLevel())
 	select {
 	case g.conns <- gc:
 		g.accepted[gc] = struct{}{}
@@ -80,27 +83,30 @@ func (g *Group) take(c net.Conn, from string, level uint32) error {
 }
 
 // keep tracks a connection that this voter has opened, or closes it if it may not be used anymore.
-func (g *Group) keep(c net.Conn, to string, level uint32) (net.Conn, error) {
+func (g *Group) keep(c net.Conn, to string, claim incarnation.Claim) (net.Conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err := g.mayUse(level); err != nil {
+	if err := g.mayUse(to, claim); err != nil {
 		c.Close()
 		return nil, err
 	}
-	d := g.newConn(c, g.dialled, to, level)
+	d := g.newConn(c, g.dialled, to, claim.UnderstoodLevel())
 	g.dialled[d] = struct{}{}
 	return d, nil
 }
 
-// mayUse returns nil if a new connection with a voter of that level may be used. g.mu is held.
-func (g *Group) mayUse(level uint32) error {
+// mayUse returns nil if a new connection with the server may be used. g.mu is held, so whatever
+// excludes the server afterwards finds the connection.
+func (g *Group) mayUse(server string, claim incarnation.Claim) error {
 	switch {
 	case g.closed:
 		return net.ErrClosed
 	case g.isolated:
 		return incarnation.ErrVoid
-	case level < g.level:
+	case claim.UnderstoodLevel() < g.level:
 		return errLevelRaised
+	case g.cfg.Excluded != nil && g.cfg.Excluded(server, claim):
+		return errExcluded
 	}
 	return nil
 }

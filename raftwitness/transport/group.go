@@ -44,6 +44,11 @@ type Config struct {
 	Address func(serverID string) (string, bool)
 	// Astray, if not nil, is called when another server of the cluster answers at the address.
 	Astray func(serverID, address string)
+	// AnswersVoid, if not nil, is called when the server answers at the address from remote, but is void.
+	AnswersVoid func(address string, remote net.Addr)
+	// Excluded, if not nil, reports whether the claim of a verified server is no longer acceptable. It
+	// must not call the group.
+	Excluded func(serverID string, c incarnation.Claim) bool
 	// TLS is for callers; nil: the cluster has none, which is for tests.
 	TLS *tls.Config
 	// Verifier, if nil, admits the voters of the identity.
@@ -188,7 +193,7 @@ func (g *Group) connect(route Route, server, address string, timeout time.Durati
 	}
 
 	c.SetDeadline(time.Time{})
-	return g.keep(c, server, r.Claim.UnderstoodLevel())
+	return g.keep(c, server, r.Claim)
 }
 
 // Call sends the message, which isn't Connect, to the server at the address, and returns its
@@ -217,6 +222,9 @@ func (g *Group) call(c net.Conn, server, address string, m Message) (Reply, erro
 	if r.Server != "" && r.Server != server && g.cfg.Astray != nil {
 		g.cfg.Astray(server, address)
 	}
+	if r.Server == server && r.Claim.Void && g.cfg.AnswersVoid != nil {
+		g.cfg.AnswersVoid(address, c.RemoteAddr())
+	}
 	if err == nil && r.Error != "" {
 		err = fmt.Errorf("%s at %s refuses: %s", server, address, r.Error)
 		if v != nil && r.Server == server {
@@ -239,7 +247,7 @@ func (g *Group) Send(c net.Conn, to string, claim incarnation.Claim, m Message) 
 	h := hello{Cluster: g.id.ClusterID, From: g.id.ServerID, To: to, Promise: g.id.Promise, Claim: claim}
 	m.put(&h)
 	var r Reply
-	err := writeFrame(c, h)
+	err := writeFrame(c, h.fitted())
 	if err == nil {
 		err = readFrame(c, &r)
 	}
@@ -344,7 +352,7 @@ func (g *Group) reply(c Call, r Reply, err error) Reply {
 		ask, _ := c.Message.(Ask)
 		r.Claim = g.cfg.Verifier.Claim(ask.Rival)
 	}
-	return r
+	return r.fitted()
 }
 
 // certify is for witnesses. Data nodes have the CA's key, so a caller that requests a data node's

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/transport/link"
 )
 
@@ -72,14 +73,14 @@ func (g *Group) Link(server string) *link.Link {
 
 // DialLink opens a link to the witness. The caller must then call serve, which returns when the link
 // ends or ctx is done. The error is errors.ErrUnsupported if the witness's version has no links.
-func (g *Group) DialLink(ctx context.Context, server, address string) (serve func() error, r Reply, err error) {
+func (g *Group) DialLink(ctx context.Context, server, address string) (serve func() error, err error) {
 	c, err := g.cfg.Dial(address, helloTimeout)
 	if err != nil {
-		return nil, r, err
+		return nil, err
 	}
 
 	c.SetDeadline(time.Now().Add(helloTimeout))
-	r, err = g.call(c, server, address, OpenLink{})
+	r, err := g.call(c, server, address, OpenLink{})
 	switch {
 	case err != nil:
 	case r.Server != server:
@@ -89,7 +90,7 @@ func (g *Group) DialLink(ctx context.Context, server, address string) (serve fun
 	}
 	if err != nil {
 		c.Close()
-		return nil, r, err
+		return nil, err
 	}
 
 	return func() error {
@@ -98,8 +99,8 @@ func (g *Group) DialLink(ctx context.Context, server, address string) (serve fun
 		if certificate := certificateOf(c); certificate != nil {
 			defer time.AfterFunc(time.Until(certificate.NotAfter), hangUp).Stop()
 		}
-		return g.serveLink(c, server, r.Claim.UnderstoodLevel())
-	}, r, nil
+		return g.serveLink(c, server, r.Claim)
+	}, nil
 }
 
 // admitLink accepts only a data node's own connection to the witness.
@@ -113,8 +114,8 @@ func (g *Group) admitLink(c net.Conn, caller pki.Role) error {
 
 // serveLink answers the server's calls over the connection until that ends, and closes it. Each
 // stream begins with a hello, and is admitted like a new connection.
-func (g *Group) serveLink(c net.Conn, server string, level uint32) error {
-	tracked, err := g.startLink(c, server, level)
+func (g *Group) serveLink(c net.Conn, server string, claim incarnation.Claim) error {
+	tracked, err := g.startLink(c, server, claim)
 	if err != nil {
 		c.Close()
 		return err
@@ -131,11 +132,11 @@ func (g *Group) serveLink(c net.Conn, server string, level uint32) error {
 
 // startLink replaces the server's link. The old one is half-open, since its owner has dialed again:
 // a copy of a server that still answers there isn't admitted.
-func (g *Group) startLink(c net.Conn, server string, level uint32) (*conn, error) {
+func (g *Group) startLink(c net.Conn, server string, claim incarnation.Claim) (*conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if err := g.mayUse(level); err != nil {
+	if err := g.mayUse(server, claim); err != nil {
 		return nil, err
 	}
 	l, err := link.New(c, g.id.Role == record.Data)
@@ -144,7 +145,7 @@ func (g *Group) startLink(c net.Conn, server string, level uint32) (*conn, error
 	}
 
 	closeMatching(g.linked, func(old *conn) bool { return old.server == server })
-	tracked := g.newConn(c, g.linked, server, level)
+	tracked := g.newConn(c, g.linked, server, claim.UnderstoodLevel())
 	tracked.link = l
 	g.linked[tracked] = struct{}{}
 	return tracked, nil

@@ -158,7 +158,7 @@ func (l *Listener) answer(c net.Conn) error {
 	}
 	if r.Link {
 		// It exits when the group is closed, at the latest. The data node logs why a link has ended.
-		go g.serveLink(c, call.From, call.Claim.UnderstoodLevel())
+		go g.serveLink(c, call.From, call.Claim)
 		return nil
 	}
 	if r.HasReport {
@@ -173,7 +173,7 @@ func (l *Listener) answer(c net.Conn) error {
 		return c.Close()
 	}
 	c.SetDeadline(time.Time{})
-	return g.take(c, call.From, call.Claim.UnderstoodLevel())
+	return g.take(c, call.From, call.Claim)
 }
 
 // admit finds the cluster's group and has it check the caller. It returns no group if the caller

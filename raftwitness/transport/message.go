@@ -199,6 +199,29 @@ type Reply struct {
 	Role pki.Role `json:"-"`
 }
 
+// fitsFrame reports whether the other end would read the hello or reply.
+func fitsFrame(v any) bool {
+	encoded, _ := json.Marshal(v) // writeFrame reports an error
+	return len(encoded) <= maxFrame
+}
+
+// fitted returns the hello with a brief claim if it would be too long otherwise. That takes a large
+// message, such as a certificate, and long names.
+func (h hello) fitted() hello {
+	if !fitsFrame(h) {
+		h.Claim = h.Claim.Brief()
+	}
+	return h
+}
+
+// fitted is the same for a reply.
+func (r Reply) fitted() Reply {
+	if !fitsFrame(r) {
+		r.Claim = r.Claim.Brief()
+	}
+	return r
+}
+
 // Health is a voter's own view of whether it can vote.
 type Health struct {
 	// Problem is why its vote can't be counted on; "" if it can.

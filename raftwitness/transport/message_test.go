@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 )
@@ -59,5 +60,30 @@ func TestLongestHelloIsRead(t *testing.T) {
 		if b, err := json.Marshal(v); err != nil || len(b) > maxFrame {
 			t.Errorf("%s has %d bytes, %v", what, len(b), err)
 		}
+	}
+}
+
+func TestFitted_KeepsComparisonsExceptBesideLargeMessages(t *testing.T) {
+	long := func(n int) string { return strings.Repeat("x", n) }
+	server, nonce, most := long(63+15), long(16), uint64(math.MaxUint64)
+	run := incarnation.RunID{Log: nonce, Run: most, Nonce: nonce}
+	claim := incarnation.Claim{
+		Log: nonce, Run: most, Nonce: nonce, Term: most, Index: most, Version: long(64), Level: math.MaxUint32,
+		Statement: &incarnation.Statement{Known: incarnation.Known{Log: nonce, Run: most, Nonce: nonce}, Seal: long(32)},
+		Witnesses: map[string]incarnation.RunID{server: run}, SplitFrom: []string{server, server},
+		History: record.Mark{Generation: server, Index: most, Epoch: most, Event: nonce},
+		Lineage: member.Lineage{Generation: most, GenerationID: server, Incarnation: most, Epoch: most},
+	}
+
+	connect := hello{Cluster: member.NewClusterID(), From: server, To: server, Claim: claim}.fitted()
+	refusal := Reply{Error: long(400), Server: server, Claim: claim}.fitted()
+	if connect.Claim.Witnesses == nil || refusal.Claim.SplitFrom == nil {
+		t.Errorf("the comparisons are missing in %+v or %+v", connect, refusal)
+	}
+
+	notice := hello{Cluster: member.NewClusterID(), From: server, To: server, Claim: claim, Void: long(maxError)}
+	certificate := Reply{Server: server, Claim: claim, Certificate: make([]byte, 900)}
+	if !fitsFrame(notice.fitted()) || !fitsFrame(certificate.fitted()) {
+		t.Error("a notice or a certificate is too long")
 	}
 }

@@ -46,7 +46,8 @@ type Files struct {
 func Open(f Files) (*Registry, error) {
 	id := f.Identity
 	r := &Registry{
-		path: filepath.Join(f.Dir, file), log: f.Logger, dirty: make(chan struct{}, 1), held: map[string]uint64{},
+		path: filepath.Join(f.Dir, file), log: f.Logger, held: map[string]uint64{},
+		dirty: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
 	}
 	if err := r.load(); err != nil {
 		return nil, incarnation.Damaged(err, id.Self().Member)

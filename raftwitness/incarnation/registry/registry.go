@@ -46,11 +46,11 @@ type contents struct {
 type Registry struct {
 	path string
 	log  *slog.Logger
-	// OnNewRun, if not nil, is called when a known voter has begun a new run. It must not call the
-	// registry. Set it before anything else uses the registry.
-	OnNewRun func(server string)
-	// dirty has a value while something waits to be written.
-	dirty chan struct{}
+	// OnOutdated, if not nil, is called when the known run of a voter may no longer vote, because it has a
+	// successor or a rival. Set it before anything else uses the registry.
+	OnOutdated func(server string)
+	// dirty has a value while something waits to be written, and urgent if that must not be delayed.
+	dirty, urgent chan struct{}
 
 	// file is held while the file is written. Lock it before mu: heartbeats wait for mu, and must
 	// not wait for a slow disk.
@@ -177,10 +177,11 @@ func (r *Registry) keep(server string, s *incarnation.Statement) {
 // Accept checks a claim, and records it if it contradicts nothing. A new run is on disk when Accept
 // returns "" and nil.
 func (r *Registry) Accept(server string, c incarnation.Claim) (b incarnation.Breach, why string, err error) {
-	if k := r.Of(server); c.Log != "" && (c.Log != k.Log || c.Run > k.Run) { // other hellos must not wait for the disk
+	if r.Of(server).IsNew(c) { // other hellos must not wait for the disk
 		r.file.Lock()
 		defer r.file.Unlock()
 	}
+
 	r.mu.Lock()
 	old := r.now.Others[server]
 	b, why = old.Judge(c)
@@ -188,7 +189,7 @@ func (r *Registry) Accept(server string, c incarnation.Claim) (b incarnation.Bre
 	if b == "" {
 		r.keep(server, c.Statement)
 	}
-	if b != "" || k.Log == old.Log && k.Run == old.Run {
+	if b != "" || !old.IsNew(c) {
 		if b == "" && k != old {
 			r.now.Others[server] = k
 			r.soon()
@@ -196,20 +197,47 @@ func (r *Registry) Accept(server string, c incarnation.Claim) (b incarnation.Bre
 		r.mu.Unlock()
 		return b, why, nil
 	}
+
 	l := r.copied()
 	l.Others[server] = k
 	r.mu.Unlock()
 	if err := r.put(l); err != nil {
 		return "", "", err
 	}
-	r.mu.Lock()
-	r.now.Others[server] = r.now.Others[server].With(c)
-	delete(r.held, server)
-	r.mu.Unlock()
-	if old.Log != "" && r.OnNewRun != nil {
-		r.OnNewRun(server)
-	}
+
+	r.update(server, func(k incarnation.Known) incarnation.Known { return k.With(c) })
 	return "", "", nil
+}
+
+// Adopt records a run that a data node has met, and reports whether that is news. It takes effect at
+// once, and is written within WriteDelay, or by Write.
+func (r *Registry) Adopt(server string, run incarnation.RunID) (changed bool) {
+	changed = r.update(server, func(k incarnation.Known) incarnation.Known { return k.Adopt(run) })
+	if changed {
+		r.soon()
+	}
+	return changed
+}
+
+// update changes what is known about the server, and calls OnOutdated if that ends its known run.
+func (r *Registry) update(server string, change func(incarnation.Known) incarnation.Known) (changed bool) {
+	r.mu.Lock()
+	old := r.now.Others[server]
+	k := change(old)
+	if k != old {
+		r.now.Others[server] = k
+	}
+
+	outdated := k.RunID() != old.RunID() || k.Contested != old.Contested
+	if outdated {
+		delete(r.held, server)
+	}
+	r.mu.Unlock()
+
+	if outdated && old.Log != "" && r.OnOutdated != nil {
+		r.OnOutdated(server)
+	}
+	return k != old
 }
 
 // Stored records that the server has stored the term and all entries up to held, while entries up
@@ -230,19 +258,20 @@ func (r *Registry) Stored(server string, term, held, commit uint64) {
 	}
 }
 
-// Applies records that the command at the index is committed. If that is urgent, it is on disk when
-// Applies returns, unless the disk is not writable.
-func (r *Registry) Applies(index uint64, urgent bool) {
+// Applies records that the command at the index is committed, and reports whether that is news. If it
+// is urgent, it is on disk when Applies returns, unless the disk is not writable.
+func (r *Registry) Applies(index uint64, urgent bool) (changed bool) {
 	r.mu.Lock()
-	changed := index > r.now.Committed
+	changed = index > r.now.Committed
 	r.now.Committed = max(r.now.Committed, index)
 	r.mu.Unlock()
 	switch {
 	case changed && urgent:
-		r.write()
+		r.Write()
 	case changed:
 		r.soon()
 	}
+	return changed
 }
 
 // Applied is the last command that was applied here, in this run or an earlier one.
@@ -275,6 +304,14 @@ func (r *Registry) soon() {
 	}
 }
 
+// Hurry has the pending changes written at once. It doesn't wait for that.
+func (r *Registry) Hurry() {
+	select {
+	case r.urgent <- struct{}{}:
+	default:
+	}
+}
+
 // Run writes changes to the file until ctx is done, and then flushes what remains.
 func (r *Registry) Run(ctx context.Context) {
 	for {
@@ -288,6 +325,7 @@ func (r *Registry) Run(ctx context.Context) {
 		t := time.NewTimer(WriteDelay)
 		select {
 		case <-t.C:
+		case <-r.urgent:
 		case <-ctx.Done():
 		}
 		t.Stop()
@@ -298,12 +336,13 @@ func (r *Registry) Run(ctx context.Context) {
 func (r *Registry) writeIfDirty() {
 	select {
 	case <-r.dirty:
-		r.write()
+		r.Write()
 	default:
 	}
 }
 
-func (r *Registry) write() {
+// Write writes the current state. If that fails, Run retries.
+func (r *Registry) Write() {
 	r.file.Lock()
 	defer r.file.Unlock()
 	r.mu.Lock()
