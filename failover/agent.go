@@ -181,6 +181,9 @@ func (a *Agent) applyGate(v *datanode.View) {
 	} else {
 		a.Gate.Open()
 	}
+	if v.Peer.Foreign {
+		a.Gate.Unlearn()
+	}
 	switch {
 	case wasOpen == (closed == ""):
 		return

@@ -32,7 +32,7 @@ func saveLostWrites(ctx context.Context, n *datanode.Node) error {
 	}
 
 	showProgress(n)(postgres.Progress{Step: "checking for lost writes"})
-	id, list, err := findLostWrites(ctx, n)
+	id, list, err := findLostWrites(ctx, n, in.Raft.WasSplit)
 	if err != nil {
 		return err
 	}
@@ -60,6 +60,8 @@ func doubtOfLoss(in *decide.Input) string {
 	switch {
 	case in.Local.StartFailed:
 		return pb.DoubtUnknown
+	case in.Raft.WasSplit:
+		return pb.DoubtNone
 	case in.HoldsCommitsInFlight():
 		return pb.DoubtInFlight
 	case in.WasPrimaryOfItsTimeline():
@@ -69,14 +71,16 @@ func doubtOfLoss(in *decide.Input) string {
 }
 
 // findLostWrites returns the name of this node's set of lost writes, and what lists them.
-func findLostWrites(ctx context.Context, n *datanode.Node) (id string, list lostwrites.Lister, err error) {
+func findLostWrites(
+	ctx context.Context, n *datanode.Node, afterSplit bool,
+) (id string, list lostwrites.Lister, err error) {
 	if pg := n.State().Postgres; pg.FailedStarts > 0 {
 		id = fmt.Sprintf("%d-%X-unread", pg.Data.Timeline, uint64(pg.Data.MinRecovery))
 		return id, func(func(*pb.LostChange) error) (string, error) {
 			return "PostgreSQL doesn't start here, so it is unknown whether there are any changes", nil
 		}, nil
 	}
-	tail, err := n.Postgres.FindTail(ctx)
+	tail, err := n.Postgres.FindTail(ctx, afterSplit)
 	id = fmt.Sprintf("%d-%X", tail.Timeline, uint64(tail.Fork))
 	return id, func(add func(*pb.LostChange) error) (string, error) { return listTail(ctx, n, tail, add) }, err
 }

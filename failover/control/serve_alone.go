@@ -59,13 +59,13 @@ func previewAlone(n *datanode.Node, loner SoleMember) (*pb.PreviewAloneResponse,
 	}
 	verdict := loner.Verdict()
 	survivor, doubt := loner.Survivor()
-	if verdict == nil { // the two are in contact, which the other checks handle
+	v := n.View()
+	if verdict == nil && !v.In.Raft.SplitFromOther { // the two are in contact, which the other checks handle
 		survivor = ""
 	}
-	v := n.View()
 	r := &pb.PreviewAloneResponse{Epoch: known.Epoch, Primary: known.Primary, InSync: slices.Clone(known.InSync),
 		OtherSilentMs: -1, Verdict: verdict}
-	r.Safe = verdict == nil && aloneSafe(v, &known, &rec)
+	r.Safe = verdict == nil && len(v.Raft.SplitFrom) == 0 && aloneSafe(v, &known, &rec)
 	for _, m := range rec.Members {
 		if m.Name != n.Self && !m.Lost {
 			r.Others = append(r.Others, &pb.LostMember{Name: m.Name, Role: string(m.Role), ServerId: m.ServerID,
@@ -129,6 +129,9 @@ func aloneLoss(v *datanode.View, rec *record.Record, r *pb.PreviewAloneResponse)
 func aloneRefused(v *datanode.View, rec *record.Record, verdict *pb.Verdict, survivor string, doubt error) string {
 	in, s := &v.In, &v.Raft
 	switch {
+	case survivor != "" && in.Raft.SplitFromOther:
+		return fmt.Sprintf("the cluster is split, and %s may be serving. To keep the data of %s, "+
+			"stop kineshim on %[1]s and the witness first, and keep them off", v.Other, v.Self)
 	case survivor != "":
 		return fmt.Sprintf("this node is excluded from the cluster, while %s is a member and responds. "+
 			"If that node is serving, run there: shimctl node replace %s. "+

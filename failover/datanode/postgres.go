@@ -55,7 +55,7 @@ type Standby interface {
 	Follow(ctx context.Context) error
 	Freeze(ctx context.Context) (record.LSN, error)
 	CheckUpstream(ctx context.Context) error
-	FindTail(ctx context.Context) (postgres.Tail, error)
+	FindTail(ctx context.Context, afterSplit bool) (postgres.Tail, error)
 	ReadTailCommits(ctx context.Context, t postgres.Tail) (postgres.TailCommits, error)
 	Prewarm()
 	SkipTimelines(ctx context.Context, n uint32) error

@@ -13,6 +13,9 @@ func gateClosedBecause(in *Input) string {
 		return "the cluster is not initialized"
 	case !in.isPrimary():
 		return rec.Primary + " is the primary"
+	// Each node may be a solo primary in its own history, and their epochs can't be compared.
+	case in.Raft.SplitFromOther && in.Raft.LeaseLeft <= 0:
+		return "the cluster is split, and this side has no majority"
 	case in.Peer.Epoch > rec.Epoch:
 		return fmt.Sprintf("%s reports epoch %d, but the record here is still in epoch %d",
 			in.Other, in.Peer.Epoch, rec.Epoch)

@@ -99,6 +99,9 @@ type Raft struct {
 	WitnessUnwritable bool
 	// WitnessHearsOther: the witness has recently heard from the other data node.
 	WitnessHearsOther bool
+	// SplitFromOther is true if the other data node's committed history contradicts this one's. Peer is
+	// empty then. WasSplit is true from a contradiction with any member until the next pairing.
+	SplitFromOther, WasSplit bool
 	// CommonLevel is the newest level of the record that all three members support; 0: not known.
 	CommonLevel uint32
 }

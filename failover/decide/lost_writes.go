@@ -22,7 +22,7 @@ func (in *Input) MayHoldLostWrites() bool {
 	switch {
 	case !hasData, local.SystemID != rec.SystemID, followedPrimary:
 		return false
-	case rec.EpochState().MustCheckLostWrites:
+	case rec.EpochState().MustCheckLostWrites, in.Raft.WasSplit:
 		return true
 	case wroteItsTimeline: // its successor was verified, so its extra WAL was never acknowledged
 		return false

@@ -98,6 +98,9 @@ func (g *Gate) Learn(epoch uint64) {
 	}
 }
 
+// Unlearn undoes Learn, because the other data node's epochs were those of another history.
+func (g *Gate) Unlearn() { g.latest.Store(0) }
+
 // Open admits new requests, as long as Check allows it.
 func (g *Gate) Open() { g.shut.Store(nil) }
 

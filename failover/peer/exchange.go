@@ -156,8 +156,11 @@ func ownState(n *datanode.Node) *pb.NodeState {
 // receive stores the other node's state. asked is when it was requested; zero if the other node
 // pushed it.
 func receive(n *datanode.Node, m *pb.NodeState, asked time.Time) {
-	n.Gate.Learn(m.Epoch)
 	n.Update(func(s *state.State, now time.Time) {
+		if !s.Peer.Foreign {
+			n.Gate.Learn(m.Epoch)
+		}
+
 		changed, newRelief := s.PeerReported(m, asked, now)
 		if newRelief {
 			n.Log.Info("the primary asks to be relieved", "node", m.Node, "why", m.ReliefReason, "epoch", m.Epoch)

@@ -162,8 +162,9 @@ const Upgraded = "upgrade"
 
 // Tail is the WAL that a standby has beyond the point at which the peer's history left its own.
 type Tail struct {
-	Timeline  uint32
-	Fork, End record.LSN
+	// It begins on Timeline, and ends on LastTimeline.
+	Timeline, LastTimeline uint32
+	Fork, End              record.LSN
 }
 
 // TailCommits are the transactions that committed in a Tail.

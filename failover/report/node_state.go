@@ -24,7 +24,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 
 		Epoch: v.Record.Epoch, RecordConfirmed: v.Confirmed, Void: raft.Void, Leader: raft.Leader, Term: raft.Term,
 		LeaseLeftMs: raft.LeaseLeft.Milliseconds(), CommitIndex: raft.CommitIndex,
-		WitnessContactMs: -1, WitnessReachable: raft.Probes[v.Witness].Reachable,
+		WitnessContactMs: -1, WitnessReachable: raft.Probes[v.Witness].Reachable, SplitFrom: raft.SplitFrom,
 
 		PostgresMajor: uint32(node.Postgres.Major()), SystemId: l.SystemID, Timeline: l.Timeline,
 		FlushLsn: uint64(l.LSN), ReplayLsn: uint64(v.Run.Obs.ReplayLSN), Streaming: l.Streaming,

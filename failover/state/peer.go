@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"time"
 
 	"kineshim/failover/decide"
@@ -21,6 +22,9 @@ type Peer struct {
 	At, AskedAt, PushedAt time.Time
 	// Refused: its port refuses connections. Silent: it was silent at the last decision.
 	Refused, Silent bool
+	// Foreign is true while it has another history. What it reports is then ignored: its epochs and WAL
+	// positions mean nothing here, and clients must not see its revisions.
+	Foreign bool
 	// RefusedAt is when it last refused a connection.
 	RefusedAt time.Time
 	// CaughtUpAt is when this standby last had all the WAL that the primary reported.
@@ -46,7 +50,7 @@ type Peer struct {
 func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, newRelief bool) {
 	p := &s.Peer
 	old := p.Last
-	if p.overtaken(m, asked) {
+	if p.Foreign || p.overtaken(m, asked) {
 		return false, false
 	}
 
@@ -85,6 +89,13 @@ func (s *State) PeerReported(m *pb.NodeState, asked, now time.Time) (changed, ne
 	answersNewLeader := !electedAt.IsZero() && asked.After(electedAt) && asked.Sub(electedAt) < ExchangeEvery
 	sameRelief := old.GetWantsRelief() && old.ReliefReason == m.ReliefReason
 	return needsDecision(old, m) || answersNewLeader, m.WantsRelief && !sameRelief
+}
+
+// noteSplit forgets what the other node has reported, if that was from another history.
+func (s *State) noteSplit(raft *RaftStatus) {
+	if s.Peer.Foreign = slices.Contains(raft.SplitFrom, s.Other); s.Peer.Foreign {
+		s.Peer = Peer{Foreign: true, Silent: s.Peer.Silent}
+	}
 }
 
 // needsDecision reports whether the other node's state has changed in a way that clients may be

@@ -27,6 +27,9 @@ type RaftStatus struct {
 	Apart map[string]string
 	// Exclusions classifies the reasons in Apart.
 	Exclusions map[string]health.Exclusion
+	// SplitFrom and WasSplit are as in raftwitness.Status.
+	SplitFrom []string
+	WasSplit  bool
 	// Programs is the software that each voter runs, by name, as far as known.
 	Programs map[string]record.Program
 	// Probes has, by name, this voter's latest test of each voter; see raftwitness.Probe.
@@ -94,6 +97,7 @@ func (l *Leadership) input(s *RaftStatus, setup *Setup, now time.Time) decide.Ra
 	r := decide.Raft{
 		Leader: s.Leader, Barrier: s.Barrier, Forfeited: s.Forfeited, LeaseLeft: s.LeaseLeft, Void: s.Void,
 		WitnessHeard: decide.Never, OtherHeard: decide.Never, WitnessFollowed: decide.Never, OtherFollowed: decide.Never,
+		SplitFromOther: slices.Contains(s.SplitFrom, setup.Other), WasSplit: s.WasSplit,
 	}
 
 	r.CommonLevel = min(s.Programs[setup.Self].Level, s.Programs[setup.Other].Level, s.Programs[setup.Witness].Level)

@@ -93,6 +93,7 @@ func (s *State) Note(env *Env) (elected bool) {
 	}
 
 	s.suspends.note(env.Now, env.Raft.Uptime)
+	s.noteSplit(&env.Raft)
 	s.notePeerDamage(env)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)
 }

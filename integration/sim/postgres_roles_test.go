@@ -95,7 +95,7 @@ func (s server) CheckUpstream(ctx context.Context) error {
 	})
 }
 
-func (s server) FindTail(ctx context.Context) (tail postgres.Tail, err error) {
+func (s server) FindTail(ctx context.Context, _ bool) (tail postgres.Tail, err error) {
 	err = s.as(ctx, false, func() error {
 		peer, err := s.readPeer()
 		if err != nil {

@@ -39,7 +39,7 @@ func (s Store) Status() state.RaftStatus {
 		Leader: r.Leader, Barrier: r.Barrier, Forfeited: r.Forfeited, LeaderName: r.LeaderName,
 		Term: r.Term, CommitIndex: r.CommitIndex, LeaseLeft: r.LeaseLeft, Heard: r.Heard, Followed: r.Followed,
 		Void: r.Void, Apart: r.Apart, Exclusions: r.Exclusions, Programs: r.Programs, Probes: probes, Uptime: r.Uptime,
-		DialFailures: s.Node.DialFailures(),
+		DialFailures: s.Node.DialFailures(), SplitFrom: r.SplitFrom, WasSplit: r.WasSplit,
 	}
 }
 

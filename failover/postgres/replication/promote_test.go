@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -112,6 +113,42 @@ func TestStart_ReplaysDivergedWALAfterAnAttemptToFollow(t *testing.T) {
 	}
 }
 
+// Each node was promoted to the same timeline, and has commits on it and before it.
+func TestFindTail_AfterASplitIncludesTheNodesOwnTimelines(t *testing.T) {
+	ctx := Context(t)
+	a, b := Pair(t, ctx)
+	commitOnA := func() (xid string) {
+		a.SQL(ctx, `SET synchronous_commit = local; INSERT INTO lost VALUES (1)`)
+		return a.Value(ctx, `SELECT max(xmin::text::bigint)::text FROM lost`)
+	}
+	restartA := func() {
+		Check(t, "stop", a.StopImmediate(ctx))
+		Check(t, "start", a.Start(ctx, nil))
+		Check(t, "replay", a.AwaitReplay(ctx, nil))
+	}
+
+	a.SQL(ctx, `CREATE TABLE lost (n int)`)
+	b.MakePrimary(ctx, 2)
+	first := commitOnA()
+	restartA()
+	a.MakePrimary(ctx, 2)
+	second := commitOnA()
+	restartA()
+	if own, peer := a.MustObserve(ctx).Timeline, b.MustObserve(ctx).Timeline; own != peer {
+		t.Fatalf("the timelines are %d and %d; want the same number", own, peer)
+	}
+
+	tail, err := a.FindTail(ctx, true)
+	Check(t, "find the tail", err)
+	commits, err := a.ReadTailCommits(ctx, tail)
+	Check(t, "read the tail", err)
+	for _, xid := range []string{first, second} {
+		if !slices.ContainsFunc(commits.XIDs, func(x uint32) bool { return fmt.Sprint(x) == xid }) {
+			t.Errorf("%+v in %+v lacks transaction %s", commits, tail, xid)
+		}
+	}
+}
+
 // b is promoted as a fallback while it lacks a's last commits, and a is cloned from it.
 func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 	ctx := Context(t)
@@ -136,7 +173,7 @@ func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 
 	Check(t, "start", a.Start(ctx, nil))
 	Check(t, "replay", a.AwaitReplay(ctx, nil))
-	tail, err := a.FindTail(ctx)
+	tail, err := a.FindTail(ctx, false)
 	Check(t, "find the tail", err)
 	// Preallocated WAL files have no header. With this many, one is likely to be listed first.
 	for i := range 300 {

@@ -18,16 +18,17 @@ import (
 
 // FindTail asks the peer, which must be a primary, where its history diverges from this standby's.
 // The tail is empty if the standby has nothing beyond that point. It ends with the timeline that
-// the peer left: any later one that this node began never served.
-func (s *Standby) FindTail(ctx context.Context) (postgres.Tail, error) {
-	t, err := s.findTail(ctx)
+// the peer left, because any later one that this node began never served. After a split, those count
+// too, and the peer may have used their numbers.
+func (s *Standby) FindTail(ctx context.Context, afterSplit bool) (postgres.Tail, error) {
+	t, err := s.findTail(ctx, afterSplit)
 	if err != nil {
 		return postgres.Tail{}, fmt.Errorf("find diverged WAL: %w", err)
 	}
 	return t, nil
 }
 
-func (s *Standby) findTail(ctx context.Context) (postgres.Tail, error) {
+func (s *Standby) findTail(ctx context.Context, afterSplit bool) (postgres.Tail, error) {
 	stream, err := s.dialer.PeerStream(ctx)
 	if err != nil {
 		return postgres.Tail{}, err
@@ -38,7 +39,8 @@ func (s *Standby) findTail(ctx context.Context) (postgres.Tail, error) {
 		return postgres.Tail{}, err
 	}
 	o, err := s.monitor.Observe(ctx)
-	if err != nil || o.Timeline == peer.Timeline { // all its WAL came from the peer
+	allCameFromPeer := o.Timeline == peer.Timeline && !afterSplit
+	if err != nil || allCameFromPeer {
 		return postgres.Tail{}, err
 	}
 	own, err := s.history.History(o.Timeline)
@@ -49,13 +51,17 @@ func (s *Standby) findTail(ctx context.Context) (postgres.Tail, error) {
 	if err != nil {
 		return postgres.Tail{}, err
 	}
+
 	fork := timelines.ForkPoint(own, peer)
-	for _, t := range own {
-		if t.End >= fork {
-			return postgres.Tail{Timeline: t.Timeline, Fork: fork, End: max(fork, min(t.End, end))}, nil
-		}
+	// There is one, because the last timeline has no end.
+	first := own[slices.IndexFunc(own, func(t timelines.Span) bool { return t.End >= fork })]
+	last := first
+	if afterSplit {
+		last = own[len(own)-1]
 	}
-	return postgres.Tail{}, nil
+	return postgres.Tail{
+		Timeline: first.Timeline, LastTimeline: last.Timeline, Fork: fork, End: max(fork, min(last.End, end)),
+	}, nil
 }
 
 // ReadTailCommits finds the commits in a tail with pg_waldump.
@@ -80,16 +86,30 @@ func (s *Standby) ReadTailCommits(ctx context.Context, t postgres.Tail) (postgre
 	if err != nil {
 		return postgres.TailCommits{}, fmt.Errorf("query the databases and the WAL segment size: %w", err)
 	}
-	scan := commitScan{database: server.OwnDatabase, inDatabase: map[string]bool{}}
-	// Without file names, pg_waldump takes the segment size from an arbitrary file, and fails if that
-	// is a preallocated one, which has no header.
-	first := timelines.WALName(t.Timeline, t.Fork, server.SegmentBytes)
-	last := timelines.WALName(t.Timeline, t.End-1, server.SegmentBytes)
-	cmd := s.runner.Command(syscall.SIGKILL, "pg_waldump", "--path", s.dir.WALDir(),
-		"--start", t.Fork.String(), "--end", t.End.String(), first, last)
-	cmd.Stdout = &pgexec.Lines{OnLine: scan.read}
-	if err := s.runner.RunCommand(ctx, cmd, nil); err != nil {
+	history, err := s.history.History(t.LastTimeline)
+	if err != nil {
 		return postgres.TailCommits{}, err
+	}
+
+	scan := commitScan{database: server.OwnDatabase, inDatabase: map[string]bool{}}
+	from := t.Fork
+	for _, span := range history {
+		to := min(span.End, t.End)
+		if to <= from {
+			continue
+		}
+
+		// Without file names, pg_waldump takes the segment size from an arbitrary file, and fails if that
+		// is a preallocated one, which has no header.
+		first := timelines.WALName(span.Timeline, from, server.SegmentBytes)
+		last := timelines.WALName(span.Timeline, to-1, server.SegmentBytes)
+		cmd := s.runner.Command(syscall.SIGKILL, "pg_waldump", "--path", s.dir.WALDir(),
+			"--start", from.String(), "--end", to.String(), first, last)
+		cmd.Stdout = &pgexec.Lines{OnLine: scan.read}
+		if err := s.runner.RunCommand(ctx, cmd, nil); err != nil {
+			return postgres.TailCommits{}, err
+		}
+		from = to
 	}
 	return postgres.TailCommits{XIDs: scan.xids, Applications: scan.elsewhere && server.OtherDatabases}, nil
 }
