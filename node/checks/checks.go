@@ -22,7 +22,7 @@ var (
 	// serverChecks need a recent state of the server.
 	serverChecks = []func(view, *pb.NodeStatus) health.Condition{
 		view.postgres, view.takeover, view.disk, view.addresses, view.addressesHeld, view.lostWrites, view.collation,
-		view.intact, view.repaired, view.verified, view.setAside,
+		view.intact, view.repaired, view.verified, view.setAside, view.split,
 	}
 )
 

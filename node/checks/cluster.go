@@ -60,6 +60,11 @@ func (v view) available() health.Condition {
 	if v.GetOtherMayServe() {
 		return v.unavailableHere()
 	}
+	if self := v.Member(v.GetNode()); len(self.GetState().GetSplitFrom()) > 0 {
+		return health.Fail(health.DatastoreUnavailable, "",
+			"DATASTORE UNAVAILABLE: clients get errors on %s, because the cluster is split.", v.GetNode()).
+			Do(v.splitAdvice(self)...)
+	}
 
 	what := fmt.Sprintf("clients get errors. The primary is %s", v.GetPrimary())
 	switch {

@@ -165,6 +165,9 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		f.Do = problem.Do[max(0, len(problem.Do)-1):] // the last step names the disk
 	case LostWrites:
 		f.Headline = "An operator has discarded the saved lost writes."
+		if slices.Equal(problem.Codes, []health.Code{health.ClusterSplit}) {
+			f.Headline = "The cluster is no longer split. A replaced server lists its lost writes when it has joined."
+		}
 		if slices.Equal(problem.Codes, []health.Code{health.VolumeRecovered}) {
 			f.Headline = "The recovery is no longer reported. The lost server's files stay until you delete them."
 		}
