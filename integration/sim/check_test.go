@@ -15,6 +15,9 @@ import (
 type checker struct {
 	w   *world
 	bad *atomic.Pointer[string]
+	// maySplit suspends the usual checks. Those in split_check_test.go apply instead.
+	maySplit *atomic.Bool
+	split    splitFacts
 
 	// floor is the newest WAL record that a client has seen: written successfully, or read.
 	floor         entry
@@ -68,15 +71,23 @@ type voterFacts struct {
 
 func newChecker(w *world) checker {
 	return checker{
-		w: w, bad: new(atomic.Pointer[string]), lastWrite: map[*machine]time.Duration{}, revisions: map[int32]entry{},
+		w: w, bad: new(atomic.Pointer[string]), maySplit: new(atomic.Bool), split: newSplitFacts(),
+		lastWrite: map[*machine]time.Duration{}, revisions: map[int32]entry{},
 		timelines: map[timeline]entry{}, rec: &record.Record{}, records: map[uint64]*record.Record{},
 		voters: map[*process]*voterFacts{}, lastSilent: map[*machine]time.Duration{},
 	}
 }
 
-// must records the first violation.
+// must checks a promise that holds unless the cluster may split.
 func (c *checker) must(ok bool, format string, args ...any) {
-	if !ok && c.bad.CompareAndSwap(nil, new(fmt.Sprintf(format, args...))) {
+	if !ok && !c.maySplit.Load() {
+		c.violate(format, args...)
+	}
+}
+
+// violate records the first violation.
+func (c *checker) violate(format string, args ...any) {
+	if c.bad.CompareAndSwap(nil, new(fmt.Sprintf(format, args...))) {
 		c.w.say(faultLine, "VIOLATION")
 	}
 }
@@ -99,6 +110,7 @@ func (c *checker) facts(p *process) *voterFacts {
 func (c *checker) sample() {
 	c.readRecords()
 	c.sampleReports()
+	c.sampleExposure()
 	var leased, answers *machine
 	for _, m := range c.w.machines {
 		p := m.process
@@ -137,7 +149,7 @@ func (c *checker) has(m *machine) bool {
 // readRecords compares the voters' records, and takes in the newest.
 func (c *checker) readRecords() {
 	for _, m := range c.w.machines {
-		if m.process == nil {
+		if m.process == nil || c.split.isDiscarded(m) {
 			continue
 		}
 		r, index := m.process.voter.Record()
@@ -262,6 +274,7 @@ func (c *checker) shown(p *process, epoch uint64, e entry) bool {
 func (c *checker) acknowledged(p *process, epoch uint64, e entry) {
 	c.writes++
 	c.lastWrite[p.m] = c.w.now()
+	c.split.acknowledged = append(c.split.acknowledged, e)
 	if c.shown(p, epoch, e) {
 		revision := c.w.wal[e].revision
 		was, given := c.revisions[revision]
@@ -318,6 +331,7 @@ func (c *checker) destroys(m *machine, by string) {
 
 // saved takes in that a node has saved the writes that only it has.
 func (c *checker) saved(m *machine) {
+	c.split.saved = append(c.split.saved, m.pg.dir.tip)
 	if c.unsaved != 0 && c.w.wal.holds(m.pg.dir.tip, c.unsaved) {
 		c.unsaved, c.lastSaved = 0, c.unsaved
 	}

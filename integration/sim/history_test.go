@@ -33,7 +33,10 @@ type totals struct {
 	mu                                                   sync.Mutex // guards the fields below
 	histories, writes, reads, failovers, serving, losses int
 	epochs                                               uint64
-	simulated, slowestRepair                             time.Duration
+	// copies counts the copies of the witness, exposures those that no server could refuse, and splits
+	// those that have split the cluster.
+	copies, exposures, splits int
+	simulated, slowestRepair  time.Duration
 }
 
 func (t *totals) add(w *world, repair time.Duration) {
@@ -43,10 +46,20 @@ func (t *totals) add(w *world, repair time.Duration) {
 	t.histories++
 	t.writes += w.check.writes
 	t.reads += w.check.reads
-	t.losses += w.check.losses
 	t.epochs += w.record().Epoch
 	t.failovers += w.failovers
 	t.serving += w.recoveries
+	if w.copied != nil {
+		t.copies++
+	}
+	if w.check.maySplit.Load() {
+		t.exposures++
+	} else {
+		t.losses += w.check.losses
+	}
+	if w.check.split.keeper != nil {
+		t.splits++
+	}
 	t.simulated += w.now()
 	t.slowestRepair = max(t.slowestRepair, repair)
 }
@@ -55,9 +68,10 @@ func (t *totals) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return fmt.Sprintf("%d histories, %.1f h simulated, %d epochs, %d writes, %d reads; %d armed primaries lost, "+
-		"%d checks of availability under faults, %d permitted losses; armed again after at most %v",
+		"%d checks of availability under faults, %d permitted losses; %d copied witnesses, %d of them unrefusable, "+
+		"%d splits; armed again after at most %v",
 		t.histories, t.simulated.Hours(), t.epochs, t.writes, t.reads, t.failovers, t.serving, t.losses,
-		t.slowestRepair.Round(ms))
+		t.copies, t.exposures, t.splits, t.slowestRepair.Round(ms))
 }
 
 // runHistory runs the faults of a seed, with liveness checks in between, and then lets them heal.
@@ -121,6 +135,7 @@ func TestSimulation(t *testing.T) {
 				t.Run("short", func(t *testing.T) { runShortHistory(t, seed, inputs, sum) })
 				t.Run("long", func(t *testing.T) { runHistory(t, seed, inputs, sum) })
 				t.Run("honest", func(t *testing.T) { runHonestHistory(t, seed, inputs, sum) })
+				t.Run("copied", func(t *testing.T) { runCopiedHistory(t, seed, inputs, sum) })
 			})
 		}
 	})
@@ -137,7 +152,7 @@ func TestSimulation(t *testing.T) {
 }
 
 // TestExplore is make sim: it runs one history after another, for SIM_MINUTES from the seed
-// SIM_FROM, or repeats the seed SIM_SEED. Each seed has a short, a long and an honest history.
+// SIM_FROM, or repeats the seed SIM_SEED. Each seed has one history of each kind.
 func TestExplore(t *testing.T) {
 	minutes := envNumber(t, "SIM_MINUTES", 0)
 	if minutes == 0 {
@@ -157,6 +172,7 @@ func TestExplore(t *testing.T) {
 					t.Run("short", func(t *testing.T) { runShortHistory(t, seed, nil, sum) })
 					t.Run("long", func(t *testing.T) { runHistory(t, seed, nil, sum) })
 					t.Run("honest", func(t *testing.T) { runHonestHistory(t, seed, nil, sum) })
+					t.Run("copied", func(t *testing.T) { runCopiedHistory(t, seed, nil, sum) })
 				})
 				if finished.Add(1)%progressEvery == 0 {
 					fmt.Println(sum)

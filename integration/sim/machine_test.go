@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -81,9 +82,16 @@ func (w *world) install() {
 	}
 }
 
-// enroll gives the machine an empty data directory with a new identity.
+// enroll gives the machine a new identity. As with join, a server keeps the other files in its data
+// directory.
 func (m *machine) enroll(e member.Enrolment) {
+	old := m.dir
 	m.w.locked(func() { m.dir, m.lost, m.retired = m.newDir(), false, false })
+	if old != "" && m.pg != nil {
+		err := os.Rename(old, m.dir)
+		m.w.require(err == nil, "keep the files of %s: %v", m.name, err)
+	}
+
 	err := e.Save(m.dir)
 	m.w.require(err == nil, "save the identity of %s: %v", m.name, err)
 }

@@ -14,6 +14,9 @@ const (
 	inState    = "failover/state"
 	inVoter    = "raftwitness"
 	inElection = "raftwitness/election"
+	inEndpoint = "kineshim"
+
+	inIncarnation = "raftwitness/incarnation"
 )
 
 // Patches that several mutants need.

@@ -164,7 +164,7 @@ func (p *process) dial(address string, timeout time.Duration) (net.Conn, error) 
 	}
 	p.m.w.check.must(p.m.pg != nil || !p.m.w.remote, "the remote witness dials %s", address)
 
-	c, err := p.m.w.net.Dialer(p.m.name)(address, timeout)
+	c, err := p.m.dial(address, timeout)
 	if err == nil && !p.alive() {
 		c.Close()
 		return nil, errDead
@@ -294,6 +294,7 @@ func (p *process) decided(in *decide.Input, plan decide.Plan) {
 	p.m.lastInput = in
 	w.inputs.note(in, plan)
 	w.check.decided(p, plan)
+	w.check.must(!in.Raft.WasSplit, "%s reports a split, which the faults can't cause", p.m.name)
 	if w.honest != nil {
 		w.honest.decided(p.m, plan)
 	}
@@ -325,7 +326,7 @@ func (p *process) announceDeath() {
 
 	group := transport.NewGroup(transport.Config{
 		Identity: p.id, TLS: p.credentials.Server(transport.AnyMember, transport.Protocol),
-		Dial: p.credentials.DialTLS(w.net.Dialer(p.m.name), transport.AnyMember, transport.Protocol),
+		Dial: p.credentials.DialTLS(p.m.dial, transport.AnyMember, transport.Protocol),
 	})
 	message := deathwatch.Message{
 		First: w.w.name, Second: p.m.other().name, Log: slog.New(slog.DiscardHandler),

@@ -22,7 +22,8 @@ var (
 
 func TestSafetyPage_NamesExistingCodeAndEveryPhase(t *testing.T) {
 	page, declared := safetyPage(t), map[string]bool{}
-	for _, pkg := range []string{inActions, inControl, inDatanode, inDecide, inElection, inGate, inRecord, inState} {
+	for _, pkg := range []string{inActions, inControl, inDatanode, inDecide, inElection, inGate, inRecord, inState,
+		inVoter, inEndpoint} {
 		for _, name := range declarations(t, pkg) {
 			declared[filepath.Base(pkg)+"."+name] = true
 		}
@@ -48,7 +49,7 @@ func TestSafetyPage_EachInvariantHasCodeAndAMutant(t *testing.T) {
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 
-	all := slices.Concat(mutants, honestMutants, searchMutants)
+	all := slices.Concat(mutants, honestMutants, copyMutants, searchMutants)
 	for row := range strings.Lines(table) {
 		cells := strings.Split(row, " | ")
 		if len(cells) != 3 || !quotedCode.MatchString(cells[1]) || !quotedMutant.MatchString(cells[2]) {

@@ -45,6 +45,8 @@ type options struct {
 	upgraded bool
 	// remote: the witness is outside the site, and must never dial.
 	remote bool
+	// judgesExposure makes the checker decide whether a copy of the witness may split the cluster.
+	judgesExposure bool
 	// whileNew, if set, runs before the cluster is first armed.
 	whileNew func(*world)
 }
@@ -62,7 +64,9 @@ type world struct {
 	authority *pki.Authority
 	a, b, w   *machine
 	machines  []*machine
-	trace     trace
+	// copied is nil unless the witness has been copied. mu guards it.
+	copied *witnessCopy
+	trace  trace
 	// tasks has every goroutine of the models.
 	tasks sync.WaitGroup
 	// wake interrupts the driver's sleep, and poll limits that sleep.
@@ -132,7 +136,7 @@ func (w *world) shutDown() {
 	if bad := w.check.violation(); bad != "" {
 		w.t.Errorf("VIOLATION: %s\n%s", bad, w.explain())
 	}
-	for _, m := range w.machines {
+	for _, m := range w.hosts() {
 		m.powerOff()
 	}
 	w.tasks.Wait()
@@ -240,7 +244,7 @@ func (w *world) sleep(d time.Duration) { w.run(d, nil) }
 // require ends the test with a violation unless ok.
 func (w *world) require(ok bool, format string, args ...any) {
 	if !ok {
-		w.check.must(false, format, args...)
+		w.check.violate(format, args...)
 		w.t.FailNow()
 	}
 }
@@ -288,11 +292,19 @@ func (w *world) linked(from, to *machine) bool {
 
 func (w *world) connected(x, y *machine) bool { return w.linked(x, y) && w.linked(y, x) }
 
+// hosts returns the members' machines, and that of the witness's copy if there is one.
+func (w *world) hosts() []*machine {
+	if w.copied == nil {
+		return w.machines
+	}
+	return []*machine{w.a, w.b, w.w, w.copied.machine}
+}
+
 // updateLinks passes any change of cuts, machines or processes on to the voters' network, and wakes
 // whoever waits in a model. A stopped process neither sends nor receives. w.mu is held.
 func (w *world) updateLinks() {
-	for _, from := range w.machines {
-		for _, to := range w.machines {
+	for _, from := range w.hosts() {
+		for _, to := range w.hosts() {
 			if from != to {
 				w.net.SetCut(from.name, to.name, !w.linked(from, to) || from.frozen > 0 || to.frozen > 0)
 			}

@@ -26,7 +26,7 @@ endurance-test: setup build ## an hour of certificate renewals, beside an hour o
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test -count=1 -timeout 3h -p 2 -run '$(ENDURANCE)' $(TESTFLAGS) ./integration/e2e ./testkit/enginehost
 
 .PHONY: sim
-sim: ## run the real agent and voter through random faults for MINUTES=1, from FROM=seed; ONLY=short, long or honest selects the histories; SEED=n repeats one schedule; MUTANTS=1 breaks each rule in turn; COVER=1 measures coverage
+sim: ## run the real agent and voter through random faults for MINUTES=1, from FROM=seed; ONLY=short, long, honest or copied selects the histories; SEED=n repeats one schedule; MUTANTS=1 breaks each rule in turn; COVER=1 measures coverage
 ifneq ($(filter-out 0,$(MUTANTS)),)
 	@SIM_MUTANTS=1 go test ./integration/sim -run 'TestMutantsAreKilled$(if $(MUTANT),/^$(MUTANT)$$)' -count=1 -timeout 2h -v $(TESTFLAGS)
 else ifneq ($(filter-out 0,$(COVER)),)
