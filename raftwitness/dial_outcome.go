@@ -36,8 +36,9 @@ func (n *Node) notesOutcome(dial dialFunc) dialFunc {
 	}
 }
 
-// noteAnswer records which server has authenticated at the address; "": none. It reports whether the
-// address is that server's. For any other voter with that address, the dial has failed in the given way.
+// noteAnswer records which server has authenticated at the address; "": none. It reports whether
+// the address is that server's. For any other voter with that address, the dial has failed in the
+// given way.
 func (n *Node) noteAnswer(address, server string, began time.Time, kind dialfailure.Kind) (expected bool) {
 	for _, p := range n.peers() {
 		if slices.Contains(n.addresses(p.Member), address) {
@@ -56,8 +57,8 @@ func (n *Node) noteAnswer(address, server string, began time.Time, kind dialfail
 }
 
 // DialFailures returns, by name, how the last connection to each other voter has failed. A voter is
-// missing if that connection succeeded. Every member dials the others for their health reports, so this
-// covers the other data node too, which isn't probed.
+// missing if that connection succeeded. Every member dials the others for their health reports, so
+// this covers the other data node too, which isn't probed.
 func (n *Node) DialFailures() map[string]dialfailure.Failure {
 	all := map[string]dialfailure.Failure{}
 	for _, m := range n.OtherVoters() {
@@ -79,6 +80,10 @@ type lastDial struct {
 	failure dialfailure.Failure
 }
 
+// refusalCountsFor is how long a refusal outweighs dials without an answer. A firewall that rejects
+// by ICMP answers only some, because Linux limits those messages to one a second (icmp_ratelimit).
+const refusalCountsFor = 10 * time.Second
+
 // note ignores a dial that has timed out after a later one was answered.
 func (ds *lastDials) note(server string, d lastDial) {
 	ds.mu.Lock()
@@ -87,7 +92,11 @@ func (ds *lastDials) note(server string, d lastDial) {
 	if ds.byServer == nil {
 		ds.byServer = map[string]lastDial{}
 	}
-	if !d.began.Before(ds.byServer[server].began) {
+
+	last := ds.byServer[server]
+	justRefused := last.failure.Kind == dialfailure.Refused && d.began.Sub(last.began) < refusalCountsFor
+	outweighed := justRefused && d.failure.Kind == dialfailure.NoAnswer
+	if !d.began.Before(last.began) && !outweighed {
 		ds.byServer[server] = d
 	}
 }

@@ -88,13 +88,25 @@ func TestDialFailures_FollowTheFault(t *testing.T) {
 	shows("")
 }
 
-func TestLastDials_LateTimeoutDoesNotHideRecovery(t *testing.T) {
-	var dials lastDials
-	now := time.Now()
-	dials.note("w", lastDial{began: now})
-	dials.note("w", lastDial{now.Add(-time.Second), dialfailure.Failure{Kind: dialfailure.NoAnswer}})
+func TestLastDials_KeepTheBestEvidence(t *testing.T) {
+	const succeeded, refused, silent = "", dialfailure.Refused, dialfailure.NoAnswer
+	for name, c := range map[string]struct {
+		first, second, want dialfailure.Kind
+		apart               time.Duration
+	}{
+		"a late timeout":    {succeeded, silent, succeeded, -time.Second},
+		"a new timeout":     {succeeded, silent, silent, time.Second},
+		"ICMP's rate limit": {refused, silent, refused, time.Second},
+		"stopped, then off": {refused, silent, silent, refusalCountsFor},
+		"a restart":         {refused, succeeded, succeeded, time.Second},
+	} {
+		var dials lastDials
+		now := time.Now()
+		dials.note("w", lastDial{now, dialfailure.Failure{Kind: c.first}})
+		dials.note("w", lastDial{now.Add(c.apart), dialfailure.Failure{Kind: c.second}})
 
-	if got := dials.failureOf("w"); got.Kind != "" {
-		t.Errorf("failureOf() = %v; want none", got)
+		if got := dials.failureOf("w").Kind; got != c.want {
+			t.Errorf("%s: failureOf() = %q; want %q", name, got, c.want)
+		}
 	}
 }

@@ -1,4 +1,5 @@
-// Package dialfailure classifies failed connections to a member, and has the likely causes of each kind.
+// Package dialfailure classifies failed connections to a member, and has the likely causes of each
+// kind.
 package dialfailure
 
 import (
@@ -19,7 +20,8 @@ const (
 	NoAnswer Kind = "no_answer"
 	// Refused means that the host, or a firewall in its place, has rejected the connection.
 	Refused Kind = "refused"
-	// HandshakeTimeout means that the connection was accepted, but the TLS handshake didn't complete.
+	// HandshakeTimeout means that the connection was accepted, but the TLS handshake didn't
+	// complete.
 	HandshakeTimeout Kind = "handshake_timeout"
 	// NotAuthenticated means that something has answered, but not as the member.
 	NotAuthenticated Kind = "not_authenticated"
@@ -101,7 +103,8 @@ func (f Failure) Describe(m Member) string {
 	var causes string
 	switch f.Kind {
 	case NoAnswer:
-		causes = fmt.Sprintf("%s or %s is down, a firewall drops the packets, or %s", m.Name, network, wrongHost)
+		causes = fmt.Sprintf("%s or %s is down, a firewall drops or rate-limits connections, or %s",
+			m.Name, network, wrongHost)
 	case Refused:
 		causes = m.program() + " is stopped, a firewall rejects or rate-limits connections, or " + wrongHost
 	case HandshakeTimeout:
