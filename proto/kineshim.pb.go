@@ -3607,8 +3607,9 @@ type NodeStatus struct {
 	UnreachableFrom string `protobuf:"bytes,14,opt,name=unreachable_from,json=unreachableFrom,proto3" json:"unreachable_from,omitempty"`
 	Remote          bool   `protobuf:"varint,15,opt,name=remote,proto3" json:"remote,omitempty"`                                   // a witness outside the site
 	RemoteAddress   string `protobuf:"bytes,16,opt,name=remote_address,json=remoteAddress,proto3" json:"remote_address,omitempty"` // its host:port in the cluster record
-	// If it is unreachable, how the reporting node's last connection to its Raft port has failed: "no_answer",
-	// "refused", "handshake_timeout", "not_authenticated", "unresolved" or "no_route". Empty: not known.
+	// If it is unreachable, how the reporting node's last connection to its Raft port has failed:
+	// "no_answer", "refused", "handshake_timeout", "not_authenticated", "unresolved" or "no_route".
+	// Empty: not known.
 	DialFailure   string `protobuf:"bytes,17,opt,name=dial_failure,json=dialFailure,proto3" json:"dial_failure,omitempty"`
 	DialAddress   string `protobuf:"bytes,18,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"` // the host:port of that connection
 	unknownFields protoimpl.UnknownFields

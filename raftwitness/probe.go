@@ -111,8 +111,8 @@ func (r *probeResults) set(server string, s probeState) {
 	r.byServer[server] = s
 }
 
-// prober tests the other voters and this voter's disk, and answers the others' probes. It only reads
-// the voter's state.
+// prober tests the other voters and this voter's disk, and answers the others' probes. It only
+// reads the voter's state.
 type prober struct {
 	voter    probingVoter
 	identity member.Identity
@@ -282,8 +282,8 @@ func (pr *prober) probesOf(peers []member.Peer, apart map[string]string) map[str
 	return all
 }
 
-// evidence describes the error of a probe with its likely causes, if the probe failed to connect. A failed
-// authentication has a more specific error.
+// evidence describes the error of a probe with its likely causes, if the probe failed to connect. A
+// failed authentication has a more specific error.
 func (pr *prober) evidence(p member.Peer, err error) string {
 	last := pr.dials.failureOf(p.ServerID)
 	if last.Kind == "" || last.Kind == dialfailure.NotAuthenticated || last.Kind != dialfailure.KindOf(err) {

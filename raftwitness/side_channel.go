@@ -9,8 +9,8 @@ import (
 	"kineshim/raftwitness/transport"
 )
 
-// SideChannel exchanges what Raft doesn't replicate: alarms and health reports (peer_alarms.go), the
-// cluster settings (peer_settings.go), and whether a server's machine is up (machines.go).
+// SideChannel exchanges what Raft doesn't replicate: alarms and health reports (peer_alarms.go),
+// the cluster settings (peer_settings.go), and whether a server's machine is up (machines.go).
 type SideChannel struct {
 	voter    askingVoter
 	identity member.Identity
@@ -53,9 +53,9 @@ func (n *Node) SideChannel() *SideChannel { return n.sideChannel }
 // OtherVoters returns the members with which the side channel communicates.
 func (sc *SideChannel) OtherVoters() []record.Member { return sc.voter.OtherVoters() }
 
-// question sends a message that every member answers, even if it rejects this voter's log. It uses the
-// link if there is one. A server may have opened a new link from a new address, so a witness on site
-// first asks directly, which updates its host cache or detects the move.
+// question sends a message that every member answers, even if it rejects this voter's log. It uses
+// the link if there is one. A server may have opened a new link from a new address, so a witness on
+// site first asks directly, which updates its host cache or detects the move.
 func (sc *SideChannel) question(
 	timeout time.Duration, address, server string, m transport.Message,
 ) (transport.Reply, error) {

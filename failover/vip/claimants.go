@@ -16,13 +16,13 @@ type Claimants struct {
 	Own bool
 	// MACs are sorted.
 	MACs []string
-	// Accepts has those of several MACs through which the member's port accepts a connection. It is empty
-	// for IPv6, where only one interface of a host answers.
+	// Accepts has those of several MACs through which the member's port accepts a connection. It is
+	// empty for IPv6, where only one interface of a host answers.
 	Accepts []string
 }
 
-// Claimants asks the neighbors who has the address of a member's port, for shimctl doctor. It takes twice
-// inspectFor at most, and claims nothing.
+// Claimants asks the neighbors who has the address of a member's port, for shimctl doctor. It takes
+// twice inspectFor at most, and claims nothing.
 func (k *Kernel) Claimants(ctx context.Context, port netip.AddrPort) (Claimants, error) {
 	all, err := k.Interfaces()
 	if err != nil {
@@ -38,8 +38,8 @@ func (k *Kernel) Claimants(ctx context.Context, port netip.AddrPort) (Claimants,
 		return Claimants{}, err
 	}
 
-	// Linux answers for all its IPv4 addresses on each interface. So our own second interface may have
-	// answered, and two answers may come from one member.
+	// Linux answers for all its IPv4 addresses on each interface. So our own second interface may
+	// have answered, and two answers may come from one member.
 	macs = slices.DeleteFunc(macs, func(mac string) bool {
 		return slices.ContainsFunc(all, func(i Interface) bool { return i.MAC.String() == mac })
 	})
@@ -50,8 +50,8 @@ func (k *Kernel) Claimants(ctx context.Context, port netip.AddrPort) (Claimants,
 	return c, err
 }
 
-// placeToAsk returns the interface that has the address, or else the one to which it is routed, if that is
-// in its subnet.
+// placeToAsk returns the interface that has the address, or else the one to which it is routed, if
+// that is in its subnet.
 func placeToAsk(all []Interface, addr netip.Addr, routedTo int) (_ Place, ok bool) {
 	at := slices.IndexFunc(all, func(i Interface) bool { return i.has(addr) })
 	own := at >= 0

@@ -105,7 +105,8 @@ func TestClaimants_FindsOnlyOtherDevices(t *testing.T) {
 				return err
 			})
 			testenv.Until(t, "the links are up", func() bool {
-				return !strings.Contains(s.ip("a", "-br link")+s.ip("w", "-br link")+s.ip("sw", "-br link"), "NO-CARRIER")
+				links := s.ip("a", "-br link") + s.ip("w", "-br link") + s.ip("sw", "-br link")
+				return !strings.Contains(links, "NO-CARRIER")
 			})
 
 			ipv4, ipv6 := []string{"10.77.0.1:2384", "10.77.0.2:2384"}, []string{"[fd77::1]:2384", "[fd77::2]:2384"}

@@ -16,12 +16,12 @@ import (
 	"kineshim/internal/netio/tickle"
 )
 
-// The source ports lie above Linux's ephemeral range, so that they match no real connection. They are
-// random, because the half-open connections of an earlier run may still exist.
+// The source ports lie above Linux's ephemeral range, so that they match no real connection. They
+// are random, because the half-open connections of an earlier run may still exist.
 const firstSourcePort, sourcePorts = 61000, 4000
 
-// connectThrough sends a SYN to a port of the place's IPv4 address through each hardware address, and
-// returns those that accept it. A socket can't do that, because the kernel's neighbor table has
+// connectThrough sends a SYN to a port of the place's IPv4 address through each hardware address,
+// and returns those that accept it. A socket can't do that, because the kernel's neighbor table has
 // one entry for each address. The kernel resets the connections, since it doesn't know them.
 func connectThrough(ctx context.Context, p Place, port uint16, macs []string) (accepts []string, err error) {
 	to := netip.AddrPortFrom(p.Address.Addr(), port)

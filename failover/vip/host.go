@@ -55,8 +55,8 @@ type Place struct {
 	Index     int
 	MAC       net.HardwareAddr
 	NoARP     bool
-	// Asker, if valid, is the sender of probes. That makes them ordinary requests, which a host that is
-	// configuring the address doesn't mistake for a conflict.
+	// Asker, if valid, is the sender of probes. That makes them ordinary requests, which a host
+	// that is configuring the address doesn't mistake for a conflict.
 	Asker netip.Addr
 }
 

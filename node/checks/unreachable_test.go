@@ -33,7 +33,8 @@ func TestReachable_ShowsTheEvidence(t *testing.T) {
 			c := health.Report(Datastore(st, time.Now())).Get(health.MemberUnreachable, n.Name)
 
 			text := strings.Join(slices.Concat(c.Details, c.Remedy), "\n")
-			lacksWords := slices.ContainsFunc(want.says, func(words string) bool { return !strings.Contains(text, words) })
+			isMissing := func(words string) bool { return !strings.Contains(text, words) }
+			lacksWords := slices.ContainsFunc(want.says, isMissing)
 			if !c.Fails() || lacksWords || strings.Contains(text, "check the power") != want.blamesPower {
 				t.Errorf("%q, %v: got\n%s\nwant %+v", kind, n, text, want)
 			}

@@ -28,7 +28,8 @@ type Listener struct {
 	changed time.Time
 }
 
-// keepAlive detects a dead peer within seconds; until then, an incomplete transfer would block this voter.
+// keepAlive detects a dead peer within seconds; until then, an incomplete transfer would block this
+// voter.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
 
 // Listen opens a data node's port, host:port.
@@ -37,8 +38,8 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 	return c.Listen(ctx, "tcp", address)
 }
 
-// ListenAsWitness is Listen with small segments, which servers before 0.7.0 don't ask for. A server's port
-// keeps full segments, so that doctor can test the path that the WAL takes.
+// ListenAsWitness is Listen with small segments, which servers before 0.7.0 don't ask for. A
+// server's port keeps full segments, so that doctor can test the path that the WAL takes.
 func ListenAsWitness(ctx context.Context, address string) (net.Listener, error) {
 	c := net.ListenConfig{KeepAliveConfig: keepAlive, Control: mss.Limit}
 	c.SetMultipathTCP(false) // Go's default for listeners, with which most kernels refuse the limit

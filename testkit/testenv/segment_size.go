@@ -24,8 +24,8 @@ func SegmentSize(t testing.TB, c net.Conn) (bytes int) {
 	return bytes
 }
 
-// SegmentSizeTo returns the size of the segments that a client asks a server for. The client must connect
-// to the address, and return once that connection is closed.
+// SegmentSizeTo returns the size of the segments that a client asks a server for. The client must
+// connect to the address, and return once that connection is closed.
 func SegmentSizeTo(t testing.TB, client func(address string)) (bytes int) {
 	t.Helper()
 	var config net.ListenConfig

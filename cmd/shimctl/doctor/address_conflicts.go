@@ -30,8 +30,8 @@ type claimed struct {
 	err error
 }
 
-// checkAddressConflicts looks for other devices with a member's address. It can only ask in this machine's
-// subnets, and says nothing about addresses elsewhere.
+// checkAddressConflicts looks for other devices with a member's address. It can only ask in this
+// machine's subnets, and says nothing about addresses elsewhere.
 func (n *node) checkAddressConflicts(ctx context.Context, find FindClaimants) []finding.Finding {
 	all := n.addressesToProbe()
 	var asked sync.WaitGroup
@@ -75,7 +75,8 @@ func (n *node) addressesToProbe() (all []claimed) {
 	return all
 }
 
-// answersForAll recognizes a proxy. Some virtual networks answer for every address, even the asker's own.
+// answersForAll recognizes a proxy. Some virtual networks answer for every address, even the
+// asker's own.
 func answersForAll(mac string, all []claimed) bool {
 	return len(all) > 1 && !slices.ContainsFunc(all, func(c claimed) bool { return !slices.Contains(c.MACs, mac) })
 }
@@ -105,7 +106,8 @@ func (c claimed) evaluate(f *finding.Group) {
 	case len(c.Accepts) == len(c.MACs):
 		f.OK("%s, the address of %s, works through several interfaces: %s", addr, c.member, macs)
 	case len(c.Accepts) > 0:
-		others := slices.DeleteFunc(slices.Clone(c.MACs), func(mac string) bool { return slices.Contains(c.Accepts, mac) })
+		accepts := func(mac string) bool { return slices.Contains(c.Accepts, mac) }
+		others := slices.DeleteFunc(slices.Clone(c.MACs), accepts)
 		conflict(fmt.Sprintf("%s\nif it is a second interface of %s instead, admit port %d there too, or disconnect it",
 			remedy, c.member, c.port.Port()), others)
 	case addr.Is6():

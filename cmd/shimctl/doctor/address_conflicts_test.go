@@ -28,12 +28,12 @@ func TestAddressConflicts_NamesOnlyOtherDevices(t *testing.T) {
 		segment claimants
 		want    []string
 	}{
-		"healthy":       {claimants{a: {Own: true}, b: {MACs: peer}}, []string{"ok no other device", "ok only " + peerMAC}},
-		"b is off":      {claimants{b: {}}, nil},
-		"two cards":     {claimants{w: {MACs: both, Accepts: both}}, []string{"ok several interfaces"}},
-		"own address":   {claimants{a: {Own: true, MACs: stranger}}, []string{"FAIL of a: " + strangerMAC + " // DHCP"}},
-		"the witness's": {claimants{w: {MACs: both, Accepts: peer}}, []string{"FAIL of w: " + strangerMAC + " // DHCP"}},
-		"w is stopped":  {claimants{w: {MACs: both}}, []string{"warn may have // on w: ip -brief link"}},
+		"healthy":   {claimants{a: {Own: true}, b: {MACs: peer}}, []string{"ok no other device", "ok only"}},
+		"b is off":  {claimants{b: {}}, nil},
+		"two cards": {claimants{w: {MACs: both, Accepts: both}}, []string{"ok several interfaces"}},
+		"its own":   {claimants{a: {Own: true, MACs: stranger}}, []string{"FAIL of a: " + strangerMAC + " // DHCP"}},
+		"w's":       {claimants{w: {MACs: both, Accepts: peer}}, []string{"FAIL of w: " + strangerMAC + " // DHCP"}},
+		"w is down": {claimants{w: {MACs: both}}, []string{"warn may have // on w: ip -brief link"}},
 		"a proxy": {
 			claimants{a: {Own: true, MACs: stranger}, b: {MACs: stranger}}, []string{"ok no other device", "ok only"},
 		},

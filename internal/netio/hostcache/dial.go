@@ -44,8 +44,8 @@ func (c *Cache) DialContext(ctx context.Context, address string) (net.Conn, erro
 	return c.Dial(ctx, &net.Dialer{}, address)
 }
 
-// DialTimeout is Dial for connections between voters. They use small segments, because the way to the
-// witness may drop large packets.
+// DialTimeout is Dial for connections between voters. They use small segments, because the way to
+// the witness may drop large packets.
 func (c *Cache) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	conn, err := c.Dial(context.Background(), &net.Dialer{Timeout: timeout, Control: mss.Limit}, address)
 	return rawio.Wrap(conn), err

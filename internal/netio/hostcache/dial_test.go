@@ -27,6 +27,7 @@ func TestDial_OnlyVotersLimitTheSegmentSize(t *testing.T) {
 	voter := testenv.SegmentSizeTo(t, func(address string) { drain(c.DialTimeout(address, time.Minute)) })
 	other := testenv.SegmentSizeTo(t, func(address string) { drain(c.DialContext(t.Context(), address)) })
 	if voter > mss.Small || other <= mss.Small {
-		t.Errorf("segments of %d bytes for a voter and %d for others; want only the first within %d", voter, other, mss.Small)
+		t.Errorf("segments of %d bytes for a voter and %d for others; want only the first within %d",
+			voter, other, mss.Small)
 	}
 }
