@@ -32,7 +32,7 @@ const routerRules = `table ip uplink {
 		type filter hook forward priority 0;
 		iifname != wan oifname != wan accept
 		jump faults
-		iifname wan ct state != established drop
+		iifname wan ct state != { established, related } drop
 		ct state invalid counter name unmapped drop
 	}
 }
