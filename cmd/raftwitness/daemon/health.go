@@ -92,9 +92,6 @@ func inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 	}
 	sit := situation(r, s, self)
 	datastore, failover := health.Pass(health.DatastoreUnavailable, ""), health.Failover(r.Primary, sit.Standby, sit.Armed)
-	if !sit.Armed {
-		failover = failover.Because(whyNotArmed(r, s, sit)...).Do(fmt.Sprintf("on %s: shimctl status", r.Primary))
-	}
 
 	me, _ := r.Member(self)
 	hearsSite := sit.Serving || slices.ContainsFunc(servers, func(o alarm.Other) bool { return o.Answered })
@@ -105,6 +102,9 @@ func inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 		return append(all, health.UnreachableSite(self).Because(whyApart(s)...), failover)
 	}
 
+	if !sit.Armed {
+		failover = failover.Because(whyNotArmed(r, s, sit)...).Do(fmt.Sprintf("on %s: shimctl status", r.Primary))
+	}
 	if !sit.Serving {
 		datastore = health.Fail(health.DatastoreUnavailable, "",
 			"DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.", r.Primary).

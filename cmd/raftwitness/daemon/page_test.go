@@ -107,7 +107,8 @@ func TestSeen_RemoteWitnessClaimsNoOutage(t *testing.T) {
 	}
 
 	shown := fmt.Sprint(c.Headline, c.Why, c.Do, c.Machines, *c.Overview)
-	if claim := regexp.MustCompile(`(?i)datastore (is )?unavailable|failed|not serving`).FindString(shown); claim != "" {
+	outageWords := regexp.MustCompile(`(?i)datastore (is )?unavailable|without the datastore|failed|not serving`)
+	if claim := outageWords.FindString(shown); claim != "" {
 		t.Errorf("the page says %q: %s", claim, shown)
 	}
 

@@ -18,6 +18,8 @@ func (v view) running() Cell {
 		return Cell{Bad, a.Summary()}
 	case v.Worst() == health.ApplicationsDown:
 		return Cell{Bad, "some are down"}
+	case v.SiteUnreachable():
+		return unknown
 	case !v.works():
 		return Cell{Unknown, "unknown without the datastore"}
 	case v.Witness != "":
