@@ -278,7 +278,7 @@ func readFrame(r io.Reader, v any) error {
 	return nil
 }
 
-// DialTCP is the dial function of voters outside tests.
+// DialTCP is the dial function of a voter without a host cache, as in tests.
 func DialTCP(address string, timeout time.Duration) (net.Conn, error) {
 	c, err := net.DialTimeout("tcp", address, timeout)
 	return rawio.Wrap(c), err

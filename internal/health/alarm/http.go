@@ -9,12 +9,18 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
+
+	"kineshim/internal/netio/mss"
 )
+
+// dialer uses small segments, so that an alarm also passes an uplink that drops large packets.
+var dialer = net.Dialer{Control: mss.Limit}
 
 // maxResponse limits how much of a response is read, in bytes.
 const maxResponse = 16 << 10
@@ -59,6 +65,7 @@ func (w webhook) do(ctx context.Context, q request) ([]byte, error) {
 	c := http.Client{
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, DisableKeepAlives: true, ForceAttemptHTTP2: true,
+			DialContext: dialer.DialContext,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -102,7 +102,7 @@ func (m mailer) compose(to string, msg Message) (*mail.Msg, error) {
 // deliver dials by itself, because the greeting depends on the local address, and because closing
 // the connection is what cancels a step.
 func (m mailer) deliver(ctx context.Context, email *mail.Msg, password string) error {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", m.Server)
+	conn, err := dialer.DialContext(ctx, "tcp", m.Server)
 	if err != nil {
 		return err
 	}
