@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/health/statuspage"
+	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/node/members"
@@ -65,9 +66,19 @@ func (w *witness) collect(v *voter) health.Report {
 	if s := v.node.Status(); s.Void != "" {
 		own = append(own, excluded(self, "This witness is no longer a member of the cluster.", s.Void)...)
 	} else if asked {
-		own = append(own, inferred(rec, s, self, others, reports)...)
+		own = append(own, withEvidence(inferred(rec, s, self, others, reports), self, v.node.DialFailures())...)
 	}
 	return v.health.Report(own, append(v.alarms.Failures(), v.hostAlarms.Failures()...))
+}
+
+// withEvidence adds to each unreachable server how the last connection to it has failed.
+func withEvidence(all []health.Condition, self string, failures map[string]dialfailure.Failure) []health.Condition {
+	for i, c := range all {
+		if c.Code == health.MemberUnreachable {
+			all[i] = failures[c.Subject].Explain(c, self, dialfailure.Member{Name: c.Subject, Server: true})
+		}
+	}
+	return all
 }
 
 func excluded(self, headline, why string) []health.Condition {
