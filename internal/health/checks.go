@@ -132,8 +132,9 @@ var datastoreChecks = []Check{
 	{Code: FailoverPaused, Scope: Cluster, Impact: NotArmed, Grace: reboot, Explains: true,
 		Meaning: "An operator has paused automatic failover.",
 		Remedy:  "Run `sudo shimctl resume`."},
-	{Code: MemberExcluded, Scope: EachMember, Impact: NotArmed, Explains: true, ImpliedBy: []Code{MemberOutdated},
-		Meaning: "A member was wiped, restored, copied or replaced, has not joined yet, or its certificate is refused.",
+	{Code: MemberExcluded, Scope: EachMember, Impact: NotArmed, Explains: true,
+		ImpliedBy: []Code{MemberOutdated, ClusterSplit},
+		Meaning:   "A member was wiped, restored, copied or replaced, has not joined yet, or its certificate is refused.",
 		Remedy: "If a certificate has expired, check the [clocks](../operate/security.md#wrong-clocks) first. Otherwise " +
 			"[re-enroll the member](../operate/replace.md); see also [this server is out of the " +
 			"cluster](emergency.md#this-server-is-out-of-the-cluster)."},
