@@ -22,7 +22,8 @@ func scenarios() []scenario {
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {
 	o := options{seed: seed, timing: defaultTiming, skew: 0.01, snapshotAfter: 8, clientEvery: 100 * ms}
 	o.upgraded = slices.ContainsFunc(levelScenarios, func(l scenario) bool { return l.name == s.name })
-	o.remote = slices.ContainsFunc(slices.Concat(remoteScenarios, copyScenarios), func(r scenario) bool { return r.name == s.name })
+	remote := slices.Concat(remoteScenarios, copyScenarios)
+	o.remote = slices.ContainsFunc(remote, func(r scenario) bool { return r.name == s.name })
 	simulate(t, o, inputs, func(w *world) {
 		w.await("a writes", 5*second, w.a.writes())
 		w.sleep(second + w.random(second))
