@@ -24,6 +24,8 @@ type Options struct {
 	// Settings are lines added to the data nodes' configurations, unless a row creates its own
 	// cluster.
 	Settings string
+	// RemoteWitness puts the witness of the shared cluster outside the site.
+	RemoteWitness bool
 	// Loopback runs the nodes on this machine's loopback interface instead of on hosts of their own.
 	// That needs no privileges, but has no links, disks or virtual addresses: see LoopbackRows.
 	Loopback bool
@@ -135,6 +137,14 @@ func (l *Lab) keep(dir string, report []byte) error {
 	return errors.Join(err, os.WriteFile(filepath.Join(dir, "report.txt"), report, 0o644))
 }
 
+// sharedCluster is the Change for the cluster that trials share.
+func (l *Lab) sharedCluster(ctx context.Context, dir string, o *cluster.Options) error {
+	if err := Settings(l.Settings)(ctx, dir, o); err != nil || !l.RemoteWitness {
+		return err
+	}
+	return withRemoteWitness(ctx, dir, o)
+}
+
 // begin starts the load on an armed cluster, which it creates if there is none.
 func (l *Lab) begin(ctx context.Context, change Change) (*Trial, error) {
 	if l.special || change != nil {
@@ -145,7 +155,7 @@ func (l *Lab) begin(ctx context.Context, change Change) (*Trial, error) {
 	if l.Rig == nil {
 		l.special = change != nil
 		if change == nil {
-			change = Settings(l.Settings)
+			change = l.sharedCluster
 		}
 		var err error
 		if l.Rig, err = NewRig(ctx, l.Options, change); err != nil {

@@ -2,20 +2,15 @@ package lab
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	takeover "kineshim/failover/report"
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/health"
-	"kineshim/testkit/livedir"
-	"kineshim/testkit/program"
 )
 
 const (
@@ -209,56 +204,14 @@ func replacesRemoteWitness(t *Trial) {
 
 func copyCallsRemoteWitness(t *Trial) {
 	t.Must(t.Net.Cut(testnet.Around(foreign, t.A, t.B)...)) // so that only W can detect the copy
-	t.Do("a copy of B starts on another host", func() error { return t.startCopy(t.B) })
+	t.Do("an image of B is taken", func() error { return t.saveVoter(t.B) })
+	t.startCopy(t.B)
 	t.logs(t.W, `"breach":"duplicated"`)
 	t.logs(foreign, "this voter is void")
 
 	t.OnlyServes(t.A, severalLeases)
 	t.Armed()
 	onlyWitnessIsCurrent(t)
-}
-
-// startCopy runs a copy of a data node on the foreign host, until the rig is closed.
-func (t *Trial) startCopy(node string) error {
-	dir := t.image(node)
-	if err := copyVoter(dir, t.DataDir(node)); err != nil {
-		return err
-	}
-
-	original, err := os.ReadFile(filepath.Join(t.Dir(), node+".yaml"))
-	if err != nil {
-		return err
-	}
-	moved := strings.NewReplacer(t.DataDir(node), dir, t.Net.Address(node)+":", t.Net.Address(foreign)+":")
-	config := []byte(moved.Replace(string(original)))
-	if err := errors.Join(os.WriteFile(dir+".yaml", config, 0o644), cluster.ChownDataDir(dir)); err != nil {
-		return err
-	}
-
-	args, err := cluster.AsServiceUser()
-	if err != nil {
-		return err
-	}
-	args = append(args, t.options.Binaries.Kineshim, "--config", dir+".yaml")
-	enter := func() error { return t.Net.Enter(foreign) }
-	_, err = program.StartLogged(exec.Command(args[0], args[1:]...), t.LogPath(foreign), enter)
-	return err
-}
-
-// copyVoter copies what a running data node needs to vote. Its database changes too often for a copy.
-func copyVoter(to, from string) error {
-	if err := os.Mkdir(to, 0o700); err != nil {
-		return err
-	}
-	for _, dir := range []string{"raft", "tls"} {
-		if err := livedir.Archive(filepath.Join(to, dir), filepath.Join(from, dir)); err != nil {
-			return err
-		}
-	}
-
-	cp := exec.Command("cp", "-a", "identity.json", "secrets.json", "statement.key", to)
-	cp.Dir = from
-	return cp.Run()
 }
 
 // blocksNewConnections leaves the links intact, but B's request for a vote couldn't connect.

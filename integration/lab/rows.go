@@ -32,7 +32,8 @@ const (
 // Rows are all scenarios, in the order of their IDs.
 var Rows = slices.SortedFunc(slices.Values(slices.Concat(processRows, networkRows, vipRows, lanRows, diskRows,
 	clockRows, identityRows, dataRows, lossRows, timingRows, aloneRows, packageRows, slowRows, renewalRows, spaceRows,
-	restartRows, armedRows, applicationRows, addressRows, bulkRows, remoteRows)), byNumber)
+	restartRows, armedRows, applicationRows, addressRows, bulkRows, remoteRows, unreachableRows, uplinkRows,
+	shutdownRows, copyRows)), byNumber)
 
 // byNumber orders rows by their number, then by their letter.
 func byNumber(a, b Row) int {
@@ -90,6 +91,19 @@ var ownClusters = map[string]Change{
 	"94h": withRemoteWitness,
 	"94i": withRemoteWitness,
 	"94j": withRemoteWitness,
+	"95a": withRemoteWitness,
+	"95b": withRemoteWitness,
+	"95c": Settings(""), // it may leave wrong entries in neighbor tables
+	"96a": withRemoteWitness,
+	"96b": withRemoteWitness,
+	"96c": withRemoteWitness,
+	"98a": withRemoteWitness,
+	"98b": withRemoteWitness,
+	"98c": withRemoteWitness,
+	"98d": withRemoteWitness,
+	"98e": withRemoteWitness,
+	"98f": withRemoteWitness,
+	"98g": withRemoteWitness,
 }
 
 // onLargeDisks are those of ownClusters that need Options.largeDisks.

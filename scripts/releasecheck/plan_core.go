@@ -36,8 +36,9 @@ var coreOfLab = prefixed("TestLab/row",
 	"57",       // an outdated standby is not promoted
 	"63", "68", // a crash within a promotion or a switchover
 	"20c", "82", "83", "84", // after a power cut, more WAL wins, or the lost writes are saved
-	"92b", // an application doesn't stop Kubernetes
-	"94b", // a remote witness needs only outbound connections
+	"92b",        // an application doesn't stop Kubernetes
+	"94b",        // a remote witness needs only outbound connections
+	"98b", "98c", // a copy of it is refused, or the split is reported and can be ended
 )
 
 var coreOfNemesis = []string{"TestNemesis_ClientsNoticeNoFailure"}

@@ -42,21 +42,48 @@ func (s *Network) HealAll() error {
 
 // apply makes the switch's rules match cuts, in one transaction. s.mu is held.
 func (s *Network) apply() error {
-	var rules []string
+	var switched, routed []string
 	for _, c := range s.cuts {
-		rules = append(rules, fmt.Sprintf("iifname %q oifname %q %s drop", c.From, c.To, c.Only))
+		switch {
+		case s.isOffSite(c.From):
+			routed = append(routed, fmt.Sprintf("iifname wan ip daddr %s %s drop", s.Address(c.To), c.Only))
+		case s.isOffSite(c.To):
+			routed = append(routed, fmt.Sprintf("ip saddr %s oifname wan %s drop", s.Address(c.From), c.Only))
+		default:
+			switched = append(switched, fmt.Sprintf("iifname %q oifname %q %s drop", c.From, c.To, c.Only))
+		}
 	}
+	if s.offSiteUnplugged {
+		routed = append(routed, "iifname wan drop", "oifname wan drop")
+	}
+
+	_, err := s.Run(Switch, forwardRules("bridge", switched)+forwardRules("ip", routed), "nft", "-f", "-")
+	return err
+}
+
+// forwardRules returns the commands that replace the lab's rules in a family of nft(8).
+func forwardRules(family string, rules []string) string {
 	slices.Sort(rules)
-	_, err := s.Run(Switch, fmt.Sprintf(`add table bridge lab
-delete table bridge lab
-table bridge lab {
+	return fmt.Sprintf(`add table %s lab
+delete table %[1]s lab
+table %[1]s lab {
 	chain forward {
 		type filter hook forward priority 0; policy accept;
 		%s
 	}
 }
-`, strings.Join(slices.Compact(rules), "\n")), "nft", "-f", "-")
-	return err
+`, family, strings.Join(slices.Compact(rules), "\n"))
+}
+
+func (s *Network) isOffSite(host string) bool { return s.Uplink != nil && s.Uplink.host == host }
+
+// plugOffSite connects or disconnects the host outside the site. Its interface stays up, since it would
+// lose its route.
+func (s *Network) plugOffSite(plugged bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.offSiteUnplugged = !plugged
+	return s.apply()
 }
 
 // Both returns a cut in both directions.
@@ -75,6 +102,10 @@ func Around(host string, others ...string) []Cut {
 
 // SetInterface takes the host's own interface down or up.
 func (s *Network) SetInterface(host string, up bool) error {
+	if s.isOffSite(host) {
+		return s.plugOffSite(up)
+	}
+
 	ns := s.namespace(host)
 	_, err := command("ip", "-n", ns, "link", "set", "dev", Interface, upOrDown[up])
 	if up { // the kernel removes IPv6 addresses when an interface goes down
@@ -86,6 +117,10 @@ func (s *Network) SetInterface(host string, up bool) error {
 
 // SetPort takes the switch's port of one host down, as if its cable were pulled, or up.
 func (s *Network) SetPort(host string, up bool) error {
+	if s.isOffSite(host) {
+		return s.plugOffSite(up)
+	}
+
 	_, err := command("ip", "-n", s.namespace(Switch), "link", "set", "dev", host, upOrDown[up])
 	return err
 }

@@ -41,8 +41,9 @@ type Network struct {
 	first netip.Addr // of the first host
 	disks map[string]*Disk
 
-	mu   sync.Mutex // guards cuts
-	cuts []Cut
+	mu               sync.Mutex // guards the fields below
+	cuts             []Cut
+	offSiteUnplugged bool
 }
 
 var tools = []string{"ip", "nft", "mount", "umount", "losetup", "mkfs.ext4", "e2fsck"}
@@ -158,7 +159,7 @@ func (s *Network) namespace(host string) string { return filepath.Base(s.dir) + 
 
 // Address returns the host's IPv4 address, which nothing outside this network uses.
 func (s *Network) Address(host string) string {
-	if s.Uplink != nil && s.Uplink.host == host {
+	if s.isOffSite(host) {
 		return RemoteAddress
 	}
 

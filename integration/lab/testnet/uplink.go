@@ -54,8 +54,8 @@ type Uplink struct {
 }
 
 // MoveOffSite unplugs a host, and gives it a new address beyond the Uplink. The switch takes the
-// address gateway, to which the other hosts need a route. Cuts no longer apply to the host, and it
-// must not be Reset. Call it once, while nothing else asks for the host's address.
+// address gateway, to which the other hosts need a route. The host must not be Reset. Call it once,
+// while nothing else asks for the host's address.
 func (s *Network) MoveOffSite(host, gateway string, roundTrip time.Duration) error {
 	u := &Uplink{net: s, host: host, public: netip.MustParseAddr(firstPublicAddress)}
 	s.Uplink = u
