@@ -128,6 +128,24 @@ func TestNemesis_ClientsNoticeNoFailure(t *testing.T) {
 	}
 }
 
+func TestNemesis_WithARemoteWitness(t *testing.T) {
+	cfg := config(t)
+	cfg.RemoteWitness = true
+	cfg.Plan = parse(t, `
++0.40s power-cut witness for 0.50s; +1.50s kill-node primary for 2s
++0.40s cut primary-standby for 4s; +0.60s kill witness for 0.20s
++0.40s cut primary-witness for 3s; +0.60s stop witness for 0.50s`)
+	for n := range uint64(10) {
+		cfg.Plan = append(cfg.Plan, Draw(2, n+1))
+	}
+
+	summary, err := Run(t.Context(), cfg)
+	t.Log(summary)
+	if err != nil || summary.Bursts == 0 || len(summary.Wrong) > 0 {
+		t.Errorf("Run() = %v after %d bursts; wrong:\n%s", err, summary.Bursts, strings.Join(summary.Wrong, "\n"))
+	}
+}
+
 // An outsider deletes one of the clients' keys. The check must notice.
 func TestNemesis_FindsViolations(t *testing.T) {
 	cfg := config(t)

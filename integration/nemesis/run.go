@@ -82,12 +82,15 @@ func (r *runner) coolDown(n int, began time.Time) bool {
 // try runs the n-th burst, and keeps the plan of one that fails.
 func (r *runner) try(ctx context.Context, l *lab.Lab, n int) error {
 	name, burst := fmt.Sprintf("burst%d", n), Burst(nil)
-	again := ""
+	again, command := "", "make nemesis"
+	if r.RemoteWitness {
+		command += " REMOTE=1"
+	}
 	if r.Plan != nil {
 		burst = r.Plan[n-1]
 	} else {
 		burst = Draw(r.Seed, uint64(n))
-		again = fmt.Sprintf("SEED=%d BURST=%d make nemesis   or   ", r.Seed, n)
+		again = fmt.Sprintf("SEED=%d BURST=%d %s   or   ", r.Seed, n, command)
 	}
 	result := l.Try(ctx, name, burst.String(), nil, func(t *lab.Trial) { r.strike(t, n, burst) })
 	if ctx.Err() != nil {
@@ -102,6 +105,6 @@ func (r *runner) try(ctx context.Context, l *lab.Lab, n int) error {
 		r.sum.Wrong = append(r.sum.Wrong, name+": "+f)
 	}
 	plan := filepath.Join(result.Kept, "plan.txt")
-	fmt.Fprintf(r.Out, "to repeat: %sPLAN=%s make nemesis\n", again, plan)
+	fmt.Fprintf(r.Out, "to repeat: %sPLAN=%s %s\n", again, plan, command)
 	return os.WriteFile(plan, []byte(burst.String()+"\n"), 0o644)
 }

@@ -47,10 +47,10 @@ lab-clean: ## remove what killed labs have left: namespaces, mounts, processes, 
 	@$(BIN)/lab --clean
 
 .PHONY: nemesis
-nemesis: setup-lab build ## random failures of a cluster on three hosts, as root: SEED=n, NEMESIS=5m, BURST=n that one of the seed only, PLAN=file instead of a seed, RACE=1 nodes with the race detector; evidence in OUT=/tmp/kineshim-nemesis
+nemesis: setup-lab build ## random failures of a cluster on three hosts, as root: SEED=n, NEMESIS=5m, BURST=n that one of the seed only, PLAN=file instead of a seed, REMOTE=1 with a remote witness, RACE=1 nodes with the race detector; evidence in OUT=/tmp/kineshim-nemesis
 	@$(if $(filter-out 0,$(RACE)),mkdir -p "$(BIN)/race" && CGO_ENABLED=1 go build -race -buildvcs=false -o "$(BIN)/race/" ./cmd/kineshim ./cmd/raftwitness)
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/nemesis
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))$(if $(filter-out 0,$(RACE)),/race)" $(BIN)/nemesis --for $(or $(NEMESIS),5m) $(if $(OUT),--out $(OUT)) $(if $(SEED),--seed $(SEED)) $(if $(BURST),--burst $(BURST)) $(if $(PLAN),--plan $(PLAN)) $(NEMESISFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))$(if $(filter-out 0,$(RACE)),/race)" $(BIN)/nemesis --for $(or $(NEMESIS),5m) $(if $(OUT),--out $(OUT)) $(if $(SEED),--seed $(SEED)) $(if $(BURST),--burst $(BURST)) $(if $(PLAN),--plan $(PLAN)) $(if $(filter-out 0,$(REMOTE)),--remote) $(NEMESISFLAGS)
 
 .PHONY: soak
 soak: setup-lab build ## NEMESIS=2h of it, simulated failures (MINUTES=30), then failover tests many times over (ROUNDS=10), the oracle's random sequences (CHECKS=100000), an hour of steady writes, requests while connections are lost, linearizability across hundreds of seeded failures, the cluster's mutants, and fuzzing (FUZZTIME=5m for each target)

@@ -225,7 +225,7 @@ func soakSuites(src testSources) []*suite {
 		command: diskFaults + "^TestHealthyDisks$",
 	}, {
 		name: "soak-nemesis", areas: "failover", soakFor: 15 * time.Minute, guess: 5 * time.Minute,
-		command: `make nemesis NEMESIS=5m SEED="$TEST"`,
+		command: `make nemesis NEMESIS=5m SEED="$TEST" REMOTE=$((TEST % 2))`,
 	}, {
 		name: "fuzz", areas: "parsers", guess: 40 * time.Second, tests: src.matching(fuzzFunction), part: soak,
 		command: `scripts/fuzz.sh 10s "./$TEST"`,

@@ -29,6 +29,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.DurationVar(&cfg.For, "for", 5*time.Minute, "how long to run; the last burst always finishes")
 	flags.StringVar(&cfg.KeepDir, "out", filepath.Join(os.TempDir(), "kineshim-nemesis"),
 		"directory for the evidence of a failed burst")
+	flags.BoolVar(&cfg.RemoteWitness, "remote", false, "put the witness outside the site, behind a router")
 	plan := flags.String("plan", "", "file with bursts to run instead of a seed's")
 	if err := flags.Parse(args); err != nil {
 		return err
