@@ -72,7 +72,7 @@ func (n *Node) recordChanged() {
 		n.requireLevel()
 	}
 	n.checkSelf()
-	n.forgetEndedSplit()
+	n.histories.forgetEndedSplit()
 	n.wake()
 }
 

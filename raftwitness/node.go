@@ -26,7 +26,6 @@ import (
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/incarnation/registry"
 	"kineshim/raftwitness/member"
-	"kineshim/raftwitness/split"
 	"kineshim/raftwitness/storage"
 	"kineshim/raftwitness/transport"
 
@@ -104,7 +103,6 @@ type Node struct {
 	fsm       *fsm
 	group     *transport.Group
 	registry  *registry.Registry
-	splits    *split.Store
 	// barrierTerm is the term in which this server, as the leader, has applied everything from
 	// before it.
 	barrierTerm atomic.Uint64
@@ -126,7 +124,9 @@ type Node struct {
 	newest  atomic.Pointer[record.Record]
 	callers callers
 
-	reportedWitness reportedRun
+	// The defenses against copied voters, beside the registry.
+	witnessRuns *witnessRuns
+	histories   *histories
 
 	// The parts that have no say in votes or leases.
 	prober      *prober
@@ -236,6 +236,7 @@ func (n *Node) damaged(err error) error {
 func (n *Node) start(dialTCP dialFunc) error {
 	id, logger := n.cfg.Identity, newLogger(n.cfg.Log)
 	n.group = n.newGroup()
+	n.histories = openHistories(n, filepath.Dir(n.cfg.Dir))
 	n.voter = n.newVoter(logger)
 	n.lease = n.voter.Lease()
 	n.store.VoteIn, n.store.AfterWrite = n.voter.VoteIn, n.voter.AdaptTimeout
@@ -261,9 +262,6 @@ func (n *Node) start(dialTCP dialFunc) error {
 				"if the Raft log is lost, the witness can't prove it. Free some disk space, then restart", "error", err)
 		}
 	}
-	if n.splits, err = split.Open(filepath.Dir(n.cfg.Dir)); err != nil {
-		n.cfg.Log.Warn("the cluster was split, but the details are unreadable", "error", err)
-	}
 	n.registry.OnOutdated, n.fsm.before = n.dropRun, n.beforeApply
 	if n.registry.Void() != nil {
 		n.voided.Store(true)
@@ -276,6 +274,7 @@ func (n *Node) start(dialTCP dialFunc) error {
 		return fmt.Errorf("start Raft: %w", err)
 	}
 	n.voter.Start(n.raft, n.store)
+	n.witnessRuns = newWitnessRuns(n)
 	n.prober = newProber(n)
 	n.renewer = newCertificateRenewer(n)
 	n.sideChannel = newSideChannel(n, dialTCP)
@@ -330,7 +329,7 @@ func (n *Node) newVoter(logger hclog.Logger) *election.Voter {
 		}),
 		Promise: id.Promise, Clock: n.cfg.Clock, Campaigns: id.Role == record.Data, Others: n.others, IsVoid: n.replaced,
 		Stored:  func(server string, term, held, commit uint64) { n.registry.Stored(server, term, held, commit) },
-		Applied: func() uint64 { return n.registry.Applied() }, OnConflict: n.noteConflict,
+		Applied: func() uint64 { return n.registry.Applied() }, OnConflict: n.histories.noteConflict,
 		Stalled: n.log.Stalled, WriteTime: n.store.WriteTime,
 		Signatures: signed, Departures: n.group.Departures(), Log: n.cfg.Log,
 	})

@@ -68,8 +68,8 @@ func (n verifier) Claim(rival string) incarnation.Claim {
 	}
 
 	r, index := n.Record()
-	c.Witnesses, c.History = n.knownWitnesses(), r.Mark(index)
-	for _, m := range n.splitFrom() {
+	c.Witnesses, c.History = n.witnessRuns.known(), r.Mark(index)
+	for _, m := range n.histories.splitFrom() {
 		c.SplitFrom = append(c.SplitFrom, m.ServerID)
 	}
 
@@ -128,7 +128,7 @@ func (n verifier) Admit(c transport.Call) error {
 	if err := n.verify(c.From, c.Claim); err != nil || renews {
 		return err
 	}
-	if err := n.compareHistory(c.From, c.Claim); err != nil {
+	if err := n.histories.compare(c.From, c.Claim); err != nil {
 		return err
 	}
 	if err := n.checkVersion(c.From, c.Claim); err != nil {
@@ -163,7 +163,7 @@ func (n verifier) verify(server string, claim incarnation.Claim) error {
 	}
 
 	if m.Role == record.Witness && known.IsNew(claim) {
-		if err := n.shareWitness(server, claim); err != nil {
+		if err := n.witnessRuns.share(server, claim); err != nil {
 			return err
 		}
 	}
@@ -173,7 +173,7 @@ func (n verifier) verify(server string, claim incarnation.Claim) error {
 		return n.refuse(server, m, b, why)
 	}
 	if err == nil {
-		n.adoptWitnesses(server, claim)
+		n.witnessRuns.adopt(server, claim)
 	}
 	return err
 }
@@ -197,8 +197,8 @@ func (n verifier) judge(m record.Member, known incarnation.Known, claim incarnat
 	// side that still serves would lose its majority.
 	other, _ := n.otherServer()
 	isOthersWitness := known.Adopted && !known.Contested && claim.RunID() == known.RunID()
-	if isOthersWitness && n.isSplitFrom(other.ServerID) {
-		return errors.New(n.explainSplit(m))
+	if isOthersWitness && n.histories.isSplitFrom(other.ServerID) {
+		return errors.New(n.histories.explainSplit(m))
 	}
 	return n.refuse(m.ServerID, m, breach, why)
 }
@@ -245,7 +245,7 @@ func (n *Node) duplicateTimeout(m record.Member) time.Duration {
 // excluded reports whether a server that was admitted with the claim would be refused now.
 func (n *Node) excluded(server string, claim incarnation.Claim) bool {
 	breach, _ := n.registry.Of(server).Judge(claim)
-	return breach != "" || n.isSplitFrom(server)
+	return breach != "" || n.histories.isSplitFrom(server)
 }
 
 // dropRun stops relying on the process that has voted as the server so far.
@@ -274,7 +274,7 @@ func (n verifier) Answered(server string, r transport.Reply) error {
 		return nil
 	}
 
-	if err := n.compareHistory(server, r.Claim); err != nil {
+	if err := n.histories.compare(server, r.Claim); err != nil {
 		return err
 	}
 	return n.checkVersion(server, r.Claim)
@@ -340,7 +340,7 @@ func (n verifier) Refused(server string, r transport.Reply) {
 	// A voter that has found a split refuses every call, so this is the only way to learn from it.
 	foundSplit := slices.Contains(r.Claim.SplitFrom, n.cfg.Identity.ServerID)
 	if foundSplit && !r.Claim.Void && n.verify(server, r.Claim) == nil {
-		_ = n.compareHistory(server, r.Claim) // the connection has failed already
+		_ = n.histories.compare(server, r.Claim) // the connection has failed already
 		return
 	}
 

@@ -77,6 +77,14 @@ func (n *Node) otherVoter(role record.Role) (voter record.Member, ok bool) {
 	return voter, ok
 }
 
+// otherServer returns the other data node; false on a witness, and if that node doesn't vote.
+func (n *Node) otherServer() (server record.Member, ok bool) {
+	if n.cfg.Identity.Role != record.Data {
+		return server, false
+	}
+	return n.otherVoter(record.Data)
+}
+
 func (n *Node) peerByName(name string) (member.Peer, bool) {
 	return find(n.peers(), func(p member.Peer) bool { return p.Name == name })
 }

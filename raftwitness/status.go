@@ -1,7 +1,6 @@
 package raftwitness
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -69,10 +68,10 @@ func (n *Node) Status() Status {
 	// In this order, as in LeaseLeft.
 	s.Leader = n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && s.Void == ""
 	s.Apart, s.Exclusions = n.apart()
-	s.WasSplit = n.splits.Any()
-	for _, m := range n.splitFrom() {
+	s.WasSplit = n.histories.splits.Any()
+	for _, m := range n.histories.splitFrom() {
 		s.SplitFrom = append(s.SplitFrom, m.Name)
-		s.Apart[m.Name], s.Exclusions[m.Name] = n.explainSplit(m), health.Refused
+		s.Apart[m.Name], s.Exclusions[m.Name] = n.histories.explainSplit(m), health.Refused
 	}
 	_, id := n.raft.LeaderWithID()
 	if s.Void != "" {
@@ -80,11 +79,7 @@ func (n *Node) Status() Status {
 	}
 	peers := n.peers()
 	s.Programs, s.Probes = n.programsOf(peers), n.prober.probesOf(peers, s.Apart)
-	if witness, problem := n.witnessDifference(); problem != "" && s.Probes[witness].Reachable {
-		probe := s.Probes[witness]
-		probe.Problem = cmp.Or(probe.Problem, problem)
-		s.Probes[witness] = probe
-	}
+	n.witnessRuns.addDifference(s.Probes)
 	for _, p := range peers {
 		if p.ServerID == string(id) {
 			s.LeaderName = p.Name

@@ -6,116 +6,124 @@ import (
 
 	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
+	"kineshim/raftwitness/incarnation/registry"
+	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 )
 
-// Both data nodes must count on the same witness process. Otherwise: the witness's machine is copied,
-// and node2 takes the copy for a restart while node1 stays with the original. Then their link fails,
-// and each has a majority. So their hellos say which run they know, and both adopt the newer one.
+// witnessRuns makes both data nodes count on the same witness process.
+//
+// Otherwise: the witness's machine is copied, and node2 takes the copy for a restart while node1 stays
+// with the original. Then their link fails, and each has a majority. So their hellos say which run they
+// know, and both adopt the newer one.
+type witnessRuns struct {
+	voter    sharingVoter
+	identity member.Identity
+	registry *registry.Registry
+	group    *transport.Group
+	// lastIndex returns the end of this voter's Raft log.
+	lastIndex func() uint64
 
-// knownWitnesses returns Claim.Witnesses.
-func (n *Node) knownWitnesses() (runs map[string]incarnation.RunID) {
-	if n.cfg.Identity.Role != record.Data {
+	mu sync.Mutex // guards reported
+	// reported is the newest run that the other data node has reported; zero if its last hello had none,
+	// as before 0.7.0.
+	reported incarnation.RunID
+}
+
+// sharingVoter is what witnessRuns needs of its Node.
+type sharingVoter interface {
+	witness() (record.Member, bool)
+	otherServer() (record.Member, bool)
+	addressOf(record.Member) (string, bool)
+	wake()
+}
+
+func newWitnessRuns(n *Node) *witnessRuns {
+	return &witnessRuns{
+		voter: n, identity: n.cfg.Identity, registry: n.registry, group: n.group, lastIndex: n.raft.LastIndex,
+	}
+}
+
+// known returns Claim.Witnesses.
+func (w *witnessRuns) known() map[string]incarnation.RunID {
+	witness, ok := w.voter.witness()
+	known := w.registry.Of(witness.ServerID)
+	if !ok || known.Log == "" {
 		return nil
 	}
-
-	if witness, ok := n.witness(); ok {
-		if known := n.registry.Of(witness.ServerID); known.Log != "" {
-			return map[string]incarnation.RunID{witness.ServerID: known.RunID()}
-		}
-	}
-	return nil
+	return map[string]incarnation.RunID{witness.ServerID: known.RunID()}
 }
 
-// otherServer returns the other data node; false on a witness, and if it doesn't vote.
-func (n *Node) otherServer() (server record.Member, ok bool) {
-	if n.cfg.Identity.Role != record.Data {
-		return server, false
-	}
-	return n.otherVoter(record.Data)
-}
-
-// adoptWitnesses takes in which witness a verified server knows. Only the other data node is believed.
-// What it reports is on disk before it gets a reply, since it then uses that witness's vote.
-func (n *Node) adoptWitnesses(from string, claim incarnation.Claim) {
-	if other, ok := n.otherServer(); !ok || other.ServerID != from {
+// adopt takes in which witness a verified server knows. Only the other data node is believed. What it
+// reports is on disk before it gets a reply, since it then uses that witness's vote.
+func (w *witnessRuns) adopt(from string, claim incarnation.Claim) {
+	if other, ok := w.voter.otherServer(); !ok || other.ServerID != from {
 		return
 	}
 
-	witness, _ := n.witness()
+	witness, _ := w.voter.witness()
 	run := claim.Witnesses[witness.ServerID]
-	n.reportedWitness.note(run)
-	if n.registry.Adopt(witness.ServerID, run) {
-		n.registry.Write()
-		n.wake()
+	w.noteReport(run)
+	if w.registry.Adopt(witness.ServerID, run) {
+		w.registry.Write()
+		w.voter.wake()
 	}
 }
 
-// shareWitness tells the other data node of a new run of the witness, before this one uses it. If that
-// node is unreachable, the run is used anyway, or a witness that restarts would block the next failover.
-// announce repeats the call.
-func (n *Node) shareWitness(witness string, claim incarnation.Claim) error {
-	if n.registry.Adopt(witness, claim.RunID()) {
-		n.wake()
+// noteReport ignores a report that a later one has overtaken.
+func (w *witnessRuns) noteReport(run incarnation.RunID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if run.Log != w.reported.Log || run.Run > w.reported.Run {
+		w.reported = run
+	}
+}
+
+// share tells the other data node of a new run of the witness, before this one uses it. If that node is
+// unreachable, the run is used anyway, or a witness that restarts would block the next failover. The
+// voter's announcements repeat the call.
+func (w *witnessRuns) share(witness string, claim incarnation.Claim) error {
+	if w.registry.Adopt(witness, claim.RunID()) {
+		w.voter.wake()
 	}
 
-	other, ok := n.otherServer()
+	other, ok := w.voter.otherServer()
 	if !ok {
 		return nil
 	}
-	if address, ok := n.addressOf(other); ok {
-		_, _ = n.group.Call(transport.Direct, other.ServerID, address, askTimeout, transport.Introduce{})
+	if address, ok := w.voter.addressOf(other); ok {
+		_, _ = w.group.Call(transport.Direct, other.ServerID, address, askTimeout, transport.Introduce{})
 	}
 
-	// Two voters have each committed entry. An old copy lacks it, and could elect this node without it.
-	stated := n.registry.StatementOf(other.ServerID)
-	if stated != nil && stated.Index > max(n.raft.LastIndex(), claim.Index) {
+	// Each committed entry is on two voters. An old copy may lack it, and could elect this node without it.
+	stated := w.registry.StatementOf(other.ServerID)
+	if stated != nil && stated.Index > max(w.lastIndex(), claim.Index) {
 		return fmt.Errorf("%s has committed entry %d of the Raft log, which neither %s nor the witness has yet",
-			other.Name, stated.Index, n.cfg.Identity.Name)
+			other.Name, stated.Index, w.identity.Name)
 	}
 	return nil
 }
 
-// witnessDifference returns the witness's name and a problem, if the other data node votes with this one,
-// but still knows another run of the witness.
-func (n *Node) witnessDifference() (name, problem string) {
-	reported := n.reportedWitness.get()
-	other, hasOther := n.otherServer()
-	witness, hasWitness := n.witness()
-	if reported.Log == "" || !hasOther || !hasWitness {
-		return "", ""
-	}
+// addDifference adds a problem to the witness's probe, if the other data node votes with this one but
+// still knows an older run of the witness.
+func (w *witnessRuns) addDifference(probes map[string]Probe) {
+	w.mu.Lock()
+	reported := w.reported
+	w.mu.Unlock()
 
-	known := n.registry.Of(witness.ServerID)
-	accepted, dialed := n.group.Connected(other.ServerID)
+	witness, _ := w.voter.witness()
+	known, probe := w.registry.Of(witness.ServerID), probes[witness.Name]
 	isBehind := reported.Log == known.Log && reported.Run < known.Run
-	if !isBehind || (!accepted && !dialed) {
-		return "", ""
+	if !isBehind || !probe.Reachable || probe.Problem != "" {
+		return
 	}
-	return witness.Name, fmt.Sprintf("%s can't tell %s that it has restarted or moved, so they may use different "+
-		"copies of it: check that the servers can open connections to each other's Raft port",
-		n.cfg.Identity.Name, other.Name)
-}
 
-// reportedRun is the newest run of the witness that the other data node has reported; zero if its last
-// hello had none, as before 0.7.0.
-type reportedRun struct {
-	mu  sync.Mutex // guards run
-	run incarnation.RunID
-}
-
-// note ignores a report that a later one has overtaken.
-func (r *reportedRun) note(run incarnation.RunID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	if run.Log != r.run.Log || run.Run > r.run.Run {
-		r.run = run
+	other, _ := w.voter.otherServer()
+	if accepted, dialed := w.group.Connected(other.ServerID); accepted || dialed {
+		probe.Problem = fmt.Sprintf("%s can't tell %s that it has restarted or moved, so they may use different "+
+			"copies of it: check that the servers can open connections to each other's Raft port",
+			w.identity.Name, other.Name)
+		probes[witness.Name] = probe
 	}
-}
-
-func (r *reportedRun) get() incarnation.RunID {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.run
 }
