@@ -66,3 +66,35 @@ func TestRemoteWitness_NeedsTwoNewServers(t *testing.T) {
 	l.change(t, cluster.A, r.now)
 	l.finish(t)
 }
+
+// 0.6.0 neither reports the witness's run, nor compares histories. That must not look like a copy or a split.
+func TestRemoteWitness_RestartsBesideOneOlderMember(t *testing.T) {
+	lastWithoutReports := Releases[slices.IndexFunc(Releases, func(r Release) bool { return r.Name == "0.6.0" })]
+
+	for _, older := range cluster.Nodes {
+		t.Run(older, func(t *testing.T) {
+			r := createdBy(t, lastWithoutReports, func(o *cluster.Options) { o.RemoteWitness = true })
+			for _, node := range cluster.Nodes {
+				if node != older {
+					r.change(t, node, r.now)
+					r.waitArmed(t)
+				}
+			}
+			l := r.startLoad(t)
+
+			for range 2 { // so that an older server has both roles
+				must(t, r.KillNode(cluster.Witness))
+				must(t, r.Start(t.Context(), cluster.Witness))
+				r.waitArmed(t)
+				l.kill(t, r.primary(t))
+			}
+
+			for _, node := range cluster.DataNodes {
+				r.waitStatus(t, node, "armed, without a split", func(s *proto.StatusResponse) bool {
+					return s.GetArmed() && len(cluster.Self(s).GetSplitFrom()) == 0
+				})
+			}
+			l.finish(t)
+		})
+	}
+}
