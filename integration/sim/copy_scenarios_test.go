@@ -5,6 +5,7 @@ import (
 	"time"
 
 	pb "kineshim/proto"
+	"kineshim/raftwitness/transport/link"
 	"kineshim/testkit/memnet"
 )
 
@@ -26,7 +27,8 @@ var copyScenarios = []scenario{
 	}},
 	{"a server that meets a copy tells the other one first", func(w *world) {
 		w.meetCopyWithoutOriginal(w.snapshotWitness())
-		w.catch("b uses the copy", w.b.countsOnWitness)
+		w.catch("b connects to the copy", func() bool { return w.check.hasMet(w.b, w.copied.machine) })
+		w.sleep(50 * ms)
 
 		w.cutBetween(w.a, w.b)
 		w.b.takesOver(10 * second)
@@ -141,7 +143,9 @@ var copyScenarios = []scenario{
 // meetCopyWithoutOriginal makes b dial the copy, and lose the original.
 func (w *world) meetCopyWithoutOriginal(copied *witnessCopy) {
 	w.cutBetween(w.b, w.w)
-	w.await("b has lost the witness", 20*second, func() bool { return !w.b.countsOnWitness() })
+	w.sleep(link.MaxSilence + 3*second)
+	w.require(!w.b.countsOnWitness(), "b still counts on the original")
+
 	copied.boot()
 	copied.redirect(true, w.b)
 }

@@ -155,15 +155,19 @@ func (m *machine) kill(announced bool) {
 		return
 	}
 	m.w.say(m.name, "is killed (deathwatch: %v)", announced)
+
+	// Before it is told to stop, or it would flush what a killed process loses.
+	m.w.locked(func() { m.dir = m.newDir() })
+	err := livedir.Copy(m.dir, p.dir)
+	m.w.check.must(err == nil, "copy the files of %s: %v", m.name, err)
+
 	m.change(func() {
-		m.process, m.frozen, m.dir = nil, 0, m.newDir()
+		m.process, m.frozen = nil, 0
 		p.die()
 		if m.pg != nil {
 			m.pg.exit()
 		}
 	})
-	err := livedir.Copy(m.dir, p.dir)
-	m.w.check.must(err == nil, "copy the files of %s: %v", m.name, err)
 	m.w.net.Crash(m.name, !m.on)
 	p.shutDown(announced)
 }

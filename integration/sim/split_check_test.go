@@ -68,6 +68,11 @@ func (c *checker) connects(from, to *machine) {
 	}
 }
 
+func (c *checker) hasMet(server, witness *machine) bool {
+	_, met := c.split.meetings[meeting{server, witness.process}]
+	return met
+}
+
 // disturbs takes in a fault between two machines that their state doesn't show.
 func (c *checker) disturbs(x, y *machine) {
 	c.split.disturbed[[2]*machine{x, y}], c.split.disturbed[[2]*machine{y, x}] = c.w.now(), c.w.now()
@@ -109,7 +114,7 @@ func (c *checker) sampleExposure() {
 func (c *checker) canCheck(m meeting) bool {
 	w := c.w
 	meetsCopy := m.witness.m != w.w
-	originalIsItsWitness := c.split.known[w.w.process] && c.split.meetings[meeting{m.server, w.w.process}] != 0
+	originalIsItsWitness := c.split.known[w.w.process] && c.hasMet(m.server, w.w)
 	reachesOriginal := originalIsItsWitness && c.undisturbedFor(m.server, w.w) > relinkTakes && !w.w.isVoid()
 
 	return c.undisturbedFor(m.server, m.server.other()) > reportTakes || (meetsCopy && reachesOriginal)
@@ -138,9 +143,10 @@ func (m *machine) splitCondition() health.Condition {
 
 // recoverFromCopy ends all faults, and is the operator until the cluster is armed.
 func (w *world) recoverFromCopy() {
+	w.poll = 100 * ms
 	w.heal()
 	w.copied.powerOn()
-	w.sleep(splitShowsWithin)
+	w.sleep(relinkTakes)
 
 	if w.historiesDiffer() {
 		w.require(w.check.maySplit.Load(), "the servers have different histories")
@@ -153,10 +159,9 @@ func (w *world) recoverFromCopy() {
 
 	w.followSplitAdvice()
 	w.keepOneWitness()
-	if !w.run(30*second, w.armed) {
-		w.followSplitAdvice() // the remaining witness may have another history
-	}
-	if !w.run(30*second, w.armed) && !w.w.lost {
+	w.run(30*second, func() bool { return w.armed() || w.w.isVoid() || w.copied.isVoid() })
+	w.followSplitAdvice() // the remaining witness may have another history
+	if !w.run(5*second, w.armed) && !w.w.lost {
 		w.replaceWitness()
 	}
 
