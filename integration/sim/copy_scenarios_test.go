@@ -19,6 +19,8 @@ var copyScenarios = []scenario{
 
 		w.cutBetween(w.a, w.b)
 		copied.redirect(true, w.b)
+		// Its requests for votes may use an open connection. A probe opens a new one each minute.
+		w.await("b connects to the copy", 70*second, func() bool { return w.check.hasMet(w.b, copied.machine) })
 		w.await("the copy is void", 10*second, copied.isVoid)
 		w.require(!w.w.isVoid(), "the original is void")
 		w.a.takesOver(10 * second)
