@@ -101,7 +101,7 @@ var lossRows = []Row{
 
 			t.PowerOff(t.B)
 			t.solo(t.A)
-			t.Run(aWhile) // A records on its disk only a second later that solo is committed
+			t.Run(aWhile) // for A to store that solo is committed
 			t.PowerOff(t.A, t.W)
 			t.PowerOn(t.A)
 			t.isDown(t.A)
