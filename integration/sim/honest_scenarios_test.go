@@ -11,6 +11,7 @@ import (
 // honestScenarios are ordinary failures, which must cause no false alarm and no needless outage.
 var honestScenarios = []scenario{
 	honest("the primary boots late after a power cut with a commit in flight", func(w *world) {
+		w.awaitUnreplicatedWrite()
 		w.offWithCommitsInFlight(300*ms, w.machines...)
 		on(w.b, w.w)
 		w.sleep(25 * second)

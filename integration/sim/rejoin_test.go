@@ -151,6 +151,7 @@ var rejoinScenarios = []scenario{
 
 // failOverWithTail leaves a powered off, with WAL that b lacks.
 func (w *world) failOverWithTail() {
+	w.awaitUnreplicatedWrite()
 	heal := w.a.isolate()
 	w.sleep(300 * ms)
 	off(w.a)
@@ -159,6 +160,14 @@ func (w *world) failOverWithTail() {
 	w.b.takesOver(5 * second)
 	w.sleep(10 * second)
 	w.require(!w.wal.holds(w.b.pg.dir.tip, w.a.pg.dir.tip), "a has not diverged")
+}
+
+// awaitUnreplicatedWrite returns while a has a client's write that b lacks. Cutting the link at any other
+// moment may leave the client waiting for a write that b has, and a then writes no other.
+func (w *world) awaitUnreplicatedWrite() {
+	w.catch("a has a write that b lacks", func() bool {
+		return w.wal[w.a.pg.dir.tip].revision > w.wal[w.b.pg.dir.tip].revision
+	})
 }
 
 // interruptTakeover leaves both nodes powered off. The record names b the primary, which has not been
