@@ -38,7 +38,7 @@ func forkAfter(revision int64, epoch uint64, now time.Time) int64 {
 func (e *Engine) fork(ctx context.Context, meta kinetable.Meta) (kinetable.Meta, error) {
 	forked, err := e.store.Fork(ctx, meta, newLineage(), forkAfter(meta.Revision, e.epoch, time.Now()))
 	if err == nil && forked.Revision != meta.Revision {
-		e.log.Warn("a forced promotion may have lost writes, or the cluster record can't rule one out: "+
+		e.log.Warn("a promotion may have lost writes, or the cluster record can't rule one out: "+
 			"revisions jump ahead of all that clients have seen, and watches restart",
 			"revision", meta.Revision, "now", forked.Revision)
 	}

@@ -12,8 +12,8 @@ import (
 	"kineshim/kineshim/native/keyspace"
 )
 
-// load fills the keyspace from the whole table. If the promotion was forced, clients and the other
-// node's replica may have seen changes that this table never had, at revisions that it would use
+// load fills the keyspace from the whole table. If the promotion may have lost writes, clients and the
+// other node's replica may have seen changes that this table never had, at revisions that it would use
 // again.
 func (e *Engine) load(ctx context.Context, forced bool, reached int64) error {
 	l, meta, err := e.Keys.Load(ctx, e.store.Load) // before any write, which would void the digests

@@ -166,11 +166,11 @@ func (r *Replica) withdrawClaim() {
 }
 
 // open starts an engine on the replica's keyspace, or on a new one if that doesn't match the table.
-// After a forced promotion, the replica may have changes that the new primary's PostgreSQL never
-// had. Otherwise it has only durable ones, and a table that lacks them is damaged.
+// After a forced or unverified promotion, the replica may have changes that the new primary's
+// PostgreSQL lacks. Otherwise it has only durable ones, and a table that lacks them is damaged.
 func (r *Replica) open(ctx context.Context, s engine.Session) (e *native.Engine, err error) {
 	if s.Forced {
-		r.forget(errors.New("the promotion was forced"))
+		r.forget(errors.New("the promotion may have lost writes"))
 	}
 	table := kinetable.Config{Continues: r.continues.Load(), Session: r.rehearsed(ctx)}
 	start := func(k *keyspace.Keyspace) (err error) {
