@@ -41,9 +41,10 @@ func (in *Input) RecoveryNeedsNewTimeline() bool {
 	mayLoseWrites := epoch.Phase == record.PhasePromoting && epoch.LossyEpoch == in.Record.Epoch
 
 	forks := in.Record.Forks
+	ownerIsUnknown := len(forks) == 0 // a fallback has erased them
 	onOthersTimeline := in.timelineTaken() && forks[len(forks)-1].Primary != in.Self
 
-	return mayLoseWrites || onOthersTimeline
+	return mayLoseWrites || ownerIsUnknown || onOthersTimeline
 }
 
 // startsFollowing reports whether PostgreSQL must start with an upstream. It can't be observed or

@@ -72,7 +72,8 @@ func (in *Input) ProvesWALComplete() bool {
 	// The old timeline has ended with a takeover, so it is enough to have the WAL up to that.
 	takeoverLSN := max(epoch.Fallback.LSN, in.Local.TookOverAt)
 	reachesTakeover := takeoverLSN != 0 && in.Local.LSN >= takeoverLSN
-	onNewTimeline := !in.timelineTaken()
+	// A fallback erases the forks, and then nothing shows that a timeline is new.
+	onNewTimeline := len(in.Record.Forks) > 0 && !in.timelineTaken()
 	return reachesTakeover || onNewTimeline
 }
 
@@ -91,19 +92,26 @@ func (in *Input) awaitsOtherWAL() bool {
 
 // waited returns how long this node has had both a running PostgreSQL and a majority.
 //
-// The wait starts over if the other node has shown more WAL, and then goes silent. Otherwise: node1
-// has lost WAL, a pause keeps node2 from taking over, node2 restarts, and node1 serves at once.
+// The wait starts over if the other node goes silent. Otherwise: node1 has lost WAL, and waits for node2's
+// slow recovery. Their link fails for a moment, the shorter limit applies, and node1 serves at once. It
+// also starts over if that node stops showing more WAL, as when its PostgreSQL restarts.
 func (in *Input) waited() time.Duration {
 	waited := min(in.Local.UpFor, in.Raft.LeadsFor)
+	if !in.peerFresh() {
+		waited = min(waited, in.Peer.Silent)
+	}
 
 	stoppedReporting := in.WAL == WALUnknown || in.Peer.Leaving
 	if in.Local.LackedWALAgo != 0 && stoppedReporting {
-		return min(waited, in.Local.LackedWALAgo)
+		waited = min(waited, in.Local.LackedWALAgo)
 	}
 	return waited
 }
 
 // waitLimit returns how long a node with unverified WAL waits for the other node.
+//
+// Only a comparison of the WAL shortens the wait. A PostgreSQL that has failed to start may start next
+// time, a missing directory may be mounted, and a finding of damage may be withdrawn.
 func (in *Input) waitLimit() time.Duration {
 	peer, wait := &in.Peer, in.Timing.RestartWait
 	starting := in.peerIsStarting()
@@ -117,8 +125,6 @@ func (in *Input) waitLimit() time.Duration {
 	}
 
 	couldServeInstead := in.Record.Promotable(in.Other) && peer.Disk.unfitToServe() == ""
-	// Its last message may predate that decision, and still ask for relief; see yieldsProvisionalEpoch.
-	triesAgain := in.otherIsPrimary() && peer.Role == Standby && in.Record.EpochState().MayRetryProvisional
 
 	switch {
 	case !in.peerFresh():
@@ -129,10 +135,10 @@ func (in *Input) waitLimit() time.Duration {
 		return startingWaits * wait
 	case in.WAL == LacksWAL && couldServeInstead: // a late answer with more WAL must not end the wait
 		return startingWaits * wait
-	case triesAgain && couldServeInstead:
-		return wait
+	case in.WAL == HasAllWAL: // it is still unverified after a finished recovery, but has nothing to wait for
+		return 0
 	}
-	return 0 // the other node has no usable copy of this timeline
+	return wait
 }
 
 // AwaitsOther returns what delays this node's promotion after a restart; "" if nothing does.

@@ -116,31 +116,37 @@ func TestRestart_WaitsYieldsOrNotesTheRisk(t *testing.T) {
 	ahead := func(in *Input) { in.WAL = LacksWAL }
 	unknown := func(in *Input) { in.WAL = WALUnknown }
 	hangs := func(in *Input) { in.Peer.PositionPending, in.WAL = true, WALUnknown }
+	damaged := func(in *Input) { in.Peer.Disk.Damage = scope.Files }
+	absent := func(in *Input) { in.Peer.Role = Absent }
+	failsToStart := func(in *Input) { in.Peer.CannotStart = true }
 	pause := func(in *Input) { setRecord(in, paused(*in.Record)) }
 	for name, c := range map[string]struct {
 		set  []func(*Input)
 		want string // the promotion's notes, or what it does instead
 	}{
-		"same WAL":                   {nil, verified},
-		"standby ahead, and leaving": {[]func(*Input){ahead, func(in *Input) { in.Peer.Leaving = true }}, waits},
-		"standby one byte ahead":     {[]func(*Input){ahead}, yields},
-		"standby ahead but damaged": {[]func(*Input){ahead, func(in *Input) {
-			in.Peer.Disk.Damage = scope.Files
-		}}, unverified},
-		"standby without data":      {[]func(*Input){unknown, func(in *Input) { in.Peer.Role = Absent }}, unverified},
-		"standby down":              {[]func(*Input){otherUnreachable}, waits},
-		"standby down too long":     {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
-		"standby hangs":             {[]func(*Input){hangs, waited(timing.RestartWait)}, waits},
-		"standby hangs too long":    {[]func(*Input){hangs, waited(time.Minute)}, unverified},
-		"standby starting":          {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
-		"standby starting too long": {[]func(*Input){starting, waited(time.Minute)}, unverified},
-		"standby fails to start":    {[]func(*Input){starting, func(in *Input) { in.Peer.CannotStart = true }}, unverified},
+		"same WAL":                      {nil, verified},
+		"standby ahead, and leaving":    {[]func(*Input){ahead, func(in *Input) { in.Peer.Leaving = true }}, waits},
+		"standby one byte ahead":        {[]func(*Input){ahead}, yields},
+		"standby ahead but damaged":     {[]func(*Input){ahead, damaged}, waits},
+		"standby damaged too long":      {[]func(*Input){ahead, damaged, waited(timing.RestartWait)}, unverified},
+		"standby without data":          {[]func(*Input){unknown, absent}, waits},
+		"standby without data too long": {[]func(*Input){unknown, absent, waited(timing.RestartWait)}, unverified},
+		"standby down":                  {[]func(*Input){otherUnreachable}, waits},
+		"standby down too long":         {[]func(*Input){otherUnreachable, waited(timing.RestartWait)}, unverified},
+		"standby hangs":                 {[]func(*Input){hangs, waited(timing.RestartWait)}, waits},
+		"standby hangs too long":        {[]func(*Input){hangs, waited(time.Minute)}, unverified},
+		"standby starting":              {[]func(*Input){starting, waited(timing.RestartWait)}, waits},
+		"standby starting too long":     {[]func(*Input){starting, waited(time.Minute)}, unverified},
+		"standby fails to start":        {[]func(*Input){starting, failsToStart}, waits},
+		"standby keeps failing":         {[]func(*Input){starting, failsToStart, waited(timing.RestartWait)}, unverified},
+		"standby falls silent late": {[]func(*Input){otherUnreachable, waited(2 * timing.RestartWait),
+			func(in *Input) { in.Peer.Silent = time.Second }}, waits},
 		"majority only just back": {[]func(*Input){otherUnreachable, waited(time.Hour),
 			func(in *Input) { in.Raft.LeadsFor = ms }}, waits},
 		"compared before the silence": {[]func(*Input){otherUnreachable,
 			func(in *Input) { in.Local.UnverifiedSinceStart = false }}, verified},
 		"paused, standby ahead":       {[]func(*Input){pause, ahead}, waits},
-		"paused, half a record ahead": {[]func(*Input){pause, unknown}, unverified},
+		"paused, half a record ahead": {[]func(*Input){pause, unknown, waited(timing.RestartWait)}, unverified},
 		"solo, standby down":          {[]func(*Input){solo, otherUnreachable}, ""},
 		"solo, standby hangs":         {[]func(*Input){solo, hangs}, ""},
 		"solo, standby starting":      {[]func(*Input){solo, starting}, waits},

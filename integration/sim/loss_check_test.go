@@ -27,12 +27,6 @@ func (m *machine) hasUsableCopy() bool {
 func (c *checker) sampleReports() {
 	for _, m := range c.w.machines[:2] {
 		other := m.other()
-		if !m.hasUsableCopy() {
-			m.pg.wasUnusable = true
-		} else if m.pg.up {
-			m.pg.wasUnusable = false
-		}
-
 		answers := m.runs() && m.pg.runs() && !m.pg.queryFaults.any()
 		heard := other.runs() && c.w.linked(m, other)
 		if !m.hasUsableCopy() || !answers || !heard {
@@ -68,8 +62,7 @@ func (c *checker) proposesPromotion(m *machine, command record.Command) {
 	c.must(!c.reportsWAL(other), "%s drops acknowledged writes, although %s reports them", m.name, other.name)
 
 	waited := time.Duration(float64(c.w.now()-m.pg.startedAt) * m.clock.rate)
-	waitIsFutile := other.pg.wasUnusable || other.pg.startFailed
-	c.must(waited >= c.w.timing.RestartWait || waitIsFutile,
+	c.must(waited >= c.w.timing.RestartWait,
 		"%s drops acknowledged writes after waiting only %v for %s", m.name, waited, other.name)
 }
 

@@ -117,7 +117,7 @@ func (o overlay) write(dir string) (flag string, err error) {
 const scenarioAttempts = 6
 
 func TestMutantsAreKilled(t *testing.T) {
-	mutants := slices.Concat(mutants, honestMutants, copyMutants, searchMutants)
+	mutants := slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, searchMutants)
 	files, dir := overlay{}, t.TempDir()
 	for _, m := range mutants {
 		for _, p := range m.patches {

@@ -54,10 +54,9 @@ type database struct {
 	// walDenied is true while its walsenders may not read the older WAL files.
 	walDenied bool
 	queryFaults
-	// For the checker: the last start was at startedAt. Since then, a start or a scrub may have
-	// failed, or a fault may have made the copy unusable.
-	startedAt                             time.Duration
-	startFailed, scrubFailed, wasUnusable bool
+	// For the checker: the last start was at startedAt. Since then, a scrub may have failed.
+	startedAt   time.Duration
+	scrubFailed bool
 	// recordTakes is how long a thin link needs for each record to this standby; 0: no time. The next one
 	// arrives at nextRecord.
 	recordTakes, nextRecord time.Duration
@@ -78,7 +77,7 @@ func (db *database) depth() int32 { return db.w.wal[db.dir.tip].depth }
 
 func (db *database) start() {
 	db.up, db.exited, db.memory, db.unread = true, make(chan struct{}), newMemory(), false
-	db.startedAt, db.startFailed, db.scrubFailed = db.w.now(), false, false
+	db.startedAt, db.scrubFailed = db.w.now(), false
 }
 
 // exit ends all of PostgreSQL's processes. Commits that wait are never acknowledged.
@@ -155,7 +154,6 @@ func (s server) Start(ctx context.Context, _ func(postgres.Progress)) error {
 		return err
 	}
 	return s.after(ctx, startTakes, func() error {
-		s.db.startFailed = true
 		switch d := &s.db.dir; {
 		case s.db.up:
 			return postgres.ErrRunning

@@ -49,7 +49,7 @@ func TestSafetyPage_EachInvariantHasCodeAndAMutant(t *testing.T) {
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 
-	all := slices.Concat(mutants, honestMutants, copyMutants, searchMutants)
+	all := slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, searchMutants)
 	for row := range strings.Lines(table) {
 		cells := strings.Split(row, " | ")
 		if len(cells) != 3 || !quotedCode.MatchString(cells[1]) || !quotedMutant.MatchString(cells[2]) {

@@ -10,7 +10,7 @@ var waitScenarios = []scenario{
 		w.b.spoil(failingQueries)
 		on(w.machines...)
 
-		w.a.takesOver(10 * second)
+		w.a.takesOver(w.timing.RestartWait + 10*second)
 		w.b.isRepaired()
 	}},
 	{"the primary fails all queries after a power cut", func(w *world) {
@@ -18,7 +18,7 @@ var waitScenarios = []scenario{
 		w.a.spoil(failingQueries)
 		on(w.machines...)
 
-		w.b.takesOver(10 * second)
+		w.b.takesOver(w.timing.RestartWait + 10*second)
 		w.a.isRepaired()
 	}},
 	{"a running standby begins to fail all queries", func(w *world) {
