@@ -26,6 +26,8 @@ type Options struct {
 	Settings string
 	// RemoteWitness puts the witness of the shared cluster outside the site.
 	RemoteWitness bool
+	// Databases gives the shared cluster applications' databases, as a Ledger needs.
+	Databases bool
 	// Loopback runs the nodes on this machine's loopback interface instead of on hosts of their own.
 	// That needs no privileges, but has no links, disks or virtual addresses: see LoopbackRows.
 	Loopback bool
@@ -139,7 +141,16 @@ func (l *Lab) keep(dir string, report []byte) error {
 
 // sharedCluster is the Change for the cluster that trials share.
 func (l *Lab) sharedCluster(ctx context.Context, dir string, o *cluster.Options) error {
-	if err := Settings(l.Settings)(ctx, dir, o); err != nil || !l.RemoteWitness {
+	settings := l.Settings
+	if l.Databases {
+		lines, err := databaseSettings(dir)
+		if err != nil {
+			return err
+		}
+		settings += lines
+	}
+
+	if err := Settings(settings)(ctx, dir, o); err != nil || !l.RemoteWitness {
 		return err
 	}
 	return withRemoteWitness(ctx, dir, o)

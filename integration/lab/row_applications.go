@@ -2,7 +2,6 @@ package lab
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -36,10 +35,19 @@ const (
 )
 
 func withDatabases(ctx context.Context, dir string, o *cluster.Options) error {
+	lines, err := databaseSettings(dir)
+	if err != nil {
+		return err
+	}
+	return Settings(lines)(ctx, dir, o)
+}
+
+// databaseSettings writes a password file, and returns the configuration of two databases.
+func databaseSettings(dir string) (lines string, err error) {
 	file := filepath.Join(dir, "password")
-	settings := Settings(fmt.Sprintf("applications: {port: 5432, accept_plain_text: true, databases: "+
-		"[{name: chat, password_file: %[1]s}, {name: git, password_file: %[1]s}]}\n", file))
-	return errors.Join(os.WriteFile(file, []byte(applicationPassword), 0o600), settings(ctx, dir, o))
+	lines = fmt.Sprintf("applications: {port: 5432, accept_plain_text: true, databases: "+
+		"[{name: chat, password_file: %[1]s}, {name: git, password_file: %[1]s}]}\n", file)
+	return lines, os.WriteFile(file, []byte(applicationPassword), 0o600)
 }
 
 // application opens sessions at the virtual address.

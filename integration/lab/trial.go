@@ -37,6 +37,8 @@ type Trial struct {
 	broken     []fault        // what hasn't been healed, in the order in which it broke
 	injected   []fault        // all faults, healed or not
 	asked      sync.WaitGroup // operators' requests in progress
+	// walEnds has a walPosition for each node whose WAL is to be truncated.
+	walEnds sync.Map
 	// lossy: an operator forced a promotion that may lose writes, so the record can't be checked.
 	lossy bool
 	// splitBrain: the operator did so while the old primary served, so both may have served.

@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"kineshim/integration/harness/watchcheck"
 	"kineshim/integration/lab"
 )
 
@@ -29,13 +30,22 @@ func (r *runner) strike(t *lab.Trial, n int, burst Burst) {
 	if t.Load.First <= r.revision {
 		t.Failf("the first write of the burst has revision %d, after one of revision %d", t.Load.First, r.revision)
 	}
+	if len(watchcheck.Jumps(r.revision, t.Load.First)) > 0 {
+		t.Failf("%s: from revision %d to %d, between two bursts", needlessJump, r.revision, t.Load.First)
+	}
+
 	c := &crowd{Trial: t, seed: r.Seed + uint64(n)}
 	defer c.close()
 	c.start(r.Crowd)
+	ledger := t.StartLedger()
+	defer ledger.Halt()
 	t.Run(warmUp)
+	ledger.AwaitCommit()
 	if r.breaking != nil {
 		t.Must(r.breaking(t))
 	}
+
+	before := postmasters(t)
 	s := &schedule{Trial: t, renew: c.Renew, began: time.Now(), primary: t.A, ended: map[string]time.Time{}}
 	t.Attempt(func() {
 		s.run(burst)
@@ -44,14 +54,19 @@ func (r *runner) strike(t *lab.Trial, n int, burst Burst) {
 		if onlyOne(burst) {
 			t.PauseAtMost(began, onePauseAtMost)
 		}
+		ledger.AwaitCommit()
 		c.lookBack()
 	})
 	c.halt()
+	ledger.Halt()
+
 	whole := t.Finish()
+	s.checkUnverified(before)
 	for _, line := range r.logs.alarms(t) {
 		t.Failf("%s", line)
 	}
 	if whole {
+		ledger.Check()
 		r.countEpochs(t, burst, epoch)
 		t.Must(r.meter.sample(t))
 		t.Must(r.clean(t))

@@ -130,7 +130,7 @@ var watchKinds = []struct {
 // requests progress; or a quiet one that only watches everything.
 func (c *crowd) watch(ctx context.Context, node, name string, all bool) {
 	s := watchcheck.NewStream(name, node, pb.NewWatchClient(c.connect(node)), c.Lives, c.Load.Saw)
-	s.AsksProgress, s.Jumped = all, func() bool { return c.Load.HasJumped(c.Context()) }
+	s.AsksProgress, s.SurvivesJumps = all, true
 	c.add(s, 0, c.Load.First)
 	if all {
 		for kind := range watchKinds[1:] {
@@ -154,9 +154,18 @@ func (c *crowd) add(s *watchcheck.Stream, kind int, from int64) {
 	s.Add(fmt.Sprintf("%s from %d", k.name, from), request)
 }
 
-// old returns a revision of the burst, up to the newest.
+// old returns a revision of the burst, up to the newest. A jump has compacted all before it.
 func (c *crowd) old(rnd *rand.Rand) int64 {
-	return c.Load.First + rnd.Int64N(max(0, c.Load.Newest()-c.Load.First)+1)
+	newest, oldest := c.Load.Newest(), c.Load.First
+	if jumps := c.Load.Jumps(); len(jumps) > 0 {
+		oldest = jumps[len(jumps)-1].To + 1
+	}
+
+	// A watch may see a jump before any response does.
+	if len(watchcheck.Jumps(oldest, newest)) > 0 {
+		return max(oldest, newest+1)
+	}
+	return oldest + rnd.Int64N(max(0, newest-oldest)+1)
 }
 
 // addLate starts watches from old revisions on a stream until ctx is canceled.
@@ -177,9 +186,6 @@ func (c *crowd) addLate(ctx context.Context, s *watchcheck.Stream) {
 
 // lookBack watches and reads old revisions on each node.
 func (c *crowd) lookBack() {
-	if c.Load.HasJumped(c.Context()) {
-		return
-	}
 	rnd := rand.New(rand.NewPCG(c.seed, 300))
 	for _, s := range c.streams {
 		for range replays {

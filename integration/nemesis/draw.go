@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"kineshim/integration/lab"
 )
 
 const (
@@ -38,6 +40,29 @@ func Draw(seed, n uint64) Burst {
 		at = b.At + fraction(rnd, gapAtMost)
 	}
 	return out
+}
+
+// truncatesEvery is the number of drawn bursts after which one from DrawTruncation follows.
+const truncatesEvery = 6
+
+// DrawTruncation returns a burst in which one server loses the end of its WAL. The other one may
+// fail too, but returns within the wait after a restart, so no write may be lost. The usual bursts
+// don't have this fault, because the manual permits a loss in some of their combinations.
+func DrawTruncation(seed, n uint64) Burst {
+	rnd := rand.New(rand.NewPCG(^seed, n))
+	lasts := func() time.Duration { return shortest + fraction(rnd, longer) }
+
+	target := dataHosts[rnd.IntN(len(dataHosts))]
+	burst := Burst{{Kind: lab.TruncateWAL, Target: target, For: lasts()}}
+	if rnd.IntN(4) == 0 {
+		return burst
+	}
+
+	other := Fault{Kind: []string{"power-cut", "kill-node"}[rnd.IntN(2)], Target: primary, For: lasts()}
+	if target == primary {
+		other.Target = standby
+	}
+	return append(burst, other)
 }
 
 // fraction returns a time up to the longest. Half of them are in the first quarter, so that
@@ -120,9 +145,10 @@ var (
 	sometimesAll = []string{primary, primary, standby, witness, everything}
 )
 
-// Words for hosts, besides the nodes' own names, and the kind that isn't one of package lab's.
+// Words for hosts, besides the nodes' own names, and for two kinds. Package lab doesn't know flap.
 const (
 	flap       = "flap"
+	switchover = "switchover"
 	primary    = "primary"
 	standby    = "standby"
 	witness    = "witness"
@@ -171,7 +197,7 @@ var kinds = []kind{
 	{"disk-read-only", allHosts, 5, longer},
 	{"disk-broken", dataHosts, 5, longer},
 	{"wipe", dataHosts, 5, brief},
-	{"switchover", onStandby, 28, 0},
+	{switchover, onStandby, 28, 0},
 	{"pause", nil, 2, longer},
 	{"reload", dataHosts, 2, 0},
 }

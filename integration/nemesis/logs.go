@@ -50,7 +50,12 @@ func (l logs) alarms(t *lab.Trial) (found []string) {
 	jumped := t.Load.HasJumped(t.Context())
 
 	for _, node := range cluster.Nodes {
-		lines, err := l.look(t.LogPath(node), excuses(t.HadDiskFault(node), jumped))
+		excused := excuses(t.HadDiskFault(node), jumped)
+		if t.HadWALTruncated(node) { // pages may have been written after the end of its WAL
+			excused = append(excused, "this node's data is damaged")
+		}
+
+		lines, err := l.look(t.LogPath(node), excused)
 		t.Must(err)
 		found = append(found, lines...)
 	}

@@ -60,6 +60,10 @@ var hunts = []hunt{
 		plan: postmasterKilled},
 	{mutant: mutant.NotLookedUp, times: 4, clusters: 5, rules: wrongWrites, crowd: writers(), plan: unanswered},
 	{mutant: mutant.ProgressAhead, times: 1, clusters: 3, rules: []watchcheck.Rule{watchcheck.Ahead}, plan: loadAlone},
+	{mutant: mutant.AlwaysUnverified, times: 1, clusters: 1, rules: []watchcheck.Rule{needlessJump}, crowd: usual,
+		plan: "+0.40s switchover standby"},
+	{mutant: mutant.TrustsOwnWAL, times: 2, clusters: 3, rules: append(wrongAnswers, audit.Twice), crowd: usual,
+		plan: truncated},
 }
 
 // manyClients are the usual ones, and more of them.

@@ -64,7 +64,7 @@ func parse(t *testing.T, text string) []Burst {
 }
 
 // aimed are failures that chance rarely or never causes. Each threatens one guarantee.
-const aimed = behind + "\n" + unreplicated + "\n" + terminated + `
+const aimed = behind + "\n" + unreplicated + "\n" + terminated + "\n" + truncated + `
 +0.40s freeze-node primary for 3.50s # it wakes up in a cluster that has failed over
 +0.40s stop primary for 1.50s
 +0.40s switchover standby
@@ -84,6 +84,8 @@ const (
 	// terminated does the same without a crash, so that only the engine restarts.
 	terminated = "+0.40s freeze-walsender primary for 3s; +0.60s terminate-commit primary; " +
 		"+1.20s kill-node primary for 2s"
+	// truncated lets the primary return first, without writes that only the standby still has.
+	truncated = "+0s truncate-wal primary for 0.20s; +0s kill-node standby for 3s"
 )
 
 // All bursts share a cluster. The plans in testdata once found a bug, which each file describes.
@@ -116,6 +118,9 @@ func TestNemesis_ClientsNoticeNoFailure(t *testing.T) {
 	for n := range drawn {
 		for _, seed := range seeds {
 			cfg.Plan = append(cfg.Plan, Draw(seed, n+1))
+			if (n+1)%truncatesEvery == 0 {
+				cfg.Plan = append(cfg.Plan, DrawTruncation(seed, n+1))
+			}
 		}
 	}
 	summary, err := Run(t.Context(), cfg)
@@ -146,7 +151,7 @@ func TestNemesis_WithARemoteWitness(t *testing.T) {
 	}
 }
 
-// An outsider deletes one of the clients' keys. The check must notice.
+// An outsider deletes one of the clients' keys, and the application's rows. The checks must notice.
 func TestNemesis_FindsViolations(t *testing.T) {
 	cfg := config(t)
 	cfg.Plan, cfg.KeepDir = parse(t, "+0s reload primary"), t.TempDir()
@@ -159,15 +164,19 @@ func TestNemesis_FindsViolations(t *testing.T) {
 		if err == nil {
 			_, err = c.Delete(t.Context(), string(resp.Kvs[0].Key))
 		}
+		if err == nil {
+			_, err = t.QueryIn(t.Context(), t.A, lab.LedgerDatabase, "DELETE FROM public.ledger")
+		}
 		return err
 	}
 	summary, err := Run(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = ": foreign change: /registry/load/"
-	if !slices.ContainsFunc(summary.Wrong, func(w string) bool { return strings.Contains(w, want) }) {
-		t.Errorf("not found: %s; found:\n%s", want, strings.Join(summary.Wrong, "\n"))
+	for _, want := range []string{": foreign change: /registry/load/", "its row exists 0 times"} {
+		if !slices.ContainsFunc(summary.Wrong, func(w string) bool { return strings.Contains(w, want) }) {
+			t.Errorf("not found: %s; found:\n%s", want, strings.Join(summary.Wrong, "\n"))
+		}
 	}
 	if kept, _ := filepath.Glob(filepath.Join(cfg.KeepDir, "*", "report.txt")); len(kept) != 1 {
 		t.Errorf("stories kept: %v", kept)

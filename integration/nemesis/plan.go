@@ -1,7 +1,8 @@
 // Package nemesis repeatedly injects faults into a cluster on three hosts in network namespaces, up
 // to two at a time, with kinds and times drawn from a seed. Package lab injects and heals each
 // fault, and checks the guarantees common to all trials. Meanwhile, a crowd of clients and watches
-// uses both data nodes and a virtual address, and must see no anomaly. Builds with deliberate bugs
+// uses both data nodes and a virtual address, and must see no anomaly. An application commits rows,
+// and must lose none. Revisions may jump only if the faults justify it. Builds with deliberate bugs
 // (package mutant) prove that the checks work.
 //
 // A plan is text: a line for each burst, its faults separated by semicolons. Each fault has the

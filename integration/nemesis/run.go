@@ -59,11 +59,21 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		r.Crowd = usual
 	}
 	l := lab.Lab{Options: cfg.Options}
-	l.Settings = dataSettings + cfg.Settings
+	l.Settings, l.Databases = dataSettings+cfg.Settings, true
 	began := time.Now()
 	var err error
-	for n := 1; err == nil && ctx.Err() == nil && len(r.sum.Wrong) == 0 && r.coolDown(n, began); n++ {
-		err = r.try(ctx, &l, n)
+	passes := func() bool { return err == nil && ctx.Err() == nil && len(r.sum.Wrong) == 0 }
+	for n := 1; passes() && r.coolDown(n, began); n++ {
+		name := fmt.Sprintf("burst%d", n)
+		if r.Plan != nil {
+			err = r.try(ctx, &l, n, name, r.Plan[n-1], "")
+			continue
+		}
+
+		err = r.try(ctx, &l, n, name, Draw(r.Seed, uint64(n)), fmt.Sprintf("SEED=%d BURST=%d", r.Seed, n))
+		if passes() && n%truncatesEvery == 0 {
+			err = r.try(ctx, &l, n, name+"-wal", DrawTruncation(r.Seed, uint64(n)), "")
+		}
 	}
 	r.sum.Took = time.Since(began)
 	for _, w := range r.meter.grown() {
@@ -79,19 +89,17 @@ func (r *runner) coolDown(n int, began time.Time) bool {
 	return time.Since(began) < r.For
 }
 
-// try runs the n-th burst, and keeps the plan of one that fails.
-func (r *runner) try(ctx context.Context, l *lab.Lab, n int) error {
-	name, burst := fmt.Sprintf("burst%d", n), Burst(nil)
+// try runs the n-th burst, and keeps the plan of one that fails. drawnBy are make's variables that
+// draw it again, if there are any.
+func (r *runner) try(ctx context.Context, l *lab.Lab, n int, name string, burst Burst, drawnBy string) error {
 	again, command := "", "make nemesis"
 	if r.RemoteWitness {
 		command += " REMOTE=1"
 	}
-	if r.Plan != nil {
-		burst = r.Plan[n-1]
-	} else {
-		burst = Draw(r.Seed, uint64(n))
-		again = fmt.Sprintf("SEED=%d BURST=%d %s   or   ", r.Seed, n, command)
+	if drawnBy != "" {
+		again = drawnBy + " " + command + "   or   "
 	}
+
 	result := l.Try(ctx, name, burst.String(), nil, func(t *lab.Trial) { r.strike(t, n, burst) })
 	if ctx.Err() != nil {
 		return nil // it was interrupted

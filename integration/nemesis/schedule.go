@@ -49,6 +49,8 @@ type schedule struct {
 	ended map[string]time.Time
 	// wiped: data has been removed in this burst, which may happen only once.
 	wiped bool
+	// injected has the faults that may have taken effect.
+	injected []injection
 }
 
 // event is something to do at a time since the burst's beginning.
@@ -101,6 +103,8 @@ func (s *schedule) strike(f Fault, targets []string) {
 		s.Must(err)
 		s.wiped = s.wiped || f.Kind == "wipe"
 	}
+
+	s.injected = append(s.injected, injection{f.Kind, targets})
 	s.add(f.At+f.For, func() { s.heal(f, targets) })
 }
 

@@ -27,11 +27,16 @@ func (c *Cluster) SuperuserDSN(node string) (string, error) {
 // Query runs a statement in kine's database on the node, as the superuser and without waiting for
 // the standby. It returns the first column of the first row as text.
 func (c *Cluster) Query(ctx context.Context, node, statement string) (string, error) {
+	return c.QueryIn(ctx, node, "kubernetes", statement)
+}
+
+// QueryIn is Query in any database.
+func (c *Cluster) QueryIn(ctx context.Context, node, database, statement string) (string, error) {
 	dsn, err := c.SuperuserDSN(node)
 	if err != nil {
 		return "", err
 	}
-	conn, err := pgconn.Connect(ctx, dsn+" synchronous_commit=local")
+	conn, err := pgconn.Connect(ctx, dsn+" synchronous_commit=local dbname="+database)
 	if err != nil {
 		return "", err
 	}

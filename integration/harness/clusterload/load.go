@@ -164,6 +164,17 @@ func (l *Load) HasJumped(ctx context.Context) bool {
 	return l.Jumped.Load()
 }
 
+// Jumps returns the jumps in the revisions of all responses so far.
+func (l *Load) Jumps() []watchcheck.Jump {
+	revisions := []int64{l.First}
+	for _, e := range l.Entries() {
+		if e.Revision != 0 {
+			revisions = append(revisions, e.Revision)
+		}
+	}
+	return watchcheck.Jumps(revisions...)
+}
+
 // Watch opens a stream, whose watches Check also verifies. They must cover the load's keys.
 func (l *Load) Watch(s *watchcheck.Stream) {
 	l.streams = append(l.streams, s)
@@ -245,8 +256,9 @@ func (l *Load) Check(ctx context.Context) (wrong []watchcheck.Violation) {
 	}
 	l.stopWatching()
 	l.watching.Wait()
+	jumps := l.Jumps()
 	for _, s := range slices.Backward(l.streams) { // a history, which has all keys, comes first
-		wrong = append(wrong, s.Breaks()...)
+		wrong = append(wrong, s.Breaks(jumps...)...)
 		in.Watches = append(in.Watches, s.Watches()...)
 	}
 	in.Sights = l.Sights()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,9 +37,9 @@ type Stream struct {
 	// there. The stream then has a single watch, with an ID that the server chooses, because kine
 	// accepts no other. If StateAt is nil, a canceled watch is a violation.
 	StateAt func(ctx context.Context, revision int64) (map[string]KV, error)
-	// Jumped, if set, reports whether revisions may have jumped. The server then closes the stream,
-	// and cancels the resumed watches as compacted. They are checked up to their end.
-	Jumped func() bool
+	// SurvivesJumps restarts each watch that the server cancels as compacted. Breaks must then be
+	// given a jump that explains it.
+	SurvivesJumps bool
 
 	client pb.WatchClient
 	lives  *Lives
@@ -47,8 +48,11 @@ type Stream struct {
 
 	mu      sync.Mutex // guards what follows and what they point to
 	watches []*tracked
-	// breaks are stream closures without a stopped process, and invalid responses.
+	// breaks are invalid responses.
 	breaks []string
+	// closures are those without a stopped process. Only jumps explain them and the compactions.
+	closures    []string
+	compactions []compaction
 }
 
 // tracked is a watch on a stream. Its ID on the stream is its place among the stream's watches,
@@ -98,16 +102,14 @@ func (s *Stream) Run(ctx context.Context) {
 		}
 
 		survived := s.lives != nil && s.lives.Of(s.Node) == life && !life.Ending
-		if established && survived && !s.hasJumped() {
+		if established && survived {
 			s.mu.Lock()
-			s.breaks = append(s.breaks, fmt.Sprintf("%s: the stream closed: %v", now(), err))
+			s.closures = append(s.closures, fmt.Sprintf("%s: the stream closed: %v", now(), err))
 			s.mu.Unlock()
 		}
 		wait.For(ctx, reopenAfter)
 	}
 }
-
-func (s *Stream) hasJumped() bool { return s.Jumped != nil && s.Jumped() }
 
 // now is the time of day, for messages.
 func now() string { return time.Now().Format("15:04:05.000") }
@@ -243,8 +245,13 @@ func (s *Stream) receive(r *pb.WatchResponse) {
 	}
 	t := s.watches[r.WatchId-1]
 	switch {
-	case r.Canceled && r.CompactRevision > 0 && s.hasJumped():
+	case r.Canceled && r.CompactRevision > 0 && s.SurvivesJumps:
 		t.canceled, t.Compacted = true, true
+		s.compactions = append(s.compactions, compaction{watch: t.Name, needed: t.next, at: r.CompactRevision})
+
+		again := proto.CloneOf(t.create)
+		again.StartRevision = r.CompactRevision + 1
+		s.Add(strings.TrimPrefix(t.Name, s.Name+", ")+", after a jump", again)
 	case r.Canceled:
 		t.canceled = true
 		t.Broken = append(t.Broken,
@@ -341,12 +348,26 @@ func (s *Stream) Watches() []*Watch {
 	return out
 }
 
-// Breaks returns the stream closures that neither a stopped process nor a revision jump explains.
-func (s *Stream) Breaks() []Violation {
+// Breaks returns the invalid responses, and the closures and compactions that neither a stopped
+// process nor a jump explains. Each jump explains one closure.
+func (s *Stream) Breaks(jumps ...Jump) []Violation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	found := slices.Clone(s.breaks)
+	if len(s.closures) > len(jumps) { // it is unknown which of them the jumps have caused
+		for _, closure := range s.closures {
+			found = append(found, fmt.Sprintf("%s (%d closures, %d jumps)", closure, len(s.closures), len(jumps)))
+		}
+	}
+	for _, c := range s.compactions {
+		if !slices.ContainsFunc(jumps, func(j Jump) bool { return j.explains(c) }) {
+			found = append(found, fmt.Sprintf("%s: canceled at %d, as compacted up to %d", c.watch, c.needed, c.at))
+		}
+	}
+
 	var out []Violation
-	for _, why := range s.breaks {
+	for _, why := range found {
 		out = append(out, Violation{Rule: Broken, Of: s.Name, Message: why})
 	}
 	return out

@@ -165,30 +165,52 @@ func TestStream_CanceledWatchIsViolation(t *testing.T) {
 	})
 }
 
-func TestStream_OnlyAJumpExplainsCloseAndCompaction(t *testing.T) {
-	for _, jumped := range []bool{true, false} {
-		within(t, func(t *testing.T, s *Stream, _ *Lives, first *fakeStream, streams chan *fakeStream) {
-			s.Jumped = func() bool { return jumped }
+func TestStream_EachJumpExplainsOneClosure(t *testing.T) {
+	within(t, func(t *testing.T, s *Stream, _ *Lives, first *fakeStream, streams chan *fakeStream) {
+		first.ended <- errors.New("watches are no longer served")
+		second := <-streams
+		second.answers <- mark(everyWatch, 7)
+		synctest.Wait()
+		second.ended <- errors.New("watches are no longer served")
+		<-streams
 
-			first.ended <- errors.New("watches are no longer served")
-			next := <-streams
-			next.answers <- &pb.WatchResponse{WatchId: 1, Canceled: true, CompactRevision: 9}
-			next.answers <- &pb.WatchResponse{WatchId: 2, Canceled: true, CancelReason: "another reason"}
-			synctest.Wait()
+		jumps := Jumps(7, 9_000_000, 8, 5_000_000, 5_000_900)
+		if want := []Jump{{8, 5_000_000}, {5_000_900, 9_000_000}}; !slices.Equal(jumps, want) {
+			t.Fatalf("Jumps() = %v; want %v", jumps, want)
+		}
+		if breaks := s.Breaks(jumps[0]); len(breaks) == 0 {
+			t.Error("one jump explains two closures")
+		}
+		if breaks := s.Breaks(jumps...); len(breaks) > 0 {
+			t.Errorf("Breaks() with two jumps = %v; want none", breaks)
+		}
+	})
+}
 
-			if excused := len(s.Breaks()) == 0; excused != jumped {
-				t.Errorf("jumped: %v; breaks: %v", jumped, s.Breaks())
-			}
+func TestStream_OnlyItsJumpExplainsACompaction(t *testing.T) {
+	within(t, func(t *testing.T, s *Stream, _ *Lives, first *fakeStream, _ chan *fakeStream) {
+		const compacted = 5_000_000
+		s.SurvivesJumps = true
+		first.answers <- &pb.WatchResponse{WatchId: 1, Canceled: true, CompactRevision: compacted}
+		first.answers <- &pb.WatchResponse{WatchId: 2, Canceled: true, CancelReason: "another reason"}
+		synctest.Wait()
+		first.answers <- &pb.WatchResponse{WatchId: 3, Created: true}
+		synctest.Wait()
 
-			compacted, other := s.Watches()[0], s.Watches()[1]
-			if excused := len(compacted.Broken) == 0; excused != jumped || compacted.Compacted != jumped {
-				t.Errorf("jumped: %v; the compacted watch: %+v", jumped, compacted)
+		for jump, want := range map[Jump]int{{8, compacted + 1}: 0, {8, compacted - 1}: 1, {compacted, 9_000_000}: 1} {
+			if breaks := s.Breaks(jump); len(breaks) != want {
+				t.Errorf("Breaks(%v) = %v; want %d", jump, breaks, want)
 			}
-			if other.Compacted || len(other.Broken) != 1 {
-				t.Errorf("jumped: %v; the other watch: %+v", jumped, other)
-			}
-		})
-	}
+		}
+
+		w := s.Watches()
+		if len(w) != 3 || w[2].From != compacted+1 {
+			t.Fatalf("the compacted watch was not restarted: %+v", w)
+		}
+		if !w[0].Compacted || len(w[0].Broken) != 0 || w[1].Compacted || len(w[1].Broken) != 1 {
+			t.Errorf("the compacted watch: %+v; the other one: %+v", w[0], w[1])
+		}
+	})
 }
 
 func TestStream_ProgressCountsUntilTheWatchIsCanceled(t *testing.T) {

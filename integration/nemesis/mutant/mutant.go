@@ -103,8 +103,26 @@ var (
 			New:  "s.deliver(progress(noID, r.revision+1))",
 		}},
 	}
+	AlwaysUnverified = Mutant{
+		Name: "always-unverified",
+		Bug:  "every promotion is labeled unverified, so each one cancels all watches",
+		Replacements: []cluster.Replacement{{
+			File: "failover/decide/restart.go",
+			Old:  "record.Notes{UnverifiedPromotion: in.promotionMayLoseWrites()}",
+			New:  "record.Notes{UnverifiedPromotion: true}",
+		}},
+	}
+	TrustsOwnWAL = Mutant{
+		Name: "trusts-own-wal",
+		Bug:  "a restarted node serves without comparing its WAL with the other node's",
+		Replacements: []cluster.Replacement{{
+			File: "failover/state/input.go",
+			Old:  "in.UnverifiedSinceStart = !s.Run.Verification.Done",
+			New:  "in.UnverifiedSinceStart = false",
+		}},
+	}
 )
 
 // All are all mutants.
 var All = []Mutant{LeaseIgnored, BarrierSkipped, CatchUpSkipped, NotAsked, FalseClaim, LostCommitRepeated, NotLookedUp,
-	ProgressAhead}
+	ProgressAhead, AlwaysUnverified, TrustsOwnWAL}
