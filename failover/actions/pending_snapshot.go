@@ -19,7 +19,8 @@ func startFollowing(ctx context.Context, n *datanode.Node) error {
 		if err := n.Postgres.StartFollowing(ctx, progress); err != nil {
 			return err
 		}
-		if _, err := n.Postgres.Freeze(ctx); err != nil {
+		_, err := n.Postgres.Freeze(ctx)
+		if err := noteCorruptWAL(n, err); err != nil {
 			return errors.Join(err, stopImmediately(ctx, n))
 		}
 		return nil

@@ -28,7 +28,7 @@ var table = map[decide.Action]action{
 	decide.InitDB: {do: initDB},
 	decide.Start:  {do: start},
 	decide.Stop:   {do: stop},
-	decide.Freeze: {do: freeze, timeout: 10 * time.Second},
+	decide.Freeze: {do: freeze, timeout: 30 * time.Second},
 	decide.Follow: {do: follow, timeout: 10 * time.Second},
 	decide.Rewind: {do: rebuildBy(rewind)},
 	decide.Clone:  {do: rebuildBy(clone)},

@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
+	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -20,7 +21,7 @@ import (
 //  1. PreviewForce shows the operator the possible loss, with a token that confirms exactly that.
 //  2. forcePromotion checks the token and sets Requests.ForceUntil.
 //  3. In package decide, the rule "freeze" stops replication and the rule "force" proposes the new
-//     epoch.
+//     epoch. If the freeze finds a corrupt record, it ends the request, because the loss has grown.
 //  4. From there on it is a takeover like any other; see actions/takeover.go.
 
 // forceTimeout limits a forced promotion.
@@ -84,8 +85,22 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 			}
 		}
 	}
+	if corrupt := v.Postgres.Data.Damage.Where(damage.Finding.IsCorruptWAL); len(corrupt) > 0 {
+		r.LossBytes, r.LossMs = lossWithCorruptWAL(v, r.LossKnown), 0
+		r.LossKnown, r.Reason = true, fmt.Sprintf("on %s, %s. The commits in it are lost.", n.Self, corrupt.Worst().What)
+	}
 	r.Confirm = confirmToken(in.Record, n.Instance, r)
 	return r
+}
+
+// lossWithCorruptWAL returns how much WAL is known to follow this node's corrupt record: here, or on
+// the primary if its position counts.
+func lossWithCorruptWAL(v *datanode.View, knowsPrimary bool) (bytes uint64) {
+	at, end := v.Postgres.Data.Damage.Where(damage.Finding.IsCorruptWAL).Worst().Unreplayable()
+	if knowsPrimary {
+		end = max(end, record.LSN(v.Peer.Last.GetFlushLsn()))
+	}
+	return uint64(end - at)
 }
 
 // toldPosition reports whether the state has the position that a primary had reached. It doesn't
@@ -107,6 +122,7 @@ func forcePromotion(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest
 	if in.Node != n.Self {
 		return &pb.PromoteResponse{Reason: runOnNode + in.Node}, nil
 	}
+	showsCorruptWAL := n.State().Postgres.Data.Damage.HasCorruptWAL()
 	preview := previewForcedPromotion(n)
 	if !preview.Possible {
 		return &pb.PromoteResponse{Reason: preview.Reason}, nil
@@ -114,19 +130,32 @@ func forcePromotion(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest
 	if in.Confirm != preview.Confirm {
 		return &pb.PromoteResponse{Reason: "the cluster has changed since the loss was shown: run the command again"}, nil
 	}
-	n.Update(func(s *state.State, _ time.Time) { s.Requests.ForceUntil = began.Add(forceTimeout) })
+
+	n.Update(func(s *state.State, _ time.Time) {
+		s.Requests.ForceUntil = time.Time{}
+		if showsCorruptWAL || !s.Postgres.Data.Damage.HasCorruptWAL() {
+			s.Requests.ForceUntil = began.Add(forceTimeout)
+		}
+	})
 	n.Log.Warn("forced promotion by an operator", "operator", in.Operator,
 		"lossKnown", preview.LossKnown, "lossBytes", preview.LossBytes)
 	n.Decide.Send()
 	wait, cancel := context.WithTimeout(ctx, forceTimeout)
 	defer cancel()
 	var rec *record.Record
-	serves := datanode.Await(wait, func() bool {
-		rec, _ = n.Store.Record()
-		return rec.Primary == n.Self && n.Gate.IsOpen()
+	over := datanode.Await(wait, func() bool {
+		s := n.State()
+		rec, _ = n.Store.Record() // after the state, since a committed promotion ends the request too
+		if rec.Primary == n.Self {
+			return n.Gate.IsOpen()
+		}
+		return s.Requests.ForceUntil.IsZero() && s.Postgres.Data.Damage.HasCorruptWAL()
 	})
 	switch {
-	case serves:
+	case over && rec.Primary != n.Self:
+		return &pb.PromoteResponse{Reason: "a corrupt record was found in the WAL here, so more would be lost than " +
+			"was shown: run the command again"}, nil
+	case over:
 		return &pb.PromoteResponse{Done: true, Epoch: rec.Epoch, TookMs: n.Now().Sub(began).Milliseconds()}, nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()

@@ -76,6 +76,10 @@ func previewAlone(n *datanode.Node, loner SoleMember) (*pb.PreviewAloneResponse,
 		r.NewestUnixMilli = t.UnixMilli()
 	}
 	aloneLoss(v, &known, r)
+	if v.Postgres.Data.Damage.HasCorruptWAL() {
+		r.LossBytes, r.LossMs = lossWithCorruptWAL(v, r.LossKnown), 0
+		r.Safe, r.LossKnown = false, true
+	}
 	r.Reason = aloneRefused(v, &rec, verdict, survivor, doubt)
 	r.Possible = r.Reason == ""
 	if r.Possible {

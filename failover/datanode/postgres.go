@@ -53,6 +53,7 @@ type DataDirectory interface {
 // Standby controls a PostgreSQL in recovery.
 type Standby interface {
 	Follow(ctx context.Context) error
+	// Freeze returns a damage.Finding, beside the position, if the replay can't reach that.
 	Freeze(ctx context.Context) (record.LSN, error)
 	CheckUpstream(ctx context.Context) error
 	FindTail(ctx context.Context, afterSplit bool) (postgres.Tail, error)

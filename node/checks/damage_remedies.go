@@ -47,7 +47,18 @@ func withoutPrimary(primary, standby *pb.NodeStatus) []string {
 	if damageOf(standby) <= scope.Applications { // it can still be promoted
 		return steps
 	}
+	if hasOnlyCorruptWAL(standby) {
+		return append(steps, forceIfLost(p, s))
+	}
 	return append(steps, fmt.Sprintf("if %s is permanently lost, recover from the backup: kineshim init --from", p))
+}
+
+// hasOnlyCorruptWAL reports whether a forced promotion makes the standby serve. A node that has lost
+// WAL as the primary has the same finding, but it isn't in sync once it is the standby.
+func hasOnlyCorruptWAL(standby *pb.NodeStatus) bool {
+	return standby.GetInSync() && !slices.ContainsFunc(damagepb.Verdict(standby.GetState()), func(f damage.Finding) bool {
+		return f.Scope > scope.Applications && f.Check != damage.LostWAL
+	})
 }
 
 // standbyRepair is for a standby that the primary's copy can replace.
