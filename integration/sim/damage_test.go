@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -39,6 +38,8 @@ const (
 	failingQueries
 	// pagesBeyondWAL: pages are newer than the end of the WAL. Only the scrub of the files finds that.
 	pagesBeyondWAL
+	// corruptRecord: a standby can't replay all the WAL that it has flushed.
+	corruptRecord
 	// missingWAL and badControlFile keep PostgreSQL from starting.
 	missingWAL
 	badControlFile
@@ -70,7 +71,7 @@ func (e *engine) ScrubTable(ctx context.Context, _ damage.Pace, _ damage.Progres
 func (e *engine) TableExtent(ctx context.Context) (extent state.Extent, err error) {
 	db := e.p.m.pg
 	err = e.server().query(ctx, extentTakes, func() error {
-		visible := db.w.wal.at(db.dir.tip, cmp.Or(db.pausedAt, db.depth()))
+		visible := db.w.wal.at(db.dir.tip, db.replayed())
 		extent = state.Extent{Row: int64(db.w.wal[visible].revision), LSN: db.dir.lsn(db.w.wal[visible].depth)}
 		if db.dir.damage == lostLastRow {
 			extent.Row--

@@ -112,6 +112,7 @@ var dataFaults = map[string]injector{
 	"short-wal":             walLoss((*machine).powerOff, intact),
 	"crash-short-wal":       walLoss((*machine).killPostgres, intact),
 	"pages-beyond-wal":      walLoss((*machine).killPostgres, pagesBeyondWAL),
+	"corrupt-wal":           corruptWAL,
 	"failing-queries":       dataLoss(func(_ *world, d *dataDir) { d.damage = failingQueries }),
 	"missing-wal":           dataLoss(func(_ *world, d *dataDir) { d.damage = missingWAL }),
 	"bad-control":           dataLoss(func(_ *world, d *dataDir) { d.damage = badControlFile }),
@@ -402,6 +403,7 @@ func (w *world) heal() {
 
 func (db *database) heal() {
 	db.frozen, db.noResources, db.queryFaults = 0, 0, queryFaults{}
+	db.reachCorruptRecord()
 	if db.up && db.savepointsOpen {
 		db.savepointsOpen = false
 		db.write(false)

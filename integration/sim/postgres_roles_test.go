@@ -14,6 +14,9 @@ import (
 
 // This file has the methods of datanode.Postgres that need a running standby or primary.
 
+// freezeTimeout is Freeze's own limit for a PostgreSQL that doesn't answer.
+const freezeTimeout = 5 * second
+
 // as runs a query that needs a primary, or a standby.
 func (s server) as(ctx context.Context, primary bool, f func() error) error {
 	return s.query(ctx, queryTakes, func() error {
@@ -45,7 +48,7 @@ func (s server) Observe(ctx context.Context) (obs postgres.Observation, err erro
 		if db.primary {
 			obs.FlushLSN = d.lsn(db.depth())
 		} else {
-			obs.ReceiveLSN, obs.ReplayLSN = d.lsn(db.depth()), d.lsn(cmp.Or(db.pausedAt, db.depth()))
+			obs.ReceiveLSN, obs.ReplayLSN = d.lsn(db.received()), d.lsn(db.replayed())
 			obs.ReplayPaused = db.pausedAt != 0
 		}
 		if db.settingTooSmall {
@@ -78,9 +81,14 @@ func (s server) Follow(ctx context.Context) error {
 }
 
 func (s server) Freeze(ctx context.Context) (end record.LSN, err error) {
-	err = s.asStandby(ctx, func() {
-		s.db.follows, end = false, s.db.dir.lsn(s.db.depth())
+	ctx, cancel := context.WithTimeout(ctx, freezeTimeout)
+	defer cancel()
+
+	err = s.as(ctx, false, func() error {
+		s.db.follows, end = false, s.db.dir.lsn(s.db.received())
 		s.db.closeReceiver()
+		s.db.reachCorruptRecord()
+		return s.db.checkUnreplayed()
 	})
 	return end, err
 }
@@ -114,7 +122,7 @@ func (s server) ReadTailCommits(ctx context.Context, t postgres.Tail) (c postgre
 		if t.End > t.Fork {
 			c.XIDs = []uint32{1}
 		}
-		if s.db.dir.damage != intact {
+		if s.db.dir.damage != intact && s.db.dir.damage != corruptRecord { // the tail ends before that
 			return errDamaged
 		}
 		return nil
@@ -146,6 +154,7 @@ func (s server) Promote(ctx context.Context, epoch uint64) (timeline uint32, swi
 			db.exit() // as PostgreSQL does
 			return postgres.ErrNotRunning
 		}
+		db.forgetCorruptRecord() // the new timeline begins before it
 		timeline, switchLSN = d.newestTimeline+1, d.lsn(db.depth())
 		d.branch(&db.w.wal, timeline)
 		db.primary, db.pausedAt, d.marker.Timeline = true, 0, timeline

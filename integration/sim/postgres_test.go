@@ -86,6 +86,7 @@ func (db *database) exit() {
 		return
 	}
 	db.w.say(db.m.name, "PostgreSQL exits")
+	db.reachCorruptRecord()
 	db.endMemory()
 	db.up, db.frozen, db.hungMonitor = false, 0, 0
 	close(db.exited)

@@ -29,6 +29,10 @@ type memory struct {
 	// is one reason for that.
 	pausedAt        int32
 	settingTooSmall bool
+	// corruptAt is the depth of a corrupt record that the replay has yet to reach, or 0. From then on,
+	// the data directory ends before that record, and flushedTip is the last one that was received.
+	corruptAt  int32
+	flushedTip entry
 
 	// sender is a primary's connection to its standby. The slot allows only one.
 	sender         *replication
@@ -116,6 +120,7 @@ func (db *database) connect(life *memory) {
 		up.slotLost || up.sender != nil || db.canFollow(up) != nil {
 		return
 	}
+	db.overwriteCorruptRecord(up)
 	c := &replication{from: up, to: db, pid: w.unique(), heard: w.now(), flushed: db.depth(), replied: w.now()}
 	db.receiver, up.sender, db.dir.newestTimeline = c, c, max(db.dir.newestTimeline, up.dir.timeline)
 	w.check.must(w.wal.holds(up.dir.tip, db.dir.tip), "%s follows %s, but has other WAL", db.m.name, up.m.name)

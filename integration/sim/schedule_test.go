@@ -98,7 +98,7 @@ func (s *scheduler) begin() (x, y int, add func(fault)) {
 
 func (s *scheduler) sequence(forces bool) {
 	x, y, add := s.begin()
-	switch n := s.r.IntN(11); {
+	switch n := s.r.IntN(12); {
 	case n == 0: // the data nodes are cut from each other, and the witness restarts
 		add(fault{kind: "cut", node: x, other: y, lasts: 2 * second})
 		add(fault{kind: "kill-mute", node: nodeW, at: 300*ms + s.upTo(1500*ms), lasts: 5*ms + s.upTo(100*ms)})
@@ -139,6 +139,13 @@ func (s *scheduler) sequence(forces bool) {
 		add(fault{kind: "freeze-postgres", node: y, lasts: second + s.upTo(15*second)})
 		add(fault{kind: "short-wal", node: x, at: s.upTo(second), lasts: ms + s.upTo(2*second)})
 		add(fault{kind: s.oneOf("freeze", "one-way", "lossy"), node: x, other: y, at: s.upTo(5 * second)})
+	case n == 10: // the standby must take over with a corrupt record
+		add(fault{kind: "corrupt-wal", node: y, lasts: second + s.upTo(3*second)})
+		if s.r.IntN(3) == 0 {
+			add(fault{kind: "switchover", node: y, at: s.upTo(second)})
+		} else {
+			add(fault{kind: s.oneOf("power", "kill", "kill-postgres", "isolate", "stop"), node: x, at: s.upTo(second)})
+		}
 	default: // a process is paused between a request and its response
 		for range 4 {
 			add(fault{kind: s.oneOf("freeze", "suspend"), node: x, at: s.upTo(20 * second), lasts: s.upTo(3 * second)})
