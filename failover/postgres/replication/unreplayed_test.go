@@ -290,7 +290,7 @@ func interruptStream(ctx context.Context, a *Node, rng *rand.Rand, fallsBehind b
 	var pid int
 	testenv.Until(a.T, "the standby's walsender", func() bool {
 		_, err := pgsession.QueryJSON(ctx, sender, `SELECT to_json(pid) FROM pg_stat_replication
-			WHERE application_name = '`+postgres.StandbyName+`' AND state <> 'startup'`, &pid)
+			WHERE application_name = '`+postgres.StandbyName+`' ORDER BY backend_start DESC LIMIT 1`, &pid)
 		Check(a.T, "find the walsender", err)
 		return pid != 0
 	})
