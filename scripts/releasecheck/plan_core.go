@@ -46,6 +46,7 @@ var coreOfNemesis = []string{"TestNemesis_ClientsNoticeNoFailure"}
 var coreOfDiskFaults = []string{
 	"TestFixed", // damage to one copy is found, never served, and repaired
 	"TestHealthyDisks",
+	"TestCorruptWAL_StandbyWaitsForThePrimary",
 	"TestCatalogMarks_FromALogin",
 	"TestHandoverLimit_SecondFindingNeedsTheAdvisedSwitchover",
 	"TestSoloPrimary_WithPagesBeyondItsWALSparesTheStandby",
