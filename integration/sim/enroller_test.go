@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 
-	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/node/certs"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
 )
@@ -15,8 +15,8 @@ func addressOf(name string) string { return name }
 
 // enroller creates enrollment files. Tokens aren't simulated.
 type enroller struct {
-	id        member.Identity
-	authority *pki.Authority
+	id    member.Identity
+	certs *certs.Store
 }
 
 func (enroller) NewServerID(name string, remote bool) string {
@@ -33,7 +33,7 @@ func (e enroller) Enroll(rec *record.Record, q *pb.ReplaceRequest, r *pb.Replace
 	if err != nil {
 		return err
 	}
-	file, err := id.Enrolment(e.authority, certificateLifetime)
+	file, err := e.certs.Enroll(id, nil)
 	if err == nil {
 		r.Enrolment, err = json.Marshal(file)
 	}

@@ -206,7 +206,6 @@ func (m *machine) serveAlone() bool {
 		return false
 	}
 	m.kill(false)
-	w.require(m.certifyNewIdentity() == nil, "%s can't get a certificate for its new identity", m.name)
 	for _, o := range w.machines {
 		o.change(func() { o.lost, o.retired = o != m, o != m })
 	}
@@ -215,17 +214,4 @@ func (m *machine) serveAlone() bool {
 	// In a paired cluster, Safe only means that this node has seen the others give no sign of life.
 	w.locked(func() { w.check.alone(m, m.newestRecord(), preview.Safe && len(preview.InSync) == 1) })
 	return true
-}
-
-// certifyNewIdentity issues the certificate that the daemon issues itself after serve --alone.
-func (m *machine) certifyNewIdentity() error {
-	id, err := member.LoadIdentity(m.dir)
-	if err != nil {
-		return err
-	}
-	e, err := id.Enrolment(m.w.authority, certificateLifetime)
-	if err != nil {
-		return err
-	}
-	return e.Certificates.Save(member.CertificatesDir(m.dir))
 }

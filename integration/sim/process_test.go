@@ -20,10 +20,12 @@ import (
 	"kineshim/failover/disk"
 	"kineshim/failover/lostwrites"
 	"kineshim/failover/state"
+	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
+	"kineshim/node/certs"
 	pb "kineshim/proto"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/deathwatch"
@@ -65,6 +67,7 @@ type process struct {
 	agentDone chan struct{}
 	engine    *engine
 	control   control.Server
+	certs     *certs.Store
 }
 
 func (p *process) alive() bool { return p.ctx.Err() == nil }
@@ -103,7 +106,7 @@ func (p *process) openVoter() (err error) {
 	if p.id, err = member.LoadIdentity(p.dir); err != nil {
 		return err
 	}
-	if p.credentials, err = p.id.LoadCredentials(p.dir); err != nil {
+	if err := p.loadCertificates(); err != nil {
 		return err
 	}
 	var opened atomic.Bool // the driver's own writes at the start are free
@@ -129,7 +132,7 @@ func (p *process) openVoter() (err error) {
 		},
 	}
 	if m.pg != nil {
-		cfg.Certify = w.certify
+		cfg.Certify = p.certs.SignMemberRequest
 	}
 	if m.older {
 		cfg.Older = firstRelease
@@ -137,6 +140,24 @@ func (p *process) openVoter() (err error) {
 	p.voter, err = raftwitness.Open(cfg)
 	opened.Store(true)
 	return err
+}
+
+// loadCertificates issues a new certificate for a data node that has lost its own, or whose identity
+// serve --alone has replaced.
+func (p *process) loadCertificates() (err error) {
+	m := p.m
+	if m.pg == nil {
+		p.credentials, err = p.id.LoadCredentials(p.dir)
+		return err
+	}
+
+	cfg := config.Node{Name: m.name, DataDir: p.dir, CertificateLifetime: certificateLifetime}
+	cfg.Members = map[string]config.Member{m.name: {Postgres: net.JoinHostPort(m.name, "5432")}}
+	if p.certs, err = certs.Load(cfg, p.id, p.log); err != nil {
+		return err
+	}
+	p.credentials = p.certs.Credentials
+	return nil
 }
 
 var firstRelease = &raftwitness.OlderVersion{
@@ -268,7 +289,7 @@ func (p *process) newAgent() {
 		Decided:   p.decided,
 	})
 	p.control = control.Server{
-		Node: p.agent.Node, Restorer: p.engine, Enroller: enroller{p.id, w.authority},
+		Node: p.agent.Node, Restorer: p.engine, Enroller: enroller{p.id, p.certs},
 		SoleMember: voterstore.SoleMember{Node: p.voter, DataDir: p.dir, RaftAddress: addressOf, Restart: func() {}},
 	}
 }
