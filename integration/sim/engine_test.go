@@ -173,7 +173,7 @@ func (e *engine) readForever() {
 func (e *engine) Restore(_ context.Context, snapshot io.Reader, _ control.RestoreOptions) (int64, int64, error) {
 	token, run := e.enter()
 	if _, err := io.Copy(io.Discard, snapshot); err != nil || run == nil {
-		return 0, 0, errRole
+		return 0, 0, errEngineStopped
 	}
 	written, err := e.server().commit(e.p.ctx, true, true, func() bool { return e.run == run })
 	if err == nil {

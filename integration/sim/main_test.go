@@ -1,9 +1,10 @@
 package sim
 
 import (
-	"os"
 	"runtime/debug"
 	"testing"
+
+	"kineshim/failover/postgres/pgfixture"
 )
 
 // A history leaves much garbage but little live data, so fewer collections save about 17% of its CPU
@@ -16,5 +17,5 @@ const (
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(gcPercent)
 	debug.SetMemoryLimit(memoryLimitBytes)
-	os.Exit(m.Run())
+	pgfixture.Main(m)
 }

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/timelines"
 	"kineshim/internal/record"
 )
 
@@ -20,8 +23,11 @@ const freezeTimeout = 5 * second
 // as runs a query that needs a primary, or a standby.
 func (s server) as(ctx context.Context, primary bool, f func() error) error {
 	return s.query(ctx, queryTakes, func() error {
-		if s.db.primary != primary {
-			return errRole
+		switch {
+		case primary && !s.db.primary:
+			return postgres.ErrNotPrimary
+		case !primary && s.db.primary:
+			return postgres.ErrNotStandby
 		}
 		return f()
 	})
@@ -48,7 +54,10 @@ func (s server) Observe(ctx context.Context) (obs postgres.Observation, err erro
 		if db.primary {
 			obs.FlushLSN = d.lsn(db.depth())
 		} else {
-			obs.ReceiveLSN, obs.ReplayLSN = d.lsn(db.received()), d.lsn(db.replayed())
+			obs.ReplayLSN = d.lsn(db.replayed())
+			if db.hasReceived {
+				obs.ReceiveLSN = d.lsn(db.received())
+			}
 			obs.ReplayPaused = db.pausedAt != 0
 		}
 		if db.settingTooSmall {
@@ -99,19 +108,48 @@ func (s server) CheckUpstream(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return s.db.canFollow(peer)
+
+		d := &s.db.dir
+		if err := timelines.CheckFollowable(peer.identify(), d.system, d.timeline, d.lsn(s.db.depth())); err != nil {
+			return err
+		}
+		return s.db.canFollow(peer) // as when the real one tries to stream
 	})
 }
 
-func (s server) FindTail(ctx context.Context, _ bool) (tail postgres.Tail, err error) {
+// identify returns what a primary tells its peer.
+func (db *database) identify() timelines.Peer {
+	d := &db.dir
+	peer := timelines.Peer{SystemID: d.system, Timeline: d.timeline, Flushed: d.lsn(db.depth())}
+	for _, f := range d.history {
+		peer.Forks = append(peer.Forks, timelines.Span{Timeline: f.timeline, End: d.lsn(f.end)})
+	}
+	return peer
+}
+
+// FindTail knows only timelines and positions, as the real one does, and not the tree of records.
+func (s server) FindTail(ctx context.Context, afterSplit bool) (tail postgres.Tail, err error) {
 	err = s.as(ctx, false, func() error {
 		peer, err := s.readPeer()
 		if err != nil {
 			return err
 		}
-		d := &s.db.dir
-		fork := s.m.w.wal.common(d.tip, peer.dir.tip)
-		tail = postgres.Tail{Timeline: d.timeline, Fork: d.lsn(s.m.w.wal[fork].depth), End: d.lsn(s.db.depth())}
+		self := s.db.identify()
+		if self.Timeline == peer.dir.timeline && !afterSplit {
+			return nil
+		}
+
+		own := append(self.Forks, timelines.Span{Timeline: self.Timeline, End: timelines.Unbounded})
+		fork := timelines.ForkPoint(own, peer.identify())
+		first := own[slices.IndexFunc(own, func(t timelines.Span) bool { return t.End >= fork })]
+		last := first
+		if afterSplit {
+			last = own[len(own)-1]
+		}
+
+		tail = postgres.Tail{
+			Timeline: first.Timeline, LastTimeline: last.Timeline, Fork: fork, End: max(fork, min(last.End, self.Flushed)),
+		}
 		return nil
 	})
 	return tail, err
@@ -140,7 +178,7 @@ func (s server) Promote(ctx context.Context, epoch uint64) (timeline uint32, swi
 		if db.follows {
 			return postgres.ErrNotFrozen
 		}
-		d.marker = postgres.Promotion{Epoch: epoch}
+		d.marker = postgres.Promotion{Epoch: epoch, FromTimeline: d.timeline}
 		return nil
 	})
 	if err == nil {
@@ -157,7 +195,8 @@ func (s server) Promote(ctx context.Context, epoch uint64) (timeline uint32, swi
 		db.forgetCorruptRecord() // the new timeline begins before it
 		timeline, switchLSN = d.newestTimeline+1, d.lsn(db.depth())
 		d.branch(&db.w.wal, timeline)
-		db.primary, db.pausedAt, d.marker.Timeline = true, 0, timeline
+		db.primary, db.pausedAt = true, 0
+		d.marker.Timeline, d.marker.SwitchLSN = timeline, switchLSN
 		db.w.check.promoted(s.process, epoch)
 		db.w.cue(s.m, "promoted")
 		return nil
@@ -198,8 +237,11 @@ func (s server) commit(ctx context.Context, byClient, wait bool, allowed func() 
 		return 0, err
 	}
 	err = s.session(ctx, 0, func() (bool, error) {
-		if !s.db.primary || allowed != nil && !allowed() {
-			return false, errRole
+		if !s.db.primary {
+			return false, postgres.ErrNotPrimary
+		}
+		if allowed != nil && !allowed() {
+			return false, errEngineStopped
 		}
 		if e == 0 {
 			e = s.db.write(byClient)
@@ -210,7 +252,10 @@ func (s server) commit(ctx context.Context, byClient, wait bool, allowed func() 
 }
 
 func (s server) CommitEpoch(ctx context.Context, _ uint64, _ string, _ uint32) error {
-	_, err := s.commit(ctx, false, true, nil)
+	written, err := s.commit(ctx, false, true, nil)
+	if written != 0 && err != nil {
+		return fmt.Errorf("%w: %w", postgres.ErrUnknownOutcome, err)
+	}
 	return err
 }
 
@@ -223,7 +268,9 @@ func (s server) Probe(ctx context.Context) error {
 }
 
 // EndSessions has nothing to do: the engine's are the only ones.
-func (s server) EndSessions(ctx context.Context) error { return s.asPrimary(ctx, func() {}) }
+func (s server) EndSessions(ctx context.Context) error {
+	return s.query(ctx, queryTakes, func() error { return nil })
+}
 
 func (s server) ConnectSolo(ctx context.Context) error {
 	return s.asPrimary(ctx, func() {
@@ -235,7 +282,8 @@ func (s server) ConnectSolo(ctx context.Context) error {
 }
 
 func (s server) DisconnectSolo(ctx context.Context) error {
-	if err := s.asPrimary(ctx, s.db.closeSolo); !errors.Is(err, postgres.ErrNotRunning) {
+	err := s.query(ctx, queryTakes, func() error { s.db.closeSolo(); return nil })
+	if !errors.Is(err, postgres.ErrNotRunning) {
 		return err
 	}
 	return nil
@@ -255,6 +303,9 @@ func (s server) SoloLost() (c <-chan struct{}) {
 func (s server) AwaitStandby(ctx context.Context) (lsn record.LSN, err error) {
 	var target int32
 	err = s.session(ctx, queryTakes, func() (bool, error) {
+		if !s.db.primary {
+			return false, postgres.ErrNotPrimary
+		}
 		if target = cmp.Or(target, s.db.depth()); s.db.solo != nil {
 			return false, postgres.ErrSoloConnected
 		}

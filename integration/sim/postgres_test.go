@@ -23,8 +23,8 @@ const (
 )
 
 var (
-	errRole    = errors.New("PostgreSQL has another role")
-	errDamaged = errors.New("the data directory is damaged")
+	errEngineStopped = errors.New("the engine has stopped")
+	errDamaged       = errors.New("the data directory is damaged")
 )
 
 // database is the model of one machine's PostgreSQL. world.mu guards it.
@@ -188,7 +188,13 @@ func (s server) StopImmediate(ctx context.Context) error {
 }
 
 func (s server) StopFast(ctx context.Context) error {
-	return s.query(ctx, stopTakes, func() error { s.db.exit(); return nil })
+	return s.query(ctx, stopTakes, func() error {
+		if s.db.primary {
+			return postgres.ErrNotStandby
+		}
+		s.db.exit()
+		return nil
+	})
 }
 
 func (s server) Exited() (c <-chan struct{}) {
@@ -208,6 +214,9 @@ func (s server) Inspect(ctx context.Context) (state postgres.DataState, err erro
 			MinRecovery: d.lsn(s.db.depth()), Promotion: d.marker, Damage: d.found, Repair: s.db.repair,
 			NeedsUpstream: d.rewoundTo != 0,
 		}
+		if wasPrimary := s.db.memory != nil && s.db.primary; wasPrimary {
+			state.MinRecovery = 0
+		}
 		if d.adopting {
 			state.What = postgres.Upgraded
 		}
@@ -218,6 +227,10 @@ func (s server) Inspect(ctx context.Context) (state postgres.DataState, err erro
 
 func (s server) InitDB(ctx context.Context) error {
 	return s.after(ctx, initdbTakes, func() error {
+		if s.db.dir.exists {
+			return postgres.ErrExists
+		}
+
 		w := s.m.w
 		w.check.destroys(s.m, "initdb")
 		s.db.dir = dataDir{exists: true, complete: true, system: uint64(w.unique()), timeline: 1, newestTimeline: 1}
@@ -311,12 +324,21 @@ func (db *database) cloneSpace() error {
 // Rewind works in place, and repairs no damage. It needs the peer's WAL since the fork, and so does the
 // next start.
 func (s server) Rewind(ctx context.Context, _ func(postgres.Progress)) error {
+	var incomplete bool
+	s.m.w.locked(func() { incomplete = !s.db.up && !s.db.dir.complete })
+	if incomplete {
+		return postgres.ErrDataIncomplete
+	}
+
 	var fork int32
-	return s.copyPeer(ctx, rewindTakes, func(peer *database) error {
+	errNothingToRewind := errors.New("the data is on the peer's timeline")
+	err := s.copyPeer(ctx, rewindTakes, func(peer *database) error {
 		switch d := &s.db.dir; {
 		case d.system != peer.dir.system:
 			return postgres.ErrForeign
-		case !d.complete || d.damage != intact:
+		case d.timeline == peer.dir.timeline:
+			return errNothingToRewind
+		case d.damage != intact:
 			return errDamaged
 		}
 
@@ -330,6 +352,11 @@ func (s server) Rewind(ctx context.Context, _ func(postgres.Progress)) error {
 		s.db.dir.complete = false
 		return nil
 	}, func(copied *dataDir) { copied.rewoundTo = fork })
+
+	if errors.Is(err, errNothingToRewind) {
+		return nil
+	}
+	return err
 }
 
 // The model has nothing to do for these.

@@ -25,6 +25,8 @@ type memory struct {
 	// follows: a standby has an upstream. receiver is its connection.
 	follows  bool
 	receiver *replication
+	// hasReceived is true once it has had a connection.
+	hasReceived bool
 	// pausedAt is the depth at which a standby's replay stands still; 0: it doesn't. settingTooSmall
 	// is one reason for that.
 	pausedAt        int32
@@ -126,6 +128,7 @@ func (db *database) connect(life *memory) {
 	w.check.must(w.wal.holds(up.dir.tip, db.dir.tip), "%s follows %s, but has other WAL", db.m.name, up.m.name)
 	db.nextRecord = max(db.nextRecord, w.now()+w.catchUpTakes)
 	w.say(db.m.name, "streams from %s", up.m.name)
+	db.hasReceived = true
 	c.keepAlive()
 }
 
