@@ -25,7 +25,7 @@ var (
 	}
 	complications = []string{
 		"kill", "stop", "switchover", "pause", "one-way", "isolate", "slow-disk", "stalled-disk", "no-resources",
-		"flaky-queries", "crash-backend", "bad-page", "renew", "restore", "replace",
+		"flaky-queries", "crash-backend", "bad-page", "renew", "restore", "replace", "corrupt-wal",
 	}
 )
 
