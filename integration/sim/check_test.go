@@ -134,7 +134,7 @@ func (c *checker) sample() {
 	}
 	for _, m := range c.w.machines[:2] {
 		has := c.has(m)
-		m.pg.injured = m.pg.injured && !has
+		m.pg.injured = m.pg.injured && (!has || m.pg.depth() < m.pg.injuredUpTo)
 		c.must(has || m.pg.injured || !c.rec.InSyncHas(m.name), "the record relies on %s, which lacks revision %d",
 			m.name, c.w.wal[c.floor].revision)
 	}

@@ -49,8 +49,9 @@ func (db *database) reachCorruptRecord() {
 		db.forgetCorruptRecord()
 	default:
 		db.closeReceiver()
+		db.injured, db.injuredUpTo = true, db.depth()
 		db.flushedTip, db.dir.tip = db.dir.tip, db.w.wal.at(db.dir.tip, db.corruptAt-1)
-		db.injured, db.corruptAt = true, 0
+		db.corruptAt = 0
 		db.w.say(db.m.name, "its replay ends at %v, before a corrupt record", db.dir.lsn(db.depth()))
 	}
 }

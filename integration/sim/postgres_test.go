@@ -36,6 +36,9 @@ type database struct {
 	next dataDir
 	// injured: a fault has destroyed acknowledged writes here, and they haven't been restored yet.
 	injured bool
+	// injuredUpTo is the depth that the WAL had before a corrupt record ended it. Clients may yet be told
+	// of those writes.
+	injuredUpTo int32
 	// unread: the data was damaged since PostgreSQL started, so the node may not know until its scrub.
 	unread bool
 	// repair is repaired.json, and setAside has the data directories that a clone has kept.
