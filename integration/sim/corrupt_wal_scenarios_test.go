@@ -82,6 +82,18 @@ var corruptWALScenarios = []scenario{
 		w.staysUnavailable(10 * second)
 		w.forceNamingLoss(2)
 	}},
+	{"a standby with a corrupt record dies while it is forced", func(w *world) {
+		w.loseToCorruptRecord()
+		w.w.slowDisk(100 * ms)
+		w.b.force(0)
+		w.catch("b has logged its promotion", func() bool { return w.b.newestRecord().Primary == w.b.name })
+		w.b.suffer("kill", ms)
+
+		w.staysUnavailable(20 * second)
+		w.b.shows("shimctl serve --accept-loss")
+		w.b.acceptLoss()
+		w.b.takesOver(10 * second)
+	}},
 	{"a forced promotion that finds a corrupt record asks again", func(w *world) {
 		w.a.setPaused(true, 0)
 		w.await("failover is paused", 5*second, func() bool { return w.record().Paused })
