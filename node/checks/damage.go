@@ -3,9 +3,11 @@ package checks
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"kineshim/internal/damage"
 	"kineshim/internal/damage/scope"
 	"kineshim/internal/health"
 	pb "kineshim/proto"
@@ -38,7 +40,7 @@ func (v view) intact(n *pb.NodeStatus) health.Condition {
 	default:
 		return health.Unsure(health.DataDamaged, name, "PostgreSQL is "+role+".")
 	}
-	disk := cmp.Or(i.GetDisk(), "its data directory")
+	disk := diskName(i)
 	c := health.Fail(health.DataDamaged, name, "The data on %s is damaged (%s).", name, disk).
 		Because(fmt.Sprintf("DATA IS DAMAGED on %s (%s): %s", name, disk, cmp.Or(i.GetDamage(), "see its postgres.log")))
 	if primary := v.Member(v.GetPrimary()); primary != nil {
@@ -48,7 +50,7 @@ func (v view) intact(n *pb.NodeStatus) health.Condition {
 			c = c.IfLasting(slowCheck, step)
 		}
 	}
-	return c.Do(CheckDisk(name, i))
+	return c.Do(v.checkDisks(n))
 }
 
 func (v view) repaired(n *pb.NodeStatus) health.Condition {
@@ -65,8 +67,28 @@ func (v view) repaired(n *pb.NodeStatus) health.Condition {
 	}
 	c := health.Fail(health.DataRepaired, name, "%s The disk needs checking (%s).", what, i.Disk)
 	c.At = at
-	return c.Because(details).Do(CheckDisk(name, i))
+	return c.Because(details).Do(v.checkDisks(n))
 }
+
+// checkDisks names the other server's disk too. A page that it has failed to write still has a valid
+// checksum, so WAL can carry it here, where it shows as any of several findings.
+func (v view) checkDisks(n *pb.NodeStatus) string {
+	i := n.GetState().GetIntegrity()
+	advice := CheckDisk(n.GetName(), i)
+
+	findings := i.GetFindings()
+	mayBePage := func(f *pb.Finding) bool { return damage.Check(f.GetCheck()) != damage.LostWAL }
+	onlyLostWAL := len(findings) > 0 && !slices.ContainsFunc(findings, mayBePage)
+	other := v.Member(v.OtherData(n.GetName()))
+	if other == nil || onlyLostWAL {
+		return advice
+	}
+
+	return fmt.Sprintf("%s. If it is healthy, check that of %s (%s): replication can spread a stale page",
+		advice, other.GetName(), diskName(other.GetState().GetIntegrity()))
+}
+
+func diskName(i *pb.Integrity) string { return cmp.Or(i.GetDisk(), "its data directory") }
 
 func (view) setAside(n *pb.NodeStatus) health.Condition {
 	name, paths := n.GetName(), n.GetState().GetIntegrity().GetSetAside()
@@ -139,5 +161,5 @@ func showTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST"
 // CheckDisk is the advice for a node that has, or had, damaged data.
 func CheckDisk(node string, i *pb.Integrity) string {
 	return fmt.Sprintf("check the disk of %s (%s) with dmesg and smartctl, and replace it if it is failing",
-		node, cmp.Or(i.GetDisk(), "its data directory"))
+		node, diskName(i))
 }

@@ -1,0 +1,39 @@
+package checks
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kineshim/internal/health"
+	pb "kineshim/proto"
+)
+
+func TestAdvice_NamesBothDisksUnlessOnlyWALIsLost(t *testing.T) {
+	found := func(check string) *pb.Integrity {
+		return &pb.Integrity{DamageScope: "files", Findings: []*pb.Finding{{Scope: "files", Check: check}}}
+	}
+
+	for name, c := range map[string]struct {
+		standby *pb.Integrity
+		code    health.Code
+		both    bool
+	}{
+		"a stale page":     {found("file_scrub"), health.DataDamaged, true},
+		"wrong keys":       {found("table_load"), health.DataDamaged, true},
+		"after the repair": {&pb.Integrity{RepairedUnixMilli: time.Now().UnixMilli()}, health.DataRepaired, true},
+		"lost WAL":         {found("lost_wal"), health.DataDamaged, false},
+	} {
+		c.standby.Disk = "/dev/sdb"
+		a := &pb.NodeState{Role: "primary", Integrity: &pb.Integrity{Disk: "/dev/sda"}}
+		b := &pb.NodeState{Role: "standby", DataDamaged: c.code == health.DataDamaged, Integrity: c.standby}
+		st := &pb.StatusResponse{Primary: "a", Leader: "a", Nodes: []*pb.NodeStatus{
+			{Name: "a", Reachable: true, InSync: true, State: a}, {Name: "b", Reachable: true, State: b},
+		}}
+
+		got := strings.Join(health.Report(Datastore(st, time.Now())).Get(c.code, "b").Remedy, "\n")
+		if !strings.Contains(got, "b (/dev/sdb)") || strings.Contains(got, "a (/dev/sda)") != c.both {
+			t.Errorf("%s: the remedy is %q; want both disks: %v", name, got, c.both)
+		}
+	}
+}
