@@ -128,12 +128,10 @@ func (m *Manager) retryNow() {
 // Run runs until ctx is canceled.
 func (m *Manager) Run(ctx context.Context) {
 	var polling sync.WaitGroup
-	defer polling.Wait()
 	polling.Go(func() { m.pollPeer(ctx) })
 	polling.Go(func() { m.proveAccess(ctx) })
 	var running *job
 	stop := func() {}
-	defer func() { stop() }()
 	for {
 		j, upload := m.plan(time.Now())
 		wanted := j
@@ -148,9 +146,13 @@ func (m *Manager) Run(ctx context.Context) {
 			m.record(ctx, j, upload)
 		}
 		if !timers.Sleep(ctx, timers.Align(tick(m.Settings().Backup))) {
-			return
+			break
 		}
 	}
+
+	// This isn't deferred: a panic would wait forever, instead of ending the process.
+	stop()
+	polling.Wait()
 }
 
 // tick is how often the journal is read.

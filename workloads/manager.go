@@ -77,9 +77,8 @@ type Config struct {
 // Manager runs on both data nodes. Each watches the other's machine and drains its own Node, and
 // the primary does the rest. Its methods are safe for concurrent use.
 type Manager struct {
-	cfg     Config
-	sys     system
-	started time.Time
+	cfg Config
+	sys system
 	// api is nil while moving pods is disabled.
 	api atomic.Pointer[api]
 	// catalog is nil until it has been read.
@@ -101,6 +100,7 @@ type Manager struct {
 	served bool
 
 	mu       sync.Mutex // guards the fields below
+	started  time.Time
 	tracker  *liveness.Tracker
 	identity []byte
 	incident incident
@@ -121,13 +121,24 @@ type Manager struct {
 
 // New creates a Manager and starts nothing.
 func New(cfg Config) *Manager {
+	m := &Manager{cfg: cfg, sys: realSystem}
+	m.startTracking()
+	return m
+}
+
+func (m *Manager) startTracking() {
 	now := time.Now()
-	return &Manager{cfg: cfg, sys: realSystem, started: now, tracker: liveness.New(now, wasSettled(cfg.RunDir))}
+	tracker := liveness.New(now, wasSettled(m.cfg.RunDir))
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.started, m.tracker = now, tracker
 }
 
 // Run returns when ctx is done.
 func (m *Manager) Run(ctx context.Context) {
-	defer m.workers.Wait()
+	m.startTracking() // after crashes, Run is called hours after New, and the hold-off must not be over by then
+
 	m.workers.Go(func() { m.watch(ctx) })
 	m.workers.Go(func() { m.followIdentity(ctx) })
 	var (
@@ -145,9 +156,12 @@ func (m *Manager) Run(ctx context.Context) {
 			every = alertEvery
 		}
 		if !timers.Sleep(ctx, timers.Align(every)) {
-			return
+			break
 		}
 	}
+
+	// This isn't deferred: a panic would wait forever, instead of ending the process.
+	m.workers.Wait()
 }
 
 // situation is what a pass depends on. A change causes one at once.

@@ -102,15 +102,22 @@ func New(cfg Config) *Notifier {
 // Run records incidents and sends alarms until ctx is canceled.
 func (n *Notifier) Run(ctx context.Context) {
 	n.journal.load(n.cfg.Cluster, time.Now())
-	defer n.journal.save()
 	var recording sync.WaitGroup
-	defer recording.Wait()
 	recording.Go(func() { // on its own, so that a slow delivery and a slow disk don't delay each other
 		for !n.cfg.forHost && timers.Sleep(ctx, timers.Align(recordEvery)) {
 			n.record(time.Now())
 			n.journal.save()
 		}
 	})
+	n.runChecks(ctx)
+
+	// This isn't deferred: a panic would wait forever, instead of ending the process.
+	recording.Wait()
+	n.journal.save()
+}
+
+// runChecks sends what is due until ctx is canceled. Without channels, it returns at once.
+func (n *Notifier) runChecks(ctx context.Context) {
 	if len(n.targets) == 0 {
 		return
 	}
@@ -150,11 +157,13 @@ func jitter(most time.Duration) time.Duration { return most - rand.N(most/5) }
 
 // Answer returns the encoded response to another member's alarm query.
 func (n *Notifier) Answer() []byte {
-	a := Answer{Failures: n.Failures(), Channels: channelKinds(n.cfg.Settings)}
+	var a Answer
 	if n.cfg.Self.Role == record.Data {
 		v, _ := n.cfg.See()
-		a.Cluster, a.Out = v.Report.Brief(), v.Report.Get(health.MemberExcluded, n.cfg.Self.Name).Fails()
+		a = serverAnswer(n.cfg.Self.Name, v.Report)
 	}
+	a.Failures, a.Channels = n.Failures(), channelKinds(n.cfg.Settings)
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	a.Handling = slices.Concat(n.sending, n.later)

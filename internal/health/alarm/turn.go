@@ -31,6 +31,16 @@ type Answer struct {
 	Failures []Failure `json:"failures,omitempty"`
 }
 
+func serverAnswer(self string, r health.Report) Answer {
+	return Answer{Cluster: r.Brief(), Out: r.Get(health.MemberExcluded, self).Fails()}
+}
+
+// AnswerWithoutNotifier returns the encoded answer of a server that sends no alarms, so that no other
+// member waits for it.
+func AnswerWithoutNotifier(self string, r health.Report) []byte {
+	return serverAnswer(self, r).encode()
+}
+
 // span is an incident that a member has reported. Until is zero if it was still open.
 type span struct {
 	Kind  Kind      `json:"kind"`
