@@ -103,6 +103,15 @@ func TestJob_IgnoresOnlyWhatItCures(t *testing.T) {
 	}
 }
 
+func TestJob_ContinuesWhileAPartIsLeftOut(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.problem = new(health.Fail(health.PartLeftOut, "node2", "crashed"))
+		w.ask(Kineshim)
+		w.run(30 * time.Minute)
+		w.expect("node2 kineshim node1 kineshim")
+	})
+}
+
 func TestJob_RestoredKeyDoesNothing(t *testing.T) {
 	for cancelAfter := 10 * time.Second; cancelAfter < 4*time.Minute; cancelAfter += 10 * time.Second {
 		simulate(t, func(w *world) {

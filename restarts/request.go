@@ -117,6 +117,8 @@ func (q Request) Ignores(c health.Condition) bool {
 		return false
 	case c.Code == health.RestartNeeded:
 		return true
+	case c.Code == health.PartLeftOut: // it would block the upgrade that fixes it
+		return true
 	}
 
 	return slices.ContainsFunc(q.Turns[:], func(t Turn) bool {

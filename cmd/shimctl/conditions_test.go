@@ -58,7 +58,8 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 					"1ns").Stderr,
 					[]string{"timeout", healthtest.Detail}}
 				lenient := shimctl.Invoke(t, node, "", "wait", "--ignore-restart-needed", "--for", "healthy", "--timeout", "1ns")
-				if (lenient.Code == 0) != (check.Code == health.RestartNeeded || check.Code == health.WindowMissed) {
+				ignored := []health.Code{health.RestartNeeded, health.WindowMissed, health.PartLeftOut}
+				if (lenient.Code == 0) != slices.Contains(ignored, check.Code) {
 					t.Errorf("wait --ignore-restart-needed exits with %d", lenient.Code)
 				}
 				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}

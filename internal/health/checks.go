@@ -107,7 +107,7 @@ const (
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
 var Checks = slices.Concat(splitChecks, datastoreChecks, isolationChecks,
-	podChecks, takeoverChecks, upkeepChecks, volumeChecks, restartChecks, updateChecks, packageChecks)
+	podChecks, takeoverChecks, upkeepChecks, volumeChecks, restartChecks, updateChecks, packageChecks, partChecks)
 
 // datastoreChecks are about serving, and about failover.
 var datastoreChecks = []Check{

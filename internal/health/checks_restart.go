@@ -23,10 +23,11 @@ func Restart(self string, reasons []string) Condition {
 }
 
 // WithoutPendingRestarts returns the report for deciding whether a server may be restarted or
-// rebooted. That must not wait for a problem which only the restart resolves.
+// rebooted. That must not wait for a problem which only the restart resolves, or for a part that is
+// left out, whose fix comes with an upgrade.
 func (r Report) WithoutPendingRestarts() Report {
 	return r.Where(func(c Condition) bool {
-		asksForRestart := c.Code == RestartNeeded || c.Code == WindowMissed
+		asksForRestart := c.Code == RestartNeeded || c.Code == WindowMissed || c.Code == PartLeftOut
 		return !asksForRestart || !c.Fails()
 	})
 }

@@ -237,6 +237,8 @@ func (r Report) markSymptoms(self string, members []Member) {
 				return related || cause.Subject == self
 			case KubernetesUnreachable:
 				return check.Alarm == cause.Code.Check().Alarm
+			case PartLeftOut: // for any subject, because the servers also run checks on each other
+				return slices.Contains(cause.Suspends, c.Code)
 			}
 			return false
 		})

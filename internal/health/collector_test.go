@@ -35,6 +35,21 @@ func TestCollect_SilenceIsNotHealthy(t *testing.T) {
 	}
 }
 
+func TestCollect_LeftOutPartExplainsOnlyItsUnknownChecks(t *testing.T) {
+	leftOut := Fail(PartLeftOut, "b", "crashed")
+	leftOut.Suspends = []Code{PortBlocked, BackupBehind}
+	own := healthyExcept(leftOut, Unsure(PortBlocked, "a", ""), Unsure(PortBlocked, "b", ""),
+		Fail(BackupBehind, "", "behind"), Unsure(PackageMissing, "b", ""))
+
+	r := (&Collector{Self: "a"}).Collect(began, own, cluster(nil, nil))
+	if got, want := r.Where(Condition.IsDoubtful).Keys(), []string{"package_missing (b)"}; !slices.Equal(got, want) {
+		t.Errorf("doubtful: %q; want %q", got, want)
+	}
+	if got, want := r.Problems().Keys(), []string{"backup_behind", "part_left_out (b)"}; !slices.Equal(got, want) {
+		t.Errorf("problems: %q; want %q", got, want)
+	}
+}
+
 func TestCollect_LastingUnknown(t *testing.T) {
 	unknown := Unsure(CertificateExpiring, "b", "")
 	for name, c := range map[string]struct {

@@ -75,6 +75,8 @@ type Condition struct {
 	Recoveries []Recovery `json:"recoveries,omitempty"`
 	// Defers has the codes whose alarms wait for the subject's update window. WindowMissed has them.
 	Defers []string `json:"defers,omitempty"`
+	// Suspends has the codes whose checks the subject doesn't run. PartLeftOut has them.
+	Suspends []Code `json:"suspends,omitempty"`
 	// CallsFrom is the IP address of a subject that has moved. MemberUnreachable has it.
 	CallsFrom string `json:"callsFrom,omitempty"`
 	// SiteUnreachable means that a remote witness hears no server, although they may be serving.

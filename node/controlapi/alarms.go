@@ -34,12 +34,18 @@ func (c alarmControl) Try(ctx context.Context, _ *pb.TryAlarmsRequest) (*pb.TryA
 	return r, nil
 }
 
-// History adds the incidents to the record's events.
+// History adds the incidents to the record's events, unless the alarms are left out.
 func (c controlWithHealth) History(ctx context.Context, req *pb.HistoryRequest) (*pb.HistoryResponse, error) {
 	h, err := c.Server.History(ctx, req)
 	if err != nil {
 		return nil, err
 	}
+
+	c.alarmsPart.Do(func() { c.addIncidents(h) })
+	return h, nil
+}
+
+func (c controlWithHealth) addIncidents(h *pb.HistoryResponse) {
 	incidents, v := c.alarms.Incidents()
 	for _, in := range incidents {
 		from, until := in.Period()
@@ -49,5 +55,4 @@ func (c controlWithHealth) History(ctx context.Context, req *pb.HistoryRequest) 
 		}
 		h.Incidents = append(h.Incidents, one)
 	}
-	return h, nil
 }

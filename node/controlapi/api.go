@@ -15,11 +15,13 @@ import (
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health/alarm"
 	"kineshim/internal/pki/grpctls"
+	"kineshim/internal/process/optional"
 	"kineshim/kineshim"
 	"kineshim/kineshim/engine"
 	"kineshim/node/certs"
 	"kineshim/node/hostreport"
 	"kineshim/node/members"
+	"kineshim/node/monitoring"
 	"kineshim/node/shutdown"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
@@ -46,6 +48,8 @@ type API struct {
 	HostFiles     pb.HostFilesControlServer
 	HostReport    *hostreport.Store
 	Databases     pb.DatabasesServer
+	// Parts decides whether Alarms, Workloads and Backup may be called.
+	Parts *monitoring.Parts
 	// Complete adds the health report to the agent's status.
 	Complete func(*pb.StatusResponse)
 	// File returns the values of the configuration file that are in effect.
@@ -62,11 +66,11 @@ func (a *API) LocalServer() *grpc.Server {
 	a.Endpoint.Register(s)
 	pb.RegisterControlServer(s, a.control())
 	pb.RegisterAuthorityControlServer(s, certs.ControlServer{Renewer: a.Renewer})
-	pb.RegisterAlarmControlServer(s, alarmControl{alarms: a.Alarms})
+	pb.RegisterAlarmControlServer(a.Parts.Alarms.Registrar(s), alarmControl{alarms: a.Alarms})
 	pb.RegisterSettingsControlServer(s, settingsControl{settings: a.Settings, file: a.File})
 	pb.RegisterShutdownControlServer(s, shutdown.ControlServer{Coordinator: a.Shutdown})
-	pb.RegisterWorkloadsControlServer(s, workloads.Server{Manager: a.Workloads})
-	pb.RegisterBackupControlServer(s, backup.ControlServer{Manager: a.Backup})
+	pb.RegisterWorkloadsControlServer(a.Parts.Workloads.Registrar(s), workloads.Server{Manager: a.Workloads})
+	pb.RegisterBackupControlServer(a.Parts.Backup.Registrar(s), backup.ControlServer{Manager: a.Backup})
 	pb.RegisterHostFilesControlServer(s, a.HostFiles)
 	pb.RegisterDatabasesServer(s, a.Databases)
 	pb.RegisterHostChecksControlServer(s, a.HostReport)
@@ -85,7 +89,7 @@ func (a *API) RemoteServer(conns *grpctls.PeerConns) *grpc.Server {
 
 func (a *API) control() pb.ControlServer {
 	return controlWithHealth{
-		complete: a.Complete, alarms: a.Alarms,
+		complete: a.Complete, alarms: a.Alarms, alarmsPart: a.Parts.Alarms,
 		Server: control.Server{
 			Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
 			ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
@@ -95,8 +99,9 @@ func (a *API) control() pb.ControlServer {
 
 type controlWithHealth struct {
 	control.Server
-	complete func(*pb.StatusResponse)
-	alarms   *alarm.Service
+	complete   func(*pb.StatusResponse)
+	alarms     *alarm.Service
+	alarmsPart *optional.Part
 }
 
 func (c controlWithHealth) Status(ctx context.Context, in *pb.StatusRequest) (*pb.StatusResponse, error) {

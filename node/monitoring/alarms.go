@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health/alarm"
+	"kineshim/internal/process/optional"
 	"kineshim/internal/record"
 	"kineshim/node/members"
 	"kineshim/raftwitness/member"
@@ -16,45 +17,93 @@ import (
 
 // Alarms is a data node's notifier. It exists before the voter, which passes it other members'
 // queries. It also exists if no alarms are configured, because the witness may have some.
+//
+// The notifier is an optional part. The exchange of health reports isn't, so that another member can
+// send the alarm when the notifier is left out.
 type Alarms struct {
-	*alarm.Service
 	Health *members.Health
-	self   string
-	log    *slog.Logger
-	node   atomic.Pointer[Node] // nil until Watch is called
+	// Service must only be called through the part.
+	Service *alarm.Service
+	part    *optional.Part
+	self    string
+	log     *slog.Logger
+	node    atomic.Pointer[Node] // nil until ExchangeReports is called
+
+	mu sync.Mutex // guards settings, and keeps their changes in order
+	// settings are the latest ones. Service lacks them while it is left out.
+	settings config.Alarms
 }
 
 // NewAlarms creates the notifier and starts nothing.
-func NewAlarms(cfg config.Node, id member.Identity, all *members.List, log *slog.Logger) *Alarms {
-	a := &Alarms{Health: members.NewHealth(all), self: id.Name, log: log}
+func NewAlarms(cfg config.Node, id member.Identity, all *members.List, part *optional.Part, log *slog.Logger) *Alarms {
+	a := &Alarms{Health: members.NewHealth(all), part: part, self: id.Name, log: log}
 	a.Service = alarm.NewService(alarm.Config{
-		Settings: cfg.Alarms, Self: id.Self().Member, Cluster: id.ClusterID,
-		File: filepath.Join(cfg.DataDir, "alarms.json"), See: a.view, Ask: a.askOthers, Log: log,
+		Self: id.Self().Member, Cluster: id.ClusterID,
+		File: filepath.Join(cfg.DataDir, "alarms.json"), See: a.notifierView, Ask: a.askOthers, Log: log,
 		Fetch: func(from record.Member) ([]byte, error) {
 			return a.node.Load().Voter.SideChannel().FetchJournal(from)
 		},
-		Heartbeat: alarm.NewHeartbeat(cfg.Alarms, a.datastoreAvailable, log),
 	})
+	a.Apply(cfg.Alarms)
 	return a
 }
 
-// Watch exchanges reports with the other members, and sends alarms and heartbeats about n, until ctx is canceled.
-func (a *Alarms) Watch(ctx context.Context, n *Node) {
+// ExchangeReports exchanges reports about n with the other members, until ctx is canceled.
+func (a *Alarms) ExchangeReports(ctx context.Context, n *Node) {
 	a.node.Store(n)
-	var polling sync.WaitGroup
-	defer polling.Wait()
-	polling.Go(func() { a.Health.Run(ctx, n.Report) })
-	a.Run(ctx)
+	a.Health.Run(ctx, n.Report)
+}
+
+// Notify sends alarms and heartbeats until ctx is canceled. It is the part's main function.
+func (a *Alarms) Notify(ctx context.Context) {
+	a.mu.Lock()
+	a.configure()
+	a.mu.Unlock()
+
+	a.Service.Run(ctx)
 }
 
 // Apply switches to other settings.
 func (a *Alarms) Apply(settings config.Alarms) {
-	a.Configure(settings, alarm.NewHeartbeat(settings, a.datastoreAvailable, a.log))
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.settings = settings
+	a.part.Do(a.configure)
+}
+
+// configure passes the settings to the notifier. The caller holds mu.
+func (a *Alarms) configure() {
+	a.Service.Configure(a.settings, alarm.NewHeartbeat(a.settings, a.datastoreAvailable, a.log))
+}
+
+// Answer returns the encoded response to another member's alarm query.
+func (a *Alarms) Answer() (answer []byte) {
+	if a.part.Do(func() { answer = a.Service.Answer() }) {
+		return answer
+	}
+
+	v, _ := a.view()
+	return alarm.AnswerWithoutNotifier(a.self, v.Report)
+}
+
+// Journal returns this member's encoded journal, for the other members.
+func (a *Alarms) Journal() []byte { return optional.Get(a.part, a.Service.Journal) }
+
+func (a *Alarms) failures() []alarm.Failure { return optional.Get(a.part, a.Service.Failures) }
+
+func (a *Alarms) channelKinds(others []alarm.Other) map[string][]string {
+	return optional.Get(a.part, func() map[string][]string { return a.Service.ChannelKinds(others) })
+}
+
+// notifierView is view for the notifier, which isn't to blame for a panic in the health report.
+func (a *Alarms) notifierView() (v alarm.View, ok bool) {
+	a.part.Outside(func() { v, ok = a.view() })
+	return v, ok
 }
 
 // datastoreAvailable reports whether this node knows that clients can read and write.
 func (a *Alarms) datastoreAvailable() bool {
-	v, ok := a.view()
+	v, ok := a.notifierView()
 	return ok && v.Report.Available()
 }
 
@@ -80,7 +129,7 @@ func (a *Alarms) view() (alarm.View, bool) {
 func (a *Alarms) EncodedReport(known string) []byte {
 	v, ok := a.view()
 	if !ok {
-		v.Report = a.Health.Report(nil, a.Failures())
+		v.Report = a.Health.Report(nil, a.failures())
 	}
 	return members.EncodeReport(v.Report, a.self, known)
 }

@@ -10,6 +10,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/pki"
+	"kineshim/internal/process/optional"
 	"kineshim/node/checks"
 	pb "kineshim/proto"
 )
@@ -20,12 +21,12 @@ func (n *Node) Report() health.Report {
 	if m := n.Agent.Metrics(); m != nil {
 		st = m.Status
 	}
-	return n.report(st, n.Backup.Status())
+	return n.report(st, n.backupStatus())
 }
 
 // Complete adds the health report to a current status of the agent, and what it is based on.
 func (n *Node) Complete(st *pb.StatusResponse) {
-	failures := n.Alarms.Failures()
+	failures := n.Alarms.failures()
 	others, _, _ := n.Alarms.Health.Others()
 	for _, o := range others {
 		failures = append(failures, o.Failures()...)
@@ -37,14 +38,14 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 		})
 	}
 
-	kinds := n.Alarms.ChannelKinds(others)
+	kinds := n.Alarms.channelKinds(others)
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		st.AlarmChannels = append(st.AlarmChannels, &pb.AlarmChannels{Node: name, Kinds: kinds[name]})
 	}
 
-	st.Backup = n.Backup.Status()
+	st.Backup = n.backupStatus()
 	report := n.report(st, st.Backup)
-	st.Applications = pb.Applications(n.Workloads.Applications().Under(report))
+	st.Applications = pb.Applications(n.applications().Under(report))
 	checks.Publish(st, report)
 }
 
@@ -52,11 +53,16 @@ func (n *Node) Complete(st *pb.StatusResponse) {
 func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 	now := time.Now()
 	agent, datastore := n.agentConditions(st, now)
-	own := slices.Concat(n.Workloads.Conditions(), backup.Conditions(b), n.Settings.Conditions(), n.Takeover(),
-		n.Isolation(),
-		[]health.Condition{n.Recovery.Condition(), n.BulkWrite(), certificates(n.Config.Name, n.ownCertificates(), now)},
+	pods := optional.Get(n.Parts.Workloads, n.Workloads.Conditions)
+	backups := optional.Get(n.Parts.Backup, func() health.Report { return backup.Conditions(b) })
+
+	own := slices.Concat(pods, backups, n.Settings.Conditions(), n.Takeover(), n.Isolation(),
+		[]health.Condition{
+			n.Recovery.Condition(), n.BulkWrite(), certificates(n.Config.Name, n.ownCertificates(), now),
+			n.Parts.condition(n.Config.Name, n.Config.DataDir),
+		},
 		agent, datastore)
-	return n.Alarms.Health.Report(own, n.Alarms.Failures())
+	return n.Alarms.Health.Report(own, n.Alarms.failures())
 }
 
 // agentConditions returns whether the agent works, and what its status says about the datastore.

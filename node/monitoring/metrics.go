@@ -10,6 +10,7 @@ import (
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/health/monitor/nodemetrics"
 	"kineshim/internal/pki"
+	"kineshim/internal/process/optional"
 	"kineshim/internal/version"
 	"kineshim/kineshim/native"
 	pb "kineshim/proto"
@@ -97,8 +98,9 @@ func (n *Node) Sample() nodemetrics.Sample {
 		Lease: r.LeaseLeft, PeerHeard: unknownAge, WitnessHeard: unknownAge,
 		Requests: nodemetrics.Requests{Waiting: n.Endpoint.Waiting(), UnknownOutcomes: n.Endpoint.UnknownOutcomes(),
 			BytesReceived: received, BytesSent: sent},
-		Store: n.storeSample(), Connections: n.Limits.Sample(), AlarmChannels: n.Alarms.Channels(),
-		Backup: backupSample(n.Backup.Status()), Report: n.Report(),
+		Store: n.storeSample(), Connections: n.Limits.Sample(),
+		AlarmChannels: optional.Get(n.Parts.Alarms, n.Alarms.Service.Channels),
+		Backup:        backupSample(n.backupStatus()), Report: n.Report(),
 	}
 	open, refused := n.RaftPort.Greeting()
 	s.Connections["raft"] = nodemetrics.Connections{Open: open, Refused: refused}

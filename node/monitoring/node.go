@@ -32,7 +32,9 @@ import (
 // Node has the parts of a running data node that are reported on. All fields must be set before any
 // method but Measures is called.
 type Node struct {
+	// Config is the configuration at the start, and Current returns the one in effect.
 	Config    config.Node
+	Current   func() config.Node
 	ClusterID string
 	Voter     *raftwitness.Node
 	RaftPort  *transport.Listener
@@ -54,6 +56,8 @@ type Node struct {
 	Alarms    *Alarms
 	Settings  *settings.Server
 	Recovery  *recovery.Worker
+	// Workloads and Backup must only be called through their Parts.
+	Parts     *Parts
 	Workloads *workloads.Manager
 	Backup    *backup.Manager
 	Metrics   *nodemetrics.Registry

@@ -9,6 +9,7 @@ import (
 	"kineshim/failover/report"
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/health/statuspage"
+	"kineshim/internal/process/optional"
 	"kineshim/internal/version"
 	"kineshim/node/checks"
 	"kineshim/node/statustext"
@@ -21,19 +22,19 @@ func (n *Node) view() statuspage.View {
 	v := n.Agent.Metrics()
 	if v == nil || n.sinceDecided(v) > monitor.MaxDecisionAge {
 		out.Clusters = []statuspage.Cluster{{ID: n.ClusterID}}
-		out.Clusters[0].Show(n.Report(), statustext.Facts(nil, n.Backup.Status(), n.Workloads.Applications()))
+		out.Clusters[0].Show(n.Report(), statustext.Facts(nil, n.backupStatus(), n.applications()))
 		return out
 	}
 	c := clusterView(v.Status)
 	certificates := n.Voter.Certificates()
-	backup := n.Backup.Status()
+	backup := n.backupStatus()
 
-	facts := statustext.Facts(v.Status, backup, n.Workloads.Applications())
+	facts := statustext.Facts(v.Status, backup, n.applications())
 	others, _, _ := n.Alarms.Health.Others()
-	facts.AlarmChannels = n.Alarms.ChannelKinds(others)
+	facts.AlarmChannels = n.Alarms.channelKinds(others)
 	c.Show(n.report(v.Status, backup), facts)
 
-	c.Applications = applicationsView(n.Workloads.Forecast())
+	c.Applications = applicationsView(optional.Get(n.Parts.Workloads, n.Workloads.Forecast))
 	addBackupView(&c, backup)
 	for i := range c.Machines {
 		m := &c.Machines[i]

@@ -67,6 +67,7 @@ func (n *node) newObserved() *monitoring.Node {
 	o := &monitoring.Node{
 		Config: n.cfg, ClusterID: n.id.ClusterID, Voter: n.raft, RaftPort: n.listener, VIPs: n.vips, Limits: n.limits,
 		Certs: n.certs, ClientTLS: n.clientTLS, ApplicationTLS: n.applicationTLS, Alarms: n.alarms,
+		Current: n.config.Current, Parts: n.parts,
 		BulkWrite: func() health.Condition { return n.applications.Load().Condition() },
 		Settings:  n.settings, Isolation: n.isolationConditions, Stopping: n.stopping.Load, Log: n.log,
 		VerifyOperator: func(c *x509.Certificate) error {

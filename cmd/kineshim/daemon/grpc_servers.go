@@ -64,7 +64,7 @@ func (n *node) controlAPI() *controlapi.API {
 		Members:       n.members, Agent: n.agent, Endpoint: n.endpoint, Renewer: n.renewer, Alarms: n.alarms.Service,
 		Settings: n.settings, File: n.config.File, Workloads: n.workloads, Backup: n.backup, Shutdown: n.shutdown,
 		SoleMember: soleMember(n.cfg, n.raft, n.group), Enroller: n.enroller, Complete: n.observed.Complete, Log: n.log,
-		HostFiles:  n.hostFiles,
+		HostFiles: n.hostFiles, Parts: n.parts,
 		HostReport: n.hostReport, Databases: databases.Router{Own: n.databaseAPI, Peer: pb.NewDatabasesClient(n.peer)},
 	}
 }
@@ -92,9 +92,9 @@ func (n *node) newPeerServer() serverswap.Successor {
 	pb.RegisterPeerServer(peer, control.PeerServer{Node: n.agent.Node, Enroller: n.enroller})
 	pb.RegisterAuthorityPeerServer(peer, certs.PeerServer{Renewer: n.renewer})
 	pb.RegisterApiServerPeerServer(peer, n.watchReporter())
-	pb.RegisterPortsPeerServer(peer, n.firewall)
+	pb.RegisterPortsPeerServer(n.parts.FirewallCheck.Registrar(peer), n.firewall)
 	pb.RegisterShutdownPeerServer(peer, shutdown.PeerServer{Coordinator: n.shutdown})
-	pb.RegisterBackupPeerServer(peer, backup.PeerServer{Manager: n.backup})
+	pb.RegisterBackupPeerServer(n.parts.Backup.Registrar(peer), backup.PeerServer{Manager: n.backup})
 	pb.RegisterHostFilesPeerServer(peer, n.hostFiles)
 	pb.RegisterDatabasesServer(peer, n.databaseAPI)
 	if n.replica != nil {

@@ -15,6 +15,7 @@ import (
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/process/memory"
+	"kineshim/internal/process/optional"
 	"kineshim/internal/process/service"
 	"kineshim/internal/version"
 	"kineshim/node/applications"
@@ -55,6 +56,7 @@ func (n *node) start(ctx context.Context) error {
 		g.Worker(func(ctx context.Context) { memory.TuneHeap(ctx, memory.Here().Heap) }),
 		n.awaitOwnAddresses,
 		n.startRaftPort,
+		n.createParts, // a second daemon has failed at the port, and leaves the files about crashes alone
 		n.startDeathwatch,
 		n.startVoter,
 		g.Worker(func(ctx context.Context) { n.hosts.Run(ctx, n.dialedAddresses) }),
@@ -91,12 +93,13 @@ func (n *node) start(ctx context.Context) error {
 		g.Task(func(ctx context.Context) error { return n.observed.ReportStatus(ctx, n.systemd) }),
 		n.keepVoterForShutdown,
 		g.Task(n.agent.Run),
-		g.Optional("alarms", func(ctx context.Context) { n.alarms.Watch(ctx, n.observed) }),
-		g.Optional("workloads", n.workloads.Run),
-		g.Optional("backup", n.backup.Run),
-		g.Optional("package check", n.packages.Run),
-		g.Optional("firewall check", n.firewall.Run),
-		g.Optional("route check", func(ctx context.Context) { n.alarms.Health.WatchRoutes(ctx, n.hosts.First) }),
+		g.Worker(func(ctx context.Context) { n.alarms.ExchangeReports(ctx, n.observed) }),
+		g.Optional(n.parts.Alarms, n.alarms.Notify),
+		g.Optional(n.parts.Workloads, n.workloads.Run),
+		g.Optional(n.parts.Backup, n.backup.Run),
+		g.Optional(n.parts.PackageCheck, n.packages.Run),
+		g.Optional(n.parts.FirewallCheck, n.firewall.Run),
+		g.Optional(n.parts.RouteCheck, func(ctx context.Context) { n.alarms.Health.WatchRoutes(ctx, n.hosts.First) }),
 		n.startReloads,
 		n.config.Listen(n.cfg.DataDir, func(ln net.Listener) net.Listener { return controlapi.RefusePostgres(ln, n.log) }),
 		g.Worker(func(context.Context) { n.settings.Run(ctx) }), // ends when the shutdown begins
@@ -131,6 +134,12 @@ func (n *node) startRaftPort(ctx context.Context) (stop func() error, err error)
 	return func() error { n.listener.Close(); return nil }, nil
 }
 
+// createParts decides which optional parts are left out, and captures this process's crash.
+func (n *node) createParts(context.Context) (stop func() error, err error) {
+	n.parts = monitoring.NewParts(optional.Open(n.cfg.DataDir, version.Version, n.log))
+	return nil, nil
+}
+
 // startDeathwatch starts the deathwatch of this process. After a failure it isn't stopped: it
 // notifies the other members as soon as this process has exited.
 func (n *node) startDeathwatch(context.Context) (stop func() error, err error) {
@@ -145,7 +154,7 @@ func (n *node) startDeathwatch(context.Context) (stop func() error, err error) {
 }
 
 func (n *node) startVoter(context.Context) (stop func() error, err error) {
-	n.alarms = monitoring.NewAlarms(n.cfg, n.id, n.members, n.log)
+	n.alarms = monitoring.NewAlarms(n.cfg, n.id, n.members, n.parts.Alarms, n.log)
 	n.raft, err = raftwitness.Open(raftwitness.Config{
 		Dir:      n.id.LogDir(n.cfg.DataDir, filepath.Join(n.cfg.DataDir, "raft")),
 		Identity: n.id, Credentials: n.certs.Credentials,

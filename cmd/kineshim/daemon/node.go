@@ -209,6 +209,7 @@ type node struct {
 	// Set as the components start.
 	group      *lifecycle.Group
 	listener   *transport.Listener
+	parts      *monitoring.Parts
 	deathwatch *deathwatch.Watch
 	alarms     *monitoring.Alarms
 	raft       *raftwitness.Node

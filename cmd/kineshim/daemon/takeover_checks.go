@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/apibalancer"
 	"kineshim/internal/health"
+	"kineshim/internal/process/optional"
 	"kineshim/node/apiservers"
 	"kineshim/node/applications"
 	"kineshim/node/firewall"
@@ -29,9 +30,12 @@ func (n *node) takeoverConditions() []health.Condition {
 	}
 	api := apiservers.Condition(n.config.Current(), servers, n.workloads.Enabled())
 
+	return slices.Concat(n.hostReport.Conditions(), []health.Condition{api, n.listenCondition()},
+		optional.Get(n.parts.FirewallCheck, n.firewall.Conditions), optional.Get(n.parts.PackageCheck, n.packageConditions))
+}
+
+func (n *node) packageConditions() []health.Condition {
 	_, reports, _ := n.alarms.Health.Others()
 	updates := n.packages.UpdateCondition(reports[n.cfg.Other()])
-
-	return slices.Concat(n.hostReport.Conditions(), n.firewall.Conditions(),
-		[]health.Condition{api, n.packages.Condition(), n.packages.RestartCondition(), updates, n.listenCondition()})
+	return []health.Condition{n.packages.Condition(), n.packages.RestartCondition(), updates}
 }

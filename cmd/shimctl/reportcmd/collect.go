@@ -19,6 +19,7 @@ import (
 
 	"kineshim/failover/postgres/postmaster"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/process/optional"
 	"kineshim/internal/process/procgroup"
 	"kineshim/internal/version"
 	"kineshim/proto"
@@ -58,6 +59,7 @@ func (m *machine) collect(ctx context.Context, progress io.Writer) map[string][]
 		{"history.json", m.shimctl("history")},
 		{"doctor.json", m.shimctl("doctor", "--config", m.configPath)},
 		{"kineshim.log", journal},
+		{"crashes.txt", m.crashes},
 		{postmaster.LogFile, m.postgresLog},
 	} {
 		text, err := part.read(ctx)
@@ -126,6 +128,10 @@ func (m *machine) shimctl(args ...string) source {
 // journal leaves out k3s's log, which quotes Kubernetes objects.
 func journal(ctx context.Context) (string, error) {
 	return run(ctx, "journalctl", "--unit=kineshim*", "--lines="+journalLines, "--output=short-iso-precise", "--quiet")
+}
+
+func (m *machine) crashes(context.Context) (string, error) {
+	return fsutil.Within(fsutil.ExternalTimeout, "read the crash traces in", m.config.DataDir, optional.Traces)
 }
 
 func (m *machine) postgresLog(context.Context) (string, error) {

@@ -26,8 +26,9 @@ func NewReport(a *command.App) *cobra.Command {
 	configPath := config.DefaultNodeFile
 	cmd := &cobra.Command{
 		Use: "report [FILE]", Short: "write an archive for a bug report, without secrets", Args: cobra.MaximumNArgs(1),
-		Long: `report collects this server's versions, status, history, doctor's findings, settings, recent logs, and
-goroutine and heap profiles in a .tar.gz file. It also works while kineshim is down, and uploads nothing.
+		Long: `report collects this server's versions, status, history, doctor's findings, settings, recent logs, crash
+traces, and goroutine and heap profiles in a .tar.gz file. It also works while kineshim is down, and
+uploads nothing.
 
 It leaves out passwords, keys, tokens, stored values, and the arguments and output of your own
 scripts. It includes addresses, and the names of machines, users, applications and files.`,

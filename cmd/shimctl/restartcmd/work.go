@@ -25,7 +25,8 @@ const riskValidFor = 5 * time.Second
 
 func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
 	postgres := checks.Report(s.status).Get(health.RestartNeeded, s.status.GetNode())
-	if postgres.Status == health.Unknown && !postgres.Unsupported {
+	isChecked := !postgres.Unsupported && postgres.ImpliedBy != health.PartLeftOut
+	if postgres.Status == health.Unknown && isChecked {
 		return w, errors.New("it is unknown whether PostgreSQL needs a restart")
 	}
 

@@ -80,7 +80,8 @@ unavailable, 1 no server is reachable. Other errors, such as an unknown server, 
 	}
 	cmd.Flags().Var(&until, "for", "the `condition` to wait for: "+conditionNames)
 	cmd.Flags().BoolVar(&until.ignoreRestarts, "ignore-restart-needed", false,
-		"with --for healthy, accept that PostgreSQL needs a restart, which a reboot resolves")
+		"with --for healthy, accept that PostgreSQL needs a restart, which a reboot resolves, "+
+			"or that a crashing part is left out")
 	cmd.Flags().BoolVar(&until.ignoreMaintenance, "ignore-maintenance", false,
 		"with --for healthy, accept that this server is in maintenance")
 	// It replaces the global flag, because this is what users of kubectl wait expect.

@@ -31,6 +31,8 @@ func (v view) backup() Cell {
 		return Cell{Unused, "not set up: sudo shimctl backup setup DESTINATION"}
 	case !v.works():
 		return Cell{Unknown, "unknown without the datastore"}
+	case v.Get(health.BackupBehind, "").ImpliedBy == health.PartLeftOut:
+		return Cell{Warn, "not running: see above"}
 	case b.Retrying:
 		return Cell{Unknown, "retrying after an error"}
 	case !b.Stored:

@@ -96,11 +96,17 @@ func (g *Group) Worker(f func(context.Context)) Component {
 // optionalStopTimeout is how long a stop waits for an optional part.
 const optionalStopTimeout = 8 * time.Second
 
+// Part is an *optional.Part, which decides whether and when its function runs.
+type Part interface {
+	Name() string
+	Run(context.Context, func(context.Context))
+}
+
 // Optional is like Worker, for work that the datastore doesn't need and that depends on other
 // machines or programs. If it doesn't stop in time, the others stop without it.
-func (g *Group) Optional(name string, f func(context.Context)) Component {
+func (g *Group) Optional(part Part, f func(context.Context)) Component {
 	return func(ctx context.Context) (func() error, error) {
-		stop, err := g.Worker(f)(ctx)
+		stop, err := g.Worker(func(ctx context.Context) { part.Run(ctx, f) })(ctx)
 		return func() error {
 			stopped := make(chan error, 1)
 			go func() { stopped <- stop() }()
@@ -108,7 +114,7 @@ func (g *Group) Optional(name string, f func(context.Context)) Component {
 			case err := <-stopped:
 				return err
 			case <-time.After(optionalStopTimeout):
-				g.log.Warn("a component doesn't stop; continuing without it", "component", name)
+				g.log.Warn("a component doesn't stop; continuing without it", "component", part.Name())
 				return nil
 			}
 		}, err
