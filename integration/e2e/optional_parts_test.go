@@ -49,7 +49,9 @@ var panicSites = map[string]struct{ file, signature string }{
 }
 
 func injectedPanics() (all []cluster.Replacement) {
-	const code = ` if _, err := injected.Stat(injected.Getenv("PANIC_DIR") + "/%s"); err == nil { panic("injected %[1]s") };`
+	const code = ` if _, err := injected.Stat(injected.Getenv("PANIC_DIR") + "/%s"); err == nil {
+		panic("injected %[1]s")
+	};`
 	for name, site := range panicSites {
 		all = append(all,
 			cluster.Replacement{File: site.file, Old: "\nimport (\n", New: "\nimport (injected \"os\"\n"},
