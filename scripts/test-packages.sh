@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test-packages.sh SET prints packages that have tests. Each is in one of the first four sets:
 #
-#   quick       the product, and the checks of its layers, its compatibility and its manual
+#   quick       the product, and the checks of its layers, its rules, its compatibility and its manual
 #   clusters    tests with clusters of real processes, which need the machine to themselves
 #   engines     the engine under faults of its database, and its handovers to kine
 #   tools       the rest: harnesses, fixtures and the simulation
@@ -14,7 +14,7 @@ members() {
 	local package set
 	go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | while read -r package; do
 		case ${package#kineshim/} in
-		testkit/surface | integration/checks/*) set=quick ;;
+		testkit/surface | integration/checks/* | integration/explore) set=quick ;;
 		integration/e2e | integration/e2e/* | integration/lab | integration/nemesis) set=clusters ;;
 		integration/engine/*) set=engines ;;
 		integration/* | testkit/*) set=tools ;;

@@ -116,8 +116,11 @@ func (o overlay) write(dir string) (flag string, err error) {
 // random.
 const scenarioAttempts = 6
 
-func TestMutantsAreKilled(t *testing.T) {
-	mutants := slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, searchMutants)
+var allMutants = slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, searchMutants)
+
+func TestMutantsAreKilled(t *testing.T) { killAll(t, allMutants) }
+
+func killAll(t *testing.T, mutants []mutant) {
 	files, dir := overlay{}, t.TempDir()
 	for _, m := range mutants {
 		for _, p := range m.patches {
@@ -162,7 +165,7 @@ var lossOfWrites = regexp.MustCompile(`acknowledged writes|only intact copy`)
 // own run.
 func (m mutant) kill(t *testing.T, program string) {
 	attempts := scenarioAttempts
-	if m.killer == byRandomHistories {
+	if m.killer == byRandomHistories || m.killer == byExploration {
 		attempts = 1
 	}
 
@@ -173,11 +176,17 @@ func (m mutant) kill(t *testing.T, program string) {
 		if m.killer == byRandomHistories {
 			run.Env = append(run.Env, "SIM_SEED=", fmt.Sprint("SIM_MINUTES=", searchMinutes))
 		}
+		if m.killer == byExploration {
+			run.Env = append(run.Env, "KINESHIM_LONG=1")
+		}
 
 		out, err := run.CombinedOutput()
 		if reason := failure.Find(out); err != nil && reason != nil {
 			if m.killer == byRandomHistories && !lossOfWrites.Match(reason) {
 				t.Fatalf("the search has found something other than the mutant:\n%s", out)
+			}
+			if m.killer == byExploration && !strings.Contains(string(reason), "VIOLATION") {
+				t.Fatalf("the search has failed without a violation:\n%s", out)
 			}
 			t.Logf("killed at attempt %d: %s", seed, reason)
 			return

@@ -49,7 +49,6 @@ func TestSafetyPage_EachInvariantHasCodeAndAMutant(t *testing.T) {
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 
-	all := slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, searchMutants)
 	for row := range strings.Lines(table) {
 		cells := strings.Split(row, " | ")
 		if len(cells) != 3 || !quotedCode.MatchString(cells[1]) || !quotedMutant.MatchString(cells[2]) {
@@ -58,7 +57,7 @@ func TestSafetyPage_EachInvariantHasCodeAndAMutant(t *testing.T) {
 		}
 
 		for _, match := range quotedMutant.FindAllStringSubmatch(cells[2], -1) {
-			if !slices.ContainsFunc(all, func(m mutant) bool { return m.name == match[1] }) {
+			if !slices.ContainsFunc(allMutants, func(m mutant) bool { return m.name == match[1] }) {
 				t.Errorf("SAFETY.md names the mutant %s, which doesn't exist", match[1])
 			}
 		}

@@ -36,6 +36,15 @@ else
 	@SIM_MINUTES=$(or $(MINUTES),1) SIM_FROM=$(FROM) SIM_SEED=$(SEED) go test ./integration/sim -run 'TestExplore/./$(ONLY)' -count=1 -timeout 0 -v $(TESTFLAGS) | grep -vE '^( *=== | +--- PASS)'
 endif
 
+.PHONY: explore
+explore: ## search every placement of FAULTS=2 faults (1 to 3) in a model with the real rules; MUTANTS=1 requires that it finds the broken ones
+ifneq ($(filter-out 0,$(MUTANTS)),)
+	@SIM_MUTANTS=1 go test ./integration/sim -run 'TestModeledMutantsAreFound$(if $(MUTANT),/^$(MUTANT)$$)' -count=1 -timeout 2h -v $(TESTFLAGS)
+else
+	@[[ "$(FAULTS)" =~ ^[1-3]?$$ ]] || { echo "FAULTS is 1, 2 or 3" >&2; exit 1; }
+	@KINESHIM_LONG=1 go test ./integration/explore -run '/faults=[1-$(or $(FAULTS),2)]' -count=1 -timeout 2h -v $(TESTFLAGS)
+endif
+
 .PHONY: lab
 lab: setup-lab build ## the lab's rows of failures (integration/lab), on three hosts, as root: ROW=19 (or 19,53a) for some rows, QUICK=1 for the quick ones; stories and logs in OUT=/tmp/kineshim-lab
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/lab

@@ -125,7 +125,8 @@ func split(function, body string) []string {
 
 // runByCommand are the directories whose tests need one of the special commands below.
 var runByCommand = []string{
-	"integration/e2e/controlplane", "integration/e2e/image", "integration/promotion", "integration/sim",
+	"integration/e2e/controlplane", "integration/e2e/image", "integration/explore", "integration/promotion",
+	"integration/sim",
 }
 
 // notInCI are packages that CI doesn't run, whatever their test files say.
@@ -156,6 +157,12 @@ func commandSuites(src testSources) []*suite {
 	}, {
 		name: "search-mutants", areas: "failover", guess: 8 * time.Minute, tests: words("histories"),
 		command: `SIM_MUTANTS=1 go test "$@" -run MutantsAreKilled/^search- ./integration/sim`,
+	}, {
+		name: "explore", areas: "failover", guess: 8 * time.Minute, tests: words("three-faults"), part: core,
+		command: long + `go test "$@" ./integration/explore`,
+	}, {
+		name: "explore-mutants", areas: "failover", guess: 4 * time.Minute, tests: words("modeled"), part: core,
+		command: `SIM_MUTANTS=1 go test "$@" -run ModeledMutantsAreFound ./integration/sim`,
 	}, {
 		// CI has run the same packages on the installed version, 15.
 		name: "postgres-versions", areas: "postgres", guess: 6 * time.Minute,
