@@ -70,7 +70,14 @@ func (in *Input) ProvesWALComplete() bool {
 	}
 
 	// The old timeline has ended with a takeover, so it is enough to have the WAL up to that.
-	takeoverLSN := max(epoch.Fallback.LSN, in.Local.TookOverAt)
+	takeoverLSN := epoch.Fallback.LSN
+
+	// A takeover that was only proposed proves nothing. Otherwise: node2 has lost WAL, and proposes
+	// in vain. node1 begins that epoch instead and fails, and node2 falls back as if verified.
+	if in.isPrimary() {
+		takeoverLSN = max(takeoverLSN, in.Local.TookOverAt)
+	}
+
 	reachesTakeover := takeoverLSN != 0 && in.Local.LSN >= takeoverLSN
 	// A fallback erases the forks, and then nothing shows that a timeline is new.
 	onNewTimeline := len(in.Record.Forks) > 0 && !in.timelineTaken()
