@@ -87,7 +87,8 @@ func (w *world) connected() bool { return w.nodes[0].running && w.nodes[1].runni
 func (w *world) serves(n *node) bool {
 	needsNoLease := n.process.record.Solo() && n.confirmed && !n.pairing
 	gateIsOpen := n.running && n.plan().Closed == "" && (w.leads(n) || needsNoLease)
-	return gateIsOpen && n.db.primary && !n.db.hung
+	inItsEpoch := n.process.state.Primary.Epoch == n.process.record.Epoch
+	return gateIsOpen && inItsEpoch && n.db.primary && !n.db.hung
 }
 
 // boot starts a server's kineshim.
