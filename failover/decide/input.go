@@ -9,8 +9,8 @@
 //
 // Safety depends on these rules too. The cluster record refuses to promote a node that isn't in sync,
 // but it accepts a fallback's Force in any phase, and knows nothing of lost WAL or damage. The rules
-// must then keep the node from serving, and from replacing the better copy. failover/SAFETY.md lists
-// the invariants, and the code that keeps each one.
+// must then keep the node from serving, and from replacing the better copy. failover/SAFETY.md has the
+// argument, and failover/INVARIANTS.md the code that keeps each invariant.
 package decide
 
 import (

@@ -6,7 +6,7 @@ import (
 )
 
 // This file is the only place that draws conclusions for the failover rules from the history. All
-// versions must draw the same ones. failover/SAFETY.md says what each phase permits.
+// versions must draw the same ones. failover/INVARIANTS.md says what each phase permits.
 
 // Phase says who may serve, and who may be promoted.
 type Phase int
