@@ -17,7 +17,8 @@ func (in *Input) MayHoldLostWrites() bool {
 	local, rec := &in.Local, in.Record
 	hasData := local.Role == Standby || local.Role == Stopped
 	followedPrimary := local.Timeline == rec.Timeline && !in.foreignTimeline()
-	wroteItsTimeline := local.MarkerTimeline == local.Timeline
+	// While observations fail, PostgreSQL may have followed the other node to a later timeline.
+	wroteItsTimeline := local.MarkerTimeline == local.Timeline && local.UnresponsiveFor == 0
 
 	switch {
 	case !hasData, local.SystemID != rec.SystemID, followedPrimary:
@@ -58,7 +59,15 @@ func (in *Input) MustStartToListWrites() bool {
 
 // primaryRestartedSincePairing reports whether the other node has begun two timelines in a row, the
 // second one after both nodes were last in sync. It may have lost WAL in between.
+//
+// A timeline that the record lacks counts as the first one. Otherwise: node2 takes over, and serves
+// before it can record its timeline. node1 follows it. node2 restarts with less WAL, and node1 is
+// cloned unchecked.
 func (in *Input) primaryRestartedSincePairing() bool {
+	if _, recorded := in.Record.ForkOf(in.Local.Timeline); !recorded {
+		return true
+	}
+
 	forks := in.Record.Forks
 	if len(forks) < 2 || forks[len(forks)-2].Primary != in.Other {
 		return false

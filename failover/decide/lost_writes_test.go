@@ -12,7 +12,11 @@ func TestMayHoldLostWrites(t *testing.T) {
 	wasStandby := func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 0, 0 }
 	followed := func(in *Input) { in.Local.Timeline = 3 }
 	stopped := func(in *Input) { in.Local.Role = Stopped }
+	unobserved := func(in *Input) { in.Local.UnresponsiveFor = followTimeout }
 	restarted := func(in *Input) { setRecord(in, after(*in.Record, timelineOf("b", 4, 2000))) }
+	unrecorded := func(in *Input) {
+		setRecord(in, after(pairedRecord(), promotionOf("b", 2), timelineOf("b", 4, 1000)))
+	}
 	paired := func(in *Input) { setRecord(in, after(*in.Record, pairOf("b", "a", 4))) }
 	unverified := func(in *Input) {
 		c := promotionOf("b", 2)
@@ -26,6 +30,7 @@ func TestMayHoldLostWrites(t *testing.T) {
 	}{
 		"a former primary":                         {changes{diverged}, false},
 		"a former primary that is stopped":         {changes{stopped, restarted}, false},
+		"a former primary that isn't observed":     {changes{unobserved}, true},
 		"a former standby":                         {changes{wasStandby}, true},
 		"a standby that has followed":              {changes{followed}, false},
 		"a former standby beyond the fork":         {changes{wasStandby, diverged}, true},
@@ -34,6 +39,7 @@ func TestMayHoldLostWrites(t *testing.T) {
 		"an unverified successor that it followed": {changes{unverified, followed, stopped}, false},
 		"stopped, and the primary has restarted":   {changes{followed, stopped, restarted}, true},
 		"stopped, and paired since that restart":   {changes{followed, stopped, restarted, paired}, false},
+		"stopped on an unrecorded timeline":        {changes{followed, stopped, unrecorded}, true},
 		"no data":                                  {changes{unverified, func(in *Input) { in.Local.Role = Broken }}, false},
 		"another database":                         {changes{unverified, func(in *Input) { in.Local.SystemID = 8 }}, false},
 	} {

@@ -45,6 +45,10 @@ func (t *Tenure) notePlan(plan *decide.Plan, in *decide.Input) {
 	switch {
 	case plan.Raft.Rule == decide.RuleDisown:
 		t.disownedEpoch = in.Record.Epoch
+	// An earlier proposal may still be committed. Otherwise: node2's takeover times out, and it
+	// restarts with less WAL. It proposes again, and the first entry makes that WAL seem verified.
+	case proposesPromotion && t.tookOverEpoch == in.Record.Epoch+1:
+		t.tookOverAt = max(t.tookOverAt, in.Local.LSN)
 	case proposesPromotion && in.Record.Primary != in.Self:
 		t.tookOverEpoch, t.tookOverAt = in.Record.Epoch+1, in.Local.LSN
 	case proposesPromotion:

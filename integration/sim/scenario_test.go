@@ -16,7 +16,7 @@ type scenario struct {
 func scenarios() []scenario {
 	return slices.Concat(labScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
 		damageScenarios, repairScenarios, staleFactScenarios, waitScenarios, honestScenarios, waiverScenarios,
-		rejoinScenarios, corruptWALScenarios, remoteScenarios, copyScenarios, lostWALScenarios)
+		rejoinScenarios, corruptWALScenarios, remoteScenarios, copyScenarios, lostWALScenarios, exploredScenarios)
 }
 
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {
