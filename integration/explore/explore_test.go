@@ -10,7 +10,7 @@ import (
 )
 
 // budgets grow, so that a violation is reported with as few faults as possible.
-var budgets = []budget{{1, 0}, {1, 1}, {2, 0}, {3, 0}}
+var budgets = []budget{{1, 0}, {1, 1}, {2, 0}, {2, 1}, {3, 0}}
 
 func TestSearch(t *testing.T) {
 	failFast := flag.Lookup("test.failfast").Value.String() == "true"
