@@ -80,7 +80,13 @@ var raceScenarios = []scenario{
 	}},
 	{"the witness restarts while the standby campaigns", func(w *world) {
 		w.soloWithCurrentLogs()
-		w.cutBetween(w.a, w.b)
+
+		// b tells a of each new run of the witness. Over a cut link, that call would outlast a's lease.
+		w.net.SetRefused("b", "a", true)
+		w.net.SetRefused("a", "b", true)
+		w.net.Forget("a", "b")
+		w.net.Forget("b", "a")
+
 		for i := 0; i < 15 && !w.b.leads(); i++ {
 			w.sleep(600*ms + w.random(500*ms))
 			heal := w.cutBetween(w.a, w.w)
@@ -89,6 +95,9 @@ var raceScenarios = []scenario{
 			w.sleep(300 * ms)
 			heal()
 		}
+
+		w.net.SetRefused("b", "a", false)
+		w.net.SetRefused("a", "b", false)
 	}},
 	{"a new leader is slow to apply the last entry", func(w *world) {
 		w.a.setPaused(true, 0)
