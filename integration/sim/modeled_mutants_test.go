@@ -12,7 +12,7 @@ var byExploration = killer{pkg: "integration/explore", test: "TestSearch"}
 var modeledMutants = []string{
 	"order", "solo-before-recorded", "insync", "whole", "provisional-serves",
 	"standby-ahead-ignored", "restart-trusted", "outdated-position-trusted", "takeover-outlives-postgres",
-	"failed-start-ends-wait", "unverified-not-noted", "tail-unchecked",
+	"failed-start-ends-wait", "silence-ends-wait", "erased-forks-trusted", "unverified-not-noted", "tail-unchecked",
 	"search-verification-kept", "search-old-position-of-standby",
 }
 
