@@ -35,7 +35,8 @@ type DataState struct {
 	CheckpointTimeline uint32
 	// ControlState is pg_controldata's "Database cluster state", such as "shut down in recovery".
 	ControlState string
-	// MinRecovery is how far a standby must replay before it is consistent; 0 for a primary.
+	// MinRecovery is how far a standby must replay before it is consistent. It is 0 for a primary that
+	// has finished a checkpoint since its promotion.
 	MinRecovery record.LSN
 	// Checkpoint is the position of the latest checkpoint. All WAL before it is in the data files.
 	Checkpoint record.LSN

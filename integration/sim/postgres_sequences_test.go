@@ -160,7 +160,7 @@ var sequences = []sequence{
 		committed, exited := p.commit(p.a), p.a.Exited()
 
 		p.stop(p.a)
-		p.equal("MinRecovery", p.inspect(p.a).MinRecovery, record.LSN(0))
+		p.before(p.inspect(p.a).MinRecovery, committed) // 0, or the promotion's until its checkpoint ends
 		p.equal("Exited is closed", isClosed(exited), true)
 		p.equal("SoloConnected", p.a.SoloConnected(), false)
 		testenv.Until(p, "the sentinel has ended", func() bool { return !sentinel.Alive() })
