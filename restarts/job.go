@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/internal/health"
+	"kineshim/workloads/rules"
 )
 
 // View is the cluster as one server sees it.
@@ -30,9 +31,13 @@ type Server interface {
 	RequireHealthy(ctx context.Context, ignore func(health.Condition) bool) error
 	// RequireStartable fails if this server is known not to return from the action.
 	RequireStartable(context.Context, Action) error
+	// RequireUninhibited fails while the system would refuse the action.
+	RequireUninhibited(context.Context, Action) error
+	// Pods returns a recent snapshot of Kubernetes; nil if moving pods isn't enabled.
+	Pods(context.Context) (*rules.Cluster, error)
 	// Work returns what the update window should do here. The next one ends at deadline.
 	Work(ctx context.Context, deadline time.Time) (Work, error)
-	// Begin starts the action, and doesn't wait for it.
+	// Begin starts the action, and doesn't wait for it. Only service.ErrRefused proves that it hasn't.
 	Begin(context.Context, Action) error
 }
 
@@ -43,6 +48,8 @@ type Job struct {
 	// stage names the wait that began at since. A new process starts over, so no wall clock is needed.
 	stage string
 	since time.Time
+	// readySince is since when all pods of the roster have been ready. It is zero while one isn't.
+	readySince time.Time
 }
 
 // Result is the outcome of a step.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
+	"kineshim/workloads/rules"
 )
 
 // StateFile is outside the daemon's directories, so that only root can write it.
@@ -28,6 +29,8 @@ type memory struct {
 	// ActedFor is the last request for which it has acted, and Acted its turn in that one.
 	ActedFor string `json:"actedFor,omitempty"`
 	Acted    Turn   `json:"acted,omitzero"`
+	// Roster is what was ready here before that action, if it was a reboot with another turn to follow.
+	Roster rules.Roster `json:"roster,omitzero"`
 
 	// Due is set while work is waiting for the update window.
 	Due due `json:"due,omitzero"`

@@ -1,10 +1,13 @@
 package restarts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
+
+	"kineshim/internal/process/service"
 )
 
 // takeTurn advances this server's turn, which points into s.request.
@@ -19,8 +22,8 @@ func (s *step) takeTurn(ctx context.Context, own *Turn) error {
 	case own.Phase == Begun && !q.isOpen():
 		own.Phase = Acknowledged // only this server knows that it hasn't acted, and now it never will
 	case !q.isOpen():
-	case own.isOver():
-		own.Waiting = reason(s.server.RequireQuiet(ctx))
+	case own.isOver(): // a pod may fail again before the other server acts
+		own.Waiting = cmp.Or(s.awaitedPods(ctx, *own), reason(s.server.RequireQuiet(ctx)))
 	case !s.isUnchanged(*own):
 		q.Stopped = "kineshim on " + own.Server + " has restarted before its turn"
 	case own.Phase == Asked:
@@ -97,6 +100,9 @@ func (s *step) claim(ctx context.Context, own *Turn) {
 	if err == nil {
 		err = s.chooseAction(ctx, own) // again, since the other server's pods may have moved here
 	}
+	if err == nil && own.Phase != Skipped {
+		err = s.server.RequireUninhibited(ctx, own.Action)
+	}
 
 	own.Waiting = reason(err)
 	if err == nil && own.Phase != Skipped {
@@ -125,7 +131,15 @@ func (s *step) act(ctx context.Context, own *Turn) (err error) {
 		return nil
 	}
 	if err := s.requireReady(ctx, *q); err != nil || s.otherTurn().Waiting != "" {
-		own.Waiting = reason(err)
+		own.Waiting = cmp.Or(reason(err), s.otherTurn().Waiting)
+		return nil
+	}
+
+	roster, err := s.takeRoster(ctx, *own)
+	if err == nil {
+		err = s.server.RequireUninhibited(ctx, own.Action)
+	}
+	if own.Waiting = reason(err); err != nil {
 		return nil
 	}
 
@@ -136,22 +150,39 @@ func (s *step) act(ctx context.Context, own *Turn) (err error) {
 		return errors.New("kineshim has just restarted")
 	}
 
-	s.memory.ActedFor, s.memory.Acted = q.ID, *own
+	unacted := s.memory
+	s.memory.ActedFor, s.memory.Acted, s.memory.Roster = q.ID, *own, roster
 	if err := s.memory.save(s.StateFile); err != nil {
 		return err
 	}
 
-	own.Waiting = ""
-	if err := s.server.Begin(ctx, own.Action); err != nil {
+	err = s.server.Begin(ctx, own.Action)
+	if err != nil {
 		q.Stopped = fmt.Sprintf("%s has failed to %s: %s", own.Server, own.Action.Verb(), reason(err))
 	}
-	return nil
+	if !errors.Is(err, service.ErrRefused) {
+		return nil
+	}
+
+	own.Phase, s.memory = Acknowledged, unacted
+	return s.memory.save(s.StateFile)
 }
 
-// awaitReturn ends the turn once the cluster is healthy, including what the action should have cured.
+// awaitReturn ends the turn once the cluster is healthy, including what the action should have cured,
+// and this server's pods are ready again.
 func (s *step) awaitReturn(ctx context.Context, own *Turn) {
 	own.Phase = Back
-	if own.Waiting = reason(s.requireReady(ctx, s.request)); own.Waiting != "" {
-		own.Phase = Begun
+	unhealthy := reason(s.requireReady(ctx, s.request))
+	own.Phase = Begun
+
+	// If the run stops, its alarm must name a missing pod even if there is another problem.
+	pods := s.awaitedPods(ctx, *own)
+	own.Waiting = cmp.Or(pods, unhealthy)
+	if pods != "" && unhealthy != "" {
+		own.Waiting = unhealthy + "; " + pods
+	}
+
+	if own.Waiting == "" {
+		own.Phase = Back
 	}
 }

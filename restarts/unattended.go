@@ -97,6 +97,10 @@ func (s *step) requestUnattended(ctx context.Context, id string, action Action) 
 func (s *step) windowCondition(work Work) health.Condition {
 	self := s.view.Self
 	c := health.Pass(health.WindowMissed, self)
+	prevented := s.memory.Due.Prevented
+	if s.request.Unattended {
+		prevented = cmp.Or(prevented, s.request.Canceled)
+	}
 	runsLate := s.request.Unattended && s.request.isOpen() && s.request.Asked.Before(s.memory.Due.By)
 
 	switch {
@@ -107,7 +111,7 @@ func (s *step) windowCondition(work Work) health.Condition {
 		return c
 	case work.Action != "" && time.Now().After(s.memory.Due.By) && !runsLate:
 		return health.Fail(c.Code, self, "The update window has passed, and %s must still %s.", self, work.Action.Verb()).
-			Because(self+": "+work.Why, s.memory.Due.Prevented).
+			Because(self+": "+work.Why, prevented).
 			Do("when the cluster is otherwise healthy, for both servers: " + work.Action.command())
 	}
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/internal/health"
+	"kineshim/workloads/rules"
 )
 
 // world runs both servers' jobs in virtual time, and checks each action against the true state. Time
@@ -163,6 +164,10 @@ func (m *machine) RequireQuiet(context.Context) error { return cmp.Or(m.call(), 
 func (m *machine) RequireStartable(context.Context, Action) error {
 	return cmp.Or(m.call(), m.unstartable)
 }
+
+func (m *machine) RequireUninhibited(context.Context, Action) error { return m.call() }
+
+func (m *machine) Pods(context.Context) (*rules.Cluster, error) { return nil, m.call() }
 
 func (m *machine) Work(context.Context, time.Time) (Work, error) { return m.work, m.call() }
 

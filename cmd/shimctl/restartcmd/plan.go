@@ -17,10 +17,16 @@ func (s *server) printPlan(ctx context.Context, q restarts.Request) {
 		role := []string{"standby", "primary"}[i]
 		fmt.Fprintf(out, "%d. %s, the %s: %s\n", i+1, t.Server, role, t.Action.Verb())
 
-		if t.Action == restarts.Reboot {
-			for _, line := range s.effectsOfReboot(ctx, t.Server) {
-				fmt.Fprintln(out, "   "+line)
-			}
+		if t.Action != restarts.Reboot {
+			continue
+		}
+
+		lines := s.effectsOfReboot(ctx, t.Server)
+		if i == 0 {
+			lines = append(lines, s.awaitedAfterReboot(ctx, t.Server)...)
+		}
+		for _, line := range lines {
+			fmt.Fprintln(out, "   "+line)
 		}
 	}
 
@@ -49,6 +55,21 @@ func (s *server) effectsOfReboot(ctx context.Context, name string) (lines []stri
 		lines = append(lines, "warning: "+risk)
 	}
 	return append(lines, "the pods that can move do so first; an application with only one is briefly down")
+}
+
+func (s *server) awaitedAfterReboot(ctx context.Context, name string) (lines []string) {
+	cluster, err := s.Pods(ctx)
+	if err != nil {
+		return []string{"it is unknown which pods must be ready again: " + err.Error()}
+	}
+	if cluster == nil || cluster.Server(name) == nil {
+		return nil
+	}
+
+	for _, entry := range cluster.Roster(cluster.Server(name)).Entries {
+		lines = append(lines, fmt.Sprintf("then wait until %s is ready again", entry.Workload()))
+	}
+	return lines
 }
 
 func (s *server) stayingPods(ctx context.Context, name string) ([]rules.Fate, error) {

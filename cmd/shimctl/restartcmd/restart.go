@@ -160,6 +160,9 @@ func (s *server) requireReady(ctx context.Context, q restarts.Request) error {
 	if err := s.RequireStartable(ctx, q.Turns[0].Action); err != nil {
 		return err
 	}
+	if err := s.RequireUninhibited(ctx, q.Turns[0].Action); err != nil {
+		return err
+	}
 	return s.awaitHealthy(ctx, q)
 }
 

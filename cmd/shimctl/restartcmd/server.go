@@ -23,6 +23,7 @@ import (
 	"kineshim/proto"
 	"kineshim/restarts"
 	"kineshim/volumes"
+	"kineshim/workloads/rules"
 )
 
 const (
@@ -47,6 +48,9 @@ type server struct {
 	// rebootRisk is the last result of a check that lists all pods, from riskChecked.
 	rebootRisk  string
 	riskChecked time.Time
+	// pods is the last result of Pods, from podsListed.
+	pods       *rules.Cluster
+	podsListed time.Time
 }
 
 func open(ctx context.Context, a *command.App) (*server, error) {
@@ -179,6 +183,21 @@ func (s *server) RequireStartable(ctx context.Context, action restarts.Action) e
 		return fmt.Errorf("kineshim --check: %w: %s", err, strings.TrimSpace(string(out)))
 	}
 	return nil
+}
+
+func (s *server) RequireUninhibited(ctx context.Context, action restarts.Action) error {
+	if action != restarts.Reboot {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	locks, err := service.ShutdownLocks(ctx)
+	if err != nil || len(locks) == 0 {
+		return err
+	}
+	return fmt.Errorf("%s blocks a reboot of %s: let it finish, or stop it. See systemd-inhibit --list there",
+		locks[0], s.status.GetNode())
 }
 
 func (s *server) Begin(ctx context.Context, action restarts.Action) error {

@@ -20,8 +20,8 @@ import (
 // rebootRequiredFile is created by Debian's and Ubuntu's packages.
 const rebootRequiredFile = "/run/reboot-required"
 
-// riskValidFor keeps the steps of a run from listing all pods every second.
-const riskValidFor = 5 * time.Second
+// podsValidFor keeps the steps of a run from listing all pods every second.
+const podsValidFor = 5 * time.Second
 
 func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
 	postgres := checks.Report(s.status).Get(health.RestartNeeded, s.status.GetNode())
@@ -77,7 +77,7 @@ func (s *server) whyNoReboot(ctx context.Context) string {
 		return ""
 	}
 
-	if time.Since(s.riskChecked) > riskValidFor {
+	if time.Since(s.riskChecked) > podsValidFor {
 		staying, err := s.stayingPods(ctx, self)
 		s.rebootRisk, s.riskChecked = powerCutRisk(staying), time.Now()
 		if err != nil {

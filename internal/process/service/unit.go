@@ -57,9 +57,6 @@ func BeginRestart(ctx context.Context, services ...string) error {
 // ReloadUnitFiles makes systemd read changed units and drop-ins.
 func ReloadUnitFiles(ctx context.Context) error { return systemctl(ctx, "daemon-reload") }
 
-// BeginReboot asks systemd for an orderly reboot.
-func BeginReboot(ctx context.Context) error { return systemctl(ctx, "reboot") }
-
 // TriggerUnit runs a timer's service now, unless it is running.
 func TriggerUnit(ctx context.Context, service string) error {
 	return systemctl(ctx, "--no-ask-password", "start", service)
