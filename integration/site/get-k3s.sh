@@ -36,6 +36,8 @@ if [ -e /lab/bin/k3s-install.sh ]; then
 	exec env -u INSTALL_K3S_EXEC INSTALL_K3S_SKIP_DOWNLOAD=true /lab/bin/k3s-install.sh "$@"
 fi
 
+# k3s's installer disables the unit before it rewrites it, so skipping the last steps leaves it disabled.
+systemctl disable "$unit" 2>/dev/null || true
 (umask 077 && { env | grep '^K3S_' || true; } >"/etc/systemd/system/$unit.env")
 cat >"/etc/systemd/system/$unit" <<END
 [Unit]
@@ -76,4 +78,8 @@ chmod +x /usr/local/bin/k3s-uninstall.sh
 [ "${INSTALL_K3S_SKIP_ENABLE:-}" != true ] || exit 0
 systemctl enable "$unit"
 systemctl daemon-reload
-[ "${INSTALL_K3S_SKIP_START:-}" = true ] || systemctl restart "$unit"
+[ "${INSTALL_K3S_SKIP_START:-}" != true ] || exit 0
+
+# Like k3s's installer, drop the rules of kube-proxy and flannel. Services fail until k3s is back.
+iptables-save | sed '/KUBE-/d; /flannel/Id' | iptables-restore --wait
+systemctl restart "$unit"

@@ -2,6 +2,7 @@ package k3scmd
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
 	"strings"
@@ -65,7 +66,9 @@ func configuring(c *k3sdata.Cluster, given string) func(*command.App, k3shost.Ho
 }
 
 func installing(c *k3sdata.Cluster) func(*command.App, k3shost.Host) error {
-	return func(a *command.App, h k3shost.Host) error { return printServerInstall(a, h, c, config.DefaultNodeFile) }
+	return func(a *command.App, h k3shost.Host) error {
+		return printServerInstall(context.Background(), a, h, c, config.DefaultNodeFile)
+	}
 }
 
 // runningK3s returns a cluster with these tokens, whose newest server has v1.34.10+k3s1.

@@ -66,7 +66,7 @@ that is more than one minor version above the oldest server's, and a rolling res
 			case agent:
 				return printAgentInstall(a, h, c.ServerVersion())
 			}
-			return printServerInstall(a, h, c, configPath)
+			return printServerInstall(ctx, a, h, c, configPath)
 		}),
 	}
 	addConfigFlag(cmd, &configPath)
@@ -149,11 +149,11 @@ func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (map[string]string, e
 	return options, nil
 }
 
-func printServerInstall(a *command.App, h k3shost.Host, c *k3sdata.Cluster, configPath string) error {
+func printServerInstall(ctx context.Context, a *command.App, h k3shost.Host, c *k3sdata.Cluster, configPath string) error {
 	if _, err := planServerInstall(h, c); err != nil {
 		return err
 	}
-	install := k3ssetup.ServerInstallCommand(c.ServerVersion(), h.K3s)
+	install := k3ssetup.ServerInstallCommand(ctx, c.ServerVersion(), h.K3s)
 	switch {
 	case c.ServerVersion() == "":
 		fmt.Fprintln(a.Stderr, "shimctl: no k3s server has registered yet, so this installs the stable release")

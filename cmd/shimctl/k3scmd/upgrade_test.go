@@ -44,11 +44,12 @@ func TestK3sUpgrade_InAShell(t *testing.T) {
 	k3stest.Must(t, upgrading(command.NewApp(nil, &printed, io.Discard), m.host()))
 
 	const curl = `curl() { echo 'printf "[%s]" "$INSTALL_K3S_VERSION" "$INSTALL_K3S_BIN_DIR" ` +
-		`"$INSTALL_K3S_FORCE_RESTART" "$K3S_TOKEN" "$no_proxy" "$@"'; };`
+		`"$INSTALL_K3S_SKIP_START" "$K3S_TOKEN" "$no_proxy" "$@"'; }; systemctl() { echo " $*"; };`
 	const waited = "wait --for healthy --ignore-restart-needed\n"
 	for healthy, want := range map[string]string{
 		"false": waited,
-		"true":  waited + "[v1.35.0+k3s1][/opt/bin][true][secret][a, b][server][--node-name][node2][--node-label=a=b c]",
+		"true": waited + "[v1.35.0+k3s1][/opt/bin][true][secret][a, b][server][--node-name][node2][--node-label=a=b c]" +
+			" restart k3s\n",
 	} {
 		cmd := exec.Command("/bin/sh", "-c", curl+`shimctl() { echo "$@"; `+healthy+"; };"+printed.String())
 		cmd.Env = []string{"PATH=" + m.root}

@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// HasUnit reports whether k3s.service exists, in which case k3s or its pods may be running.
+func (k Server) HasUnit() bool { return len(k.service.unitCommand) > 0 }
+
 // InstallerInput returns the server's arguments and variables that k3s's installer discards unless
 // it is given them again.
 func (k Server) InstallerInput() (args []string, variables map[string]string) {

@@ -3,16 +3,12 @@ package k3ssetup
 import (
 	"bytes"
 	"errors"
-	"fmt"
-	"maps"
 	"net"
-	"slices"
 
 	"go.yaml.in/yaml/v3"
 
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/process/service"
 )
 
 // APIURL returns the address at which kubectl and agents reach the Kubernetes API: the balancer on
@@ -28,57 +24,6 @@ func APIURL(cfg config.Node, k k3sconfig.Server) (url string, highlyAvailable bo
 		port = balancer
 	}
 	return "https://" + net.JoinHostPort(host, port), len(vips) > 0
-}
-
-// ServerInstallCommand returns the command that installs a k3s server, as root. Without a version,
-// it installs the current stable release. An installed k3s keeps its arguments and variables.
-func ServerInstallCommand(version string, k k3sconfig.Server) string {
-	args, variables := k.InstallerInput()
-	return serverCommand(version, args, variables)
-}
-
-// ServerUpgradeCommand is ServerInstallCommand for an installed k3s. It fails if that would lose settings.
-func ServerUpgradeCommand(version string, k k3sconfig.Server) (string, error) {
-	binDir, err := k.InstallerBinDir()
-	if err != nil {
-		return "", err
-	}
-	if err := k.CheckInstallerKeepsVariables(); err != nil {
-		return "", err
-	}
-
-	args, variables := k.InstallerInput()
-	variables["INSTALL_K3S_BIN_DIR"] = binDir
-	// After an interrupted upgrade, the installer would find no file to change, and leave the old k3s running.
-	variables["INSTALL_K3S_FORCE_RESTART"] = "true"
-	return serverCommand(version, args, variables), nil
-}
-
-func serverCommand(version string, args []string, variables map[string]string) string {
-	command := installer(version)
-	for _, name := range slices.Sorted(maps.Keys(variables)) {
-		command += name + "=" + service.ShellQuote(variables[name]) + " "
-	}
-	command += "sh -s - server"
-	for _, arg := range args {
-		command += " " + service.ShellQuote(arg)
-	}
-	return command
-}
-
-// AgentInstallCommand returns the command that installs a k3s agent, as root.
-func AgentInstallCommand(version, url, token string) string {
-	return fmt.Sprintf("%sK3S_URL=%s K3S_TOKEN=%s sh -", installer(version), service.ShellQuote(url),
-		service.ShellQuote(token))
-}
-
-func installer(version string) string {
-	// With curl in the pipe, a failed download would be an empty script, which succeeds.
-	const download = `installer=$(curl -fsSL https://get.k3s.io) && printf %s "$installer" | `
-	if version == "" {
-		return download
-	}
-	return download + "INSTALL_K3S_VERSION=" + service.ShellQuote(version) + " "
 }
 
 // Kubeconfig returns k3s's kubeconfig with url as the server of its cluster.

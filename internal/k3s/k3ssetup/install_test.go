@@ -1,6 +1,7 @@
 package k3ssetup
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,10 +27,67 @@ func TestServerInstallCommand_InAShell(t *testing.T) {
 		"curl() { " + script + "; return 18; };": "",
 		"curl() { " + script + "; };":            "[v1][my node][server][--node-label][a=b c][--token][${SECRET}]",
 	} {
-		cmd := exec.Command("/bin/sh", "-c", curl+ServerInstallCommand("v1", k))
+		cmd := exec.Command("/bin/sh", "-c", "systemctl() { :; };"+curl+ServerInstallCommand(t.Context(), "v1", k))
 		cmd.Env = []string{"PATH=" + root}
 		if out, err := cmd.Output(); string(out) != want || (err != nil) != (want == "") {
 			t.Errorf("with %q: got %q, %v; want %q", curl, out, err, want)
+		}
+	}
+}
+
+// serverWith returns a server whose installed k3s prints this version.
+func serverWith(t *testing.T, version string) k3sconfig.Server {
+	root := t.TempDir()
+	k3stest.WriteFiles(t, root, map[string]string{
+		"etc/systemd/system/k3s.service": "ExecStart=/usr/local/bin/k3s server\n",
+		"usr/local/bin/k3s":              "#!/bin/sh\necho k3s version " + version,
+	})
+	k3stest.Must(t, os.Chmod(filepath.Join(root, "usr/local/bin/k3s"), 0o755))
+
+	k, err := k3sconfig.Inspect(root)
+	k3stest.Must(t, err)
+	return k
+}
+
+// stepsFormat takes the exit codes of the download, the installer and the init system.
+const stepsFormat = `curl() { echo 'printf "skip=%%s;" "$INSTALL_K3S_SKIP_START"; exit %[2]d'; return %[1]d; }
+systemctl() { printf 'systemctl %%s' "$*"; return %[3]d; }
+`
+
+func TestInstallerCommands_StartK3sOnlyAfterSuccess(t *testing.T) {
+	path := t.TempDir()
+	k3stest.Must(t, os.Symlink("/bin/sh", filepath.Join(path, "sh")))
+
+	install := func(version string, k k3sconfig.Server) string { return ServerInstallCommand(t.Context(), version, k) }
+	upgrade, err := ServerUpgradeCommand("v2", serverWith(t, "v2"))
+	k3stest.Must(t, err)
+	agent := AgentInstallCommand("v2", "https://192.0.2.50:7443", "secret")
+	const openRC = `alias rc-service='systemctl on OpenRC'` + "\n"
+
+	const skipped, restart = "skip=true;", "systemctl restart k3s"
+	for name, c := range map[string]struct{ command, installer, start string }{
+		"first installation":  {install("v2", k3sconfig.Server{}), "skip=;", ""},
+		"same version":        {install("v2", serverWith(t, "v2")), skipped, "systemctl start k3s"},
+		"other version":       {install("v2", serverWith(t, "v1")), skipped, restart},
+		"damaged program":     {install("", serverWith(t, "")), skipped, restart},
+		"interrupted upgrade": {upgrade, skipped, restart},
+		"agent":               {agent, skipped, "systemctl restart k3s-agent"},
+		"agent on OpenRC":     {openRC + agent, skipped, "systemctl on OpenRC k3s-agent restart"},
+	} {
+		expect := func(download, installer, start int, want string, wantCode int) {
+			cmd := exec.Command("/bin/sh", "-c", fmt.Sprintf(stepsFormat, download, installer, start)+c.command)
+			cmd.Env = []string{"PATH=" + path}
+			out, _ := cmd.CombinedOutput() // the exit code is compared
+			if code := cmd.ProcessState.ExitCode(); string(out) != want || code != wantCode {
+				t.Errorf("%s: got %q, exit code %d; want %q, %d", name, out, code, want, wantCode)
+			}
+		}
+
+		expect(0, 0, 0, c.installer+c.start, 0)
+		expect(18, 0, 0, "", 18)
+		expect(0, 3, 0, c.installer, 3)
+		if c.start != "" {
+			expect(0, 0, 4, c.installer+c.start, 4)
 		}
 	}
 }
