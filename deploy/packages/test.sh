@@ -101,8 +101,10 @@ done
 for program in kineshim/licenses/kineshim kineshim/licenses/shimctl raftwitness/licenses/raftwitness; do
 	expect "${program##*/} has the licenses of its modules" grep -q '^github.com/hashicorp/raft v' "$system/usr/share/doc/$program.txt"
 done
-expect "needrestart leaves kineshim.service alone" in_system perl -e 'our %nrconf; do "/etc/needrestart/conf.d/kineshim.conf"; die $@ if $@;
-	exit !grep { "kineshim.service" =~ $_ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}}'
+for unit in kineshim.service k3s.service; do
+	expect "needrestart leaves $unit alone" in_system perl -e 'our %nrconf; do "/etc/needrestart/conf.d/kineshim.conf"; die $@ if $@;
+		exit !grep { $ARGV[0] =~ $_ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}}' "$unit"
+done
 
 say "upgrade, remove, install again, purge"
 install -D /dev/stdin "$system/var/lib/kineshim/pgdata/PG_VERSION" <<<15
