@@ -2,8 +2,6 @@ package doctor
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -18,24 +16,41 @@ const rebootsCheck = "reboots"
 const disableAptReboots = `echo 'Unattended-Upgrade::Automatic-Reboot "false";' | ` +
 	"sudo tee /etc/apt/apt.conf.d/zz-no-reboot"
 
-// checkReboots warns if both the update window and unattended-upgrades may reboot this server.
+const disableDnfReboots = `sudo sed -i 's/^\s*reboot\s*=.*/reboot = never/' ` + probe.DnfAutomaticFile
+
+const rebootInTurn = "\nto reboot one server at a time: sudo shimctl maintenance restart --reboot"
+
+// checkReboots warns about other programs that reboot this server.
 func checkReboots(ctx context.Context, root string) []finding.Finding {
-	if _, err := os.Stat(filepath.Join(root, restarts.AllowRebootFile)); errors.Is(err, fs.ErrNotExist) {
-		return nil
+	f := finding.Group{Check: rebootsCheck}
+	warn := func(program, remedy string) {
+		f.Warn(remedy+rebootInTurn, "%s reboots this server without waiting until failover is armed, "+
+			"so both could be down at once", program)
 	}
 
-	f := finding.Group{Check: rebootsCheck}
-	reboots, err := probe.UnattendedUpgradesReboot(ctx)
+	reboots, err := probe.UnattendedUpgradesReboot(ctx, root)
 	switch {
 	case err != nil:
 		f.Unsure("apt-config dump shows the error", "can't check whether unattended-upgrades reboots: %v", err)
 	case reboots:
-		f.Warn(disableAptReboots+"\nif /etc/apt/apt.conf has that option, remove it there",
-			"unattended-upgrades reboots this server, and %s lets the update window do so too. "+
-				"unattended-upgrades doesn't wait for the other server, so both could be down at once",
-			restarts.AllowRebootFile)
-	default:
-		f.OK("unattended-upgrades doesn't reboot this server")
+		warn("unattended-upgrades", disableAptReboots+"\nif /etc/apt/apt.conf has that option, remove it there")
+	}
+
+	reboots, err = probe.DnfAutomaticReboots(root)
+	switch {
+	case err != nil:
+		f.Unsure("sudo shimctl doctor", "can't check whether dnf-automatic reboots: %v", err)
+	case reboots:
+		warn("dnf-automatic", disableDnfReboots)
+	}
+
+	if probe.KuredRuns(root) {
+		warn("kured", "uninstall kured, or limit its DaemonSet to the agents")
+	}
+
+	_, err = os.Stat(filepath.Join(root, restarts.AllowRebootFile))
+	if windowMayReboot := err == nil; windowMayReboot && len(f.All) == 0 {
+		f.OK("unattended-upgrades, dnf-automatic and kured don't reboot this server")
 	}
 	return f.All
 }

@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 )
 
 // UnattendedUpgradesReboot reports whether apt's daily job runs unattended-upgrades, and lets it reboot.
-func UnattendedUpgradesReboot(ctx context.Context) (bool, error) {
+func UnattendedUpgradesReboot(ctx context.Context, root string) (bool, error) {
 	// A removed package leaves its configuration behind.
-	if _, err := exec.LookPath("unattended-upgrade"); errors.Is(err, exec.ErrNotFound) {
+	if _, err := os.Stat(filepath.Join(root, "usr/bin/unattended-upgrade")); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 
