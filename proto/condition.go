@@ -19,7 +19,9 @@ func Conditions(r health.Report) (all []*Condition) {
 			m.AtUnixMilli = c.At.UnixMilli()
 		}
 		for _, one := range c.Recoveries {
-			m.Recoveries = append(m.Recoveries, &ApplicationRecovery{Application: one.Application, Obstacle: one.Obstacle})
+			m.Recoveries = append(m.Recoveries, &ApplicationRecovery{
+				Application: one.Application, Obstacle: one.Obstacle, AfterReboot: one.AfterReboot,
+			})
 		}
 		all = append(all, m)
 	}
@@ -39,7 +41,9 @@ func ReportOf(all []*Condition) (r health.Report) {
 			c.At = time.UnixMilli(m.AtUnixMilli)
 		}
 		for _, one := range m.Recoveries {
-			c.Recoveries = append(c.Recoveries, health.Recovery{Application: one.Application, Obstacle: one.Obstacle})
+			c.Recoveries = append(c.Recoveries, health.Recovery{
+				Application: one.Application, Obstacle: one.Obstacle, AfterReboot: one.AfterReboot,
+			})
 		}
 		r = append(r, c)
 	}

@@ -3940,8 +3940,9 @@ func (x *Condition) GetRecoveries() []*ApplicationRecovery {
 // ApplicationRecovery says whether a server would restore an application if the other one were lost.
 type ApplicationRecovery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Application   string                 `protobuf:"bytes,1,opt,name=application,proto3" json:"application,omitempty"` // namespace/name
-	Obstacle      string                 `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`       // empty: it would
+	Application   string                 `protobuf:"bytes,1,opt,name=application,proto3" json:"application,omitempty"`                     // namespace/name
+	Obstacle      string                 `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                           // empty: it would
+	AfterReboot   bool                   `protobuf:"varint,3,opt,name=after_reboot,json=afterReboot,proto3" json:"after_reboot,omitempty"` // the update window has rebooted its server, which gets longer to return
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3988,6 +3989,13 @@ func (x *ApplicationRecovery) GetObstacle() string {
 		return x.Obstacle
 	}
 	return ""
+}
+
+func (x *ApplicationRecovery) GetAfterReboot() bool {
+	if x != nil {
+		return x.AfterReboot
+	}
+	return false
 }
 
 // ApplicationList is what a server last saw of the user's applications.
@@ -5883,10 +5891,11 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06defers\x18\x0f \x03(\tR\x06defers\x12@\n" +
 	"\n" +
 	"recoveries\x18\x10 \x03(\v2 .kineshim.v1.ApplicationRecoveryR\n" +
-	"recoveries\"S\n" +
+	"recoveries\"v\n" +
 	"\x13ApplicationRecovery\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
-	"\bobstacle\x18\x02 \x01(\tR\bobstacle\"\x80\x01\n" +
+	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x12!\n" +
+	"\fafter_reboot\x18\x03 \x01(\bR\vafterReboot\"\x80\x01\n" +
 	"\x0fApplicationList\x12\x18\n" +
 	"\aunknown\x18\x01 \x01(\tR\aunknown\x12,\n" +
 	"\x04rows\x18\x02 \x03(\v2\x18.kineshim.v1.ApplicationR\x04rows\x12%\n" +

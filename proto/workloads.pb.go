@@ -884,6 +884,9 @@ type LossVerdict struct {
 	Lost           bool                   `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`                                             // the witness agrees, there is no hold-off, and this server is the primary
 	Off            bool                   `protobuf:"varint,5,opt,name=off,proto3" json:"off,omitempty"`                                               // there is proof that it is off
 	Obstacle       string                 `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                      // why nothing may be recovered, however long the silence lasts
+	OnlyStopped    bool                   `protobuf:"varint,7,opt,name=only_stopped,json=onlyStopped,proto3" json:"only_stopped,omitempty"`            // the only obstacle is that its kineshim has announced its stop
+	LastInstance   string                 `protobuf:"bytes,8,opt,name=last_instance,json=lastInstance,proto3" json:"last_instance,omitempty"`          // its kineshim that was heard last; "": unknown, or the cluster was shut down
+	ConfirmedMs    int64                  `protobuf:"varint,9,opt,name=confirmed_ms,json=confirmedMs,proto3" json:"confirmed_ms,omitempty"`            // how long the witness has confirmed the silence without a break
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -960,6 +963,27 @@ func (x *LossVerdict) GetObstacle() string {
 	return ""
 }
 
+func (x *LossVerdict) GetOnlyStopped() bool {
+	if x != nil {
+		return x.OnlyStopped
+	}
+	return false
+}
+
+func (x *LossVerdict) GetLastInstance() string {
+	if x != nil {
+		return x.LastInstance
+	}
+	return ""
+}
+
+func (x *LossVerdict) GetConfirmedMs() int64 {
+	if x != nil {
+		return x.ConfirmedMs
+	}
+	return 0
+}
+
 var File_workloads_proto protoreflect.FileDescriptor
 
 const file_workloads_proto_rawDesc = "" +
@@ -1020,14 +1044,17 @@ const file_workloads_proto_rawDesc = "" +
 	"\boperator\x18\x02 \x01(\tR\boperator\")\n" +
 	"\x10SwitchOnResponse\x12\x15\n" +
 	"\x06was_on\x18\x01 \x01(\bR\x05wasOn\"\r\n" +
-	"\vLossRequest\"\xae\x01\n" +
+	"\vLossRequest\"\x99\x02\n" +
 	"\vLossVerdict\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x1b\n" +
 	"\tsilent_ms\x18\x02 \x01(\x03R\bsilentMs\x12(\n" +
 	"\x10heard_unix_milli\x18\x03 \x01(\x03R\x0eheardUnixMilli\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\x12\x10\n" +
 	"\x03off\x18\x05 \x01(\bR\x03off\x12\x1a\n" +
-	"\bobstacle\x18\x06 \x01(\tR\bobstacle2\x8a\x04\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\x12!\n" +
+	"\fonly_stopped\x18\a \x01(\bR\vonlyStopped\x12#\n" +
+	"\rlast_instance\x18\b \x01(\tR\flastInstance\x12!\n" +
+	"\fconfirmed_ms\x18\t \x01(\x03R\vconfirmedMs2\x8a\x04\n" +
 	"\x10WorkloadsControl\x12E\n" +
 	"\x06Report\x12\x1d.kineshim.v1.WorkloadsRequest\x1a\x1c.kineshim.v1.WorkloadsReport\x12P\n" +
 	"\vSetIdentity\x12\x1f.kineshim.v1.SetIdentityRequest\x1a .kineshim.v1.SetIdentityResponse\x12@\n" +

@@ -43,7 +43,7 @@ func TestAnnouncement_OutlastsARebootUntilTheOtherServerRuns(t *testing.T) {
 		m.observeAnnouncement()
 
 		m, standing = New(cfg), Standing{}
-		if m.observeAnnouncement(); m.stopWasAnnounced() != want {
+		if m.observeAnnouncement(); m.lastWord().stopped != want {
 			t.Fatalf("the stop was announced: %t, want %t", !want, want)
 		}
 	}

@@ -43,6 +43,8 @@ type Standing struct {
 	PeerHeard time.Time
 	// PeerStopping means that its last message, however old, has announced that it stops.
 	PeerStopping bool
+	// PeerInstance identifies the process that has sent that message; "": there was none.
+	PeerInstance string
 	// AddressOn is the server that should have the virtual addresses; "": there are none.
 	AddressOn string
 }

@@ -52,7 +52,7 @@ func (r Report) Sanitized() Report {
 		}
 		c.Recoveries = slices.Clone(c.Recoveries[:min(len(c.Recoveries), maxApplications)])
 		for j, one := range c.Recoveries {
-			c.Recoveries[j] = Recovery{oneLine(one.Application), oneLine(one.Obstacle)}
+			c.Recoveries[j] = Recovery{oneLine(one.Application), oneLine(one.Obstacle), one.AfterReboot}
 		}
 		r[i] = c
 	}

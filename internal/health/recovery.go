@@ -8,6 +8,16 @@ type Recovery struct {
 	Application string `json:"application"`
 	// Obstacle is why it wouldn't; "": it would.
 	Obstacle string `json:"obstacle,omitempty"`
+	// AfterReboot means that the update window has rebooted its server, which gets longer to return.
+	AfterReboot bool `json:"afterReboot,omitempty"`
+}
+
+// when completes "is restored automatically".
+func (r Recovery) when() string {
+	if r.AfterReboot {
+		return "once its server has been silent for 15 minutes after the update window's reboot"
+	}
+	return "once its server has been silent for five minutes"
 }
 
 // recoveryOf returns false unless the application has opted in, and a server that it isn't on has a
@@ -35,7 +45,7 @@ func (r Report) explainRecoveries(c Condition) Condition {
 		case one.Obstacle != "":
 			lines = slices.Insert(lines, 0, name+" isn't recovered automatically: "+one.Obstacle)
 		default:
-			lines = append(lines, name+" is restored automatically, once its server has been silent for five minutes")
+			lines = append(lines, name+" is restored automatically, "+one.when())
 			recovering++
 		}
 	}

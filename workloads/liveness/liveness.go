@@ -25,6 +25,9 @@ type Tracker struct {
 	silentSince time.Time
 	// unconfirmedSince is the time since which the witness can't confirm it; zero: it can.
 	unconfirmedSince time.Time
+	// confirmedFrom and confirmedAt are the first and the last of a series of confirmations that are at most
+	// maxGap apart, without a sign of life. Unlike silentSince, it outlasts one late answer of the witness.
+	confirmedFrom, confirmedAt time.Time
 	// holdOffSince is the start of a hold-off, and holdOffCause its reason; "": there is none.
 	holdOffSince time.Time
 	holdOffCause string
@@ -59,6 +62,7 @@ func (t *Tracker) Heard(at, now time.Time) {
 		t.holdOffCause = ""
 	}
 	t.observed, t.heard, t.silentSince, t.unconfirmedSince = now, at, at, time.Time{}
+	t.confirmedAt = time.Time{}
 }
 
 // Silent records that this server didn't hear the machine, and whether the witness confirms that.
@@ -75,6 +79,13 @@ func (t *Tracker) Silent(confirmed bool, now time.Time) {
 		t.silentSince, t.unconfirmedSince = now, time.Time{}
 	}
 	t.observed, t.steadySince = now, time.Time{}
+
+	if confirmed {
+		if now.Sub(t.confirmedAt) > maxGap {
+			t.confirmedFrom = now
+		}
+		t.confirmedAt = now
+	}
 }
 
 // Verdict is what is known about the machine.
@@ -89,11 +100,17 @@ type Verdict struct {
 	Doubt string
 	// HeldOff means that the doubt ends with the hold-off.
 	HeldOff bool
+	// Confirmed is how long the witness has agreed without a break.
+	Confirmed time.Duration
 }
 
 // Verdict judges the machine. after is how long it must be silent, and holdOff how long that lasts.
 func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
 	v := Verdict{Heard: t.heard, Silent: now.Sub(t.heard) >= after && t.steadySince.IsZero()}
+	if now.Sub(t.confirmedAt) <= maxGap {
+		v.Confirmed = t.confirmedAt.Sub(t.confirmedFrom)
+	}
+
 	switch {
 	case !v.Silent:
 	case t.silentSince.IsZero() || now.Sub(t.silentSince) < after || now.Sub(t.observed) > maxGap:

@@ -101,7 +101,7 @@ func (n *node) standing() workloads.Standing {
 	}
 
 	peer := n.agent.State().Peer
-	s.PeerStopping = peer.Last.GetLeaving()
+	s.PeerStopping, s.PeerInstance = peer.Last.GetLeaving(), peer.Last.GetInstance()
 	if n.agent.PeerReachable() {
 		s.PeerHeard = peer.At
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -17,6 +18,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/process/service"
 	"kineshim/proto"
+	"kineshim/restarts"
 )
 
 // defaultDrainWait is how long maintenance start waits for the pods to move.
@@ -130,12 +132,29 @@ func drainAtShutdown(ctx context.Context, a *command.App) error {
 	n, c, err := openLocal(ctx, a)
 	if err == nil {
 		defer n.Close()
+		forgetRebootAtPoweroff(ctx, a, n)
 		err = client.ExplainRefusal(n, drain(ctx, a, c, &proto.DrainRequest{Shutdown: true}))
 	}
 	if err != nil {
 		fmt.Fprintln(a.Stdout, "The remaining pods stop with this server:", err)
 	}
 	return nil
+}
+
+// forgetRebootAtPoweroff keeps a poweroff that has overtaken the update window's reboot, as while an
+// inhibitor delays that, from permitting a recovery.
+func forgetRebootAtPoweroff(ctx context.Context, a *command.App, n *client.Node) {
+	const timeout = 3 * time.Second // a UPS may be running out
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if service.MachineIsRebooting(ctx) {
+		return
+	}
+
+	if err := restarts.ForgetReboot(ctx, etcdserverpb.NewKVClient(n.Conn), n.Status.GetNode()); err != nil {
+		fmt.Fprintln(a.Stdout, "It is unknown whether the update window has begun a reboot:", err)
+	}
 }
 
 // drain prints the progress, and returns the call's error.
