@@ -33,7 +33,7 @@ type Journal struct {
 	Began     time.Time `json:"began,omitzero"`
 	// Generation is that of the claim's source when the operation was planned.
 	Generation int64 `json:"generation,omitempty"`
-	// Application names the claims that change together. Their pod may not exist meanwhile.
+	// Application names the claims that change together. Their pods may not exist meanwhile.
 	Application []string `json:"application,omitempty"`
 	// Outage is set if the operation was planned while From was down.
 	Outage *Outage `json:"outage,omitempty"`
@@ -61,6 +61,14 @@ func (j Journal) Running(now time.Time) bool {
 		return now.Sub(j.Began).Abs() < RebindTime
 	}
 	return now.Sub(j.Heartbeat).Abs() < heartbeatTimeout
+}
+
+// Adopted reports whether the operation has made its target the claim's source. The former server then
+// sets its directory aside, so the operation must be finished, whatever has become of the PV.
+func (j Journal) Adopted(source Source) bool {
+	// An operator's target may have been the source all along. A recovery's never was.
+	isNew := source.Generation > j.Generation || !j.LastAlive.IsZero()
+	return isNew && source.Is(j.Target)
 }
 
 // Outage identifies one period in which a server is down.

@@ -23,9 +23,6 @@ import (
 	"kineshim/workloads/rules"
 )
 
-// The delay after a failure doubles, because each attempt may download everything again.
-const firstRetry, lastRetry = 15 * time.Second, time.Hour
-
 // errUnconfirmed is often over within seconds, so it keeps the download.
 var errUnconfirmed = errors.New("the witness hasn't confirmed the loss, or the server still has time to return")
 
@@ -46,21 +43,31 @@ type Recoverer struct {
 	Snapshot func(context.Context) (*rules.Cluster, error)
 	Loss     func(context.Context) (*pb.LossVerdict, error)
 
-	// mu is held throughout a Run. It guards failures, which are by candidate, and the two fields after it.
+	// Status returns the daemon's status, and Collection when a Node's kubelet deletes unused images: at
+	// that usage of the directory's file system. LapseFile times the obstacles. Only Watch uses these three.
+	Status     func(context.Context) (*pb.StatusResponse, error)
+	Collection func(ctx context.Context, node string) (dir string, percent int64)
+	LapseFile  string
+
+	// Meanwhile is how often smaller applications are retried during a recovery; zero: every 10 s.
+	Meanwhile time.Duration
+
+	// mu guards failures, which are by candidate, and the four fields after it.
 	mu       sync.Mutex
 	failures map[string]failure
-	// restored has the workloads of the last Run, which has ended at ranAt.
+	// running has the current attempts, the largest first.
+	running []*attempt
+	// began is when the current Run began. It is zero between two of them.
+	began time.Time
+	// restored has the workloads of the latest recoveries, of which the last has ended at ranAt.
 	restored []string
 	ranAt    time.Time
 
-	// These are the last results of Watch. They stand during a Run, so that one alarm names all of its claims.
-	forecast, recovered health.Condition
-}
+	// heardMu guards the file of lastHeard.
+	heardMu sync.Mutex
 
-type failure struct {
-	err   error
-	at    time.Time
-	delay time.Duration
+	// These are the last results of Watch.
+	forecast, recovered health.Condition
 }
 
 // observe reads the verdict last, since a sign of life ends it.
@@ -100,43 +107,11 @@ func (r *Recoverer) observe(ctx context.Context) (f facts, err error) {
 	if f.verdict, err = r.Loss(ctx); err != nil {
 		return f, err
 	}
+
+	r.heardMu.Lock()
+	defer r.heardMu.Unlock()
 	f.heard, err = f.lastHeard(host.StateDir)
 	return f, err
-}
-
-func (r *Recoverer) isDue(f facts, c candidate) bool {
-	last := r.failures[c.String()]
-	return (c.resumes || f.permits(c)) && time.Since(last.at) >= last.delay
-}
-
-// Run recovers the applications that are due, the smallest first, and continues after one has failed.
-func (r *Recoverer) Run(ctx context.Context) (failed error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	f, err := r.observe(ctx)
-	if err != nil {
-		return err
-	}
-	due := slices.DeleteFunc(f.candidates(), func(c candidate) bool { return !r.isDue(f, c) })
-	slices.SortStableFunc(due, func(a, b candidate) int { return cmp.Compare(f.bytes(a), f.bytes(b)) })
-
-	if r.failures == nil {
-		r.failures = map[string]failure{}
-	}
-	r.restored = nil
-	for _, c := range due {
-		if err := r.recover(ctx, f, c); err != nil {
-			delay := min(lastRetry, max(firstRetry, 2*r.failures[c.String()].delay))
-			r.failures[c.String()] = failure{err, time.Now(), delay}
-			failed = errors.Join(failed, err)
-		} else {
-			r.restored = append(r.restored, c.Workloads...)
-		}
-	}
-
-	r.ranAt = time.Now()
-	return failed
 }
 
 func (f facts) bytes(c candidate) (sum int64) {
@@ -155,7 +130,9 @@ func (f facts) lastBackups(c candidate) (all []volumes.Backup) {
 	return all
 }
 
-func (r *Recoverer) recover(ctx context.Context, f facts, c candidate) (err error) {
+// recover makes one attempt. beside has the claims of the larger applications that run meanwhile.
+func (r *Recoverer) recover(ctx context.Context, f facts, a *attempt, beside restore.Application) (err error) {
+	c := a.candidate
 	destination, err := r.Open(ctx)
 	if err != nil {
 		return err
@@ -163,7 +140,7 @@ func (r *Recoverer) recover(ctx context.Context, f facts, c candidate) (err erro
 	defer func() { err = errors.Join(err, destination.Close()) }()
 
 	restorer := r.Restorer
-	restorer.Extractor = destination.Extractor
+	restorer.Extractor = a.observing(destination.Extractor)
 	if restorer.Backups, err = f.choose(c, destination.Backups); err != nil {
 		return err
 	}
@@ -178,10 +155,17 @@ func (r *Recoverer) recover(ctx context.Context, f facts, c candidate) (err erro
 	confirm := func(ctx context.Context) error { return r.confirm(ctx, c, lastAlive) }
 
 	plan, err := restorer.Plan(ctx, restore.Request{Operation: volumes.Restore, Claims: c.refs(),
-		Recovery: &restore.Recovery{LastAlive: lastAlive, Confirm: confirm}})
+		Recovery: &restore.Recovery{
+			LastAlive: lastAlive, Confirm: confirm, Applications: [][]string{c.refs()}, Running: beside,
+		}})
 	if err != nil {
 		return err
 	}
+
+	r.mu.Lock()
+	a.items = slices.Concat(plan.Applications...)
+	r.mu.Unlock()
+
 	return errors.Join(plan.Refused, restorer.Run(ctx, plan))
 }
 
@@ -195,6 +179,7 @@ func (r *Recoverer) confirm(ctx context.Context, planned candidate, lastAlive ti
 		return err
 	}
 
+	f.planned = planned.refs()
 	all := f.candidates()
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == planned.String() })
 	switch {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"kineshim/backup/catalog"
 	pb "kineshim/proto"
@@ -34,6 +33,8 @@ type facts struct {
 	renewed time.Time
 	// heard is the result of lastHeard.
 	heard time.Time
+	// planned has the claims of a recovery that has no journals yet. They stay together without their pods.
+	planned []string
 }
 
 // candidate is an application of the other server that has asked for recovery.
@@ -42,14 +43,18 @@ type candidate struct {
 	claims []volumes.Volume
 	// late says that a backup is overdue, although it is still recent enough.
 	late string
+	// remarks say how the application would be incomplete or inconsistent. They are never obstacles.
+	remarks []string
 	// resumes means that this server has begun its recovery.
 	resumes bool
 }
 
 func (c candidate) String() string { return volumes.Refs(c.claims) }
 
-func (c candidate) refs() (all []string) {
-	for _, v := range c.claims {
+func (c candidate) refs() []string { return refsOf(c.claims) }
+
+func refsOf(claims []volumes.Volume) (all []string) {
+	for _, v := range claims {
 		all = append(all, v.Ref())
 	}
 	return all
@@ -71,35 +76,34 @@ func (f facts) permits(c candidate) bool {
 }
 
 func (f facts) candidates() (all []candidate) {
-	shared := volumes.SharedByPods(f.cluster.Pods)
-	for _, j := range f.journals {
-		shared = append(shared, j.Application)
-	}
-
-	theirs := slices.DeleteFunc(slices.Clone(f.volumes), func(v volumes.Volume) bool {
-		owner := metav1.GetControllerOf(v.PVC)
-		ephemeral := owner != nil && owner.Kind == "Pod"
-		return ephemeral || (v.Server != f.other.Name && !f.isRecovering(v))
-	})
-
 	free := f.cluster.FreeAfterLoss(f.other, f.own)
-	for _, claims := range volumes.Applications(theirs, shared) {
-		c := candidate{claims: claims, resumes: slices.ContainsFunc(claims, f.isRecovering)}
-		if !c.resumes && !slices.ContainsFunc(claims, volumes.Volume.WantsRecovery) {
+	for _, app := range f.applications() {
+		c := candidate{claims: app.claims, resumes: slices.ContainsFunc(app.claims, f.isRecovering)}
+		c.Recovery = f.cluster.Recovery(c.refs(), f.other, f.own)
+		if !c.resumes && len(c.Workloads) == 0 { // without pods, nothing is down
 			continue
 		}
 
-		c.Recovery = f.cluster.Recovery(c.refs(), f.other, f.own)
-		if c.resumes || len(c.Workloads) > 0 { // without pods, nothing is down
-			c.Obstacle = cmp.Or(f.serverObstacle(), f.claimsObstacle(claims), c.Obstacle, f.proofObstacle(c))
-			if c.Obstacle == "" {
-				c.Obstacle = free.Reserve(c.Requests)
-			}
-			c.late = f.lateBackup(claims)
-			all = append(all, c)
+		c.Requests = f.requests(app)
+		c.Obstacle = cmp.Or(f.serverObstacle(), f.claimsObstacle(app), c.Obstacle, f.proofObstacle(c))
+		if c.Obstacle == "" {
+			c.Obstacle = free.Reserve(c.Requests)
 		}
+
+		c.late, c.remarks = f.lateBackup(app.claims), f.remarks(app)
+		all = append(all, c)
 	}
 	return all
+}
+
+// requests adds up the parts, since one may have only its old pod, and another only its replacement.
+func (f facts) requests(app application) (sum rules.Resources) {
+	for _, part := range app.parts {
+		requests := f.cluster.Recovery(refsOf(part), f.other, f.own).Requests
+		sum.MemoryBytes += requests.MemoryBytes
+		sum.MilliCPU += requests.MilliCPU
+	}
+	return sum
 }
 
 // isRecovering is false for a journal that a restore of the datastore has brought back after the
@@ -132,24 +136,49 @@ func (f facts) proofObstacle(c candidate) string {
 	return fmt.Sprintf("%s, so it waits for shimctl node off %s", c.NeedsProof, f.verdict.GetServer())
 }
 
-func (f facts) claimsObstacle(claims []volumes.Volume) string {
-	moments := map[int64]bool{}
-	for _, v := range claims {
+func (f facts) claimsObstacle(app application) string {
+	if app.outgrown {
+		return "its application has gained claims since its recovery began"
+	}
+
+	for _, v := range app.claims {
 		if why := f.claimObstacle(v); why != "" {
 			return v.Ref() + " " + why
 		}
+	}
+	if f.countMoments(app.claims) == 0 {
+		return "none of its claims has a backup"
+	}
+
+	for _, part := range app.parts {
+		if f.countMoments(part) > 1 {
+			return fmt.Sprintf("the last backups of %s aren't from one pause", volumes.Refs(part))
+		}
+	}
+	return ""
+}
+
+// countMoments returns the number of pauses that the claims' last backups are from.
+func (f facts) countMoments(claims []volumes.Volume) int {
+	moments := map[int64]bool{}
+	for _, v := range claims {
 		if last := f.catalog[v.UID].Last; last != nil {
 			moments[last.Moment] = true
 		}
 	}
+	return len(moments)
+}
 
-	switch len(moments) {
-	case 0:
-		return "none of its claims has a backup"
-	case 1:
-		return ""
+// remarks stay the same from one backup to the next.
+func (f facts) remarks(app application) (all []string) {
+	if len(app.parts) > 1 && f.countMoments(app.claims) > 1 {
+		all = append(all, "its pods are backed up separately, so their files go back to different moments")
 	}
-	return "the last backups of its claims aren't from one pause"
+	for _, v := range app.bystanders {
+		all = append(all, fmt.Sprintf("%s lacks the annotation %s, so it stays on %s", v.Ref(),
+			volumes.RecoverAnnotation, f.verdict.GetServer()))
+	}
+	return all
 }
 
 // claimObstacle returns a phrase that follows the claim's name.
@@ -160,10 +189,10 @@ func (f facts) claimObstacle(v volumes.Volume) string {
 	switch {
 	case v.AcceptedLoss() == 0:
 		return "needs the annotation " + volumes.RecoverAnnotation + ", with a duration from 15m to 31d"
-	case v.Uncovered != "":
-		return "isn't backed up: it is " + v.Uncovered
 	case unfinished && !f.isRecovering(v):
 		return "has an unfinished move or restore"
+	case v.Uncovered != "":
+		return "isn't backed up: it is " + v.Uncovered
 	case e.Last == nil && e.UnusedAt.IsZero():
 		return "has no backup yet"
 	case e.Last == nil:

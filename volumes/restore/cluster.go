@@ -57,18 +57,21 @@ func (r Restorer) load(ctx context.Context, named []string) (c cluster, err erro
 	if err != nil {
 		return c, err
 	}
+	if c.known, err = r.Host.Known(ctx, r.KV, r.Backups); err != nil {
+		return c, err
+	}
+
 	for _, v := range all {
 		c.all = append(c.all, c.newItem(v, journals[v.UID]))
 	}
-
-	c.known, err = r.Host.Known(ctx, r.KV, r.Backups)
-	return c, err
+	return c, nil
 }
 
 func (c cluster) newItem(v volumes.Volume, j volumes.Journal) *Item {
 	it := &Item{Volume: v, unfinished: j, lost: j.PV != nil && v.PV == nil, readyPods: j.ReadyPods}
 	if j.PV != nil {
-		it.deleted = it.lost || v.PV.DeletionTimestamp != nil || v.PV.Annotations[replacesAnnotation] == string(j.PV.UID)
+		gone := it.lost || v.PV.DeletionTimestamp != nil
+		it.deleted = gone || v.PV.Annotations[replacesAnnotation] == string(j.PV.UID) || j.Adopted(c.known[v.UID].Source)
 	}
 	if it.lost || (j.PV != nil && v.PV.UID == j.PV.UID) {
 		it.PV = j.PV
@@ -104,8 +107,12 @@ func (c cluster) nodeOf(server string, backups []volumes.Backup) (string, error)
 // applications returns the claims that a request selects, by application.
 func (c cluster) applications(q Request) (selected []Application) {
 	shared := volumes.SharedByPods(c.pods)
-	for _, it := range c.all {
-		shared = append(shared, it.unfinished.Application)
+	if q.Recovery != nil { // it has read the journals, and has left out the claims that are being deleted
+		shared = append(shared, q.Recovery.Applications...)
+	} else {
+		for _, it := range c.all {
+			shared = append(shared, it.unfinished.Application)
+		}
 	}
 
 	// A network volume or an ephemeral one doesn't tie a pod's replacement to a server.

@@ -57,6 +57,10 @@ type Recovery struct {
 	LastAlive time.Time
 	// Confirm is asked until the first PV is deleted. With ErrCalledOff, the restore is abandoned.
 	Confirm func(context.Context) error
+	// Applications has the claims that change together even if they share no pod, as NAMESPACE/NAME.
+	Applications [][]string
+	// Running has the claims of the recoveries that run meanwhile. Their downloads need space too.
+	Running Application
 }
 
 // ErrCalledOff means that a recovery is no longer allowed.
@@ -86,7 +90,8 @@ type Item struct {
 	// unfinished is the journal of an interrupted attempt; lost means that it has deleted the PV.
 	unfinished volumes.Journal
 	lost       bool
-	// deleted is like lost, but includes a PV that is still terminating, or has been replaced.
+	// deleted is like lost, but includes a PV that is still terminating, or has been replaced. If a
+	// tool has replaced it, the deletion only counts once the claim has its new source.
 	deleted bool
 	// outage is nil unless the operation depends on the claim's server being down.
 	outage *volumes.Outage
@@ -107,7 +112,7 @@ func (it *Item) boundTo(server string) bool {
 	return settled && it.Server == server
 }
 
-// Application has claims that share a pod. They change together or not at all.
+// Application has claims that share a pod, or that a Recovery joins. They change together or not at all.
 type Application []*Item
 
 func (a Application) String() string { return volumes.Refs(a) }
@@ -265,6 +270,10 @@ func (r Restorer) checkFit(p *Plan, app Application) error {
 					it.Ref(), it.Path, other.Ref())
 			}
 		}
+	}
+
+	if p.Recovery != nil {
+		earlier = append(earlier, p.Recovery.Running...)
 	}
 	return r.checkSpace(earlier, app)
 }

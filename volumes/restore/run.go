@@ -150,7 +150,7 @@ func (o *operation) rebind(ctx context.Context) error {
 
 // replaceFiles leaves the claims without PVs and pods, and with the wanted files at their paths.
 func (o *operation) replaceFiles(ctx context.Context, app Application) error {
-	if err := app.each(ctx, o.checkMounts, o.keepFetched, o.prepare); err != nil {
+	if err := app.each(ctx, o.checkMounts, o.keepFetched, o.prepareIfWanted); err != nil {
 		return err
 	}
 
@@ -162,6 +162,16 @@ func (o *operation) replaceFiles(ctx context.Context, app Application) error {
 		return err
 	}
 	return app.each(ctx, o.install)
+}
+
+// prepareIfWanted spares a recovery its remaining downloads once it is called off.
+func (o *operation) prepareIfWanted(ctx context.Context, it *Item) error {
+	if o.plan.Recovery != nil && it != o.app[0] {
+		if err := o.requireSourceDown(ctx); err != nil {
+			return err
+		}
+	}
+	return o.prepare(ctx, it)
 }
 
 // stop stops the claims' pods, and keeps them from starting anywhere.
