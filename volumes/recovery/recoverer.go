@@ -104,9 +104,15 @@ func (r *Recoverer) observe(ctx context.Context) (f facts, err error) {
 		f.renewed = lease.Spec.RenewTime.Time
 	}
 
+	reboot, err := unfinishedReboot(ctx, r.Restorer.KV)
+	if err != nil {
+		return f, err
+	}
+
 	if f.verdict, err = r.Loss(ctx); err != nil {
 		return f, err
 	}
+	f.rebooted = f.wasStoppedBy(reboot)
 
 	r.heardMu.Lock()
 	defer r.heardMu.Unlock()

@@ -33,6 +33,8 @@ type facts struct {
 	renewed time.Time
 	// heard is the result of lastHeard.
 	heard time.Time
+	// rebooted is the result of wasStoppedBy.
+	rebooted bool
 	// planned has the claims of a recovery that has no journals yet. They stay together without their pods.
 	planned []string
 }
@@ -72,7 +74,8 @@ func (f facts) silentFor(d time.Duration) bool { return f.verdict.GetSilentMs() 
 
 // permits reports whether the candidate's recovery may begin now.
 func (f facts) permits(c candidate) bool {
-	return c.Obstacle == "" && f.silentFor(After) && f.verdict.GetLost() && !rules.Ready(f.other)
+	isLost := f.silentFor(After) && f.verdict.GetLost() && !rules.Ready(f.other)
+	return c.Obstacle == "" && isLost && !f.awaitsReboot()
 }
 
 func (f facts) candidates() (all []candidate) {
@@ -117,9 +120,9 @@ func (f facts) isRecovering(v volumes.Volume) bool {
 func (f facts) serverObstacle() string {
 	server := f.verdict.GetServer()
 	switch {
-	case f.verdict.GetObstacle() != "":
-		return f.verdict.GetObstacle()
-	case rules.Expected(f.other), f.other.Spec.Unschedulable:
+	case f.daemonObstacle() != "":
+		return f.daemonObstacle()
+	case f.isOutOfService():
 		return server + " was shut down on purpose, or is cordoned or in maintenance"
 	case f.own.Spec.Unschedulable, f.own.Annotations[rules.LiftedAnnotation] != "":
 		return rules.Machine(f.own) + " is cordoned, or has been in maintenance"

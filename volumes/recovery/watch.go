@@ -30,12 +30,13 @@ const (
 func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	known volumes.Catalog) (_ []health.Condition, due, expected bool, _ error) {
 	here := r.Restorer.Host.Server
-	if !r.mu.TryLock() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isGathering() {
 		return []health.Condition{r.forecast, r.recovered}, false, true, nil
 	}
-	defer r.mu.Unlock()
 
-	r.recovered = recovered(here, all, known)
+	r.recovered = recovered(here, r.settled(all), known)
 	r.forecast = health.Fail(health.VolumeRecoveryUnready, "",
 		"%s may not be able to recover an application automatically.", here).
 		Do("Fix the cause, or remove the annotation " + volumes.RecoverAnnotation + ": see docs/set-up/recovery.md")
@@ -58,10 +59,8 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 		expected = expected || awaited || c.resumes
 	}
 
-	if time.Since(r.ranAt) < daemonLag {
-		for _, name := range r.restored {
-			r.forecast.Recoveries = append(r.forecast.Recoveries, health.Recovery{Application: name})
-		}
+	for _, name := range r.arriving() {
+		r.forecast.Recoveries = append(r.forecast.Recoveries, health.Recovery{Application: name})
 	}
 
 	if len(r.forecast.Details) == 0 {
@@ -90,8 +89,9 @@ func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, 
 	request := restore.Request{Operation: volumes.Restore, Recovery: &restore.Recovery{}}
 	candidates := f.candidates()
 	for _, c := range candidates {
-		if c.Obstacle == "" {
+		if c.Obstacle == "" && !r.isRunning(c) { // a running one has its plan, and its download is costly to measure
 			request.Claims = append(request.Claims, c.refs()...)
+			request.Recovery.Applications = append(request.Recovery.Applications, c.refs())
 			trial.Backups = append(trial.Backups, f.lastBackups(c)...)
 		}
 	}
@@ -113,7 +113,7 @@ func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, 
 }
 
 func (r *Recoverer) addToForecast(f facts, c candidate) {
-	if c.resumes {
+	if c.resumes || r.isRunning(c) {
 		c.Obstacle, c.late = "", ""
 	}
 
