@@ -72,7 +72,11 @@ enter() {
 	parent=$(<"$dir/pid")
 	init=$(cat "/proc/$parent/task/$parent/children")
 	echo $$ >"$(head -1 "$dir/cgroups")/init.scope/cgroup.procs"
-	exec nsenter --target "${init% }" --all env -i -C /root HOME=/root TERM="${TERM:-dumb}" LANG=C.UTF-8 \
+	# A shutdown briefly stops all of the host's processes. As the command's parent, nsenter would then
+	# stop for good, and the host's process 1 can't exit until the command is reaped. timeout, here
+	# without a limit, keeps waiting, and passes on signals and the exit status.
+	exec nsenter --target "${init% }" --all --no-fork timeout --foreground 0 \
+		env -i -C /root HOME=/root TERM="${TERM:-dumb}" LANG=C.UTF-8 \
 		PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin "${confined[@]}" bash ${1+-e -o pipefail -c "$*"}
 }
 

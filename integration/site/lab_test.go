@@ -2,6 +2,7 @@ package site
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 )
@@ -33,6 +34,32 @@ func TestLab_LeavesRootCgroupEmpty(t *testing.T) {
 	s.Node1.PowerOff()
 	s.PowerOn(s.Node1)
 	s.Node1.Run(isEmpty)
+}
+
+func TestLab_CommandsBehaveAsLocalOnes(t *testing.T) {
+	s := New(t, Bare)
+	s.NoCluster = true
+	onNode1 := s.script() + " node1 "
+
+	for _, tc := range []struct{ name, command, want string }{
+		{"input", "echo hello | " + onNode1 + "'tr a-z A-Z'", "HELLO"},
+		{"exit code", onNode1 + "'exit 124' || echo code $?", "code 124"},
+		{"death by a signal", onNode1 + "'kill -KILL $$' || echo code $?", "code 137"},
+		{"terminal", `echo 'test -t 0 && [[ $- == *m* ]] && echo jobs $((6*7)); exit' | script -qec "` + onNode1 +
+			`" /dev/null`, "jobs 42"},
+		{"termination", onNode1 + `'trap "echo terminated; exit" TERM; touch /lab/share/began; sleep 20 & wait' &
+			until test -e ` + s.Share() + "/began; do sleep 0.1; done; kill $!; wait", "terminated"},
+		{"stopped, as by a shutdown", "timeout --foreground -s KILL 20 " + onNode1 +
+			"'(sleep 1; kill -CONT $$) & kill -STOP $$' && echo reaped", "reaped"},
+	} {
+		if out, err := s.Laptop(tc.command); err != nil || !strings.Contains(out, tc.want) {
+			t.Errorf("%s: the output is %q (%v), want %q", tc.name, out, err, tc.want)
+		}
+	}
+
+	if !t.Failed() { // or this would hang
+		s.Node1.Reboot("trap '' TERM; reboot; sleep 600")
+	}
 }
 
 // bios is how long a small server takes until its kernel boots.
