@@ -36,6 +36,8 @@ type observation struct {
 	outage rules.Outage
 	// failedMoves explain some of the outage's pending applications.
 	failedMoves []applicationMove
+	// broken has the changes that the Nodes' lists of broken applications need.
+	broken []rules.BrokenUpdate
 	// survey may be from an earlier observation.
 	survey survey
 	// schedulable is about this server.
@@ -82,13 +84,17 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	if c.Pods != nil {
 		o.survey = m.surveyOf(c, silent)
 	}
-	o.outage = c.Outage(silent, o.at).Continue(earlier.outage, o.survey.applications, c.Troubled(silent, o.at))
+	o.outage = c.WithoutBroken(c.Outage(silent, o.at), earlier.outage, silent, o.at)
+	o.outage = o.outage.Continue(earlier.outage, o.survey.applications, c.Troubled(silent, o.at))
 	noLongerPinned := func(w rules.Workload) bool { return !slices.Contains(o.outage.Pinned, w) }
 	if slices.ContainsFunc(earlier.outage.Pinned, noLongerPinned) {
 		m.loadCatalog(ctx) // the report that ends an outage must include the restore that has ended it
 	}
 	o.outage = m.catalog.Load().excuseRestored(o.outage, o.survey.applications)
 	o.judgeMoves(m.catalog.Load(), c.Nodes)
+	if c.Pods != nil {
+		o.broken = c.BrokenUpdates(o.explained(m.catalog.Load(), c.Nodes), silent, o.at)
+	}
 	if !slices.Equal(o.outage.Unrecovered, earlier.outage.Unrecovered) {
 		m.saveUnrecovered(o.outage.Unrecovered)
 	}

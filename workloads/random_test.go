@@ -37,6 +37,9 @@ var randomEvents = []struct {
 	{"switch fails", 1, func(w *world, _ *machine) { w.switchDown = true }},
 	{"switch sticks", 1, func(w *world, _ *machine) { w.switchStuck = true }},
 	{"slow API", 1, func(w *world, _ *machine) { w.writeLatency = 2 * time.Second }},
+	{"db starts slowly", 1, func(w *world, _ *machine) { w.setDefect(db, slowStart) }},
+	{"web breaks", 1, func(w *world, _ *machine) { w.setDefect(web, missingImage) }},
+	{"printer breaks", 1, func(w *world, _ *machine) { w.setDefect(printer, failingProbe) }},
 	{"maintenance", 1, func(_ *world, m *machine) { _ = m.startMaintenance() }},
 	{"reboot", 1, func(_ *world, m *machine) {
 		_ = m.prepareShutdown()

@@ -23,7 +23,7 @@ func (m *Manager) upkeep(ctx context.Context, a *api, all bool) (busy bool, err 
 		return false, err
 	}
 	errs := []error{m.relieve(ctx, a, c), m.notePowerIsBack(ctx, a, c), m.observe(ctx, a, c), m.register(ctx, a, c),
-		m.refreshSurvey(ctx, a), m.tidyOwnNode(ctx, a, c), a.followCordons(ctx, c)}
+		m.refreshSurvey(ctx, a), m.tidyOwnNode(ctx, a, c), a.followCordons(ctx, c), m.recordBroken(ctx, a)}
 	silent := m.cfg.Standing().PeerHeard.IsZero()
 	for _, n := range c.Nodes {
 		switch {

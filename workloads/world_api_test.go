@@ -111,7 +111,10 @@ func (a fakeAPI) write(q request) error {
 		defer w.checkNodeChange(m, m.node.DeepCopy())
 		return patch(w, m.node, q.body)
 	case "PATCH pods":
-		return patch(w, &w.pod(q.name).Pod, q.body)
+		p := w.pod(q.name)
+		old := p.Status.Conditions
+		defer func() { p.Status.Conditions = mergeConditions(old, p.Status.Conditions) }() // a strategic patch
+		return patch(w, &p.Pod, q.body)
 	case "PATCH leases":
 		w.checkLost(a.p.other(), "release of its lease")
 		return patch(w, w.lease, q.body)
@@ -151,7 +154,7 @@ func (w *world) deletePod(p *pod, o metav1.DeleteOptions, eviction bool) error {
 	return nil
 }
 
-// patch applies a JSON merge patch. A strategic one has the same result, as objects here have one condition.
+// patch applies a JSON merge patch. A strategic one has the same result for a list with one entry.
 func patch[T any](w *world, object *T, body []byte) error {
 	have := any(object).(metav1.Object)
 	want := decode[metav1.PartialObjectMetadata](body)

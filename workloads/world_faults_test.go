@@ -18,10 +18,34 @@ type faults struct {
 	endpointsStuck bool
 	// podsCrash keeps pods from becoming ready.
 	podsCrash bool
+	// defects are the apps' own.
+	defects map[*app]defect
 	// writeLatency delays each change of a Kubernetes object.
 	writeLatency time.Duration
 	// onStep is called before and after each effect, and may change the world. The manager gets its error.
 	onStep func(step) error
+}
+
+// defect is what is wrong with all pods of an app. The zero value is healthy.
+type defect struct {
+	broken bool
+	// reason is why the kubelet can't run the container; "": it runs.
+	reason   string
+	startsIn time.Duration
+}
+
+var (
+	slowStart    = defect{startsIn: 4 * time.Minute}
+	failingProbe = defect{broken: true}
+	missingImage = defect{broken: true, reason: "ImagePullBackOff"}
+)
+
+func (w *world) setDefect(a *app, d defect) {
+	w.logf("%s is now %+v", a.name, d)
+	if w.defects == nil {
+		w.defects = map[*app]defect{}
+	}
+	w.defects[a] = d
 }
 
 // machineFaults are those of one server. The zero value is healthy.

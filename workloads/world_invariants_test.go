@@ -96,7 +96,7 @@ func (w *world) checkDeletion(p *pod, eviction, forced bool) {
 }
 
 func (w *world) checkExclusivePods() {
-	for _, a := range allApps {
+	for _, a := range w.apps {
 		if a.kind == rules.Exclusive && w.node1.runs(a)+w.node2.runs(a) > a.replicas {
 			w.violate(2, "%s runs twice", a.name)
 		}

@@ -30,7 +30,7 @@ func (w *world) runKubernetes() {
 		}
 		m.runNodeController()
 	}
-	for _, a := range allApps {
+	for _, a := range w.apps {
 		w.replacePods(a)
 	}
 	for _, p := range w.pods {
@@ -72,14 +72,54 @@ func (m *machine) runKubelet() {
 		starts := m.containers[p.UID] == nil
 		if starts {
 			m.w.logf("%s starts pod %s", m.name, p.UID)
+			p.startedAt = time.Now()
 		}
-		if (starts || statusDue) && !m.w.podsCrash && !rules.PodReady(&p.Pod) {
-			p.Status.Conditions = []core.PodCondition{{Type: core.PodReady, Status: core.ConditionTrue}}
-			m.w.touch(p)
-		}
+		m.w.reportStatus(p, starts || statusDue)
 		containers[p.UID] = p.app
 	}
 	m.containers = containers
+}
+
+// reportStatus reports a change of the pod's true state at once. Only if due does it undo what others have set.
+func (w *world) reportStatus(p *pod, due bool) {
+	defect := w.defects[p.app]
+	crashes := w.podsCrash && !rules.PodReady(&p.Pod)
+	works := !crashes && !defect.broken && time.Since(p.startedAt) >= defect.startsIn
+	if works == p.works && !due {
+		return
+	}
+
+	p.works = works
+	w.setCondition(p, core.ContainersReady, works)
+	w.setCondition(p, core.PodReady, works)
+
+	p.Status.ContainerStatuses = nil
+	if defect.reason != "" {
+		p.Status.ContainerStatuses = []core.ContainerStatus{
+			{State: core.ContainerState{Waiting: &core.ContainerStateWaiting{Reason: defect.reason}}},
+		}
+	}
+}
+
+func (w *world) setCondition(p *pod, t core.PodConditionType, holds bool) {
+	c := core.PodCondition{Type: t, Status: core.ConditionFalse, LastTransitionTime: metav1.Now()}
+	if holds {
+		c.Status = core.ConditionTrue
+	}
+
+	unchanged := func(have core.PodCondition) bool { return have.Type == t && have.Status == c.Status }
+	if !slices.ContainsFunc(p.Status.Conditions, unchanged) {
+		p.Status.Conditions = mergeConditions(p.Status.Conditions, []core.PodCondition{c})
+		w.touch(p)
+	}
+}
+
+// mergeConditions replaces conditions by their type.
+func mergeConditions(old, changes []core.PodCondition) []core.PodCondition {
+	replaced := func(c core.PodCondition) bool {
+		return slices.ContainsFunc(changes, func(change core.PodCondition) bool { return change.Type == c.Type })
+	}
+	return append(slices.DeleteFunc(slices.Clone(old), replaced), changes...)
 }
 
 func (m *machine) setReadiness(status core.ConditionStatus) {
@@ -95,6 +135,11 @@ func (m *machine) setReadiness(status core.ConditionStatus) {
 func (m *machine) runNodeController() {
 	if time.Since(m.heartbeat) >= nodeGracePeriod {
 		m.setReadiness(core.ConditionUnknown)
+		for _, p := range m.w.pods {
+			if p.Spec.NodeName == m.name && rules.PodReady(&p.Pod) {
+				m.w.setCondition(p, core.PodReady, false)
+			}
+		}
 	}
 	spec := &m.node.Spec
 	i := slices.IndexFunc(spec.Taints, func(t core.Taint) bool { return t.Key == core.TaintNodeUnreachable })
@@ -113,8 +158,11 @@ func (w *world) replacePods(a *app) {
 	have := w.countPods(func(p *pod) bool {
 		return p.app == a && (p.DeletionTimestamp == nil || a.controller == "StatefulSet")
 	})
-	for range a.replicas - have {
+	for i := range a.replicas - have {
 		w.createPod(a)
+		if a.controller == "DaemonSet" { // nothing deletes only one of its pods
+			w.pods[len(w.pods)-1].Spec.NodeName = w.machines()[i].name
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,8 @@ type app struct {
 	kind             rules.Kind
 	replicas         int
 	spec             core.PodSpec
+	// annotated means that its pods name their kind.
+	annotated bool
 }
 
 var (
@@ -34,7 +37,15 @@ var (
 	printer = &app{name: "printer", controller: "ReplicaSet", kind: rules.Pinned, replicas: 1, spec: core.PodSpec{
 		NodeSelector: map[string]string{core.LabelHostname: "node2"},
 	}}
+	// allApps are installed in every world.
 	allApps = []*app{web, db, printer}
+
+	till    = &app{name: "till", controller: "ReplicaSet", kind: rules.Stateless, replicas: 1}
+	ledger  = &app{name: "ledger", controller: "ReplicaSet", kind: rules.Exclusive, replicas: 1, annotated: true}
+	dns     = &app{name: "dns", controller: "DaemonSet", kind: rules.Pinned, replicas: 2}
+	scanner = &app{name: "scanner", kind: rules.Pinned, replicas: 1}
+	// everyKind has those too that a test must install.
+	everyKind = []*app{web, db, printer, till, ledger, dns, scanner}
 )
 
 type pod struct {
@@ -42,11 +53,15 @@ type pod struct {
 	app *app
 	// servedAt is when it was last among the endpoints.
 	servedAt time.Time
+	// startedAt is when its containers last started, and works whether they then passed their last probe.
+	startedAt time.Time
+	works     bool
 }
 
 // objects are what Kubernetes stores, apart from the machines' Nodes.
 type objects struct {
 	revision        int
+	apps            []*app
 	pods            []*pod
 	lease           *coordination.Lease
 	apiEndpoints    *discovery.EndpointSlice
@@ -59,6 +74,7 @@ type objects struct {
 }
 
 func (w *world) createObjects() {
+	w.install(allApps...)
 	w.lease = &coordination.Lease{
 		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "kube-scheduler"},
 		Spec:       coordination.LeaseSpec{HolderIdentity: new("node2_1")},
@@ -118,6 +134,23 @@ func (w *world) touch(object metav1.Object) {
 	object.SetResourceVersion(fmt.Sprint(w.revision))
 }
 
+func (w *world) install(apps ...*app) {
+	for _, a := range apps {
+		if !slices.Contains(w.apps, a) {
+			w.apps = append(w.apps, a)
+		}
+	}
+}
+
+// uninstall deletes the app, and stops its pods at once.
+func (w *world) uninstall(a *app) {
+	w.apps = slices.DeleteFunc(w.apps, func(other *app) bool { return other == a })
+	w.pods = slices.DeleteFunc(w.pods, func(p *pod) bool { return p.app == a })
+	for _, m := range w.machines() {
+		maps.DeleteFunc(m.containers, func(_ types.UID, running *app) bool { return running == a })
+	}
+}
+
 func (w *world) createPod(a *app) {
 	p := &pod{app: a}
 	w.touch(p)
@@ -128,7 +161,14 @@ func (w *world) createPod(a *app) {
 		p.Name = a.name + "-0"
 	}
 	p.CreationTimestamp = metav1.Now()
-	p.OwnerReferences = []metav1.OwnerReference{{Kind: a.controller, Name: a.name, Controller: new(true)}}
+	if a.controller == "" {
+		p.Name = a.name
+	} else {
+		p.OwnerReferences = []metav1.OwnerReference{{Kind: a.controller, Name: a.name, Controller: new(true)}}
+	}
+	if a.annotated {
+		p.Annotations = map[string]string{rules.KindAnnotation: string(a.kind)}
+	}
 	p.Spec = a.spec
 	w.pods = append(w.pods, p)
 }

@@ -37,6 +37,14 @@ func Machine(n *core.Node) string { return cmp.Or(n.Annotations[ServerAnnotation
 
 // Applications returns them by name. silent is as for Outage.
 func (c *Cluster) Applications(silent string) (all []Application) {
+	for _, w := range c.wanted() {
+		all = append(all, c.application(w, silent))
+	}
+	return all
+}
+
+// wanted returns the workloads that should be running, by name.
+func (c *Cluster) wanted() []Workload {
 	workloads := slices.Collect(maps.Keys(c.indexed().siblings))
 	for _, d := range c.Deployments {
 		workloads = append(workloads, Workload{"Deployment", d.Namespace, d.Name})
@@ -47,12 +55,7 @@ func (c *Cluster) Applications(silent string) (all []Application) {
 	slices.SortFunc(workloads, func(a, b Workload) int {
 		return cmp.Or(cmp.Compare(a.Ref(), b.Ref()), cmp.Compare(a.Kind, b.Kind))
 	})
-	for _, w := range slices.Compact(workloads) {
-		if c.shouldRun(w) {
-			all = append(all, c.application(w, silent))
-		}
-	}
-	return all
+	return slices.DeleteFunc(slices.Compact(workloads), func(w Workload) bool { return !c.shouldRun(w) })
 }
 
 func (c *Cluster) shouldRun(w Workload) bool { return w.Kind != "Job" && c.specOf(w).replicas > 0 }

@@ -42,6 +42,8 @@ const (
 	TookBackAnnotation = "kineshim/took-back"
 	// SwitchedOffAnnotation is set from when a cut has succeeded until the machine is heard again.
 	SwitchedOffAnnotation = "kineshim/switched-off"
+	// BrokenAnnotation lists the applications that were broken when the server was last in service.
+	BrokenAnnotation = "kineshim/already-broken"
 )
 
 // The values of CordonedAnnotation.

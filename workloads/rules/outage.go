@@ -115,10 +115,15 @@ func DownFor(n *core.Node, now time.Time) time.Duration {
 // All returns the applications, whatever they wait for.
 func (o Outage) All() []Workload { return slices.Concat(o.Waiting, o.Pinned, o.Pending, o.Starting) }
 
+// lasting returns the applications that stay in the outage until they are ready.
+func (o Outage) lasting() []Workload {
+	return slices.Concat(o.Waiting, o.Pinned, o.Pending, o.Unrecovered)
+}
+
 // Continue keeps the applications of an earlier outage until they are ready. They may have no pod at all.
 // They count as starting only while a server has just returned.
 func (o Outage) Continue(earlier Outage, applications []Application, troubled bool) Outage {
-	wereDown := slices.Concat(earlier.Waiting, earlier.Pinned, earlier.Pending, earlier.Unrecovered)
+	wereDown := earlier.lasting()
 	for _, a := range applications {
 		if a.Ready > 0 || !slices.Contains(wereDown, a.Workload) {
 			continue
