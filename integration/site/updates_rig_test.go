@@ -2,6 +2,7 @@ package site
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,9 +15,91 @@ const (
 	hurryRestarts = "systemd-run --on-active=0 --on-unit-active=5 --timer-property=AccuracySec=1 " +
 		"systemctl start kineshim-restart"
 	bootID = "cat /proc/sys/kernel/random/boot_id"
-	// detached is for a command that runs until its host reboots, which nsenter would hold up.
+	// detached is for a command that must outlast its caller's shell.
 	detached = "systemd-run "
 )
+
+// buildPackagesFormat builds a commit's packages with its own scripts into $1, unless they are there.
+const buildPackagesFormat = `[[ ! -d $1 ]] || exit 0
+work=$(mktemp -d "$1.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+git archive %s | tar -x -C "$work"
+make -C "$work" packages VERSION=%s ARCHS="$(go env GOARCH)" FORMATS=deb
+mv "$work/dist" "$1"`
+
+// buildPackagesOf returns the directory in which the hosts find a release's packages.
+func (s *Site) buildPackagesOf(version, commit string) string {
+	s.t.Helper()
+	dir := "release-" + version
+	onBuildMachine(s.t, fmt.Sprintf(buildPackagesFormat, commit, version), filepath.Join(s.files, dir))
+	return "/lab/files/" + dir
+}
+
+func (s *Site) installFrom(dir string) {
+	s.t.Helper()
+	Wait(s.Node1.Start("apt-get install -y "+dir+"/kineshim_*.deb"),
+		s.Node2.Start("apt-get install -y "+dir+"/kineshim_*.deb"),
+		s.Witness.Start("apt-get install -y "+dir+"/raftwitness_*.deb"))
+}
+
+// brokenFormat is a Deployment whose image doesn't exist.
+const brokenFormat = `---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: %[1]s}
+spec:
+  selector: {matchLabels: {app: %[1]s}}
+  template:
+    metadata: {labels: {app: %[1]s}}
+    spec:
+      nodeSelector: {%[2]s}
+      containers: [{name: main, image: "lab.invalid/missing:1"}]
+`
+
+// deployBroken adds a Deployment that a drain moves, and one that stays on node2. Neither can start.
+func (s *shop) deployBroken() {
+	s.t.Helper()
+	s.Node1.Write("/root/broken.yaml", fmt.Sprintf(brokenFormat, "movable", "")+
+		fmt.Sprintf(brokenFormat, "pinned", "kubernetes.io/hostname: node2"))
+	s.Node1.Run("k3s kubectl apply -f /root/broken.yaml")
+
+	for _, h := range s.Servers() {
+		h.Until("k3s kubectl get node "+h.Name+" -o jsonpath={.metadata.annotations}", "default/movable", "default/pinned")
+	}
+}
+
+// requireRollingReboot runs a command on the primary that starts a run, and waits until both servers
+// have rebooted, the standby first, and everything works again.
+func (s *shop) requireRollingReboot(primary *Host, command, result string) {
+	s.t.Helper()
+	standby := s.other(primary)
+	primaryBoot := primary.currentBoot()
+	for _, h := range s.Servers() {
+		h.Run(hurryRestarts)
+	}
+
+	primary.Run(command)
+	standby.Reboot("true")
+	if primary.currentBoot() != primaryBoot {
+		s.t.Fatalf("%s has rebooted before %s was back", primary.Name, standby.Name)
+	}
+
+	// This returns when the primary goes down. A turn may take longer than Reboot waits.
+	standby.Run(hurryRestarts)
+	primary.Try("timeout 8m shimctl maintenance restart --follow")
+	s.await(primary.Name+" reboots", func() string {
+		if boot := primary.currentBoot(); boot == primaryBoot || boot == nil {
+			return "it hasn't"
+		}
+		return ""
+	})
+
+	primary.awaitBoot()
+	primary.Run(hurryRestarts)
+	standby.Run("timeout 8m shimctl maintenance restart --follow", result)
+	s.awaitApplications(primary)
+	s.requireOneWriter()
+}
 
 // writeKeys has both servers write new keys, also after a reboot. The result stops them, and requires
 // each acknowledged key.

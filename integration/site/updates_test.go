@@ -1,7 +1,6 @@
 package site
 
 import (
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,29 +10,14 @@ import (
 	"kineshim/internal/health/alarm"
 )
 
-// buildPackagesOf050 builds 0.5.0's packages with its own scripts into $1, unless they are there.
-const buildPackagesOf050 = `[[ ! -d $1 ]] || exit 0
-work=$(mktemp -d "$1.XXXXXX")
-trap 'rm -rf "$work"' EXIT
-git archive fcdd3c44 | tar -x -C "$work"
-make -C "$work" packages VERSION=0.5.0 ARCHS="$(go env GOARCH)" FORMATS=deb
-mv "$work/dist" "$1"`
-
 func TestUpdates_UpgradeRunningDaemons(t *testing.T) {
 	s, page := &shop{Site: New(t, WithPostgres)}, ReadPage(t, "docs/operate/upgrade.md")
-	onBuildMachine(t, buildPackagesOf050, filepath.Join(s.files, "release-0.5.0"))
-	install := func(dir string) {
-		Wait(s.Node1.Start("apt-get install -y "+dir+"/kineshim_*.deb"),
-			s.Node2.Start("apt-get install -y "+dir+"/kineshim_*.deb"),
-			s.Witness.Start("apt-get install -y "+dir+"/raftwitness_*.deb"))
-	}
-
-	install("/lab/files/release-0.5.0")
+	s.installFrom(s.buildPackagesOf("0.5.0", "fcdd3c44"))
 	s.CreateCluster("--vip " + VIP)
 	s.receiveAlarms()
 	checkWrites := s.writeKeys()
 
-	install("/lab/dist")
+	s.installFrom("/lab/dist")
 	s.Node1.Run("shimctl wait --for healthy") // the first scrub
 	s.Witness.Run(page.Command("restart raftwitness"))
 	s.Node1.Type("restart both", page.Command("maintenance restart"), "node2 is back", "node1 is back", "has succeeded")
@@ -66,7 +50,7 @@ func TestUpdates_FirstServerDoesNotReturn(t *testing.T) {
 	second.Run(page.Command("--cancel") + "; shimctl wait --for healthy")
 
 	s.Logf("the command's own server reboots, and stays away")
-	first.Reboot(detached + reboot + " --wait 1m")
+	first.Reboot(reboot + " --wait 1m")
 	first.PowerOff()
 	second.fails(1, page.Command("--follow"), "has stopped", first.Name+" isn't back")
 	s.await("the alarm names the server", func() string {
@@ -88,7 +72,7 @@ func TestUpdates_FirstServerDoesNotReturn(t *testing.T) {
 
 	s.Logf("the remedy")
 	second.Run(hurryRestarts)
-	first.Reboot(detached + reboot)
+	first.Reboot(reboot)
 	second.Reboot("true")
 	first.Run(page.Command("--follow")+"; shimctl wait --for healthy", "has succeeded")
 	checkWrites()
@@ -137,4 +121,45 @@ func TestUpdates_WindowNeedsNobody(t *testing.T) {
 
 	s.Node2.Run(page.Command("window off"), "No update window")
 	page.RequireAllUsed()
+}
+
+func TestUpdates_WindowIgnoresBrokenApplications(t *testing.T) {
+	s, page := newShop(t), ReadSection(t, updatesPage, "Unattended")
+	s.gather(s.Node2)
+	s.deployBroken()
+	for _, h := range s.Servers() {
+		h.Run("touch /run/reboot-required; " + page.Command("allow-reboot"))
+	}
+
+	s.Node1.Run("shimctl wait --for healthy --ignore-restart-needed")
+	s.requireRollingReboot(s.Node1, windowIn(page, 0), "by the update window has succeeded")
+
+	s.Node1.Run("k3s kubectl get deployment movable pinned --no-headers | grep -c ' 0/1 '", "2")
+	s.requireNoAlarm()
+}
+
+// node2 stays at 0.6.0. It takes the first turn of one run, and the second turn of the next.
+func TestUpdates_RebootsBesidePreviousRelease(t *testing.T) {
+	site := New(t, WithPostgres)
+	site.installFrom(site.buildPackagesOf("0.6.0", "ddb06d4e"))
+	site.CreateCluster("--k3s --vip " + VIP)
+	site.InstallK3s(site.Servers()...)
+	site.Node2.awaitForecasts()
+
+	Wait(site.Node1.Install("kineshim"), site.Witness.Install("raftwitness"))
+	site.Witness.Run("systemctl restart raftwitness")
+	site.Node1.Run("shimctl wait; systemctl restart kineshim")
+	site.Node1.Until("shimctl status")
+	site.Node2.Run("kineshim --version", "0.6.0")
+
+	s := deployShop(site)
+	checkWrites := s.writeKeys()
+	for _, second := range s.Servers() {
+		s.makePrimary(second)
+		second.Run("shimctl wait --for healthy --ignore-restart-needed")
+		s.requireRollingReboot(second, detached+"shimctl maintenance restart --reboot --yes", "has succeeded")
+	}
+
+	checkWrites()
+	s.requireNoAlarm()
 }
