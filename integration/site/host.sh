@@ -73,7 +73,7 @@ enter() {
 	init=$(cat "/proc/$parent/task/$parent/children")
 	echo $$ >"$(head -1 "$dir/cgroups")/init.scope/cgroup.procs"
 	# A shutdown briefly stops all of the host's processes. As the command's parent, nsenter would then
-	# stop for good, and the host's process 1 can't exit until the command is reaped. timeout, here
+	# stay stopped, and the host's process 1 can't exit until the command is reaped. timeout, here
 	# without a limit, keeps waiting, and passes on signals and the exit status.
 	exec nsenter --target "${init% }" --all --no-fork timeout --foreground 0 \
 		env -i -C /root HOME=/root TERM="${TERM:-dumb}" LANG=C.UTF-8 \
