@@ -7,6 +7,9 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
+// recoverAnnotation asks for a claim's automatic recovery, unless it is "false". Package volumes defines it.
+const recoverAnnotation = "kineshim/recover"
+
 // Image is one that a server needs to take over a pod.
 type Image struct {
 	// Name comes from a pod, and may be any text.
@@ -27,13 +30,14 @@ func (c *Cluster) ImagesFor(n *core.Node, backedUp map[string]bool) (all []Image
 	for i := range c.Pods {
 		p := &c.Pods[i]
 		kind, _ := c.Classify(p)
+		accepted := c.runsOnOtherServer(n, p) && c.wouldAccept(n, p)
 		switch {
-		case !c.wouldAccept(n, p):
-		case kind != Pinned:
+		case accepted && kind != Pinned:
 			movable = append(movable, p)
-		case c.movesWithRestore(p, backedUp):
+		case accepted && c.movesWithRestore(p, backedUp), c.awaitsRestore(n, p, backedUp):
 			restorable = append(restorable, p)
 		}
+
 		for _, use := range imageUses(p) {
 			if use.PullPolicy == core.PullNever {
 				neverPull[fullImageName(use.Reference)] = true
@@ -60,19 +64,52 @@ func (c *Cluster) movesWithRestore(p *core.Pod, backedUp map[string]bool) bool {
 	})
 }
 
-// wouldAccept ignores Kubernetes' own taints, which are temporary, and pods that have never started.
-func (c *Cluster) wouldAccept(n *core.Node, p *core.Pod) bool {
-	onOtherServer := slices.ContainsFunc(c.Nodes, func(from core.Node) bool {
-		return from.Name == p.Spec.NodeName && from.Name != n.Name && from.Annotations[ServerAnnotation] != ""
+// awaitsRestore reports whether the pod has a claim on the other server that has asked for recovery, or
+// that has a backup while that server is down. The pod needn't run: after five minutes, a lost one is
+// terminating, and its replacement has no Node.
+func (c *Cluster) awaitsRestore(n *core.Node, p *core.Pod, backedUp map[string]bool) bool {
+	return !finished(p) && c.anyNode(func(from *core.Node) bool {
+		wanted := func(claim LocalClaim) bool {
+			asks := c.indexed().claims[claim.Ref].Annotations[recoverAnnotation]
+			optedIn := asks != "" && asks != "false"
+			return !claim.Excluded && (optedIn || (backedUp[claim.UID] && !Ready(from)))
+		}
+		return isOtherServer(from, n) && slices.ContainsFunc(c.localClaims(p, from), wanted) &&
+			c.pinBesidesClaims(p, from) == "" && c.wouldAccept(n, p)
 	})
-	if !onOtherServer || p.Status.Phase != core.PodRunning || p.DeletionTimestamp != nil {
-		return false
-	}
+}
+
+func isOtherServer(other, n *core.Node) bool {
+	return other.Name != n.Name && other.Annotations[ServerAnnotation] != ""
+}
+
+// runsOnOtherServer is false for a pod that has never started.
+func (c *Cluster) runsOnOtherServer(n *core.Node, p *core.Pod) bool {
+	placed := c.anyNode(func(from *core.Node) bool { return from.Name == p.Spec.NodeName && isOtherServer(from, n) })
+	return placed && p.Status.Phase == core.PodRunning && p.DeletionTimestamp == nil
+}
+
+// wouldAccept ignores Kubernetes' own taints, which are temporary.
+func (c *Cluster) wouldAccept(n *core.Node, p *core.Pod) bool {
 	healthy := *n
 	healthy.Spec.Taints = slices.DeleteFunc(slices.Clone(n.Spec.Taints), func(t core.Taint) bool {
 		return strings.HasPrefix(t.Key, "node.kubernetes.io/")
 	})
 	return slices.Contains(c.destinations(p), n) && tolerates(p, &healthy)
+}
+
+// needsIdleImage reports whether the pod has an image that no pod on the Node uses. The kubelet deletes
+// only those.
+func (c *Cluster) needsIdleImage(p *core.Pod, n *core.Node) bool {
+	inUse := map[string]bool{}
+	for _, user := range c.podsOn(n.Name) {
+		for _, use := range imageUses(user) {
+			inUse[fullImageName(use.Reference)] = true
+		}
+	}
+	return slices.ContainsFunc(imageUses(p), func(use core.ImageVolumeSource) bool {
+		return !inUse[fullImageName(use.Reference)]
+	})
 }
 
 func imageUses(p *core.Pod) (uses []core.ImageVolumeSource) {

@@ -17,7 +17,11 @@ type Recovery struct {
 	Obstacle string
 	// NeedsProof is why a pod may only be deleted if its machine is known to be off; "": none needs that.
 	NeedsProof string
-	Requests   Resources
+	// Exclusive means that a pod is of that kind, so a power switch is used for it, even without a recovery.
+	Exclusive bool
+	// NeedsIdleImage means that the kubelet may delete one of the pods' images when the disk fills.
+	NeedsIdleImage bool
+	Requests       Resources
 }
 
 // Resources are what the scheduler counts.
@@ -53,12 +57,15 @@ func (c *Cluster) Recovery(claims []string, from, to *core.Node) (r Recovery) {
 			unscheduled = append(unscheduled, &p)
 		} else {
 			placed = append(placed, &p)
+			kind, _ := c.Classify(&p)
+			r.Exclusive = r.Exclusive || kind == Exclusive
 		}
 
 		p.Spec.NodeName, p.Spec.Volumes = from.Name, others
 		r.Workloads = union(r.Workloads, c.workloadOf(&p).Ref())
 		r.Obstacle = cmp.Or(r.Obstacle, c.recoveryObstacle(&p, to))
 		r.NeedsProof = cmp.Or(r.NeedsProof, c.needsProof(&p))
+		r.NeedsIdleImage = r.NeedsIdleImage || c.needsIdleImage(&p, to)
 	}
 
 	// The unscheduled ones usually replace the others.
