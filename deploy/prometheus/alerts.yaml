@@ -116,8 +116,15 @@ groups:
         annotations:
           summary: "{{ $labels.subject }} has recovered a volume from its backup, without its latest changes."
           action: Run shimctl status on either server. It names the lost period, and where those files are.
+      - alert: KineshimVolumeRecoveryLapsed
+        expr: kineshim_condition{code="volume_recovery_lapsed"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "For an hour, {{ $labels.subject }} has been unable to recover an application automatically."
+          action: Run shimctl status on either server. It names the application, and the obstacle.
       - alert: KineshimNotice
-        expr: kineshim_condition{impact="notice", code!="renewal_due", code!="volume_recovered"} == 1
+        expr: kineshim_condition{impact="notice", code!="renewal_due", code!="volume_recovered", code!="volume_recovery_lapsed"} == 1
         for: 1h
         labels: {severity: info}
         annotations:

@@ -11,6 +11,7 @@ const (
 	VolumeSetAside       Code = "volume_set_aside"
 
 	VolumeRecoveryUnready Code = "volume_recovery_unready"
+	VolumeRecoveryLapsed  Code = "volume_recovery_lapsed"
 	VolumeRecovered       Code = "volume_recovered"
 )
 
@@ -48,6 +49,11 @@ var volumeChecks = []Check{
 		Meaning: "An application has asked for [automatic recovery](../set-up/recovery.md), but this server wouldn't " +
 			"recover it, or its backup is late.",
 		Remedy: "Fix the cause that is named."},
+	// It has no Grace: the unit times each application's obstacle, and leaves out planned work.
+	{Code: VolumeRecoveryLapsed, Scope: EachServer, Impact: Notice, Alarm: "backup", Unit: VolumesUnit,
+		Meaning: "An obstacle to an application's [automatic recovery](../set-up/recovery.md) has lasted an hour, " +
+			"with both servers up.",
+		Remedy: "Fix the cause that is named, or remove the annotation `kineshim/recover`."},
 	{Code: VolumeRecovered, Scope: EachServer, Impact: Notice, Alarm: "lost_writes", Unit: VolumesUnit,
 		Meaning: "In the last 24 hours, a lost server's volume was restored automatically, without its latest changes.",
 		Remedy:  "Check the application, and [copy what it lacks](../set-up/recovery.md#afterwards)."},

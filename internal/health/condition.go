@@ -72,6 +72,7 @@ type Condition struct {
 	// Restores are the latest restores of volumes, for closing alarms. PodsPinned has them, in any status.
 	Restores []Restore `json:"restores,omitempty"`
 	// Recoveries are about the other server's applications. VolumeRecoveryUnready has them, in any status.
+	// VolumeRecoveryLapsed has those that it is about.
 	Recoveries []Recovery `json:"recoveries,omitempty"`
 	// Defers has the codes whose alarms wait for the subject's update window. WindowMissed has them.
 	Defers []string `json:"defers,omitempty"`

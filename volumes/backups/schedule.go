@@ -121,7 +121,9 @@ func (r *scheduler) spareForecast(all []health.Condition, err error) []health.Co
 	if !r.sparesForecast {
 		return all
 	}
-	return health.Report(all).Where(func(c health.Condition) bool { return c.Code != health.VolumeRecoveryUnready })
+	return health.Report(all).Where(func(c health.Condition) bool {
+		return c.Code != health.VolumeRecoveryUnready && c.Code != health.VolumeRecoveryLapsed
+	})
 }
 
 func (r *scheduler) startDue(ctx context.Context, st State) {

@@ -173,6 +173,9 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		}
 	case Backup:
 		f.Headline = "Resolved: the backup no longer needs attention."
+		if slices.Equal(problem.Codes, []health.Code{health.VolumeRecoveryLapsed}) {
+			f.Headline = "Resolved: the automatic recovery no longer needs attention."
+		}
 	case Disk:
 		f.Headline = "The disk is writable and has free space again."
 	case Certificate:

@@ -60,7 +60,7 @@ func (a *alarmState) track(k Kind, all health.Report, after map[Kind]time.Durati
 	case len(unresolved) == 0:
 		a.update(k, nil, after, now)
 		if !c.Open {
-			c.Fired = nil
+			c.Fired, c.Cases = nil, nil
 		}
 	case c.Open:
 		c.clearSince = time.Time{}
@@ -95,7 +95,7 @@ func (c *condition) awaits(x health.Condition) bool {
 }
 
 // noteFiring records which conditions fire. An ongoing incident is worth another message if another
-// check fails, if its impact changes, or if waiting hasn't helped.
+// check fails, if one has a new case, if its impact changes, or if waiting hasn't helped.
 func (c *condition) noteFiring(firing, unresolved health.Report, before condition, now time.Time) {
 	fired, impact := map[string]time.Time{}, firing[0].Impact
 	for _, x := range unresolved {
@@ -117,12 +117,36 @@ func (c *condition) noteFiring(firing, unresolved health.Report, before conditio
 			changed = changed || !slices.Contains(before.Facts.Codes, x.Code)
 		}
 	}
-	if changed && before.Open && before.Fired != nil {
+
+	hasNewCase := c.noteCases(firing, fired)
+	if (changed || hasNewCase) && before.Open && before.Fired != nil {
 		c.Changes++
 		c.Elsewhere, c.waiting = false, time.Time{} // the member that sent it may be gone
 	}
 	c.OutageOver = !impact.IsOutage() && (c.OutageOver || c.Impact.IsOutage())
 	c.Fired, c.Impact = fired, impact
+}
+
+// noteCases records the cases of the conditions that fire, and reports whether one is new. A condition
+// that has fired keeps its cases while it is unknown, so that a restart repeats no message.
+func (c *condition) noteCases(firing health.Report, fired map[string]time.Time) (hasNew bool) {
+	all := map[string][]string{}
+	for key, cases := range c.Cases {
+		if _, ok := fired[key]; ok {
+			all[key] = cases
+		}
+	}
+
+	for _, x := range firing {
+		cases, known := x.Cases(), all[x.Key()]
+		if len(cases) > 0 {
+			hasNew = hasNew || slices.ContainsFunc(cases, func(one string) bool { return !slices.Contains(known, one) })
+			all[x.Key()] = cases
+		}
+	}
+
+	c.Cases = all
+	return hasNew
 }
 
 // update records that the problem exists, or that it doesn't if f is nil.

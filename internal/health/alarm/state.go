@@ -56,6 +56,8 @@ type condition struct {
 	// worst of those that fire. Older releases store neither.
 	Fired  map[string]time.Time `json:"fired,omitempty"`
 	Impact health.Impact        `json:"impact,omitempty"`
+	// Cases has the last health.Condition.Cases of those in Fired that have any.
+	Cases map[string][]string `json:"cases,omitempty"`
 	// OutageOver means that the incident included an outage, and that only lesser problems are left.
 	OutageOver bool `json:"outageOver,omitempty"`
 	// Changes counts the changes within the incident that are worth another message.

@@ -1,0 +1,15 @@
+package health
+
+// Cases returns the parts of a failing condition of which each deserves its own message. Most
+// conditions have none. A case's text doesn't change while it lasts.
+func (c Condition) Cases() (all []string) {
+	switch c.Code {
+	case VolumeRecovered:
+		return c.Details
+	case VolumeRecoveryLapsed:
+		for _, one := range c.Recoveries {
+			all = append(all, one.Application)
+		}
+	}
+	return all
+}
