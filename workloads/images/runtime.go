@@ -59,12 +59,21 @@ func (s criStore) pull(ctx context.Context, name string) error {
 }
 
 func (s criStore) space(ctx context.Context) (fsutil.Usage, error) {
-	r, err := s.ImageFsInfo(ctx, &cri.ImageFsInfoRequest{})
+	dir, err := s.dir(ctx)
 	if err != nil {
 		return fsutil.Usage{}, err
 	}
-	if len(r.ImageFilesystems) == 0 {
-		return fsutil.Usage{}, errors.New("containerd reports no file system for images")
+	return fsutil.SpaceOf(dir)
+}
+
+// dir returns a directory on the file system that has the images.
+func (s criStore) dir(ctx context.Context) (string, error) {
+	r, err := s.ImageFsInfo(ctx, &cri.ImageFsInfoRequest{})
+	if err != nil {
+		return "", err
 	}
-	return fsutil.SpaceOf(r.ImageFilesystems[0].GetFsId().GetMountpoint())
+	if len(r.ImageFilesystems) == 0 {
+		return "", errors.New("containerd reports no file system for images")
+	}
+	return r.ImageFilesystems[0].GetFsId().GetMountpoint(), nil
 }
