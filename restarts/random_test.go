@@ -48,23 +48,24 @@ func TestJob_KilledAtEachStep(t *testing.T) {
 }
 
 func TestJob_RandomHistories(t *testing.T) {
-	actions := 0
+	actions, judged := 0, 0
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			simulate(t, func(w *world) {
+			withApplications(t, func(w *world) {
 				random := rand.New(rand.NewPCG(uint64(seed), 0))
 				w.history = [][]byte{nil}
+				w.servers[seed%2].isOld = seed%3 == 2
 				w.interfere = func(m *machine) error { return w.disturb(random, m) }
 				w.run(90 * time.Minute)
 
-				actions += len(w.actions)
+				actions, judged = actions+len(w.actions), judged+w.judged
 				w.requireRemedyWorks()
 			})
 		})
 	}
 
-	if actions < *seeds {
-		t.Errorf("only %d actions in %d histories", actions, *seeds)
+	if actions < *seeds || judged < *seeds/10 {
+		t.Errorf("only %d actions in %d histories, and %d after a wait for pods", actions, *seeds, judged)
 	}
 }
 
@@ -87,6 +88,12 @@ func (w *world) disturb(random *rand.Rand, m *machine) error {
 		w.run(time.Duration(random.IntN(120)) * time.Second)
 	case 16, 17:
 		m.delay = time.Duration(random.IntN(900)) * time.Second
+	case 18, 19:
+		w.disturbApplication(random)
+	case 20:
+		m.lockedUntil = time.Now().Add(time.Duration(random.IntN(300)) * time.Second)
+	case 21:
+		m.refusesUntil = time.Now().Add(time.Duration(random.IntN(300)) * time.Second)
 	}
 	return nil
 }
@@ -104,6 +111,9 @@ func (w *world) requireRemedyWorks() {
 		w.must(err)
 
 		if remembered.ActedFor != "" && !remembered.Acted.hasRestarted(view) {
+			if m.hasRefused {
+				w.t.Fatalf("%s still waits for a reboot that was refused", m.name)
+			}
 			m.pending = remembered.Acted.Action
 			m.restart()
 		}
@@ -111,7 +121,10 @@ func (w *world) requireRemedyWorks() {
 	}
 	w.run(5 * time.Minute)
 
-	w.actions, w.primary = nil, 0
+	for _, a := range w.applications { // pods that are broken now must not hold up the run
+		a.startsIn = 0
+	}
+	w.actions, w.primary, w.movesBackIn = nil, 0, 0
 	w.ask(Reboot)
 	w.run(10 * time.Minute)
 	w.expect(bothReboot)

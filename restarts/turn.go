@@ -179,7 +179,7 @@ func (s *step) awaitReturn(ctx context.Context, own *Turn) {
 	pods := s.awaitedPods(ctx, *own)
 	own.Waiting = cmp.Or(pods, unhealthy)
 	if pods != "" && unhealthy != "" {
-		own.Waiting = unhealthy + "; " + pods
+		own.Waiting = pods + "; " + unhealthy
 	}
 
 	if own.Waiting == "" {

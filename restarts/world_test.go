@@ -3,6 +3,7 @@ package restarts
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -15,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/internal/health"
-	"kineshim/workloads/rules"
+	"kineshim/internal/process/service"
 )
 
 // world runs both servers' jobs in virtual time, and checks each action against the true state. Time
@@ -26,6 +27,13 @@ type world struct {
 	primary int
 	// problem, if not nil, makes the cluster unhealthy.
 	problem *health.Condition
+
+	// applications is nil if moving pods isn't enabled. With apiError, Kubernetes doesn't answer.
+	applications []*application
+	apiError     error
+	movesBackIn  time.Duration
+	// judged counts the actions that had to wait for the other server's pods.
+	judged int
 
 	keys map[string]*mvccpb.KeyValue
 	// history has each value of the request's key.
@@ -42,6 +50,8 @@ type world struct {
 
 type killed struct{}
 
+var errLocked = errors.New("updater blocks a reboot")
+
 // machine is a server. It implements Server and, as seen from there, the datastore.
 type machine struct {
 	etcdserverpb.KVClient
@@ -52,6 +62,20 @@ type machine struct {
 	pending            Action
 	stopsAt, returnsAt time.Time
 	delay, downtime    time.Duration
+
+	// isOff is true while it is down for a reboot. owed has the pods that must return from the one for owedTo.
+	isOff    bool
+	bootedAt time.Time
+	owed     map[*pod]bool
+	owedTo   string
+	// readyWhenAsked is what it would have owed at its last health check. A job may stall after that.
+	readyWhenAsked map[*pod]bool
+
+	// It refuses reboots until both of these, but only the lock can be seen beforehand.
+	lockedUntil, refusesUntil time.Time
+	hasRefused                bool
+	// isOld imitates 0.6.0, which knows no pods, locks, refusals or later fields of the request.
+	isOld bool
 
 	busy, unstartable, refusal error
 	work                       Work
@@ -88,6 +112,10 @@ func (w *world) run(d time.Duration) {
 }
 
 func (m *machine) tick() {
+	if m.pending == Reboot && m.isDown() && !m.isOff {
+		m.shutDown()
+	}
+	m.takeReplicasBack()
 	if m.pending != "" && time.Now().After(m.returnsAt) {
 		m.restart()
 	}
@@ -122,6 +150,7 @@ func (m *machine) restart() {
 	m.instance++
 	if m.pending == Reboot {
 		m.boot++
+		m.startPods()
 	}
 	if !m.incurable {
 		m.work.Action = ""
@@ -165,9 +194,13 @@ func (m *machine) RequireStartable(context.Context, Action) error {
 	return cmp.Or(m.call(), m.unstartable)
 }
 
-func (m *machine) RequireUninhibited(context.Context, Action) error { return m.call() }
-
-func (m *machine) Pods(context.Context) (*rules.Cluster, error) { return nil, m.call() }
+func (m *machine) RequireUninhibited(_ context.Context, action Action) error {
+	err := m.call()
+	if action == Reboot && !m.isOld && time.Now().Before(m.lockedUntil) {
+		return errLocked
+	}
+	return err
+}
 
 func (m *machine) Work(context.Context, time.Time) (Work, error) { return m.work, m.call() }
 
@@ -181,6 +214,7 @@ func (m *machine) RequireHealthy(_ context.Context, ignore func(health.Condition
 		return errors.New(m.problem.Summary)
 	}
 
+	m.readyWhenAsked = m.readyPods()
 	for _, c := range m.report {
 		if c.Fails() && !ignore(c) {
 			return errors.New(c.Summary)
@@ -190,8 +224,18 @@ func (m *machine) RequireHealthy(_ context.Context, ignore func(health.Condition
 }
 
 func (m *machine) Begin(_ context.Context, action Action) error {
+	m.hasRefused = false
 	if err := cmp.Or(m.call(), m.refusal); err != nil {
 		return err
+	}
+
+	isBlocked := time.Now().Before(m.lockedUntil) || time.Now().Before(m.refusesUntil)
+	if action == Reboot && isBlocked {
+		if m.isOld {
+			return errors.New("access denied")
+		}
+		m.hasRefused = true
+		return service.ErrRefused
 	}
 
 	if m.other().pending != "" {
@@ -200,7 +244,17 @@ func (m *machine) Begin(_ context.Context, action Action) error {
 	if m.acted[m.name+m.lastRead] {
 		m.t.Fatalf("%s acts again for the request %s", m.name, m.lastRead)
 	}
+	if m.other().owedTo == m.lastRead {
+		m.judged++
+		if name := m.other().lacking(); name != "" {
+			m.t.Fatalf("%s begins to %s before %s is ready again", m.name, action.Verb(), name)
+		}
+	}
+
 	m.acted[m.name+m.lastRead] = true
+	if action == Reboot && !m.isOld {
+		m.owed, m.owedTo = m.readyWhenAsked, m.lastRead
+	}
 	m.actions = append(m.actions, m.name+" "+string(action))
 
 	m.pending, m.stopsAt, m.returnsAt = action, time.Now().Add(m.delay), time.Now().Add(m.delay+m.downtime)
@@ -233,9 +287,27 @@ func (m *machine) Txn(_ context.Context, r *etcdserverpb.TxnRequest,
 	key := string(r.Compare[0].Key)
 	unchanged := cmp.Or(m.keys[key], new(mvccpb.KeyValue)).ModRevision == r.Compare[0].GetModRevision()
 	if unchanged {
-		m.put(key, r.Success[0].GetRequestPut().GetValue())
+		value := r.Success[0].GetRequestPut().GetValue()
+		if m.isOld && key == RequestKey {
+			value = m.dropLaterFields(value)
+		}
+		m.put(key, value)
 	}
 	return &etcdserverpb.TxnResponse{Succeeded: unchanged}, m.call()
+}
+
+// dropLaterFields returns a request as 0.6.0 would store it.
+func (w *world) dropLaterFields(value []byte) []byte {
+	var old struct {
+		ID, Cluster, By, Asked, Unattended, Patience, Stopped, Canceled any
+
+		Turns [2]struct{ Server, Action, Instance, BootID, Phase, Waiting any }
+	}
+	w.must(json.Unmarshal(value, &old))
+
+	value, err := json.Marshal(old)
+	w.must(err)
+	return value
 }
 
 func (w *world) put(key string, value []byte) {

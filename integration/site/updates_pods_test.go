@@ -134,7 +134,7 @@ func TestUpdates_RebootWaitsForPods(t *testing.T) {
 	first.fails(5, reboot+" --dry-run", `"updater"`)
 
 	second.Run(detached + reboot)
-	second.Until("shimctl status || true", first.Name+` can't begin: "updater"`)
+	second.Until(`{ shimctl status || true; } | tr -s " \n" " "`, first.Name+` can't begin: "updater"`)
 	first.Reboot("rm /usr/local/bin/systemctl; /usr/bin/systemctl stop lock")
 
 	s.Logf("the other server waits for the slow DaemonSet")
