@@ -44,6 +44,7 @@ type Server interface {
 // Job is one server's part in rolling restarts. Its process may die at any point.
 type Job struct {
 	StateFile string
+	Backup    RebootBackup
 
 	// stage names the wait that began at since. A new process starts over, so no wall clock is needed.
 	stage string

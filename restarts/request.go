@@ -115,7 +115,7 @@ func (q Request) Ignores(c health.Condition) bool {
 		return true
 	case !c.Fails():
 		return false
-	case c.Code == health.RestartNeeded:
+	case c.Code == health.RestartNeeded, q.excusesBackup(c):
 		return true
 	case c.Code == health.PartLeftOut: // it would block the upgrade that fixes it
 		return true

@@ -126,6 +126,10 @@ func (s *step) requireReady(ctx context.Context, q Request) error {
 
 // act checks everything again, since any time may have passed, and restarts this server.
 func (s *step) act(ctx context.Context, own *Turn) (err error) {
+	if s.awaitsBackup(ctx, own) { // all checks must follow it
+		return nil
+	}
+
 	q := &s.request
 	if s.stopUnlessStartable(ctx, *own); !q.isOpen() {
 		return nil
@@ -157,9 +161,12 @@ func (s *step) act(ctx context.Context, own *Turn) (err error) {
 	}
 
 	err = s.server.Begin(ctx, own.Action)
-	if err != nil {
-		q.Stopped = fmt.Sprintf("%s has failed to %s: %s", own.Server, own.Action.Verb(), reason(err))
+	if err == nil {
+		s.recordReboot(ctx, *own)
+		return nil
 	}
+
+	q.Stopped = fmt.Sprintf("%s has failed to %s: %s", own.Server, own.Action.Verb(), reason(err))
 	if !errors.Is(err, service.ErrRefused) {
 		return nil
 	}

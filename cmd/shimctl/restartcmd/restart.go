@@ -176,6 +176,9 @@ func (s *server) cancel(ctx context.Context) error {
 	switch {
 	case q.InProgress():
 		fmt.Fprintf(s.app.Stdout, "Canceled: no further server begins. %s.\n", q.Progress())
+		if q.Unattended {
+			fmt.Fprintln(s.app.Stdout, "If it doesn't return from a reboot, its applications aren't recovered automatically.")
+		}
 	case q.Canceled != "":
 		fmt.Fprintln(s.app.Stdout, "Canceled: no further server begins.")
 	default:

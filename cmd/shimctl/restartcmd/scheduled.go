@@ -29,7 +29,9 @@ func runScheduled(ctx context.Context, a *command.App) error {
 		return errors.New("--scheduled is for systemd: run sudo systemctl start " + health.RestartUnit)
 	}
 
-	job := restarts.Job{StateFile: restarts.StateFile}
+	job := restarts.Job{StateFile: restarts.StateFile, Backup: restarts.RebootBackup{Run: s.backUpOptedIn}}
+	defer job.Backup.Stop()
+
 	for lastSuccess := time.Now(); ctx.Err() == nil; timers.Sleep(ctx, stepEvery) {
 		switch active, err := s.step(ctx, &job); {
 		case err == nil && active:
