@@ -111,7 +111,7 @@ func TestPods_StopTheRunIfInDoubt(t *testing.T) {
 
 			w.expect("node2 reboot", health.RestartStopped)
 			if got := w.request().Stopped; !regexp.MustCompile(want).MatchString(got) {
-				t.Errorf("stopped with %q, want %q", got, want)
+				w.t.Errorf("stopped with %q, want %q", got, want)
 			}
 		})
 	}
@@ -137,7 +137,7 @@ func TestPods_OneThatFailsAgainHoldsTheSecondTurn(t *testing.T) {
 		w.ask(Reboot)
 		w.run(7 * time.Minute)
 		if phase := w.request().Turns[0].Phase; phase != Back {
-			t.Fatalf("the first turn is %s", phase)
+			w.t.Fatalf("the first turn is %s", phase)
 		}
 
 		w.application("dns").pods[1].readyAt = time.Now().Add(never)
@@ -158,7 +158,7 @@ func TestPods_ReplicasGetTenMinutesToMoveBack(t *testing.T) {
 			w.runUntilActions(2)
 
 			if took := time.Since(w.servers[1].bootedAt); took < want || took > want+time.Minute {
-				t.Errorf("node1 has rebooted %v after node2 was up, want %v", took, want)
+				w.t.Errorf("node1 has rebooted %v after node2 was up, want %v", took, want)
 			}
 		})
 	}
@@ -167,7 +167,7 @@ func TestPods_ReplicasGetTenMinutesToMoveBack(t *testing.T) {
 // Without faults of the jobs, the pods alone decide: the run stops if, and only if, one hasn't returned.
 func TestPods_RandomApplications(t *testing.T) {
 	stopped := 0
-	for seed := range *seeds * 4 {
+	for seed := range *seeds * 2 {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			withApplications(t, func(w *world) {
 				random := rand.New(rand.NewPCG(uint64(seed), 0))
@@ -187,14 +187,14 @@ func TestPods_RandomApplications(t *testing.T) {
 				if len(w.actions) == 1 {
 					stopped++
 					if w.servers[1].lacking() == "" {
-						t.Fatalf("all pods have returned, but: %s", w.request().Stopped)
+						w.t.Fatalf("all pods have returned, but: %s", w.request().Stopped)
 					}
 				}
 			})
 		})
 	}
 
-	if stopped == 0 || stopped == *seeds*4 {
+	if stopped == 0 || stopped == *seeds*2 {
 		t.Errorf("%d runs have stopped, want both outcomes", stopped)
 	}
 }

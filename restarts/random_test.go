@@ -56,6 +56,9 @@ func TestJob_RandomHistories(t *testing.T) {
 				w.history = [][]byte{nil}
 				w.servers[seed%2].isOld = seed%3 == 2
 				w.interfere = func(m *machine) error { return w.disturb(random, m) }
+				if seed%4 < 2 {
+					w.beginCalmReboot(random)
+				}
 				w.run(90 * time.Minute)
 
 				actions, judged = actions+len(w.actions), judged+w.judged
@@ -67,6 +70,20 @@ func TestJob_RandomHistories(t *testing.T) {
 	if actions < *seeds || judged < *seeds/10 {
 		t.Errorf("only %d actions in %d histories, and %d after a wait for pods", actions, *seeds, judged)
 	}
+}
+
+// beginCalmReboot makes the faults of the jobs rare enough for a reboot to reach its second turn.
+func (w *world) beginCalmReboot(random *rand.Rand) {
+	for range 3 {
+		w.disturbApplication(random)
+	}
+	w.interfere = func(m *machine) error {
+		if random.IntN(4) > 0 {
+			return nil
+		}
+		return w.disturb(random, m)
+	}
+	w.ask(Reboot)
 }
 
 func (w *world) disturb(random *rand.Rand, m *machine) error {

@@ -15,7 +15,7 @@ func TestReboot_WaitsForALock(t *testing.T) {
 			w.ask(Reboot)
 			w.run(7 * time.Minute)
 			if q := w.request(); q.has(Begun) || q.next().Waiting != errLocked.Error() {
-				t.Fatalf("during the lock: %+v", q)
+				w.t.Fatalf("during the lock: %+v", q)
 			}
 
 			w.run(10 * time.Minute)
@@ -62,7 +62,7 @@ func TestReboot_OtherErrorsLeaveTheTurnBegun(t *testing.T) {
 		w.run(time.Hour)
 
 		if err := w.tryAsk(Reboot); !errors.Is(err, ErrInProgress) {
-			t.Fatalf("a request while a reboot may be pending: %v", err)
+			w.t.Fatalf("a request while a reboot may be pending: %v", err)
 		}
 	})
 }

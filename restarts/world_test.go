@@ -143,7 +143,12 @@ func (m *machine) tick() {
 }
 
 func (m *machine) exit() {
-	m.job, m.nextStep = &Job{StateFile: m.job.StateFile}, time.Now().Add(time.Minute)
+	m.job, m.nextStep = m.newJob(), time.Now().Add(time.Minute)
+}
+
+// newJob has nothing of the last process's memory.
+func (m *machine) newJob() *Job {
+	return &Job{StateFile: m.job.StateFile, Backup: RebootBackup{Run: m.job.Backup.Run}}
 }
 
 func (m *machine) restart() {
@@ -151,6 +156,7 @@ func (m *machine) restart() {
 	if m.pending == Reboot {
 		m.boot++
 		m.startPods()
+		m.job = m.newJob()
 	}
 	if !m.incurable {
 		m.work.Action = ""

@@ -86,7 +86,7 @@ func (c *Cluster) Absences(r Roster, n *core.Node) (all Absences) {
 			all.Missing = append(all.Missing, describeMissing(w, now.unready[stuck:]))
 		case w.Kind == "DaemonSet":
 			all.Missing = append(all.Missing, describeMissing(w, nil))
-		case now.ready < max(1, before.Ready-scaledDownBy):
+		case now.ready < before.Ready-scaledDownBy:
 			all.Missing = append(all.Missing, describeMissing(w, now.unready))
 		case c.willMoveBack(w, n):
 			all.Away = append(all.Away, w.String())
