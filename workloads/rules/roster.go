@@ -103,16 +103,13 @@ type podCount struct {
 
 // countPods counts no pod as ready that is shown with one of the stopped containers.
 func (c *Cluster) countPods(w Workload, n *core.Node, stopped []string) (count podCount) {
-	hasStopped := func(s core.ContainerStatus) bool { return slices.Contains(stopped, s.ContainerID) }
-
 	for _, p := range c.indexed().siblings[w] {
 		if p.DeletionTimestamp != nil || runsToCompletion(p) {
 			continue
 		}
 
 		nodeWorks := c.anyNode(func(on *core.Node) bool { return on.Name == p.Spec.NodeName && Ready(on) })
-		isOutdated := slices.ContainsFunc(p.Status.ContainerStatuses, hasStopped)
-		if !PodReady(p) || !nodeWorks || isOutdated {
+		if !PodReady(p) || !nodeWorks || hasContainer(p, stopped) {
 			count.unready = append(count.unready, p)
 			continue
 		}
@@ -123,11 +120,28 @@ func (c *Cluster) countPods(w Workload, n *core.Node, stopped []string) (count p
 		}
 	}
 
-	count.wanted = count.ready + len(count.unready) // the other kinds' objects aren't in the snapshot
 	if c.hasSpec(w) {
 		count.wanted = c.specOf(w).replicas
+		return count
+	}
+
+	// The other kinds' objects aren't in the snapshot, so they want the pods that they have. That
+	// includes one that the shutdown has ended, until its controller removes it.
+	count.wanted = count.ready + len(count.unready)
+	for i := range c.Pods {
+		p := &c.Pods[i]
+		wasEnded := finished(p) && hasContainer(p, stopped) && !runsToCompletion(p)
+		if wasEnded && c.workloadOf(p) == w {
+			count.wanted++
+		}
 	}
 	return count
+}
+
+func hasContainer(p *core.Pod, ids []string) bool {
+	return slices.ContainsFunc(p.Status.ContainerStatuses, func(s core.ContainerStatus) bool {
+		return slices.Contains(ids, s.ContainerID)
+	})
 }
 
 func (c *Cluster) hasSpec(w Workload) bool {
