@@ -50,6 +50,7 @@ func NewRestart(a *command.App) *cobra.Command {
 		Short: "restart or reboot both servers, one after the other",
 		Long: `restart restarts kineshim on the standby, and then on the primary. Run it on either server. Each waits
 until the cluster is healthy, so they are never both down. It stops at the first problem, with an alarm.
+With --reboot, the primary also waits until the standby's pods are ready again, if moving pods is enabled.
 
 The servers do the work, and this command only shows it. It continues after Ctrl-C, a lost connection,
 or this server's own reboot. shimctl status shows the result.
@@ -65,7 +66,7 @@ Exit codes: 0 both servers are back; 5 it can't begin now; 1 it has stopped, or 
 	flags := cmd.Flags()
 	flags.BoolVar(&o.k3s, "k3s", false, "restart k3s too; its pods keep running")
 	flags.BoolVar(&o.reboot, "reboot", false, "reboot the servers")
-	flags.BoolVar(&o.dryRun, "dry-run", false, "only show the plan, and the applications that will stop")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "only show the plan, and the applications that it stops or waits for")
 	flags.BoolVar(&o.yes, "yes", false, "don't ask for confirmation")
 	flags.DurationVar(&o.wait, "wait", defaultWait, "timeout for a healthy cluster, before and after each turn")
 	flags.BoolVar(&o.cancel, "cancel", false, "let no further server begin, and end the alarm of a run that has stopped")
