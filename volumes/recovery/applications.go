@@ -26,7 +26,9 @@ type application struct {
 
 // applications returns those that have opted in, or whose recovery has begun.
 func (f facts) applications() (all []application) {
-	pods := owners(f.cluster.Pods)
+	theirs := slices.DeleteFunc(slices.Clone(f.volumes), func(v volumes.Volume) bool { return !f.isTheirs(v) })
+	pods := owners(f.cluster, theirs)
+
 	var byPod [][]string
 	for _, pod := range pods {
 		byPod = append(byPod, volumes.ClaimsOf(pod))
@@ -34,11 +36,11 @@ func (f facts) applications() (all []application) {
 
 	// A recovery deletes the pods, so its journals keep the claims together.
 	inseparable := append(slices.Clone(byPod), f.planned)
-	for _, j := range f.journals {
-		inseparable = append(inseparable, j.Application)
+	for _, v := range f.volumes {
+		inseparable = append(inseparable, f.journals[v.UID].Application)
 	}
 
-	wanted, others := f.splitByOptIn(inseparable)
+	wanted, others := f.splitByOptIn(theirs, inseparable)
 	byInstance := claimsByInstance(pods)
 
 	for _, claims := range volumes.Applications(wanted, slices.Concat(inseparable, byInstance)) {
@@ -66,9 +68,7 @@ func (f facts) hasBegun(claims []volumes.Volume) bool {
 }
 
 // splitByOptIn divides the other server's claims. A claim is wanted if it is inseparable from one that is.
-func (f facts) splitByOptIn(inseparable [][]string) (wanted, others []volumes.Volume) {
-	theirs := slices.DeleteFunc(slices.Clone(f.volumes), func(v volumes.Volume) bool { return !f.isTheirs(v) })
-
+func (f facts) splitByOptIn(theirs []volumes.Volume, inseparable [][]string) (wanted, others []volumes.Volume) {
 	isWanted := map[string]bool{}
 	for _, group := range volumes.Applications(theirs, inseparable) {
 		optedIn := slices.ContainsFunc(group, volumes.Volume.WantsRecovery)
@@ -99,22 +99,6 @@ func (f facts) isTheirs(v volumes.Volume) bool {
 	return v.Server == f.other.Name || leaving || f.isRecovering(v)
 }
 
-// owners returns the pods that say which application a claim belongs to, on whichever node, and also
-// while they terminate. An evicted pod stands in for its replacement until that exists.
-func owners(pods []core.Pod) []core.Pod {
-	inUse := slices.Concat(volumes.SharedByPods(pods)...)
-
-	return slices.DeleteFunc(slices.Clone(pods), func(pod core.Pod) bool {
-		if !volumes.Finished(pod) {
-			return false
-		}
-
-		controller := metav1.GetControllerOf(&pod)
-		replaced := slices.ContainsFunc(volumes.ClaimsOf(pod), func(ref string) bool { return slices.Contains(inUse, ref) })
-		return controller == nil || controller.Kind == "Job" || replaced
-	})
-}
-
 // claimsByInstance returns the claims of each set of pods that share a namespace and an instanceLabel.
 func claimsByInstance(pods []core.Pod) [][]string {
 	claims := map[string][]string{}
@@ -135,5 +119,7 @@ func siblingsOf(claims, others []volumes.Volume, byInstance [][]string) []volume
 			related = append(related, refs...)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(others), func(v volumes.Volume) bool { return !slices.Contains(related, v.Ref()) })
+	return slices.DeleteFunc(slices.Clone(others), func(v volumes.Volume) bool {
+		return !slices.Contains(related, v.Ref())
+	})
 }

@@ -18,8 +18,8 @@ const (
 	// The delay after a failure doubles from firstRetry to cheapRetry. It continues to lastRetry only
 	// after wasted downloads, because each further attempt may download everything again.
 	firstRetry, cheapRetry, lastRetry = 15 * time.Second, time.Minute, time.Hour
-	// defaultMeanwhile is the interval of the scheduled run's own checks.
-	defaultMeanwhile = 10 * time.Second
+	// checkEvery is how often a Run looks for retries that are due, as the scheduled run does between two.
+	checkEvery = 10 * time.Second
 	// gatherFor is how long the results of Watch stand during a Run, so that one alarm names all of the
 	// applications that are quick to recover.
 	gatherFor = time.Minute
@@ -167,7 +167,7 @@ func (r *Recoverer) runSmallerMeanwhile(ctx context.Context, failed errorsByName
 	waiting, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for timers.Sleep(waiting, cmp.Or(r.Meanwhile, defaultMeanwhile)) {
+		for timers.Sleep(waiting, checkEvery) {
 			r.runDue(ctx, failed)
 		}
 	})

@@ -49,9 +49,6 @@ type Recoverer struct {
 	Collection func(ctx context.Context, node string) (dir string, percent int64)
 	LapseFile  string
 
-	// Meanwhile is how often smaller applications are retried during a recovery; zero: every 10 s.
-	Meanwhile time.Duration
-
 	// mu guards failures, which are by candidate, and the four fields after it.
 	mu       sync.Mutex
 	failures map[string]failure
