@@ -20,7 +20,7 @@ func Conditions(r health.Report) (all []*Condition) {
 		}
 		for _, one := range c.Recoveries {
 			m.Recoveries = append(m.Recoveries, &ApplicationRecovery{
-				Application: one.Application, Obstacle: one.Obstacle, AfterReboot: one.AfterReboot,
+				Application: one.Application, Obstacle: one.Obstacle, AfterReboot: one.AfterReboot, Remark: one.Remark,
 			})
 		}
 		all = append(all, m)
@@ -42,7 +42,7 @@ func ReportOf(all []*Condition) (r health.Report) {
 		}
 		for _, one := range m.Recoveries {
 			c.Recoveries = append(c.Recoveries, health.Recovery{
-				Application: one.Application, Obstacle: one.Obstacle, AfterReboot: one.AfterReboot,
+				Application: one.Application, Obstacle: one.Obstacle, AfterReboot: one.AfterReboot, Remark: one.Remark,
 			})
 		}
 		r = append(r, c)

@@ -3943,6 +3943,7 @@ type ApplicationRecovery struct {
 	Application   string                 `protobuf:"bytes,1,opt,name=application,proto3" json:"application,omitempty"`                     // namespace/name
 	Obstacle      string                 `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                           // empty: it would
 	AfterReboot   bool                   `protobuf:"varint,3,opt,name=after_reboot,json=afterReboot,proto3" json:"after_reboot,omitempty"` // the update window has rebooted its server, which gets longer to return
+	Remark        string                 `protobuf:"bytes,4,opt,name=remark,proto3" json:"remark,omitempty"`                               // how the recovered application would be incomplete or inconsistent
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3996,6 +3997,13 @@ func (x *ApplicationRecovery) GetAfterReboot() bool {
 		return x.AfterReboot
 	}
 	return false
+}
+
+func (x *ApplicationRecovery) GetRemark() string {
+	if x != nil {
+		return x.Remark
+	}
+	return ""
 }
 
 // ApplicationList is what a server last saw of the user's applications.
@@ -5891,11 +5899,12 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06defers\x18\x0f \x03(\tR\x06defers\x12@\n" +
 	"\n" +
 	"recoveries\x18\x10 \x03(\v2 .kineshim.v1.ApplicationRecoveryR\n" +
-	"recoveries\"v\n" +
+	"recoveries\"\x8e\x01\n" +
 	"\x13ApplicationRecovery\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x12!\n" +
-	"\fafter_reboot\x18\x03 \x01(\bR\vafterReboot\"\x80\x01\n" +
+	"\fafter_reboot\x18\x03 \x01(\bR\vafterReboot\x12\x16\n" +
+	"\x06remark\x18\x04 \x01(\tR\x06remark\"\x80\x01\n" +
 	"\x0fApplicationList\x12\x18\n" +
 	"\aunknown\x18\x01 \x01(\tR\aunknown\x12,\n" +
 	"\x04rows\x18\x02 \x03(\v2\x18.kineshim.v1.ApplicationR\x04rows\x12%\n" +

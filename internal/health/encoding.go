@@ -52,7 +52,7 @@ func (r Report) Sanitized() Report {
 		}
 		c.Recoveries = slices.Clone(c.Recoveries[:min(len(c.Recoveries), maxApplications)])
 		for j, one := range c.Recoveries {
-			c.Recoveries[j] = Recovery{oneLine(one.Application), oneLine(one.Obstacle), one.AfterReboot}
+			c.Recoveries[j] = Recovery{oneLine(one.Application), oneLine(one.Obstacle), one.AfterReboot, oneLine(one.Remark)}
 		}
 		r[i] = c
 	}

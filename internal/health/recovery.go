@@ -10,6 +10,8 @@ type Recovery struct {
 	Obstacle string `json:"obstacle,omitempty"`
 	// AfterReboot means that the update window has rebooted its server, which gets longer to return.
 	AfterReboot bool `json:"afterReboot,omitempty"`
+	// Remark says how the recovered application would be incomplete or inconsistent. It prevents nothing.
+	Remark string `json:"remark,omitempty"`
 }
 
 // when completes "is restored automatically".
@@ -63,6 +65,9 @@ func (a *Application) addRecovery(r Report) {
 	case !optedIn || a.IfFails != StaysDown:
 	case one.Obstacle == "":
 		a.IfFails = Recovers
+		if one.Remark != "" {
+			a.Why = union(a.Why, []string{"after a recovery: " + one.Remark})
+		}
 	default:
 		a.Why = union(a.Why, []string{"no automatic recovery: " + one.Obstacle})
 	}

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -28,6 +29,26 @@ func TestApplication_RecoversOnlyByTheOtherServersForecast(t *testing.T) {
 		a := Application{Name: c.name, On: []string{c.on}, IfFails: StaysDown}
 		if a.addRecovery(forecastOfNode2); a.IfFails != c.want {
 			t.Errorf("%s on %s %s, want: %s", c.name, c.on, a.IfFails, c.want)
+		}
+	}
+}
+
+func TestApplication_RecoversInSpiteOfARemark(t *testing.T) {
+	a := Application{Name: "shop/wiki", On: []string{"node1"}, IfFails: StaysDown}
+	a.addRecovery(Report{{Subject: "node2", Recoveries: []Recovery{{Application: a.Name, Remark: "it is odd"}}}})
+
+	if a.IfFails != Recovers || !slices.Contains(a.Why, "after a recovery: it is odd") {
+		t.Errorf("got %+v, want a recovery with the remark", a)
+	}
+}
+
+func TestReport_NamesTheWaitBeforeARecovery(t *testing.T) {
+	for afterReboot, want := range map[bool]string{false: "five minutes", true: "15 minutes"} {
+		forecast := Report{{Recoveries: []Recovery{{Application: "shop/wiki", AfterReboot: afterReboot}}}}
+
+		got := forecast.explainRecoveries(Condition{Applications: []string{"shop/wiki"}})
+		if !strings.Contains(got.Details[0], want) {
+			t.Errorf("after a reboot: %t: %q; want %s", afterReboot, got.Details, want)
 		}
 	}
 }
