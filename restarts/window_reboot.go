@@ -42,13 +42,16 @@ func loadReboot(ctx context.Context, kv etcdserverpb.KVClient) (r WindowReboot, 
 	return r, nil
 }
 
-// ForgetReboot deletes the key if it is this server's, because it is being switched off instead.
-func ForgetReboot(ctx context.Context, kv etcdserverpb.KVClient, server string) error {
-	r, err := loadReboot(ctx, kv)
-	if err != nil || r.Server != server {
+// CancelForPoweroff cancels the request if a poweroff has overtaken the WindowReboot of this kineshim
+// instance. A restore could undo a deletion of the key, but the other server remembers a cancellation.
+func (s Store) CancelForPoweroff(ctx context.Context, server, instance string) error {
+	r, err := loadReboot(ctx, s.KV)
+	if err != nil || r.Server != server || r.Instance != instance {
 		return err
 	}
-	return k3sdata.Set(ctx, kv, RebootKey, nil)
+
+	_, err = s.Cancel(ctx, "whoever has switched "+server+" off")
+	return err
 }
 
 // UnfinishedReboot returns the window's reboot whose turn is still begun, unless its request was canceled.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/config"
 	pb "kineshim/proto"
 )
 
@@ -55,4 +56,26 @@ func TestAnnouncement_OutlastsARebootUntilTheOtherServerRuns(t *testing.T) {
 	m.NoteClusterShutdown()
 	expectAfterReboot(running, true)
 	expectAfterReboot(running, false)
+}
+
+func TestLoss_ExcusesNoObstacleButTheOtherServersStop(t *testing.T) {
+	for name, c := range map[string]struct {
+		paused, shuttingDown, onlyStopped bool
+	}{
+		"only the stop":          {onlyStopped: true},
+		"failover is paused":     {paused: true},
+		"this server shuts down": {shuttingDown: true},
+	} {
+		m := New(Config{DataDir: t.TempDir(), Settings: func() config.Workloads { return config.Workloads{} },
+			Standing: func() Standing { return Standing{PeerStopping: true, PeerInstance: "last", Paused: c.paused} }})
+		m.api.Store(new(api))
+		m.shuttingDown.Store(c.shuttingDown)
+		m.observeAnnouncement()
+
+		// An older shimctl only reads the obstacle.
+		v, err := Server{Manager: m}.Loss(t.Context(), nil)
+		if err != nil || v.Obstacle == "" || v.LastInstance != "last" || v.OnlyStopped != c.onlyStopped {
+			t.Errorf("%s: got %v, %v; want an obstacle, and only_stopped: %t", name, v, err, c.onlyStopped)
+		}
+	}
 }

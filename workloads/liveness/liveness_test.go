@@ -56,3 +56,34 @@ func TestTracker_Verdict(t *testing.T) {
 		}
 	}
 }
+
+func TestTracker_ConfirmedNeedsAnUnbrokenSilence(t *testing.T) {
+	ten := strings.Repeat("s", 10)
+
+	// The letters are those of TestTracker_Verdict.
+	for history, wantSeconds := range map[string]time.Duration{
+		"h" + ten:           9,
+		ten + "h":           0,
+		ten + "hsss":        2,
+		ten + "uu" + ten:    21,
+		ten + "uuuuu" + ten: 9,
+		ten + "fffff" + ten: 9,
+		ten + "uuuuuu":      0,
+		ten + "ffffff":      0,
+	} {
+		now := time.Unix(1e9, 0)
+		tracker := New(now, true)
+		for _, second := range history {
+			switch now = now.Add(time.Second); second {
+			case 'h':
+				tracker.Heard(now, now)
+			case 's', 'u':
+				tracker.Silent(second == 's', now)
+			}
+		}
+
+		if got := tracker.Verdict(time.Second, 0, now).Confirmed; got != wantSeconds*time.Second {
+			t.Errorf("after %s: confirmed for %v, want %d s", history, got, int(wantSeconds))
+		}
+	}
+}

@@ -132,7 +132,7 @@ func drainAtShutdown(ctx context.Context, a *command.App) error {
 	n, c, err := openLocal(ctx, a)
 	if err == nil {
 		defer n.Close()
-		forgetRebootAtPoweroff(ctx, a, n)
+		cancelRebootAtPoweroff(ctx, a, n)
 		err = client.ExplainRefusal(n, drain(ctx, a, c, &proto.DrainRequest{Shutdown: true}))
 	}
 	if err != nil {
@@ -141,9 +141,9 @@ func drainAtShutdown(ctx context.Context, a *command.App) error {
 	return nil
 }
 
-// forgetRebootAtPoweroff keeps a poweroff that has overtaken the update window's reboot, as while an
+// cancelRebootAtPoweroff keeps a poweroff that has overtaken the update window's reboot, as while an
 // inhibitor delays that, from permitting a recovery.
-func forgetRebootAtPoweroff(ctx context.Context, a *command.App, n *client.Node) {
+func cancelRebootAtPoweroff(ctx context.Context, a *command.App, n *client.Node) {
 	const timeout = 3 * time.Second // a UPS may be running out
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -152,7 +152,9 @@ func forgetRebootAtPoweroff(ctx context.Context, a *command.App, n *client.Node)
 		return
 	}
 
-	if err := restarts.ForgetReboot(ctx, etcdserverpb.NewKVClient(n.Conn), n.Status.GetNode()); err != nil {
+	st := n.Status
+	store := restarts.Store{KV: etcdserverpb.NewKVClient(n.Conn), Cluster: st.GetClusterId()}
+	if err := store.CancelForPoweroff(ctx, st.GetNode(), st.Member(st.GetNode()).GetState().GetInstance()); err != nil {
 		fmt.Fprintln(a.Stdout, "It is unknown whether the update window has begun a reboot:", err)
 	}
 }
