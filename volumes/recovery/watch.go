@@ -24,6 +24,8 @@ const (
 	// daemonLag is how long a restored application stays in the forecast. The daemon may still count
 	// it as pinned, and would advise a restore by hand.
 	daemonLag = time.Minute
+
+	remedy = "Fix the cause, or remove the annotation " + volumes.RecoverAnnotation + ": see docs/set-up/recovery.md"
 )
 
 // Watch implements backups.Recovery. It doesn't access the destination.
@@ -38,24 +40,33 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 
 	r.recovered = recovered(here, r.settled(all), known)
 	r.forecast = health.Fail(health.VolumeRecoveryUnready, "",
-		"%s may not be able to recover an application automatically.", here).
-		Do("Fix the cause, or remove the annotation " + volumes.RecoverAnnotation + ": see docs/set-up/recovery.md")
+		"%s may not be able to recover an application automatically.", here).Do(remedy)
 
 	f, candidates, err := r.assess(ctx, all)
+	var prospects []prospect
+	var daemon daemonView
+	if len(candidates) > 0 || err != nil {
+		daemon = r.askDaemon(ctx, f)
+	}
+	if err == nil {
+		prospects, err = r.foresee(ctx, f, candidates, daemon.hasSwitch)
+	}
+
+	lapsed := r.lapsed(f, prospects, daemon.report, err)
 	if err != nil {
 		r.forecast = r.forecast.Because(firstLine(err))
-		return []health.Condition{r.forecast, r.recovered}, false, false, err
+		return []health.Condition{r.forecast, r.recovered, lapsed}, false, false, err
 	}
 
 	if f.verdict.GetSilentMs() == 0 && !slices.ContainsFunc(candidates, func(c candidate) bool { return c.resumes }) {
 		clear(r.failures)
 	}
 
-	for _, c := range candidates {
-		r.addToForecast(f, c)
+	for i, c := range candidates {
+		r.addToForecast(f, prospects[i].candidate)
 		due = due || r.isDue(f, c)
 
-		awaited := f.verdict.GetSilentMs() > 0 && c.Obstacle == ""
+		awaited := f.verdict.GetSilentMs() > 0 && prospects[i].Obstacle == ""
 		expected = expected || awaited || c.resumes
 	}
 
@@ -66,10 +77,10 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	if len(r.forecast.Details) == 0 {
 		r.forecast = health.Condition{Code: r.forecast.Code, Status: health.OK, Recoveries: r.forecast.Recoveries}
 	}
-	return []health.Condition{r.forecast, r.recovered}, due, expected, nil
+	return []health.Condition{r.forecast, r.recovered, lapsed}, due, expected, nil
 }
 
-// assess returns the candidates, including the obstacles that the restore's own plan would find.
+// assess returns no candidates, and reads no more, unless a claim has opted in.
 func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, _ []candidate, err error) {
 	journals, err := volumes.LoadJournals(ctx, r.Restorer.KV)
 	concerned := func(v volumes.Volume) bool { return v.WantsRecovery() || !journals[v.UID].LastAlive.IsZero() }
@@ -84,6 +95,12 @@ func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, 
 		return f, nil, err
 	}
 
+	candidates, err := r.judge(ctx, f)
+	return f, candidates, err
+}
+
+// judge returns the candidates, including the obstacles that the restore's own plan would find.
+func (r *Recoverer) judge(ctx context.Context, f facts) ([]candidate, error) {
 	trial := r.Restorer
 	trial.RequireOff = needsNoProof
 	request := restore.Request{Operation: volumes.Restore, Recovery: &restore.Recovery{}}
@@ -96,20 +113,20 @@ func (r *Recoverer) assess(ctx context.Context, all []volumes.Volume) (f facts, 
 		}
 	}
 	if len(request.Claims) == 0 {
-		return f, candidates, nil
+		return candidates, nil
 	}
 
 	trial.Incremental = restic.KeepsHoles(ctx)
 	plan, err := trial.Plan(ctx, request)
 	if err != nil {
-		return f, nil, err
+		return nil, err
 	}
 
 	missing := restic.Installed(ctx)
 	for i, c := range candidates {
 		candidates[i].Obstacle = cmp.Or(c.Obstacle, firstLine(missing), firstLine(plan.Refusals[c.claims[0].Ref()]))
 	}
-	return f, candidates, nil
+	return candidates, nil
 }
 
 func (r *Recoverer) addToForecast(f facts, c candidate) {
@@ -133,7 +150,7 @@ func (r *Recoverer) addToForecast(f facts, c candidate) {
 			at = len(r.forecast.Recoveries)
 		}
 		r.forecast.Recoveries = slices.Insert(r.forecast.Recoveries, at,
-			health.Recovery{Application: name, Obstacle: c.Obstacle})
+			health.Recovery{Application: name, Obstacle: c.Obstacle, AfterReboot: f.rebooted})
 
 		if why := cmp.Or(c.Obstacle, c.late); why != "" {
 			r.forecast = r.forecast.Because(name + ": " + why)
@@ -150,12 +167,14 @@ func firstLine(err error) string {
 	return line
 }
 
-// recovered returns the result of VolumeRecovered.
+// recovered returns the result of VolumeRecovered. The latest recovery comes first, because reports and
+// messages omit lines at the end.
 func recovered(here string, all []volumes.Volume, known volumes.Catalog) health.Condition {
 	c := health.Fail(health.VolumeRecovered, "",
 		"%s has recovered applications from their backups, without their latest changes.", here)
 
-	for _, v := range all {
+	latestFirst := func(a, b volumes.Volume) int { return known[b.UID].Origin.At.Compare(known[a.UID].Origin.At) }
+	for _, v := range slices.SortedStableFunc(slices.Values(all), latestFirst) {
 		e := known[v.UID]
 		o := e.Origin
 		if o.LastAlive.IsZero() || e.Source.Server != here || time.Since(o.At).Abs() > reportedFor {

@@ -2,6 +2,7 @@ package volumescmd
 
 import (
 	"context"
+	"path/filepath"
 
 	"kineshim/backup/backupflags"
 	"kineshim/cmd/shimctl/internal/client"
@@ -9,6 +10,7 @@ import (
 	"kineshim/volumes/recovery"
 	"kineshim/volumes/restore"
 	"kineshim/workloads"
+	"kineshim/workloads/images"
 	"kineshim/workloads/rules"
 )
 
@@ -16,6 +18,8 @@ func (s *session) recoverer() *recovery.Recoverer {
 	return &recovery.Recoverer{
 		Restorer: s.restorer(restore.Extractor{}), Open: s.openForRecovery, Loss: s.loss,
 		Snapshot: func(ctx context.Context) (*rules.Cluster, error) { return workloads.Snapshot(ctx, s.kube) },
+		Status:   s.currentStatus, LapseFile: filepath.Join(hostRoot, recovery.LapseFile),
+		Collection: func(ctx context.Context, node string) (string, int64) { return images.Collection(ctx, s.kube, node) },
 	}
 }
 
@@ -39,4 +43,15 @@ func (s *session) loss(ctx context.Context) (*proto.LossVerdict, error) {
 		return nil, client.ExplainCallError(s.node.Address, err)
 	}
 	return verdict, nil
+}
+
+func (s *session) currentStatus(ctx context.Context) (*proto.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
+	defer cancel()
+
+	status, err := s.node.Control.Status(ctx, &proto.StatusRequest{})
+	if err != nil {
+		return nil, client.ExplainCallError(s.node.Address, err)
+	}
+	return status, nil
 }
