@@ -149,7 +149,9 @@ func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (map[string]string, e
 	return options, nil
 }
 
-func printServerInstall(ctx context.Context, a *command.App, h k3shost.Host, c *k3sdata.Cluster, configPath string) error {
+func printServerInstall(
+	ctx context.Context, a *command.App, h k3shost.Host, c *k3sdata.Cluster, configPath string,
+) error {
 	if _, err := planServerInstall(h, c); err != nil {
 		return err
 	}
