@@ -105,7 +105,7 @@ func (s *step) awaitsBackup(ctx context.Context, own *Turn) bool {
 
 	switch {
 	case isMissing, isOutdated:
-		if own.Waiting = reason(s.requireReady(ctx, q)); own.Waiting == "" {
+		if own.Waiting = s.whyNoRebootYet(ctx); own.Waiting == "" {
 			b.start(ctx, q.ID)
 			own.Waiting = backingUp
 		}
@@ -117,6 +117,17 @@ func (s *step) awaitsBackup(ctx context.Context, own *Turn) bool {
 		return false
 	}
 	return true
+}
+
+// whyNoRebootYet spares the pods the pause of a backup that would only get outdated.
+func (s *step) whyNoRebootYet(ctx context.Context) string {
+	if other := s.otherTurn().Waiting; other != "" {
+		return other
+	}
+	if err := s.requireReady(ctx, s.request); err != nil {
+		return reason(err)
+	}
+	return reason(s.server.RequireUninhibited(ctx, Reboot))
 }
 
 // recordReboot must follow systemd's acceptance of the reboot. If the key came first, a refusal or the
