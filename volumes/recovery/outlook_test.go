@@ -3,12 +3,14 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/volumes"
+	"kineshim/workloads/rules"
 )
 
 // expectForecast checks the only tenant's. An obstacle must contain want, and "" stands for a promise.
@@ -149,5 +151,18 @@ func TestRecovered_KeepsTheLatestInALongList(t *testing.T) {
 	submitted := health.Report{recovered("node2", all, known)}.Sanitized()
 	if got := submitted[0].Cases()[0]; !strings.HasPrefix(got, "shop/data29 ") {
 		t.Errorf("the first case is %q, want the latest recovery", got)
+	}
+}
+
+func TestWatch_PromisesARecoveryDespiteARemark(t *testing.T) {
+	s := newSite(t, "wiki")
+	r := s.recoverer()
+	r.addToForecast(facts{}, candidate{
+		Recovery: rules.Recovery{Workloads: []string{"shop/wiki"}}, remarks: []string{"one", "two"},
+	})
+
+	want := []health.Recovery{{Application: "shop/wiki", Remark: "one; two"}}
+	if got := r.forecast; !slices.Equal(got.Recoveries, want) || len(got.Details) > 0 {
+		t.Errorf("the forecast is %+v, want %v without details", got, want)
 	}
 }

@@ -149,8 +149,9 @@ func (r *Recoverer) addToForecast(f facts, c candidate) {
 		if c.Obstacle == "" {
 			at = len(r.forecast.Recoveries)
 		}
-		r.forecast.Recoveries = slices.Insert(r.forecast.Recoveries, at,
-			health.Recovery{Application: name, Obstacle: c.Obstacle, AfterReboot: f.rebooted})
+		r.forecast.Recoveries = slices.Insert(r.forecast.Recoveries, at, health.Recovery{
+			Application: name, Obstacle: c.Obstacle, Remark: strings.Join(c.remarks, "; "), AfterReboot: f.rebooted,
+		})
 
 		if why := cmp.Or(c.Obstacle, c.late); why != "" {
 			r.forecast = r.forecast.Because(name + ": " + why)
