@@ -27,7 +27,7 @@ var waysDown = []struct {
 	apply func(*machine)
 }{
 	{"shutdown", func(m *machine) { _ = m.prepareShutdown(); m.powerOff() }}, // a drain may time out
-	{"maintenance", func(m *machine) { _ = m.startMaintenance(); m.powerOff() }},
+	{"maintenance", func(m *machine) { _ = m.startMaintenance(); m.w.run(brokenNoticedWithin); m.powerOff() }},
 	{"power cut", (*machine).powerOff},
 	{"cable", func(m *machine) { m.unplugged = true }},
 	{"kubelet fails", func(m *machine) { m.kubeletDown = true }},
