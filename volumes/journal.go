@@ -63,8 +63,8 @@ func (j Journal) Running(now time.Time) bool {
 	return now.Sub(j.Heartbeat).Abs() < heartbeatTimeout
 }
 
-// Adopted reports whether the operation has made its target the claim's source. The former server then
-// sets its directory aside, so the operation must be finished, whatever has become of the PV.
+// Adopted reports whether the operation has made its target the claim's source. The former server
+// then sets its directory aside, so the operation must be finished, whatever has become of the PV.
 func (j Journal) Adopted(source Source) bool {
 	// An operator's target may have been the source all along. A recovery's never was.
 	isNew := source.Generation > j.Generation || !j.LastAlive.IsZero()

@@ -67,7 +67,8 @@ func (f facts) hasBegun(claims []volumes.Volume) bool {
 	return slices.ContainsFunc(claims, f.isRecovering)
 }
 
-// splitByOptIn divides the other server's claims. A claim is wanted if it is inseparable from one that is.
+// splitByOptIn divides the other server's claims. A claim is wanted if it is inseparable from one
+// that is.
 func (f facts) splitByOptIn(theirs []volumes.Volume, inseparable [][]string) (wanted, others []volumes.Volume) {
 	isWanted := map[string]bool{}
 	for _, group := range volumes.Applications(theirs, inseparable) {
@@ -87,7 +88,8 @@ func (f facts) splitByOptIn(theirs []volumes.Volume, inseparable [][]string) (wa
 	return wanted, others
 }
 
-// isTheirs reports whether a claim is on the other server, or on its way from there, and outlives its pod.
+// isTheirs reports whether a claim is on the other server, or on its way from there, and outlives
+// its pod.
 func (f facts) isTheirs(v volumes.Volume) bool {
 	owner := metav1.GetControllerOf(v.PVC)
 	ephemeral := owner != nil && owner.Kind == "Pod"
@@ -99,7 +101,8 @@ func (f facts) isTheirs(v volumes.Volume) bool {
 	return v.Server == f.other.Name || leaving || f.isRecovering(v)
 }
 
-// claimsByInstance returns the claims of each set of pods that share a namespace and an instanceLabel.
+// claimsByInstance returns the claims of each set of pods that share a namespace and an
+// instanceLabel.
 func claimsByInstance(pods []core.Pod) [][]string {
 	claims := map[string][]string{}
 	for _, pod := range pods {

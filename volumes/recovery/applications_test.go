@@ -15,7 +15,8 @@ import (
 	"kineshim/workloads/rules"
 )
 
-// twoPods is one Helm release on node1, which is lost. db-0 has the claim data, and web-0 has media.
+// twoPods is one Helm release on node1, which is lost. db-0 has the claim data, and web-0 has
+// media.
 func twoPods() *facts {
 	f := recoverable()
 	f.pod().Labels = map[string]string{instanceLabel: "cloud"}
@@ -189,7 +190,8 @@ func TestFacts_ResumeAllOfAJournalsClaimsWithoutTheirPods(t *testing.T) {
 	}
 }
 
-// 0.6.0 writes such a journal. Its PV may be deleted, after which nothing would be confirmed for media.
+// 0.6.0 writes such a journal. Its PV may be deleted, after which nothing would be confirmed for
+// media.
 func TestFacts_AddNoSiblingToAJournalThatLacksIt(t *testing.T) {
 	f := twoPods()
 	f.begin("shop/data")

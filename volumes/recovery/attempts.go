@@ -18,10 +18,11 @@ const (
 	// The delay after a failure doubles from firstRetry to cheapRetry. It continues to lastRetry only
 	// after wasted downloads, because each further attempt may download everything again.
 	firstRetry, cheapRetry, lastRetry = 15 * time.Second, time.Minute, time.Hour
-	// checkEvery is how often a Run looks for retries that are due, as the scheduled run does between two.
+	// checkEvery is how often a Run looks for retries that are due, as the scheduled run does between
+	// two.
 	checkEvery = 10 * time.Second
-	// gatherFor is how long the results of Watch stand during a Run, so that one alarm names all of the
-	// applications that are quick to recover.
+	// gatherFor is how long the results of Watch stand during a Run, so that one alarm names all of
+	// the applications that are quick to recover.
 	gatherFor = time.Minute
 )
 
@@ -46,7 +47,8 @@ func (a *attempt) observing(x restore.Extractor) restore.Extractor {
 	return x
 }
 
-// wasted reports whether the attempt has downloaded files that the next one may have to download again.
+// wasted reports whether the attempt has downloaded files that the next one may have to download
+// again.
 func (a *attempt) wasted(err error) bool {
 	abandoned := errors.Is(err, restore.ErrCalledOff) || errors.Is(err, restore.ErrSourceAlive)
 	return a.broke || (a.extracted && abandoned)
@@ -104,8 +106,8 @@ func (r *Recoverer) arriving() (workloads []string) {
 	return workloads
 }
 
-// Run recovers the applications that are due, the smallest first, and continues after one has failed.
-// It returns the last error of each.
+// Run recovers the applications that are due, the smallest first, and continues after one has
+// failed. It returns the last error of each.
 func (r *Recoverer) Run(ctx context.Context) error {
 	r.setBegan(time.Now())
 	defer r.setBegan(time.Time{})
@@ -161,8 +163,8 @@ func (r *Recoverer) try(ctx context.Context, f facts, a *attempt, beside restore
 	return err
 }
 
-// runSmallerMeanwhile keeps a long download from delaying the retries of smaller applications. stop lets
-// their current attempts finish. Until it has returned, the caller must not use failed.
+// runSmallerMeanwhile keeps a long download from delaying the retries of smaller applications. stop
+// lets their current attempts finish. Until it has returned, the caller must not use failed.
 func (r *Recoverer) runSmallerMeanwhile(ctx context.Context, failed errorsByName) (stop func()) {
 	waiting, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

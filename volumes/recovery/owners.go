@@ -12,11 +12,11 @@ import (
 	"kineshim/workloads/rules"
 )
 
-// owners returns the pods that say which application the claims belong to, on whichever node, and also
-// while they terminate.
+// owners returns the pods that say which application the claims belong to, on whichever node, and
+// also while they terminate.
 //
-// A pod that is yet to be replaced has a stand-in. Otherwise, a recovery that began in that gap would
-// roll back the other pods' claims alone.
+// A pod that is yet to be replaced has a stand-in. Otherwise, a recovery that began in that gap
+// would roll back the other pods' claims alone.
 func owners(c *rules.Cluster, claims []volumes.Volume) []core.Pod {
 	pods := slices.DeleteFunc(slices.Clone(c.Pods), volumes.Finished)
 
@@ -34,7 +34,8 @@ func owners(c *rules.Cluster, claims []volumes.Volume) []core.Pod {
 	return pods
 }
 
-// maxReplicas limits the work for a StatefulSet that asks for far more pods than two servers can run.
+// maxReplicas limits the work for a StatefulSet that asks for far more pods than two servers can
+// run.
 const maxReplicas = 250
 
 // standIns returns the pods that Deployments and StatefulSets ask for, and the evicted ones.

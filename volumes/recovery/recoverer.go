@@ -43,8 +43,9 @@ type Recoverer struct {
 	Snapshot func(context.Context) (*rules.Cluster, error)
 	Loss     func(context.Context) (*pb.LossVerdict, error)
 
-	// Status returns the daemon's status, and Collection when a Node's kubelet deletes unused images: at
-	// that usage of the directory's file system. LapseFile times the obstacles. Only Watch uses these three.
+	// Status returns the daemon's status, and Collection when a Node's kubelet deletes unused images:
+	// at that usage of the directory's file system. LapseFile times the obstacles. Only Watch uses
+	// these three.
 	Status     func(context.Context) (*pb.StatusResponse, error)
 	Collection func(ctx context.Context, node string) (dir string, percent int64)
 	LapseFile  string

@@ -35,7 +35,8 @@ type facts struct {
 	heard time.Time
 	// rebooted is the result of wasStoppedBy.
 	rebooted bool
-	// planned has the claims of a recovery that has no journals yet. They stay together without their pods.
+	// planned has the claims of a recovery that has no journals yet. They stay together without their
+	// pods.
 	planned []string
 }
 
@@ -99,7 +100,8 @@ func (f facts) candidates() (all []candidate) {
 	return all
 }
 
-// requests adds up the parts, since one may have only its old pod, and another only its replacement.
+// requests adds up the parts, since one may have only its old pod, and another only its
+// replacement.
 func (f facts) requests(app application) (sum rules.Resources) {
 	for _, part := range app.parts {
 		requests := f.cluster.Recovery(refsOf(part), f.other, f.own).Requests

@@ -112,7 +112,8 @@ func (it *Item) boundTo(server string) bool {
 	return settled && it.Server == server
 }
 
-// Application has claims that share a pod, or that a Recovery joins. They change together or not at all.
+// Application has claims that share a pod, or that a Recovery joins. They change together or not at
+// all.
 type Application []*Item
 
 func (a Application) String() string { return volumes.Refs(a) }

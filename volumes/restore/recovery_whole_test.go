@@ -89,7 +89,8 @@ func TestRecovery_NeedsSpaceForAllDownloadsAtOnce(t *testing.T) {
 	r.requireRolledBack(false)
 }
 
-// A tool such as Argo CD creates the missing static PVs again, once. node1 returns before or after the next run.
+// A tool such as Argo CD creates the missing static PVs again, once. node1 returns before or after
+// the next run.
 func TestRecovery_OutlastsAToolThatAppliesThePVsAgain(t *testing.T) {
 	for _, returnsAtOnce := range []bool{false, true} {
 		atEachEffect(t, 3, func(r *release, reached func() bool) {
@@ -139,7 +140,7 @@ func (r *release) disturb(random *rand.Rand) string {
 		for i := range c.pods {
 			c.pods[i].Status.Phase = core.PodFailed
 		}
-		c.startsIn = random.IntN(300)
+		c.startsIn = random.IntN(1000)
 		return "evicted"
 	case dice == 2 && !r.committed:
 		c.image = "web:2"
@@ -153,7 +154,7 @@ func (r *release) disturb(random *rand.Rand) string {
 		return "deleted"
 	}
 
-	c.pods, c.startsIn = nil, random.IntN(300)
+	c.pods, c.startsIn = nil, random.IntN(1000)
 	return "slow"
 }
 

@@ -52,7 +52,8 @@ type release struct {
 	beforeCommit func()
 	// failsDownload is asked before each one.
 	failsDownload func() bool
-	// reapplied means that a tool has created PVs, so the order of their creation isn't the recovery's.
+	// reapplied means that a tool has created PVs, so the order of their creation isn't the
+	// recovery's.
 	reapplied bool
 }
 
@@ -158,7 +159,8 @@ func (r *release) createPod(c *component) {
 	c.pods = append(c.pods, pod)
 }
 
-// schedule fails the test if a pod starts on a backup while a sibling could still use its latest files.
+// schedule fails the test if a pod starts on a backup while a sibling could still use its latest
+// files.
 func (r *release) schedule(c *component, pod *core.Pod) {
 	server := r.serverOf(c)
 	if server == r.silent {
