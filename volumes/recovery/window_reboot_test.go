@@ -203,6 +203,11 @@ func TestWindowReboot_IsJudgedAgainAfterTheDownload(t *testing.T) {
 		"a damaged reboot":    {damage(restarts.RebootKey), restore.ErrCalledOff},
 		"a damaged request":   {damage(restarts.RequestKey), restore.ErrCalledOff},
 		"--cancel":            {func(n *night, _ *stage) { nightFaults["cancel"](n) }, restore.ErrCalledOff},
+		"--cancel, and a restore that the job hasn't seen": {func(n *night, _ *stage) {
+			nightFaults["cancel"](n)
+			n.step("node2")
+			n.keys.restore()
+		}, restore.ErrCalledOff},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := runNight(t, nightSetup{}, nil, 2*time.Minute)
