@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -58,6 +59,18 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 	if want := `{"check":"configuration","level":"fail","found":"`; err != nil || !strings.HasPrefix(string(b), want) {
 		t.Errorf("as JSON: %s, %v", b, err)
 	}
+}
+
+func TestRun_ChecksLonghorn(t *testing.T) {
+	n := newNode(t)
+	p := fakeProbes(n)
+	if err := os.MkdirAll(filepath.Join(p.Root, "var/lib/longhorn/engine-binaries"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+
+	all := Run(t.Context(), n.path, p).Findings
+	found := slices.DeleteFunc(all, func(f finding.Finding) bool { return f.Check != "Longhorn" })
+	doctortest.Expect(t, found, "warn can't check Longhorn")
 }
 
 func TestRun_StopsWithoutConfiguration(t *testing.T) {
