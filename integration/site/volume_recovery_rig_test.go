@@ -42,6 +42,28 @@ func newRecoveringBank(t *testing.T, prepare string) *bank {
 	return s
 }
 
+// joinInOneRelease gives both cashiers the label of one Helm release, which replaces their pods.
+func (s *bank) joinInOneRelease() {
+	s.t.Helper()
+	const patch = `{"spec": {"template": {"metadata": {"labels": {"app.kubernetes.io/instance": "bank"}}}}}`
+	for _, c := range s.cashiers() {
+		s.Node1.Run(fmt.Sprintf("kubectl patch %s %s -p '%s'", c.kind, c.name, patch))
+	}
+
+	for _, c := range s.cashiers() {
+		s.Node1.Until(fmt.Sprintf(`test "$(kubectl get pod -l app=%s --no-headers -L app.kubernetes.io/instance |
+			awk '{print $3, $NF}')" = 'Running bank'`, c.name))
+	}
+	s.awaitCashiers(s.Node1)
+}
+
+// wrapRestic puts a script in restic's place, and restic in /usr/bin/restic.real.
+func (h *Host) wrapRestic(script string) {
+	h.site.t.Helper()
+	h.Write("/root/restic", script)
+	h.Run("restic=$(command -v restic); mv $restic /usr/bin/restic.real; install restic $restic")
+}
+
 func (s *bank) storeReceipt(h *Host, number int) {
 	s.t.Helper()
 	for _, c := range s.cashiers() {

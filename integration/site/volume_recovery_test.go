@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
 )
 
 func TestVolumeRecovery_AfterAPowerCut(t *testing.T) {
@@ -67,8 +68,7 @@ exec /usr/bin/restic.real "$@"
 
 func TestVolumeRecovery_SparesAServerThatReturnsDuringTheDownload(t *testing.T) {
 	s := newRecoveringBank(t, "true")
-	s.Node2.Write("/root/restic", holdDownloads)
-	s.Node2.Run("restic=$(command -v restic); mv $restic /usr/bin/restic.real; install restic $restic")
+	s.Node2.wrapRestic(holdDownloads)
 
 	s.Node1.PowerOff()
 	time.Sleep(recoveryAfter)
@@ -78,6 +78,68 @@ func TestVolumeRecovery_SparesAServerThatReturnsDuringTheDownload(t *testing.T) 
 	s.Node2.Run("sleep 5; touch /run/downloaded")
 	s.Node2.Until("journalctl -u kineshim-volumes -o cat", "no longer known to be down")
 	s.requireNothingLost()
+}
+
+// holdSecondDownload is like holdDownloads, but only once another download is complete.
+const holdSecondDownload = `#!/bin/sh
+case " $* " in *" restore "*)
+	if /usr/bin/find ` + storageDir + ` -name bank.db ! -path '*.partial/*' | /bin/grep -q .; then
+		touch /run/downloading
+		until [ -e /run/downloaded ]; do /bin/sleep 1; done
+	fi
+esac
+exec /usr/bin/restic.real "$@"
+`
+
+// The cashiers stand for the web pod and the database pod of one Helm release.
+func TestVolumeRecovery_OfAnApplicationWithTwoPods(t *testing.T) {
+	s := newBank(t)
+	s.joinInOneRelease()
+	s.setUp()
+	s.optIn(s.vault.name, s.books.name)
+	s.storeReceipt(s.Node1, 1)
+	s.storeReceipt(s.Node1, 2)
+	s.Node2.wrapRestic(holdSecondDownload)
+
+	const listPVs = "kubectl get pv -o jsonpath='{..metadata.uid} {..metadata.deletionTimestamp}' | xargs | grep ."
+	original := s.Node2.Run(listPVs)
+	loseUntilSecondDownload := func() time.Time {
+		s.Node1.PowerOff()
+		lost := time.Now()
+		time.Sleep(recoveryAfter)
+		s.Node2.Until("test -e /run/downloading")
+
+		if got := s.Node2.Until(listPVs); got != original {
+			t.Fatalf("between the downloads, the PVs are %s; want %s", got, original)
+		}
+		return lost
+	}
+
+	s.Logf("node1 returns between the downloads")
+	loseUntilSecondDownload()
+	s.PowerOn(s.Node1)
+	s.AwaitNodes(s.Node1)
+	s.Node2.Run("touch /run/downloaded")
+	s.Node2.Until("journalctl -u kineshim-volumes -o cat", "no longer known to be down")
+	s.requireNothingLost()
+
+	s.Logf("node1 stays down")
+	s.Node2.Run("rm /run/downloading /run/downloaded")
+	s.Node2.Until("shimctl wait")
+	s.Node1.Until(backUpNow)
+	s.storeReceipt(s.Node1, 3)
+
+	lost := loseUntilSecondDownload()
+	s.Node2.Run("touch /run/downloaded")
+	s.requireReceipts(s.Node2, "1 2")
+	s.requireRecoveredInTime(lost)
+	s.requireNoEmptyStart(s.Node2)
+
+	dirs := []string{s.vault.dir(s.Node2), s.books.dir(s.Node2)}
+	s.await("one alarm names both claims", func() string {
+		time.Sleep(retryEvery)
+		return problem(contains(s.inbox.last(alarm.LostWrites).Text, dirs))
+	})
 }
 
 func TestVolumeRecovery_SparesAPlannedPoweroff(t *testing.T) {
