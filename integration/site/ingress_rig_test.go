@@ -27,11 +27,10 @@ func (s *shop) installIngress() {
 	s.awaitApplications(s.Node1)
 }
 
-// tieWatches restarts the other server's Traefik and CoreDNS, so that they watch the victim's API server.
-func (s *shop) tieWatches(victim *Host) {
+// tieWatches restarts the survivor's Traefik and CoreDNS, so that they watch one server's API server.
+func (s *shop) tieWatches(survivor, watched *Host) {
 	s.t.Helper()
-	survivor := s.other(victim)
-	rule := fmt.Sprintf("PREROUTING -t nat -d %s -p tcp --dport 443 -j DNAT --to %s:6443", apiService, victim.Address)
+	rule := fmt.Sprintf("PREROUTING -t nat -d %s -p tcp --dport 443 -j DNAT --to %s:6443", apiService, watched.Address)
 	survivor.Run(fmt.Sprintf(`iptables -w -I %s
 		k3s kubectl delete pod -l 'app in (traefik,coredns)' --field-selector spec.nodeName=%s`, rule, survivor.Name))
 	survivor.until(`[ "$(k3s kubectl get pods -l 'app in (traefik,coredns)' -o wide --no-headers |
@@ -42,14 +41,14 @@ func (s *shop) tieWatches(victim *Host) {
 	s.must(s.Net.In(survivor.Name, func() error {
 		flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.FAMILY_V4)
 		for _, f := range flows {
-			if f.Forward.DstIP.String() == apiService && f.Reverse.SrcIP.String() == victim.Address {
+			if f.Forward.DstIP.String() == apiService && f.Reverse.SrcIP.String() == watched.Address {
 				tied[f.Forward.SrcIP.String()] = true
 			}
 		}
 		return err
 	}))
 	if len(tied) < 2 {
-		s.t.Fatalf("only these pods watch %s: %v", victim.Name, tied)
+		s.t.Fatalf("only these pods watch %s: %v", watched.Name, tied)
 	}
 }
 

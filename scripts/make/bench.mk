@@ -29,5 +29,5 @@ sites-bench: setup build ## one witness of SITES=100 clusters: its memory and CP
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/sitesbench --sites $(or $(SITES),100) --rounds $(or $(ROUNDS),5)
 
 .PHONY: workloads-bench
-workloads-bench: setup-lab ## how long applications are down after a power cut in such a site, in ROUNDS=5 of three cases
+workloads-bench: setup-lab ## how long applications are down after a power cut in such a site, in ROUNDS=5 of four cases
 	@ROUNDS=$(or $(ROUNDS),5) $(SITE) -run TestPowerCutBenchmark
