@@ -1,5 +1,6 @@
 // Package addons keeps DNS and ingress available when a server dies, by running two replicas of
-// k3s's CoreDNS and Traefik on different nodes. It needs an admin's client.
+// k3s's CoreDNS and Traefik on different nodes, and by shortening Traefik's throttle. It needs an
+// admin's client.
 //
 // k3s reapplies its manifests at each start, as a three-way merge: fields that a manifest names are
 // reset, and all others are kept. So this package only sets fields that no manifest names.

@@ -63,6 +63,7 @@ func TestPlanCoreDNS(t *testing.T) {
 
 func TestPlanTraefik(t *testing.T) {
 	const both = "replicas: 2|topologyKey: kubernetes.io/hostname|nodeTaintsPolicy: Honor"
+	const throttled = "additionalArguments: [" + throttleArgument + "]\n"
 	chart := &helmObject{Metadata: fromManifest("traefik")}
 	chart.Spec.ValuesContent = "deployment:\n  podAnnotations: {a: b}\n"
 	for _, c := range []struct {
@@ -76,8 +77,8 @@ func TestPlanTraefik(t *testing.T) {
 		{values: "deployment:\ntopologySpreadConstraints: []", content: both, note: "is set"},
 		{values: "", running: deployment("", 4), content: "replicas: 4|app: x", note: "is set"},
 		{values: "deployment: {replicas: 3}", content: "replicas: 3|Honor", note: "is set"},
-		{values: "deployment: {replicas: 3}\naffinity: {podAntiAffinity: {a: [b]}}", note: "already"},
-		{values: "deployment: {replicas: 3}\ntopologySpreadConstraints: [a]", manifest: "mine", note: "already"},
+		{values: throttled + "deployment: {replicas: 3}\naffinity: {podAntiAffinity: {a: [b]}}", note: "already"},
+		{values: throttled + "deployment: {replicas: 3}\ntopologySpreadConstraints: [a]", manifest: "mine", note: "already"},
 		{values: "a: b", manifest: "mine", note: `manifest "mine"|{"replicas":2}`},
 		{values: "", running: deployment("", 0), note: "scaled to zero"},
 		{values: "deployment: {replicas: 1}", note: "your values ask"},

@@ -78,28 +78,37 @@ func planTraefik(chart, config *helmObject, running *appsv1.Deployment) (content
 	if err == nil {
 		err = obstacle(set)
 	}
+
+	advice := throttleAdvice(set)
 	switch {
 	case err != nil:
-		return "", fmt.Sprintf("%s%v.", unchanged, err)
+		return "", fmt.Sprintf("%s%v.%s", unchanged, err, advice)
 	case manifestOf(chart.Metadata) != traefik.name:
-		return "", unchanged + "it isn't k3s's own: give it two replicas, on different servers."
+		return "", unchanged + "it isn't k3s's own: give it two replicas, on different servers." + advice
 	case replicasOf(running) == 0:
 		return "", unchanged + "it is scaled to zero."
 	}
+
 	add := missingValues(set, running)
-	if len(add) == 0 {
-		return "", "Traefik's values already set its replicas and their placement."
+	if !hasThrottle(set) && !ownsArguments(set, chart, config) {
+		add[argumentsKey], advice = []any{throttleArgument}, ""
 	}
+	if len(add) == 0 {
+		return "", "Traefik's values already set its replicas and their placement." + advice
+	}
+
 	text, _ := json.Marshal(add) // plain data; JSON is YAML that fits on one line
 	if file := manifestOf(config.Metadata); file != "" {
 		return "", fmt.Sprintf("%sk3s resets its HelmChartConfig from the manifest %q in server/manifests. "+
-			"Merge this into its valuesContent, on each server that has the file: %s", unchanged, file, text)
+			"Merge this into its valuesContent, on each server that has the file: %s%s", unchanged, file, text, advice)
 	}
 	if content, err = addValues(config.Spec.ValuesContent, text); err != nil {
-		return "", fmt.Sprintf("%s%v. Merge this into the valuesContent of its HelmChartConfig: %s", unchanged, err, text)
+		return "", fmt.Sprintf("%s%v. Merge this into the valuesContent of its HelmChartConfig: %s%s",
+			unchanged, err, text, advice)
 	}
 	return content, "Traefik is set to at least two replicas, spread over the nodes, in the HelmChartConfig " +
-		"kube-system/traefik. If you apply your own, keep its deployment.replicas and topologySpreadConstraints."
+		"kube-system/traefik. Its pods restart. If you apply your own, keep its deployment.replicas, " +
+		"topologySpreadConstraints and additionalArguments." + advice
 }
 
 // effectiveValues returns the chart's values by their dotted keys, in the helm controller's order.

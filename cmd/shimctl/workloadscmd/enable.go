@@ -35,8 +35,9 @@ func newEnable(a *command.App) *cobra.Command {
 		Use:   "enable",
 		Short: "move a failed server's pods within seconds",
 		Long: `enable creates the service account kube-system/kineshim, with only the rights to move pods. Both
-servers use it from then on. On k3s, it also arranges two replicas of CoreDNS and of Traefik. Run it
-once, on either server, and again after rotating Kubernetes' CA or keys.`,
+servers use it from then on. On k3s, it also arranges two replicas of CoreDNS and of Traefik, and makes
+Traefik follow changes within 100 ms. Run it once, on either server, and again after rotating
+Kubernetes' CA or keys.`,
 		Example: `  sudo shimctl workloads enable
   sudo shimctl workloads enable --kubeconfig /etc/rancher/rke2/rke2.yaml`,
 		Args: command.NoArgs,
