@@ -12,6 +12,7 @@ import (
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctor/kubecheck"
 	"kineshim/cmd/shimctl/doctor/longhorn"
+	"kineshim/cmd/shimctl/doctor/podnetwork"
 	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
@@ -138,6 +139,9 @@ func Run(ctx context.Context, path string, p Probes) finding.Report {
 		{kubecheck.K0sCheck, func(ctx context.Context) []finding.Finding { return k.CheckK0s(ctx, p.Users) }},
 		{kubecheck.AddonsCheck, func(ctx context.Context) []finding.Finding { return k.CheckAddons(ctx) }},
 		{kubecheck.AddonsCheck, k.CheckClientAddress},
+		{podnetwork.CheckName, func(ctx context.Context) []finding.Finding {
+			return podnetwork.Check(ctx, p.root(), n.status.Member(r.Other).GetReachable())
+		}},
 		{longhorn.CheckName, func(ctx context.Context) []finding.Finding { return longhorn.Check(ctx, p.root()) }},
 		{fenceCheck, func(ctx context.Context) []finding.Finding { return n.checkSwitches(ctx, p.Files) }},
 		{bindCheck, func(context.Context) []finding.Finding { return n.checkOwnPorts(p.Ports) }},
