@@ -41,8 +41,8 @@ type Client struct {
 	Dir string
 	// Request describes the joiner. Its secret and its certificate request are filled in here.
 	Request Request
-	// SetAddresses completes the request with what depends on the joiner's own address, from which it
-	// reaches the founder. For a replacement, the request already has the addresses to use by default,
+	// SetAddresses completes the request with what depends on the joiner's own address, at which the
+	// founder reaches it. For a replacement, the request already has the addresses to use by default,
 	// and the cluster's version of PostgreSQL.
 	SetAddresses func(q *Request, local net.IP) error
 	// FindPostgres returns the word size of a major version on this machine, or an error if it can't
@@ -255,7 +255,7 @@ func (cl Client) send(ctx context.Context, key *ecdsa.PrivateKey,
 	if d, ok := ctx.Deadline(); ok {
 		c.SetDeadline(d)
 	}
-	if err := complete(&q, c.LocalAddr().(*net.TCPAddr).IP); err != nil {
+	if err := complete(&q, lastingSource(c)); err != nil {
 		return a, q, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if err := writeFrame(c, q); err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/netio/subnets"
 
 	"golang.org/x/sys/unix"
 )
@@ -104,8 +106,14 @@ func HostName() (host, name string, err error) {
 // routeProbes are documentation addresses (RFC 5737, RFC 3849). No packet is sent to them.
 var routeProbes = []string{"192.0.2.1:9", "[2001:db8::1]:9"}
 
-// OwnAddress is this machine's address on its default route, for IPv6 if there is none for IPv4.
-func OwnAddress() (string, error) {
+// OwnAddress is this machine's address on its default route, for IPv6 if there is none for IPv4. If
+// that interface has one that lasts longer, and isn't among the virtual addresses, it is that one.
+func OwnAddress(virtual ...netip.Addr) (string, error) {
+	local, err := subnets.Usable()
+	if err != nil {
+		return "", fmt.Errorf("%w: set one with --advertise", err)
+	}
+
 	var unrouted error
 	for _, to := range routeProbes {
 		c, err := (&net.Dialer{Control: preferStableAddress}).Dial("udp", to)
@@ -114,12 +122,19 @@ func OwnAddress() (string, error) {
 			continue
 		}
 		defer c.Close()
-		if ip := c.LocalAddr().(*net.UDPAddr).IP; !ip.IsLinkLocalUnicast() && !ip.IsLoopback() {
-			return ip.String(), nil
+		if ip := c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(); !ip.IsLinkLocalUnicast() && !ip.IsLoopback() {
+			return local.Without(virtual...).Lasting(ip).String(), nil
 		}
 	}
 	return "", fmt.Errorf("this machine has no default route, so its address is unknown (%w): set it with --advertise",
 		unrouted)
+}
+
+// lastingSource returns the address at which the peer of a connection can best reach this machine.
+func lastingSource(c net.Conn) net.IP {
+	source := c.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+	local, _ := subnets.Usable() // without the list, the connection's own address remains
+	return local.LastingForPeer(source).AsSlice()
 }
 
 // preferStableAddress makes IPv6 connections use the machine's permanent address, not a temporary one (RFC

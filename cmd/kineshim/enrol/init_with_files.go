@@ -26,6 +26,7 @@ import (
 // InitWithFiles creates a cluster whose members are in the configuration. It writes an enrolment
 // file for each of the other two.
 func (o Options) InitWithFiles(ctx context.Context, stdout io.Writer) (err error) {
+	o.Warn = withoutRepeats(o.Warn)
 	s, err := o.existingSetup()
 	defer func() { err = service.ExplainAccess(err, s.cfg.DataDir) }()
 	if err != nil {
@@ -41,7 +42,7 @@ func (o Options) InitWithFiles(ctx context.Context, stdout io.Writer) (err error
 	if err != nil {
 		return err
 	}
-	o.warnOfK3s(ctx, s.cfg)
+	o.warnOfSetup(ctx, s.cfg)
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}

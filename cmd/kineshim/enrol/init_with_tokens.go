@@ -30,6 +30,7 @@ const (
 // InitWithTokens creates a cluster with this machine as its first node, and prints a token for each
 // of the other two, or the pipe for a remote witness.
 func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	o.Warn = withoutRepeats(o.Warn)
 	shared, err := config.SharedYAML(o.vips(), o.apiServer(), o.k3sPort())
 	if err != nil {
 		return err
@@ -56,7 +57,7 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 		o.Warn(fmt.Sprintf("--advertise is ignored, because %s has members.%s", s.Path, s.cfg.Name))
 	}
 	if o.Advertise == "" {
-		if o.Advertise, err = join.OwnAddress(); err != nil {
+		if o.Advertise, err = join.OwnAddress(s.virtualAddresses()...); err != nil {
 			return err
 		}
 	}
@@ -85,7 +86,7 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	if err != nil {
 		return err
 	}
-	o.warnOfK3s(ctx, s.withMembers(self).cfg)
+	o.warnOfSetup(ctx, s.withMembers(self).cfg)
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}

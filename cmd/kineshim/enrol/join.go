@@ -37,7 +37,7 @@ func (o Options) Join(ctx context.Context, stdin io.Reader, stdout io.Writer) er
 	if err != nil {
 		return err
 	}
-	o.warnOfK3s(ctx, s.cfg)
+	o.warnOfSetup(ctx, s.cfg)
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}
@@ -78,7 +78,7 @@ func (o Options) joinWithFile(ctx context.Context, stdout io.Writer) error {
 		return err
 	}
 	o.warnOfPackages(ctx, s.cfg, parseNeeds(e.Settings))
-	o.warnOfK3s(ctx, s.withMembers(e.Identity.Peers...).cfg)
+	o.warnOfSetup(ctx, s.withMembers(e.Identity.Peers...).cfg)
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}
@@ -195,7 +195,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s nodeSetup
 
 	v.Admitted = func(a join.Answer, q join.Request) {
 		if expected, err := o.expectedSetup(s, t, a, q); err == nil { // the error recurs below
-			o.warnOfK3s(ctx, expected.cfg)
+			o.warnOfSetup(ctx, expected.cfg)
 			o.printJoinFirewall(ctx, expected.cfg, stdout)
 		}
 	}
@@ -220,7 +220,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s nodeSetup
 		return id, s, err
 	}
 	o.warnOfPackages(ctx, s.cfg, parseNeeds(a.Settings))
-	o.warnOfK3s(ctx, s.cfg)
+	o.warnOfSetup(ctx, s.cfg)
 	if s.inherited { // the rest was validated before the token was used
 		append(s.misread, ValidateQuickly(s.cfg)...).Print(o.Warn)
 	}
@@ -231,6 +231,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s nodeSetup
 		return id, s, err
 	}
 	fmt.Fprintf(stdout, "joined cluster %s as %s\n", e.Identity.ClusterID, e.Identity.ServerID)
+	setup.PrintAddress(stdout, e.Identity)
 	return e.Identity, s, v.Finish()
 }
 
@@ -303,7 +304,7 @@ func (o Options) printJoinPlan(ctx context.Context, v join.Client, s nodeSetup, 
 		return err
 	}
 	o.warnOfPackages(ctx, s.cfg, parseNeeds(a.Settings))
-	o.warnOfK3s(ctx, s.cfg)
+	o.warnOfSetup(ctx, s.cfg)
 	fmt.Fprintf(stdout, "Nothing has changed. %s would accept this machine in cluster %s. kineshim join would:\n",
 		a.Founder, v.Token.Cluster)
 	setup.PrintConfigPlan(stdout, s.ConfigFile)

@@ -100,12 +100,13 @@ func (o Options) prepareK3s(cfg config.Node) error {
 	if s == nil || err != nil || k.HasData || k.Agent {
 		return err
 	}
-	_, err = writeK3sDropIn(cfg, k, s.Tokens)
+	_, err = o.writeK3sDropIn(cfg, k, s.Tokens)
 	return err
 }
 
 // writeK3sDropIn writes the drop-in for cfg, with the cluster settings that have arrived so far.
-func writeK3sDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens) (d k3ssetup.DropIn, err error) {
+func (o Options) writeK3sDropIn(cfg config.Node, k k3sconfig.Server,
+	tokens k3sconfig.Tokens) (d k3ssetup.DropIn, err error) {
 	if _, err := CompleteMembers(&cfg); err != nil {
 		return d, err
 	}
@@ -114,6 +115,9 @@ func writeK3sDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens
 		return d, err
 	}
 	cfg, _ = stored.Override(cfg) // as the service does; doctor reports sections that don't fit
+
+	k3ssetup.WarnOfNodeIP(cfg, k, o.Warn)
+	k3ssetup.WarnOfRoute(cfg, k, o.Warn)
 	if d, err = k3ssetup.NewDropIn(cfg, k, tokens); err == nil {
 		_, err = d.Write(k)
 	}
@@ -125,7 +129,7 @@ func writeK3sDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens
 func (o Options) finishK3s(ctx context.Context, cfg config.Node, stdout io.Writer) {
 	// printK3sSteps reports an error.
 	if s, k, err := o.managedK3s(cfg); s != nil && err == nil && !k.HasData && !k.Agent {
-		d, err := writeK3sDropIn(cfg, k, s.Tokens)
+		d, err := o.writeK3sDropIn(cfg, k, s.Tokens)
 		if err == nil {
 			err = d.CheckEffective(k.Root)
 		}

@@ -172,17 +172,20 @@ func (s nodeSetup) reachableMember(ctx context.Context, host string) (member.Pee
 		}
 		return s.memberAt(host)
 	}
-	var virtual []netip.Addr
-	for _, v := range s.cfg.VIPs {
-		if p, err := v.Prefix(); err == nil {
-			virtual = append(virtual, p.Addr())
-		}
-	}
-	host, err := names.Advertised(ctx, host, virtual...)
+	host, err := names.Advertised(ctx, host, s.virtualAddresses()...)
 	if err != nil {
 		return member.Peer{}, err
 	}
 	return s.memberAt(host)
+}
+
+func (s nodeSetup) virtualAddresses() (all []netip.Addr) {
+	for _, v := range s.cfg.VIPs {
+		if p, err := v.Prefix(); err == nil {
+			all = append(all, p.Addr())
+		}
+	}
+	return all
 }
 
 // postgresMajor returns the major version of the PostgreSQL that this machine would run.

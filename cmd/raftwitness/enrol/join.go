@@ -159,6 +159,7 @@ func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writ
 	if err != nil {
 		return err
 	}
+	setup.WarnOfDynamicAddresses(o.Warn, self.Raft)
 	o.printFirewall(ctx, s, serversOf(e.Identity), stdout)
 
 	// an earlier attempt with a token may have left its key
@@ -262,6 +263,7 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s witnessSe
 		setup.PrintConfigPlan(stdout, s.ConfigFile)
 		fmt.Fprintf(stdout, "  keep its identity and its certificate in %s\n", v.Dir)
 		warnIfVolatile(v.Dir, stdout)
+		setup.WarnOfDynamicAddresses(o.Warn, q.Raft)
 		o.warnIfUnreachable(a, q)
 		return nil
 	}
@@ -275,6 +277,8 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s witnessSe
 	if _, err := save(s.cfg, e, stdout); err != nil {
 		return err
 	}
+	setup.PrintAddress(stdout, e.Identity)
+	setup.WarnOfDynamicAddresses(o.Warn, e.Identity.Self().Raft)
 
 	// The join has succeeded, whatever this finds.
 	if a, q, err := v.CheckReachable(ctx, s.cfg.Listen); err != nil {

@@ -116,6 +116,8 @@ func configureK3s(a *command.App, h k3shost.Host, c *k3sdata.Cluster, given stri
 	if err := s.Save(h.Config.DataDir); err != nil {
 		return err
 	}
+
+	k3ssetup.WarnOfNodeIP(h.Config, h.K3s, warner(a))
 	switch changed, err := d.Write(h.K3s); {
 	case err != nil:
 		return err

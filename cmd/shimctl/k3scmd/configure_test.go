@@ -197,3 +197,15 @@ func TestK3sConfigure_LeavesAnAgentAlone(t *testing.T) {
 	m.expect(exitcode.OK, "Wrote", configuring(c, "old"))
 	m.expect(exitcode.OK, pinnedInstall, installing(c))
 }
+
+func TestK3sConfigure_AnnouncesAnotherNodeIP(t *testing.T) {
+	m := newK3sMachine(t, map[string]string{k3sconfig.DefaultDropIn: "node-ip: 203.0.113.77"})
+
+	for _, want := range []bool{true, false} {
+		var out bytes.Buffer
+		k3stest.Must(t, configureK3s(command.NewApp(nil, &out, &out), m.host(), &k3sdata.Cluster{}, ""))
+		if got := strings.Contains(out.String(), "node-ip changes"); got != want {
+			t.Errorf("a change is announced: %v, want %v, in:\n%s", got, want, &out)
+		}
+	}
+}

@@ -46,7 +46,7 @@ func inheritOptions(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
 	if options == nil { // if no other server is known, the options from earlier stay
 		return err
 	}
-	if err := k3ssetup.Inherit(h.Config, h.K3s, options); err != nil {
+	if err := k3ssetup.Inherit(h.Config, h.K3s, options, warner(a)); err != nil {
 		return err
 	}
 	if len(options) > 0 {
@@ -56,6 +56,11 @@ func inheritOptions(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
 		fmt.Fprintf(a.Stdout, "  %s: %s\n", flag, options[flag])
 	}
 	return warnOfStoragePath(a, h.K3s.Root, c)
+}
+
+// warner returns a function that prints a warning.
+func warner(a *command.App) func(string) {
+	return func(text string) { fmt.Fprintln(a.Stderr, "shimctl: warning:", text) }
 }
 
 // warnOfStoragePath reads k3s's configuration again, to include what it has just inherited.

@@ -1,6 +1,7 @@
 package k3smove
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -75,6 +76,19 @@ func (e edits) write() error {
 		}
 	}
 	return nil
+}
+
+// warnOfOptions repeats the warnings of init about the options that k3s keeps in a migration.
+func (h *Host) warnOfOptions(ctx context.Context) {
+	mistakes, err := k3ssetup.FindMistakes(ctx, h.Config, h.K3s)
+	if err != nil {
+		h.warn("check k3s's configuration: " + err.Error())
+	}
+	for _, m := range mistakes {
+		h.warn(m.Problem + ": " + m.Remedy)
+	}
+
+	k3ssetup.WarnOfNodeIP(h.Config, h.K3s, h.warn)
 }
 
 // pointAtKineshim writes the drop-in, and then the edits, so that k3s always has an endpoint.

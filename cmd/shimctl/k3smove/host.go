@@ -81,6 +81,8 @@ func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(forma
 
 func (h *Host) say(format string, args ...any) { fmt.Fprintf(h.Out, format+"\n", args...) }
 
+func (h *Host) warn(text string) { h.say("Warning: %s", text) }
+
 // agree prints the steps, and reports whether to take them.
 func (h *Host) agree(ctx context.Context, phrase string, steps ...string) (bool, error) {
 	h.say("\nSteps:")

@@ -50,6 +50,8 @@ func (h *Host) Migrate(ctx context.Context) error {
 	if m == nil {
 		return err
 	}
+	h.warnOfOptions(ctx)
+
 	phrase := migrateCommand
 	if m.discards {
 		phrase = ReplacePhrase

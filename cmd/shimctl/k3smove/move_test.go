@@ -272,6 +272,20 @@ func TestHost_Moves(t *testing.T) {
 			}
 		}
 	})
+	t.Run("a rehearsal names leader-elect=false until it is changed", func(t *testing.T) {
+		m := newMachine(t, kv)
+		const unit = "etc/systemd/system/k3s.service"
+		for value, want := range map[string]bool{"false": true, "true": false} {
+			arg := " --kube-scheduler-arg leader-elect=" + value + "\n"
+			k3stest.WriteFiles(t, m.root, map[string]string{unit: strings.TrimSpace(oldUnit) + arg})
+			k3stest.Must(t, m.run(Options{DryRun: true}, (*Host).Migrate))
+
+			out := m.out.String()
+			if got := strings.Contains(out, "leader-elect="+value+" in "+filepath.Join(m.root, unit)); got != want {
+				t.Errorf("leader-elect=%s is named: %v, want %v, in:\n%s", value, got, want, out)
+			}
+		}
+	})
 	t.Run("refusals change nothing", func(t *testing.T) {
 		m := newMachine(t, kv)
 		refused := func(o Options, command func(*Host, context.Context) error, want string) {

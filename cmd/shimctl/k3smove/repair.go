@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/k3s/k3ssetup"
 )
 
 // removedDir, in a backup, has what a repair has removed.
@@ -201,6 +202,8 @@ func (h *Host) setTokens(ctx context.Context, d *k3sdata.Diagnosis, backup strin
 	if err := h.shareTokens(d.Tokens); err != nil {
 		return err
 	}
+
+	k3ssetup.WarnOfNodeIP(h.Config, h.K3s, h.warn)
 	if err := h.pointAtKineshim(e, d.Tokens); err != nil || len(e) == 0 || h.requireUnit(ctx) != nil {
 		return err
 	}

@@ -1,13 +1,10 @@
 package k3sconfig
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-
-	"go.yaml.in/yaml/v3"
 )
 
 // Flags has all values of each flag, in order.
@@ -32,27 +29,12 @@ func ParseFlags(args []string) Flags {
 	return f
 }
 
-// readFlags reads the configuration files, except for those in skip. A key replaces the values of
-// earlier files, and key+ adds to them.
-func readFlags(configFile string, skip ...string) (Flags, error) {
+func flagsOf(values []Value) Flags {
 	f := Flags{}
-	return f, readFiles(configFile, func(path string, mapping *yaml.Node) {
-		if slices.Contains(skip, path) {
-			return
-		}
-		for pair := range slices.Chunk(mapping.Content, 2) {
-			flag, appends := strings.CutSuffix(pair[0].Value, "+")
-			if !appends {
-				delete(f, flag)
-			}
-			v := cmp.Or(pair[1].Alias, pair[1])
-			for _, item := range append([]*yaml.Node{v}, v.Content...) {
-				if item = cmp.Or(item.Alias, item); item.Kind == yaml.ScalarNode && item.Tag != "!!null" {
-					f[flag] = append(f[flag], item.Value)
-				}
-			}
-		}
-	})
+	for _, v := range values {
+		f[v.Flag] = append(f[v.Flag], v.Text)
+	}
+	return f
 }
 
 // Flags returns FileFlags, followed by the service's command line.

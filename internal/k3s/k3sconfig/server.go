@@ -57,6 +57,7 @@ type Server struct {
 	// Agent means that a k3s agent is running here, or starts at boot. It reads the same files.
 	Agent bool
 
+	fileValues   []Value
 	ownFileFlags Flags
 	program      string // from the unit
 	service      service
@@ -96,13 +97,15 @@ func Inspect(root string) (Server, error) {
 	if err != nil {
 		return k, err
 	}
-	if k.FileFlags, err = readFlags(filepath.Join(root, s.configFile())); err != nil {
+	if k.fileValues, err = readValues(k.ConfigFile()); err != nil {
 		return k, err
 	}
-	if k.ownFileFlags, err = readFlags(filepath.Join(root, s.configFile()), k.InheritedFile()); err != nil {
+	ownValues, err := readValues(k.ConfigFile(), k.InheritedFile())
+	if err != nil {
 		return k, err
 	}
-	if k.WithoutKeys, err = filesWithoutKeys(filepath.Join(root, s.configFile())); err != nil {
+	k.FileFlags, k.ownFileFlags = flagsOf(k.fileValues), flagsOf(ownValues)
+	if k.WithoutKeys, err = filesWithoutKeys(k.ConfigFile()); err != nil {
 		return k, err
 	}
 	k.Agent = slices.ContainsFunc(agentLinks, func(link string) bool {
@@ -116,6 +119,9 @@ func Inspect(root string) (Server, error) {
 	}
 	return k, k.readTokens(tokenFile, agentTokenFile)
 }
+
+// ConfigFile returns the path of config.yaml, including Root.
+func (k Server) ConfigFile() string { return filepath.Join(k.Root, k.service.configFile()) }
 
 // InheritedFile returns the path of the drop-in with the other server's options, including Root.
 func (k Server) InheritedFile() string { return filepath.Join(filepath.Dir(k.DropIn), inheritedName) }

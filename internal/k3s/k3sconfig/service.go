@@ -58,6 +58,8 @@ type service struct {
 	command     []string
 	commandFrom string
 	env         environment
+	// unexpanded is command as it is written.
+	unexpanded string
 	// unitFiles and envFiles are where those come from.
 	unitFiles, envFiles []string
 	// unitCommand is the command in the unit's main file, with its variables unexpanded.
@@ -124,7 +126,7 @@ func readService(root string) (service, error) {
 			return s, err
 		}
 	}
-	s.command = s.env.expand(words(command))
+	s.command, s.unexpanded = s.env.expand(words(command)), command
 	return s, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/netio/subnets"
 	"kineshim/internal/pki/clientcerts"
 )
 
@@ -71,9 +72,9 @@ func NewDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens) (Dr
 	for _, vip := range virtualAddresses(cfg) {
 		d.TLSSANs = append(d.TLSSANs, vip.String())
 	}
-	addresses, err := hostAddresses()
+	addresses, err := subnets.Usable()
 	if err != nil {
-		return d, fmt.Errorf("list this machine's addresses: %w", err)
+		return d, err
 	}
 	d.NodeIP = nodeIP(cfg, k, addresses)
 	return d, nil

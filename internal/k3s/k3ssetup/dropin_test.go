@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/netio/subnets"
 )
 
 const withVIP = config.RefusePlainText + "vips: [{address: 192.168.1.50}]\nvip_etcd: {port: 2379}\n" +
@@ -80,12 +81,16 @@ func TestNewDropIn_RefusesPlainText(t *testing.T) {
 	}
 }
 
+func static(link, prefix string) subnets.Address {
+	return subnets.Address{Subnet: subnets.Subnet{Prefix: netip.MustParsePrefix(prefix), Interface: link}}
+}
+
 func TestNodeIP_Choice(t *testing.T) {
-	var addresses []hostAddress
+	var addresses subnets.Addresses
 	for _, a := range []string{"eth0 fd00::50/64", "eth0 192.168.1.50/32", "eth0 192.168.1.10/24", "eth0 fd00::10/64",
 		"eth1 10.0.0.1/30", "wg0 10.9.0.1/24", "eth2 192.168.1.110/24"} {
 		link, prefix, _ := strings.Cut(a, " ")
-		addresses = append(addresses, hostAddress{netip.MustParsePrefix(prefix), link})
+		addresses = append(addresses, static(link, prefix))
 	}
 	const twoVIPs = "vips: [{address: 192.168.1.50}, {address: 'fd00::50'}]\n"
 	type k3s = k3sconfig.Server
@@ -138,9 +143,7 @@ users:
 }
 
 func TestRequireNodeIP_OnlyIfFlannelSharesTheInterface(t *testing.T) {
-	addresses := []hostAddress{
-		{netip.MustParsePrefix("192.168.1.10/24"), "eth0"}, {netip.MustParsePrefix("10.9.0.1/24"), "wg0"},
-	}
+	addresses := subnets.Addresses{static("eth0", "192.168.1.10/24"), static("wg0", "10.9.0.1/24")}
 	for link, want := range map[string]string{"eth0": "node-ip: 192.168.1.10", "wg0": "<nil>"} {
 		k := k3sconfig.Server{HasData: true, FlannelInterface: link}
 		if got := fmt.Sprint(requireNodeIP(nodeAt(t, "10.9.0.1", withVIP), k, addresses)); !strings.HasSuffix(got, want) {

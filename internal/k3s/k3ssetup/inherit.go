@@ -19,7 +19,7 @@ const inheritedHeader = `# The other server's options, copied by "shimctl k3s pr
 
 // Inherit replaces the options that k has from the other server. They are in a file, because k3s's
 // installer discards the command line at each upgrade.
-func Inherit(cfg config.Node, k k3sconfig.Server, options map[string]string) error {
+func Inherit(cfg config.Node, k k3sconfig.Server, options map[string]string, warn func(string)) error {
 	if err := writeInherited(k.InheritedFile(), options); err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func Inherit(cfg config.Node, k k3sconfig.Server, options map[string]string) err
 			return fmt.Errorf("a later drop-in overrides %s in %s: set it to %s there", flag, k.InheritedFile(), value)
 		}
 	}
-	return updateNodeIP(cfg, k)
+	return updateNodeIP(cfg, k, warn)
 }
 
 func writeInherited(path string, options map[string]string) error {
@@ -59,7 +59,7 @@ func writeInherited(path string, options map[string]string) error {
 }
 
 // updateNodeIP gives the drop-in's node-ip, if it has one, the address families of cluster-cidr.
-func updateNodeIP(cfg config.Node, k k3sconfig.Server) error {
+func updateNodeIP(cfg config.Node, k k3sconfig.Server, warn func(string)) error {
 	if k.DropInNodeIP == "" {
 		return nil
 	}
@@ -71,6 +71,8 @@ func updateNodeIP(cfg config.Node, k k3sconfig.Server) error {
 		return fmt.Errorf("k3s needs an address in each family of cluster-cidr %s. Add the missing one to this "+
 			"machine, or set node-ip in %s", k.Flags().Shared("cluster-cidr"), k3sconfig.DefaultFile)
 	}
+
+	WarnOfNodeIP(cfg, k, warn)
 	_, err = d.Write(k)
 	return err
 }

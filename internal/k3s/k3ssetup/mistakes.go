@@ -17,6 +17,8 @@ type Mistake struct {
 	Problem, Remedy string
 	// MayWork is true if the effect depends on what we can't see, such as other machines' addresses.
 	MayWork bool
+	// Severe is true if k3s runs with it, but harms the cluster.
+	Severe bool
 }
 
 // network is what k3s's addresses must fit.
@@ -47,7 +49,8 @@ func FindMistakes(ctx context.Context, cfg config.Node, k k3sconfig.Server) ([]M
 	n := network{local: local, virtual: virtualAddresses(cfg)}
 	n.used = append(subnets.Resolve(ctx, hosts...), n.virtual...)
 
-	return slices.Concat(syntaxMistakes(k), n.nodeIPMistakes(k), n.overlaps(k, Ranges(k, NodeIPs(cfg, k)))), nil
+	return slices.Concat(syntaxMistakes(k), n.nodeIPMistakes(k), n.overlaps(k, Ranges(k, NodeIPs(cfg, k))),
+		electionMistakes(k), n.advertiseMistakes(k)), nil
 }
 
 func syntaxMistakes(k k3sconfig.Server) (all []Mistake) {

@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/netio/subnets"
 )
 
 // Range is a range from which k3s assigns addresses.
@@ -42,8 +43,8 @@ func Ranges(k k3sconfig.Server, nodeIPs []string) (all []Range) {
 
 // NodeIPs returns the addresses that the k3s on this machine uses, or would get from the drop-in.
 func NodeIPs(cfg config.Node, k k3sconfig.Server) []string {
-	addresses, _ := hostAddresses() // NewDropIn reports an error
-	k.HasData = false               // an existing k3s gets no node-ip, but usually has the same address
+	addresses, _ := subnets.Usable() // NewDropIn reports an error
+	k.HasData = false                // an existing k3s gets no node-ip, but usually has the same address
 	return splitList(cmp.Or(k.NodeIP, nodeIP(cfg, k, addresses)))
 }
 

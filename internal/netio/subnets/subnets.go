@@ -1,4 +1,5 @@
-// Package subnets finds the subnets of this machine in which given hosts are.
+// Package subnets finds the subnets of this machine in which given hosts are, and chooses among its
+// addresses one that lasts.
 package subnets
 
 import (

@@ -9,6 +9,7 @@ import (
 )
 
 // CheckK3sMistakes repeats the warnings of init and join, except for those that may be harmless.
+// Its findings have no code, so they stay out of the health report, and block no restart.
 func (s Server) CheckK3sMistakes(ctx context.Context) []finding.Finding {
 	k, err := k3sconfig.Inspect(s.Root)
 	hasK3s := k.HasData || k.Endpoint != ""
@@ -22,7 +23,10 @@ func (s Server) CheckK3sMistakes(ctx context.Context) []finding.Finding {
 		f.Unsure("run this again", "can't check k3s's addresses: %v", err)
 	}
 	for _, m := range mistakes {
-		if !m.MayWork {
+		switch {
+		case m.Severe:
+			f.Fail(m.Remedy, "%s", m.Problem)
+		case !m.MayWork:
 			f.Warn(m.Remedy, "%s", m.Problem)
 		}
 	}

@@ -35,7 +35,7 @@ func (s Server) CheckNodeIP(k3s probe.Unit, configFile string) []finding.Finding
 		f.OK("k3s has --node-ip, so it doesn't use %s as the server's own address", all)
 	default:
 		f.Warn("add node-ip: "+s.ownAddress()+" to "+configFile+
-			", with the server's own IPv6 address after a comma if it has one; then: systemctl restart k3s",
+			", with the server's static IPv6 address after a comma if it has one; then: systemctl restart k3s",
 			"k3s has no --node-ip: while this server has %s, k3s uses it as the server's own address, "+
 				"but after a failover it belongs to the other server", all)
 	}
