@@ -2,32 +2,66 @@ package vip
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 )
 
-// speak announces the address, or asks whether another host claims it, when either is due. A
-// process that was stopped since the last check must not announce anything, since it would lead
-// clients away from the new holder.
+// speak announces the address, or asks whether another host claims it, when either is due.
 func (k *keeper) speak(now time.Time) error {
-	say, ask := !now.Before(k.nextAnnouncement()), now.Sub(k.probedAt) >= watchEvery
-	if now.Before(k.muteUntil) || !say && !ask {
+	if now.Before(k.muteUntil) {
 		return nil
 	}
-	if _, yes := k.role.Holds(); !yes {
-		return nil
-	}
-	if say {
-		if err := k.segment.Announce(); err != nil {
+
+	if !now.Before(k.nextAnnouncement()) {
+		if err := k.announce(now); err != nil {
 			return err
 		}
-		k.announced, k.announcedAt = k.announced+1, now
 	}
-	if ask {
+
+	if now.Sub(k.probedAt) >= watchEvery && k.hasRole() {
 		k.probedAt = now
 		return k.segment.Probe()
 	}
 	return nil
+}
+
+// announce claims the address, and solicits the gateways if that is due. It checks the role right
+// before each of these. A process that was stopped since the last check must not send them, since
+// it would lead clients away from the new holder.
+func (k *keeper) announce(now time.Time) error {
+	var gateways []netip.Addr
+	if k.solicitationDue(now) {
+		gateways = k.host.Gateways(k.place)
+	}
+
+	if !k.hasRole() {
+		return nil
+	}
+	if err := k.segment.Announce(); err != nil {
+		return err
+	}
+
+	for _, gateway := range gateways {
+		if !k.hasRole() {
+			return nil
+		}
+		if err := k.segment.Solicit(gateway); err != nil {
+			return err
+		}
+	}
+
+	// After a delay, this one stands for all that are overdue. A burst could exceed a switch's limit.
+	k.announcedAt = now
+	for k.announced < len(announceAt) && !now.Before(k.nextAnnouncement()) {
+		k.announced++
+	}
+	return nil
+}
+
+func (k *keeper) hasRole() bool {
+	_, yes := k.role.Holds()
+	return yes
 }
 
 func (k *keeper) announceAnew(now time.Time) { k.announced, k.since, k.muteUntil = 0, now, time.Time{} }
@@ -47,6 +81,9 @@ func (k *keeper) claimed(now time.Time, c Claim) {
 		// Its kernel keeps the address for the rest of its lifetime, which is no reason to wait. But
 		// hosts that received this reply must be corrected.
 		k.peerAt = now
+		if !c.Request {
+			k.silence.answeredAt = now
+		}
 		if k.serving && k.held && now.Sub(k.announcedAt) >= contestEvery {
 			k.announceAnew(now)
 		}

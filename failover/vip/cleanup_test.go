@@ -43,7 +43,8 @@ func TestAwaitTakeover_WaitsForClaim(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newFakeHost("192.168.1.50/32", "192.168.1.10/24")
 				h.all[1].Addresses[0].Leased = true
-				time.AfterFunc(c.claimed, func() { h.hear(Claim{netip.MustParseAddr("192.168.1.50"), peerMAC}) })
+				claim := Claim{Address: netip.MustParseAddr("192.168.1.50"), MAC: peerMAC}
+				time.AfterFunc(c.claimed, func() { h.hear(claim) })
 				began := time.Now()
 				if err := AwaitTakeover(t.Context(), h, []VIP{{Address: netip.MustParsePrefix("192.168.1.50/24")}}); err != nil ||
 					time.Since(began) != c.want {

@@ -35,6 +35,10 @@ type fakeHost struct {
 	broken bool
 	// after runs at the end of Put.
 	after func()
+	// gateways is the result of Gateways.
+	gateways []netip.Addr
+	// observe gets each operation that succeeds, and "ip route get" for Gateways. It runs under mu.
+	observe func(line string)
 }
 
 var hostMAC = net.HardwareAddr{2, 0, 0, 0, 0, 0xa}
@@ -61,6 +65,9 @@ func (h *fakeHost) do(format string, args ...any) error {
 			return err
 		}
 	}
+	if h.observe != nil {
+		h.observe(line)
+	}
 	return nil
 }
 
@@ -78,6 +85,15 @@ func (h *fakeHost) Interfaces() ([]Interface, error) {
 }
 
 func (h *fakeHost) Route(netip.Addr) int { return 0 }
+
+func (h *fakeHost) Gateways(Place) []netip.Addr {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.observe != nil {
+		h.observe("ip route get")
+	}
+	return h.gateways
+}
 
 // looks returns how often Interfaces was called.
 func (h *fakeHost) looks() int {
@@ -160,13 +176,17 @@ func (s *fakeSegment) Probe() error {
 	owner, heard := s.host.owner, s.host.heard
 	s.host.mu.Unlock()
 	if owner != "" {
-		heard(Claim{s.place.Address.Addr(), owner})
+		heard(Claim{Address: s.place.Address.Addr(), MAC: owner})
 	}
 	return err
 }
 
 func (s *fakeSegment) Announce() error { return s.host.do("arping -U %s", s.place.Address.Addr()) }
 func (s *fakeSegment) Close() error    { return nil }
+
+func (s *fakeSegment) Solicit(neighbor netip.Addr) error {
+	return s.host.do("arping -s %s %s", s.place.Address.Addr(), neighbor)
+}
 
 func (s *fakeSegment) Broken() bool {
 	s.host.mu.Lock()

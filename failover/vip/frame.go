@@ -51,6 +51,12 @@ func probeFrames(p Place) [][]byte {
 	return [][]byte{icmpFrame(p.MAC, groupMAC, cmp.Or(p.Asker, netip.IPv6Unspecified()), group, body)}
 }
 
+// solicitFrames ask who has a neighbor's address, with the place's address as the sender.
+func solicitFrames(p Place, neighbor netip.Addr) [][]byte {
+	p.Asker, p.Address = p.Address.Addr(), netip.PrefixFrom(neighbor, neighbor.BitLen())
+	return probeFrames(p)
+}
+
 // announceFrames claim the address. Some hosts accept only requests, some only replies.
 func announceFrames(p Place) [][]byte {
 	addr := p.Address.Addr()
@@ -118,7 +124,8 @@ func parseARP(b []byte) (Claim, bool) {
 		return Claim{}, false
 	}
 	addr := netip.AddrFrom4([4]byte(b[14:18]))
-	return Claim{addr, net.HardwareAddr(b[8:14]).String()}, !addr.IsUnspecified()
+	isRequest := binary.BigEndian.Uint16(b[6:]) == arpRequest
+	return Claim{Address: addr, MAC: net.HardwareAddr(b[8:14]).String(), Request: isRequest}, !addr.IsUnspecified()
 }
 
 func parseAdvertisement(b []byte) (Claim, bool) {
@@ -133,5 +140,5 @@ func parseAdvertisement(b []byte) (Claim, bool) {
 			mac = net.HardwareAddr(o[2:8])
 		}
 	}
-	return Claim{netip.AddrFrom16([16]byte(icmp[8:24])), mac.String()}, true
+	return Claim{Address: netip.AddrFrom16([16]byte(icmp[8:24])), MAC: mac.String()}, true
 }

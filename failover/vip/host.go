@@ -18,6 +18,9 @@ type Host interface {
 	// Route returns the index of the interface through which the kernel sends to an address; 0 if
 	// there is none, or it can't be found out.
 	Route(to netip.Addr) int
+	// Gateways returns the routers to the internet that are neighbors of the address, at most two;
+	// nil if there is none, or it can't be found out. This machine must have the address.
+	Gateways(Place) []netip.Addr
 	// Put adds or renews the address. The kernel removes it leaseFor later.
 	Put(Place) error
 	// Remove removes the address. It is no error if it isn't there.
@@ -43,6 +46,9 @@ type Segment interface {
 	// Announce claims the address: by gratuitous ARP, as a request and as a reply, or by an
 	// unsolicited neighbor advertisement with the override flag.
 	Announce() error
+	// Solicit asks for a neighbor's hardware address, by an ordinary ARP request or neighbor
+	// solicitation. The address is its sender, so the neighbor stores where that is.
+	Solicit(neighbor netip.Addr) error
 	// Broken: nothing is received anymore, as after the interface was down.
 	Broken() bool
 	Close() error
@@ -86,6 +92,8 @@ type HostAddress struct {
 type Claim struct {
 	Address netip.Addr
 	MAC     string
+	// Request is true if the message is an ARP request, and so answers no probe.
+	Request bool
 }
 
 // Link is an interface's new state.

@@ -346,7 +346,7 @@ func (k *keeper) put(now time.Time) bool {
 		return k.fail(now, err)
 	}
 	k.held, k.putAt = true, now
-	if _, yes := k.role.Holds(); !yes && (!had || time.Since(now) >= renewEvery) {
+	if !k.hasRole() && (!had || time.Since(now) >= renewEvery) {
 		k.release(now)
 	}
 	return true

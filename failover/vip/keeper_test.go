@@ -92,7 +92,7 @@ func TestKeeper_KeepsAddressUntilPeerClaimsIt(t *testing.T) {
 			t.Error("it was removed, or is claimed without the role", r.host.log())
 		}
 		r.host.log()
-		r.host.hear(Claim{netip.MustParseAddr(testVIP), peerMAC})
+		r.host.hear(Claim{Address: netip.MustParseAddr(testVIP), MAC: peerMAC})
 		r.after(0)
 		if diff := cmp.Diff([]string{severLine, delLine}, r.host.log()); diff != "" || r.host.has(testVIP) ||
 			r.Status()[0].Held {
@@ -252,7 +252,7 @@ func TestKeeper_YieldsToForeignHolderWhoseReplyIsLate(t *testing.T) {
 		r.role.set(1)
 		for range 10 {
 			r.after(2 * probeFor)
-			r.host.hear(Claim{netip.MustParseAddr(testVIP), strangerMAC})
+			r.host.hear(Claim{Address: netip.MustParseAddr(testVIP), MAC: strangerMAC})
 			r.after(retryEvery - probeFor)
 		}
 		if r.host.count(putLine) != 0 {
@@ -310,7 +310,7 @@ func TestKeeper_IgnoresPeersExpiringAddress(t *testing.T) {
 // A standby that has just started doesn't know the other node's hardware address yet.
 func TestKeeper_NoConflictBeforePeerMACIsKnown(t *testing.T) {
 	inBubble(t, func(t *testing.T, r *rig) {
-		r.host.hear(Claim{netip.MustParseAddr(testVIP), strangerMAC})
+		r.host.hear(Claim{Address: netip.MustParseAddr(testVIP), MAC: strangerMAC})
 		r.after(time.Second)
 		if s := r.Status()[0]; s.Conflicts != 0 {
 			t.Errorf("%+v", s)

@@ -127,6 +127,10 @@ func TestMain(m *testing.M) {
 		waitingHelper(arg)
 	case "tickle":
 		tickleHelper(arg)
+	case "gateways":
+		gatewaysHelper()
+	case "sniff":
+		sniffHelper()
 	case "cleanup":
 		cleanUpHelper(arg)
 	}

@@ -2,6 +2,7 @@ package vip
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -89,6 +90,10 @@ func (s *packetSegment) listen() {
 func (s *packetSegment) Probe() error    { return s.send(probeFrames(s.place)) }
 func (s *packetSegment) Announce() error { return s.send(announceFrames(s.place)) }
 func (s *packetSegment) Broken() bool    { return s.broken.Load() }
+
+func (s *packetSegment) Solicit(neighbor netip.Addr) error {
+	return s.send(solicitFrames(s.place, neighbor))
+}
 
 func (s *packetSegment) send(frames [][]byte) error {
 	for _, f := range frames {

@@ -3,6 +3,7 @@ package vip
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // silentProbes is how many of a standby's probes, one per idleEvery, must go unanswered before that
@@ -14,6 +15,8 @@ const silentProbes = 10
 type silence struct {
 	missed       int
 	lastAnswered bool
+	// answeredAt is when the other data node last sent a claim that may answer a probe.
+	answeredAt time.Time
 }
 
 // note takes the result of a probe. It takes two answers in a row to end a silence, because the
@@ -36,7 +39,7 @@ func (k *keeper) judgeLastProbe() {
 		k.silence = silence{}
 		return
 	}
-	k.silence.note(!k.peerAt.Before(k.askedAt))
+	k.silence.note(!k.silence.answeredAt.Before(k.askedAt))
 }
 
 // expectsAnswer reports whether a working network would have answered the last probe.

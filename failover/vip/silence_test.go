@@ -21,7 +21,7 @@ func TestKeeper_ReportsUnansweredAddress(t *testing.T) {
 				t.Fatalf("after %d s: %+v, want it unanswered but usable", second, s)
 			}
 			if second%int(announceEvery.Seconds()) == 0 {
-				r.host.hear(Claim{netip.MustParseAddr(testVIP), peerMAC})
+				r.host.hear(Claim{Address: netip.MustParseAddr(testVIP), MAC: peerMAC})
 			}
 			r.after(time.Second)
 		}

@@ -39,6 +39,7 @@ func (h fakeHost) Open(p vip.Place, heard func(vip.Claim)) (vip.Segment, error) 
 func (fakeHost) Put(vip.Place) error                         { panic("an address was put on an interface") }
 func (fakeHost) Remove(vip.Place) error                      { panic("an address was taken away") }
 func (fakeHost) Route(netip.Addr) int                        { return 0 }
+func (fakeHost) Gateways(vip.Place) []netip.Addr             { return nil }
 func (fakeHost) Sever(netip.Addr) error                      { panic("connections were reset") }
 func (fakeHost) Tickle(netip.Addr, []vip.Connection) error   { panic("clients were told") }
 func (fakeHost) Links(context.Context, func(vip.Link)) error { panic("links are watched") }
@@ -55,9 +56,10 @@ func (s fakeSegment) Probe() error {
 	}
 	return nil
 }
-func (fakeSegment) Announce() error { panic("an address was claimed") }
-func (fakeSegment) Broken() bool    { return false }
-func (fakeSegment) Close() error    { return nil }
+func (fakeSegment) Announce() error          { panic("an address was claimed") }
+func (fakeSegment) Solicit(netip.Addr) error { panic("an address was claimed") }
+func (fakeSegment) Broken() bool             { return false }
+func (fakeSegment) Close() error             { return nil }
 
 func TestVIPs_MustBeFreeAndHaveInterface(t *testing.T) {
 	const may = "ok kineshim.service grants kineshim CAP_NET_ADMIN and CAP_NET_RAW"
