@@ -114,11 +114,17 @@ func (c config) node() (name, address string, err error) {
 		address, err = onlyAddressOf(link)
 		return name, address, err
 	}
+	address, err = defaultSource()
+	return name, address, err
+}
+
+// defaultSource returns this machine's address on the default route.
+func defaultSource() (string, error) {
 	route, err := net.Dial("udp", "192.0.2.1:9") // sends nothing; it only selects the default route
 	if err != nil {
-		return "", "", err
+		return "", err
 	}
-	return name, route.LocalAddr().(*net.UDPAddr).IP.String(), route.Close()
+	return route.LocalAddr().(*net.UDPAddr).IP.String(), route.Close()
 }
 
 func onlyAddressOf(name string) (string, error) {

@@ -13,6 +13,7 @@
 //   - It exits if node-ip isn't its own, or if flannel-iface has several addresses.
 //   - It exits if node-ip lacks a family of cluster-cidr, or if its Node has another machine's address.
 //     Only a cloud controller that has run for 15 s changes a Node's address.
+//   - It publishes flannel's backend and address on its Node, but routes without a tunnel.
 //   - It exits when one of its parts does. Pods keep running.
 //
 // It has no supervisor API, so further etcd members can't join, and an agent only checks its flags and takes
@@ -105,6 +106,8 @@ type server struct {
 	config config
 	// dir is the directory "server" in k3s's data directory.
 	dir, name, address string
+	// flannel has flannel's annotations for the Node.
+	flannel map[string]string
 	// fail stops the server.
 	fail context.CancelCauseFunc
 }

@@ -9,13 +9,10 @@ import (
 	"fmt"
 	"log"
 	"maps"
-	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/crypto/scrypt"
 
 	"kineshim/testkit/wait"
@@ -67,6 +64,7 @@ func (s *server) runNode(ctx context.Context, a *api, embeddedEtcd bool) error {
 	if err := s.startKubelet(ctx); err != nil {
 		return err
 	}
+	s.flannel = s.flannelAnnotations()
 	nextUpdate := time.Now().Add(cloudLease)
 	policyStarted := false
 	for wait.For(ctx, reconcileEvery) {
@@ -135,7 +133,7 @@ func (s *server) storePassword(ctx context.Context, a *api, n node) error {
 	}, nil)
 }
 
-// markNode sets this node's roles and arguments. With embedded etcd, it also manages every node's finalizer.
+// markNode sets this node's roles and annotations. With embedded etcd, it also manages every node's finalizer.
 func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool) error {
 	labels, finalizers := maps.Clone(n.Metadata.Labels), slices.Clone(n.Metadata.Finalizers)
 	annotations := object{}
@@ -145,6 +143,11 @@ func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool
 		}
 		if n.Metadata.Annotations[addressAnnotation] != s.address {
 			annotations[addressAnnotation] = s.address
+		}
+		for key, value := range s.flannel {
+			if n.Metadata.Annotations[key] != value {
+				annotations[key] = value
+			}
 		}
 		if labels["node-role.kubernetes.io/control-plane"] = "true"; embeddedEtcd {
 			labels["node-role.kubernetes.io/etcd"] = "true"
@@ -162,45 +165,4 @@ func (s *server) markNode(ctx context.Context, a *api, n node, embeddedEtcd bool
 	return a.do(ctx, "PATCH", "/api/v1/nodes/"+n.Metadata.Name, object{"metadata": object{
 		"labels": labels, "annotations": annotations, "finalizers": finalizers, "resourceVersion": n.Metadata.ResourceVersion,
 	}}, nil)
-}
-
-const bridgeConfig = `{"cniVersion": "0.4.0", "name": "pods", "plugins": [{
-  "type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
-  "ipam": {"type": "host-local", "subnet": %q, "dataDir": "/run/cni/networks"}},
-  {"type": "portmap", "capabilities": {"portMappings": true}}]}
-`
-
-// connectPods does flannel's job: a bridge for this node's pods, and a route to another node's.
-func (s *server) connectPods(n node) error {
-	_, pods, err := net.ParseCIDR(n.Spec.PodCIDR)
-	if err != nil {
-		return nil // it has none yet
-	}
-	if n.Metadata.Name == s.name {
-		path, text := s.agentPath("etc/cni/net.d/10-pods.conflist"), fmt.Sprintf(bridgeConfig, pods)
-		if old, _ := os.ReadFile(path); string(old) == text { // missing at first
-			return nil
-		}
-		return writeFile(path, []byte(text))
-	}
-	if n.address() == "" {
-		return nil
-	}
-	return netlink.RouteReplace(&netlink.Route{Dst: pods, Gw: net.ParseIP(n.address())})
-}
-
-func addFirewallRules(ctx context.Context) error {
-	for _, r := range []struct{ position, rule string }{
-		// As k3s's network policy controller does for each pod.
-		{"--insert", "OUTPUT -d " + podNetwork + " -m conntrack --ctstate INVALID -j DROP"},
-		// As flannel does, for hosts whose policy is to forward nothing.
-		{"--append", "FORWARD -s " + podNetwork + " -j ACCEPT"},
-		{"--append", "FORWARD -d " + podNetwork + " -j ACCEPT"},
-	} {
-		ensure := fmt.Sprintf("iptables -w --check %s || iptables -w %s %[1]s", r.rule, r.position)
-		if out, err := exec.CommandContext(ctx, "sh", "-c", ensure).CombinedOutput(); err != nil {
-			return fmt.Errorf("iptables: %w: %s", err, out)
-		}
-	}
-	return nil
 }
