@@ -14,6 +14,8 @@ type Address struct {
 	Subnet
 	// Dynamic means that it has a lifetime: it is from DHCP, or from a router's advertisement.
 	Dynamic bool
+	// Secondary means that the interface already had an IPv4 address in that subnet.
+	Secondary bool
 }
 
 // IP returns the address without its prefix length.
@@ -75,7 +77,11 @@ func usableAddress(m syscall.NetlinkMessage, links []net.Interface) (Address, bo
 	if i < 0 || isUnfit || !prefix.Addr().IsGlobalUnicast() {
 		return Address{}, false
 	}
-	return Address{Subnet{prefix, links[i].Name}, header.Flags&syscall.IFA_F_PERMANENT == 0}, true
+	return Address{
+		Subnet:    Subnet{prefix, links[i].Name},
+		Dynamic:   header.Flags&syscall.IFA_F_PERMANENT == 0,
+		Secondary: prefix.Addr().Is4() && header.Flags&syscall.IFA_F_SECONDARY != 0,
+	}, true
 }
 
 // Find returns the entry of ip.
@@ -115,7 +121,8 @@ func (all Addresses) mostLasting(ip netip.Addr, alsoFits func(Address) bool) net
 		return ip
 	}
 
-	inSubnet := func(a Address) bool { return a.Prefix.Contains(ip) }
+	// A secondary address may be keepalived's, which has no lifetime, but moves to other machines.
+	inSubnet := func(a Address) bool { return a.Prefix.Contains(ip) && !a.Secondary }
 	for _, fits := range []func(Address) bool{inSubnet, alsoFits} {
 		for _, a := range all {
 			if a.Interface == best.Interface && fits(a) && a.volatility() < best.volatility() {

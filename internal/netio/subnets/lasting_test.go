@@ -61,7 +61,8 @@ func TestLasting_RandomMachines(t *testing.T) {
 		network, reach, rank := map[netip.Addr]string{}, map[netip.Addr]string{}, map[netip.Addr]int{}
 		for i := range 1 + random.IntN(8) {
 			kind, link := kinds[random.IntN(len(kinds))], fmt.Sprint("eth", random.IntN(2))
-			a := Address{Subnet{netip.MustParsePrefix(fmt.Sprintf(kind.format, i+1)), link}, random.IntN(3) > 0}
+			prefix := netip.MustParsePrefix(fmt.Sprintf(kind.format, i+1))
+			a := Address{Subnet: Subnet{prefix, link}, Dynamic: random.IntN(3) > 0}
 			all = append(all, a)
 
 			network[a.IP()], reach[a.IP()] = link+kind.network, link+kind.reach
@@ -86,11 +87,18 @@ func TestLasting_RandomMachines(t *testing.T) {
 }
 
 // keepalived and kube-vip add their addresses like this, and move them to other machines.
-func TestLasting_IgnoresSingleAddresses(t *testing.T) {
-	lease := Address{Subnet{netip.MustParsePrefix("192.0.2.1/24"), "eth0"}, true}
-	floating := Address{Subnet{netip.MustParsePrefix("192.0.2.9/32"), "eth0"}, false}
+func TestLasting_IgnoresFloatingAddresses(t *testing.T) {
+	testenv.PrivateNetwork(t, `ip link add eth0 up type veth peer name other; ip link set other up
+		ip address add 192.0.2.1/24 dev eth0 valid_lft 600 preferred_lft 600
+		ip address add 192.0.2.8/24 dev eth0
+		ip address add 192.0.2.9/32 dev eth0`)
 
-	if got := (Addresses{floating, lease}).Lasting(lease.IP()); got != lease.IP() {
-		t.Errorf("Lasting() = %s, want %s", got, lease.IP())
+	all, err := Usable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	lease := netip.MustParseAddr("192.0.2.1")
+	if got := all.Lasting(lease); got != lease {
+		t.Errorf("Lasting() = %s, want %s", got, lease)
 	}
 }
