@@ -68,7 +68,7 @@ func TestRows_HaveAllIDs(t *testing.T) {
 	var want []string
 	variants := map[int]string{
 		20: ",b,c,d", 29: ",a,b", 53: ",a,b,c", 79: "a,b,c,d,e,f", 80: "a,b,c,d,e", 81: "a,b,c,d,e,f,g", 92: "a,b,c",
-		93: "a,b,c", 94: "a,b,c,d,e,f,g,h,i,j", 95: "a,b,c", 96: "a,b,c", 97: "a,b,c,d,e,f,g,h", 98: "a,b,c,d,e,f,g",
+		93: "a,b,c,d", 94: "a,b,c,d,e,f,g,h,i,j", 95: "a,b,c", 96: "a,b,c", 97: "a,b,c,d,e,f,g,h", 98: "a,b,c,d,e,f,g",
 	}
 	for n := 1; n <= 98; n++ {
 		for letter := range strings.SplitSeq(variants[n], ",") {

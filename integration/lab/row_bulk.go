@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,8 @@ var bulkRows = []Row{
 		"stays paired; no write waits for 2 s", "A", maintainsOverSlowLink},
 	{"93c", "an application's database is dumped and imported over a 100 Mbit/s link",
 		"stays paired; no write waits for 2 s", "A", copiesDatabaseOverSlowLink},
+	{"93d", "an application loads rows over a 100 Mbit/s link, after silence and after small queries",
+		"stays paired; no write waits for 2 s", "A", loadsRowsOverSlowLink},
 }
 
 const (
@@ -98,6 +101,44 @@ func copiesDatabaseOverSlowLink(t *Trial) {
 	dump := filepath.Join(t.Net.Dir(), "chat.dump")
 	t.overSlowLink("the dump", t.shimctlOnA("database", "export", "chat", dump))
 	t.overSlowLink("the import", t.shimctlOnA("database", "import", "git", dump))
+}
+
+// loadsRowsOverSlowLink uses one transaction for each load, because a commit would wait for the standby
+// without any pacing.
+func loadsRowsOverSlowLink(t *Trial) {
+	const (
+		// Rows of this size are stored and logged without compression.
+		rowBytes = 1900
+		batches  = 60
+		// batchRows are about 1 MB.
+		batchRows = 500
+		// lullFor outlasts the pacer's longest interval.
+		lullFor = 3 * time.Second
+	)
+	conn := application{t, Client, "chat"}.session("CREATE TABLE t (v text) WITH (autovacuum_enabled = off)")
+	defer pgsession.CloseSession(conn)
+	execute := func(sql string) { t.Must(pgsession.Execute(t.ctx, conn, sql)) }
+
+	rows := strings.Repeat(strings.Repeat("x", rowBytes)+"\n", batches*batchRows)
+	t.overSlowLink("a COPY after silence", func() {
+		t.Run(lullFor)
+
+		_, err := conn.CopyFrom(t.ctx, strings.NewReader(rows), "COPY t FROM STDIN")
+		t.Must(err)
+	})
+
+	execute("TRUNCATE t")
+	t.overSlowLink("INSERTs after small queries", func() {
+		for end := time.Now().Add(lullFor); time.Now().Before(end); wait.For(t.ctx, 10*time.Millisecond) {
+			execute("SELECT 1")
+		}
+
+		execute("BEGIN")
+		for range batches {
+			execute(fmt.Sprintf("INSERT INTO t SELECT repeat('x', %d) FROM generate_series(1, %d)", rowBytes, batchRows))
+		}
+		execute("COMMIT")
+	})
 }
 
 // withUnpacedScrubs makes scrubs as fast as those that follow a symptom.

@@ -81,6 +81,7 @@ var ownClusters = map[string]Change{
 	"93a": Settings("postgres: {settings: {autovacuum_naptime: 1h}}\n"), // it leaves the work to the engine's vacuum
 	"93b": withUnpacedScrubs,
 	"93c": withDatabases,
+	"93d": withDatabases,
 	"94a": withRemoteWitness,
 	"94b": withRemoteWitness,
 	"94c": withRemoteWitness,

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -47,13 +48,40 @@ const backlogQuery = `SELECT json_build_object(
 			AND datname NOT IN ('postgres', '` + postgres.Database + `') ORDER BY xact_start LIMIT 1))
 	FROM pg_stat_replication`
 
-// Backlog measures how far the standby is behind this primary.
+// laggingQuery returns the replication clients that lack more than MaxBacklog. It calls the function behind
+// pg_stat_replication, because the view's join with all sessions costs more than the rest of the query.
+var laggingQuery = `SELECT pid FROM pg_stat_get_wal_senders()
+	WHERE pg_current_wal_lsn() - flush_lsn > ` + strconv.Itoa(MaxBacklog)
+
+// laggingStatement is the name of laggingQuery in a session, and the key that marks it as prepared there.
+const laggingStatement = "lagging"
+
+// Backlog measures how far the standby is behind this primary. While no replication client lacks more than
+// MaxBacklog, it returns the zero Backlog, and is cheap enough to be called many times a second.
 func (pr *Primary) Backlog(ctx context.Context) (b Backlog, err error) {
 	err = pr.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
-		_, err := pgsession.QueryJSON(ctx, conn, backlogQuery, &b)
+		lags, err := anyClientLags(ctx, conn)
+		if err != nil || !lags {
+			return err
+		}
+
+		_, err = pgsession.QueryJSON(ctx, conn, backlogQuery, &b)
 		return err
 	})
 	return b, err
+}
+
+// anyClientLags runs laggingQuery, which it prepares once in each session.
+func anyClientLags(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
+	if conn.CustomData()[laggingStatement] == nil {
+		if _, err := conn.Prepare(ctx, laggingStatement, laggingQuery, nil); err != nil {
+			return false, err
+		}
+		conn.CustomData()[laggingStatement] = true
+	}
+
+	result := conn.ExecPrepared(ctx, laggingStatement, nil, nil, nil).Read()
+	return len(result.Rows) > 0, result.Err
 }
 
 // PaceWAL delays the next step of bulk work while commits would queue behind more than MaxBacklog.
