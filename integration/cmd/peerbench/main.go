@@ -39,7 +39,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	// /tmp may be in memory, where fsync costs nothing.
 	parent := flags.String("dir", "/var/tmp", "directory for all data")
 	only := flags.String("only", "",
-		"only these operations, comma-separated, such as create,get:64 (workers),idle,start,expire,kill-leader")
+		"only these operations, comma-separated, such as create,get:64 (workers),idle,start,expire,application,kill-leader")
 	chosen := flags.String("systems", "", "only these systems, comma-separated, such as kineshim,etcd-3")
 	flush := flags.Duration("flush", 0, "delay each fsync by this much, and measure few writers and the start")
 	scenario := newScenario(flags)
@@ -108,7 +108,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if *flush > 0 {
 		lines, ops = slowFlushLines(), []string{opStart}
 	} else if !*quick {
-		ops = append(ops, opStart, opExpire)
+		ops = append(ops, opStart, opExpire, opApplication)
 	}
 	if *only != "" {
 		ops = strings.Split(*only, ",")
@@ -176,6 +176,9 @@ func (b *bench) measure(ctx context.Context, lines []line, ops []string) error {
 	}
 	if err == nil && slices.Contains(ops, opExpire) {
 		err = b.runPauses(ctx, opExpire)
+	}
+	if err == nil && slices.Contains(ops, opApplication) {
+		err = b.runApplications(ctx)
 	}
 	for _, op := range []string{opKillLeader, opFreezeLeader} {
 		if err == nil && slices.Contains(ops, op) {

@@ -21,6 +21,8 @@ type shim struct {
 	c        *cluster.Cluster
 	binaries cluster.Binaries
 	settings map[string]string // PostgreSQL's
+	// extra has more lines of configuration, by node.
+	extra map[string]string
 }
 
 func startKineshim(ctx context.Context, dir, binDir string, settings map[string]string) (system, error) {
@@ -43,9 +45,9 @@ func (h *shim) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	extra := fmt.Sprintf("postgres: {settings: %s}\n", settings)
+	shared := fmt.Sprintf("postgres: {settings: %s}\n", settings)
 	c, err := cluster.New(ctx, dir, cluster.Options{Binaries: h.binaries,
-		Extra: map[string]string{cluster.A: extra, cluster.B: extra}})
+		Extra: map[string]string{cluster.A: shared + h.extra[cluster.A], cluster.B: shared + h.extra[cluster.B]}})
 	if err != nil {
 		return err
 	}
