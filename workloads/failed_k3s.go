@@ -18,19 +18,25 @@ const unchangedFor = 45 * time.Second
 // countAPIServers returns how many announce themselves in the datastore; 0 if that can't be read. It maintains
 // unchangedAt: their absence counts only if it follows an observation during which one did.
 func (m *Manager) countAPIServers(ctx context.Context) int {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-	defer cancel()
-	running, err := k3sdata.APIServers(ctx, m.cfg.Datastore)
+	running, err := m.registeredAPIServers(ctx)
 	if err != nil {
 		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	frozen := m.blind && len(running) == 0 && time.Since(m.unchangedAt) <= unchangedFor
-	if frozen || !m.blind && len(running) > 0 {
+	frozen := m.blind && running == 0 && time.Since(m.unchangedAt) <= unchangedFor
+	if frozen || !m.blind && running > 0 {
 		m.unchangedAt = time.Now()
 	}
-	return len(running)
+	return running
+}
+
+func (m *Manager) registeredAPIServers(ctx context.Context) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+
+	addresses, err := k3sdata.APIServers(ctx, m.cfg.Datastore)
+	return len(addresses), err
 }
 
 // relieve takes the virtual address and the stateless pods from the other server, if only its k3s has failed.

@@ -143,6 +143,7 @@ func (m *Manager) Run(ctx context.Context) {
 
 	m.workers.Go(func() { m.watch(ctx) })
 	m.workers.Go(func() { m.followIdentity(ctx) })
+	m.workers.Go(func() { m.withdrawEarly(ctx) })
 	var (
 		due  time.Time
 		last situation
@@ -153,17 +154,21 @@ func (m *Manager) Run(ctx context.Context) {
 		if a := m.api.Load(); a != nil && (now != last || !time.Now().Before(due)) {
 			last, due = now, time.Now().Add(m.pass(ctx, a, now))
 		}
-		every := stepEvery
-		if m.api.Load() != nil && !now.act && m.cfg.Standing().PeerHeard.IsZero() {
-			every = alertEvery
-		}
-		if !timers.Sleep(ctx, timers.Align(every)) {
+		if !timers.Sleep(ctx, timers.Align(m.stepInterval())) {
 			break
 		}
 	}
 
 	// This isn't deferred: a panic would wait forever, instead of ending the process.
 	m.workers.Wait()
+}
+
+// stepInterval is short while a verdict may be near.
+func (m *Manager) stepInterval() time.Duration {
+	if m.api.Load() != nil && m.cfg.Standing().PeerHeard.IsZero() && !m.situation().act {
+		return alertEvery
+	}
+	return stepEvery
 }
 
 // situation is what a pass depends on. A change causes one at once.

@@ -3,21 +3,16 @@ package workloads
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"slices"
 	"time"
 
 	coordination "k8s.io/api/coordination/v1"
 	core "k8s.io/api/core/v1"
-	discovery "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"kineshim/internal/k3s/k3sdata"
-	"kineshim/internal/timers"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
-	"kineshim/workloads/watches"
 )
 
 // errKubeletAlive means that the machine is cut off from its Raft address only.
@@ -88,19 +83,7 @@ func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan ru
 		}), "coordination.k8s.io/v1", "Lease", l,
 			changef("LeaseReleased", "released the leader lease of lost server %s", lost))
 	})}
-	for _, address := range plan.APIServers { // first, or the survivor's API server would add it again
-		errs = append(errs, k3sdata.Set(ctx, m.cfg.Datastore, k3sdata.APIServerKey(address), nil))
-	}
-	errs = append(errs,
-		each(plan.Unready, func(p *core.Pod) error {
-			return a.markUnready(ctx, p, changef("ServerLost", "marked the pod as not ready: server %s is lost", lost))
-		}),
-		each(plan.Slices, func(s *discovery.EndpointSlice) error {
-			return a.record(a.Patch(ctx, endpoints.In(s.Namespace), s.Name, types.MergePatchType, fields{
-				"metadata": fields{"resourceVersion": s.ResourceVersion}, "endpoints": s.Endpoints,
-			}), "discovery.k8s.io/v1", "EndpointSlice", s,
-				changef("ServerLost", "removed the endpoints of lost server %s", lost))
-		}))
+	errs = append(errs, m.withdraw(ctx, a, plan.Withdrawal, "ServerLost", "lost"))
 	m.resetWatches(ctx, plan.Dead)
 	if err := m.markLost(ctx, a, node, plan, in); err != nil { // replacements would land on it again
 		return errors.Join(append(errs, err)...)
@@ -120,30 +103,6 @@ func (m *Manager) carryOut(ctx context.Context, a *api, node *core.Node, plan ru
 			return a.deletePod(ctx, p, new(int64), forced)
 		}),
 	)...)
-}
-
-// resetWatches resets this machine's connections to dead API servers in the background, as soon as kube-proxy
-// has updated its rules.
-func (m *Manager) resetWatches(ctx context.Context, dead []netip.AddrPort) {
-	if len(dead) == 0 || !m.resetting.CompareAndSwap(false, true) {
-		return
-	}
-	m.workers.Go(func() {
-		defer m.resetting.Store(false)
-		for _, server := range dead {
-			n, err := m.sys.resetWatches(ctx, server)
-			for began := time.Now(); errors.Is(err, watches.ErrStillInService) && time.Since(began) < idleEvery &&
-				timers.Sleep(ctx, alertEvery) && m.situation().act; {
-				n, err = m.sys.resetWatches(ctx, server)
-			}
-			if n > 0 {
-				m.cfg.Log.Info("reset the pods' connections to the lost API server", "address", server, "connections", n)
-			}
-			if err != nil && ctx.Err() == nil && !m.resetFailed.Swap(true) {
-				m.cfg.Log.Warn("pods may need 45 s to notice the lost API server", "address", server, "error", err)
-			}
-		}
-	})
 }
 
 func (m *Manager) markLost(ctx context.Context, a *api, node *core.Node, plan rules.Plan, in incident) error {

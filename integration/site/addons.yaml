@@ -58,6 +58,7 @@ spec:
         - --metrics.prometheus.entrypoint=metrics
         - --providers.kubernetesingress
         - --providers.kubernetesingress.allowEmptyServices=true
+        - --providers.providersThrottleDuration=100ms
         - --global.checkNewVersion=false
         - --log.level=INFO
         readinessProbe: {httpGet: {path: /ping, port: 8080}, initialDelaySeconds: 2, periodSeconds: 10, timeoutSeconds: 2}

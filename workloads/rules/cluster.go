@@ -60,7 +60,7 @@ type Cluster struct {
 	Volumes      []core.PersistentVolume
 	Deployments  []apps.Deployment
 	StatefulSets []apps.StatefulSet
-	// Leases are those in kube-system. Only Rescue needs them and the slices.
+	// Leases are those in kube-system. Only Rescue needs them, and only Rescue and Withdraw the slices.
 	Leases []coordination.Lease
 	Slices []discovery.EndpointSlice
 	// Replicas are Longhorn's, if ReplicasKnown.

@@ -126,7 +126,7 @@ func (c *Cluster) attachedVolumes(p *core.Pod) (names []core.UniqueVolumeName) {
 // publishNotReadyAddresses.
 func InService(p *core.Pod, all []discovery.EndpointSlice) bool {
 	return slices.ContainsFunc(all, func(s discovery.EndpointSlice) bool {
-		return s.Labels[discovery.LabelManagedBy] == "endpointslice-controller.k8s.io" &&
+		return s.Labels[discovery.LabelManagedBy] == sliceController &&
 			slices.ContainsFunc(s.Endpoints, func(e discovery.Endpoint) bool {
 				return e.TargetRef != nil && e.TargetRef.UID == p.UID && e.Conditions.Serving != nil && *e.Conditions.Serving
 			})

@@ -1,15 +1,12 @@
 package rules
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	coordination "k8s.io/api/coordination/v1"
 	core "k8s.io/api/core/v1"
-	discovery "k8s.io/api/discovery/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 var (
@@ -37,15 +34,7 @@ type Incident struct {
 type Plan struct {
 	// Leases are released, so that the survivor's controllers take over at once.
 	Leases []*coordination.Lease
-	// APIServers are addresses whose registration is deleted from the datastore.
-	APIServers []string
-	// Unready are taken out of their Services. Kubernetes does that only if it has set the Node's
-	// condition itself.
-	Unready []*core.Pod
-	// Slices have new endpoints. Kubernetes would compute the same, once it has a leader again.
-	Slices []*discovery.EndpointSlice
-	// Dead are the lost API server's addresses, whose connections are reset in each pass.
-	Dead []netip.AddrPort
+	Withdrawal
 	// MarkUnknown sets the Node's Ready condition. It follows the endpoints, because a webhook that validates
 	// Nodes may be among them. It precedes Taints, which Kubernetes would otherwise remove.
 	MarkUnknown bool
@@ -92,7 +81,9 @@ func (c *Cluster) Rescue(in Incident) Plan {
 			plan.Waiting = append(plan.Waiting, c.workloadOf(p))
 		}
 	}
-	c.planSlices(&plan, in.Node)
+
+	c.withdrawAPIServer(&plan.Withdrawal, in.Node)
+	c.withdrawEndpoints(&plan.Withdrawal, slices.Concat(plan.Unready, c.redundantReplicas(in.Node)))
 	return plan
 }
 
@@ -122,54 +113,6 @@ func (c *Cluster) leasesOf(in Incident) (leases []*coordination.Lease) {
 		}
 	}
 	return leases
-}
-
-func (c *Cluster) planSlices(plan *Plan, node *core.Node) {
-	unready := map[types.UID]bool{}
-	for _, p := range plan.Unready {
-		unready[p.UID] = true
-	}
-	isLost := func(e discovery.Endpoint) bool { return e.TargetRef != nil && unready[e.TargetRef.UID] }
-	isLostAPIServer := func(e discovery.Endpoint) bool {
-		return slices.ContainsFunc(e.Addresses, func(a string) bool { return hasAddress(node, a) })
-	}
-	for i := range c.Slices {
-		s := c.Slices[i].DeepCopy()
-		switch {
-		case s.Namespace == core.NamespaceDefault && s.Name == "kubernetes":
-			if s.Endpoints = slices.DeleteFunc(s.Endpoints, isLostAPIServer); len(s.Endpoints) > 0 {
-				plan.Dead = append(plan.Dead, addressesOf(node, s.Ports)...)
-			}
-			if len(s.Endpoints) == 0 || len(s.Endpoints) == len(c.Slices[i].Endpoints) {
-				continue
-			}
-			for _, e := range c.Slices[i].Endpoints {
-				if isLostAPIServer(e) {
-					plan.APIServers = append(plan.APIServers, e.Addresses...)
-				}
-			}
-		case slices.ContainsFunc(s.Endpoints, isLost):
-			for j, e := range s.Endpoints {
-				if isLost(e) {
-					s.Endpoints[j].Conditions.Ready, s.Endpoints[j].Conditions.Serving = new(false), new(false)
-				}
-			}
-		default:
-			continue
-		}
-		plan.Slices = append(plan.Slices, s)
-	}
-}
-
-func addressesOf(n *core.Node, ports []discovery.EndpointPort) (all []netip.AddrPort) {
-	for _, a := range n.Status.Addresses {
-		for _, p := range ports {
-			if ip, err := netip.ParseAddr(a.Address); err == nil && p.Port != nil {
-				all = append(all, netip.AddrPortFrom(ip, uint16(*p.Port)))
-			}
-		}
-	}
-	return all
 }
 
 // MayCutPower reports whether a lost server's Node allows that. A server that has drained or shut down is
