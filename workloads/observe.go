@@ -33,11 +33,17 @@ func (m *Manager) current() (liveness.Verdict, incident) {
 	s := m.cfg.Settings()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v := m.tracker.Verdict(s.MoveAfter, s.HoldOff, time.Now())
+	v := m.verdictLocked(s.MoveAfter, s.HoldOff)
 	if !m.incident.heard.Equal(v.Heard) {
 		m.incident = incident{heard: v.Heard}
 	}
 	return v, m.incident
+}
+
+func (m *Manager) verdictLocked(after, holdOff time.Duration) liveness.Verdict {
+	now := time.Now()
+	m.tracker.Running(now)
+	return m.tracker.Verdict(after, holdOff, now)
 }
 
 // ended reports whether the machine has been heard since in was current.
@@ -92,6 +98,7 @@ func (m *Manager) observeMachine() (settled bool) {
 	} else {
 		m.tracker.Heard(heard, time.Now())
 	}
+	m.tracker.Running(time.Now())
 	return m.tracker.Settled(holdOff, time.Now())
 }
 
@@ -122,13 +129,32 @@ func (m *Manager) ping() (heard time.Time, confirmed bool) {
 			results <- result{heard, silent}
 		})
 	}
+
+	tick := time.NewTicker(alertEvery)
+	defer tick.Stop()
+
 	confirmed = true
-	for range observers {
-		r := <-results
-		if r.heard {
-			return time.Now(), false
+	for pending := len(observers); pending > 0; {
+		m.noteRunning() // a ping of a silent machine takes longer than a stall
+
+		select {
+		case r := <-results:
+			if r.heard {
+				return time.Now(), false
+			}
+			confirmed = confirmed && r.silent
+			pending--
+		case <-tick.C:
+			if !m.cfg.Standing().PeerHeard.IsZero() {
+				return time.Now(), false
+			}
 		}
-		confirmed = confirmed && r.silent
 	}
 	return time.Time{}, confirmed
+}
+
+func (m *Manager) noteRunning() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tracker.Running(time.Now())
 }

@@ -30,7 +30,7 @@ func (m *Manager) mayWithdraw() bool {
 	settings := m.cfg.Settings()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.tracker.Verdict(withdrawAfter(settings.MoveAfter), settings.HoldOff, time.Now()).Lost
+	return m.verdictLocked(withdrawAfter(settings.MoveAfter), settings.HoldOff).Lost
 }
 
 // withdrawEarly keeps a silent machine's replicas out of their Services until the rescue begins. It

@@ -8,6 +8,9 @@ const (
 	// maxGap is the longest time between two observations. After a longer one, this process was
 	// frozen, and may have missed a sign of life.
 	maxGap = 5 * time.Second
+	// stallAfter is the longest time between two calls of Running. After a longer one, this process has
+	// stalled.
+	stallAfter = 750 * time.Millisecond
 	// outageAfter is how long this server must hear neither other member to have lost the majority.
 	outageAfter = 3 * time.Second
 	// steadyAfter is how long the machine must be heard without a pause to end a hold-off. A switch
@@ -19,9 +22,14 @@ const (
 type Tracker struct {
 	// observed is the time of the last observation.
 	observed time.Time
+	// ran is the time of the last call of Running.
+	ran time.Time
+	// stalled is how long this process has stalled since the machine was last heard.
+	stalled time.Duration
 	// heard is when anyone last heard the machine, and steadySince since when without a pause.
 	heard, steadySince time.Time
 	// silentSince is the time since which both observers have confirmed its silence; zero: they haven't.
+	// A stall moves it forward.
 	silentSince time.Time
 	// unconfirmedSince is the time since which the witness can't confirm it; zero: it can.
 	unconfirmedSince time.Time
@@ -36,7 +44,7 @@ type Tracker struct {
 // New returns a tracker. It starts with a hold-off, because the other machine may still be booting, unless
 // its predecessor since this machine's boot was Settled.
 func New(now time.Time, settled bool) *Tracker {
-	t := &Tracker{observed: now, heard: now}
+	t := &Tracker{observed: now, ran: now, heard: now}
 	if !settled {
 		t.HoldOff("kineshim has started", now)
 	}
@@ -53,6 +61,23 @@ func (t *Tracker) HoldOff(cause string, now time.Time) {
 	t.holdOffSince, t.holdOffCause, t.steadySince = now, cause, time.Time{}
 }
 
+// Running records that this process runs. Call it at least twice a second, and before each Verdict.
+//
+// A stall doesn't count as silence, because this process couldn't have heard the machine. Otherwise, if
+// each server is paused for 3 s in turn, the first one would find 6 s of silence, and cut the other's power.
+func (t *Tracker) Running(now time.Time) {
+	gap := now.Sub(t.ran)
+	t.ran = now
+	if gap <= stallAfter {
+		return
+	}
+
+	t.stalled += gap
+	if !t.silentSince.IsZero() {
+		t.silentSince = t.silentSince.Add(min(gap, now.Sub(t.silentSince)))
+	}
+}
+
 // Heard records that this server or the witness heard the machine at the given time.
 func (t *Tracker) Heard(at, now time.Time) {
 	if t.steadySince.IsZero() || now.Sub(t.observed) > maxGap {
@@ -62,7 +87,7 @@ func (t *Tracker) Heard(at, now time.Time) {
 		t.holdOffCause = ""
 	}
 	t.observed, t.heard, t.silentSince, t.unconfirmedSince = now, at, at, time.Time{}
-	t.confirmedAt = time.Time{}
+	t.confirmedAt, t.stalled = time.Time{}, 0
 }
 
 // Silent records that this server didn't hear the machine, and whether the witness confirms that.
@@ -106,7 +131,7 @@ type Verdict struct {
 
 // Verdict judges the machine. after is how long it must be silent, and holdOff how long that lasts.
 func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
-	v := Verdict{Heard: t.heard, Silent: now.Sub(t.heard) >= after && t.steadySince.IsZero()}
+	v := Verdict{Heard: t.heard, Silent: now.Sub(t.heard)-t.stalled >= after && t.steadySince.IsZero()}
 	if now.Sub(t.confirmedAt) <= maxGap {
 		v.Confirmed = t.confirmedAt.Sub(t.confirmedFrom)
 	}

@@ -87,3 +87,40 @@ func TestTracker_ConfirmedNeedsAnUnbrokenSilence(t *testing.T) {
 		}
 	}
 }
+
+func TestTracker_StallIsNoSilence(t *testing.T) {
+	const after = 5 * time.Second
+	s := strings.Repeat
+
+	// One letter per half second: heard, silent, or frozen. w only wakes up, and observes nothing.
+	for history, want := range map[string]bool{
+		"h" + s("s", 10):                          true,
+		"h" + s("f", 7) + s("s", 8):               false,
+		"h" + s("f", 7) + s("s", 11):              true,
+		"h" + s("s", 4) + s("f", 7) + "w":         false,
+		"h" + s("s", 4) + s("f", 7) + s("s", 7):   true,
+		"h" + s("s", 10) + s("f", 7) + "w":        true,
+		"h" + s("f", 7) + "hh" + s("s", 10):       true,
+		"h" + s("ffs", 3) + s("s", 7):             false,
+		"h" + s("ffs", 3) + s("s", 7) + s("s", 3): true,
+	} {
+		now := time.Unix(1e9, 0)
+		tracker := New(now, true)
+		for _, step := range history {
+			now = now.Add(time.Second / 2)
+			switch step {
+			case 'f':
+				continue
+			case 'h':
+				tracker.Heard(now, now)
+			case 's':
+				tracker.Silent(true, now)
+			}
+			tracker.Running(now)
+		}
+
+		if v := tracker.Verdict(after, 0, now); v.Lost != want || v.Silent != want {
+			t.Errorf("after %s: Verdict() = %+v; want silent and lost: %v", history, v, want)
+		}
+	}
+}
