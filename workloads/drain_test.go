@@ -101,7 +101,7 @@ func TestManager_StopsSpreadingToSilentServer(t *testing.T) {
 		w.require("the drain succeeds", w.node2.startMaintenance() == nil)
 		w.require("maintenance ends", w.node2.endMaintenance() == nil)
 		before := slices.Clone(w.pods)
-		w.await("a pod leaves its Services", time.Minute, func() bool { return len(w.podEndpoints.Endpoints) < len(before) })
+		w.await("a pod leaves its Services", time.Minute, func() bool { return w.countPods(w.isEndpoint) < len(before) })
 		w.node2.powerOff()
 		w.run(time.Minute)
 		w.require("all pods stay", slices.Equal(before, w.pods))

@@ -23,6 +23,14 @@ var randomEvents = []struct {
 }{
 	{"repair", 6, func(w *world, _ *machine) { w.heal() }},
 	{"cable", 5, func(_ *world, m *machine) { m.unplugged = !m.unplugged }},
+	{"brief cable", 2, func(w *world, m *machine) {
+		m.pullCable(longestBriefFault)
+		w.run(longestBriefFault)
+	}},
+	{"brief freeze", 2, func(w *world, m *machine) {
+		m.freeze(longestBriefFault)
+		w.run(longestBriefFault)
+	}},
 	{"power off", 2, func(_ *world, m *machine) { m.powerOff() }},
 	{"power on", 2, func(_ *world, m *machine) { m.powerOn() }},
 	{"node on", 3, func(_ *world, m *machine) { _ = m.switchOtherOn() }},
@@ -54,7 +62,7 @@ func TestManager_RandomFaults(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.watchReports()
-				w.onStep = randomInterruptions(rand.New(rand.NewPCG(seed, 0)))
+				w.onStep = randomInterruptions(rand.New(rand.NewPCG(seed, 0)), 2, 6)
 				injectEvents(w, rand.New(rand.NewPCG(seed, 1)))
 				w.onStep = nil
 				requireLiveness(w)
@@ -63,12 +71,12 @@ func TestManager_RandomFaults(t *testing.T) {
 	}
 }
 
-func randomInterruptions(r *rand.Rand) func(step) error {
+func randomInterruptions(r *rand.Rand, crashPercent, failurePercent int) func(step) error {
 	return func(s step) error {
 		switch percent := r.IntN(100); {
-		case percent < 2:
+		case percent < crashPercent:
 			return crash(s)
-		case percent < 8:
+		case percent < crashPercent+failurePercent:
 			return failCall(s)
 		}
 		return nil

@@ -15,7 +15,7 @@ func TestManager_RescuesLostPrimary(t *testing.T) {
 		w.node2.unplugged = true
 		w.awaitRescue(w.node1, moveAfter+4*time.Second)
 		w.require("one power cut", w.node2.offCommands == 1)
-		w.require("the lease is released", *w.lease.Spec.HolderIdentity == "")
+		w.require("the lease has moved", w.leader() == w.node1)
 		w.require("one API endpoint is left", len(w.apiEndpoints.Endpoints) == 1)
 		w.require("watches are reset", w.node2.watchResets > 0)
 		w.awaitRecovery()

@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,7 +46,10 @@ func (a fakeAPI) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
-	body, err := a.serve(q)
+	body, err := a.serve(r.Context(), q)
+	if err != nil {
+		a.p.failedAt.Store(new(time.Now()))
+	}
 	response := httptest.NewRecorder()
 	response.Header().Set("Content-Type", "application/json")
 	if refusal, ok := errors.AsType[*apierrors.StatusError](err); ok {
@@ -60,16 +64,16 @@ func (a fakeAPI) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response.Result(), nil
 }
 
-func (a fakeAPI) serve(q request) ([]byte, error) {
+func (a fakeAPI) serve(ctx context.Context, q request) ([]byte, error) {
 	if q.method == http.MethodGet {
 		return a.read(q)
 	}
 	if q.resource == "events" {
 		return nil, nil
 	}
-	timers.Sleep(a.p.ctx, locked(a.p.w, a.beginWrite))
+	timers.Sleep(a.p.ctx, locked(a.p, a.beginWrite))
 	what := fmt.Sprintf("%s %s/%s %s %s", q.method, q.resource, q.name, q.subresource, q.body)
-	return nil, a.p.effect(what, func() error { return a.write(q) })
+	return nil, a.p.effectWithin(ctx, what, func() error { return a.write(q) })
 }
 
 func (a fakeAPI) beginWrite() (latency time.Duration) {
@@ -85,6 +89,7 @@ func (a fakeAPI) read(q request) ([]byte, error) {
 	w := a.p.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	a.p.awaitThaw()
 	if !a.p.hasAPI() {
 		return nil, errNoAPI
 	}
@@ -112,6 +117,9 @@ func (a fakeAPI) write(q request) error {
 		return patch(w, m.node, q.body)
 	case "PATCH pods":
 		p := w.pod(q.name)
+		if movesPods := a.p.hearsPeer() || w.recent(a.p.heardPeerAt); !movesPods {
+			w.checkLeaving(p)
+		}
 		old := p.Status.Conditions
 		defer func() { p.Status.Conditions = mergeConditions(old, p.Status.Conditions) }() // a strategic patch
 		return patch(w, &p.Pod, q.body)
@@ -119,8 +127,10 @@ func (a fakeAPI) write(q request) error {
 		w.checkLost(a.p.other(), "release of its lease")
 		return patch(w, w.lease, q.body)
 	case "PATCH endpointslices":
-		w.checkLost(a.p.other(), "removal of its endpoints")
-		return patch(w, w.find(q.resource, q.name).(*discovery.EndpointSlice), q.body)
+		s := w.find(q.resource, q.name).(*discovery.EndpointSlice)
+		w.checkSilent(a.p.other(), "removal of its endpoints")
+		defer w.checkSliceChange(s, s.DeepCopy())
+		return patch(w, s, q.body)
 	case "DELETE pods":
 		return w.deletePod(w.pod(q.name), decode[metav1.DeleteOptions](q.body), false)
 	case "POST pods":

@@ -1,8 +1,11 @@
 package workloads
 
 import (
+	"context"
 	"errors"
 	"time"
+
+	"kineshim/internal/timers"
 )
 
 // faults are those of the whole site. The zero value is healthy.
@@ -22,6 +25,10 @@ type faults struct {
 	defects map[*app]defect
 	// writeLatency delays each change of a Kubernetes object.
 	writeLatency time.Duration
+	// pingTimeout is how long the test of a silent machine takes. Its result is then that old.
+	pingTimeout time.Duration
+	// peerLag is how long after a cut only pings are answered, because the servers' connection backs off.
+	peerLag time.Duration
 	// onStep is called before and after each effect, and may change the world. The manager gets its error.
 	onStep func(step) error
 }
@@ -49,7 +56,32 @@ func (w *world) setDefect(a *app, d defect) {
 }
 
 // machineFaults are those of one server. The zero value is healthy.
-type machineFaults struct{ unplugged, k3sDown, kubeletDown, kineshimStopped bool }
+type machineFaults struct {
+	unplugged, k3sDown, kubeletDown, kineshimStopped bool
+	// These end by themselves.
+	unpluggedUntil, frozenUntil time.Time
+}
+
+func (m *machine) pullCable(d time.Duration) {
+	m.w.logf("%s is unplugged for %v", m.name, d)
+	m.unpluggedUntil = time.Now().Add(d)
+}
+
+// freeze pauses the machine, as a hypervisor does. Its clock keeps running. Send it no request meanwhile.
+func (m *machine) freeze(d time.Duration) {
+	m.w.logf("%s is frozen for %v", m.name, d)
+	m.frozenUntil = time.Now().Add(d)
+}
+
+// awaitThaw stops a manager's goroutine while its machine is frozen. It releases the world's mutex meanwhile.
+func (p *process) awaitThaw() {
+	for p.frozen() && p.ctx.Err() == nil {
+		left := time.Until(p.frozenUntil)
+		p.w.mu.Unlock()
+		timers.Sleep(p.ctx, left)
+		p.w.mu.Lock()
+	}
+}
 
 // step is the moment before or after an effect: a write to the API, a use of a switch, or a switchover.
 type step struct {
@@ -62,11 +94,23 @@ var errInjected = errors.New("injected failure")
 
 // effect applies a manager's action to the world, between two steps.
 func (p *process) effect(what string, apply func() error) error {
+	return p.effectWithin(p.ctx, what, apply)
+}
+
+// effectWithin is an effect that doesn't happen if its context ends while the machine is frozen.
+func (p *process) effectWithin(ctx context.Context, what string, apply func() error) error {
 	p.w.mu.Lock()
 	defer p.w.mu.Unlock()
-	if err := p.reach(step{by: p.machine, what: what}); err != nil {
+
+	err := p.reach(step{by: p.machine, what: what})
+	if p.frozen() {
+		p.awaitThaw()
+		err = errors.Join(err, p.ctx.Err(), ctx.Err())
+	}
+	if err != nil {
 		return err
 	}
+
 	p.w.logf("%s: %s", p.name, what)
 	if err := apply(); err != nil {
 		p.w.logf("  failed: %v", err)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
+	discovery "k8s.io/api/discovery/v1"
 
 	"kineshim/workloads/rules"
 )
@@ -24,6 +25,10 @@ type evidence struct {
 	// silentFor is how long both observers have heard nothing, and lostAt when it last counted as lost.
 	silentFor time.Duration
 	lostAt    time.Time
+	// silentAt is when it had last been silent for leaveAfter, or was lost.
+	silentAt time.Time
+	// heardPeerAt is when it last heard the other kineshim, and cutUntil when it last couldn't reach its machine.
+	heardPeerAt, cutUntil time.Time
 	// provenOff means that a switch or an operator has said so since the last sign of life. provenAt is when
 	// that was last true.
 	provenOff bool
@@ -35,15 +40,28 @@ type evidence struct {
 	switchedOnAt time.Time
 }
 
-func (m *machine) recordSilence() {
-	m.silentFor += tickEvery
-	if m.online() || !m.other().reachesWitness() {
+// recordSilence accounts for the time that is about to pass.
+func (m *machine) recordSilence(next time.Duration) {
+	m.silentFor += next
+	observed := m.other().reachesWitness() || m.other().frozen() // a frozen observer notices no interruption
+	if m.online() || !observed {
 		m.silentFor = 0
+	}
+	if m.hearsPeer() {
+		m.heardPeerAt = time.Now()
+	}
+	if !m.reachesPeer() {
+		m.cutUntil = time.Now().Add(next)
+	}
+
+	unheardFor := m.silentFor + observeEvery // the last sign of life may be that much older
+	if unheardFor+m.w.pingTimeout >= leaveAfter || m.provenOff { // so may the result of a ping
+		m.silentAt = time.Now()
 	}
 	if m.provenOff {
 		m.provenAt = time.Now()
 	}
-	if m.silentFor >= moveAfter || m.provenOff {
+	if unheardFor >= moveAfter || m.provenOff {
 		m.lostAt = time.Now()
 	}
 	if m.reachesPeer() || m.online() && m.other().reachesWitness() {
@@ -70,6 +88,46 @@ func (w *world) checkLost(m *machine, action string) {
 		w.violate(6, "kineshim on %s is heard: %s", m.name, action)
 	default:
 		w.violate(1, "%s is not lost: %s", m.name, action)
+	}
+}
+
+func (w *world) checkSilent(m *machine, action string) {
+	if !w.recent(m.silentAt) {
+		w.violate(9, "%s hasn't been silent for %v: %s", m.name, leaveAfter, action)
+	}
+}
+
+// checkLeaving judges the removal of a pod from its Services, other than before an eviction.
+func (w *world) checkLeaving(p *pod) {
+	m := w.machine(p.Spec.NodeName)
+	if w.recent(m.lostAt) {
+		return
+	}
+
+	w.checkSilent(m, p.Name+" leaves its Services")
+	if !w.mayLeaveEarly(p) {
+		w.violate(9, "%s leaves its Services, but %s is not lost", p.Name, m.name)
+	}
+}
+
+func (w *world) mayLeaveEarly(p *pod) bool {
+	if p.app.controller != "Deployment" || p.app.kind != rules.Stateless {
+		return false
+	}
+
+	elsewhere := w.machine(p.Spec.NodeName).other()
+	needsPod := func(s *service) bool { return s.headless || !w.recent(w.readyAt[placement{s, elsewhere.name}]) }
+	return len(p.services()) > 0 && !slices.ContainsFunc(p.services(), needsPod)
+}
+
+func (w *world) checkSliceChange(s, old *discovery.EndpointSlice) {
+	if len(w.apiEndpoints.Endpoints) == 0 {
+		w.violate(9, "the Service kubernetes has no endpoint")
+	}
+	for _, p := range w.pods {
+		if hasReady(old, p) && !hasReady(s, p) {
+			w.checkLeaving(p)
+		}
 	}
 }
 

@@ -1,11 +1,11 @@
 package workloads
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	core "k8s.io/api/core/v1"
-	discovery "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -17,14 +17,23 @@ const (
 	nodeGracePeriod = 50 * time.Second
 	// statusEvery is how often a kubelet corrects the status of its pods.
 	statusEvery = 10 * time.Second
+	// cacheLag is how long its watch may need to catch up after an outage. It only corrects what it has seen.
+	cacheLag = 3 * time.Second
 )
 
 // runKubernetes plays the controllers and the kubelets. They never evict, so only a manager moves pods.
 func (w *world) runKubernetes() {
+	for _, m := range w.machines() {
+		if !m.hasAPI() {
+			m.withoutAPIAt = time.Now()
+		}
+	}
 	if !w.node1.hasAPI() && !w.node2.hasAPI() {
 		return
 	}
+
 	for _, m := range w.machines() {
+		m.registerAPIServer()
 		if m.hasAPI() && !m.kubeletDown {
 			m.runKubelet()
 		}
@@ -38,28 +47,17 @@ func (w *world) runKubernetes() {
 			w.schedule(p)
 		}
 	}
-	if !w.endpointsStuck {
+	if w.electLeader() && !w.endpointsStuck {
 		w.updateEndpoints()
 	}
-}
-
-func (w *world) updateEndpoints() {
-	w.podEndpoints = discovery.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault,
-		Name: "pods", Labels: map[string]string{discovery.LabelManagedBy: "endpointslice-controller.k8s.io"}}}
-	for _, p := range w.pods {
-		if rules.PodReady(&p.Pod) {
-			p.servedAt = time.Now()
-			w.podEndpoints.Endpoints = append(w.podEndpoints.Endpoints, discovery.Endpoint{
-				TargetRef: &core.ObjectReference{UID: p.UID}, Conditions: discovery.EndpointConditions{Serving: new(true)}})
-		}
-	}
+	w.recordEndpoints()
 }
 
 func (m *machine) runKubelet() {
 	m.heartbeat = time.Now()
 	m.node.Status.NodeInfo.BootID = m.bootedAt.Format("15-04-05")
 	m.setReadiness(core.ConditionTrue)
-	statusDue := time.Since(m.w.began)%statusEvery == m.statusPhase
+	statusDue := time.Since(m.w.began)%statusEvery == m.statusPhase && time.Since(m.withoutAPIAt) > cacheLag
 	containers := map[types.UID]*app{}
 	for _, p := range slices.Clone(m.w.pods) {
 		if p.Spec.NodeName != m.name {
@@ -170,7 +168,7 @@ func (w *world) replacePods(a *app) {
 func (w *world) schedule(p *pod) {
 	fewest := len(w.pods)
 	for _, m := range w.machines() {
-		only := p.Spec.NodeSelector[core.LabelHostname]
+		only := cmp.Or(p.Spec.NodeSelector[core.LabelHostname], p.app.landsOn)
 		if m.node.Spec.Unschedulable || len(m.node.Spec.Taints) > 0 || only != "" && only != m.name {
 			continue
 		}

@@ -28,6 +28,10 @@ type machine struct {
 	// heartbeat is when the kubelet last reached the API, and statusPhase shifts its updates of pods.
 	heartbeat   time.Time
 	statusPhase time.Duration
+	// withoutAPIAt is the last tick at which it had no API server.
+	withoutAPIAt time.Time
+	// reconciledAt is when its API server last renewed its key, and registeredUntil when that expires.
+	reconciledAt, registeredUntil time.Time
 	// offCommands counts what its power switch has received, and watchResets the resets of connections to it.
 	offCommands, watchResets int
 }
@@ -44,7 +48,9 @@ func (m *machine) other() *machine {
 }
 
 func (m *machine) booted() bool         { return !m.off && !time.Now().Before(m.bootedAt) }
-func (m *machine) online() bool         { return m.booted() && !m.unplugged }
+func (m *machine) frozen() bool         { return time.Now().Before(m.frozenUntil) }
+func (m *machine) plugged() bool        { return !m.unplugged && !time.Now().Before(m.unpluggedUntil) }
+func (m *machine) online() bool         { return m.booted() && m.plugged() && !m.frozen() }
 func (m *machine) reachesWitness() bool { return m.online() && !m.w.witnessDown }
 func (m *machine) reachesPeer() bool    { return m.online() && m.other().online() && !m.w.peerLinkCut }
 func (m *machine) hearsPeer() bool      { return m.reachesPeer() && m.other().process != nil }
@@ -81,7 +87,7 @@ func (m *machine) powerOn() {
 func (m *machine) supervise() {
 	if m.kineshimStopped {
 		m.kill()
-	} else if m.process == nil && m.booted() {
+	} else if m.process == nil && m.booted() && !m.frozen() {
 		m.start()
 	}
 }

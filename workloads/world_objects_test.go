@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	apps "k8s.io/api/apps/v1"
 	coordination "k8s.io/api/coordination/v1"
 	core "k8s.io/api/core/v1"
 	discovery "k8s.io/api/discovery/v1"
@@ -25,18 +26,22 @@ type app struct {
 	spec             core.PodSpec
 	// annotated means that its pods name their kind.
 	annotated bool
+	// recreate is a Deployment's strategy.
+	recreate bool
+	// landsOn is the scheduler's choice, for reasons that its pods don't show; "": either Node.
+	landsOn  string
+	services []*service
 }
 
 var (
-	web = &app{name: "web", controller: "ReplicaSet", kind: rules.Stateless, replicas: 2, spec: core.PodSpec{
+	web = exposed(&app{name: "web", controller: "Deployment", kind: rules.Stateless, replicas: 2, spec: core.PodSpec{
 		TopologySpreadConstraints: []core.TopologySpreadConstraint{
 			{TopologyKey: core.LabelHostname, LabelSelector: &metav1.LabelSelector{}},
 		},
-	}}
-	db      = &app{name: "db", controller: "StatefulSet", kind: rules.Exclusive, replicas: 1}
-	printer = &app{name: "printer", controller: "ReplicaSet", kind: rules.Pinned, replicas: 1, spec: core.PodSpec{
-		NodeSelector: map[string]string{core.LabelHostname: "node2"},
-	}}
+	}})
+	db      = exposed(&app{name: "db", controller: "StatefulSet", kind: rules.Exclusive, replicas: 1})
+	printer = exposed(&app{name: "printer", controller: "ReplicaSet", kind: rules.Pinned, replicas: 1,
+		spec: core.PodSpec{NodeSelector: map[string]string{core.LabelHostname: "node2"}}})
 	// allApps are installed in every world.
 	allApps = []*app{web, db, printer}
 
@@ -60,12 +65,11 @@ type pod struct {
 
 // objects are what Kubernetes stores, apart from the machines' Nodes.
 type objects struct {
+	endpointState
 	revision        int
 	apps            []*app
 	pods            []*pod
 	lease           *coordination.Lease
-	apiEndpoints    *discovery.EndpointSlice
-	podEndpoints    discovery.EndpointSlice
 	claims, volumes []metav1.Object
 	// volumesOn is the Node that has the volumes.
 	volumesOn string
@@ -76,9 +80,10 @@ type objects struct {
 func (w *world) createObjects() {
 	w.install(allApps...)
 	w.lease = &coordination.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "kube-scheduler"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "kube-controller-manager"},
 		Spec:       coordination.LeaseSpec{HolderIdentity: new("node2_1")},
 	}
+	w.readyAt = map[placement]time.Time{}
 	w.apiEndpoints = &discovery.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: "kubernetes"},
 		Ports:      []discovery.EndpointPort{{Port: new(int32(6443))}},
@@ -90,7 +95,6 @@ func (w *world) createObjects() {
 		}
 		m.heartbeat = time.Now()
 		m.setReadiness(core.ConditionTrue)
-		w.apiEndpoints.Endpoints = append(w.apiEndpoints.Endpoints, discovery.Endpoint{Addresses: []string{m.address}})
 	}
 }
 
@@ -105,16 +109,34 @@ func (w *world) list(resource string) (all []metav1.Object) {
 	case "leases":
 		all = append(all, w.lease)
 	case "endpointslices":
-		all = append(all, w.apiEndpoints, &w.podEndpoints)
+		all = append(all, w.apiEndpoints)
+		for _, s := range w.slices {
+			all = append(all, s)
+		}
 	case "persistentvolumeclaims":
 		return w.claims
 	case "persistentvolumes":
 		return w.volumes
-	case "deployments", "statefulsets":
+	case "deployments":
+		for _, a := range w.apps {
+			if a.controller == "Deployment" {
+				all = append(all, a.deployment())
+			}
+		}
+	case "statefulsets":
 	default:
 		w.t.Errorf("the fake API server has no %s", resource)
 	}
 	return all
+}
+
+func (a *app) deployment() *apps.Deployment {
+	d := &apps.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: a.name}}
+	d.Spec.Replicas = new(int32(a.replicas))
+	if a.recreate {
+		d.Spec.Strategy.Type = apps.RecreateDeploymentStrategyType
+	}
+	return d
 }
 
 func (w *world) find(resource, name string) metav1.Object {
@@ -158,12 +180,16 @@ func (w *world) createPod(a *app) {
 	p.Name = a.name + "-" + p.ResourceVersion
 	p.UID = types.UID(p.Name)
 	if a.controller == "StatefulSet" {
-		p.Name = a.name + "-0"
+		p.Name = w.freeOrdinal(a)
 	}
 	p.CreationTimestamp = metav1.Now()
-	if a.controller == "" {
+	switch a.controller {
+	case "":
 		p.Name = a.name
-	} else {
+	case "Deployment":
+		p.Labels = map[string]string{apps.DefaultDeploymentUniqueLabelKey: "v1"}
+		p.OwnerReferences = []metav1.OwnerReference{{Kind: "ReplicaSet", Name: a.name + "-v1", Controller: new(true)}}
+	default:
 		p.OwnerReferences = []metav1.OwnerReference{{Kind: a.controller, Name: a.name, Controller: new(true)}}
 	}
 	if a.annotated {
@@ -171,6 +197,14 @@ func (w *world) createPod(a *app) {
 	}
 	p.Spec = a.spec
 	w.pods = append(w.pods, p)
+}
+
+func (w *world) freeOrdinal(a *app) string {
+	for i := 0; ; i++ {
+		if name := fmt.Sprint(a.name, "-", i); w.find("pods", name) == nil {
+			return name
+		}
+	}
 }
 
 func (w *world) removePod(p *pod) {

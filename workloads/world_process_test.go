@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,6 +17,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sdata"
+	"kineshim/internal/timers"
 	"kineshim/workloads/fence"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/kube"
@@ -27,6 +29,8 @@ type process struct {
 	shown
 	manager   *Manager
 	startedAt time.Time
+	// failedAt is when a request to the API server last failed.
+	failedAt atomic.Pointer[time.Time]
 	// ctx is done once it was killed. Its goroutines then have no more effects.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -45,10 +49,10 @@ func (m *machine) start() {
 		BootID:      m.bootedAt.Format("150405"),
 		RunDir:      m.runDir,
 		Settings:    func() config.Workloads { return settings },
-		Standing:    func() Standing { return locked(w, p.standing) },
+		Standing:    func() Standing { return locked(p, p.standing) },
 		Ping:        p.ping,
 		WitnessPing: p.witnessPing,
-		Armed:       func() bool { return locked(w, p.armed) },
+		Armed:       func() bool { return locked(p, p.armed) },
 		TakeOver:    p.takeOver,
 		Addresses:   func() ([]string, error) { return []string{m.address}, nil },
 		Datastore:   fakeDatastore{p: p},
@@ -92,7 +96,8 @@ func (m *machine) stampCutFile() {
 
 func (p *process) standing() Standing {
 	s := Standing{Primary: p.serves(), Majority: p.hasLeaderLease(), Paused: p.w.paused, AddressOn: p.w.primary.name}
-	if p.hearsPeer() {
+	catchingUp := p.w.peerLag > 0 && time.Since(p.cutUntil) < p.w.peerLag
+	if p.hearsPeer() && !catchingUp {
 		s.PeerHeard = time.Now()
 	}
 	return s
@@ -101,16 +106,24 @@ func (p *process) standing() Standing {
 func (p *process) armed() bool { return p.hearsPeer() && p.reachesWitness() }
 
 func (p *process) ping() (heard, silent bool) {
-	heard = locked(p.w, p.reachesPeer)
-	return heard, !heard
+	return p.test(p.reachesPeer)
+}
+
+func (p *process) test(answers func() bool) (heard, silent bool) {
+	if locked(p, answers) {
+		return true, false
+	}
+	if timeout := locked(p, func() time.Duration { return p.w.pingTimeout }); timeout > 0 {
+		timers.Sleep(p.ctx, timeout)
+	}
+	return false, true
 }
 
 func (p *process) witnessPing() (heard, silent bool) {
-	if !locked(p.w, p.reachesWitness) {
+	if !locked(p, p.reachesWitness) {
 		return false, false
 	}
-	heard = locked(p.w, p.other().online)
-	return heard, !heard
+	return p.test(p.other().online)
 }
 
 func (p *process) takeOver(context.Context, string) error {
@@ -127,12 +140,14 @@ func (p *process) resetWatches(_ context.Context, server netip.AddrPort) (int, e
 	defer p.w.mu.Unlock()
 	for _, m := range p.w.machines() {
 		if m.address == server.Addr().String() && p.ctx.Err() == nil {
-			p.w.checkLost(m, "reset of its watches")
+			p.w.checkSilent(m, "reset of its watches")
 			m.watchResets++
 		}
 	}
 	return 0, nil
 }
+
+var errNoDatastore = errors.New("the datastore is unavailable")
 
 // fakeDatastore has the identity, and the API servers' keys.
 type fakeDatastore struct {
@@ -142,17 +157,40 @@ type fakeDatastore struct {
 
 func (d fakeDatastore) Range(_ context.Context, q *etcdserverpb.RangeRequest,
 	_ ...grpc.CallOption) (*etcdserverpb.RangeResponse, error) {
-	if !locked(d.p.w, d.p.hasDatastore) {
-		return nil, errors.New("the datastore is unavailable")
+	if !locked(d.p, d.p.hasDatastore) {
+		return nil, errNoDatastore
 	}
 	r := &etcdserverpb.RangeResponse{}
 	if string(q.Key) == identity.Key {
 		r.Kvs = []*mvccpb.KeyValue{{Key: q.Key, Value: []byte(`{"server": "http://api.invalid", "token": "test"}`)}}
 	}
 	for _, m := range d.p.w.machines() {
-		if string(q.Key) == k3sdata.APIServerKey("") && locked(m.w, m.hasAPI) {
-			r.Kvs = append(r.Kvs, &mvccpb.KeyValue{Key: []byte(k3sdata.APIServerKey(m.address))})
+		key := k3sdata.APIServerKey(m.address)
+		matches := string(q.Key) == key || string(q.Key) == k3sdata.APIServerKey("")
+		if matches && locked(d.p, m.registered) {
+			r.Kvs = append(r.Kvs, &mvccpb.KeyValue{Key: []byte(key)})
 		}
 	}
 	return r, nil
+}
+
+// Txn can only delete an API server's key.
+func (d fakeDatastore) Txn(ctx context.Context, q *etcdserverpb.TxnRequest,
+	_ ...grpc.CallOption) (*etcdserverpb.TxnResponse, error) {
+	key := string(q.Success[0].GetRequestDeleteRange().GetKey())
+
+	err := d.p.effectWithin(ctx, "deletes the key "+key, func() error {
+		if !d.p.hasDatastore() {
+			return errNoDatastore
+		}
+
+		other := d.p.other()
+		if key != k3sdata.APIServerKey(other.address) {
+			d.p.w.t.Errorf("%s changes the key %q", d.p.name, q.Compare[0].Key)
+		}
+		d.p.w.checkSilent(other, "removal of its API server")
+		other.registeredUntil = time.Time{}
+		return nil
+	})
+	return &etcdserverpb.TxnResponse{Succeeded: err == nil}, err
 }

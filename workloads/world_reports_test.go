@@ -19,7 +19,7 @@ type shown struct {
 func (w *world) watchReports() {
 	w.afterTick = func() {
 		for _, m := range w.machines() {
-			if m.process != nil {
+			if m.process != nil && !m.frozen() {
 				m.process.collect()
 				m.process.checkRows()
 			}

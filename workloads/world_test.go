@@ -13,6 +13,8 @@ const (
 	// tickEvery is how often the world reacts, and tickOffset keeps that apart from the managers' timers.
 	tickEvery, tickOffset = time.Second, 37 * time.Millisecond
 	moveAfter, holdOff    = 5 * time.Second, time.Minute
+	// leaveAfter is the silence after which replicas may leave their Services.
+	leaveAfter = moveAfter * 2 / 5
 	// warmUp ends the hold-off after a boot.
 	warmUp = 12 * time.Second
 )
@@ -36,7 +38,7 @@ type world struct {
 	// delayedUntil is when the last slow request ends.
 	delayedUntil time.Time
 	history      []string
-	// afterTick may be nil.
+	// afterTick may be nil. It is also called if run ends between two ticks.
 	afterTick func()
 }
 
@@ -81,10 +83,19 @@ func (w *world) machine(name string) *machine {
 
 // run lets time pass. It ends the test after a violation.
 func (w *world) run(d time.Duration) {
-	for range d / tickEvery {
-		w.tick()
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		sinceTick := time.Since(w.began) % tickEvery
+		if sinceTick == 0 {
+			w.tick()
+		}
+
+		next := min(tickEvery-sinceTick, time.Until(end))
+		for _, m := range w.machines() {
+			m.recordSilence(next)
+		}
+
 		w.mu.Unlock()
-		time.Sleep(tickEvery)
+		time.Sleep(next)
 		synctest.Wait()
 		w.mu.Lock()
 		if w.afterTick != nil {
@@ -103,7 +114,6 @@ func (w *world) tick() {
 	}
 	for _, m := range w.machines() {
 		m.supervise()
-		m.recordSilence()
 	}
 	w.runKubernetes()
 	w.checkExclusivePods()
@@ -131,8 +141,9 @@ func (w *world) logf(format string, args ...any) {
 }
 
 // locked is how the managers' goroutines read the world.
-func locked[T any](w *world, read func() T) T {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func locked[T any](p *process, read func() T) T {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	p.awaitThaw()
 	return read()
 }
