@@ -20,21 +20,16 @@ const (
 
 // Tracker accumulates observations. It isn't safe for concurrent use.
 type Tracker struct {
-	// observed is the time of the last observation.
-	observed time.Time
-	// ran is the time of the last call of Running.
-	ran time.Time
-	// stalled is how long this process has stalled since the machine was last heard.
-	stalled time.Duration
+	// observed is the time of the last observation, and ran that of the last call of Running.
+	observed, ran time.Time
 	// heard is when anyone last heard the machine, and steadySince since when without a pause.
 	heard, steadySince time.Time
-	// silentSince is the time since which both observers have confirmed its silence; zero: they haven't.
-	// A stall moves it forward.
-	silentSince time.Time
+	// unheard runs since it was last heard, and silence while both observers confirm that it is silent.
+	unheard, silence stopwatch
 	// unconfirmedSince is the time since which the witness can't confirm it; zero: it can.
 	unconfirmedSince time.Time
 	// confirmedFrom and confirmedAt are the first and the last of a series of confirmations that are at most
-	// maxGap apart, without a sign of life. Unlike silentSince, it outlasts one late answer of the witness.
+	// maxGap apart, without a sign of life. Unlike silence, it outlasts one late answer of the witness.
 	confirmedFrom, confirmedAt time.Time
 	// holdOffSince is the start of a hold-off, and holdOffCause its reason; "": there is none.
 	holdOffSince time.Time
@@ -44,7 +39,7 @@ type Tracker struct {
 // New returns a tracker. It starts with a hold-off, because the other machine may still be booting, unless
 // its predecessor since this machine's boot was Settled.
 func New(now time.Time, settled bool) *Tracker {
-	t := &Tracker{observed: now, ran: now, heard: now}
+	t := &Tracker{observed: now, ran: now, heard: now, unheard: stopwatch{since: now}}
 	if !settled {
 		t.HoldOff("kineshim has started", now)
 	}
@@ -66,16 +61,11 @@ func (t *Tracker) HoldOff(cause string, now time.Time) {
 // A stall doesn't count as silence, because this process couldn't have heard the machine. Otherwise, if
 // each server is paused for 3 s in turn, the first one would find 6 s of silence, and cut the other's power.
 func (t *Tracker) Running(now time.Time) {
-	gap := now.Sub(t.ran)
+	if now.Sub(t.ran) > stallAfter {
+		t.unheard.skip(t.ran, now)
+		t.silence.skip(t.ran, now)
+	}
 	t.ran = now
-	if gap <= stallAfter {
-		return
-	}
-
-	t.stalled += gap
-	if !t.silentSince.IsZero() {
-		t.silentSince = t.silentSince.Add(min(gap, now.Sub(t.silentSince)))
-	}
 }
 
 // Heard records that this server or the witness heard the machine at the given time.
@@ -86,8 +76,9 @@ func (t *Tracker) Heard(at, now time.Time) {
 	if now.Sub(t.steadySince) >= steadyAfter {
 		t.holdOffCause = ""
 	}
-	t.observed, t.heard, t.silentSince, t.unconfirmedSince = now, at, at, time.Time{}
-	t.confirmedAt, t.stalled = time.Time{}, 0
+	t.observed, t.heard, t.unconfirmedSince = now, at, time.Time{}
+	t.unheard, t.silence = stopwatch{since: at}, stopwatch{since: at}
+	t.confirmedAt = time.Time{}
 }
 
 // Silent records that this server didn't hear the machine, and whether the witness confirms that.
@@ -97,11 +88,12 @@ func (t *Tracker) Silent(confirmed bool, now time.Time) {
 		if t.unconfirmedSince.IsZero() {
 			t.unconfirmedSince = t.observed
 		}
-		if t.silentSince = (time.Time{}); now.Sub(t.unconfirmedSince) >= outageAfter {
+		t.silence = stopwatch{}
+		if now.Sub(t.unconfirmedSince) >= outageAfter {
 			t.HoldOff("this server has lost contact with the majority", now)
 		}
-	case t.silentSince.IsZero() || now.Sub(t.observed) > maxGap:
-		t.silentSince, t.unconfirmedSince = now, time.Time{}
+	case !t.silence.running() || now.Sub(t.observed) > maxGap:
+		t.silence, t.unconfirmedSince = stopwatch{since: now}, time.Time{}
 	}
 	t.observed, t.steadySince = now, time.Time{}
 
@@ -131,14 +123,14 @@ type Verdict struct {
 
 // Verdict judges the machine. after is how long it must be silent, and holdOff how long that lasts.
 func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
-	v := Verdict{Heard: t.heard, Silent: now.Sub(t.heard)-t.stalled >= after && t.steadySince.IsZero()}
+	v := Verdict{Heard: t.heard, Silent: t.unheard.elapsed(now) >= after && t.steadySince.IsZero()}
 	if now.Sub(t.confirmedAt) <= maxGap {
 		v.Confirmed = t.confirmedAt.Sub(t.confirmedFrom)
 	}
 
 	switch {
 	case !v.Silent:
-	case t.silentSince.IsZero() || now.Sub(t.silentSince) < after || now.Sub(t.observed) > maxGap:
+	case t.silence.elapsed(now) < after || now.Sub(t.observed) > maxGap:
 		v.Doubt = "the witness hasn't confirmed it: it is unreachable, or older than version 0.3.0"
 	case !t.Settled(holdOff, now):
 		v.Doubt = t.holdOffCause + ", so the other one " + Deadline(t.holdOffSince.Add(holdOff))

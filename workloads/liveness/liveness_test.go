@@ -94,15 +94,16 @@ func TestTracker_StallIsNoSilence(t *testing.T) {
 
 	// One letter per half second: heard, silent, or frozen. w only wakes up, and observes nothing.
 	for history, want := range map[string]bool{
-		"h" + s("s", 10):                          true,
-		"h" + s("f", 7) + s("s", 8):               false,
-		"h" + s("f", 7) + s("s", 11):              true,
-		"h" + s("s", 4) + s("f", 7) + "w":         false,
-		"h" + s("s", 4) + s("f", 7) + s("s", 7):   true,
-		"h" + s("s", 10) + s("f", 7) + "w":        true,
-		"h" + s("f", 7) + "hh" + s("s", 10):       true,
-		"h" + s("ffs", 3) + s("s", 7):             false,
-		"h" + s("ffs", 3) + s("s", 7) + s("s", 3): true,
+		"h" + s("s", 10):                         true,
+		"h" + s("f", 7) + s("s", 8):              false,
+		"h" + s("f", 7) + s("s", 11):             true,
+		"h" + s("s", 4) + s("f", 7) + "w":        false,
+		"h" + s("s", 4) + s("f", 7) + s("s", 8):  false,
+		"h" + s("s", 4) + s("f", 7) + s("s", 11): true,
+		"h" + s("s", 10) + s("f", 7) + "w":       true,
+		"h" + s("f", 7) + "hh" + s("s", 10):      true,
+		"h" + s("ffsssss", 4):                    false,
+		"h" + s("ffsssss", 5):                    true,
 	} {
 		now := time.Unix(1e9, 0)
 		tracker := New(now, true)
