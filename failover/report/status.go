@@ -78,7 +78,7 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 	}
 	if in.Record.Primary == v.Self {
 		why := slices.Clone(v.NotArmed)
-		if !serving {
+		if !me.State.GateOpen { // even if the other node serves, by a record that hasn't arrived yet
 			why = append(why, "the primary "+v.Self+" is not serving clients: "+whyClosed(me.State))
 		}
 		return append(why, stalledWrites(me)...)

@@ -209,3 +209,13 @@ func TestStatus_DoesNotRepeatWitnessName(t *testing.T) {
 		t.Errorf("%q", why)
 	}
 }
+
+// After a restart, an old primary may hear from the new one before it receives the new record.
+func TestStatus_ReplacedPrimaryIsNotArmed(t *testing.T) {
+	f := nodetest.New("a", recordtest.Paired())
+	f.Receive(&pb.NodeState{Node: "b", Role: string(decide.Primary), Epoch: 2, GateOpen: true}, time.Time{})
+
+	if st := statusOf(f); st.Armed || !st.Serving {
+		t.Errorf("armed = %v, serving = %v; want it served by b, and not armed", st.Armed, st.Serving)
+	}
+}
