@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -47,7 +48,23 @@ func (m *Manager) rescue(ctx context.Context, a *api) (busy bool, err error) {
 	if len(plan.Waiting) > 0 {
 		m.seekProof(ctx, a, c, node, in)
 	}
+	m.releaseAttempts(plan.PodAddresses)
 	return plan.MarkUnknown || len(plan.Taints)+len(plan.Unready)+len(plan.Delete)+len(plan.ForceDelete) > 0, err
+}
+
+// releaseAttempts lets clients that are still trying to connect to the lost pods reach others.
+func (m *Manager) releaseAttempts(pods []netip.Addr) {
+	if len(pods) == 0 {
+		return
+	}
+
+	n, err := m.sys.releaseAttempts(pods)
+	if n > 0 {
+		m.cfg.Log.Info("released connection attempts that were tied to lost pods", "connections", n)
+	}
+	if err != nil { // the entries expire, and resetWatches warns of a lack of privileges
+		m.cfg.Log.Debug("can't release connection attempts to lost pods", "error", err)
+	}
 }
 
 // liftMaintenance lets this server take pods, because no other one can.

@@ -54,7 +54,7 @@ func (m *machine) recordSilence(next time.Duration) {
 		m.cutUntil = time.Now().Add(next)
 	}
 
-	unheardFor := m.silentFor + observeEvery // the last sign of life may be that much older
+	unheardFor := m.silentFor + observeEvery                     // the last sign of life may be that much older
 	if unheardFor+m.w.pingTimeout >= leaveAfter || m.provenOff { // so may the result of a ping
 		m.silentAt = time.Now()
 	}

@@ -41,6 +41,7 @@ var rescueSteps = []struct {
 	{"replica not ready", regexp.MustCompile(`not ready.* name=web-`)},
 	{"endpoints edited", regexp.MustCompile(`kind=EndpointSlice`)},
 	{"watches reset", regexp.MustCompile(`reset the pods' connections`)},
+	{"attempts released", regexp.MustCompile(`released connection attempts`)},
 	{"pod deleted", regexp.MustCompile(`deleted the stateless pod.* name=till-`)},
 }
 
@@ -147,8 +148,8 @@ func (s *shop) cutPower(c powerCut) (seconds map[string]float64) {
 			all := result()
 			failed, delayed := max(0, all.lastFailure.Sub(cut)), max(0, all.lastDelayed.Sub(cut))
 			outages[i] = max(failed, delayed)
-			s.Logf("%s: the last delay after %v, and the last failure after %v: %v", outageColumns[i], delayed, failed,
-				all.lastError)
+			s.Logf("%s: the last delay after %v, and the last of %d failures after %v: %v", outageColumns[i], delayed,
+				all.failed, failed, all.lastError)
 		})
 	}
 	stopping.Wait()

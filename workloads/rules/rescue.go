@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -30,7 +31,7 @@ type Incident struct {
 	Hostname string
 }
 
-// Plan is what remains to be done about an incident, in order. It is empty once that is done.
+// Plan is what remains to be done about an incident, in order. Once that is done, it has only addresses.
 type Plan struct {
 	// Leases are released, so that the survivor's controllers take over at once.
 	Leases []*coordination.Lease
@@ -43,6 +44,8 @@ type Plan struct {
 	Taints   []core.Taint
 	// Delete are deleted with their grace period, and ForceDelete without the kubelet's confirmation.
 	Delete, ForceDelete []*core.Pod
+	// PodAddresses are those of the Node's pods. Attempts to connect to them are released in each pass.
+	PodAddresses []netip.Addr
 
 	// Waiting are the workloads whose pods need proof.
 	Waiting []Workload
@@ -68,6 +71,12 @@ func (c *Cluster) Rescue(in Incident) Plan {
 		if PodReady(p) {
 			plan.Unready = append(plan.Unready, p)
 		}
+		for _, ip := range p.Status.PodIPs {
+			if address, err := netip.ParseAddr(ip.IP); err == nil {
+				plan.PodAddresses = append(plan.PodAddresses, address)
+			}
+		}
+
 		switch kind, _ := c.Classify(p); {
 		case lost && p.CreationTimestamp.After(lostAt.Add(schedulerLag)):
 		case p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0: // a finalizer holds it

@@ -32,6 +32,17 @@ func TestRescue_Pods(t *testing.T) {
 	}
 }
 
+func TestRescue_NamesOnlyTheLostPodsAddresses(t *testing.T) {
+	c := newCluster()
+	c.add("Deployment", "web", "node1", "node2")
+	c.Pods[0].Status.PodIPs = []core.PodIP{{IP: "10.42.0.5"}, {IP: "fd42::5"}}
+	c.Pods[1].Status.PodIPs = []core.PodIP{{IP: "10.42.1.5"}}
+
+	if got := fmt.Sprint(c.Rescue(Incident{Node: c.Server("node1")}).PodAddresses); got != "[10.42.0.5 fd42::5]" {
+		t.Errorf("PodAddresses = %s; want those of web-0", got)
+	}
+}
+
 func TestRescue_IsEmptyOnceDone(t *testing.T) {
 	c := newCluster()
 	n := c.Server("node1")

@@ -1,4 +1,5 @@
-// Package watches resets the connections that this machine's pods have to a dead API server.
+// Package watches resets the connections that this machine's pods have to a dead API server. It also
+// releases connection attempts that are tied to dead pods.
 //
 // kube-proxy's DNAT ties each connection to one server. A watch only receives, so client-go notices a dead
 // server after up to 45 s, and its pod acts on old endpoints until then. Without its conntrack entry, the

@@ -124,7 +124,14 @@ table FAMILY k3s {
 }
 END`
 
-func TestReset_EndsOnlyConnectionsTiedToTheServer(t *testing.T) {
+func TestReset_EndsOnlyConnectionsTiedToTheServer(t *testing.T) { inEachFamily(t, testReset) }
+
+func TestReleaseAttempts_LetsRetriesReachAnotherPod(t *testing.T) {
+	inEachFamily(t, testReleaseAttempts)
+}
+
+// inEachFamily gives the test a function that fills in addresses.
+func inEachFamily(t *testing.T, test func(*testing.T, func(string) string)) {
 	testenv.Slow(t, "creates network namespaces")
 	testenv.RootWith(t, testenv.SysAdmin, testenv.NetAdmin)
 	testenv.Program(t, "ip")
@@ -135,12 +142,13 @@ func TestReset_EndsOnlyConnectionsTiedToTheServer(t *testing.T) {
 		"ip6": strings.NewReplacer("FAMILY", "ip6", "POD.", "fd42::", "SERVICE.", "fd43::", "LAN.", "fd77::",
 			"/N", "/64 nodad"),
 	} {
-		t.Run(family, func(t *testing.T) { testReset(t, addresses.Replace) })
+		t.Run(family, func(t *testing.T) { test(t, addresses.Replace) })
 	}
 }
 
-func testReset(t *testing.T, a func(string) string) {
-	host, pod, other := newMachine(t), newMachine(t), newMachine(t)
+// newNetwork returns a host with a pod, and another machine on its LAN.
+func newNetwork(t *testing.T, a func(string) string) (host, pod, other *machine) {
+	host, pod, other = newMachine(t), newMachine(t), newMachine(t)
 	host.run(a(`echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding
 		ip link set lo up; ip link add cni0 up type bridge; ip address add POD.1/N dev cni0
 		ip link add veth up master cni0 type veth peer name eth0 netns %d
@@ -149,6 +157,11 @@ func testReset(t *testing.T, a func(string) string) {
 	pod.run("%s", a(`ip link set lo up; ip link set eth0 up; ip address add POD.2/N dev eth0
 		ip route add default via POD.1`))
 	other.run("%s", a("ip link set lo up; ip link set eth0 up; ip address add LAN.2/N dev eth0"))
+	return host, pod, other
+}
+
+func testReset(t *testing.T, a func(string) string) {
+	host, pod, other := newNetwork(t, a)
 	host.serve("6443")
 	other.serve("6443")
 	other.serve("8080")
@@ -187,5 +200,53 @@ func testReset(t *testing.T, a func(string) string) {
 		if err := echo(c); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func testReleaseAttempts(t *testing.T, a func(string) string) {
+	host, pod, other := newNetwork(t, a)
+	host.serve("8080")
+	other.serve("8080")
+	route := func(backend string) {
+		host.run(a(rules), net.JoinHostPort(a("LAN.1"), "6443"), net.JoinHostPort(a(backend), "8080"))
+	}
+	fromSamePort := func() error {
+		dialer := net.Dialer{Timeout: 500 * time.Millisecond, LocalAddr: &net.TCPAddr{Port: 20000}}
+		c, err := dialer.Dial("tcp", net.JoinHostPort(a("SERVICE.2"), "80"))
+		if err != nil {
+			return err
+		}
+		return c.Close()
+	}
+	release := func(backend string, want int) {
+		t.Helper()
+		host.must(func() error {
+			n, err := ReleaseAttempts([]netip.Addr{netip.MustParseAddr(a(backend))})
+			if n != want {
+				t.Errorf("ReleaseAttempts(%s) = %d; want %d", backend, n, want)
+			}
+			return err
+		})
+	}
+
+	route("LAN.2")
+	established := pod.dial(a("SERVICE.2"), "80")
+	other.run("nft 'table inet dead { chain input { type filter hook input priority 0; tcp dport 8080 drop; }; }'")
+	if pod.do(fromSamePort) == nil {
+		t.Fatal("the dead pod has answered")
+	}
+
+	route("LAN.1")
+	if pod.do(fromSamePort) == nil {
+		t.Fatal("the port isn't tied to the dead pod")
+	}
+
+	release("LAN.3", 0)
+	release("LAN.2", 1)
+	testenv.Eventually(t, "a connection from the same port", func() error { return pod.do(fromSamePort) })
+
+	other.run("nft flush ruleset")
+	if err := echo(established); err != nil {
+		t.Errorf("an established connection: %v", err)
 	}
 }
