@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/integration/lab/testnet"
 	"kineshim/testkit/program"
 )
 
@@ -237,6 +238,38 @@ func (h *Host) SetCable(plugged bool) {
 	defer h.mu.Unlock()
 	h.unplugged = !plugged
 	h.site.must(h.site.Net.SetPort(h.Name, plugged))
+}
+
+// PullCable unplugs the host for a while.
+func (h *Host) PullCable(d time.Duration) {
+	h.site.t.Helper()
+	end := time.Now().Add(d)
+	h.SetCable(false)
+	time.Sleep(time.Until(end))
+	h.SetCable(true)
+}
+
+// Freeze pauses the host for a while, as a hypervisor does: no process runs, and its kernel answers
+// nobody, but its link stays up and its clock continues.
+func (h *Host) Freeze(d time.Duration) {
+	s := h.site
+	s.t.Helper()
+	cgroups, err := os.ReadFile(h.dir + "/cgroups")
+	s.must(err)
+	cgroup, _, _ := strings.Cut(string(cgroups), "\n")
+
+	set := func(frozen string, port ...string) error {
+		_, err := s.Net.Run(testnet.Switch, "", "ip", append([]string{"link", "set", "dev", h.Name}, port...)...)
+		return errors.Join(err, os.WriteFile(cgroup+"/cgroup.freeze", []byte(frozen), 0o644))
+	}
+
+	s.Logf("%s is frozen", h.Name)
+	end := time.Now().Add(d)
+	err = set("1", "nomaster")
+	time.Sleep(time.Until(end))
+	state, readErr := os.ReadFile(cgroup + "/cgroup.events")
+	s.must(errors.Join(err, readErr, set("0", "master", "br0"), contains(string(state), []string{"frozen 1"})))
+	s.Logf("%s continues", h.Name)
 }
 
 // saveLogs copies the journal of a running host to dir, and the logs that aren't in the journal.

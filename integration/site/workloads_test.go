@@ -102,18 +102,13 @@ func (s *shop) requireNoFailure(during string, result traffic) {
 	}
 }
 
+// TestWorkloads_BriefSilenceDoesNoHarm has the faults that are only too short.
 func TestWorkloads_StayThroughHarmlessFaults(t *testing.T) {
 	s := newShop(t)
 	s.installPlugs()
 	all := []*Host{s.Node1, s.Node2, s.Witness}
-	pull := func(h *Host, d time.Duration) {
-		h.SetCable(false)
-		time.Sleep(d)
-		h.SetCable(true)
-	}
+	acted := regexp.MustCompile("ServerSilent|ServerLost|Deleted|Lease|Evicted|TakingOver")
 	for _, fault := range []func(primary, standby *Host){
-		func(primary, _ *Host) { pull(primary, 3*time.Second) },
-		func(_, standby *Host) { pull(standby, 3*time.Second) },
 		func(primary, _ *Host) { primary.Run("systemctl restart kineshim") },
 		func(_, standby *Host) { standby.Run("systemctl stop kineshim; sleep 9; systemctl start kineshim") },
 		func(_, _ *Host) {
@@ -123,7 +118,7 @@ func TestWorkloads_StayThroughHarmlessFaults(t *testing.T) {
 		},
 		func(primary, standby *Host) {
 			primary.Run("shimctl pause")
-			pull(standby, settled)
+			standby.PullCable(settled)
 			time.Sleep(2 * time.Second)
 			primary.Run("shimctl resume")
 		},
@@ -151,7 +146,7 @@ func TestWorkloads_StayThroughHarmlessFaults(t *testing.T) {
 		time.Sleep(steady)
 		fault(primary, standby)
 		s.Primary()
-		if events := primary.events(); regexp.MustCompile("ServerLost|Deleted|Lease|Evicted|TakingOver").MatchString(events) {
+		if events := primary.events(); acted.MatchString(events) {
 			t.Fatal(events)
 		}
 	}
