@@ -42,9 +42,11 @@ type evidence struct {
 
 // recordSilence accounts for the time that is about to pass.
 func (m *machine) recordSilence(next time.Duration) {
-	m.silentFor += next
-	observed := m.other().reachesWitness() || m.other().frozen() // a frozen observer notices no interruption
-	if m.online() || !observed {
+	if !m.online() {
+		m.silentFor += next
+	}
+	interrupted := m.online() || !m.other().reachesWitness()
+	if interrupted && !m.other().frozen() { // a frozen observer can't notice
 		m.silentFor = 0
 	}
 	if m.hearsPeer() {
