@@ -92,7 +92,8 @@ func (s standpoint) waiting(c health.Condition, down string) health.Condition {
 	unplug := confirmOff(s.other, s.self)
 	_, hasSwitch := s.settings.Fence[s.other]
 	canCut := hasSwitch && s.incident.spared == "" && s.incident.switchProblem == nil
-	if s.Paused || !s.verdict.Lost && !s.verdict.HeldOff || s.needsProof() && !canCut {
+	willBeLost := s.verdict.Lost || s.verdict.HeldOff || s.verdict.Confirming
+	if s.Paused || !willBeLost || (s.needsProof() && !canCut) {
 		c.Summary += fmt.Sprintf(" until %s is back, or is known to be off.", s.other)
 		return c.Do(unplug)
 	}

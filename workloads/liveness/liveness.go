@@ -115,8 +115,9 @@ type Verdict struct {
 	// Doubt has the reason.
 	Lost  bool
 	Doubt string
-	// HeldOff means that the doubt ends with the hold-off.
-	HeldOff bool
+	// HeldOff means that the doubt ends with the hold-off, and Confirming that it ends once the witness
+	// has agreed for long enough.
+	HeldOff, Confirming bool
 	// Confirmed is how long the witness has agreed without a break.
 	Confirmed time.Duration
 }
@@ -130,11 +131,13 @@ func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
 
 	switch {
 	case !v.Silent:
-	case t.silence.elapsed(now) < after || now.Sub(t.observed) > maxGap:
+	case !t.silence.running() || now.Sub(t.observed) > maxGap:
 		v.Doubt = "the witness hasn't confirmed it: it is unreachable, or older than version 0.3.0"
 	case !t.Settled(holdOff, now):
 		v.Doubt = t.holdOffCause + ", so the other one " + Deadline(t.holdOffSince.Add(holdOff))
 		v.HeldOff = true
+	case t.silence.elapsed(now) < after:
+		v.Doubt, v.Confirming = "the witness has only just confirmed it", true
 	default:
 		v.Lost = true
 	}

@@ -125,3 +125,29 @@ func TestTracker_StallIsNoSilence(t *testing.T) {
 		}
 	}
 }
+
+// This server's own cable is pulled for a moment, and then the other machine falls silent.
+func TestTracker_DoesNotBlameAWitnessThatAgrees(t *testing.T) {
+	const after = 5 * time.Second
+	now := time.Now()
+	tracker := New(now, true)
+	observe := func(confirmed bool, times int) Verdict {
+		for range times {
+			now = now.Add(500 * time.Millisecond)
+			tracker.Running(now)
+			tracker.Silent(confirmed, now)
+		}
+		return tracker.Verdict(after, time.Minute, now)
+	}
+
+	observe(false, 4)
+	if v := observe(true, 7); !v.Silent || !v.Confirming || v.Lost {
+		t.Errorf("Verdict() = %+v, want a silence that is being confirmed", v)
+	}
+	if v := observe(false, 1); v.Confirming || v.Lost {
+		t.Errorf("Verdict() = %+v, want an unconfirmed silence", v)
+	}
+	if v := observe(true, 11); !v.Lost {
+		t.Errorf("Verdict() = %+v, want a loss", v)
+	}
+}
