@@ -25,7 +25,8 @@ func (m *Manager) countAPIServers(ctx context.Context) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	frozen := m.blind && running == 0 && time.Since(m.unchangedAt) <= unchangedFor
-	if frozen || !m.blind && running > 0 {
+	observed := !m.blind && running > 0
+	if frozen || observed {
 		m.unchangedAt = time.Now()
 	}
 	return running
