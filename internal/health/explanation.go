@@ -1,0 +1,51 @@
+package health
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Explanation is a code's entry in the manual, as plain text. Commands and names are in backquotes.
+type Explanation struct {
+	Meaning string `json:"meaning"`
+	Remedy  string `json:"remedy"`
+	// Pages are the paths of the pages that the texts refer to. A path may end with #heading.
+	Pages []string `json:"pages,omitempty"`
+}
+
+// Explain returns a code's explanation. It reports false for an unknown code, such as a newer release's.
+func (m Manual) Explain(code Code) (Explanation, bool) {
+	check, known := byCode[code]
+	if !known {
+		return Explanation{}, false
+	}
+	return m.Render(check.Meaning, check.Remedy), true
+}
+
+var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\(([^)]+)\)`)
+
+// Render turns texts that are written like those of a Check into an explanation.
+func (m Manual) Render(meaning, remedy string) Explanation {
+	e := Explanation{
+		Meaning: markdownLink.ReplaceAllString(meaning, "$1"),
+		Remedy:  markdownLink.ReplaceAllString(remedy, "$1"),
+	}
+
+	for _, link := range markdownLink.FindAllStringSubmatch(meaning+" "+remedy, -1) {
+		page := m.Locate(citedPage(link[2]))
+		if !slices.Contains(e.Pages, page) {
+			e.Pages = append(e.Pages, page)
+		}
+	}
+	return e
+}
+
+// citedPage returns the target of a link in codesPage as messages cite it.
+func citedPage(target string) string {
+	if strings.HasPrefix(target, "#") {
+		return codesPage + target
+	}
+	return path.Join(path.Dir(codesPage), target)
+}
