@@ -5,28 +5,10 @@
 # The program stays in /var/tmp/kineshim-restic. Delete that directory to get a later release.
 set -euo pipefail
 
-die() {
-	echo "newest-restic: $*" >&2
-	exit 1
-}
-
-dir=/var/tmp/kineshim-restic
-mkdir -p "$dir"
-[[ -O $dir ]] || die "$dir belongs to another user: delete it"
-
-if [[ ! -x $dir/restic ]]; then
-	command -v micromamba >/dev/null ||
-		die "restic comes from conda-forge: install micromamba (https://mamba.readthedocs.io)"
-	echo "newest-restic: restic from conda-forge, into $dir" >&2
-	work=$(mktemp -d "$dir/new.XXXXXX")
-	trap 'rm -rf "$work"' EXIT
-	MAMBA_ROOT_PREFIX=$work/cache micromamba create -y -q -p "$work/env" \
-		--override-channels -c conda-forge restic >&2 || die "restic was not installed"
-	mv "$work/env/bin/restic" "$dir/restic"
-fi
+restic=$("$(dirname "${BASH_SOURCE[0]}")/conda-program.sh" restic)
 
 if (($# == 0)); then
-	echo "$dir/restic"
+	echo "$restic"
 else
-	PATH=$dir:$PATH "$@"
+	PATH=$(dirname "$restic"):$PATH "$@"
 fi
