@@ -1,50 +1,39 @@
 package doclinks
 
 import (
-	"io/fs"
 	"os"
-	"path"
-	"regexp"
 	"slices"
+	"strings"
 	"testing"
+	"testing/fstest"
 )
 
-// citation matches the path of a page in a message, a comment or a unit.
-var citation = regexp.MustCompile(`\bdocs/[a-z0-9/-]+\.md\b`)
+func TestCitations_NamePagesAndHeadingsThatExist(t *testing.T) {
+	repository := os.DirFS("../../..")
+	citations, err := Citations(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
 
-// citing are the directories whose files may cite pages. Markdown files have links instead.
-var citing = []string{
-	"backup", "cmd", "deploy", "failover", "integration", "internal", "kineshim", "node", "raftwitness", "scripts",
-	"testkit", "volumes", "workloads",
-	"proto",
+	for _, c := range citations {
+		if !resolves(repository, ".", c.Target) {
+			t.Errorf("%s cites %s, which doesn't exist", c.File, c.Target)
+		}
+	}
 }
 
-func TestCitations_NamePagesThatExist(t *testing.T) {
-	files, checked := os.DirFS("../../.."), 0
-	check := func(name string, e fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case e.IsDir() && slices.Contains([]string{"testdata", "doclinks"}, e.Name()):
-			return fs.SkipDir
-		case !e.Type().IsRegular() || path.Ext(name) == ".md":
-			return nil
-		}
-		text, err := fs.ReadFile(files, name)
-		for _, page := range citation.FindAll(text, -1) {
-			checked++
-			if _, err := fs.Stat(files, string(page)); err != nil {
-				t.Errorf("%s cites %s, which doesn't exist", name, page)
-			}
-		}
-		return err
+func TestCitations_IncludeAnchorsAppendedToConstants(t *testing.T) {
+	got, err := citationsIn(fstest.MapFS{
+		"a.go": {Data: []byte(`const manual = "docs/a.md" // see docs/b.md#one.`)},
+		"b.go": {Data: []byte(`warn("see "+manual+"#two", other+"#three")`)},
+	}, ".")
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, dir := range citing {
-		if err := fs.WalkDir(files, dir, check); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if checked == 0 {
-		t.Fatal("found no citations")
+
+	want := []Citation{{"a.go", "docs/a.md"}, {"a.go", "docs/b.md#one"}, {"b.go", "docs/a.md#two"}}
+	slices.SortFunc(got, func(a, b Citation) int { return strings.Compare(a.File+a.Target, b.File+b.Target) })
+	if !slices.Equal(got, want) {
+		t.Errorf("citationsIn() = %v; want %v", got, want)
 	}
 }

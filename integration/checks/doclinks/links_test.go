@@ -1,4 +1,3 @@
-// Package doclinks checks the links between the repository's Markdown files.
 package doclinks
 
 import (
