@@ -94,6 +94,14 @@ packages: cross $(TOOLS)/nfpm $(MANUAL) ## build packages of kineshim and raftwi
 	@$(if $(filter-out deb rpm,$(FORMATS)),$(error FORMATS can have deb and rpm))
 	@$(PACKAGING) deploy/packages/build.sh
 
+# The version that is installed from conda-forge if the PATH has no mdbook.
+MDBOOK_VERSION := 0.5.2
+
+.PHONY: docs
+docs: ## build the manual as a website with search in dist/manual, and check its links (needs mdbook or micromamba)
+	@mdbook=$$(command -v mdbook || scripts/conda-program.sh mdbook=$(MDBOOK_VERSION)); \
+		go run ./scripts/book -mdbook "$$mdbook" -version "$(VERSION)" -out $(call quote,$(DIST)/manual)
+
 .PHONY: clean
 clean: ## stop the cluster of `make run`; remove run/, bin/, dist/
 	@scripts/clean.sh $(RUN)
