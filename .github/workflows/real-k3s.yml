@@ -67,7 +67,7 @@ jobs:
           sudo aa-teardown || echo "::warning::Some AppArmor profiles are still loaded."
           sudo git config --system --add safe.directory "$PWD"
 
-      - name: Follow the quickstart, and test failovers
+      - name: Follow the quickstart, and then the failover tests
         timeout-minutes: 100
         run: |
           sudo env "PATH=$PATH" "SITE_OUT=$SITE_OUT" make site-test ONLY=^TestQuickstart_ \

@@ -19,7 +19,7 @@ need() { command -v "$1" >/dev/null || die "$1 is missing: apt-get install $2"; 
 # It is written into a script, into apt's and dnf's sources, and into commands that operators paste.
 [[ $url =~ ^https?://[A-Za-z0-9][A-Za-z0-9._~:/%+-]*$ ]] ||
 	die "set URL to the http:// or https:// address at which you will publish it, without a query or a password"
-[[ -f $KEY && -r $KEY ]] || die "set KEY to a file from gpg --export-secret-keys; see docs/start/install.md"
+[[ -f $KEY && -r $KEY ]] || die "set KEY to a file from gpg --export-secret-keys; see docs/reference/repository.md"
 need gpg gpg
 [[ $FORMATS != *deb* ]] || need apt-ftparchive apt-utils
 [[ $FORMATS != *rpm* ]] || { need rpmsign rpm && need createrepo_c createrepo-c; }

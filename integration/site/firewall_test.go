@@ -45,7 +45,7 @@ func (h *Host) requireFirewallBlocks() {
 
 // The user opens nothing but what init and join print.
 func TestFirewall_QuickstartAndPowerCutWithUFW(t *testing.T) {
-	s, page := New(t, WithPostgres), ReadPage(t, "docs/start/quickstart.md")
+	s, page := New(t, WithPostgres), ReadPage(t, quickstartPage)
 	// The kernel's log belongs to the machine that runs the test.
 	const enableUFW = aptInstall + "ufw >/dev/null; ufw logging off; ufw --force enable"
 	Wait(s.Node1.Start(enableUFW), s.Node2.Start(enableUFW), s.Witness.Start(enableUFW))
@@ -91,7 +91,7 @@ func TestFirewall_QuickstartAndPowerCutWithUFW(t *testing.T) {
 	})
 
 	s.PowerOn(primary)
-	standby.Run(page.Command("shimctl wait"))
+	standby.Run("shimctl wait")
 	s.AwaitNodes(primary)
 	requireWorks("a boot", primary)
 	standby.Run("shimctl status")

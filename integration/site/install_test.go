@@ -13,7 +13,7 @@ const mainPID = "systemctl show --property MainPID --value kineshim"
 
 // Three commands take bare machines to an armed cluster.
 func TestInstall_FromRepository(t *testing.T) {
-	s, page := New(t, Bare), ReadPage(t, "docs/start/install.md")
+	s, page := New(t, Bare), ReadPage(t, "docs/reference/repository.md")
 	s.Node1.Run(page.Command("sh -s - init")+" --dry-run; test ! -e /etc/kineshim", "would install kineshim")
 	out := s.Node1.Type("", page.Command("sh -s - init"))
 	joins := JoinCommands(out)
@@ -46,8 +46,7 @@ func TestInstall_FromRepository(t *testing.T) {
 	}
 	checkService(s, s.Node2)
 
-	// TestInstall_FromSource runs the others; make packages-test builds packages and repositories.
-	page.RequireAllUsed("make ", "_*.deb", "gpg ")
+	page.RequireAllUsed("make repository", "gpg ") // make packages-test builds repositories
 }
 
 // completion returns a command that prints what bash offers at the end of a line.
@@ -112,6 +111,7 @@ test -z "$(find /usr/local -type f -path '*raftwitness*')"`)
 	s.Witness.Run("cd /lab/dist; " + page.Command("./raftwitness_*.deb") + " -y; systemctl start raftwitness")
 	s.Node2.Run("shimctl wait")
 	s.Node2.Run(inSources("! make install"), "the package kineshim is installed")
+	page.RequireAllUsed("make packages") // make site-test has run it
 }
 
 // onBuildMachine runs a script in the checkout, with this machine's network and programs.

@@ -54,8 +54,7 @@ func TestMigrate(t *testing.T) {
 		})
 	}
 	if passed == len(cases) {
-		// These need servers that the site doesn't have. make e2e covers their imports and exports.
-		page.RequireAllUsed("etcd.snap", "db.example")
+		page.RequireAllUsed()
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+const quickstartPage = "docs/start/quickstart.md"
+
 // laptop runs kubectl outside the cluster.
 type laptop struct {
 	*Site
@@ -48,46 +50,77 @@ func (l laptop) writes(written *[]string) {
 	l.must(contains(out, *written))
 }
 
-func TestQuickstart_AndFailoverTest(t *testing.T) {
-	s := New(t, WithPostgres)
-	s.RecordNetworks(s.members()...)
-	s.InstallPackages()
-	page := ReadPage(t, "docs/start/quickstart.md", "Test a failover")
-	out := s.Node1.Run(page.Command("kineshim init"))
-	s.Join(out)
-	for _, join := range []string{"| kineshim join", "| raftwitness join"} {
-		page.Command(join) // the same as init prints, but with a shortened token
-		s.must(contains(out, []string{join}))
-	}
-	s.Node1.Run(page.Command("install-command |"), "stable release")
-	if strings.Contains(s.Node2.Run(page.Command("install-command |")), "stable release") {
-		t.Error("the second server's version isn't pinned")
-	}
-	s.AwaitNodes(s.Servers()...)
-	s.Node1.Run(page.Command("get nodes"), "node1", "node2")
-	token := s.Node1.Run(page.Command("server/token"))
-	s.Node2.Run(page.Command("server/token"), token)
-	_, password, _ := strings.Cut(token, "::server:")
-	if agent := s.Node2.Run(page.Command("--agent"), VIP); strings.Contains(agent, password) {
-		t.Error("agents get the server token")
-	}
-	l := newLaptop(s, s.Node2.Run(page.Command("k3s kubeconfig"), VIP))
-	for _, h := range s.Servers() {
-		// A lab on a busy machine may get warnings about its disk and its clock, but no failures.
-		if out, _ := h.Try(page.Command("shimctl doctor")); strings.Contains(out, "FAIL") {
-			t.Errorf("doctor fails on %s", h.Name)
-		}
-	}
-	page.RequireAllUsed()
-	s.Node1.Deploy()
-	testFailover(t, s, l)
+// quickstart follows the page, from bare machines to a protected site.
+type quickstart struct {
+	*Site
+	page *Page
+	ntfy pushes
 }
 
-func testFailover(t *testing.T, s *Site, l laptop) {
-	page := ReadSection(t, "docs/start/quickstart.md", "Test a failover")
+// The workflow real-k3s.yml runs this test too, so it must not need k3s's add-ons.
+func TestQuickstart_AndFailoverTest(t *testing.T) {
+	s := &quickstart{Site: New(t, Bare), page: ReadPage(t, quickstartPage)}
+	s.RecordNetworks(s.members()...)
+	s.createCluster()
+	l := s.installK3s()
+	s.Node1.Deploy()
+
+	recoveryKey := s.backUp()
+	s.addVolume()
+	s.addAlarms()
+	s.setWindow()
+
+	s.requireObjectInBackup(recoveryKey)
+	s.requireFileInBackup(recoveryKey)
+	s.requireQuietDoctor()
+	s.page.RequireAllUsed()
+
+	s.testFailover(l)
+}
+
+// onServers runs a command on both servers at once.
+func (s *quickstart) onServers(command string) {
+	s.t.Helper()
+	Wait(s.Node1.Start(command), s.Node2.Start(command))
+}
+
+func (s *quickstart) createCluster() {
+	prepare := "cd /lab/dist; " + s.page.Command("apt-get update") + "\n"
+	witness := s.Witness.Start(prepare + s.page.Command("./raftwitness_"))
+	s.onServers(prepare + s.page.Command("./kineshim_"))
+	witness()
+
+	out := s.Node1.Run(s.page.Command("kineshim init"))
+	s.Join(out)
+	for _, join := range []string{"| kineshim join", "| raftwitness join"} {
+		s.page.Command(join) // the same as init prints, but with a shortened token
+		s.must(contains(out, []string{join}))
+	}
+}
+
+func (s *quickstart) installK3s() laptop {
+	s.Node1.Run(s.page.Command("install-command |"), "stable release")
+	if strings.Contains(s.Node2.Run(s.page.Command("install-command |")), "stable release") {
+		s.t.Error("the second server's version isn't pinned")
+	}
+	s.AwaitNodes(s.Servers()...)
+	s.Node1.Run(s.page.Command("get nodes"), "node1", "node2")
+
+	token := s.Node1.Run(s.page.Command("server/token"))
+	s.Node2.Run(s.page.Command("server/token"), token)
+	_, password, _ := strings.Cut(token, "::server:")
+	if agent := s.Node2.Run(s.page.Command("--agent"), VIP); strings.Contains(agent, password) {
+		s.t.Error("agents get the server token")
+	}
+
+	return newLaptop(s.Site, s.Node2.Run(s.page.Command("k3s kubeconfig"), VIP))
+}
+
+func (s *quickstart) testFailover(l laptop) {
+	page := ReadPage(s.t, "docs/start/failover-test.md")
 	var written []string
 	requirePrimary := func(h *Host) {
-		t.Helper()
+		s.t.Helper()
 		h.Until("shimctl status || true", h.Name+" is the primary")
 		l.writes(&written)
 		s.RequireNetworksUnchanged(h.Name + " has become the primary")
@@ -111,9 +144,11 @@ func testFailover(t *testing.T, s *Site, l laptop) {
 	requirePrimary(s.Node1)
 	s.Node1.Run(pods, before)
 
+	earlier := len(s.ntfy.all())
 	s.Node1.PowerOff()
 	l.writes(&written)
 	requirePrimary(s.Node2)
+	s.awaitPush(earlier, "node2 has taken over from node1")
 	l.until("get node node1", "NotReady")
 	s.Node2.CheckApplication()
 	s.PowerOn(s.Node1)

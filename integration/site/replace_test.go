@@ -65,14 +65,14 @@ func TestReplace_EachMachine(t *testing.T) {
 	s.Spare.AwaitStatus("it has taken over", func(st Status) bool { return st.Serving && st.Primary == "node2" })
 	replaceServer("node1", s.Spare, s.Node1)
 	s.Node1.Run("shimctl promote node1 && shimctl wait && test ! -e node1.json")
-	// TestReplace_KeepsMachinesAndData runs the commands with files, and TestVolumeBackup those for volumes.
-	page.RequireAllUsed(".json", "shimctl volumes")
+	page.RequireAllUsed("shimctl volumes") // see TestVolumeBackup
 }
 
 // Members are replaced without new disks: after a restart and a renewal of the CA, at a new address,
 // with files, and after serve --alone.
 func TestReplace_KeepsMachinesAndData(t *testing.T) {
 	page, emergency := ReadPage(t, "docs/operate/replace.md"), ReadPage(t, "docs/recover/emergency.md")
+	withFile := ReadSection(t, "docs/reference/manual-setup.md", "Replace a member with a file")
 	s := New(t, WithPostgres)
 	s.InstallPackages()
 	s.CreateCluster("")
@@ -105,8 +105,8 @@ func TestReplace_KeepsMachinesAndData(t *testing.T) {
 		host                  *Host
 		command, file, script string
 	}{
-		{s.Node2, "shimctl node replace node2 --yes", "node2.json", page.Command("kineshim join node2.json")},
-		{s.Spare, "shimctl witness replace --yes", "witness.json", page.Command("raftwitness join witness.json")},
+		{s.Node2, "shimctl node replace node2 --yes", "node2.json", withFile.Command("kineshim join node2.json")},
+		{s.Spare, "shimctl witness replace --yes", "witness.json", withFile.Command("raftwitness join witness.json")},
 	} {
 		join = joinCommand(t, s.Node1.Run(m.command))
 		m.host.startWithInput("cat >"+m.file, s.Node1.Run("cat "+m.file), nil)()
@@ -114,6 +114,7 @@ func TestReplace_KeepsMachinesAndData(t *testing.T) {
 		s.Primary()
 		refuses(t, m.host, join, "has already joined")
 	}
+	withFile.RequireAllUsed()
 
 	s.Node2.Run("shimctl promote node2 && shimctl wait")
 	s.Node1.PowerOff()

@@ -37,6 +37,7 @@ func newTutorial(t *testing.T) *tutorial {
 	s.Node1.Write("/root/addons.yaml", addons+"---\n"+localPathClass)
 	s.Node1.Run("k3s kubectl apply -f /root/addons.yaml")
 	Wait(s.Node1.equip(), s.Node2.equip())
+	s.Node1.Run(ReadPage(t, quickstartPage).Command("backup setup"))
 	return s
 }
 
@@ -84,8 +85,6 @@ func (s *tutorial) startGitea() {
 }
 
 func (s *tutorial) backUp() {
-	Wait(s.Node1.Start(s.page.Command("install -y restic")), s.Node2.Start(s.page.Command("install -y restic")))
-	s.Node1.Run(s.page.Command("backup setup"), "AGE-SECRET-KEY-")
 	s.Node1.Run(s.page.Command("shimctl workloads"), "gitea", "node1")
 	s.Node1.Run(s.page.Command("volumes backup"))
 	s.Witness.Run(s.api("repos/demo/notes/issues") + ` -o /dev/null -d '{"title": "` + issueTitle + `"}'`)

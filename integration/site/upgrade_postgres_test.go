@@ -10,6 +10,7 @@ import (
 func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	s := New(t, WithPostgres)
 	page := ReadSection(t, "docs/operate/upgrade.md", "PostgreSQL and the OS")
+	rare := ReadSection(t, upgradeDetailsPage, "Major upgrades of PostgreSQL")
 	s.InstallPackages()
 	s.CreateCluster("--vip " + VIP)
 	for _, h := range s.Servers() { // the user's answers
@@ -59,13 +60,13 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	check("upgraded", "17")
 
 	_, standby = s.Primary()
-	standby.Run(page.Block("--to 15"), "armed")
+	standby.Run(rare.Block("--to 15"), "armed")
 	check("downgraded", "15")
 
 	// As after a reinstallation, only the standby has the new version.
 	primary, standby = s.Primary()
 	primary.Run("apt-get purge -y postgresql-17 postgresql-client-17")
-	standby.Run(page.Command("--solo"))
+	standby.Run(rare.Command("--solo"))
 	standby.CheckKey("downgraded", "kept")
 	primary.Run(install)
 	check("upgraded without a standby", "17")
@@ -76,4 +77,5 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	}
 	check("cleaned up", "17")
 	page.RequireAllUsed()
+	rare.RequireAllUsed()
 }

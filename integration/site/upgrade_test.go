@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+const upgradeDetailsPage = "docs/reference/upgrades.md"
+
 // buildRelease builds 0.2.0's packages with its own scripts into $1, unless they are there.
 const buildRelease = `[[ ! -d $1 ]] || exit 0
 make bin/tools/nfpm
@@ -20,6 +22,7 @@ mv dist "$1"`
 // A cluster from 0.2.0's packages is upgraded, rolled back and upgraded again, under Kubernetes.
 func TestUpgrade_FromPackagesOfPreviousRelease(t *testing.T) {
 	s, page := New(t, WithPostgres), ReadPage(t, "docs/operate/upgrade.md", "PostgreSQL and the OS")
+	details := ReadPage(t, upgradeDetailsPage, "Major upgrades of PostgreSQL")
 	onBuildMachine(t, buildRelease, filepath.Join(s.files, "release-0.2.0"))
 	packages := map[*Host]string{s.Node1: "kineshim", s.Node2: "kineshim", s.Witness: "raftwitness"}
 	onAll := func(command func(name string) string, prints ...string) {
@@ -55,15 +58,15 @@ token: a-token-for-this-test
 		t.Helper()
 		check := func(prints ...string) {
 			t.Helper()
-			s.Node1.Until(page.Command("upgrade-check"), prints...)
+			s.Node1.Until(details.Command("upgrade-check"), prints...)
 		}
 		primary, standby := s.Primary()
 		check("0.2.0  to be upgraded to", "next: on witness: install raftwitness")
 		s.Witness.Run(page.Command("restart raftwitness"))
 		check("next: on " + standby.Name)
-		standby.Run(strings.ReplaceAll(page.Block("promote node2"), "node2", standby.Name))
+		standby.Run(strings.ReplaceAll(details.Block("promote node2"), "node2", standby.Name))
 		check("next: on " + primary.Name)
-		primary.Run(page.Command("restart kineshim"))
+		primary.Run(details.Command("restart kineshim"))
 		check("next: shimctl upgrade-finish")
 		s.Node1.CheckApplication()
 	}
@@ -87,10 +90,10 @@ token: a-token-for-this-test
 
 	onAll(func(name string) string { return page.Command("install -y " + name) }, "the old version runs until")
 	upgrade()
-	wait, finish, _ := strings.Cut(page.Command("upgrade-finish"), "&&") // the first sudo would take the input
+	wait, finish, _ := strings.Cut(details.Command("upgrade-finish"), "&&") // the first sudo would take the input
 	s.Node1.Run(wait)
 	s.Node1.Type("finish upgrade", finish)
-	s.Node1.Until(page.Command("upgrade-check"), "the upgrade is finished")
+	s.Node1.Until(details.Command("upgrade-check"), "the upgrade is finished")
 	s.Node1.CheckApplication()
 	s.Node1.Run("systemctl show -p NRestarts k3s", "NRestarts=0")
 
@@ -99,4 +102,5 @@ token: a-token-for-this-test
 	}
 	s.RequireNetworksUnchanged("the upgrade, and a restart of resolved")
 	page.RequireAllUsed("maintenance restart") // see TestUpdates_UpgradeRunningDaemons
+	details.RequireAllUsed()
 }
