@@ -113,10 +113,11 @@ spec:
 func TestAddresses_WebsitesSeeTheClient(t *testing.T) {
 	const request = "curl -sf -m 2 http://" + VIP + "/cgi-bin/client"
 	const doctor = "shimctl doctor || true"
-	page := ReadSection(t, "docs/set-up/address.md", "Keep the client's address")
+	page := ReadSection(t, "docs/reference/address-recipes.md", "Keep the client's address")
 	s := NewFrom(t, K3s)
 	for _, h := range s.Servers() { // the site's installer disables ServiceLB, unlike k3s's
-		h.Write("/etc/rancher/k3s/config.yaml.d/lab.yaml", "disable: [coredns, local-storage, metrics-server, traefik]\n")
+		h.Write("/etc/rancher/k3s/config.yaml.d/lab.yaml",
+			"disable: [coredns, gateway-api-crd, local-storage, metrics-server, traefik]\n")
 		h.Run("systemctl restart k3s")
 	}
 	s.Node1.Write("/root/ingress.yaml", ingressBehindServiceLB)

@@ -7,7 +7,7 @@ import (
 
 func TestDNS_SurvivesAPowerCut(t *testing.T) {
 	const maxOutage = 10 * time.Second // a resolver's default: two attempts of 5 s
-	page := ReadSection(t, "docs/set-up/address.md", "DNS for your network")
+	page := ReadSection(t, "docs/reference/address-recipes.md", "DNS for your network")
 	s := New(t, WithPostgres)
 	s.RecordNetworks(s.Servers()...)
 	s.InstallPackages()

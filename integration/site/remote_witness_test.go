@@ -63,7 +63,7 @@ func (s *Site) moveWitnessOffSite() {
 // createWithRemoteWitness follows the manual.
 func (s *Site) createWithRemoteWitness() {
 	page := ReadSection(s.t, "docs/set-up/remote-witness.md", "Set up")
-	joins := JoinCommands(s.Node1.Run(page.Command("kineshim init") + " --k3s --vip " + VIP))
+	joins := JoinCommands(s.Node1.Run(page.Command("kineshim init")))
 	if len(joins) != 1 {
 		s.t.Fatalf("init has printed %d join commands, not 1", len(joins))
 	}
