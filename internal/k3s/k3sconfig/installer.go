@@ -28,7 +28,8 @@ func (k Server) InstallerInput() (args []string, variables map[string]string) {
 }
 
 // installerVariable matches the variables that the installer copies into the unit's environment file.
-var installerVariable = regexp.MustCompile(`^((K3S|CONTAINERD)_\w+|(?i:(no|https?)_proxy))$`)
+// Older installers drop KINE_*, but our commands download the current one, whichever k3s they install.
+var installerVariable = regexp.MustCompile(`^((K3S|CONTAINERD|KINE)_\w+|(?i:(no|https?)_proxy))$`)
 
 // InstallerBinDir returns the directory in which k3s's installer must replace the program.
 func (k Server) InstallerBinDir() (string, error) {

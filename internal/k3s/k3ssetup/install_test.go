@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"kineshim/internal/k3s/k3sconfig"
@@ -31,6 +32,28 @@ func TestServerInstallCommand_InAShell(t *testing.T) {
 		cmd.Env = []string{"PATH=" + root}
 		if out, err := cmd.Output(); string(out) != want || (err != nil) != (want == "") {
 			t.Errorf("with %q: got %q, %v; want %q", curl, out, err, want)
+		}
+	}
+}
+
+func TestServerUpgradeCommand_KeepsVariablesOrRefuses(t *testing.T) {
+	for name, kept := range map[string]bool{
+		"K3S_NODE_NAME": true, "CONTAINERD_LOG_LEVEL": true, "KINE_COMPACT_INTERVAL": true, "https_proxy": true,
+		"KINESHIM_CONFIG": false, "GOGC": false,
+	} {
+		root := t.TempDir()
+		k3stest.WriteFiles(t, root, map[string]string{
+			unitFile:          "EnvironmentFile=-" + unitFile + ".env\nExecStart=/usr/local/bin/k3s server\n",
+			unitFile + ".env": name + "=1\n",
+		})
+		k, err := k3sconfig.Inspect(root)
+		k3stest.Must(t, err)
+
+		command, err := ServerUpgradeCommand("v2", k)
+		passed := strings.Contains(command, " "+name+"=1 ")
+		refused := err != nil && strings.Contains(err.Error(), name)
+		if passed != kept || refused == kept {
+			t.Errorf("%s: ServerUpgradeCommand() = %q, %v; want it kept: %t", name, command, err, kept)
 		}
 	}
 }
