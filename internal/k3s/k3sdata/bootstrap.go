@@ -177,9 +177,10 @@ func (b *Bootstrap) conflicts(serverDir string) (newer []string, otherCA bool, e
 	return newer, otherCA, nil
 }
 
-// lacksKeyIn reports whether the server directory has a key for Secrets, and the bootstrap data has none. k3s
-// stores that data only once, so a key that it generates later stays on one disk. storable means that the
-// directory has all other files too, so that k3s can store them again.
+// lacksKeyIn reports whether the server directory has a key for Secrets, and the bootstrap data has none. That
+// happens if secrets-encryption is simply added to an existing cluster: k3s generates a key at its next start, and
+// doesn't store it. The keys from "k3s secrets-encrypt" are stored. storable means that the directory has all
+// other files too, so that k3s can store them again.
 func (b *Bootstrap) lacksKeyIn(serverDir string) (lacks, storable bool, err error) {
 	hasKey := func(config []byte) bool { return bytes.Contains(config, []byte(`"secret"`)) }
 	config, err := os.ReadFile(filepath.Join(serverDir, encryptionFile))

@@ -152,6 +152,31 @@ func TestDiagnose_KeepsBootstrapDataUnlessAllFilesAreHere(t *testing.T) {
 	}
 }
 
+// "k3s secrets-encrypt enable" stores a configuration without a key, and "rotate-keys" stores one with a key.
+func TestBootstrap_LacksOnlyAKeyThatK3sDidNotStore(t *testing.T) {
+	const (
+		noKey   = `{"resources": ["secrets"], "providers": [{"identity": {}}]}`
+		withKey = `{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [{"secret": "a"}]}}]}`
+	)
+	for name, c := range map[string]struct {
+		stored, onDisk string
+		lacks          bool
+	}{
+		"after enable":                    {noKey, noKey, false},
+		"after rotate-keys":               {withKey, withKey, false},
+		"before the other server's start": {withKey, noKey, false},
+		"only the option was added":       {"", withKey, true},
+	} {
+		dir := t.TempDir()
+		k3stest.WriteFiles(t, dir, map[string]string{encryptionFile: c.onDisk})
+		b := Bootstrap{files: map[string]storedFile{encryptionFile: {Content: []byte(c.stored)}}}
+
+		if lacks, _, err := b.lacksKeyIn(dir); lacks != c.lacks || err != nil {
+			t.Errorf("%s: lacksKeyIn() = %t, %v; want %t", name, lacks, err, c.lacks)
+		}
+	}
+}
+
 func TestWithoutEtcdMarks_KeepsEverythingElse(t *testing.T) {
 	status := k3stest.Field(3, k3stest.Pair(5, "Hostname", "node1"), k3stest.Pair(5, "InternalIP", "192.168.1.10"))
 	meta := slices.Concat(k3stest.Field(1, []byte("node1")), []byte{7 << 3, 3}, // the name and the generation
