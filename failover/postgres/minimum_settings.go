@@ -39,6 +39,7 @@ var MinimumSettings = []MinimumSetting{
 		func(m *Minimums) *int { return &m.MaxPreparedTransactions },
 	},
 	{
+		// PostgreSQL 19 has 128, so this must depend on the version once 19 is supported.
 		"max_locks_per_transaction", "max_locks_per_xact setting", 64,
 		func(m *Minimums) *int { return &m.MaxLocksPerTransaction },
 	},
