@@ -26,7 +26,7 @@ cp /lab/share/*.tar /var/lib/rancher/k3s/agent/images/
 cat >/etc/rancher/k3s/config.yaml.d/00-lab.yaml <<END
 pause-image: lab.invalid/busybox:1
 snapshotter: native
-disable: [coredns, local-storage, metrics-server, servicelb, traefik]
+disable: [coredns, gateway-api-crd, local-storage, metrics-server, servicelb, traefik]
 END
 
 if [ -e /lab/bin/k3s-install.sh ]; then
@@ -38,7 +38,7 @@ fi
 
 # k3s's installer disables the unit before it rewrites it, so skipping the last steps leaves it disabled.
 systemctl disable "$unit" 2>/dev/null || true
-(umask 077 && { env | grep '^K3S_' || true; } >"/etc/systemd/system/$unit.env")
+(umask 077 && { env | grep -E '^(K3S|CONTAINERD|KINE)_' || true; } >"/etc/systemd/system/$unit.env")
 cat >"/etc/systemd/system/$unit" <<END
 [Unit]
 Description=Lightweight Kubernetes

@@ -20,8 +20,13 @@ import (
 	"kineshim/testkit/wait"
 )
 
-// requestTimeout limits a request to the datastore. k3s exits after an error.
-const requestTimeout = 20 * time.Second
+// k3s exits after an error from the datastore.
+const (
+	// connectTimeout limits the MemberList with which k3s, since 1.37, tests each new client.
+	connectTimeout = 5 * time.Second
+	// requestTimeout limits any other request.
+	requestTimeout = 20 * time.Second
+)
 
 // datastore is where the API server keeps its objects.
 type datastore struct {
@@ -131,7 +136,7 @@ func (s *server) migrateSQLite(ctx context.Context, to datastore) error {
 // with calls f with a client of its own, as each phase of k3s's start does.
 func (d datastore) with(ctx context.Context, f func(context.Context, *clientv3.Client) error) error {
 	config := clientv3.Config{
-		Endpoints: d.endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
+		Endpoints: d.endpoints, DialTimeout: connectTimeout, Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 	}
 	if d.ca != "" || d.cert != "" {
@@ -146,9 +151,22 @@ func (d datastore) with(ctx context.Context, f func(context.Context, *clientv3.C
 		return err
 	}
 	defer c.Close()
+	if err := testConnection(ctx, c); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return f(ctx, c)
+}
+
+func testConnection(ctx context.Context, c *clientv3.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if _, err := c.MemberList(ctx); err != nil {
+		return fmt.Errorf("list the datastore's members: %w", err)
+	}
+	return nil
 }
 
 func (d datastore) list(ctx context.Context, prefix string) (r *clientv3.GetResponse, err error) {
