@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health/alarm"
+	"kineshim/internal/health/incident"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/record"
 	"kineshim/node/members"
@@ -88,6 +89,8 @@ func (a *Alarms) Answer() (answer []byte) {
 
 // Journal returns this member's encoded journal, for the other members.
 func (a *Alarms) Journal() []byte { return optional.Get(a.part, a.Service.Journal) }
+
+func (a *Alarms) faults() incident.Log { return optional.Get(a.part, a.Service.Faults) }
 
 func (a *Alarms) failures() []alarm.Failure { return optional.Get(a.part, a.Service.Failures) }
 

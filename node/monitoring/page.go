@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/health/statuspage"
 	"kineshim/kineshim/native"
 	"kineshim/raftwitness/member"
@@ -29,7 +30,7 @@ func (n *Node) newPage(access config.Page) (*statuspage.Page, *tls.Config) {
 	if err != nil {
 		n.Log.Warn("can't read the status page's plots", "error", err)
 	}
-	page := &statuspage.Page{View: n.view, History: n.pageHistory, Plots: plots}
+	page := &statuspage.Page{View: n.view, Live: n.live, Manual: health.InstalledManual(), Plots: plots}
 	page.Access.Operator = n.VerifyOperator
 	secure := page.Secure(access, member.CertificatesDir(n.Config.DataDir), n.Log)
 	if secure != nil {

@@ -3,10 +3,12 @@ package monitoring
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"kineshim/failover/report"
+	"kineshim/internal/health"
 	"kineshim/internal/health/monitor"
 	"kineshim/internal/health/statuspage"
 	"kineshim/internal/process/optional"
@@ -16,15 +18,36 @@ import (
 	pb "kineshim/proto"
 )
 
-// view returns what the status page shows. It is at most as old as the agent's last decision.
+// view returns the status page without its history.
 func (n *Node) view() statuspage.View {
-	out := statuspage.View{Node: n.Config.Name, Version: version.Version, Plots: true}
+	c, _ := n.describe()
+	return n.viewOf(c)
+}
+
+// live returns what an open page shows.
+func (n *Node) live(string) (statuspage.View, map[string][]statuspage.Entry) {
+	c, r := n.describe()
+	rec, _ := n.Voter.Record()
+
+	past := statuspage.Past{Events: rec.Events(), Faults: n.Alarms.faults()}
+	history := c.ShowHistory(r, past, time.Now())
+	return n.viewOf(c), map[string][]statuspage.Entry{n.ClusterID: history}
+}
+
+func (n *Node) viewOf(c statuspage.Cluster) statuspage.View {
+	return statuspage.View{Node: n.Config.Name, Version: version.Version, Plots: true, Clusters: []statuspage.Cluster{c}}
+}
+
+// describe returns the cluster, and the report that it shows. It is at most as old as the agent's last
+// decision.
+func (n *Node) describe() (statuspage.Cluster, health.Report) {
 	v := n.Agent.Metrics()
 	if v == nil || n.sinceDecided(v) > monitor.MaxDecisionAge {
-		out.Clusters = []statuspage.Cluster{{ID: n.ClusterID}}
-		out.Clusters[0].Show(n.Report(), statustext.Facts(nil, n.backupStatus(), n.applications()))
-		return out
+		c, r := statuspage.Cluster{ID: n.ClusterID}, n.Report()
+		c.Show(r, statustext.Facts(nil, n.backupStatus(), n.applications()))
+		return c, r
 	}
+
 	c := clusterView(v.Status)
 	certificates := n.Voter.Certificates()
 	backup := n.backupStatus()
@@ -32,7 +55,8 @@ func (n *Node) view() statuspage.View {
 	facts := statustext.Facts(v.Status, backup, n.applications())
 	others, _, _ := n.Alarms.Health.Others()
 	facts.AlarmChannels = n.Alarms.channelKinds(others)
-	c.Show(n.report(v.Status, backup), facts)
+	r := n.report(v.Status, backup)
+	c.Show(r, facts)
 
 	c.Applications = applicationsView(optional.Get(n.Parts.Workloads, n.Workloads.Forecast))
 	addBackupView(&c, backup)
@@ -42,8 +66,7 @@ func (n *Node) view() statuspage.View {
 			m.Add("certificate expires", own.NotAfter.UTC().Format(time.DateOnly))
 		}
 	}
-	out.Clusters = []statuspage.Cluster{c}
-	return out
+	return c, r
 }
 
 func applicationsView(servers []*pb.ServerForecast) (all []statuspage.Forecast) {
@@ -56,11 +79,6 @@ func applicationsView(servers []*pb.ServerForecast) (all []statuspage.Forecast) 
 		all = append(all, f)
 	}
 	return all
-}
-
-func (n *Node) pageHistory() map[string][]statuspage.Entry {
-	rec, _ := n.Voter.Record()
-	return map[string][]statuspage.Entry{n.ClusterID: statuspage.History(rec.Events())}
 }
 
 // clusterView describes the members and their links.
@@ -149,12 +167,17 @@ func behind(m *pb.NodeStatus) string {
 func links(st *pb.StatusResponse) []statuspage.Link {
 	s := situation(st)
 	all := s.Links()
-	all[0].From, all[0].To = st.Nodes[0].Name, st.Nodes[1].Name // there may be no primary yet
+	if s.Primary == "" {
+		all = all[:1]
+		all[0].From, all[0].To = st.Nodes[0].Name, st.Nodes[1].Name
+	}
+
 	standby := st.Member(s.Standby).GetState()
 	if !standby.GetStreaming() {
 		all[0].State, all[0].Text = statuspage.Warn, "not streaming"
 	}
 	switch { // an older standby reports neither
+	case s.Primary == "":
 	case standby.Lacks(report.NeedWitnessLink):
 		all[2].State, all[2].Text = statuspage.Bad, "no contact"
 	case standby.Lacks(report.NeedWitnessVote):
@@ -162,15 +185,25 @@ func links(st *pb.StatusResponse) []statuspage.Link {
 	case standby.GetWitnessReachable():
 		all[2].State = statuspage.Good
 	}
+
 	for i, l := range all {
-		if s.Unreachable[l.From] || s.Unreachable[l.To] {
+		switch {
+		case !s.Unreachable[l.From] && !s.Unreachable[l.To]:
+		case l.To == s.Witness && witnessHears(st, l.From):
+			all[i].State, all[i].Text = statuspage.Good, "in contact"
+		default:
 			all[i].State, all[i].Text = statuspage.Bad, "no contact"
 		}
 	}
-	if s.Primary == "" {
-		return all[:1]
-	}
 	return all
+}
+
+// witnessHears reports whether a server is known to reach the witness, although another link is cut.
+func witnessHears(st *pb.StatusResponse, server string) bool {
+	if server != st.Node {
+		return st.OtherMayServe
+	}
+	return slices.ContainsFunc(st.Nodes, func(m *pb.NodeStatus) bool { return m.UnreachableFrom != "" })
 }
 
 // addresses returns the virtual addresses, and the machines that hold them.
@@ -188,10 +221,13 @@ func addresses(st *pb.StatusResponse) []statuspage.Fact {
 			}
 		}
 	}
+
+	unheld := "not assigned"
+	if st.OtherMayServe {
+		unheld = "may be on " + st.OtherData(st.Node)
+	}
 	for i := range all {
-		if all[i].Value = strings.Join(on[all[i].Name], ", "); all[i].Value == "" {
-			all[i].Value = "not assigned"
-		}
+		all[i].Value = cmp.Or(strings.Join(on[all[i].Name], ", "), unheld)
 	}
 	return all
 }

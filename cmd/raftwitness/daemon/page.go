@@ -20,7 +20,7 @@ import (
 // pages returns the handler of the health checks and the status page, and its TLS settings; see
 // statuspage.Page.Secure.
 func (w *witness) pages(ctx context.Context) (http.Handler, *tls.Config) {
-	page := &statuspage.Page{View: w.view, Live: w.live}
+	page := &statuspage.Page{View: w.view, Live: w.live, Manual: health.InstalledManual()}
 	config := page.Secure(w.config.Current().Page, w.cfg.DataDir, w.log)
 	return statuspage.Beside(monitor.WitnessPages(w.probes), page.Handler(ctx)), config
 }
@@ -34,7 +34,7 @@ func (w *witness) view() statuspage.View {
 	}
 
 	for _, v := range all {
-		view.Clusters = append(view.Clusters, w.describe(v))
+		view.Clusters = append(view.Clusters, w.describe(v, w.observe(v)))
 	}
 	return view
 }
@@ -53,8 +53,13 @@ func (w *witness) live(cluster string) (statuspage.View, map[string][]statuspage
 		return view, map[string][]statuspage.Entry{}
 	}
 
-	view.Clusters = []statuspage.Cluster{w.describe(v)}
-	return view, map[string][]statuspage.Entry{v.cluster: statuspage.History(v.record().Events())}
+	observed := w.observe(v)
+	c := w.describe(v, observed)
+	past := statuspage.Past{Events: v.record().Events(), Faults: v.alarms.Faults()}
+	history := c.ShowHistory(observed.report, past, observed.at)
+
+	view.Clusters = []statuspage.Cluster{c}
+	return view, map[string][]statuspage.Entry{v.cluster: history}
 }
 
 func (w *witness) lines(voters []*voter) []statuspage.Site {
@@ -73,8 +78,7 @@ func (w *witness) lines(voters []*voter) []statuspage.Site {
 const leaderSilent = 5 * time.Second
 
 // describe returns the details of a voter's cluster.
-func (w *witness) describe(v *voter) statuspage.Cluster {
-	observed := w.observe(v)
+func (w *witness) describe(v *voter, observed *observation) statuspage.Cluster {
 	r := v.record()
 	c := statuspage.Cluster{ID: v.cluster, Site: v.site().Name}
 	f := facts(r, w.self(v), observed.at)
@@ -106,9 +110,7 @@ func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s
 	sit := situation(r, s, self)
 	sit.Serving = report.Serving()
 	for name := range sit.Unreachable {
-		if reachable := report.Get(health.MemberUnreachable, name); reachable.Status != health.Unknown {
-			sit.Unreachable[name] = reachable.Fails()
-		}
+		sit.Unreachable[name] = report.Get(health.MemberUnreachable, name).Fails()
 	}
 	c.Machines = machines(r, s, sit)
 	c.Links = links(s, sit)
@@ -171,12 +173,18 @@ func links(s raftwitness.Status, sit statuspage.Situation) []statuspage.Link {
 	} else if tested {
 		all[2].State, all[2].Text = statuspage.Bad, "no contact"
 	}
+
 	switch {
 	case !sit.Serving:
 		all[0].State, all[0].Text = statuspage.Unknown, "unknown"
+	case sit.Unreachable[sit.Primary] || sit.Unreachable[sit.Standby]:
+		all[0].State, all[0].Text = statuspage.Bad, "no contact"
+	case sit.Solo: // the record doesn't say whether commits still wait for the standby
+		all[0].State, all[0].Text = statuspage.Warn, "may be behind"
+	}
+
+	if sit.Unreachable[sit.Primary] {
 		all[1].State, all[1].Text = statuspage.Bad, "no contact"
-	case sit.Solo:
-		all[0].State, all[0].Text = statuspage.Warn, "not in sync"
 	}
 	return all
 }

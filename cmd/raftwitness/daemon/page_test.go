@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/statuspage"
+	"kineshim/internal/health/statuspage/pagetest"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 )
@@ -137,4 +138,49 @@ func TestSeen_ShowsProbes(t *testing.T) {
 			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, got.Why)
 		}
 	}
+}
+
+func TestSeen_NoPartContradictsAnother(t *testing.T) {
+	serving := health.Pass(health.DatastoreUnavailable, "")
+	outage := health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE")
+	disarmed := health.Failover("a", "b", false)
+	together := []health.Condition{health.Pass(health.MemberUnreachable, "a"), health.Pass(health.MemberUnreachable, "b")}
+	report := func(own ...health.Condition) health.Report {
+		servers := []health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}}
+		return (&health.Collector{}).Collect(time.Now(), append(own, together...), servers)
+	}
+
+	// What a and b answer.
+	answers := map[string][2]health.Report{
+		"nothing":            {},
+		"version 0.1.0":      {mute, mute},
+		"only b, in 0.1.0":   {nil, mute},
+		"not armed":          {report(serving, disarmed), report(serving, disarmed)},
+		"an outage":          {report(outage, disarmed), report(outage, disarmed)},
+		"b is lost":          {report(serving, disarmed, health.Unreachable("b", true)), nil},
+		"a is lost":          {nil, report(outage, disarmed, health.Unreachable("a", true))},
+		"a and b are parted": {report(serving, disarmed, health.Unreachable("b", true)), report(outage, disarmed)},
+	}
+	leaders := []raftwitness.Status{{}, {LeaderName: "a"}, {LeaderName: "b"}, {LeaderName: "a", LeaderHeard: time.Minute}}
+
+	checker := pagetest.New(t)
+	for _, inSync := range [][]string{{"a"}, {"a", "b"}} {
+		r := &record.Record{Epoch: 1, Primary: "a", InSync: inSync, Members: []record.Member{
+			{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
+		}}
+		for name, answer := range answers {
+			for _, s := range leaders {
+				c := seen(r, s, answer[0], answer[1])
+				history := c.ShowHistory(c.Conditions, statuspage.Past{}, time.Now())
+				checker.Check(fmt.Sprint(name, inSync, s.LeaderName, s.LeaderHeard), c, history)
+
+				// A solo primary may still wait for its standby, which the servers then show as in sync.
+				if strings.Contains(fmt.Sprint(c.Overview.Machines, c.Links), "not in sync") {
+					t.Fatalf("%s: the witness claims that b is not in sync", name)
+				}
+			}
+		}
+	}
+	checker.Applied("a lost machine doesn't replicate", "a link to the primary is lost with a machine",
+		"an outage leads the history")
 }

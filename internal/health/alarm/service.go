@@ -112,6 +112,9 @@ func (s *Service) Journal() []byte {
 	return encoded
 }
 
+// Faults returns the journal's faults, which must not be modified.
+func (s *Service) Faults() incident.Log { return s.current.Load().journal.read().Faults }
+
 // Incidents returns the cluster's incidents, and the view to describe them with; none while the member starts
 // or stops.
 func (s *Service) Incidents() ([]incident.Incident, View) {

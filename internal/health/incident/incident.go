@@ -23,11 +23,7 @@ type Incident []Fault
 
 // Incidents groups the faults, oldest first.
 func (l Log) Incidents() (all []Incident) {
-	confirmed := slices.DeleteFunc(slices.Clone(l), l.refutes)
-	for i := range confirmed {
-		confirmed[i].Isolated = ""
-	}
-	for _, f := range confirmed.normalized() {
+	for _, f := range l.confirmed() {
 		if i := slices.IndexFunc(all, f.belongsTo); i >= 0 {
 			all[i] = append(all[i], f)
 		} else {
@@ -35,6 +31,15 @@ func (l Log) Incidents() (all []Incident) {
 		}
 	}
 	return all
+}
+
+// confirmed returns the members' common account, with one entry for each fault.
+func (l Log) confirmed() Log {
+	all := slices.DeleteFunc(slices.Clone(l), l.refutes)
+	for i := range all {
+		all[i].Isolated = ""
+	}
+	return all.normalized()
 }
 
 // refutes reports whether the other members were together while f's observer was isolated. Their account counts.

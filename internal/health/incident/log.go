@@ -1,5 +1,6 @@
 // Package incident records when health checks failed and applications were down, and tells that as
-// incidents. Closing alarms and shimctl history share it. It has no clock and does no I/O.
+// incidents. Closing alarms, shimctl history and the status page share it. It has no clock and does
+// no I/O.
 package incident
 
 import (
@@ -21,6 +22,9 @@ const (
 	// podDetection is how long after the loss of a server its pods may be found to be down.
 	podDetection = 90 * time.Second
 )
+
+// Precision is that of a fault's times.
+const Precision = time.Second
 
 // siteUnreachable is the code of the fault that a remote witness records while it hears no server. Only the
 // servers can record an outage. It is no check, so all releases tell it by its summary.
@@ -46,6 +50,9 @@ type Fault struct {
 func (f Fault) IsOpen() bool { return f.Until.IsZero() }
 
 func (f Fault) endsAfter(t time.Time) bool { return f.IsOpen() || f.Until.After(t) }
+
+// endAt returns Until for a recovery at t.
+func (f Fault) endAt(t time.Time) time.Time { return latest(f.From.Add(Precision), stamp(t)) }
 
 // key is what it is about. An application's outage continues when its code changes.
 func (f Fault) key() string { return cmp.Or(f.Application, string(f.Code)+" "+f.Subject) }
@@ -93,7 +100,7 @@ func (l Log) Observe(o Observation) Log {
 			l[i].Isolated = cmp.Or(f.Isolated, o.Isolated)
 		}
 		if ago, over := f.recovery(o.Report); over && current.open(f) < 0 {
-			l[i].Until = latest(f.From.Add(time.Second), stamp(o.Now.Add(-ago)))
+			l[i].Until = f.endAt(o.Now.Add(-ago))
 		}
 	}
 	return l.normalized()
@@ -162,6 +169,11 @@ func (f Fault) recovery(r health.Report) (ago time.Duration, over bool) {
 		_, complete := r.DownApplications()
 		return 0, complete
 	}
+	if f.IsSiteUnreachable() { // a witness that has just restarted knows nothing yet
+		datastore := r.Get(health.DatastoreUnavailable, "")
+		return 0, datastore.Status != health.Unknown && !datastore.SiteUnreachable
+	}
+
 	c := r.Get(f.Code, f.Subject)
 	removed := c.Impact == "" // its subject has left the cluster
 	return c.Age, removed || c.Status == health.OK && !c.Unsupported
@@ -233,7 +245,7 @@ func (l Log) Backdate(r health.Report, now time.Time) health.Report {
 	return r
 }
 
-func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Second) }
+func stamp(t time.Time) time.Time { return t.UTC().Truncate(Precision) }
 
 func latest(a, b time.Time) time.Time {
 	if a.After(b) {

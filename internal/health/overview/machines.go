@@ -128,6 +128,8 @@ func (v view) datastore(m Member) Cell {
 		return Cell{Good, "running"}
 	case !v.Serving():
 		return Cell{Warn, "waiting"}
+	case v.MayLack && !v.Armed() && v.Witness != "": // only the servers know whether commits still wait for it
+		return Cell{Warn, "no takeover"}
 	case v.MayLack && !v.Armed():
 		return Cell{Warn, "not in sync"}
 	}

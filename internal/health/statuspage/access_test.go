@@ -80,7 +80,7 @@ func TestAccess_WhoMayReadThePage(t *testing.T) {
 func TestPage_LinksWorkUnderAnyProxyPath(t *testing.T) {
 	stopped, stop := context.WithCancel(t.Context())
 	stop() // an event stream ends after its first events
-	p := Page{View: func() View { return View{} }, History: func() map[string][]Entry { return nil }}
+	p := pageOf(nil)
 	p.Plots, _ = LoadPlots(filepath.Join(t.TempDir(), "missing")) // empty
 	s := httptest.NewServer(Beside(http.NotFoundHandler(), p.Handler(stopped)))
 	defer s.Close()

@@ -12,6 +12,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 //go:embed assets
@@ -31,11 +33,13 @@ const (
 
 // Page serves the status page under /status.
 type Page struct {
-	// View and History return what to show. They must not block.
-	View    func() View
-	History func() map[string][]Entry
-	// Live, if not nil, replaces both for an open page. cluster is the ID in its URL, if there is one.
+	// View returns view.json. It must not block.
+	View func() View
+	// Live returns what an open page shows, with the history by cluster. cluster is the ID in the page's
+	// URL, if there is one. It must not block.
 	Live func(cluster string) (View, map[string][]Entry)
+	// Manual is where this machine has the pages that messages cite.
+	Manual health.Manual
 	// Plots may be nil.
 	Plots  *Plots
 	Access Access
@@ -163,10 +167,11 @@ func sendJSON(w http.ResponseWriter, b []byte) {
 }
 
 func (p *Page) live(cluster string) (View, map[string][]Entry) {
-	if p.Live != nil {
-		return p.Live(cluster)
+	view, history := p.Live(cluster)
+	for i := range view.Clusters {
+		view.Clusters[i].explain(p.Manual)
 	}
-	return p.View(), p.History()
+	return view, history
 }
 
 // stream sends the view and the history whenever they change, as server-sent events.

@@ -5,24 +5,74 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/health"
+	"kineshim/internal/health/incident"
 	"kineshim/internal/record"
 )
 
-// Entry is one change in the cluster's history. A failover is one entry with its phases.
+// Entry is a change of the cluster record, or an outage. A failover is one entry with its phases.
 type Entry struct {
 	// At is in Unix milliseconds, by the clock of the machine that recorded it.
 	At    int64  `json:"at"`
 	Title string `json:"title"`
 	// Why is the cause; "" if none was recorded.
 	Why string `json:"why,omitempty"`
-	// Phases are the steps of a failover, with their times.
+	// Phases are the steps of a failover, or the applications of an outage, with their times.
 	Phases []string `json:"phases,omitempty"`
 	// Failover means that a new epoch started, and clients had to wait.
 	Failover bool `json:"failover"`
+	// Outage is "" for a change of the record.
+	Outage OutageState `json:"outage,omitempty"`
 }
 
-// History returns the changes, newest first.
-func History(events []record.Event) []Entry {
+// OutageState says whether an outage has ended.
+type OutageState string
+
+const (
+	OutageOver    OutageState = "over"
+	OutageCurrent OutageState = "current"
+	// OutageUnconfirmed means that this member sees neither the outage nor a recovery.
+	OutageUnconfirmed OutageState = "unconfirmed"
+)
+
+// Past is what a member remembers about its cluster.
+type Past struct {
+	Events []record.Event
+	Faults incident.Log
+}
+
+// ShowHistory returns the current outages, and then all other entries, newest first. r is the report that
+// Show has got. During an outage, it also sets Since to the recorded start, which a restart doesn't reset.
+func (c *Cluster) ShowHistory(r health.Report, past Past, now time.Time) []Entry {
+	all := changes(past.Events)
+	var current []Entry
+
+	for _, o := range slices.Backward(past.Faults.Outages(r, now)) {
+		if o.Status != health.Failing {
+			all = insertByTime(all, outageEntry(o))
+			continue
+		}
+
+		current = append(current, outageEntry(o))
+		if o.Impact == r.Worst() {
+			c.Since = o.From().UnixMilli()
+		}
+	}
+
+	return slices.Insert(all, 0, current...)
+}
+
+// insertByTime doesn't sort, because the record's order is right even if a proposer's clock was wrong.
+func insertByTime(newestFirst []Entry, e Entry) []Entry {
+	i := slices.IndexFunc(newestFirst, func(other Entry) bool { return other.At < e.At })
+	if i < 0 {
+		return append(newestFirst, e)
+	}
+	return slices.Insert(newestFirst, i, e)
+}
+
+// changes returns the record's events, newest first.
+func changes(events []record.Event) []Entry {
 	all := []Entry{}
 	primary, open := "", -1 // open is the failover whose phases follow
 	for _, e := range events {
@@ -35,7 +85,7 @@ func History(events []record.Event) []Entry {
 			all[open].phase("its database accepted writes", e)
 			continue
 		case open >= 0 && e.Kind == record.Pair:
-			all[open].phase("both servers were in sync", e)
+			all[open].phase(e.Node+" was ready to take over", e)
 			open = -1
 			continue
 		}
@@ -70,13 +120,16 @@ func roughly(d time.Duration) string {
 
 // titleOf returns what happened, and whether it began an epoch. before is the primary until then.
 // The title is "" for what only matters within a failover.
+//
+// A title is in the past tense, and claims no more than the record does. A solo primary may still wait
+// for its standby, as while the witness is down. Pairing doesn't end a pause.
 func titleOf(e record.Event, before string) (title string, epoch bool) {
 	switch e.Kind {
 	case record.Init:
 		return e.Node + " created the cluster", true
 	case record.Promote:
 		if e.Node == before {
-			return e.Node + " restarted and is the primary again", true
+			return e.Node + " restarted and became the primary again", true
 		}
 		return e.Node + " took over", true
 	case record.Force:
@@ -86,9 +139,9 @@ func titleOf(e record.Event, before string) (title string, epoch bool) {
 	case record.Alone:
 		return e.Node + " became the only member", true
 	case record.Solo:
-		return e.Node + " is running without an in-sync standby", false
+		return "automatic failover was disarmed, and " + e.Node + " kept serving", false
 	case record.Pair:
-		return "failover is possible again: " + e.Node + " is in sync", false
+		return e.Node + " was ready to take over again", false
 	case record.Pause:
 		return "automatic failover was paused", false
 	case record.Resume:

@@ -34,22 +34,24 @@ func TestHistory_GroupsFailoverPhases(t *testing.T) {
 		at(300_000, record.Promote, "b", "restart"),
 	}
 	want := []Entry{
-		{At: 300_000, Title: "b restarted and is the primary again", Why: "restart", Failover: true},
-		{At: 260_000, Title: "failover is possible again: a is in sync"},
-		{At: 200_000, Title: "b is running without an in-sync standby", Why: "the standby is being stopped"},
+		{At: 300_000, Title: "b restarted and became the primary again", Why: "restart", Failover: true},
+		{At: 260_000, Title: "a was ready to take over again"},
+		{At: 200_000, Title: "automatic failover was disarmed, and b kept serving",
+			Why: "the standby is being stopped"},
 		{At: 100_000, Title: "b took over", Why: "the primary is silent", Failover: true,
-			Phases: []string{"its database accepted writes after 0.045 s", "both servers were in sync after 90 s"}},
+			Phases: []string{"its database accepted writes after 0.045 s", "a was ready to take over after 90 s"}},
 		{At: 1000, Title: "a created the cluster",
-			Phases: []string{"its database accepted writes after 0.2 s", "both servers were in sync after 4 s"}},
+			Phases: []string{"its database accepted writes after 0.2 s", "b was ready to take over after 4 s"}},
 	}
-	if diff := cmp.Diff(want, History(events)); diff != "" {
+	if diff := cmp.Diff(want, changes(events)); diff != "" {
 		t.Error(diff)
 	}
 }
 
 // The page's script iterates over the list, and would fail on null.
 func TestHistory_EmptyIsNotNull(t *testing.T) {
-	if got := string(encode(map[string][]Entry{"c": History(nil)})); got != `{"c":[]}` {
+	history := new(Cluster).ShowHistory(nil, Past{}, time.Time{})
+	if got := string(encode(map[string][]Entry{"c": history})); got != `{"c":[]}` {
 		t.Errorf("the page gets %s", got)
 	}
 }
@@ -136,8 +138,7 @@ func TestStream_SendsOnlyChanges(t *testing.T) {
 	var epoch atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	p := Page{View: func() View { return View{Node: string(rune('a' + epoch.Load()))} },
-		History: func() map[string][]Entry { return nil }}
+	p := Page{Live: func(string) (View, map[string][]Entry) { return View{Node: string(rune('a' + epoch.Load()))}, nil }}
 	s := httptest.NewServer(p.Handler(ctx))
 	defer s.Close()
 	r, err := http.Get(s.URL + "/status/events")

@@ -58,6 +58,8 @@ type Cluster struct {
 	// the view all the time.
 	Codes      []string      `json:"codes"`
 	Conditions health.Report `json:"conditions"`
+	// Explanations are only sent to an open page. They cover each code that fails or has no result.
+	Explanations []Explanation `json:"explanations,omitempty"`
 	// Machines are the two data nodes and the witness, in this order.
 	Machines []Machine `json:"machines"`
 	Links    []Link    `json:"links"`

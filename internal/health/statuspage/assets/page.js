@@ -40,11 +40,43 @@ function commands(text) {
   return parts.map((part, i) => (i % 3 === 2 && !/ (the|shows|there)\b/.test(part) ? make("code", {}, part) : part));
 }
 
-function cause(cluster, c) {
+// quoted sets what is between backquotes in a code font.
+const quoted = (text) => text.split(/`([^`]*)`/).map((part, i) => (i % 2 ? make("code", {}, part) : part));
+
+// labeled returns lists under the labels that shimctl prints, and that the explanations refer to.
+function labeled(...rows) {
+  const filled = rows.filter(([, , items]) => some(items).length);
+  return make("dl", { class: "labeled" },
+    filled.flatMap(([label, kind, items]) => [make("dt", {}, label + ":"), make("dd", {}, list(kind, items))]));
+}
+
+function explanation(e, title) {
+  const meaning = e.meaning || "A newer release has reported this code. Run `shimctl explain` on that member.";
+  return make("section", { class: "explanation" }, make("h4", {}, title),
+    labeled(["meaning", "", [quoted(meaning)]],
+      ["do", "", e.remedy ? [quoted(e.remedy)] : []], ["see", "raw", e.pages]));
+}
+
+// A key is a code, and perhaps a member's name after a space.
+const keysOf = (code, keys) => some(keys).filter((key) => key.split(" ")[0] === code);
+
+// cause explains its own codes, and then those in doubts.
+function cause(cluster, c, doubts) {
+  const own = some(cluster.explanations).filter((e) => keysOf(e.code, c.codes).length);
   return make("section", { class: "cause" }, make("h3", {}, c.summary),
-    list("steps", some(c.do).map(commands)), list("faint", c.consequences),
-    fold(`cause-${cluster.id}-${c.summary}`, "Details", list("raw", c.details),
-      c.codes ? faint("Look up in the troubleshooting guide: " + c.codes.join(", ")) : null));
+    labeled(["do", "steps", some(c.do).map(commands)], ["also", "faint", c.consequences]),
+    fold(`cause-${cluster.id}-${c.summary}`, "Details", labeled(["why", "raw", c.details]),
+      own.map((e) => explanation(e, keysOf(e.code, c.codes).join(", "))),
+      doubts.map((e) => explanation(e, e.code + " has no result. If it fails:"))));
+}
+
+// causes lists the checks without a result under the last problem.
+function causes(cluster) {
+  const problems = some(cluster.overview.causes);
+  const all = [...problems, ...some(cluster.overview.notices)];
+  const failing = all.flatMap((c) => some(c.codes));
+  const doubts = some(cluster.explanations).filter((e) => !keysOf(e.code, failing).length);
+  return all.map((c, i) => cause(cluster, c, i === problems.length - 1 ? doubts : []));
 }
 
 function banner(cluster) {
@@ -53,7 +85,7 @@ function banner(cluster) {
     make("div", { class: "headline" }, icon(o.state), make("div", {}, make("h1", {}, o.headline),
       cluster.since ? faint("since ", when(cluster.since)) : null,
       cluster.busy ? faint("In progress: " + cluster.busy) : null)),
-    [...some(o.causes), ...some(o.notices)].map((c) => cause(cluster, c)));
+    causes(cluster));
 }
 
 // table returns a heading and a table, or nothing without rows. On a phone, each cell has its column's name.
@@ -108,16 +140,22 @@ function details(cluster) {
 const recentEvents = 5;
 let history = {};
 
+const outageColors = { current: "bad", unconfirmed: "unknown", over: "past" };
+
+function entry(e) {
+  const title = e.failover || e.outage ? make("strong", {}, e.title) : e.title;
+  return make("li", e.outage ? { class: "outage " + outageColors[e.outage] } : {}, faint(when(e.at)),
+    make("div", {}, title, e.why ? faint("Reason at the time: " + e.why) : null, faint(some(e.phases).join("; "))));
+}
+
 function showHistory() {
   for (const [id, entries] of Object.entries(history)) {
     const at = byId("history-" + id);
     if (!at) continue;
-    const items = some(entries).map((e) => make("li", {}, faint(when(e.at)),
-      make("div", {}, e.failover ? make("strong", {}, e.title) : e.title,
-        e.why ? faint("Reason: " + e.why) : null, faint(some(e.phases).join("; ")))));
+    const items = some(entries).map(entry);
     const earlier = items.splice(recentEvents);
-    at.replaceChildren(...items);
-    if (earlier.length) at.append(make("li", {}, fold("more-" + id, "Earlier events", make("ol", {}, earlier))));
+    if (earlier.length) items.push(make("li", {}, fold("more-" + id, "Earlier events", make("ol", {}, earlier))));
+    update(at, items);
   }
 }
 
