@@ -33,8 +33,11 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// start runs a cluster whose nodes prefer these ports.
-func start(t *testing.T) *cluster.Cluster {
+// start runs a cluster, and waits until failover is armed.
+func start(t *testing.T) *cluster.Cluster { return startNamed(t, nil) }
+
+// startNamed is start with other member names; see cluster.Options.
+func startNamed(t *testing.T, names map[string]string) *cluster.Cluster {
 	t.Helper()
 	var b cluster.Binaries
 	var err error
@@ -48,7 +51,7 @@ func start(t *testing.T) *cluster.Cluster {
 	t.Cleanup(remove)
 
 	// On a tmpfs, no member is healthy.
-	c, err := cluster.NewTemp(t.Context(), cluster.Options{Binaries: b, OnDisk: true})
+	c, err := cluster.NewTemp(t.Context(), cluster.Options{Binaries: b, OnDisk: true, Names: names})
 	must(t, err)
 	t.Cleanup(func() {
 		if err := c.Destroy(); err != nil {

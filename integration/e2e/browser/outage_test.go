@@ -1,0 +1,71 @@
+package browser
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"kineshim/integration/harness/cluster"
+	"kineshim/internal/health"
+)
+
+var exampleNames = map[string]string{cluster.A: "node1", cluster.B: "node2", cluster.Witness: "witness"}
+
+// unfold opens the Details of all causes.
+func (p *tab) unfold() {
+	p.t.Helper()
+	must(p.t, chromedp.Run(p, chromedp.Evaluate(
+		`document.querySelectorAll(".cause details").forEach((d) => { d.open = true })`, nil)))
+}
+
+func TestPage_ShowsAndExplainsOutage(t *testing.T) {
+	open := browser(t)
+	c := startNamed(t, exampleNames)
+	desk, phone := open(c.HTTPURL(cluster.B), 1100), open(c.HTTPURL(cluster.B), 390)
+	desk.shows("Automatic failover is armed")
+	desk.picture("healthy")
+
+	must(t, c.Kill(cluster.Witness))
+	desk.shows("NOT ARMED", "in sync", "automatic failover was disarmed, and node1 kept serving")
+	desk.picture("witness-down")
+
+	must(t, c.KillNode(cluster.A))
+	desk.shows("DATASTORE UNAVAILABLE", "the datastore has been unavailable for",
+		"Reason at the time: witness is unreachable. node1 is unreachable.")
+	desk.picture("outage")
+	phone.picture("outage-phone")
+
+	explanation, _ := health.Manual("").Explain(health.MemberUnreachable)
+	for _, p := range []*tab{desk, phone} {
+		p.unfold()
+		p.shows(explanation.Meaning, strings.ReplaceAll(explanation.Remedy, "`", ""), explanation.Pages[0])
+		p.holds("document.documentElement.scrollWidth <= innerWidth")
+	}
+	desk.picture("outage-details")
+	phone.picture("outage-details-phone")
+
+	// The witness was down, and learns of the outage from node2.
+	must(t, c.Start(t.Context(), cluster.A))
+	must(t, c.Start(t.Context(), cluster.Witness))
+	witness := open(c.HTTPURL(cluster.Witness), 1100)
+	for _, p := range []*tab{witness, desk} {
+		p.shows("Automatic failover is armed", "the datastore was unavailable for")
+		p.holds(`!document.querySelector(".outage.bad")`)
+	}
+	desk.picture("after-outage")
+	witness.picture("after-outage-witness")
+
+	// Names and messages stay text.
+	desk.holds(`(() => {
+		const markup = "<img src=x>";
+		const made = [entry({ at: 0, title: markup, why: markup, phases: [markup], outage: "over" }),
+			explanation({ meaning: markup, remedy: markup, pages: [markup] }, markup)];
+		return made.every((e) => e.textContent.includes(markup) && !e.querySelector("img"));
+	})()`)
+
+	if complaints := slices.Concat(desk.complain, phone.complain, witness.complain); len(complaints) > 0 {
+		t.Errorf("the browser complained: %q", complaints)
+	}
+}
