@@ -102,10 +102,13 @@ func (f Fault) progress(current Log, r health.Report, now time.Time) (health.Sta
 // includes reports whether f is about another application that went down with those of the outage.
 func (o Outage) includes(f Fault) bool {
 	first := o.Faults[0]
-	if first.Application == "" || f.Application == "" || f.From.Sub(first.From) >= podDetection {
+	if first.Application == "" || f.Application == "" {
 		return false
 	}
-	return !slices.ContainsFunc(o.Faults, func(other Fault) bool { return other.key() == f.key() })
+
+	together := f.From.Sub(first.From) < podDetection && !f.From.After(first.Until)
+	repeated := slices.ContainsFunc(o.Faults, func(other Fault) bool { return other.key() == f.key() })
+	return together && !repeated
 }
 
 // causesOf returns the summaries of what was wrong when an outage began.
