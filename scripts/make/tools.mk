@@ -45,6 +45,11 @@ proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc
 	PATH="$(CURDIR)/$(TOOLS):$$PATH" protoc -I proto --go_out=proto --go_opt=paths=source_relative \
 		--go-grpc_out=proto --go-grpc_opt=paths=source_relative $(notdir $(wildcard proto/*.proto))
 
+.PHONY: recording
+recording: setup-run build ## record the README's failover again, on a temporary cluster like that of make run; use an idle machine
+	@go build -buildvcs=false -o $(TOOLS)/record ./integration/cmd/record
+	@exec $(TOOLS)/record -bin $(BIN) -out docs/start/failover.svg
+
 $(MANUAL): $(wildcard scripts/manual/*.go) go.mod
 	@go build -buildvcs=false -o $@ ./scripts/manual
 	@touch $@

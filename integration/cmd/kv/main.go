@@ -29,6 +29,7 @@ const usage = `usage: kv [--endpoint URL] [--certificates DIR] [--timeout 10s] C
   list PREFIX
   delete KEY
   watch PREFIX    from now on; Ctrl-C stops it
+  fill PREFIX N   write N keys, about three a second, and show how long each takes
 
 DIR holds the certificate for an https:// endpoint: the clients directory of a data node.
 The default is that of make run, or else this machine's.
@@ -46,7 +47,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	args = flags.Args()
-	want := map[string]int{"put": 3, "get": 2, "list": 2, "delete": 2, "watch": 2}
+	want := map[string]int{"put": 3, "get": 2, "list": 2, "delete": 2, "watch": 2, "fill": 3}
 	if len(args) == 0 || want[args[0]] != len(args) {
 		flags.Usage()
 		return errors.New("unknown command or wrong number of arguments")
@@ -63,8 +64,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer c.Close()
-	if args[0] == "watch" {
+	switch args[0] {
+	case "watch":
 		return watch(ctx, c.Client, args[1], out)
+	case "fill":
+		return fill(ctx, c, args[1], args[2], *timeout, out)
 	}
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()
