@@ -64,15 +64,15 @@ func cannotAcceptLoss(v *datanode.View) string {
 	keysDamaged := in.Local.Disk.Damage == damage.Keys
 	switch {
 	case v.Record.Primary != v.Self:
-		return "this node is not the primary. Its damaged data is replaced automatically once the primary's is intact"
+		return v.Self + " is not the primary. Its damaged data is replaced automatically once the primary's is intact"
 	case !keysDamaged && !slices.ContainsFunc(v.Postgres.Data.Damage, isFinal):
-		return "the keys here are not known to be damaged, so there is no loss to accept"
+		return "the keys on " + v.Self + " are not known to be damaged, so there is no loss to accept"
 	case keysDamaged && in.Local.Engine:
-		return "this node is still serving the right keys from memory: restore a backup (shimctl backup restore)"
+		return v.Self + " is still serving the right keys from memory: restore a backup (shimctl backup restore)"
 	case in.StandbyPromotable() && in.Peer.Disk.Damage < in.Local.Disk.Damage:
 		return v.Other + " has an intact copy with every write, and takes over unless failover is paused: shimctl resume"
 	case !in.Raft.Leads():
-		return "this node has no majority. Bring another member back, and try again"
+		return v.Self + " has no majority. Bring another member back, and try again"
 	}
 	return ""
 }

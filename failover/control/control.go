@@ -47,7 +47,7 @@ func (s Server) Promote(ctx context.Context, in *pb.PromoteRequest) (*pb.Promote
 	rec, _ := n.Store.Record()
 	switch {
 	case in.Node != n.Self && in.Node != n.Other:
-		return nil, status.Errorf(codes.InvalidArgument, "%q is not a data node; the data nodes are %s and %s",
+		return nil, status.Errorf(codes.InvalidArgument, "%q is not a server; the servers are %s and %s",
 			in.Node, n.Self, n.Other)
 	case !rec.Initialized():
 		return &pb.PromoteResponse{Reason: "the cluster is not initialized yet; see shimctl status"}, nil
@@ -65,8 +65,8 @@ func (s Server) Promote(ctx context.Context, in *pb.PromoteRequest) (*pb.Promote
 		return &pb.PromoteResponse{Reason: fmt.Sprintf(
 			"the primary %s can't be reached for a switchover (%s). "+
 				"If it is dead, failover is automatic while the cluster is armed; "+
-				"if it wasn't armed and %s is permanently lost, shimctl promote %s --force shows what would be lost",
-			rec.Primary, status.Convert(err).Message(), rec.Primary, in.Node)}, nil
+				"otherwise, shimctl status on %s shows the next step",
+			rec.Primary, status.Convert(err).Message(), in.Node)}, nil
 	}
 	return r, nil
 }

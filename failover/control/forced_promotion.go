@@ -27,7 +27,7 @@ import (
 // forceTimeout limits a forced promotion.
 const forceTimeout = 30 * time.Second
 
-const runOnNode = "a forced promotion runs on the node itself: run this on "
+const runOnNode = "a forced promotion runs on the server itself: run this on "
 
 // witnessHears is the refusal for decide.HeardByWitness.
 const witnessHears = "the witness hears %s, which may be serving: repair the network between the servers. " +
@@ -56,17 +56,17 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 	case in.OtherMayServe() == decide.ReportsServing:
 		return no("the primary %s is alive and serving: use shimctl promote %s without --force", n.Other, n.Self)
 	case in.Local.Role != decide.Standby && !in.Local.SnapshotPending:
-		return no("PostgreSQL here is %s: there is nothing to promote", in.Local.Role)
+		return no("PostgreSQL on %s is %s: there is nothing to promote", n.Self, in.Local.Role)
 	case in.Local.SystemID != in.Record.SystemID && !in.HasFormer():
-		return no("the database here is not the cluster's")
+		return no("the database on %s is not the cluster's", n.Self)
 	case v.Raft.LeaderName == n.Other && in.Peer.Age <= in.Timing.Silence && !in.Peer.Refused:
 		return no("%s is the leader, although it isn't serving: "+
 			"stop kineshim there (systemctl stop kineshim), then try again", n.Other)
 	case in.OtherMayServe() == decide.HeardByWitness:
 		return no(witnessHears, "the primary "+n.Other)
 	case !in.Raft.Leads():
-		return no("this node has no majority: %s and %s are both unreachable, or an election is in progress. "+
-			"Bring the witness back, then try again", n.Other, in.TheWitness())
+		return no("%s has no majority: %s and %s are both unreachable, or an election is in progress. "+
+			"Bring back either of them; shimctl status on %[1]s shows the next step", n.Self, n.Other, in.TheWitness())
 	}
 	r := &pb.PreviewForceResponse{Possible: true, PrimarySilentMs: -1}
 	if t := v.Run.Obs.NewestCommit; !t.IsZero() {
@@ -153,8 +153,8 @@ func forcePromotion(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest
 	})
 	switch {
 	case over && rec.Primary != n.Self:
-		return &pb.PromoteResponse{Reason: "a corrupt record was found in the WAL here, so more would be lost than " +
-			"was shown: run the command again"}, nil
+		return &pb.PromoteResponse{Reason: "a corrupt record was found in the WAL on " + n.Self +
+			", so more would be lost than was shown: run the command again"}, nil
 	case over:
 		return &pb.PromoteResponse{Done: true, Epoch: rec.Epoch, TookMs: n.Now().Sub(began).Milliseconds()}, nil
 	case ctx.Err() != nil:

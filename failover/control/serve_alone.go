@@ -42,7 +42,7 @@ type SoleMember interface {
 // PreviewAlone returns what would be lost, as far as known, if this node served alone.
 func (s Server) PreviewAlone(context.Context, *pb.PreviewAloneRequest) (*pb.PreviewAloneResponse, error) {
 	if s.SoleMember == nil {
-		return nil, status.Error(codes.Unimplemented, "this node cannot serve alone")
+		return nil, status.Error(codes.Unimplemented, s.Node.Self+" cannot serve alone")
 	}
 	r, _, err := previewAlone(s.Node, s.SoleMember)
 	return r, err
@@ -137,23 +137,23 @@ func aloneRefused(v *datanode.View, rec *record.Record, verdict *pb.Verdict, sur
 		return fmt.Sprintf("the cluster is split, and %s may be serving. To keep the data of %s, "+
 			"stop kineshim on %[1]s and the witness first, and keep them off", v.Other, v.Self)
 	case survivor != "":
-		return fmt.Sprintf("this node is excluded from the cluster, while %s is a member and responds. "+
-			"If that node is serving, run there: shimctl node replace %s. "+
-			"If it can't serve, stop kineshim there first and keep it off", survivor, v.Self)
+		return fmt.Sprintf("%s is excluded from the cluster, while %s is a member and responds. "+
+			"If %s is serving, run there: shimctl node replace %[1]s. "+
+			"If it can't serve, stop kineshim there first and keep it off", v.Self, survivor, v.Other)
 	case !rec.Initialized():
-		return "this node has no cluster record: it has never been part of a serving cluster"
+		return v.Self + " has no cluster record: it has never been part of a serving cluster"
 	case len(rec.Voters()) == 1 && verdict == nil:
-		return "this node is already the only member"
+		return v.Self + " is already the only member"
 	case doubt != nil:
-		return fmt.Sprintf("%v. If the cluster serves without this node, remove this machine, or re-enroll it: "+
-			"on the other server, shimctl node replace %s. If no other node is serving, stop the process at that address, "+
+		return fmt.Sprintf("%v. If the cluster serves without %s, remove that machine, or re-enroll it: "+
+			"on %s, shimctl node replace %[2]s. If no other server is serving, stop the process at that address, "+
 			"keep it off, and run this command again",
-			doubt, v.Self)
+			doubt, v.Self, v.Other)
 	case in.OtherMayServe() == decide.ReportsServing:
 		return fmt.Sprintf("%s is alive and serving", v.Other)
 	case s.Leader || s.LeaderName != "":
-		return "there is a majority, so no member has to be declared lost. To promote this node: shimctl promote " + v.Self +
-			" --force; to replace a lost member, on the primary: shimctl witness replace, shimctl node replace"
+		return "there is a majority, so no member has to be declared lost. In an outage, shimctl status on " + v.Self +
+			" shows the next step. To replace a lost member, on the primary: shimctl witness replace, shimctl node replace"
 	case v.Now.Sub(v.Leadership.LeaderSeenAt) < aloneAfter:
 		return fmt.Sprintf("there was a leader until a moment ago, or this process has just started: "+
 			"wait for %v, then try again", aloneAfter)
@@ -163,9 +163,9 @@ func aloneRefused(v *datanode.View, rec *record.Record, verdict *pb.Verdict, sur
 	case in.Local.Successor == rec.SystemID:
 		return ""
 	case in.Local.Role == decide.Absent || in.Local.Role == decide.Broken:
-		return "there is no complete copy of the data here"
+		return "there is no complete copy of the data on " + v.Self
 	case in.Local.SystemID != rec.SystemID && in.Local.SystemID != rec.FormerSystemID:
-		return "the database here is not the cluster's"
+		return "the database on " + v.Self + " is not the cluster's"
 	}
 	return ""
 }
@@ -180,7 +180,7 @@ func aloneToken(r *record.Record, instance string, safe bool, v *pb.Verdict) str
 // ServeAlone makes this node continue without the others.
 func (s Server) ServeAlone(_ context.Context, in *pb.ServeAloneRequest) (*pb.ServeAloneResponse, error) {
 	if s.SoleMember == nil || s.Enroller == nil {
-		return nil, status.Error(codes.Unimplemented, "this node cannot serve alone")
+		return nil, status.Error(codes.Unimplemented, s.Node.Self+" cannot serve alone")
 	}
 	n := s.Node
 	preview, rec, err := previewAlone(n, s.SoleMember)

@@ -150,11 +150,11 @@ func TestServeAlone_Refusals(t *testing.T) {
 		}, "shimctl node replace b"},
 		"replaced while it was off": {func(_ nodetest.Node, l *fakeSoleMember) {
 			l.doubt = errors.New("a-2 answers at a:1, as a member of this cluster")
-		}, "a-2 answers at a:1, as a member of this cluster. If the cluster serves without this node, remove this machine"},
+		}, "a-2 answers at a:1, as a member of this cluster. If the cluster serves without b, remove that machine"},
 		"void, and something answers": {func(f nodetest.Node, l *fakeSoleMember) {
 			f.Store.Raft.Void, l.verdict, l.doubt = "it was wiped", &pb.Verdict{Breach: "wiped"},
 				errors.New("something answers at a:1")
-		}, "If no other node is serving, stop the process at that address"},
+		}, "If no other server is serving, stop the process at that address"},
 		"never in a cluster": {func(_ nodetest.Node, l *fakeSoleMember) { l.rec = record.Record{} }, "no cluster record"},
 		"the witness leads": {func(f nodetest.Node, _ *fakeSoleMember) {
 			f.Store.Raft.LeaderName = "w"

@@ -71,7 +71,7 @@ func NotArmed(in *Input) []string {
 		}
 	}
 	if in.Raft.Void != "" {
-		return []string{"this node is out of the cluster: " + in.Raft.Void}
+		return []string{in.Self + " is out of the cluster: " + in.Raft.Void}
 	}
 	if !rec.Initialized() {
 		return []string{"the cluster is not initialized yet"}
@@ -99,7 +99,7 @@ func NotArmed(in *Input) []string {
 		why = append(why, in.standbyProblems()...)
 		add(in.Raft.Leader && in.Raft.WitnessHeard > voterLate, in.TheWitness()+" is not reachable")
 		why = append(why, in.lateVoters()...)
-		add(!in.Raft.Leader, "this primary has no contact with a majority")
+		add(!in.Raft.Leader, "the primary "+in.Self+" has no contact with a majority")
 	}
 	if len(why) == n {
 		why = append(why, "verifying that the standby is in sync")
@@ -128,7 +128,7 @@ func (in *Input) standbyProblems() (why []string) {
 
 	stalled := peer.Streaming && in.Delays()[StandbyWAL] && in.Delayed[StandbyWAL] > DiagnoseAfter
 	add(stalled, standby+" is connected, but has stored nothing for "+in.Delayed[StandbyWAL].Round(time.Second).String()+
-		": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both data nodes")
+		": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both servers")
 
 	lags := peer.Role == Standby && peer.Streaming && in.Local.LagBytes > joinLagBytes
 	add(lags && !stalled, standby+" is still catching up")

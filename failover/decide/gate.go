@@ -20,11 +20,11 @@ func gateClosedBecause(in *Input) string {
 		return fmt.Sprintf("%s reports epoch %d, but the record here is still in epoch %d",
 			in.Other, in.Peer.Epoch, rec.Epoch)
 	case in.keysWrong() && !local.Engine:
-		return "this node cannot serve: " + whyKeysWrong
+		return in.Self + " cannot serve: " + whyKeysWrong
 	case local.Disowned:
-		return "this node cannot serve, and yields to " + in.Other
+		return in.Self + " cannot serve, and yields to " + in.Other
 	case local.Role == Standby && in.notPromotableBecause() != "":
-		return "this node cannot serve: " + in.notPromotableBecause()
+		return in.Self + " cannot serve: " + in.notPromotableBecause()
 	case AwaitsOther(in) != "":
 		return AwaitsOther(in)
 	case local.Role == Standby && !in.checked():
