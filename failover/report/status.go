@@ -84,20 +84,20 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 		return append(why, stalledWrites(me)...)
 	}
 
-	linkIsCut := v.Other + " is not reachable from here, but the witness hears it: check its connection to " + v.Self
+	linkIsCut := v.Other + " is not reachable from " + v.Self + ", but the witness hears it: check their connection"
+	reachesWitness := v.Raft.LeaderName != "" || v.Raft.Probes[v.Witness].LastSucceeded
 	var why []string
 	switch {
 	case !serving && v.Raft.Exclusions[v.Other] == health.Disowned:
 		return []string{v.Raft.Apart[v.Other]}
 	// The log's content is not confirmed before there is a leader.
 	case !in.Record.Initialized() && in.Local.Role != decide.Absent && other.Reachable:
-		return []string{v.Self + " has not heard from a Raft leader since it started, and can't know which node may serve"}
+		return []string{v.Self + " has not heard from a Raft leader since it started, and can't know which server may serve"}
 	case !in.Record.Initialized() && onlyWitnessHears(v, other):
 		return []string{linkIsCut}
 	case !in.Record.Initialized() && in.Local.Role != decide.Absent:
 		return []string{"there is no majority: " + v.Self +
-			" has not reached one since it started, and can't know which node may serve. Bring another node back; " +
-			lostForGood}
+			" has not reached one since it started, and can't know which server may serve"}
 	case !in.Record.Initialized() && other.State.GetEpoch() > 0:
 		return []string{v.Self + " has not received the cluster record yet"}
 	case !in.Record.Initialized():
@@ -108,14 +108,15 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 		why = append(why, "the primary "+linkIsCut)
 	case !other.Reachable && witnessApart != "":
 		why = append(why, "there is no majority: the primary "+v.Other+
-			" is not reachable from here, and failover needs "+in.TheWitness()+": "+witnessApart+
-			". Bring the primary back; "+lostForGood)
+			" is not reachable from "+v.Self+", and failover needs "+in.TheWitness()+": "+witnessApart)
+	case !other.Reachable && !reachesWitness:
+		why = append(why, "there is no majority: "+v.Self+" reaches neither the primary "+v.Other+" nor "+in.TheWitness())
 	case !other.Reachable && in.Record.Paired() && !in.Record.Paused && !in.Local.SnapshotPending:
-		why = append(why,
-			"the primary "+v.Other+" is not reachable from here: run shimctl status there, or wait for the failover")
+		why = append(why, "the primary "+v.Other+" is not reachable from "+v.Self+
+			": run shimctl status on "+v.Other+", or wait for the failover")
 	case !other.Reachable:
-		why = append(why, "the primary "+v.Other+" is not reachable from here: "+
-			"run shimctl status there, or bring it back. "+v.Self+" will not take over automatically")
+		why = append(why, "the primary "+v.Other+" is not reachable from "+v.Self+
+			", which will not take over automatically")
 	case !serving:
 		why = append(why, "the primary "+v.Other+" is not serving clients: "+whyClosed(other.State))
 	}
@@ -200,9 +201,6 @@ func whyClosed(s *pb.NodeState) string {
 	}
 	return s.GateReason + ": " + s.RoleReason
 }
-
-// lostForGood is the last resort for the operator of the only remaining node.
-const lostForGood = "if both others are permanently lost: shimctl serve --alone"
 
 // setLag fills in how far the standby is behind the primary.
 func setLag(r *pb.StatusResponse) {

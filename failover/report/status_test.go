@@ -38,7 +38,7 @@ func TestStatus_StandbyWithoutMajorityGivesAdvice(t *testing.T) {
 		"before there is a cluster": {&record.Record{}, postgres.DataState{}, state.RaftStatus{},
 			[]string{"not initialized"}},
 		"no contact since the start": {&record.Record{}, data, state.RaftStatus{},
-			[]string{"no majority", "shimctl serve --alone"}},
+			[]string{"no majority"}},
 		"no contact since the start, except with the witness": {&record.Record{}, data,
 			state.RaftStatus{Probes: map[string]state.Probe{"w": {Reachable: true, Hears: []string{"a", "b"}}}},
 			[]string{"the witness hears it"}},
@@ -50,7 +50,8 @@ func TestStatus_StandbyWithoutMajorityGivesAdvice(t *testing.T) {
 			[]string{"a is not reachable", "shimctl resume"}},
 		"and the witness is refused too": {recordtest.Paired(), data,
 			state.RaftStatus{Apart: map[string]string{"w": "it was wiped"}},
-			[]string{"w: it was wiped", "failover needs the witness", "shimctl serve --alone"}},
+			[]string{"w: it was wiped", "failover needs the witness"}},
+		"both others are lost": {recordtest.Paired(), data, state.RaftStatus{}, []string{"no majority"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := nodetest.New("b", c.rec)

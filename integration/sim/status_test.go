@@ -41,7 +41,7 @@ var statusScenarios = []scenario{
 		w.await("b is void", 30*second, func() bool { return w.b.status().Member("b").GetState().GetVoid() != "" })
 		w.sleep(2 * second)
 		w.a.takesOver(5 * second)
-		w.b.shows("b is no longer a member", "UNAVAILABLE", "two of the three", "check a")
+		w.b.shows("b is no longer a member", "UNAVAILABLE", "for a majority", "check a")
 		w.b.suffer("replace", second)
 	}},
 	{"frozen disks are no reason to serve alone", func(w *world) {

@@ -54,9 +54,10 @@ func (col *Collector) Collect(now time.Time, own []Condition, members []Member) 
 	defer col.mu.Unlock()
 	r := col.complete(own, members)
 	r.markSymptoms(col.Self, members)
+	outage := r.Get(DatastoreUnavailable, "").Fails()
 	for i := range r {
 		if r[i].Observer == col.Self && r[i].Code != CheckUnknown {
-			col.age(&r[i], now)
+			col.age(&r[i], now, outage)
 		}
 	}
 	for i, c := range r {
@@ -65,7 +66,7 @@ func (col *Collector) Collect(now time.Time, own []Condition, members []Member) 
 			col.endDoubt(c)
 		case c.Code == CheckUnknown:
 			r[i] = r.lastingUnknowns(c)
-			col.age(&r[i], now)
+			col.age(&r[i], now, outage)
 		case c.SiteUnreachable: // the unreachable servers are its effect, not its cause
 		case c.Fails() && (c.Code == DatastoreUnavailable || c.Code == FailoverNotArmed):
 			r[i] = r.explain(c)
@@ -181,7 +182,7 @@ func (col *Collector) endDoubt(c Condition) {
 }
 
 // age sets the age, and ends advice to wait that is overdue.
-func (col *Collector) age(c *Condition, now time.Time) {
+func (col *Collector) age(c *Condition, now time.Time, outage bool) {
 	key := [2]string{string(c.Code), c.Subject}
 	a := col.since[key]
 	// The time in which a check couldn't have a result doesn't count against it.
@@ -210,7 +211,10 @@ func (col *Collector) age(c *Condition, now time.Time) {
 	if c.Waiting && c.ifStuck != "" && (now.Sub(a.advanced) > limit || c.Age > maxPatience) {
 		c.Waiting, c.Remedy = false, []string{c.ifStuck}
 	}
-	if c.lateStep != "" && now.Sub(a.lateSince) >= c.lateAfter {
+
+	// That late step is to replace the member, which only a serving primary accepts.
+	refused := outage && c.Code == MemberUnreachable
+	if c.lateStep != "" && now.Sub(a.lateSince) >= c.lateAfter && !refused {
 		*c = c.Do(c.lateStep)
 	}
 }
@@ -273,22 +277,24 @@ func (c Condition) Effect() string {
 	return effect
 }
 
-// explain adds the root causes of an outage, or of failover not being armed. Their remedies come first,
-// and replace general advice to wait.
+// explain adds the root causes of an outage, or of failover not being armed. Their remedies replace
+// general advice to wait.
 func (r Report) explain(c Condition) Condition {
 	causes := r.Where(func(o Condition) bool { return o.Fails() && o.ImpliedBy == "" && o.Code.Check().Explains })
-	if len(causes) == 0 {
-		return c
-	}
-	c.Summary += causePrefix + causes[0].Summary
-	var first []string
+
+	var steps []string
 	waiting := true
 	for _, cause := range causes {
-		first, waiting = union(first, cause.Remedy), waiting && cause.Waiting
+		steps, waiting = union(steps, cause.Remedy), waiting && cause.Waiting
 	}
-	if c.ifStuck != "" {
-		c.Remedy, c.Waiting = nil, true
+
+	if len(causes) > 0 {
+		c.Summary += causePrefix + causes[0].Summary
+		if c.ifStuck != "" {
+			c.Remedy, c.Waiting = nil, true
+		}
 	}
-	c.Remedy, c.Waiting = union(first, c.Remedy), c.Waiting && waiting
+	c.Waiting = c.Waiting && waiting
+	c.Remedy = c.remedyWith(steps)
 	return c
 }

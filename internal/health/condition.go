@@ -107,6 +107,8 @@ type Condition struct {
 	// lateStep is added to Remedy once it has applied for lateAfter.
 	lateStep  string
 	lateAfter time.Duration
+	// planEnd has the last steps of an outage's plan; nil if the remedy is no plan.
+	planEnd []string
 }
 
 // Pass returns a condition that was observed to be fine, or that doesn't apply.

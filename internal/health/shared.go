@@ -37,7 +37,8 @@ func UnreachableSite(witness string) Condition {
 		Because("the site has lost its uplink or its power. If it is only the uplink, two running servers "+
 			"keep serving, without automatic failover").
 		Do("check the site's uplink (router, modem, provider) and its power",
-			fmt.Sprintf("if both work, check that the servers are running, and the network and firewall of %s", witness))
+			fmt.Sprintf("if both work, check that the servers are running, and the network and firewall of %s", witness),
+			emergencyPage)
 	site.SiteUnreachable = true
 	return site
 }

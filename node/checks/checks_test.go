@@ -67,7 +67,7 @@ func TestPostgres_StuckStartNamesItsStep(t *testing.T) {
 	collector, now := health.Collector{Self: "a"}, time.Now()
 	collector.Collect(now, Datastore(st, now), Members(st))
 	c := collector.Collect(now.Add(3*time.Minute), Datastore(st, now), Members(st)).Get(health.DatastoreUnavailable, "")
-	if !c.NeedsAction() || len(c.Remedy) != 1 || !strings.Contains(c.Remedy[0], "still starting (checking the data)") {
+	if !c.NeedsAction() || len(c.Remedy) != 2 || !strings.Contains(c.Remedy[0], "still starting (checking the data)") {
 		t.Errorf("%+v", c)
 	}
 }

@@ -3,14 +3,12 @@ package checks
 import (
 	"fmt"
 	"slices"
-	"time"
 
-	"kineshim/internal/damage/scope"
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 )
 
-const investigate = "run shimctl doctor on both data nodes, and read kineshim's log there (journalctl -u kineshim)"
+const investigate = "run shimctl doctor on both servers, and read kineshim's log there (journalctl -u kineshim)"
 
 // waitBriefly is the advice if no cause is known.
 func waitBriefly(c health.Condition) health.Condition {
@@ -34,7 +32,7 @@ func (v view) ownExclusion() (_ []health.Condition, excluded bool) {
 		c = v.included(self)
 	case disowned:
 		c = health.Fail(health.MemberExcluded, v.GetNode(), "%s has probably been replaced.", v.GetNode()).
-			Do("to make this machine a member again, on the other server: shimctl node replace " + v.GetNode())
+			Do(fmt.Sprintf("to make %s a member again, on %s: shimctl node replace %[1]s", v.GetNode(), other.GetName()))
 	default:
 		return nil, false
 	}
@@ -49,7 +47,7 @@ func (v view) bothExcluded() []health.Condition {
 	return []health.Condition{
 		health.Fail(health.MemberExcluded, v.GetNode(), "%s is no longer a member of the cluster.", v.GetNode()).Do(remedy),
 		health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: both servers are out of the cluster.").
-			Because(v.GetNotArmed()...).Do(remedy),
+			Because(v.GetNotArmed()...).AsPlan(remedy),
 	}
 }
 
@@ -74,15 +72,8 @@ func (v view) available() health.Condition {
 	default:
 		what = "this cluster has not been initialized yet"
 	}
-	c := health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: %s.", what).
-		Because(v.reasons()...).Do(v.outageAdvice()...)
-	if v.isElecting() {
-		c = c.IfLasting(longElection, "check the disks of all members (dmesg, iostat): an election must write to them")
-	}
-	if len(c.Remedy) == 0 {
-		return waitBriefly(c)
-	}
-	return c
+	return v.withPlan(health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: %s.", what).
+		Because(v.reasons()...))
 }
 
 // unavailableHere is for a server that reaches only the witness, which hears the other server. Its
@@ -94,81 +85,7 @@ func (v view) unavailableHere() health.Condition {
 
 	return health.Fail(health.DatastoreUnavailable, "",
 		"DATASTORE UNAVAILABLE: clients get errors on %s. %s may be serving.", self, other).
-		Because(v.reasons()...).Do(checkLink(self, other), stopOther)
-}
-
-// longElection is longer than an election takes on the slowest supported disks.
-const longElection = 20 * time.Second
-
-// isElecting reports whether a majority is running without a leader.
-func (v view) isElecting() bool {
-	return v.GetLeader() == "" &&
-		slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool { return n.GetReachable() && !n.GetSelf() })
-}
-
-// outageAdvice is for a cluster without a serving primary: which nodes can take over, and what
-// remains if those are lost.
-func (v view) outageAdvice() (out []string) {
-	const noLeader = "a majority is running, but has no leader yet. If this persists: sudo shimctl doctor"
-	switch {
-	case v.GetPrimary() == "" && v.isElecting():
-		return []string{noLeader}
-	case v.GetPrimary() == "" && v.GetLeader() != "":
-		return nil // the first database is being created, or the record is on its way
-	case v.GetPrimary() == "":
-		return []string{"start kineshim on the node where kineshim init was run, and on at least one other member"}
-	case v.GetLeader() != "":
-	case v.isElecting():
-		out = append(out, noLeader)
-	default:
-		out = append(out, "two of the three nodes must be running and able to reach each other; "+
-			"even a forced promotion needs that",
-			"only if both others are permanently lost: shimctl serve --alone (first shows what would be lost)")
-	}
-	if advice := v.pendingSnapshotAdvice(); advice != nil {
-		return append(out, advice...)
-	}
-	inSync := v.GetInSync()
-	if len(inSync) == 1 {
-		out = append(out, v.unstartableAdvice(inSync[0])...)
-	}
-	if len(inSync) == 0 || slices.ContainsFunc(inSync, func(name string) bool { return v.Member(name).GetReachable() }) {
-		return out // a failover or a start will follow
-	}
-	out = append(out,
-		fmt.Sprintf("bring %s back: only this node is guaranteed to have every acknowledged write", inSync[0]))
-	for _, n := range v.GetNodes() {
-		if n.GetRole() != pb.WitnessRole && n.GetReachable() {
-			out = append(out, forceIfLost(inSync[0], n.GetName()))
-		}
-	}
-	return out
-}
-
-// unstartableAdvice is for a solo primary whose PostgreSQL fails to start. Known damage has its own advice.
-func (v view) unstartableAdvice(name string) []string {
-	primary, standby := v.Member(name), v.Member(v.OtherData(name))
-	if !primary.GetReachable() || !primary.GetState().GetStartFailed() || damageOf(primary) > scope.Applications ||
-		!standby.GetReachable() || !standby.GetState().GetDataComplete() {
-		return nil
-	}
-	return []string{
-		fmt.Sprintf("fix what keeps PostgreSQL on %s from starting: only this node is guaranteed to have every "+
-			"acknowledged write", name),
-		"only if that is impossible: " + forceInstead(name, standby.GetName()),
-	}
-}
-
-// forceIfLost is the remedy that replaces an unreachable primary.
-func forceIfLost(primary, standby string) string {
-	return fmt.Sprintf("only if %s is permanently lost: shimctl promote %s --force (first shows what would be lost)",
-		primary, standby)
-}
-
-// forceInstead is the remedy that replaces a running primary with a standby that isn't in sync.
-func forceInstead(primary, standby string) string {
-	return fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
-		"(first shows what would be lost)", primary, standby)
+		Because(v.reasons()...).Do(checkLink(self, other), stopOther).AsPlan("")
 }
 
 func (v view) writes() health.Condition {
@@ -195,8 +112,8 @@ func (v view) armed() health.Condition {
 			"but some clients can't reach it.", v.GetPrimary(), v.OtherData(v.GetPrimary()))
 	}
 	if v.GetPrimary() == "" {
-		c.Summary = "The other node is the primary. Failover readiness is unknown: " +
-			"this node has not reached a quorum since it started."
+		c.Summary = fmt.Sprintf("%s is the primary. Failover readiness is unknown: "+
+			"%s has not reached a majority since it started.", v.OtherData(v.GetNode()), v.GetNode())
 	}
 	return waitBriefly(c.Because(v.reasons()...))
 }
@@ -219,6 +136,10 @@ func (v view) paused() health.Condition {
 	if !v.GetPaused() {
 		return health.Pass(health.FailoverPaused, "")
 	}
-	return health.Fail(health.FailoverPaused, "", "Automatic failover is paused.").
-		Do("after the maintenance: shimctl resume")
+
+	c := health.Fail(health.FailoverPaused, "", "Automatic failover is paused.")
+	if !v.GetServing() { // resuming needs a majority, and the outage's plan says when it helps
+		return c
+	}
+	return c.Do("after the maintenance: shimctl resume")
 }

@@ -21,7 +21,7 @@ func (v view) damageRemedies(primary, standby *pb.NodeStatus) []string {
 	case worst == scope.None && damageOf(standby) == scope.None:
 		return nil
 	case !primary.GetReachable():
-		return withoutPrimary(primary, standby)
+		return v.onlyCopyDamaged(primary, standby)
 	case worst <= scope.Applications && damageOf(standby) > worst:
 		return standbyRepair(primary, standby)
 	case relieves(standby, primary):
@@ -35,22 +35,22 @@ func (v view) damageRemedies(primary, standby *pb.NodeStatus) []string {
 	case scope.Applications:
 		return append(steps, applicationRepair(primary, standby)...)
 	}
-	return append(steps, choicesWithoutGoodCopy(primary, standby)...)
+	return append(steps, v.choicesWithoutGoodCopy(primary, standby)...)
 }
 
-func withoutPrimary(primary, standby *pb.NodeStatus) []string {
+// onlyCopyDamaged is for a damaged standby whose primary is unreachable.
+func (v view) onlyCopyDamaged(primary, standby *pb.NodeStatus) []string {
 	p, s := primary.GetName(), standby.GetName()
 	steps := []string{fmt.Sprintf("bring %s back, because the copy on %s is damaged", p, s)}
 	if canBeWithdrawn(standby) {
 		steps = append(steps, checkAgain(s))
 	}
-	if damageOf(standby) <= scope.Applications { // it can still be promoted
+
+	canBePromoted := damageOf(standby) <= scope.Applications
+	if canBePromoted || v.GetOtherMayServe() {
 		return steps
 	}
-	if hasOnlyCorruptWAL(standby) {
-		return append(steps, forceIfLost(p, s))
-	}
-	return append(steps, fmt.Sprintf("if %s is permanently lost, recover from the backup: kineshim init --from", p))
+	return append(steps, v.lastResort())
 }
 
 // hasOnlyCorruptWAL reports whether a forced promotion makes the standby serve. A node that has lost
@@ -200,9 +200,9 @@ func restoreKeys(primary string) string {
 }
 
 // choicesWithoutGoodCopy is for a primary whose own databases are damaged. Each may lose writes.
-func choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
+func (v view) choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
 	p, s := primary.GetName(), standby.GetName()
-	force := forceInstead(p, s)
+	force := v.forceInstead(p, s)
 	backup := "or use the backup: "
 	switch {
 	case damageOf(standby) > scope.Applications:

@@ -61,7 +61,7 @@ func (v view) included(n *pb.NodeStatus) health.Condition {
 	switch exclusion := health.Exclusion(n.GetExclusion()); {
 	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
 		return health.Fail(health.MemberExcluded, name, "%s is no longer a member of the cluster.", name).
-			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other data node is left: "+
+			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other server is left: "+
 				"on %[1]s, shimctl serve --alone --force", name))
 	case exclusion == "" || v.isArmed():
 		return health.Pass(health.MemberExcluded, name)
@@ -78,8 +78,13 @@ func (v view) included(n *pb.NodeStatus) health.Condition {
 		return health.Fail(health.MemberExcluded, name, "%s has not joined yet.", name).
 			Do(fmt.Sprintf("join %s: on its machine, run the command that %s printed (%s join)", name, replace, program))
 	}
-	return health.Fail(health.MemberExcluded, name, "%s takes no part in the cluster.", name).
-		Do(name + ": " + n.GetHealth())
+
+	c := health.Fail(health.MemberExcluded, name, "%s takes no part in the cluster.", name)
+	explanation := name + ": " + n.GetHealth()
+	if v.lacksMajority() && !v.GetServing() { // it usually advises a replacement, which needs a majority
+		return c.Because(explanation)
+	}
+	return c.Do(explanation)
 }
 
 func (v view) current(n *pb.NodeStatus) health.Condition {

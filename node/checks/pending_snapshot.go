@@ -23,25 +23,18 @@ func (v view) awaitTransaction(c health.Condition, standby *pb.NodeStatus) healt
 			"If there is none, read kineshim's log on %s (journalctl -u kineshim)", primary, name), "")
 }
 
-// pendingSnapshotAdvice is for an outage in which that standby is in sync, but can't take over.
-func (v view) pendingSnapshotAdvice() []string {
-	primary, standby := v.Member(v.GetPrimary()), v.Member(v.OtherData(v.GetPrimary()))
+// standbyNeedsPrimary reports whether that standby is in sync, but can't take over from a primary that
+// is down.
+func (v view) standbyNeedsPrimary() bool {
+	primary, standby := v.servers()
 	if !standby.GetReachable() || !standby.GetInSync() || !standby.GetState().GetSnapshotPending() {
-		return nil
+		return false
 	}
 
 	state := primary.GetState()
 	lacksData := state.GetRole() == "absent" || state.GetRole() == "broken"
 	cannotServe := state.GetStartFailed() || lacksData || damageOf(primary) > scope.Applications
-
-	first := needsPrimary(primary.GetName(), standby.GetName())
-	switch {
-	case !primary.GetReachable():
-		return []string{first, forceIfLost(primary.GetName(), standby.GetName())}
-	case cannotServe:
-		return []string{first, "only if that is impossible: " + forceInstead(primary.GetName(), standby.GetName())}
-	}
-	return nil
+	return !primary.GetReachable() || cannotServe
 }
 
 func needsPrimary(primary, standby string) string {

@@ -127,6 +127,12 @@ func inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 				all = append(all, health.Unreachable(o.Name, true))
 			}
 		}
+
+		if len(all) == len(servers) {
+			datastore = datastore.WithoutServers(r.Primary, sit.Standby)
+		} else {
+			datastore = datastore.AsPlan("") // only a server knows which last resort it would accept
+		}
 	}
 	if sit.Serving || slices.ContainsFunc(servers, alarm.Other.IsActive) {
 		datastore.Unsupported, failover.Unsupported = true, true

@@ -1,11 +1,17 @@
 package daemon
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
+	"kineshim/internal/health/alarm"
+	"kineshim/internal/health/overview"
 	"kineshim/internal/pki"
+	"kineshim/internal/record"
+	"kineshim/raftwitness"
 )
 
 func TestCertificate_AdvisesAReplacementOnlyOnceExpired(t *testing.T) {
@@ -17,6 +23,35 @@ func TestCertificate_AdvisesAReplacementOnlyOnceExpired(t *testing.T) {
 		advised := strings.Contains(strings.Join(c.Remedy, " "), "shimctl witness replace")
 		if !c.Fails() || advised != want {
 			t.Errorf("%v after the end: %+v", after, c)
+		}
+	}
+}
+
+// The witness can't tell a lost server from a cut link. While it reaches a server, it shows that server's
+// plan, which integration/sim tests.
+func TestInferred_WitnessAloneGivesAPlan(t *testing.T) {
+	members := []record.Member{
+		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
+	}
+	servers := []alarm.Other{{Member: members[0]}, {Member: members[1]}}
+
+	// The first is the primary.
+	for _, inSync := range [][]string{{"a", "b"}, {"b", "a"}, {"a"}, {"b"}} {
+		rec := &record.Record{Epoch: 1, Primary: inSync[0], InSync: inSync, Members: members}
+		collector, began := health.Collector{Self: "w"}, time.Now()
+
+		for _, now := range []time.Time{began, began.Add(time.Hour)} { // some steps appear late
+			report := collector.Collect(now, inferred(rec, raftwitness.Status{}, "w", servers, nil),
+				[]health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}})
+			cause := overview.New(report, facts(rec, "w", now)).Causes[0]
+
+			want := []string{
+				"bring back " + rec.Primary + " and ", "check the power and network of a",
+				"check the power and network of b", "both permanently lost, give up the writes", "emergency.md",
+			}
+			if cause.Summary != "a is unreachable. b is unreachable." || !slices.EqualFunc(cause.Do, want, strings.Contains) {
+				t.Errorf("in sync %q: got %q, %q; want %q", inSync, cause.Summary, cause.Do, want)
+			}
 		}
 	}
 }

@@ -49,13 +49,16 @@ func renderStatus(st *proto.StatusResponse, columns int, wide bool) string {
 			}
 		}
 	}
+	if len(o.Causes)+len(o.Notices) > 0 {
+		t.Lines("", "To look up a code: shimctl explain CODE")
+	}
 	if !wide {
 		t.Lines("", "As seen by "+render.OrDash(st.GetNode())+". For replication details, add --wide.")
 		return t.String()
 	}
 	t.Lines("", recordLine(st))
 	if st.GetBackup() != nil {
-		t.Lines("", backupLine(st.GetBackup()))
+		t.Lines("", BackupLine(st.GetBackup()))
 	}
 	return t.String()
 }
@@ -103,8 +106,8 @@ func recordLine(st *proto.StatusResponse) string {
 	return strings.Join(append(parts, "seen by "+render.OrDash(st.GetNode())), ", ")
 }
 
-// backupLine summarizes the backup. Its problems are among the warnings.
-func backupLine(b *proto.BackupStatus) string {
+// BackupLine summarizes the backup. Its problems are among the warnings.
+func BackupLine(b *proto.BackupStatus) string {
 	stored := "all changes are stored"
 	if len(b.GetDumps()) > 0 || b.GetDatabases() != "" {
 		stored = "all changes to Kubernetes are stored"

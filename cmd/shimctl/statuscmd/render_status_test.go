@@ -16,7 +16,7 @@ func TestRenderStatus_Golden(t *testing.T) {
 	for name, st := range map[string]*proto.StatusResponse{
 		"armed":    Paired(),
 		"cloning":  Cloning(),
-		"orphaned": Orphaned(),
+		"orphaned": Variant(Orphaned, func(st *proto.StatusResponse) { st.Nodes[1].State.DataComplete = true }),
 		"applications": Variant(Paired, func(st *proto.StatusResponse) {
 			st.Conditions = proto.Conditions(healthtest.Passed("a", "b", "w"))
 			st.Applications = proto.Applications(health.Applications{Watched: true, Rows: []health.Application{
@@ -59,7 +59,7 @@ func TestRenderStatus_Golden(t *testing.T) {
 			st.NotArmed = []string{"no majority: neither a nor w is heard"}
 			a, b, w := st.Nodes[0], st.Nodes[1], st.Nodes[2]
 			a.Self, a.Reachable, a.HeardMs, a.Health = false, false, 12_300, ""
-			b.Self = true
+			b.Self, b.State.DataComplete = true, true
 			w.Reachable, w.HeardMs, w.Health = false, -1, ""
 		}),
 		"witness-replaced": Variant(Paired, func(st *proto.StatusResponse) {

@@ -62,7 +62,11 @@ func (v view) parents(c health.Condition) (all health.Report) {
 	}
 	switch c.Code {
 	case health.DatastoreUnavailable, health.FailoverNotArmed:
-		return v.Problems().Where(func(o health.Condition) bool { return o.Code.Check().Explains })
+		causes := v.Problems().Where(func(o health.Condition) bool { return o.Code.Check().Explains })
+		if c.Code == health.DatastoreUnavailable && len(causes) > 1 { // a pause alone causes no outage
+			return causes.Where(func(o health.Condition) bool { return o.Code != health.FailoverPaused })
+		}
+		return causes
 	case health.MemberUnreachable: // two of them are one cause: there is no majority
 		first := v.Problems().Where(func(o health.Condition) bool { return o.Code == c.Code })
 		if v.fails("", health.DatastoreUnavailable) && len(first) > 1 && first[0].Subject != c.Subject {
@@ -141,12 +145,20 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 			last = append(last, c.Remedy...)
 		}
 	}
-	for _, c := range v.Problems() { // an outage repeats the steps of all its causes
+
+	all := slices.Concat(first, root.Remedy, repairs)
+	if plan := group.Get(health.DatastoreUnavailable, "").Remedy; len(plan) > 0 {
+		// An outage's plan has the steps of all its causes, and its order matters.
+		isInPlan := func(step string) bool { return slices.Contains(plan, step) }
+		return append(slices.DeleteFunc(append(all, last...), isInPlan), plan...)
+	}
+
+	for _, c := range v.Problems() { // FailoverNotArmed repeats the steps of all its causes
 		if c.Code.Check().Explains {
 			last = slices.DeleteFunc(last, func(step string) bool { return slices.Contains(c.Remedy, step) })
 		}
 	}
-	return slices.Concat(first, root.Remedy, repairs, last)
+	return append(all, last...)
 }
 
 // lines are those that the overview already has.

@@ -1,0 +1,54 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+)
+
+// The remedy of an outage is a plan, in this order:
+//
+//  1. the safe step, which loses nothing
+//  2. the remedies of its causes, such as how to check each unreachable machine
+//  3. at most one last resort, with its condition and what it loses
+//  4. the emergency page
+//
+// It may be read on any machine, so each step names the members.
+
+// emergencyPage is the last step of a plan.
+const emergencyPage = "for details and other cases, see docs/recover/emergency.md"
+
+// AsPlan makes an outage's remedy the safe step of a plan, which the Collector completes. lastResort is ""
+// if none would be accepted, or if none is needed.
+func (c Condition) AsPlan(lastResort string) Condition {
+	c.planEnd = union([]string{lastResort, emergencyPage})
+	return c
+}
+
+// remedyWith returns the condition's remedy, combined with the steps of its causes.
+func (c Condition) remedyWith(ofCauses []string) []string {
+	if c.planEnd == nil || c.Waiting {
+		return union(ofCauses, c.Remedy)
+	}
+
+	// A cause may have the same last resort.
+	belongsAtEnd := func(step string) bool { return slices.Contains(c.planEnd, step) }
+	return append(slices.DeleteFunc(union(c.Remedy, ofCauses), belongsAtEnd), c.planEnd...)
+}
+
+// RecoverFromBackup is the last resort if no usable copy of the data is left. lost is its condition.
+func RecoverFromBackup(lost string) string {
+	return fmt.Sprintf("only if %s, give up the writes that the backup lacks, and create a new cluster from it: "+
+		"kineshim init --from", lost)
+}
+
+// BothLost is the condition of a last resort that gives up two members.
+func BothLost(first, second string) string {
+	return fmt.Sprintf("%s and %s are both permanently lost", first, second)
+}
+
+// WithoutServers adds the plan to the outage of a witness that reaches neither server. Its record may
+// be out of date, so it can't promise that one of them is enough.
+func (c Condition) WithoutServers(primary, standby string) Condition {
+	return c.Do(fmt.Sprintf("bring back %s and %s, beginning with %[1]s, which was the last primary", primary, standby)).
+		AsPlan(RecoverFromBackup(BothLost(primary, standby)))
+}
