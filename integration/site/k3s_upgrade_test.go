@@ -49,12 +49,12 @@ func TestK3s_UpgradesOneServerAtATime(t *testing.T) {
 	agent.Run("systemctl is-active k3s-agent")
 	agent.Run(fmt.Sprintf(agentServiceFormat, clusterIP, s.Node1.Address))
 
-	upgrade(s.Node1, documented("| sudo sh"), "healthy")
+	upgrade(s.Node1, documented("| sh'"), "healthy")
 	s.Node1.fails(5, command+kubernetes+"+k3s1", "downgrade")
 	s.Node1.fails(5, documented("--agent"), "First upgrade both servers")
 	s.Node2.Run("systemctl restart --no-block kineshim-checks")
 	s.Node1.AwaitCondition(health.K3sVersionsDiffer, s.Node2.Name, health.Failing)
-	s.Node1.Run("shimctl status -o json", documented("| sudo sh"))
+	s.Node1.Run("shimctl status -o json", documented("| sh'"))
 
 	// Without --version, the command installs the newest server's release, and then has nothing to restart.
 	const install = "shimctl k3s install-command | sh"

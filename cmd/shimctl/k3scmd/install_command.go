@@ -35,8 +35,8 @@ With --agent, it prints the command for an additional worker machine, which cont
 With --version, the command upgrades k3s once the cluster is healthy. Run it on one server after the
 other, and then upgrade the agents. It refuses a downgrade, an unknown current version, a release
 that is more than one minor version above the oldest server's, and a rolling restart in progress.`,
-		Example: `  sudo shimctl k3s install-command | sudo sh
-  sudo shimctl k3s install-command --version v1.35.1+k3s1 | sudo sh
+		Example: `  sudo sh -c 'shimctl k3s install-command | sh'
+  sudo sh -c 'shimctl k3s install-command --version v1.35.1+k3s1 | sh'
   sudo shimctl k3s install-command --agent    run the result on the agent, as root`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("version") && !k3sdata.IsRelease(version) {

@@ -277,7 +277,7 @@ func (h *Host) reportMigrated(j *journal) {
 			"  If kineshim runs there, switch it too: sudo shimctl k3s migrate\n"+
 			"  Otherwise remove that server: sudo k3s kubectl delete node NAME", strings.Join(j.Others, " and "))
 	} else if j.Imports {
-		h.say("  If the other server has no k3s, install it there: sudo shimctl k3s install-command | sudo sh\n" +
+		h.say("  If the other server has no k3s, install it there: sudo sh -c 'shimctl k3s install-command | sh'\n" +
 			"  If k3s has already run there with kineshim, run there: sudo shimctl k3s repair")
 	}
 	if url, highlyAvailable := k3ssetup.APIURL(h.Config, h.K3s); highlyAvailable {

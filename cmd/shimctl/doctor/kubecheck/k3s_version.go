@@ -20,7 +20,7 @@ func checkVersion(f *finding.Group, k k3sconfig.Server, c *k3sdata.Cluster) {
 		return
 	}
 
-	remedy := "sudo shimctl k3s install-command --version " + newest + " | sudo sh"
+	remedy := "sudo sh -c 'shimctl k3s install-command --version " + newest + " | sh'"
 	if err := c.CheckServerUpgrade(name, newest); err != nil {
 		remedy = "upgrade k3s; see docs/set-up/k3s.md\n" + err.Error()
 	}

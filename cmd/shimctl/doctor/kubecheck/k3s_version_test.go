@@ -21,7 +21,7 @@ func TestCheckOptions_WarnsOnTheOlderServer(t *testing.T) {
 	for other, want := range map[string][]string{
 		"v1.34.8+k3s1":  nil,
 		"v1.34.9+k3s1":  nil,
-		"v1.34.10+k3s1": {"warn v1.34.9+k3s1 here // install-command --version v1.34.10+k3s1 | sudo sh"},
+		"v1.34.10+k3s1": {"warn v1.34.9+k3s1 here // install-command --version v1.34.10+k3s1 | sh'"},
 		"v1.36.0+k3s1":  {"warn v1.36.0+k3s1 on the other // at most v1.35"},
 	} {
 		kv := k3stest.Datastore(t)
