@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/netio/mss"
 	"kineshim/internal/netio/subnets"
 	"kineshim/internal/pki"
@@ -280,7 +281,7 @@ func (cl Client) dial(ctx context.Context) (*tls.Conn, error) {
 	for _, address := range cl.Token.Addresses {
 		raw, err := dialer.DialContext(ctx, "tcp", address)
 		if err != nil {
-			errs = append(errs, err)
+			errs = append(errs, mdns.Explain(err))
 			continue
 		}
 		c := tls.Client(raw, cl.Token.tls())

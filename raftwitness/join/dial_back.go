@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"kineshim/internal/netio/mdns"
 )
 
 // dialBackTimeout allows for one lost SYN, within the two seconds that the Raft port gives an answer.
@@ -17,7 +19,7 @@ func dialBack(ctx context.Context, q Request, address string) string {
 
 	c, err := (&net.Dialer{Timeout: dialBackTimeout}).DialContext(ctx, "tcp", address)
 	if err != nil {
-		return err.Error()
+		return mdns.Explain(err).Error()
 	}
 	c.Close()
 	return ""

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/netio/subnets"
 
 	"golang.org/x/sys/unix"
@@ -185,7 +186,7 @@ func CanListen(addresses ...string) error {
 				"is kineshim, raftwitness or another program already running? "+
 				"(ss -ltnp) You can set another port in the configuration", a)
 		case err != nil:
-			return fmt.Errorf("%s: %w", a, err)
+			return fmt.Errorf("%s: %w", a, mdns.Explain(err))
 		}
 		ln.Close()
 	}

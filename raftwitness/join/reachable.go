@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/netio/mdns"
 )
 
 // Names resolves host names like this machine does.
@@ -43,7 +44,7 @@ func (n Names) addresses(ctx context.Context, host string) (all []netip.Addr, is
 	for i := range all {
 		all[i] = all[i].Unmap()
 	}
-	return all, true, err
+	return all, true, mdns.Explain(err)
 }
 
 // Advertised checks the host that an operator names as this machine's, and returns what to

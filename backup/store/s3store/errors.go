@@ -11,6 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"kineshim/backup/store"
+	"kineshim/internal/netio/mdns"
 )
 
 // explain names the operation and adds a remedy. It returns nil for nil.
@@ -39,7 +40,7 @@ func (s *Store) explain(ctx context.Context, operation string, err error) error 
 	case errors.Is(err, http.ErrSchemeMismatch):
 		err = fmt.Errorf("%w: the endpoint has no TLS, so its URL starts with http://", err)
 	}
-	return fmt.Errorf("%s: %w", operation, err)
+	return fmt.Errorf("%s: %w", operation, mdns.Explain(err))
 }
 
 // isPermanent leaves out 404, with which a reverse proxy may respond while the service restarts.

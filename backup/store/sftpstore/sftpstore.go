@@ -20,6 +20,7 @@ import (
 
 	"kineshim/backup/store"
 	"kineshim/backup/store/filestore"
+	"kineshim/internal/netio/mdns"
 )
 
 // cancelGrace is how long a canceled call may continue. After that the connection is considered
@@ -148,7 +149,7 @@ func (b *backend) connection(ctx context.Context) (*connection, error) {
 func (b *backend) dial(ctx context.Context, algorithms []string) (_ *connection, rejected ssh.PublicKey, err error) {
 	socket, err := new(net.Dialer).DialContext(ctx, "tcp", b.address)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, mdns.Explain(err)
 	}
 	c := new(connection)
 	c.alive, c.close = context.WithCancel(b.open)

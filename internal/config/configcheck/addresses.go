@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/netio/mdns"
 )
 
 // lookupTimeout limits the DNS lookups of one validation.
@@ -122,7 +123,8 @@ func localAddress(ctx context.Context, host string, try func(string) error) (net
 	ips := []netip.Addr{ip}
 	if err != nil {
 		if ips, err = net.DefaultResolver.LookupNetIP(ctx, "ip", host); err != nil {
-			return ip, fmt.Errorf("can't resolve %s (%w): correct the name, or use an IP address", host, err)
+			return ip, fmt.Errorf("can't resolve %s (%w): correct the name, or use an IP address", host,
+				mdns.Explain(err))
 		}
 	}
 	for _, ip := range ips {

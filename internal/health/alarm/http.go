@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/netio/mss"
 )
 
@@ -71,7 +72,7 @@ func (w webhook) do(ctx context.Context, q request) ([]byte, error) {
 	}
 	response, err := c.Do(r)
 	if err != nil {
-		return nil, withoutURL(err)
+		return nil, mdns.Explain(withoutURL(err))
 	}
 	defer response.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(response.Body, maxResponse)) // the status code decides

@@ -18,6 +18,7 @@ import (
 	"github.com/wneessen/go-mail"
 
 	"kineshim/internal/config"
+	"kineshim/internal/netio/mdns"
 )
 
 const (
@@ -104,7 +105,7 @@ func (m mailer) compose(to string, msg Message) (*mail.Msg, error) {
 func (m mailer) deliver(ctx context.Context, email *mail.Msg, password string) error {
 	conn, err := dialer.DialContext(ctx, "tcp", m.Server)
 	if err != nil {
-		return err
+		return mdns.Explain(err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"kineshim/internal/health"
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/pki"
 )
 
@@ -59,6 +60,11 @@ type Failure struct {
 	Kind Kind
 	// Address is the host:port that was dialed.
 	Address string
+}
+
+func (f Failure) hasMulticastName() bool {
+	host, _, err := net.SplitHostPort(f.Address)
+	return err == nil && mdns.IsName(host)
 }
 
 // Member is the member that was dialed.
@@ -113,6 +119,9 @@ func (f Failure) Describe(m Member) string {
 		causes = m.program() + " is starting or has lost its state, or something else listens there"
 	case Unresolved:
 		causes = "the name server is unreachable, or lacks that name"
+		if f.hasMulticastName() {
+			causes = mdns.ErrUnsupported.Error()
+		}
 	case NoRoute:
 		causes = "an interface or a router on the way is down"
 	default:
@@ -138,6 +147,10 @@ func (f Failure) Explain(c health.Condition, from string, m Member) health.Condi
 		c.Remedy = []string{service}
 	case Unresolved:
 		c.Remedy = []string{fmt.Sprintf("check the DNS record for %s, and the name server of %s", f.Address, from)}
+		if f.hasMulticastName() {
+			c.Remedy = []string{fmt.Sprintf("on %s, add the name in %s to /etc/hosts, or give %s another address: "+
+				"see docs/operate/maintenance.md#change-ip-addresses", from, f.Address, m.Name)}
+		}
 	case NoRoute:
 		c.Remedy = []string{fmt.Sprintf("check the cable and the router of %s. On %[1]s: ip route", from)}
 	}

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+
+	"kineshim/internal/netio/mdns"
 )
 
 // resolveFunc is the type of net.Resolver.LookupNetIP.
@@ -30,12 +32,12 @@ func lookup(ctx context.Context, resolve resolveFunc, host string, known []netip
 	wg.Wait()
 
 	var all []netip.Addr
-	var failure error = &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
+	failure := mdns.Explain(&net.DNSError{Name: host, Err: "no such host", IsNotFound: true})
 	answered := false
 	for _, f := range families {
 		dnsErr, failed := errors.AsType[*net.DNSError](f.err)
 		if failed = failed && !dnsErr.IsNotFound; failed {
-			f.addrs, failure = known, f.err
+			f.addrs, failure = known, mdns.Explain(f.err)
 		}
 		for _, a := range f.addrs {
 			a = a.Unmap()

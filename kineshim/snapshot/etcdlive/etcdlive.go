@@ -10,9 +10,12 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
+	"net/url"
 	"slices"
 	"time"
 
+	"kineshim/internal/netio/mdns"
 	"kineshim/kineshim/snapshot"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -51,6 +54,10 @@ type source struct {
 
 // Open connects to an etcd. It changes nothing there.
 func Open(ctx context.Context, c Config) (*snapshot.Content, io.Closer, error) {
+	if err := checkMulticastNames(ctx, c.Endpoints); err != nil {
+		return nil, nil, err
+	}
+
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: c.Endpoints, TLS: c.TLS, Username: c.User, Password: c.Password, Context: ctx,
 		DialTimeout: dialTimeout, Logger: zap.NewNop(),
@@ -64,6 +71,24 @@ func Open(ctx context.Context, c Config) (*snapshot.Content, io.Closer, error) {
 	}
 	content.Omitted = append(content.Omitted, snapshot.OmittedEtcdState)
 	return content, client, nil
+}
+
+// checkMulticastNames returns an error if all endpoints are multicast names that aren't found. gRPC
+// would report only the text of a failed lookup, or a timeout.
+func checkMulticastNames(ctx context.Context, endpoints []string) error {
+	var errs []error
+	for _, endpoint := range endpoints {
+		u, err := url.Parse(endpoint)
+		if err != nil || !mdns.IsName(u.Hostname()) {
+			return nil
+		}
+
+		if _, err = net.DefaultResolver.LookupHost(ctx, u.Hostname()); err == nil {
+			return nil
+		}
+		errs = append(errs, mdns.Explain(err))
+	}
+	return errors.Join(errs...)
 }
 
 // explain adds what to do if etcd can't be reached or refuses the client.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/process/pgenv"
 	"kineshim/kineshim/snapshot"
 
@@ -65,7 +66,7 @@ func connectPostgres(ctx context.Context, address string, files *TLSFiles) (*sql
 			break
 		}
 	}
-	return nil, err
+	return nil, mdns.Explain(err)
 }
 
 // OpenMySQL opens kine's database in MySQL or MariaDB. Its address is kine's, without mysql://:
@@ -92,7 +93,7 @@ func OpenMySQL(ctx context.Context, address string, tlsConfig *tls.Config) (*sna
 		err = fmt.Errorf("database %s: %w", cfg.DBName, ErrNoTable)
 	}
 	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
+		return nil, nil, errors.Join(mdns.Explain(err), db.Close())
 	}
 	return begin(ctx, db, mysqlDialect, nil)
 }

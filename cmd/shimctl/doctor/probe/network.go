@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/netio/mss"
 	"kineshim/internal/pki"
 	raftmember "kineshim/raftwitness/member"
@@ -37,7 +38,8 @@ type Caller struct {
 type LocalNetwork struct{ dialer net.Dialer }
 
 func (n LocalNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return n.dialer.DialContext(ctx, "tcp", address)
+	conn, err := n.dialer.DialContext(ctx, "tcp", address)
+	return conn, mdns.Explain(err)
 }
 
 func (LocalNetwork) ToWitness() Network { return LocalNetwork{net.Dialer{Control: mss.Limit}} }

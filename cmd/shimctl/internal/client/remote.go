@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/netio/mdns"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/grpctls"
 )
@@ -90,7 +91,7 @@ func (c *Client) dialRemote(ctx context.Context, address string) (*grpc.ClientCo
 		return nil, fmt.Errorf("%s: timeout after %v: is the machine up, and does the firewall allow this port?",
 			address, c.Timeout)
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w", address, err)
+		return nil, fmt.Errorf("%s: %w", address, mdns.Explain(err))
 	}
 	return c.newConn(grpctls.Credentials(config), dial)
 }
