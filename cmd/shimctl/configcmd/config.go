@@ -34,12 +34,14 @@ func NewConfig(a *command.App) *cobra.Command {
 	get := &cobra.Command{
 		Use: "get", Short: "print the cluster settings", Args: command.NoArgs,
 		Long: `get prints the cluster settings as YAML. The paths in it are this server's copies of the secrets.
-Sections that are only in this server's configuration file follow as comments.`,
+Sections that are only in this server's configuration file follow as comments. The last comments
+name the settings that are kept elsewhere, and the command that shows each.`,
 		RunE: withSettings(a, func(ctx context.Context, a *command.App, n *client.Node, _ []string) error {
 			text, err := getSettings(ctx, a, n)
-			if err == nil {
-				_, err = a.Stdout.Write(text)
+			if err != nil {
+				return err
 			}
+			_, err = fmt.Fprintf(a.Stdout, "%s\n%s", text, otherSettingsComment())
 			return err
 		}),
 	}
