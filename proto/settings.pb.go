@@ -195,6 +195,50 @@ func (x *ChangeSettingsRequest) GetUndo() bool {
 	return false
 }
 
+type RemoveChannelRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Channel       string                 `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"` // its name, or its service if no other channel has that
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveChannelRequest) Reset() {
+	*x = RemoveChannelRequest{}
+	mi := &file_settings_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveChannelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveChannelRequest) ProtoMessage() {}
+
+func (x *RemoveChannelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_settings_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveChannelRequest.ProtoReflect.Descriptor instead.
+func (*RemoveChannelRequest) Descriptor() ([]byte, []int) {
+	return file_settings_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RemoveChannelRequest) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
 type ChangeSettingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changed       []string               `protobuf:"bytes,1,rep,name=changed,proto3" json:"changed,omitempty"` // the sections that differed
@@ -206,7 +250,7 @@ type ChangeSettingsResponse struct {
 
 func (x *ChangeSettingsResponse) Reset() {
 	*x = ChangeSettingsResponse{}
-	mi := &file_settings_proto_msgTypes[3]
+	mi := &file_settings_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -218,7 +262,7 @@ func (x *ChangeSettingsResponse) String() string {
 func (*ChangeSettingsResponse) ProtoMessage() {}
 
 func (x *ChangeSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_settings_proto_msgTypes[3]
+	mi := &file_settings_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -231,7 +275,7 @@ func (x *ChangeSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSettingsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_settings_proto_rawDescGZIP(), []int{3}
+	return file_settings_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChangeSettingsResponse) GetChanged() []string {
@@ -278,16 +322,19 @@ const file_settings_proto_rawDesc = "" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"d\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"0\n" +
+	"\x14RemoveChannelRequest\x12\x18\n" +
+	"\achannel\x18\x01 \x01(\tR\achannel\"d\n" +
 	"\x16ChangeSettingsResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x03(\tR\achanged\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x16\n" +
-	"\x06errors\x18\x03 \x03(\tR\x06errors2\x85\x02\n" +
+	"\x06errors\x18\x03 \x03(\tR\x06errors2\xde\x02\n" +
 	"\x0fSettingsControl\x12H\n" +
 	"\x03Get\x12\x1f.kineshim.v1.GetSettingsRequest\x1a .kineshim.v1.GetSettingsResponse\x12Q\n" +
 	"\x06Change\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12U\n" +
 	"\n" +
-	"AddChannel\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponseB\x10Z\x0ekineshim/protob\x06proto3"
+	"AddChannel\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12W\n" +
+	"\rRemoveChannel\x12!.kineshim.v1.RemoveChannelRequest\x1a#.kineshim.v1.ChangeSettingsResponseB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_settings_proto_rawDescOnce sync.Once
@@ -301,26 +348,29 @@ func file_settings_proto_rawDescGZIP() []byte {
 	return file_settings_proto_rawDescData
 }
 
-var file_settings_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_settings_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_settings_proto_goTypes = []any{
 	(*GetSettingsRequest)(nil),     // 0: kineshim.v1.GetSettingsRequest
 	(*GetSettingsResponse)(nil),    // 1: kineshim.v1.GetSettingsResponse
 	(*ChangeSettingsRequest)(nil),  // 2: kineshim.v1.ChangeSettingsRequest
-	(*ChangeSettingsResponse)(nil), // 3: kineshim.v1.ChangeSettingsResponse
-	nil,                            // 4: kineshim.v1.GetSettingsResponse.FilesEntry
-	nil,                            // 5: kineshim.v1.ChangeSettingsRequest.FilesEntry
+	(*RemoveChannelRequest)(nil),   // 3: kineshim.v1.RemoveChannelRequest
+	(*ChangeSettingsResponse)(nil), // 4: kineshim.v1.ChangeSettingsResponse
+	nil,                            // 5: kineshim.v1.GetSettingsResponse.FilesEntry
+	nil,                            // 6: kineshim.v1.ChangeSettingsRequest.FilesEntry
 }
 var file_settings_proto_depIdxs = []int32{
-	4, // 0: kineshim.v1.GetSettingsResponse.files:type_name -> kineshim.v1.GetSettingsResponse.FilesEntry
-	5, // 1: kineshim.v1.ChangeSettingsRequest.files:type_name -> kineshim.v1.ChangeSettingsRequest.FilesEntry
+	5, // 0: kineshim.v1.GetSettingsResponse.files:type_name -> kineshim.v1.GetSettingsResponse.FilesEntry
+	6, // 1: kineshim.v1.ChangeSettingsRequest.files:type_name -> kineshim.v1.ChangeSettingsRequest.FilesEntry
 	0, // 2: kineshim.v1.SettingsControl.Get:input_type -> kineshim.v1.GetSettingsRequest
 	2, // 3: kineshim.v1.SettingsControl.Change:input_type -> kineshim.v1.ChangeSettingsRequest
 	2, // 4: kineshim.v1.SettingsControl.AddChannel:input_type -> kineshim.v1.ChangeSettingsRequest
-	1, // 5: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
-	3, // 6: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
-	3, // 7: kineshim.v1.SettingsControl.AddChannel:output_type -> kineshim.v1.ChangeSettingsResponse
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
+	3, // 5: kineshim.v1.SettingsControl.RemoveChannel:input_type -> kineshim.v1.RemoveChannelRequest
+	1, // 6: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
+	4, // 7: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
+	4, // 8: kineshim.v1.SettingsControl.AddChannel:output_type -> kineshim.v1.ChangeSettingsResponse
+	4, // 9: kineshim.v1.SettingsControl.RemoveChannel:output_type -> kineshim.v1.ChangeSettingsResponse
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name
@@ -337,7 +387,7 @@ func file_settings_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_settings_proto_rawDesc), len(file_settings_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,9 +21,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SettingsControl_Get_FullMethodName        = "/kineshim.v1.SettingsControl/Get"
-	SettingsControl_Change_FullMethodName     = "/kineshim.v1.SettingsControl/Change"
-	SettingsControl_AddChannel_FullMethodName = "/kineshim.v1.SettingsControl/AddChannel"
+	SettingsControl_Get_FullMethodName           = "/kineshim.v1.SettingsControl/Get"
+	SettingsControl_Change_FullMethodName        = "/kineshim.v1.SettingsControl/Change"
+	SettingsControl_AddChannel_FullMethodName    = "/kineshim.v1.SettingsControl/AddChannel"
+	SettingsControl_RemoveChannel_FullMethodName = "/kineshim.v1.SettingsControl/RemoveChannel"
 )
 
 // SettingsControlClient is the client API for SettingsControl service.
@@ -38,6 +39,8 @@ type SettingsControlClient interface {
 	Change(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
 	// AddChannel is a Change that keeps the present alarms. The request's yaml has only the new channel.
 	AddChannel(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
+	// RemoveChannel is a Change that removes one alarm channel, and keeps the others.
+	RemoveChannel(ctx context.Context, in *RemoveChannelRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
 }
 
 type settingsControlClient struct {
@@ -78,6 +81,16 @@ func (c *settingsControlClient) AddChannel(ctx context.Context, in *ChangeSettin
 	return out, nil
 }
 
+func (c *settingsControlClient) RemoveChannel(ctx context.Context, in *RemoveChannelRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeSettingsResponse)
+	err := c.cc.Invoke(ctx, SettingsControl_RemoveChannel_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SettingsControlServer is the server API for SettingsControl service.
 // All implementations must embed UnimplementedSettingsControlServer
 // for forward compatibility.
@@ -90,6 +103,8 @@ type SettingsControlServer interface {
 	Change(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
 	// AddChannel is a Change that keeps the present alarms. The request's yaml has only the new channel.
 	AddChannel(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
+	// RemoveChannel is a Change that removes one alarm channel, and keeps the others.
+	RemoveChannel(context.Context, *RemoveChannelRequest) (*ChangeSettingsResponse, error)
 	mustEmbedUnimplementedSettingsControlServer()
 }
 
@@ -108,6 +123,9 @@ func (UnimplementedSettingsControlServer) Change(context.Context, *ChangeSetting
 }
 func (UnimplementedSettingsControlServer) AddChannel(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddChannel not implemented")
+}
+func (UnimplementedSettingsControlServer) RemoveChannel(context.Context, *RemoveChannelRequest) (*ChangeSettingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveChannel not implemented")
 }
 func (UnimplementedSettingsControlServer) mustEmbedUnimplementedSettingsControlServer() {}
 func (UnimplementedSettingsControlServer) testEmbeddedByValue()                         {}
@@ -184,6 +202,24 @@ func _SettingsControl_AddChannel_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SettingsControl_RemoveChannel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveChannelRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SettingsControlServer).RemoveChannel(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SettingsControl_RemoveChannel_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SettingsControlServer).RemoveChannel(ctx, req.(*RemoveChannelRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SettingsControl_ServiceDesc is the grpc.ServiceDesc for SettingsControl service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -202,6 +238,10 @@ var SettingsControl_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AddChannel",
 			Handler:    _SettingsControl_AddChannel_Handler,
+		},
+		{
+			MethodName: "RemoveChannel",
+			Handler:    _SettingsControl_RemoveChannel_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -50,6 +50,13 @@ func (c settingsControl) AddChannel(ctx context.Context, in *pb.ChangeSettingsRe
 	return changeResponse(c.settings.AddChannel(ctx, in.Yaml, in.Files))
 }
 
+// RemoveChannel removes an alarm channel from all members.
+func (c settingsControl) RemoveChannel(ctx context.Context, in *pb.RemoveChannelRequest) (
+	*pb.ChangeSettingsResponse, error,
+) {
+	return changeResponse(c.settings.RemoveChannel(ctx, in.GetChannel()))
+}
+
 func changeResponse(changed, members []string, err error) (*pb.ChangeSettingsResponse, error) {
 	if err != nil {
 		return &pb.ChangeSettingsResponse{Errors: strings.Split(strings.ToValidUTF8(err.Error(), "?"), "\n")}, nil

@@ -32,7 +32,10 @@ Run it on both servers. On the witness, run: sudo raftwitness notify-test`,
 		Args:    command.NoArgs,
 		RunE:    command.Run(func(ctx context.Context, _ []string) error { return tryAlarms(ctx, a) }),
 	}
-	return command.Group("notify", "add and test alarm channels", newNotifyAdd(a), test)
+	cmd := command.Group("notify", "add, list, remove and test alarm channels (alias: alarms)",
+		newNotifyAdd(a), newNotifyList(a), newNotifyRemove(a), test)
+	cmd.Aliases = []string{"alarms"}
+	return cmd
 }
 
 func tryAlarms(ctx context.Context, a *command.App) error {

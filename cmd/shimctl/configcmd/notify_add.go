@@ -15,26 +15,24 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
+	"kineshim/internal/config/settings"
 	"kineshim/proto"
 )
-
-// These services aren't values of config.AlarmWebhook.Service.
-const mailService, heartbeatService, jsonService = "mail", "heartbeat", "webhook"
 
 // askForIt, in place of a secret's file, selects the terminal or standard input.
 const askForIt = "-"
 
 // serviceFlags has the flags that each service needs, and those that it accepts too.
 var serviceFlags = map[string]struct{ needed, optional string }{
-	config.AlarmNtfy:     {"url-file", "token-file user password-file allow-plain-text"},
-	jsonService:          {"url-file", "token-file user password-file allow-plain-text"},
-	config.AlarmGotify:   {"url-file token-file", "allow-plain-text"},
-	config.AlarmMatrix:   {"url-file token-file chat", "allow-plain-text"},
-	config.AlarmTelegram: {"token-file chat", "url-file allow-plain-text"},
-	config.AlarmSlack:    {"url-file", ""},
-	config.AlarmDiscord:  {"url-file", ""},
-	heartbeatService:     {"url-file", ""},
-	mailService:          {"server to", "from user password-file allow-plain-text"},
+	config.AlarmNtfy:          {"url-file", "token-file user password-file allow-plain-text"},
+	settings.JSONService:      {"url-file", "token-file user password-file allow-plain-text"},
+	config.AlarmGotify:        {"url-file token-file", "allow-plain-text"},
+	config.AlarmMatrix:        {"url-file token-file chat", "allow-plain-text"},
+	config.AlarmTelegram:      {"token-file chat", "url-file allow-plain-text"},
+	config.AlarmSlack:         {"url-file", ""},
+	config.AlarmDiscord:       {"url-file", ""},
+	settings.HeartbeatService: {"url-file", ""},
+	settings.MailService:      {"server to", "from user password-file allow-plain-text"},
 }
 
 // channelFlags describe a channel. Mail uses the webhook's user, password and AllowPlainText.
@@ -64,7 +62,7 @@ SERVICE is one of: ` + services + `.
 
 It asks for the URL, and for a token or password if one is needed. Scripts pass them in files, or
 as lines on standard input, the URL first. It never replaces a channel, or overrides the alarms in a
-member's configuration file. To change or remove a channel, use shimctl config edit.`,
+member's configuration file. To change a channel, remove it first, or use shimctl config edit.`,
 		Example: `  sudo shimctl notify add ntfy
   sudo shimctl notify add slack --url-file slack.url
   sudo shimctl notify add mail --server smtp.example.org:587 --user me --to me@example.org`,
@@ -116,7 +114,7 @@ func (c *channelFlags) request(ctx context.Context, a *command.App, service stri
 	*proto.ChangeSettingsRequest, error,
 ) {
 	hook := c.hook
-	if service != jsonService {
+	if service != settings.JSONService {
 		hook.Service = service
 	}
 
@@ -142,11 +140,11 @@ func (c *channelFlags) request(ctx context.Context, a *command.App, service stri
 
 	var alarms config.Alarms
 	switch service {
-	case mailService:
+	case settings.MailService:
 		alarms.Mail = c.mail
 		alarms.Mail.User, alarms.Mail.PasswordFile = hook.User, hook.PasswordFile
 		alarms.Mail.AllowPlainText = hook.AllowPlainText
-	case heartbeatService:
+	case settings.HeartbeatService:
 		alarms.Heartbeat.URLFile = hook.URLFile
 	default:
 		alarms.Webhooks = []config.AlarmWebhook{hook}
@@ -199,7 +197,7 @@ func addChannel(ctx context.Context, a *command.App, n *client.Node, request *pr
 	if err := tryAlarms(ctx, a); err != nil {
 		remove := "shimctl config undo"
 		if len(r.GetChanged()) == 0 {
-			remove = "shimctl config edit"
+			remove = "shimctl notify remove"
 		}
 		return fmt.Errorf("the channel is stored, but the test failed: %w\n"+
 			"To test again: shimctl notify test. To remove the channel: %s", err, remove)

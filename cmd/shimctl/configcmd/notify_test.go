@@ -13,7 +13,7 @@ import (
 	"kineshim/proto"
 )
 
-var shimctl = ShimctlWith(NewNotify)
+var shimctl = ShimctlWith(NewConfig, NewNotify)
 
 // alarms is a node that returns these test results, or the error.
 type alarms struct {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -13,9 +12,6 @@ import (
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 )
-
-// maxAddAttempts exceeds the number of channels that can be added at the same time.
-const maxAddAttempts = 25
 
 // AddChannel is like Change, but keeps the present alarms, and adds the channel in text to them.
 // Adding the same channel again changes nothing.
@@ -28,33 +24,22 @@ func (s *Server) AddChannel(ctx context.Context, text []byte, files map[string][
 	}
 	channel := parsed.Override(config.Node{}).Alarms
 
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	others := s.sync(ctx, true)
-	add := func(before Snapshot) (changed, members []string, _ error) {
+	return s.changeChannels(ctx, func(before Snapshot, others []exchanged) (Change, error) {
 		if err := s.checkOverridesNoAlarms(before, others); err != nil {
-			return nil, nil, unchanged(err)
+			return Change{}, err
 		}
-		c, err := before.withChannel(channel, files)
+
+		all, err := before.channels()
 		if err != nil {
-			return nil, nil, unchanged(err)
+			return Change{}, err
 		}
-		return s.change(ctx, c, before, others)
-	}
+		maps.Copy(all.files, files)
 
-	for attempt := 1; ; attempt++ {
-		before := s.Store.Snapshot()
-		changed, members, err = add(before)
-		if err == nil || attempt == maxAddAttempts {
-			return changed, members, err
+		if err := all.add(channel); err != nil {
+			return Change{}, err
 		}
-
-		// Repeat only if a change from the other server has come first.
-		others = s.sync(ctx, true)
-		if s.Store.Snapshot().alarmsVersion() == before.alarmsVersion() {
-			return nil, nil, err
-		}
-	}
+		return all.change(), nil
+	})
 }
 
 // Overridable reports whether a file's alarms have anything that the cluster's would override.
@@ -62,18 +47,8 @@ func Overridable(file config.Alarms) bool {
 	return slices.Contains(config.SectionsOf(config.Node{Alarms: file}).Names, config.AlarmsSection)
 }
 
-func (s Snapshot) alarmsVersion() Version { return s.doc.Sections[config.AlarmsSection].Version }
-
-// checkOverridesNoAlarms returns an error if a member may use alarms that the stored settings lack.
+// checkOverridesNoAlarms returns an error if a member may use the alarms in its own file.
 func (s *Server) checkOverridesNoAlarms(stored Snapshot, others []exchanged) error {
-	const setAll = "set all channels that you want with shimctl config edit; see docs/set-up/alarms.md"
-
-	for _, o := range others {
-		if o.reply.Versions[config.AlarmsSection].after(stored.alarmsVersion()) {
-			return fmt.Errorf("this would replace newer alarms on %s.\nTry again when both servers are up, or %s",
-				o.member.Name, setAll)
-		}
-	}
 	if stored.Has(config.AlarmsSection) { // the files are overridden already
 		return nil
 	}
@@ -98,35 +73,6 @@ func (s *Server) checkOverridesNoAlarms(stored Snapshot, others []exchanged) err
 		}
 	}
 	return nil
-}
-
-// withChannel returns the change that adds a channel to these settings' alarms.
-func (s Snapshot) withChannel(channel config.Alarms, files map[string][]byte) (Change, error) {
-	all := channels{files: map[string][]byte{}}
-	maps.Copy(all.files, files)
-
-	if s.Has(config.AlarmsSection) {
-		parsed, err := s.parse(config.AlarmsSection)
-		if err != nil {
-			return Change{}, fmt.Errorf("read the present alarms: %w", err)
-		}
-		all.Alarms = parsed.Override(config.Node{}).Alarms
-		for name, content := range s.doc.Sections[config.AlarmsSection].Files {
-			all.files[filepath.Join(s.dir, name)] = content
-		}
-	}
-
-	if err := all.add(channel); err != nil {
-		return Change{}, err
-	}
-	sections := config.SectionsOf(config.Node{Alarms: all.Alarms})
-	return Change{YAML: []byte(sections.Text(config.AlarmsSection)), Files: all.files, conditional: true}, nil
-}
-
-// channels are alarms with the content of their files, by path.
-type channels struct {
-	config.Alarms
-	files map[string][]byte
 }
 
 func (c *channels) add(channel config.Alarms) error {
@@ -201,5 +147,6 @@ func (c *channels) secret(path string) string {
 }
 
 func wouldReplace(what string) error {
-	return fmt.Errorf("this would replace %s.\nFirst remove that with shimctl config edit, or change it there", what)
+	return fmt.Errorf("this would replace %s.\nFirst remove that with shimctl notify remove, "+
+		"or change it with shimctl config edit", what)
 }

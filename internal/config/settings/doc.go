@@ -9,6 +9,6 @@
 // members converge in whatever order they meet. A removed section stays as an empty one with a
 // version. The witness never calls, and sections in its replies are ignored.
 //
-// A change that extends a section names the version that it has read. The primary refuses it if
-// that has been replaced, so concurrent additions on both servers can't drop each other.
+// A change to a part of a section names the version that it has read. The primary refuses it if
+// that has been replaced, so concurrent changes on both servers can't undo each other.
 package settings
