@@ -3,6 +3,7 @@ package textinput
 import (
 	"fmt"
 	"strings"
+	"unicode"
 )
 
 // kind is a group of characters that look like an ASCII character, or are invisible.
@@ -39,6 +40,32 @@ func Lookalike(r rune) (text string, ok bool) {
 	return "", false
 }
 
+// FirstLookalike is Lookalike for the first such character in a text.
+func FirstLookalike(text string) (description string, ok bool) {
+	for _, r := range text {
+		if description, ok = Lookalike(r); ok {
+			break
+		}
+	}
+	return description, ok
+}
+
+// Plain replaces typographic spaces and dashes with ASCII, and removes invisible characters. It is
+// for keywords and numbers. In a path or a secret, such characters may be meant.
+func Plain(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case IsDash(r):
+			return '-'
+		case IsInvisible(r) && unicode.IsSpace(r):
+			return ' '
+		case IsInvisible(r):
+			return -1
+		}
+		return r
+	}, text)
+}
+
 // IsInvisible reports a non-ASCII character that can't be seen.
 func IsInvisible(r rune) bool {
 	return strings.ContainsRune(kinds[0].runes+kinds[1].runes+kinds[2].runes, r)
@@ -56,8 +83,7 @@ func CheckFlags(args []string) error {
 	for _, a := range args {
 		for _, r := range a {
 			if IsDash(r) {
-				return fmt.Errorf("%q begins with a typographic dash: type two hyphens, --%s",
-					a, strings.TrimLeftFunc(a, func(r rune) bool { return r == '-' || IsDash(r) }))
+				return dashError(a)
 			}
 			if r != '-' && !IsInvisible(r) {
 				break
@@ -65,4 +91,12 @@ func CheckFlags(args []string) error {
 		}
 	}
 	return nil
+}
+
+func dashError(arg string) error {
+	name := strings.TrimLeft(Plain(arg), "-")
+	if isFlag := strings.IndexFunc(name, unicode.IsLetter) == 0; !isFlag {
+		return fmt.Errorf("%q begins with a typographic dash: type a hyphen, %s", arg, Plain(arg))
+	}
+	return fmt.Errorf("%q begins with a typographic dash: type two hyphens, --%s", arg, name)
 }
