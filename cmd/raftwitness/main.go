@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -67,11 +68,11 @@ func (o *options) serveUntil(ctx context.Context, cmd *cobra.Command) error {
 		return err
 	}
 
-	file := &daemon.File{Path: o.Config, Config: cfg, Load: o.loadAndValidate}
+	file := &daemon.File{Path: o.Config, Config: cfg, Load: o.loadForReload}
 	output := journald.NewQueue(cmd.ErrOrStderr())
 	defer output.Flush()
 	log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
-	append(misread, configcheck.Witness(cfg)...).Log(o.Config, log)
+	slices.Concat(misread, configcheck.Witness(cfg), enrol.CheckMembers(cfg)).Log(o.Config, log)
 	return daemon.Serve(ctx, file, log)
 }
 
@@ -81,6 +82,19 @@ func (o *options) loadAndValidate(ctx context.Context) (config.Witness, configch
 		return cfg, nil, err
 	}
 	return cfg, append(misread, enrol.Validate(ctx, cfg)...), nil
+}
+
+// loadForReload only warns of unknown members. An entry for a site that has left must not block a
+// change of alarms.
+func (o *options) loadForReload(ctx context.Context) (config.Witness, configcheck.Problems, error) {
+	cfg, all, err := o.loadAndValidate(ctx)
+	if err != nil {
+		return cfg, nil, err
+	}
+
+	unknown := enrol.CheckMembers(cfg)
+	unknown.Tolerate(configcheck.Any)
+	return cfg, append(all, unknown...), nil
 }
 
 func (o *options) reload(cmd *cobra.Command) error {
@@ -93,6 +107,7 @@ func (o *options) check(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	all = append(all, enrol.CheckMembers(cfg)...)
 	if at, err := net.ResolveTCPAddr("tcp", cfg.Listen); err == nil && at.IP.IsLoopback() {
 		all.Warn("listen", "%s is %s here, where no other machine can connect", cfg.Listen, at.IP)
 	}

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -286,7 +287,8 @@ func (n *Node) CompleteMembers(at map[string]Member) error {
 	n.Members, n.enrolled = members, true
 	n.setAPIServerDefaults()
 	if err := n.Validate(); err != nil {
-		return fmt.Errorf("the configuration, combined with the addresses from enrollment, is invalid:\n%w", err)
+		return fmt.Errorf("the configuration, combined with the addresses from enrollment, is invalid:\n%w",
+			errors.Join(n.unknownMembers(at), err))
 	}
 	return nil
 }

@@ -135,10 +135,8 @@ func (k keySet) unknown(key, in string) string {
 	if wholeForm.MatchString(key) { // between braces, a comma ends the value
 		return problem + ": write numbers without a comma"
 	}
-	for _, r := range key {
-		if what, ok := textinput.Lookalike(r); ok {
-			return fmt.Sprintf("%s: it has %s", problem, what)
-		}
+	if what, ok := textinput.FirstLookalike(key); ok {
+		return fmt.Sprintf("%s: it has %s", problem, what)
 	}
 	if near := textinput.Suggest(key, k.of[in]); near != "" {
 		return fmt.Sprintf("%s: is %s meant?", problem, near)
@@ -153,4 +151,9 @@ func (k keySet) unknown(key, in string) string {
 		}
 	}
 	return fmt.Sprintf("%s; there are %s", problem, strings.Join(k.of[in], ", "))
+}
+
+// UnknownMember explains a name under members that isn't one of the enrolled names.
+func UnknownMember(name string, enrolled []string) error {
+	return fmt.Errorf("no member is named %q: use one of %s, or remove the entry", name, strings.Join(enrolled, ", "))
 }

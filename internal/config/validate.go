@@ -111,6 +111,21 @@ func (m *fieldErrors) members(n *Node) {
 	}
 }
 
+// unknownMembers names the cause of a surplus member. It needs an enrollment with all addresses.
+func (n *Node) unknownMembers(enrolled map[string]Member) error {
+	if len(enrolled) < memberCount {
+		return nil
+	}
+
+	var m fieldErrors
+	for _, name := range slices.Sorted(maps.Keys(n.Members)) {
+		if _, ok := enrolled[name]; !ok {
+			m.add("members."+name, "%w", UnknownMember(name, slices.Sorted(maps.Keys(enrolled))))
+		}
+	}
+	return errors.Join(m...)
+}
+
 // The range of MaxWait. A failover takes at least a few hundred milliseconds, and waiting requests
 // use memory.
 const (

@@ -13,7 +13,8 @@
 //   - invisible or look-alike characters outside quotes, and a second YAML document;
 //   - malformed addresses, and listen addresses that overlap or that this machine lacks;
 //   - missing files, and hooks, alarm commands and fence agents that can't run;
-//   - virtual addresses that can't be assigned.
+//   - virtual addresses that can't be assigned;
+//   - names under a witness's members that none of its clusters has.
 //
 // These are only warnings, even for --check:
 //
