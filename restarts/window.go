@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
-	_ "time/tzdata" // minimal installations lack the package
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/k3s/k3sdata"
 )
 
@@ -21,9 +22,17 @@ const (
 	clockLayout = "15:04"
 	// minLength leaves time for the timers, and for both acknowledgments.
 	minLength = 15 * time.Minute
+	// longLength is a whole night. Anything longer may come from swapped times, or a 12-hour clock.
+	longLength = 8 * time.Hour
 )
 
 var errInvalidWindow = errors.New("invalid update window")
+
+var (
+	// timeSeparator matches what people put between the two times.
+	timeSeparator = regexp.MustCompile(`(?i)(:\d\d)\s*(?:-+|to)\s*(\d)`)
+	twelveHours   = regexp.MustCompile(`(?i)\d\s*[ap]\.?m\b`)
+)
 
 // Window is the time in which unattended restarts may begin.
 type Window struct {
@@ -35,23 +44,31 @@ type Window struct {
 	zone   *time.Location
 }
 
-// ParseWindow reads a text such as "Sunday 03:00-05:00 Europe/Berlin".
+// ParseWindow reads a text such as "Sunday 03:00-05:00 Europe/Berlin", as people type or paste it.
 func ParseWindow(text string) (*Window, error) {
 	invalid := func(format string, args ...any) (*Window, error) {
 		return nil, fmt.Errorf("%w: %s", errInvalidWindow, fmt.Sprintf(format, args...))
 	}
 
+	text = timeSeparator.ReplaceAllString(textinput.Plain(text), "$1-$2")
+	if twelveHours.MatchString(text) {
+		return invalid("write the times for a 24-hour clock, as in 23:00-01:00")
+	}
+
 	fields := strings.Fields(text)
-	if len(fields) != 3 {
-		return invalid("give a day, the times and a time zone, as in: Sunday 03:00-05:00 Europe/Berlin")
+	if len(fields) < 3 {
+		return invalid("give a day, the times and a time zone, as in: Sunday 03:00-05:00 Europe/Berlin; or give off")
 	}
 
 	day := parseDay(fields[0])
 	if day == "" {
-		return invalid("%.40q is neither %s nor a weekday", fields[0], daily)
+		return invalid("%.40q is neither %s nor a weekday: begin with one day, such as Sunday", fields[0], daily)
+	}
+	if parseDay(fields[1]) != "" {
+		return invalid("give only one weekday, or %s", daily)
 	}
 
-	first, last, _ := strings.Cut(fields[1], "-")
+	first, last, _ := strings.Cut(strings.TrimSuffix(fields[1], ","), "-")
 	from, fromErr := time.Parse(clockLayout, first)
 	to, toErr := time.Parse(clockLayout, strings.Replace(last, "24:00", "00:00", 1))
 	if fromErr != nil || toErr != nil {
@@ -64,31 +81,59 @@ func ParseWindow(text string) (*Window, error) {
 		return invalid("it must last at least %d minutes", minLength/time.Minute)
 	}
 
-	zone, err := time.LoadLocation(fields[2])
-	differsByServer := zone == time.Local || fields[2] == "localtime"
-	if err != nil || differsByServer {
-		return invalid("unknown time zone %.40q: see timedatectl list-timezones", fields[2])
+	zone, err := parseZone(strings.Join(fields[2:], "_")) // as in America/New York
+	if err != nil {
+		return invalid("%v", err)
 	}
 	return &Window{day: day, from: from, length: to.Sub(from), zone: zone}, nil
 }
 
 // parseDay returns "" for an unknown day.
 func parseDay(text string) string {
+	text = strings.TrimSuffix(text, ",")
 	if strings.EqualFold(text, daily) {
 		return daily
 	}
 
 	for day := time.Sunday; day <= time.Saturday; day++ {
-		if name := day.String(); strings.EqualFold(text, name) || strings.EqualFold(text, name[:3]) {
-			return name
+		name := day.String()
+		for _, form := range []string{name, name[:3], name + "s"} {
+			if strings.EqualFold(text, form) {
+				return name
+			}
 		}
 	}
 	return ""
 }
 
+// String returns the stored form, which all releases must be able to read.
 func (w *Window) String() string {
 	to := strings.Replace(w.from.Add(w.length).Format(clockLayout), "00:00", "24:00", 1)
 	return fmt.Sprintf("%s %s-%s %s", w.day, w.from.Format(clockLayout), to, w.zone)
+}
+
+// Length returns a text such as "1 h 30 min".
+func (w *Window) Length() string {
+	hours, minutes := w.length/time.Hour, w.length%time.Hour/time.Minute
+	switch {
+	case minutes == 0:
+		return fmt.Sprintf("%d h", hours)
+	case hours == 0:
+		return fmt.Sprintf("%d min", minutes)
+	}
+	return fmt.Sprintf("%d h %d min", hours, minutes)
+}
+
+// Warnings describe what is valid, but may not be what the operator meant.
+func (w *Window) Warnings() (all []string) {
+	if w.length > longLength {
+		all = append(all, fmt.Sprintf("the window lasts %s, and a restart may begin at any time in it: "+
+			"check that the start comes first, and that both times are for a 24-hour clock", w.Length()))
+	}
+	if warning := zoneWarning(w.zone); warning != "" {
+		all = append(all, warning)
+	}
+	return all
 }
 
 // Next returns the first occurrence that ends after a time. It keeps its length when the clocks change.

@@ -92,3 +92,16 @@ func TestServer_NoRebootWithASwitchAndUnknownPods(t *testing.T) {
 		t.Errorf("with a power switch, but no Kubernetes: %q", why)
 	}
 }
+
+func TestServer_NoRebootIfTheFileSaysNo(t *testing.T) {
+	s := newServer(t, new(clitest.FakeDatastore))
+	for content, allowed := range map[string]bool{
+		"": true, "yes\n": true, "# no passphrase: no\n": true, "no passphrase is needed\n": true,
+		"no\n": false, "\ufeffFalse\r\n": false, "\xff\xfe0\x00": false, "# why\nallow=\"off\" # for now\n": false,
+	} {
+		k3stest.WriteFiles(t, s.root, map[string]string{restarts.AllowRebootFile: content})
+		if why := s.whyNoReboot(t.Context()); (why == "") != allowed {
+			t.Errorf("with %q, whyNoReboot() = %q; want allowed: %t", content, why, allowed)
+		}
+	}
+}

@@ -10,12 +10,13 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/cli/textinput"
 	"kineshim/restarts"
 )
 
 // NewWindow returns the command maintenance window.
 func NewWindow(a *command.App) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "window [DAY HH:MM-HH:MM ZONE | off]",
 		Short: "show or set the time at which the servers restart themselves after updates",
 		Long: `window sets a daily or weekly update window for both servers. In it, shimctl maintenance restart runs at
@@ -31,11 +32,16 @@ on it.`,
 			return runWindow(ctx, a, strings.Join(args, " "))
 		}),
 	}
+
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { // as for 03:00 -05:00
+		return fmt.Errorf("%w\nWrite a window as in: Sunday 03:00-05:00 Europe/Berlin", err)
+	})
+	return cmd
 }
 
 func runWindow(ctx context.Context, a *command.App, text string) (err error) {
 	var window *restarts.Window
-	if text != "" && text != "off" {
+	if text != "" && !textinput.IsOff(text) {
 		if window, err = restarts.ParseWindow(text); err != nil {
 			return &exitcode.Error{Code: exitcode.Usage, Err: err}
 		}
@@ -65,7 +71,11 @@ func runWindow(ctx context.Context, a *command.App, text string) (err error) {
 	if start, _ := window.Next(time.Now()); start.After(time.Now()) {
 		when = "It next opens on " + start.Format("2006-01-02 at 15:04 MST")
 	}
-	fmt.Fprintf(a.Stdout, "The update window is %s. %s.\nIt reboots a server only if that has the file %s.\n",
-		window, when, restarts.AllowRebootFile)
+	fmt.Fprintf(a.Stdout, "The update window is %s, and lasts %s. %s.\n", window, window.Length(), when)
+	fmt.Fprintf(a.Stdout, "It reboots a server only if that has the file %s.\n", restarts.AllowRebootFile)
+
+	for _, warning := range window.Warnings() {
+		fmt.Fprintln(a.Stderr, "warning:", warning)
+	}
 	return nil
 }

@@ -3,13 +3,16 @@ package restartcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
 	"kineshim/cmd/shimctl/doctor"
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/version"
@@ -67,9 +70,8 @@ func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 
 // whyNoReboot returns "" if this server may be rebooted unattended.
 func (s *server) whyNoReboot(ctx context.Context) string {
-	info, err := os.Lstat(filepath.Join(s.root, restarts.AllowRebootFile))
-	if err != nil || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
-		return "root hasn't created " + restarts.AllowRebootFile + " there"
+	if why := s.whyNotAllowed(); why != "" {
+		return why
 	}
 
 	self := s.status.GetNode()
@@ -85,4 +87,27 @@ func (s *server) whyNoReboot(ctx context.Context) string {
 		}
 	}
 	return s.rebootRisk
+}
+
+// whyNotAllowed returns "" if root has allowed reboots. The file needs no content, but someone who has
+// written "no" into it must not get a reboot.
+func (s *server) whyNotAllowed() string {
+	path := filepath.Join(s.root, restarts.AllowRebootFile)
+	info, err := os.Lstat(path)
+	if err != nil {
+		return "root hasn't created " + restarts.AllowRebootFile + " there"
+	}
+	if info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
+		return "root doesn't own " + restarts.AllowRebootFile + " there"
+	}
+
+	content, _ := config.Read(path) // a directory or a dangling link has none
+	for line := range strings.Lines(string(textinput.Lenient(content))) {
+		line, _, _ = strings.Cut(line, "#")
+		value := strings.Trim(line[strings.LastIndexAny(line, "=:")+1:], "\"' \t\r\n")
+		if textinput.IsOff(value) {
+			return fmt.Sprintf("%s there says %q, and must be empty to allow it", restarts.AllowRebootFile, value)
+		}
+	}
+	return ""
 }
