@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,7 +10,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/internal/fsutil"
 )
 
@@ -21,6 +25,7 @@ const AllowedFile = "/etc/kineshim-volumes.conf"
 var ErrNotAllowed = errors.New("it isn't below a storage directory: add its parent to " + AllowedFile)
 
 var (
+	lineEnd    = regexp.MustCompile(`\r*\n|\r`)
 	quotedPath = regexp.MustCompile(`^("[^"]*"|'[^']*')([\s,;]+|$)`)
 	// pathEnd matches what ends a path without quotes: a comment, another path, or the line's end.
 	pathEnd = regexp.MustCompile(`[\s,;]*\s#|[\s,;]+(["']?/|~|$)|$`)
@@ -35,7 +40,7 @@ func (h *Host) allow(dir string) {
 
 // readAllowed adds the directories in AllowedFile, and notes the lines that it can't understand.
 func (h *Host) readAllowed(path string) error {
-	text, err := os.ReadFile(path)
+	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -43,33 +48,69 @@ func (h *Host) readAllowed(path string) error {
 		return err
 	}
 
-	for i, line := range strings.Split(string(text), "\n") {
-		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
-		if !h.allowLine(line) {
-			h.Warnings = append(h.Warnings, fmt.Errorf("line %d of %s is skipped: %.100q must be an absolute path "+
-				"without wildcards, and not /", i+1, AllowedFile, line))
+	for i, line := range lineEnd.Split(toUTF8(content), -1) {
+		line = strings.TrimLeftFunc(line, func(r rune) bool { return unicode.IsSpace(r) || textinput.IsInvisible(r) })
+		if err := h.allowLine(strings.TrimSpace(line)); err != nil {
+			h.Warnings = append(h.Warnings, fmt.Errorf("line %d of %s %w", i+1, AllowedFile, err))
 		}
 	}
 	return nil
 }
 
-// allowLine reports whether the line is valid. Names may contain spaces, # and *, so the whole line
+// toUTF8 converts UTF-16, unless a shell has appended a line in UTF-8, which would turn into garbage.
+func toUTF8(content []byte) string {
+	endsAsUTF8 := bytes.HasSuffix(content, []byte("\n")) && !bytes.HasSuffix(content, []byte("\x00\n"))
+	if endsAsUTF8 {
+		return string(content)
+	}
+	return string(textinput.Lenient(content))
+}
+
+// allowLine returns what is wrong with the line. Names may contain spaces, # and *, so the whole line
 // always counts as a directory, whose disk may be missing now. If it exists, nothing else counts.
-func (h *Host) allowLine(line string) bool {
+func (h *Host) allowLine(line string) error {
+	if strings.ContainsRune(line, 0) {
+		return errors.New("is skipped: the file is partly UTF-16, or damaged: write it again as UTF-8")
+	}
 	dirs, valid := parseAllowed(line)
 
 	if isStoragePath(line) && !slices.Contains(dirs, line) {
 		h.allow(line)
-		_, err := fsutil.Within(fsutil.ExternalTimeout, "stat", line, os.Lstat)
-		if err == nil || errors.Is(err, fsutil.ErrStalled) {
-			return true
+		if mayExist(line) {
+			return nil
 		}
 	}
 
+	if !valid {
+		if why := whyMisleading(line); why != "" {
+			return fmt.Errorf("is skipped: %.100q has %s", line, why)
+		}
+		return fmt.Errorf("is skipped: %.100q must be an absolute path without wildcards, and not /", line)
+	}
+
+	var problem error
 	for _, dir := range dirs {
 		h.allow(dir)
+		if why := whyMisleading(dir); why != "" && !mayExist(dir) {
+			problem = fmt.Errorf("names %.100q, which doesn't exist, and has %s", dir, why)
+		}
 	}
-	return valid
+	return problem
+}
+
+func mayExist(path string) bool {
+	_, err := fsutil.Within(fsutil.ExternalTimeout, "stat", path, os.Lstat)
+	return err == nil || errors.Is(err, fsutil.ErrStalled)
+}
+
+// whyMisleading returns "" unless the text differs from what an editor shows. Such a path isn't
+// corrected, because that could allow a directory that nobody has named.
+func whyMisleading(text string) string {
+	if !utf8.ValidString(text) {
+		return "bytes in an older encoding: save the file as UTF-8"
+	}
+	why, _ := textinput.FirstLookalike(text)
+	return why
 }
 
 // parseAllowed understands quotes, several paths, a final /* and a comment.
@@ -93,7 +134,7 @@ func parseAllowed(line string) (dirs []string, valid bool) {
 }
 
 func isStoragePath(path string) bool {
-	return filepath.IsAbs(path) && filepath.Clean(path) != "/" && !strings.ContainsRune(path, 0)
+	return filepath.IsAbs(path) && filepath.Clean(path) != "/"
 }
 
 // notAllowed adds to ErrNotAllowed what is in effect, which may not be what the operator meant.

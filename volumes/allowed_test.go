@@ -1,10 +1,16 @@
 package volumes
 
 import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
+	"unicode/utf16"
 )
 
 func TestLoadHost_ReadsAllowedFileAsTyped(t *testing.T) {
@@ -54,5 +60,80 @@ func TestLoadHost_ReadsAllowedFileAsTyped(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func inUTF16(order binary.AppendByteOrder, text string) (b []byte) {
+	for _, unit := range utf16.Encode([]rune(text)) {
+		b = order.AppendUint16(b, unit)
+	}
+	return b
+}
+
+func readAllowedFrom(t *testing.T, content []byte) (h Host) {
+	path := filepath.Join(t.TempDir(), "conf")
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := h.readAllowed(path); err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func TestReadAllowed_EachLineWorksOrIsReported(t *testing.T) {
+	strays := []rune("\u200b\u00a0\u00ad\u2060\ufeff\u202f“”’–")
+	for seed := range uint64(500) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		pick := func(from ...string) string { return from[r.IntN(len(from))] }
+
+		dirs := []string{"/absent/a", "/absent/données", "/absent/c d"}
+		lines := slices.Clone(dirs)
+		spoiled, stray := r.IntN(2*len(dirs)), strays[r.IntN(len(strays))] // half of the files are intact
+		if spoiled < len(dirs) {
+			line := []rune(lines[spoiled])
+			lines[spoiled] = string(slices.Insert(line, r.IntN(len(line)+1), stray))
+		}
+
+		end := pick("\n", "\r\n", "\r")
+		text := pick("", "\ufeff") + "# Bob’s disks" + end + strings.Join(lines, end) + pick("", end)
+		encodings := [][]byte{[]byte(text), inUTF16(binary.LittleEndian, text), inUTF16(binary.BigEndian, text)}
+		h := readAllowedFrom(t, encodings[r.IntN(len(encodings))])
+
+		warnings, missing := fmt.Sprint(h.Warnings), 0
+		for i, dir := range dirs {
+			if slices.Contains(h.Allowed, dir) {
+				continue
+			}
+			missing++
+			namesLine := strings.Contains(warnings, fmt.Sprintf("line %d ", i+2))
+			if i != spoiled || !namesLine || !strings.Contains(warnings, fmt.Sprintf("U+%04X", stray)) {
+				t.Fatalf("seed %d: %q allows %q, with the warnings %s", seed, text, h.Allowed, warnings)
+			}
+		}
+		if len(h.Warnings) != missing {
+			t.Fatalf("seed %d: %q has the warnings %s; want %d", seed, text, warnings, missing)
+		}
+	}
+}
+
+func TestReadAllowed_NamesABrokenEncoding(t *testing.T) {
+	wide := string(inUTF16(binary.LittleEndian, "\ufeff/absent/a\r\n"))
+	for _, content := range []string{
+		wide + "/absent/b\n", wide + "/absent/bc\n", wide[:len(wide)-5], "/absent/b\n" + wide, "/absent/donn\xe9es\n",
+	} {
+		if h := readAllowedFrom(t, []byte(content)); !strings.Contains(fmt.Sprint(h.Warnings), "as UTF-8") {
+			t.Errorf("%q allows %q, with the warnings %v; want the encoding named", content, h.Allowed, h.Warnings)
+		}
+	}
+}
+
+func TestReadAllowed_KeepsTheNameOfAnExistingDirectory(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "Bob’s\u00a0disk")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if h := readAllowedFrom(t, []byte(dir)); !slices.Equal(h.Allowed, []string{dir}) || h.Warnings != nil {
+		t.Errorf("%q allows %q, with the warnings %v", dir, h.Allowed, h.Warnings)
 	}
 }

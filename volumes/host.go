@@ -29,7 +29,7 @@ type Host struct {
 	StateDir string
 	// Allowed are the storage directories. The first one is where k3s creates new volumes.
 	Allowed []string
-	// Warnings are about the lines of AllowedFile that were skipped.
+	// Warnings are about the lines of AllowedFile that were skipped, or are probably mistyped.
 	Warnings []error
 }
 
