@@ -1,13 +1,18 @@
 package volumes
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"kineshim/internal/cli/textinput"
+	"kineshim/workloads/rules"
 )
 
 // The annotations of a claim that have values. Whatever is invalid in them is ignored, so that the
@@ -19,7 +24,10 @@ const (
 
 // RecoverAnnotation has the period whose changes the claim's owner accepts to lose, so that the
 // application returns by itself when its server is lost.
-const RecoverAnnotation = "kineshim/recover"
+const RecoverAnnotation = rules.RecoverAnnotation
+
+// SyncAnnotation is briefly set on a claim by a restore.
+const SyncAnnotation = "kineshim/sync"
 
 // backupsPerLoss lets one backup fail, and the next one be slow, within the accepted loss.
 const backupsPerLoss = 3
@@ -66,9 +74,32 @@ func (v Volume) AcceptedLoss() time.Duration {
 	return parseDuration(v.annotation(RecoverAnnotation), backupsPerLoss*minInterval)
 }
 
-// WantsRecovery reports whether the claim has a RecoverAnnotation, which may be invalid.
-func (v Volume) WantsRecovery() bool {
-	return !slices.Contains([]string{"", "false"}, v.annotation(RecoverAnnotation))
+// WantsRecovery reports whether the claim has opted in, possibly with an invalid value.
+func (v Volume) WantsRecovery() bool { return rules.AsksForRecovery(v.annotation(RecoverAnnotation)) }
+
+// WhyNoRecovery returns a phrase that follows the claim's name; "" if it has an AcceptedLoss.
+func (v Volume) WhyNoRecovery() string {
+	const valid = "a duration from 15m to 31d"
+
+	value := v.annotation(RecoverAnnotation)
+	switch {
+	case v.AcceptedLoss() > 0:
+		return ""
+	case value == "":
+		return "needs the annotation " + RecoverAnnotation + ", with " + valid
+	case !v.WantsRecovery():
+		return fmt.Sprintf("has opted out with %s=%s", RecoverAnnotation, value)
+	}
+	return fmt.Sprintf("has the invalid value %s in %s: use %s, such as 1h, or off",
+		Quote(value), RecoverAnnotation, valid)
+}
+
+// Quote quotes an annotation's value, and points out a character that isn't what it looks like.
+func Quote(value string) string {
+	if what, found := textinput.FirstLookalike(value); found {
+		return fmt.Sprintf("%.80q (with %s)", value, what)
+	}
+	return fmt.Sprintf("%.80q", value)
 }
 
 // parseInterval returns DefaultInterval with its error.
@@ -79,8 +110,8 @@ func parseInterval(text string) (time.Duration, error) {
 	if interval := parseDuration(text, minInterval); interval > 0 {
 		return interval, nil
 	}
-	return DefaultInterval, fmt.Errorf("%s is %.40q, so the backups are hourly: use a duration from 5m to 31d, such as 6h",
-		IntervalAnnotation, text)
+	return DefaultInterval, fmt.Errorf("%s is %s, so the backups are hourly: use a duration from 5m to 31d, such as 6h",
+		IntervalAnnotation, Quote(text))
 }
 
 // parseDuration returns 0 for a text that is invalid or out of range.
@@ -174,6 +205,29 @@ func (v Volume) AnnotationErrors() (all []error) {
 	}
 	if _, err := parseExcluded(v.annotation(ExcludeAnnotation)); err != nil {
 		all = append(all, err)
+	}
+	if v.WantsRecovery() && v.AcceptedLoss() == 0 {
+		all = append(all, errors.New("the claim "+v.WhyNoRecovery()))
+	}
+	if v.PVC == nil {
+		return all
+	}
+
+	for _, key := range []string{BackupAnnotation, PauseAnnotation} {
+		value := v.PVC.Annotations[key]
+		if value != "" && value != "false" && !textinput.IsOn(value) {
+			all = append(all, fmt.Errorf("%s is %s, which is ignored: use false or true, in lower case",
+				key, Quote(value)))
+		}
+	}
+
+	typed := v.PVC.ObjectMeta
+	typed.Annotations = maps.Clone(typed.Annotations)
+	delete(typed.Annotations, SyncAnnotation)
+
+	valid := []string{BackupAnnotation, PauseAnnotation, IntervalAnnotation, ExcludeAnnotation, RecoverAnnotation}
+	for _, problem := range rules.IgnoredKeys(typed, valid...) {
+		all = append(all, errors.New(problem))
 	}
 	return all
 }

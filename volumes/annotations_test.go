@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,5 +53,65 @@ func TestVolume_InvalidAnnotationKeepsProtectionAndIsReported(t *testing.T) {
 					key, text, v.Interval(), v.ExcludedPaths(), v.AnnotationErrors())
 			}
 		}
+	}
+}
+
+func TestVolume_RecoversOnlyWithADuration(t *testing.T) {
+	for want, texts := range map[string][]string{
+		"":              {"15m", "1 Hour", "daily", "31d"},
+		"opted out":     {"false", "off", "no", "never", "0", "none", "disabled", "off\u200b"},
+		"invalid value": {"true", "yes", "on", "1", "15", "14m", "0m", "32d", "-1h", "of", "“1h”", "15\u00a0m"},
+	} {
+		for _, text := range texts {
+			for _, typed := range []string{text, strings.ToUpper(text), " " + text + "\n"} {
+				v := annotated(RecoverAnnotation, typed)
+				recovers, optedOut, invalid := want == "", want == "opted out", want == "invalid value"
+
+				if (v.AcceptedLoss() > 0) != recovers || v.WantsRecovery() == optedOut {
+					t.Errorf("%q: the loss is %v, and WantsRecovery() = %t", typed, v.AcceptedLoss(), v.WantsRecovery())
+				}
+				if !strings.Contains(v.WhyNoRecovery(), want) || (v.AnnotationErrors() != nil) != invalid {
+					t.Errorf("%q: got %q and %v; want %q", typed, v.WhyNoRecovery(), v.AnnotationErrors(), want)
+				}
+			}
+		}
+	}
+}
+
+func TestVolume_SwitchWorksOrIsReported(t *testing.T) {
+	for _, key := range []string{BackupAnnotation, PauseAnnotation} {
+		for text, reported := range map[string]bool{
+			"false": false, "true": false, "Yes": false,
+			"False": true, "off": true, "no": true, "0": true, "false ": true, "flase": true, "6h": true,
+		} {
+			v := annotated(key, text)
+			isOff := v.Excluded() || !v.Pauses()
+			if isOff != (text == "false") || (v.AnnotationErrors() != nil) != reported {
+				t.Errorf("%s=%q: off: %t, with %v; want an error: %t", key, text, isOff, v.AnnotationErrors(), reported)
+			}
+		}
+	}
+}
+
+func TestVolume_MistypedKeyIsReported(t *testing.T) {
+	keys := []string{BackupAnnotation, PauseAnnotation, IntervalAnnotation, ExcludeAnnotation, RecoverAnnotation}
+	for _, key := range keys {
+		labeled := annotated("volume.kubernetes.io/selected-node", "node1")
+		labeled.PVC.Labels = map[string]string{key: "false"}
+
+		mistyped := []Volume{labeled, annotated(strings.Replace(key, "/", ".io/", 1), "false")}
+		for i := range key {
+			mistyped = append(mistyped, annotated(key[:i]+key[i+1:], "false"))
+		}
+
+		for _, v := range mistyped {
+			if errs := v.AnnotationErrors(); len(errs) != 1 || !strings.Contains(errs[0].Error(), key) {
+				t.Errorf("%v: AnnotationErrors() = %v; want one that names %s", v.PVC.Annotations, errs, key)
+			}
+		}
+	}
+
+	if errs := annotated(SyncAnnotation, "true").AnnotationErrors(); errs != nil {
+		t.Errorf("our own annotation is reported: %v", errs)
 	}
 }

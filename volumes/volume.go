@@ -12,11 +12,13 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/workloads/kube"
+	"kineshim/workloads/rules"
 )
 
-// The annotations of a claim. Only the value "false" has an effect.
+// The annotations of a claim. Only the value "false" has an effect. AnnotationErrors reports "off" and
+// its like, which earlier releases ignore, and which therefore must not end a claim's protection.
 const (
-	BackupAnnotation = "kineshim/backup"
+	BackupAnnotation = rules.BackupAnnotation
 	PauseAnnotation  = "kineshim/backup-pause"
 )
 

@@ -103,8 +103,8 @@ func (j *job) warnings(c capture.Result) (all []string) {
 		all = append(all, fmt.Sprintf("without the mounts in it, such as %.200q", c.Mounts[0]))
 	}
 	if len(c.Unmatched) > 0 {
-		all = append(all, fmt.Sprintf("not reduced by %.80q in %s, which matches no path from the volume's root",
-			c.Unmatched[0], volumes.ExcludeAnnotation))
+		all = append(all, fmt.Sprintf("not reduced by %s in %s, which matches no path from the volume's root",
+			volumes.Quote(c.Unmatched[0]), volumes.ExcludeAnnotation))
 	}
 	for _, err := range j.volume.AnnotationErrors() {
 		all = append(all, "made with a default: "+err.Error())

@@ -135,7 +135,7 @@ func TestFacts_OneSiblingsObstacleHoldsBackAll(t *testing.T) {
 	for why, change := range map[string]func(*facts){
 		"shop/media was last backed up": editMedia(func(e *volumes.Entry) { e.Last.Time = lostAt.Add(-time.Hour) }),
 		"shop/media has no backup yet":  editMedia(func(e *volumes.Entry) { e.Last = nil }),
-		"shop/media needs the annotation": func(f *facts) {
+		`shop/media has the invalid value "soon"`: func(f *facts) {
 			f.volumes[1].PVC.Annotations[volumes.RecoverAnnotation] = "soon"
 		},
 		"shop/media has an unfinished move": func(f *facts) {
@@ -165,6 +165,9 @@ func TestFacts_RemarkOnSiblings(t *testing.T) {
 	for want, change := range map[string]func(*facts){
 		"":                  func(*facts) {},
 		"different moments": editMedia(func(e *volumes.Entry) { e.Last.Moment++ }),
+		"shop/media has opted out": func(f *facts) {
+			f.volumes[1].PVC.Annotations[volumes.RecoverAnnotation] = "Off"
+		},
 		"shop/media lacks the annotation": func(f *facts) {
 			f.volumes[1].PVC.Annotations, f.volumes[1].Uncovered = nil, "excluded"
 		},

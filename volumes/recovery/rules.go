@@ -180,8 +180,11 @@ func (f facts) remarks(app application) (all []string) {
 		all = append(all, "its pods are backed up separately, so their files go back to different moments")
 	}
 	for _, v := range app.bystanders {
-		all = append(all, fmt.Sprintf("%s lacks the annotation %s, so it stays on %s", v.Ref(),
-			volumes.RecoverAnnotation, f.verdict.GetServer()))
+		why := "lacks the annotation " + volumes.RecoverAnnotation
+		if v.PVC.Annotations[volumes.RecoverAnnotation] != "" {
+			why = v.WhyNoRecovery()
+		}
+		all = append(all, fmt.Sprintf("%s %s, so it stays on %s", v.Ref(), why, f.verdict.GetServer()))
 	}
 	return all
 }
@@ -193,7 +196,7 @@ func (f facts) claimObstacle(v volumes.Volume) string {
 
 	switch {
 	case v.AcceptedLoss() == 0:
-		return "needs the annotation " + volumes.RecoverAnnotation + ", with a duration from 15m to 31d"
+		return v.WhyNoRecovery()
 	case unfinished && !f.isRecovering(v):
 		return "has an unfinished move or restore"
 	case v.Uncovered != "":

@@ -103,6 +103,7 @@ func TestFacts_Refuse(t *testing.T) {
 		{"unknown", func(f *facts) { f.other.Annotations[rules.VacatedAnnotation] = "then" }},
 
 		{"media needs the annotation", func(f *facts) { f.volumes[1].PVC.Annotations = nil }},
+		{"opted out", func(f *facts) { f.volumes[1].PVC.Annotations[volumes.RecoverAnnotation] = "no" }},
 		{"from 15m", func(f *facts) { f.volumes[1].PVC.Annotations[volumes.RecoverAnnotation] = "14m" }},
 		{"excluded", func(f *facts) { f.volumes[1].Uncovered = "excluded" }},
 		{"no backup yet", func(f *facts) { f.volumes[1].UID = "recreated" }},

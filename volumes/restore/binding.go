@@ -22,9 +22,8 @@ const (
 	replacesAnnotation = "kineshim/replaces"
 	// provisionerNodeAnnotation tells local-path-provisioner where to delete the directory.
 	provisionerNodeAnnotation = "local.path.provisioner/selected-node"
-	// syncAnnotation is briefly set on a claim, at most once in syncEvery: see requestSync.
-	syncAnnotation = "kineshim/sync"
-	syncEvery      = time.Second
+	// syncEvery limits how often volumes.SyncAnnotation is set: see requestSync.
+	syncEvery = time.Second
 
 	// reactTimeout covers the election of a new controller manager, and a kubelet's cleanup.
 	reactTimeout = 90 * time.Second
@@ -106,7 +105,7 @@ func (r Restorer) requireUnchanged(ctx context.Context, it *Item, uid types.UID)
 func (r Restorer) requestSync(ctx context.Context, it *Item) {
 	for _, value := range []any{"true", nil} {
 		_ = r.Kube.Patch(ctx, volumes.Claims.In(it.Namespace), it.Name, types.MergePatchType,
-			fields{"metadata": fields{"annotations": fields{syncAnnotation: value}}})
+			fields{"metadata": fields{"annotations": fields{volumes.SyncAnnotation: value}}})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/workloads/kube"
 )
 
@@ -26,7 +27,7 @@ func Check(ctx context.Context, c *kube.Client) (problems []Problem, err error) 
 		if err != nil {
 			return problems, err
 		}
-		if d == nil || replicasOf(d) == 0 || d.Annotations[singleReplica] == "true" {
+		if d == nil || replicasOf(d) == 0 || textinput.IsOn(d.Annotations[singleReplica]) {
 			continue
 		}
 		selector := kube.Selector{Labels: metav1.FormatLabelSelector(d.Spec.Selector)}
@@ -35,6 +36,9 @@ func Check(ctx context.Context, c *kube.Client) (problems []Problem, err error) 
 			return problems, err
 		}
 		if problem := a.problem(replicasOf(d), pods); problem != nil {
+			if value := d.Annotations[singleReplica]; value != "" && !textinput.IsOff(value) {
+				problem.Found += fmt.Sprintf(", and its annotation %s is %.40q instead of true", singleReplica, value)
+			}
 			problems = append(problems, *problem)
 		}
 	}

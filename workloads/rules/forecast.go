@@ -55,6 +55,7 @@ func (c *Cluster) Forecast(node string) (all []Outcome) {
 		if o.Pods++; data.Availability > o.Data.Availability {
 			o.Data = data
 		}
+		o.Warnings = union(o.Warnings, c.ignoredKind(p)...)
 		if kind == Pinned {
 			continue
 		}

@@ -7,9 +7,6 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-// recoverAnnotation asks for a claim's automatic recovery, unless it is "false". Package volumes defines it.
-const recoverAnnotation = "kineshim/recover"
-
 // Image is one that a server needs to take over a pod.
 type Image struct {
 	// Name comes from a pod, and may be any text.
@@ -70,8 +67,7 @@ func (c *Cluster) movesWithRestore(p *core.Pod, backedUp map[string]bool) bool {
 func (c *Cluster) awaitsRestore(n *core.Node, p *core.Pod, backedUp map[string]bool) bool {
 	return !finished(p) && c.anyNode(func(from *core.Node) bool {
 		wanted := func(claim LocalClaim) bool {
-			asks := c.indexed().claims[claim.Ref].Annotations[recoverAnnotation]
-			optedIn := asks != "" && asks != "false"
+			optedIn := AsksForRecovery(c.indexed().claims[claim.Ref].Annotations[RecoverAnnotation])
 			return !claim.Excluded && (optedIn || (backedUp[claim.UID] && !Ready(from)))
 		}
 		return isOtherServer(from, n) && slices.ContainsFunc(c.localClaims(p, from), wanted) &&

@@ -37,7 +37,7 @@ func TestCluster_ImagesFor(t *testing.T) {
 		}, ""},
 		"an excluded volume": {func(c *Cluster, p *core.Pod) {
 			c.mountLocal(p, "node1")
-			c.Claims[0].Annotations = map[string]string{backupAnnotation: "false"}
+			c.Claims[0].Annotations = map[string]string{BackupAnnotation: "false"}
 		}, ""},
 		"a backup, but no controller": {func(c *Cluster, p *core.Pod) {
 			c.mountLocal(p, "node1")
@@ -90,7 +90,7 @@ func TestCluster_ImagesFor(t *testing.T) {
 
 func (c *Cluster) optIn(p *core.Pod, node string) {
 	c.mountLocal(p, node)
-	c.Claims[0].Annotations = map[string]string{recoverAnnotation: "15m"}
+	c.Claims[0].Annotations = map[string]string{RecoverAnnotation: "15m"}
 }
 
 // The obstacle advises a pull, which must end it in any state of the pod and of its server.

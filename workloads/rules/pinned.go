@@ -7,9 +7,6 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-// backupAnnotation excludes a claim from backups if it is "false". Package volumes defines it.
-const backupAnnotation = "kineshim/backup"
-
 // LocalClaim is a claim whose volume is a directory on one node.
 type LocalClaim struct {
 	// Ref is namespace/name.
@@ -78,7 +75,7 @@ func (c *Cluster) localClaims(p *core.Pod, n *core.Node) (all []LocalClaim) {
 		if c.isLocalClaim(p, v, n) {
 			ref := p.Namespace + "/" + v.PersistentVolumeClaim.ClaimName
 			claim := c.indexed().claims[ref]
-			all = append(all, LocalClaim{ref, string(claim.UID), claim.Annotations[backupAnnotation] == "false"})
+			all = append(all, LocalClaim{ref, string(claim.UID), claim.Annotations[BackupAnnotation] == "false"})
 		}
 	}
 	return all
