@@ -80,7 +80,7 @@ type Check struct {
 	Mutual bool
 	// Unit is the systemd service that runs it as root, and submits its results; "": the daemon runs it.
 	Unit string
-	// Meaning and Remedy are its entry in docs/recover/troubleshooting.md.
+	// Meaning and Remedy are its entry in docs/recover/troubleshooting.md, and in shimctl explain.
 	Meaning, Remedy string
 }
 

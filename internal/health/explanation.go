@@ -15,31 +15,26 @@ type Explanation struct {
 	Pages []string `json:"pages,omitempty"`
 }
 
+var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\(([^)]+)\)`)
+
 // Explain returns a code's explanation. It reports false for an unknown code, such as a newer release's.
 func (m Manual) Explain(code Code) (Explanation, bool) {
 	check, known := byCode[code]
 	if !known {
 		return Explanation{}, false
 	}
-	return m.Render(check.Meaning, check.Remedy), true
-}
 
-var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\(([^)]+)\)`)
-
-// Render turns texts that are written like those of a Check into an explanation.
-func (m Manual) Render(meaning, remedy string) Explanation {
 	e := Explanation{
-		Meaning: markdownLink.ReplaceAllString(meaning, "$1"),
-		Remedy:  markdownLink.ReplaceAllString(remedy, "$1"),
+		Meaning: markdownLink.ReplaceAllString(check.Meaning, "$1"),
+		Remedy:  markdownLink.ReplaceAllString(check.Remedy, "$1"),
 	}
-
-	for _, link := range markdownLink.FindAllStringSubmatch(meaning+" "+remedy, -1) {
+	for _, link := range markdownLink.FindAllStringSubmatch(check.Meaning+" "+check.Remedy, -1) {
 		page := m.Locate(citedPage(link[2]))
 		if !slices.Contains(e.Pages, page) {
 			e.Pages = append(e.Pages, page)
 		}
 	}
-	return e
+	return e, true
 }
 
 // citedPage returns the target of a link in codesPage as messages cite it.

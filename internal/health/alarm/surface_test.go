@@ -21,7 +21,7 @@ func TestReleasesAreKept(t *testing.T) {
 }
 
 func kindsAndStates() (items []string) {
-	for _, k := range append(slices.Clone(kinds), Trial) {
+	for _, k := range Kinds() {
 		items = append(items, "kind "+string(k.sentAs()))
 	}
 	return append(items,
