@@ -3,6 +3,7 @@
 package doctorcmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"io/fs"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -44,7 +46,7 @@ machines, clocks, address conflicts, the disk, PostgreSQL, virtual addresses, sy
 running kineshim. It changes nothing and takes at most 15 seconds. Run it as root on both servers.
 
 Each result is ok, warn (works, but should be improved), or FAIL (doesn't work, or won't when it is
-needed). The exit code is 1 if any check failed, otherwise 0.`,
+needed). Problems are printed last. The exit code is 1 if any check failed, otherwise 0.`,
 		Example: `  sudo shimctl doctor
   sudo shimctl doctor --config /srv/kineshim.yaml
   sudo shimctl doctor -o json | jq -r '.findings[] | select(.level == "fail") | .found'`,
@@ -161,7 +163,8 @@ func keysOf(ctx context.Context, a *command.App, socket string) (etcdserverpb.KV
 	return etcdserverpb.NewKVClient(n.Conn), n.Close, nil
 }
 
-// renderReport returns the report as text: a line for each finding, followed by what to do.
+// renderReport returns the report as text: a line for each finding, followed by what to do. The
+// worst come last, where they stay on the screen.
 func renderReport(r finding.Report) string {
 	var b strings.Builder
 	widest := 0
@@ -169,7 +172,9 @@ func renderReport(r finding.Report) string {
 		widest = max(widest, len(f.Check))
 	}
 	in := strings.Repeat(" ", len("FAIL  ")+widest+2)
-	for _, f := range r.Findings {
+
+	byLevel := func(a, b finding.Finding) int { return cmp.Compare(a.Level, b.Level) }
+	for _, f := range slices.SortedStableFunc(slices.Values(r.Findings), byLevel) {
 		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", f.Level, widest, f.Check, strings.ReplaceAll(f.Found, "\n", "\n"+in))
 		label := "do: "
 		for _, do := range f.Do {
@@ -177,8 +182,26 @@ func renderReport(r finding.Report) string {
 			label = "    "
 		}
 	}
-	b.WriteString("\n" + verdict(r) + "\n")
+
+	b.WriteString("\n")
+	if codes := explainedCodes(r); len(codes) > 0 {
+		b.WriteString("To learn more: shimctl explain " + strings.Join(codes, " ") + "\n")
+	}
+	b.WriteString(verdict(r) + "\n")
 	return b.String()
+}
+
+// explainedCodes returns the findings' codes, except for those of a newer release, which explain doesn't know.
+func explainedCodes(r finding.Report) []string {
+	var codes []string
+	for _, f := range r.Findings {
+		if f.Code.Check().Meaning != "" {
+			codes = append(codes, string(f.Code))
+		}
+	}
+
+	slices.Sort(codes)
+	return slices.Compact(codes)
 }
 
 // verdict returns the last line.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -13,6 +14,7 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/health"
 	"kineshim/proto"
 )
 
@@ -45,6 +47,18 @@ func TestDoctor_RendersReport(t *testing.T) {
 	}
 	if d := cmp.Diff(string(want), renderReport(sickly())); d != "" {
 		t.Errorf("testdata/doctor.txt: %s", d)
+	}
+}
+
+func TestDoctor_LeadsToExplain(t *testing.T) {
+	r := sickly()
+	codes := []health.Code{health.UnitDisabled, "of_a_newer_release", health.BackupBehind, health.UnitDisabled}
+	for _, code := range codes {
+		r.Findings = append(r.Findings, finding.Finding{Level: finding.Warn, Code: code})
+	}
+
+	if got, want := renderReport(r), ": shimctl explain backup_behind unit_disabled\n"; !strings.Contains(got, want) {
+		t.Errorf("no %q in:\n%s", want, got)
 	}
 }
 
@@ -106,7 +120,7 @@ members:
 	}
 	s := Serve(t, &FakeNode{OnStatus: Always(Variant(Paired, func(st *proto.StatusResponse) { st.Version = "v0.0" }))})
 	shimctl.Invoke(t, []string{s}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
-		"this node isn't in a cluster yet", "on the first data node, once, as root: kineshim init",
+		"this node isn't in a cluster yet", "on the first server, once, as root: kineshim init",
 		"b at 127.0.0.1:4 (Raft)", "fdatasync of 8 KiB", "kineshim v0.0 is running here, but ", "Run it on b, too")
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
 		t.Errorf("it has changed something: %v, %v", left, err)
