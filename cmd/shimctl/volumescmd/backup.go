@@ -55,6 +55,7 @@ func newThaw() *cobra.Command {
 	return &cobra.Command{
 		Use: "thaw", Short: "for kineshim-volumes.service: thaw the pods of a backup that was killed", Args: command.NoArgs,
 		Example: "  sudo shimctl volumes thaw",
+		Hidden:  true,
 		RunE:    command.Run(func(ctx context.Context, _ []string) error { return backups.CleanUp(ctx, stateDir()) }),
 	}
 }

@@ -34,6 +34,7 @@ func newGuard(a *command.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "guard", Short: "for k3s.service: block volumes that have a backup, but no files", Args: command.NoArgs,
 		Example: "  sudo shimctl volumes guard",
+		Hidden:  true,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
 			machine, err := loadMachine(a, config.DefaultNodeFile)
 			if err != nil && hasVolumeState() {

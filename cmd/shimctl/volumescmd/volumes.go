@@ -26,20 +26,28 @@ const offText = "Volumes aren't backed up. To include them: sudo shimctl backup 
 
 // NewVolumes returns the command volumes.
 func NewVolumes(a *command.App) *cobra.Command {
+	cmd := newList(a)
+	cmd.Use, cmd.Short = "volumes", "list, back up, move and restore the files in volumes"
+	cmd.Long = `volumes lists each claim, its server, size and last backup, and what isn't covered. The size is that of
+the last backup. Before the first one, only the volume's own server knows it. It also lists the
+directories that restores and moves have left on this server.`
+	cmd.Example = "  sudo shimctl volumes"
+
+	cmd.AddCommand(newList(a), newBackup(a), newBackups(a), newMove(a), newRestore(a), newRelease(a),
+		newGuard(a), newCheck(a), newDisable(a), newThaw())
+	return cmd
+}
+
+func newList(a *command.App) *cobra.Command {
 	format := command.Table
 	cmd := &cobra.Command{
-		Use: "volumes", Short: "list, back up, move and restore the files in volumes", Args: command.NoArgs,
-		Long: `volumes lists each claim, its server, size and last backup, and what isn't covered. The size is that of
-the last backup. Before the first one, only the volume's own server knows it. It also lists the
-directories that restores and moves have left on this server.`,
-		Example: "  sudo shimctl volumes",
+		Use: "list", Short: "list the volumes, as shimctl volumes does", Args: command.NoArgs,
+		Example: "  sudo shimctl volumes list",
 		RunE: withSession(a, func(ctx context.Context, s *session, _ []string) error {
 			return s.list(ctx, format == command.JSON)
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
-	cmd.AddCommand(newBackup(a), newBackups(a), newMove(a), newRestore(a), newRelease(a),
-		newGuard(a), newCheck(a), newDisable(a), newThaw())
 	return cmd
 }
 
