@@ -19,6 +19,7 @@ import (
 	"kineshim/cmd/shimctl/configcmd"
 	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/doctorcmd"
+	"kineshim/cmd/shimctl/explaincmd"
 	"kineshim/cmd/shimctl/failovercmd"
 	"kineshim/cmd/shimctl/imagescmd"
 	"kineshim/cmd/shimctl/integritycmd"
@@ -72,6 +73,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
   shimctl history                  list failovers and other changes
   shimctl pause                    disable automatic failover for maintenance
   shimctl doctor                   check this machine and suggest fixes
+  shimctl explain disk_trouble     explain a code from the status or an alarm
   shimctl --socket /srv/node1/control.sock --socket /srv/node2/control.sock status
   shimctl --credentials alice.json status    from another machine`,
 	}
@@ -87,6 +89,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		statuscmd.NewWait(a),
 		statuscmd.NewHistory(a),
 		doctorcmd.NewDoctor(a),
+		explaincmd.NewExplain(a),
 		workloadscmd.NewWorkloads(a),
 		reportcmd.NewReport(a),
 		upgradecmd.NewVersion(a))
@@ -120,6 +123,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		failovercmd.NewServe(a),
 		integritycmd.NewLostWrites(a))
 	root.SetHelpCommandGroupID("everyday")
+	command.CheckHelpTopics(root)
 	return root
 }
 

@@ -45,12 +45,7 @@ file, and etcdutl can restore it into etcd.`,
 		Example: `  shimctl snapshot save /backup/today.snap
   shimctl snapshot status /backup/today.snap
   sudo shimctl snapshot restore /backup/today.snap            into an empty cluster`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return fmt.Errorf("snapshot has no command %q: save, status or restore", args[0])
-			}
-			return nil
-		},
+		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newSnapshotSave(a), newSnapshotStatus(a), newSnapshotRestore(a))

@@ -32,8 +32,10 @@ func (a *App) SetUp(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		output := cmd.Flags().Lookup("output")
 		a.PrintsJSON = output != nil && output.Value.String() == string(JSON)
+
 		_, here := cmd.Annotations[OnlyHere]
-		return a.ApplyFlags(here)
+		isBuiltIn := cmd.Name() == "help" || cmd.Name() == cobra.ShellCompRequestCmd
+		return a.ApplyFlags(here || isBuiltIn)
 	}
 	root.SilenceErrors, root.SilenceUsage = true, true // Execute prints errors
 	root.CompletionOptions.HiddenDefaultCmd = true

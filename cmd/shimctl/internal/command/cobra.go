@@ -30,18 +30,8 @@ func Run(f func(ctx context.Context, args []string) error) RunE {
 // Group returns a command that only has subcommands. It is runnable and shows its help, because
 // otherwise cobra would show the help for a misspelled subcommand too, and report success.
 func Group(use, short string, below ...*cobra.Command) *cobra.Command {
-	var names []string
-	for _, c := range below {
-		names = append(names, c.Name())
-	}
 	cmd := &cobra.Command{
-		Use: use, Short: short,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return fmt.Errorf("%s has no command %q: %s", use, args[0], strings.Join(names, ", "))
-			}
-			return nil
-		},
+		Use: use, Short: short, Args: NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(below...)

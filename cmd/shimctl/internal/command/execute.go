@@ -26,14 +26,14 @@ func Execute(ctx context.Context, newRoot func(*App) *cobra.Command, args []stri
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	err := root.ExecuteContext(ctx)
+	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitcode.OK
 	}
 	var exit *exitcode.Error
 	if !errors.As(err, &exit) {
 		// Commands return an exitcode.Error. All other errors are cobra's, about the command line.
-		fmt.Fprintf(stderr, "shimctl: %v\nSee shimctl --help.\n", err)
+		fmt.Fprintf(stderr, "shimctl: %v\nSee shimctl --help.\n", usageError(cmd, args, err))
 		return exitcode.Usage
 	}
 	if exit.Err != nil {
