@@ -122,8 +122,8 @@ var datastoreChecks = []Check{
 
 	{Code: FailoverNotArmed, Scope: Cluster, Impact: NotArmed, Alarm: "not_armed", Grace: reboot,
 		ImpliedBy: []Code{DatastoreUnavailable, WritesStalled},
-		Meaning:   "The datastore works, but becomes unavailable if the primary fails.",
-		Remedy:    "Follow the `do:` lines, and don't restart the primary."},
+		Meaning:   "The standby can't take over automatically, so the datastore is unavailable without the primary.",
+		Remedy:    "Follow the `do:` lines, and don't restart a primary that is serving."},
 	{Code: DataDamaged, Scope: EachServer, Impact: Attention, Alarm: "damage", Explains: true,
 		Meaning: "A server's copy of the data is damaged. It is [replaced " +
 			"automatically](../understand/failures.md#damaged-data).",

@@ -186,7 +186,7 @@ func TestPage_MatchesStatusThroughFailover(t *testing.T) {
 	w.shows("DATASTORE UNAVAILABLE", "b was the last primary")
 	w.picture("witness")
 	must(t, c.Start(t.Context(), cluster.A))
-	a.shows("DATASTORE UNAVAILABLE", "only this node is guaranteed to have every acknowledged write") // it has reconnected
+	a.shows("DATASTORE UNAVAILABLE", "only b is guaranteed to have every acknowledged write") // it has reconnected
 	must(t, c.Start(t.Context(), cluster.B))
 	for _, p := range []*tab{a, b} {
 		p.shows("b is the primary. Automatic failover is armed")

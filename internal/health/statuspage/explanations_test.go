@@ -2,7 +2,9 @@ package statuspage
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,6 +40,16 @@ func TestLive_ExplainsEachFailingCode(t *testing.T) {
 		if diff := cmp.Diff([]Explanation{{check.Code, want}}, view.Clusters[0].Explanations); diff != "" {
 			t.Errorf("%s: %s", check.Code, diff)
 		}
+	}
+}
+
+// An outage also disarms failover, so both are explained side by side.
+func TestLive_ExplanationsHoldDuringOutage(t *testing.T) {
+	outage := health.Fail(health.DatastoreUnavailable, "", "It fails.")
+	view, _ := pageOf(reportWith(outage, health.Failover("a", "b", false))).live("")
+
+	if shown := fmt.Sprint(view.Clusters[0].Explanations); strings.Contains(shown, "datastore works") {
+		t.Errorf("explanations = %s", shown)
 	}
 }
 

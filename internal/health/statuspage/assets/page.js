@@ -54,7 +54,7 @@ function explanation(e, title) {
   const meaning = e.meaning || "A newer release has reported this code. Run `shimctl explain` on that member.";
   return make("section", { class: "explanation" }, make("h4", {}, title),
     labeled(["meaning", "", [quoted(meaning)]],
-      ["do", "", e.remedy ? [quoted(e.remedy)] : []], ["see", "raw", e.pages]));
+      ["remedy", "", e.remedy ? [quoted(e.remedy)] : []], ["see", "raw", e.pages]));
 }
 
 // A key is a code, and perhaps a member's name after a space.
@@ -238,7 +238,8 @@ function chart(plot, index) {
   const [title, unit] = charts[index];
   const number = (v) => v.toLocaleString(undefined, { maximumFractionDigits: 1 }) + unit;
   const top = Math.max(...known, 0);
-  const text = known.length ? `latest ${number(known[known.length - 1])}, highest ${number(top)}` : "no data yet";
+  const latest = values.at(-1) >= 0 ? number(values.at(-1)) : "unknown";
+  const text = known.length ? `latest ${latest}, highest ${number(top)}` : "no data yet";
   const svg = draw("svg", { viewBox: "0 0 360 100", preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${text}` });
   svg.append(draw("path", { d: "M0 99.5H360M0 .5H360" }));
   let line = [];
