@@ -19,8 +19,10 @@ import (
 	"kineshim/proto"
 )
 
-const noClusterChannels = "The cluster settings have no channel, and those in the members' files stay off, " +
-	"except for a command.\nTo add one: shimctl notify add. To use the files' again: shimctl config unset alarms"
+const noClusterChannels = `The cluster settings have no channels.
+Those in the members' files stay off, except commands.
+To add a channel: shimctl notify add ntfy
+To use the members' files again: shimctl config unset alarms`
 
 // commandService is the only channel that the cluster settings don't override.
 const commandService = "command"
@@ -160,7 +162,7 @@ func (l channelList) print(out io.Writer) error {
 		fmt.Fprintf(w, "The channels of %s are unknown: it is unreachable, or runs 0.5.0 or earlier.\n", name)
 	}
 	for _, name := range l.Differing {
-		fmt.Fprintf(w, "%s doesn't report these channels yet. If that lasts, see shimctl status.\n", name)
+		fmt.Fprintf(w, "%s last reported other channels. If that persists, see shimctl status.\n", name)
 	}
 	return w.Flush()
 }

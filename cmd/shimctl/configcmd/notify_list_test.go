@@ -93,7 +93,7 @@ func TestNotifyList_NamesEachSource(t *testing.T) {
 		{shared, []string{"heartbeat", "heartbeat"},
 			heartbeat + " The channels of " + last + " are unknown: it is unreachable, or runs 0.5.0 or earlier."},
 		{shared, []string{"heartbeat", "heartbeat", "slack"},
-			heartbeat + " " + last + " doesn't report these channels yet. If that lasts, see shimctl status."},
+			heartbeat + " " + last + " last reported other channels. If that persists, see shimctl status."},
 	} {
 		r := shimctl.Invoke(t, storedSettings{yaml: c.yaml}.serve(t, c.services...), "", "notify", "list")
 		r.Expect(t, exitcode.OK)

@@ -21,7 +21,7 @@ var otherSettings = []struct{ what, show string }{
 	{"whether pods are moved", "sudo shimctl workloads"},
 	{"whether images are pulled (pulls them)", "sudo shimctl images pull"},
 	{"whether volumes are backed up", "sudo shimctl volumes"},
-	{"further directories of volumes", "sudo cat " + volumes.AllowedFile},
+	{"other allowed volume directories", "sudo cat " + volumes.AllowedFile},
 	{"kineshim/ annotations of claims", "sudo k3s kubectl describe pvc -A"},
 	{"kineshim/ annotations of workloads", "sudo k3s kubectl describe deploy,sts,pods -A"},
 	{"the service's environment", "systemctl cat kineshim"},
