@@ -41,6 +41,17 @@ func TestVolumes_BadUsageChangesNothing(t *testing.T) {
 	}
 }
 
+func TestList_EqualsCommandWithoutArgument(t *testing.T) {
+	s := newServer(t)
+	for _, flags := range []string{"", "-o json"} {
+		got, want := s.run("", "list "+flags), s.run("", flags)
+		got.Expect(t, exitcode.OK, "shop")
+		if got != want {
+			t.Errorf("volumes list %s = %+v; want %+v", flags, got, want)
+		}
+	}
+}
+
 func TestDisable_KeepsCatalogAndNeedsNoK3s(t *testing.T) {
 	s := newServer(t)
 	hostRoot = t.TempDir()
