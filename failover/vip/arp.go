@@ -94,7 +94,7 @@ func (k *keeper) claimed(now time.Time, c Claim) {
 		return // it may be the other data node's
 	case k.foreign != c.MAC:
 		if line := k.logLimit.Allow(now, "claim", c.MAC); line.Due {
-			k.log.Warn("another host has the virtual address: it is neither of the servers", "mac", c.MAC, "held", k.held,
+			k.log.Warn("another host has the virtual address: it is neither of the data nodes", "mac", c.MAC, "held", k.held,
 				"suppressed", line.Suppressed)
 		}
 		k.mu.Lock()

@@ -15,7 +15,7 @@ import (
 func (k *keeper) stay(now time.Time) {
 	if k.leftRole.IsZero() {
 		k.leftRole = now
-		k.log.Info("the virtual address stays until the other server takes it", "atMost", stayFor)
+		k.log.Info("the virtual address stays until the other data node takes it", "atMost", stayFor)
 	}
 	if k.ending || !k.inTouch() {
 		k.conns.Refuse(k.vip.Address.Addr())

@@ -325,7 +325,7 @@ func (k *keeper) acquire(now time.Time) time.Duration {
 	k.log.Info("the virtual address is on this node", "phase", "vip", "interface", k.place.Interface,
 		"mac", k.place.MAC.String())
 	if k.probes > 0 && !k.peerAt.Before(k.probedAt) {
-		k.log.Info("the other server's kernel still answers for the virtual address, until the address expires there")
+		k.log.Info("the other data node's kernel still answers for the virtual address, until the address expires there")
 	}
 	k.mu.Lock()
 	k.status.Takeovers++

@@ -67,7 +67,7 @@ var vipRows = []Row{
 					t.Failf("A does not report that it has %s", v.GetAddress())
 				}
 			}
-			if logged := t.lastLine(t.A, mac); strings.Contains(logged, "neither of the servers") {
+			if logged := t.lastLine(t.A, mac); strings.Contains(logged, "neither of the data nodes") {
 				t.Failf("A mistakes the standby for a foreign host: %s", logged)
 			}
 			t.Do("remove them from B", func() error {

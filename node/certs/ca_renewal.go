@@ -270,7 +270,7 @@ func (r *Renewer) RenewCAFor(name string) {
 		}
 	}
 	if err != nil {
-		r.Log.Warn("the replaced server still has the key of the certificate authority in use, until the "+
+		r.Log.Warn("the replaced data node still has the key of the certificate authority in use, until the "+
 			"renewal completes", "node", name, "error", err)
 	}
 }
