@@ -57,7 +57,7 @@ build: $(MANUAL) $(LICENSES) ## build kineshim, raftwitness, shimctl, and devclu
 	@$(if $(LICENSES),$(LICENSES) $(BIN) $(PRODUCTS))
 
 .PHONY: run
-run: setup-run build ## start two data nodes and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
+run: setup-run build ## start two servers and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
 	@exec $(BIN)/devcluster --dir $(RUN) $(if $(filter-out 0,$(K3S)),--k3s)
 
 .PHONY: test
@@ -100,7 +100,7 @@ MDBOOK_VERSION := 0.5.2
 .PHONY: docs
 docs: ## build the manual as a website with search in dist/manual, and check its links (needs mdbook or micromamba)
 	@mdbook=$$(command -v mdbook || scripts/conda-program.sh mdbook=$(MDBOOK_VERSION)); \
-		go run ./scripts/book -mdbook "$$mdbook" -version "$(VERSION)" -out $(call quote,$(DIST)/manual)
+		go run ./scripts/book -mdbook "$$mdbook" -version "$$(<VERSION)" -out $(call quote,$(DIST)/manual)
 
 .PHONY: clean
 clean: ## stop the cluster of `make run`; remove run/, bin/, dist/

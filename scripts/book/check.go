@@ -143,6 +143,7 @@ func (p *page) addAttributes(tag html.Token) {
 	}
 }
 
+// isGenerated reports whether mdBook writes such a tag. It puts a checkbox beside each image.
 func isGenerated(tag html.Token) bool {
 	zoomsImage := tag.Data == "input" && len(tag.Attr) > 0
 	return zoomsImage || slices.Contains(markdownElements, tag.Data)

@@ -48,11 +48,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := stage(repository, work); err != nil {
 		return err
 	}
-	release, _, _ := strings.Cut(*version, "-dev")
-	if release != *version {
-		release += "-dev" // without the commit, which doesn't fit on a phone
-	}
-	if err := build(ctx, *mdbook, work, site, "kineshim "+release); err != nil {
+	if err := build(ctx, *mdbook, work, site, "kineshim "+*version); err != nil {
 		return err
 	}
 
