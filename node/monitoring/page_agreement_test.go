@@ -35,7 +35,7 @@ func worlds() (all []world) {
 		w := world{names[next(2)], names[next(2)], contacts[next(3)], contacts[next(3)], modes[next(3)],
 			flags[next(2)], flags[next(2)]}
 
-		// Only the witness can tell that the other server is cut off, and only the leader that the witness is.
+		// Only the third member can tell a cut link from a machine that is down.
 		otherIsPlausible := w.other != "cut" || w.witness == "up"
 		witnessIsPlausible := w.witness != "cut" || (w.other == "up" && w.self != w.primary)
 		if otherIsPlausible && witnessIsPlausible {

@@ -28,7 +28,7 @@ func TestPage_ShowsAndExplainsOutage(t *testing.T) {
 	desk.picture("healthy")
 
 	must(t, c.Kill(cluster.Witness))
-	desk.shows("NOT ARMED", "in sync", "automatic failover was disarmed, and node1 kept serving")
+	desk.shows("NOT ARMED", "in sync", "automatic failover was disarmed")
 	desk.picture("witness-down")
 
 	must(t, c.KillNode(cluster.A))

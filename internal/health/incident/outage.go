@@ -31,7 +31,7 @@ func (o Outage) Longest() Fault {
 // Length returns the duration of a fault that isn't open.
 func (f Fault) Length() time.Duration { return f.Until.Sub(f.From) }
 
-// IsSiteUnreachable reports whether a remote witness heard no server, although they may have been serving.
+// IsSiteUnreachable reports whether a remote witness heard no server. They may have been serving.
 func (f Fault) IsSiteUnreachable() bool { return f.Code == siteUnreachable }
 
 // Outages returns the outages of the log's incidents, oldest first. The log is a few seconds behind,

@@ -41,8 +41,9 @@ type Past struct {
 	Faults incident.Log
 }
 
-// ShowHistory returns the current outages, and then all other entries, newest first. r is the report that
-// Show has got. During an outage, it also sets Since to the recorded start, which a restart doesn't reset.
+// ShowHistory returns the current outages, and then all other entries, newest first. During an
+// outage, it also sets Since to the recorded start, which a restart doesn't reset. Show must be
+// called before, with the same report.
 func (c *Cluster) ShowHistory(r health.Report, past Past, now time.Time) []Entry {
 	all := changes(past.Events)
 	var current []Entry
@@ -139,7 +140,7 @@ func titleOf(e record.Event, before string) (title string, epoch bool) {
 	case record.Alone:
 		return e.Node + " became the only member", true
 	case record.Solo:
-		return "automatic failover was disarmed, and " + e.Node + " kept serving", false
+		return "automatic failover was disarmed", false
 	case record.Pair:
 		return e.Node + " was ready to take over again", false
 	case record.Pause:

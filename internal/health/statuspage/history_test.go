@@ -126,7 +126,8 @@ func TestShowHistory_ClaimsOnlyWhatWasObserved(t *testing.T) {
 	outage := incident.Fault{Code: health.DatastoreUnavailable, From: ago(90)}
 	lost := func(name string, from, until int) incident.Fault {
 		return incident.Fault{
-			Code: health.MemberUnreachable, Subject: name, Summary: name + " is unreachable.", From: ago(from), Until: ago(until),
+			Code: health.MemberUnreachable, Subject: name, Summary: name + " is unreachable.",
+			From: ago(from), Until: ago(until),
 		}
 	}
 
@@ -139,10 +140,10 @@ func TestShowHistory_ClaimsOnlyWhatWasObserved(t *testing.T) {
 		faults incident.Log
 		want   string
 	}{
-		"its end is unknown":             {incident.Log{outage}, "the datastore was unavailable; no recovery is confirmed yet: "},
-		"its start is unknown":           {incident.Log{afterBoot}, "the datastore was unavailable for at least 40 s: "},
-		"only an isolated member saw it": {incident.Log{cutOff, lost("w", 90, 50)}, ""},
-		"causes overlap its start": {
+		"its end is unknown":   {incident.Log{outage}, "the datastore was unavailable; no recovery is confirmed yet: "},
+		"its start is unknown": {incident.Log{afterBoot}, "the datastore was unavailable for at least 40 s: "},
+		"only w saw it":        {incident.Log{cutOff, lost("w", 90, 50)}, ""},
+		"it has causes": {
 			incident.Log{lost("b", 900, 800), lost("w", 600, 50), lost("a", 89, 10), ended, lost("b", 40, 30)},
 			"the datastore was unavailable for 40 s: w is unreachable. a is unreachable.",
 		},

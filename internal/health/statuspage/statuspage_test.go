@@ -36,8 +36,7 @@ func TestHistory_GroupsFailoverPhases(t *testing.T) {
 	want := []Entry{
 		{At: 300_000, Title: "b restarted and became the primary again", Why: "restart", Failover: true},
 		{At: 260_000, Title: "a was ready to take over again"},
-		{At: 200_000, Title: "automatic failover was disarmed, and b kept serving",
-			Why: "the standby is being stopped"},
+		{At: 200_000, Title: "automatic failover was disarmed", Why: "the standby is being stopped"},
 		{At: 100_000, Title: "b took over", Why: "the primary is silent", Failover: true,
 			Phases: []string{"its database accepted writes after 0.045 s", "a was ready to take over after 90 s"}},
 		{At: 1000, Title: "a created the cluster",

@@ -100,14 +100,13 @@ func (k *Checker) links(c statuspage.Cluster) {
 		from, to := rows[l.From], rows[l.To]
 		labels := []string{from.Datastore.Text, to.Datastore.Text}
 		anyLost := slices.Contains(labels, "unreachable")
-		toWitness := to.Role == "witness"
+		heardByWitness := to.Role == "witness" && strings.Contains(causes, l.From+" may be serving")
 
 		k.implies("the primary is the source", l.Text == "replicating", from.Role == "primary")
 		k.implies("a lost machine doesn't replicate", anyLost, l.Text != "replicating")
 		k.implies("a link to the primary is lost with a machine", l.Text == "no contact" && from.Role == "primary",
 			anyLost || slices.Contains(labels, "unknown"))
-		k.implies("the witness hears a server that may serve", toWitness && strings.Contains(causes, l.From+" may be serving"),
-			l.Text != "no contact")
+		k.implies("the witness hears a server that may serve", heardByWitness, l.Text != "no contact")
 		k.implies("the link of a standby in sync agrees", to.Datastore.Text == "in sync", l.State != overview.Bad)
 	}
 }
