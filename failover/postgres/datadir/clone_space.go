@@ -46,8 +46,10 @@ func (b *Builder) checkSpace(bytes, files int64, job cloneJob) error {
 		return fmt.Errorf("%w: free some space, but keep that directory, which may have the only good copy "+
 			"of an application's data", err)
 	}
+
+	// The primary's status shows this too.
 	return fmt.Errorf("%w: free some space. The old data is kept until the copy is complete; "+
-		"if this node's old data is no longer needed: systemctl stop kineshim, rm -r %s, systemctl start kineshim",
+		"if it is no longer needed, on the standby: systemctl stop kineshim, rm -r %s, systemctl start kineshim",
 		err, service.ShellQuote(removable))
 }
 
