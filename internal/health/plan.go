@@ -37,8 +37,8 @@ func (c Condition) remedyWith(ofCauses []string) []string {
 
 // RecoverFromBackup is the last resort if no usable copy of the data is left. lost is its condition.
 func RecoverFromBackup(lost string) string {
-	return fmt.Sprintf("only if %s, give up the writes that the backup lacks, and create a new cluster from it: "+
-		"kineshim init --from", lost)
+	return fmt.Sprintf("only if %s, give up the writes since the last backup, if there is one, and create a new "+
+		"cluster with kineshim init --from: see docs/recover/restore.md#recover-on-new-machines", lost)
 }
 
 // BothLost is the condition of a last resort that gives up two members.
