@@ -12,6 +12,7 @@ import (
 	"kineshim/node/checks"
 	"kineshim/node/statustext"
 	pb "kineshim/proto"
+	"kineshim/testkit/testenv"
 )
 
 // This file reads the status on each server in every combination of lost members and cut links. It
@@ -123,12 +124,16 @@ func (w *world) repairLink(x, y *machine) {
 }
 
 func TestOutagePlan_HoldsInEveryFailure(t *testing.T) {
+	testenv.Slow(t, "simulates each combination of faults")
+
 	for _, f := range allFaultSets() {
 		if slices.Contains(f.lost, "a") && slices.Contains(f.lost, "b") {
 			continue
 		}
 
 		t.Run(f.String(), func(t *testing.T) {
+			t.Parallel()
+
 			var choices []func(*world)
 			f.simulate(t, func(w *world) {
 				for _, m := range w.machines[:2] {
