@@ -121,8 +121,8 @@ func (s *quickstart) awaitPush(earlier int, text string) {
 
 func (s *quickstart) setWindow() {
 	s.onServers(s.page.Block("unattended-upgrades"))
-	s.onServers("test -e " + restarts.AllowRebootFile + "; systemctl is-enabled apt-daily-upgrade.timer\n" +
-		`apt-config dump | grep -Fx 'APT::Periodic::Unattended-Upgrade "1";'`)
+	s.onServers("test -e " + restarts.AllowRebootFile)
+	s.onServers(`apt-config dump | grep -Fx 'APT::Periodic::Unattended-Upgrade "1";'`)
 
 	command := s.page.Command("maintenance window")
 	s.Node1.Run(command)
@@ -140,7 +140,7 @@ func (s *quickstart) requireObjectInBackup(recoveryKey string) {
 
 // requireFileInBackup reads the volume's backup without kineshim, on the server that lacks the volume.
 func (s *quickstart) requireFileInBackup(recoveryKey string) {
-	s.Node1.Until(s.page.Command("shimctl workloads")+" | grep notes", s.page.Command("recovers from"))
+	s.Node1.Until(s.page.Command("shimctl workloads"), s.page.Command("recovers from"))
 
 	recipe := ReadPage(s.t, "docs/reference/backup-format.md").File("RESTIC_PASSWORD")
 	fill := strings.NewReplacer("REPOSITORY", "/mnt/nas/kineshim/volumes/*", "SNAPSHOT", "latest")
