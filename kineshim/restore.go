@@ -36,7 +36,7 @@ func (e *Endpoint) Restore(ctx context.Context, r io.Reader, o engine.RestoreOpt
 	restorer, ok := s.engine.(engine.Restorer)
 	if !ok {
 		return none, status.Error(codes.FailedPrecondition,
-			"this node's engine cannot restore snapshots: set engine: native on both servers")
+			"this node's engine cannot restore snapshots: set engine: native on both data nodes")
 	}
 	if err := s.beginCall(); err != nil {
 		return none, err

@@ -99,7 +99,7 @@ func TestRemote_UnusableCredentials(t *testing.T) {
 		"stderr: not from this cluster's CA")
 	witness := startAfar(t, record.Witness, &FakeNode{})
 	shimctl.Invoke(t, nil, "", "--credentials", witness.pass(t, time.Hour, time.Now(), witness.address),
-		"status").Expect(t, exitcode.Failed, "stderr: not a server")
+		"status").Expect(t, exitcode.Failed, "stderr: not a data node")
 	shimctl.Invoke(t, nil, "", "--credentials", filepath.Join(t.TempDir(), "none"), "status").Expect(t,
 		exitcode.Failed, "stderr: read the credentials")
 	shimctl.Invoke(t, nil, "", "--node", a.address, "status").Expect(t, exitcode.Usage,

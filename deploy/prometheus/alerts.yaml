@@ -9,7 +9,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node is serving as the primary; Kubernetes cannot read or write.
-          action: Run shimctl status on either server. It says why, and what to do.
+          action: Run shimctl status on either data node. It says why, and what to do.
       - alert: KineshimTwoPrimaries
         expr: sum by (cluster) (kineshim_gate_open) > 1
         for: 1m
@@ -171,7 +171,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is out of the cluster: it was wiped, restored, copied, replaced or given up."
-          action: Run shimctl status there; re-enroll it with shimctl node replace on the other server.
+          action: Run shimctl status there; re-enroll it with shimctl node replace on the other data node.
 
   - name: kineshim-requests
     rules:
@@ -195,7 +195,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The 99th percentile of commit latency is above 500 ms.
-          action: Check the disks of both servers and the network between them. Commits wait for both disks.
+          action: Check the disks of both data nodes and the network between them. Commits wait for both disks.
       - alert: KineshimQueueLong
         expr: kineshim_queued_operations > 1000
         for: 1m
@@ -278,7 +278,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The witness's certificate {{ $labels.certificate }} at {{ $labels.instance }} expires soon.
-          action: Its renewal is overdue, and once it expires, the servers refuse the witness. It needs a server that it can reach; otherwise run shimctl witness replace.
+          action: Its renewal is overdue, and once it expires, the data nodes refuse the witness. It needs a data node that it can reach; otherwise run shimctl witness replace.
 
   - name: kineshim-postgres
     rules:
@@ -396,4 +396,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The witness at {{ $labels.instance }} has no Raft leader.
-          action: Check that the servers are running and can reach the witness.
+          action: Check that the data nodes are running and can reach the witness.

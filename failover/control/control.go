@@ -47,7 +47,7 @@ func (s Server) Promote(ctx context.Context, in *pb.PromoteRequest) (*pb.Promote
 	rec, _ := n.Store.Record()
 	switch {
 	case in.Node != n.Self && in.Node != n.Other:
-		return nil, status.Errorf(codes.InvalidArgument, "%q is not a server; the servers are %s and %s",
+		return nil, status.Errorf(codes.InvalidArgument, "%q is not a data node; the data nodes are %s and %s",
 			in.Node, n.Self, n.Other)
 	case !rec.Initialized():
 		return &pb.PromoteResponse{Reason: "the cluster is not initialized yet; see shimctl status"}, nil

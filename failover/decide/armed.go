@@ -128,7 +128,7 @@ func (in *Input) standbyProblems() (why []string) {
 
 	stalled := peer.Streaming && in.Delays()[StandbyWAL] && in.Delayed[StandbyWAL] > DiagnoseAfter
 	add(stalled, standby+" is connected, but has stored nothing for "+in.Delayed[StandbyWAL].Round(time.Second).String()+
-		": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both servers")
+		": its disk is hung, or the network drops large packets (MTU). Run shimctl doctor on both data nodes")
 
 	lags := peer.Role == Standby && peer.Streaming && in.Local.LagBytes > joinLagBytes
 	add(lags && !stalled, standby+" is still catching up")

@@ -255,7 +255,7 @@ func TestOptionalParts_CannotKeepTheDatastoreDown(t *testing.T) {
 	}
 
 	r.requireCommandsWork(ctx, t, a)
-	r.shutDown(ctx, t, "1h", "Both servers have stopped", a)
+	r.shutDown(ctx, t, "1h", "Both data nodes have stopped", a)
 }
 
 func (r *crashRig) requireCommandsWork(ctx context.Context, t *testing.T, node string) {

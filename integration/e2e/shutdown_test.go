@@ -38,8 +38,8 @@ func TestShutdown_ResumesAfterPowerCut(t *testing.T) {
 	before, err := r.Status(ctx, primary)
 	must(t, err)
 
-	r.shutDown(ctx, t, "1h", "Both servers have stopped", standby)
-	r.shutDown(ctx, t, "1h", "Both servers have stopped", primary)
+	r.shutDown(ctx, t, "1h", "Both data nodes have stopped", standby)
+	r.shutDown(ctx, t, "1h", "Both data nodes have stopped", primary)
 	must(t, prints(r.shimctlCommand(ctx, primary, "status"), 1, "stopped by shimctl shutdown until"))
 	for _, node := range cluster.Nodes {
 		must(t, r.KillNode(node))
@@ -59,7 +59,7 @@ func TestShutdown_ResumesAfterPowerCut(t *testing.T) {
 func TestShutdown_ResumesIfPowerStaysOn(t *testing.T) {
 	r := armed(t)
 	l := r.startLoad(t)
-	r.shutDown(t.Context(), t, "2s", "Both servers have stopped", cluster.DataNodes...)
+	r.shutDown(t.Context(), t, "2s", "Both data nodes have stopped", cluster.DataNodes...)
 	l.finish(t)
 }
 
@@ -73,7 +73,7 @@ func TestShutdown_WithMembersDown(t *testing.T) {
 	standby := cluster.Other(primary)
 
 	// The record stays paired, so the standby serves if the primary doesn't return.
-	r.shutDown(ctx, t, "1h", "Both servers have stopped", primary)
+	r.shutDown(ctx, t, "1h", "Both data nodes have stopped", primary)
 	must(t, r.KillNode(primary))
 	must(t, r.Stop(ctx, standby))
 	must(t, r.Start(ctx, standby))

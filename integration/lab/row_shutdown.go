@@ -11,7 +11,7 @@ import (
 
 const (
 	// bothStopped and mustReturn are from the output of shimctl shutdown.
-	bothStopped = "Both servers have stopped"
+	bothStopped = "Both data nodes have stopped"
 	mustReturn  = " must return: "
 	// shutdownBegins and pairsForShutdown are from the primary's log.
 	shutdownBegins   = "shutting the cluster down"

@@ -101,7 +101,7 @@ func (m *fieldErrors) members(n *Node) {
 		return // the enrollment has the other addresses
 	}
 	if data != 2 || witnesses != 1 {
-		m.add("members", "%d with peer and postgres, %d with raft only; a cluster is two servers and one witness",
+		m.add("members", "%d with peer and postgres, %d with raft only; a cluster is two data nodes and one witness",
 			data, witnesses)
 	}
 	if _, ok := n.Members[n.Name]; !ok {

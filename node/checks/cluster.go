@@ -8,7 +8,7 @@ import (
 	pb "kineshim/proto"
 )
 
-const investigate = "run shimctl doctor on both servers, and read kineshim's log there (journalctl -u kineshim)"
+const investigate = "run shimctl doctor on both data nodes, and read kineshim's log there (journalctl -u kineshim)"
 
 // waitBriefly is the advice if no cause is known.
 func waitBriefly(c health.Condition) health.Condition {

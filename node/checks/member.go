@@ -61,7 +61,7 @@ func (v view) included(n *pb.NodeStatus) health.Condition {
 	switch exclusion := health.Exclusion(n.GetExclusion()); {
 	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
 		return health.Fail(health.MemberExcluded, name, "%s is no longer a member of the cluster.", name).
-			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other server is left: "+
+			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other data node is left: "+
 				"on %[1]s, shimctl serve --alone --force", name))
 	case exclusion == "" || v.isArmed():
 		return health.Pass(health.MemberExcluded, name)

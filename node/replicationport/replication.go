@@ -55,7 +55,7 @@ type Port struct {
 // relayConfig is for the relay that forwards connections of the other node's PostgreSQL to this node's.
 func (p *Port) relayConfig() pgproxy.Config {
 	return pgproxy.Config{
-		For: "replication", Hint: "This port is for the other server's PostgreSQL.", Gate: pgproxy.Always{},
+		For: "replication", Hint: "This port is for the other data node's PostgreSQL.", Gate: pgproxy.Always{},
 		Accounts:   []pgproxy.Account{{Database: "postgres", User: postgres.ReplicationRole}},
 		Replicator: postgres.ReplicationRole,
 		Everywhere: func(user string) bool { return user == postgres.Superuser && p.Agent.Copied() },

@@ -36,7 +36,7 @@ func (b backend) Use(_ context.Context, f func(filestore.FS) error) error {
 			"local disk elsewhere, run systemctl edit kineshim, add ReadWritePaths=-%s under [Service], and restart",
 			err, b.dir)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w: the service runs as user kineshim, which needs to write to %s on both servers "+
+		return fmt.Errorf("%w: the service runs as user kineshim, which needs to write to %s on both data nodes "+
 			"(chown -R it, or mount CIFS with uid=kineshim), and can't access /home or /root", err, b.dir)
 	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
 		return fmt.Errorf("%w: free some space, or lower backup.keep", err)

@@ -153,7 +153,7 @@ func (o Options) applyEnrolment(cfg config.Node, path string, e member.Enrolment
 	case id.Name != cfg.Name:
 		return fmt.Errorf("%s is for %q, this node is %q", path, id.Name, cfg.Name)
 	case id.Role != record.Data || len(e.Secrets) == 0:
-		return fmt.Errorf("%s is not for a server", path)
+		return fmt.Errorf("%s is not for a data node", path)
 	}
 	old, err := member.LoadIdentity(cfg.DataDir)
 	if err != nil && !errors.Is(err, member.ErrNotEnrolled) {

@@ -173,7 +173,7 @@ func (o Options) restoreConfig(id member.Identity, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(stdout, "%s was missing, and has been created. It lacks the settings that both servers share, "+
+	fmt.Fprintf(stdout, "%s was missing, and has been created. It lacks the settings that both data nodes share, "+
 		"such as vips: copy them from the other node's file, then run this command again.\n", s.Path)
 	return nil
 }
@@ -309,7 +309,7 @@ func (o Options) printJoinPlan(ctx context.Context, v join.Client, s nodeSetup, 
 		a.Founder, v.Token.Cluster)
 	setup.PrintConfigPlan(stdout, s.ConfigFile)
 	if s.Text != nil && a.Settings == "" { // the first release doesn't send the settings in advance
-		fmt.Fprintf(stdout, "      (and the settings that both servers share, as %s has them)\n", a.Founder)
+		fmt.Fprintf(stdout, "      (and the settings that both data nodes share, as %s has them)\n", a.Founder)
 	}
 	fmt.Fprintf(stdout, "  join as %s, Raft %s, peer %s, PostgreSQL %d at %s\n",
 		q.Name, q.Raft, q.Peer, q.PostgresMajor, q.Postgres)

@@ -104,7 +104,7 @@ func (o Options) checkNotRevoked(ctx context.Context, socket string) error {
 func controlAddresses(cfg config.Node) ([]string, error) {
 	if cfg.ControlListen == "" {
 		return nil, errors.New("control_listen is not set, so operators can't connect from other machines: " +
-			"set it on both servers, for example control_listen: 0.0.0.0:2382, and run: sudo shimctl maintenance restart")
+			"set it on both data nodes, for example control_listen: 0.0.0.0:2382, and run: sudo shimctl maintenance restart")
 	}
 	_, port, err := net.SplitHostPort(cfg.ControlListen)
 	if err != nil {

@@ -50,7 +50,7 @@ func memberships(dataDir string, log *slog.Logger) ([]membership, error) {
 		case m.id.ClusterID != e.Name():
 			m.err = fmt.Errorf("%s holds the identity for another cluster, %s", m.dir, m.id.ClusterID)
 		case m.id.Role != record.Witness:
-			m.err = fmt.Errorf("%s holds the identity of the server %s: "+
+			m.err = fmt.Errorf("%s holds the identity of the data node %s: "+
 				"run shimctl node replace %s there, and remove this directory", m.dir, m.id.ServerID, m.id.Name)
 		}
 		all = append(all, m)

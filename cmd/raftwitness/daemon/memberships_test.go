@@ -50,7 +50,7 @@ func TestMemberships_AreIndependent(t *testing.T) {
 	for _, m := range all {
 		got[m.cluster] = fmt.Sprint(m.err)
 	}
-	want := map[string]string{good: "<nil>", data: "of the server",
+	want := map[string]string{good: "<nil>", data: "of the data node",
 		"0123456789abcdef": "for another cluster, " + other, damaged: "identity"}
 	for cluster, why := range want {
 		if !strings.Contains(got[cluster], why) {

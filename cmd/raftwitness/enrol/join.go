@@ -108,7 +108,7 @@ func (o Options) joinByFile(ctx context.Context, stdin io.Reader, stdout io.Writ
 		return err
 	}
 	if e.Identity.Role != record.Witness {
-		return fmt.Errorf("%s is for the server %q. On its machine: kineshim join %s",
+		return fmt.Errorf("%s is for the data node %q. On its machine: kineshim join %s",
 			o.source(), e.Identity.Name, o.Enrolment)
 	}
 

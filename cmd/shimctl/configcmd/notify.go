@@ -40,7 +40,7 @@ Run it on both servers. On the witness, run: sudo raftwitness notify-test`,
 
 func tryAlarms(ctx context.Context, a *command.App) error {
 	if a.IsRemote() {
-		return errors.New("alarms can only be tested on the servers themselves: run sudo shimctl notify test there")
+		return errors.New("alarms can only be tested on the data nodes themselves: run sudo shimctl notify test there")
 	}
 	n, err := a.Open(ctx)
 	if err != nil {

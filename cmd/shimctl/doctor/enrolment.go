@@ -44,7 +44,7 @@ func (n *node) checkEnrollment(files access.Files) []finding.Finding {
 	e := n.enrollment
 	switch {
 	case errors.Is(e.err, raftmember.ErrNotEnrolled):
-		f.Fail("on the first server, once, as root: kineshim init\non the other one, with the command that it prints: "+
+		f.Fail("on the first data node, once, as root: kineshim init\non the other one, with the command that it prints: "+
 			"echo TOKEN | kineshim join\n"+
 			"if you already did that: the cluster starts when all three have joined; kineshim token, on the first node, "+
 			"prints new commands",
@@ -62,7 +62,7 @@ func (n *node) checkEnrollment(files access.Files) []finding.Finding {
 			f.Fail("fix the configuration: kineshim won't start with it", "%s", m)
 		}
 	} else {
-		f.OK("this is %s, a server of cluster %s", e.id.ServerID, e.id.ClusterID)
+		f.OK("this is %s, a data node of cluster %s", e.id.ServerID, e.id.ClusterID)
 	}
 	n.checkCertificates(&f)
 	n.checkOwners(&f, files)

@@ -56,11 +56,11 @@ func TestEnrollment_Findings(t *testing.T) {
 		life  time.Duration
 		want  []string
 	}{
-		"enrolled": {life: year, want: []string{"ok a server of cluster ", "ok is valid until"}},
+		"enrolled": {life: year, want: []string{"ok a data node of cluster ", "ok is valid until"}},
 		"enrolled, and not started yet": {life: year,
 			spoil: func(_ *testing.T, n *node, _ *pki.Authority, files doctortest.Files) {
 				delete(files, filepath.Join(n.cfg.DataDir, "raft"))
-			}, want: []string{"ok a server of cluster ", "ok is valid until"}},
+			}, want: []string{"ok a data node of cluster ", "ok is valid until"}},
 		"not yet": {life: year, spoil: func(t *testing.T, n *node, _ *pki.Authority, _ doctortest.Files) {
 			n.enrollment = loadEnrollment(t.TempDir())
 		}, want: []string{"FAIL this node isn't in a cluster yet // echo TOKEN | kineshim join"}},
@@ -81,39 +81,39 @@ func TestEnrollment_Findings(t *testing.T) {
 			spoil: func(_ *testing.T, n *node, _ *pki.Authority, _ doctortest.Files) { n.others = n.others[:1] },
 			want:  []string{`FAIL the cluster has a member "w" // fix the configuration`, "ok is valid until"}},
 		"an expired certificate": {life: time.Millisecond,
-			want: []string{"ok a server", "FAIL expired on // systemctl restart kineshim"}},
+			want: []string{"ok a data node", "FAIL expired on // systemctl restart kineshim"}},
 		"a late certificate": {life: year,
 			spoil: func(_ *testing.T, n *node, _ *pki.Authority, _ doctortest.Files) {
 				n.now = n.now.Add(year - 20*24*time.Hour)
 			},
-			want: []string{"ok a server", "warn expires on // systemctl restart kineshim"}},
+			want: []string{"ok a data node", "warn expires on // systemctl restart kineshim"}},
 		"another's certificate": {life: year, spoil: func(t *testing.T, n *node, a *pki.Authority, _ doctortest.Files) {
 			other := *n.enrollment.id
 			other.ServerID = raftmember.NewServerID("a")
 			_, n.enrollment.credentialsErr = other.LoadCredentials(n.cfg.DataDir)
-		}, want: []string{"ok a server", "warn not this member's certificate // systemctl restart kineshim"}},
+		}, want: []string{"ok a data node", "warn not this member's certificate // systemctl restart kineshim"}},
 		"no certificates": {life: year, spoil: func(t *testing.T, n *node, _ *pki.Authority, _ doctortest.Files) {
 			if err := os.Remove(filepath.Join(n.cfg.DataDir, "tls", "member.pem")); err != nil {
 				t.Fatal(err)
 			}
 			n.enrollment = loadEnrollment(n.cfg.DataDir)
-		}, want: []string{"ok a server", "FAIL the certificates: // shimctl node replace a"}},
+		}, want: []string{"ok a data node", "FAIL the certificates: // shimctl node replace a"}},
 		"no key of the authority": {life: year, spoil: func(t *testing.T, n *node, _ *pki.Authority, _ doctortest.Files) {
 			if err := os.Remove(filepath.Join(n.cfg.DataDir, "tls", "ca.key")); err != nil {
 				t.Fatal(err)
 			}
 			n.enrollment = loadEnrollment(n.cfg.DataDir)
-		}, want: []string{"ok a server", "ok is valid until",
+		}, want: []string{"ok a data node", "ok is valid until",
 			"FAIL the key that this node uses to renew certificates // shimctl node replace a"}},
 		"no secrets": {life: year, spoil: func(_ *testing.T, n *node, _ *pki.Authority, files doctortest.Files) {
 			delete(files, filepath.Join(n.cfg.DataDir, "secrets.json"))
-		}, want: []string{"ok a server", "ok is valid until", "FAIL there is no // shimctl node replace a"}},
+		}, want: []string{"ok a data node", "ok is valid until", "FAIL there is no // shimctl node replace a"}},
 		"root's files": {life: year, spoil: func(_ *testing.T, n *node, _ *pki.Authority, files doctortest.Files) {
 			files[filepath.Join(n.cfg.DataDir, "tls")] = stat(0, 0, fs.ModeDir|0o700)
-		}, want: []string{"ok a server", "ok is valid until", "FAIL is owned by user 0 // chown -R kineshim: "}},
+		}, want: []string{"ok a data node", "ok is valid until", "FAIL is owned by user 0 // chown -R kineshim: "}},
 		"open secrets": {life: year, spoil: func(_ *testing.T, n *node, _ *pki.Authority, files doctortest.Files) {
 			files[filepath.Join(n.cfg.DataDir, "secrets.json")] = stat(995, 995, 0o644)
-		}, want: []string{"ok a server", "ok is valid until", "warn secrets.json is secret // chmod 600 "}},
+		}, want: []string{"ok a data node", "ok is valid until", "warn secrets.json is secret // chmod 600 "}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)

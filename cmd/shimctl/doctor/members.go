@@ -88,7 +88,7 @@ func (n *node) other() string {
 	if name := otherData(n.others).name; name != "" {
 		return name
 	}
-	return "the other server"
+	return "the other data node"
 }
 
 // isRemote reports whether the member is a remote witness. While kineshim is stopped, that is only known

@@ -31,7 +31,7 @@ func TestMembers_DataNodeBeforeWitness(t *testing.T) {
 		t.Error(d)
 	}
 	if got := otherData(others).name; got != "m" {
-		t.Errorf("the other server is %q", got)
+		t.Errorf("the other data node is %q", got)
 	}
 	if _, others := membersOf(cfg, nil); others[0].server != "" {
 		t.Errorf("a server ID before the enrollment: %+v", others[0])
@@ -88,11 +88,11 @@ func TestMembers_ChecksNodeWithoutPeers(t *testing.T) {
 	p.Host = fakeHost{owner: strangerMAC}
 	r := Run(t.Context(), n.path, p)
 	if r.Other != "" {
-		t.Errorf("the other server is %q", r.Other)
+		t.Errorf("the other data node is %q", r.Other)
 	}
 	for _, f := range r.Findings {
 		if f.Check == portsCheck || f.Check == vipCheck && f.Level == finding.Warn &&
-			!strings.Contains(f.Found, "this may be the other server") {
+			!strings.Contains(f.Found, "this may be the other data node") {
 			t.Errorf("%+v", f)
 		}
 	}
@@ -112,7 +112,7 @@ func TestMembers_AddressesFromEnrollment(t *testing.T) {
 	const alone = "vips: [{address: 192.168.1.11}]\n" // which is b's own
 	doctortest.WriteFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\n")
 	if r := Run(t.Context(), n.path, fakeProbes(n)); r.Other != "b" || r.Cluster != id.ClusterID {
-		t.Errorf("the other server is %q, of cluster %q", r.Other, r.Cluster)
+		t.Errorf("the other data node is %q, of cluster %q", r.Other, r.Cluster)
 	}
 	doctortest.WriteFile(t, n.path, "node: a\ndata_dir: "+n.cfg.DataDir+"\n"+alone)
 	r := Run(t.Context(), n.path, fakeProbes(n))

@@ -66,7 +66,7 @@ func (n *node) slower(trip time.Duration) string {
 	enough := (4*trip*3/2 + grain - 1) / grain * grain
 	first := "find the cause of the latency: ping, ethtool, other traffic on the link"
 	if n.enrollment.id == nil {
-		return fmt.Sprintf("%s\nor, on both servers, before kineshim init: timing: {heartbeat_timeout: "+
+		return fmt.Sprintf("%s\nor, on both data nodes, before kineshim init: timing: {heartbeat_timeout: "+
 			"%v}, which makes failover slower", first, enough)
 	}
 	return fmt.Sprintf("%s\nthe timeout is fixed when the cluster is created: with these round trips, "+

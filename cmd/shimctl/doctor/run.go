@@ -217,7 +217,7 @@ func (n *node) checkNetwork(ctx context.Context, p Probes) []finding.Finding {
 func (n *node) checkMemberAddresses(ctx context.Context) []finding.Finding {
 	f := finding.Group{Check: portsCheck}
 	if err := join.LocalNames().Members(ctx, n.cfg.Name, n.cfg.Members); err != nil {
-		f.Fail("getent hosts NAME shows a name's address; then fix `members` in "+n.path+", on both servers\n"+
+		f.Fail("getent hosts NAME shows a name's address; then fix `members` in "+n.path+", on both data nodes\n"+
 			"if the file has no `members`, because the addresses come from enrollment: add it with the correct addresses",
 			"%s", strings.TrimSpace(err.Error()))
 	}

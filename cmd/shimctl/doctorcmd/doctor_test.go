@@ -120,7 +120,7 @@ members:
 	}
 	s := Serve(t, &FakeNode{OnStatus: Always(Variant(Paired, func(st *proto.StatusResponse) { st.Version = "v0.0" }))})
 	shimctl.Invoke(t, []string{s}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
-		"this node isn't in a cluster yet", "on the first server, once, as root: kineshim init",
+		"this node isn't in a cluster yet", "on the first data node, once, as root: kineshim init",
 		"b at 127.0.0.1:4 (Raft)", "fdatasync of 8 KiB", "kineshim v0.0 is running here, but ", "Run it on b, too")
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
 		t.Errorf("it has changed something: %v, %v", left, err)

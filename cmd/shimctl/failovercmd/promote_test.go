@@ -29,6 +29,12 @@ func TestPromote_ReportsDuration(t *testing.T) {
 	}
 }
 
+func TestPromote_SuggestedForOtherToolsCommands(t *testing.T) {
+	for _, name := range []string{"switchover", "failover"} {
+		shimctl.Invoke(t, nil, "", name).Expect(t, exitcode.Usage, "stderr: Did you mean this?\n\tpromote")
+	}
+}
+
 func TestPromote_ExplainsRefusal(t *testing.T) {
 	for name, promote := range map[string]func(context.Context, *proto.PromoteRequest) (*proto.PromoteResponse, error){
 		"answer": func(context.Context, *proto.PromoteRequest) (*proto.PromoteResponse, error) {
@@ -78,7 +84,7 @@ func TestPromote_RequiresDataNode(t *testing.T) {
 	c := &FakeNode{OnStatus: Always(Paired())}
 	s := []string{Serve(t, c)}
 	shimctl.Invoke(t, s, "", "promote", "x").Expect(t, exitcode.Usage,
-		`stderr: there is no node "x"`, "stderr: are a and b")
+		`stderr: there is no node "x": this cluster's data nodes are a and b`)
 	shimctl.Invoke(t, s, "", "promote", "w").Expect(t, exitcode.Usage, "stderr: w is the witness")
 	shimctl.Invoke(t, s, "", "node", "replace", "w").Expect(t, exitcode.Usage,
 		"stderr: w is the witness: shimctl witness replace")

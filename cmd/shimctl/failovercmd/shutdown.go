@@ -56,7 +56,7 @@ func shutDown(ctx context.Context, a *command.App, d time.Duration) error {
 		return exitcode.Errorf(exitcode.Usage, "--for=%v must be between %v and %v", d, shutdown.MinDuration,
 			shutdown.MaxDuration)
 	case a.IsRemote():
-		return errors.New("the cluster can only be shut down on a server: run sudo shimctl shutdown there")
+		return errors.New("the cluster can only be shut down on a data node: run sudo shimctl shutdown there")
 	}
 	r, err := awaitShutdown(ctx, a, &proto.ShutdownRequest{ForMs: d.Milliseconds(), Operator: client.Operator()})
 	switch {
@@ -64,12 +64,11 @@ func shutDown(ctx context.Context, a *command.App, d time.Duration) error {
 		return err
 	case r.GetError() != "":
 		printWhoMustReturn(a, r)
-		return fmt.Errorf("this server did not stop cleanly: %s; see its log (journalctl -u kineshim)", r.GetError())
+		return fmt.Errorf("this node did not stop cleanly: %s; see its log (journalctl -u kineshim)", r.GetError())
 	case r.GetOtherStopped():
-		fmt.Fprintln(a.Stdout, "Both servers have stopped. The machines can be powered off in any order.")
+		fmt.Fprintln(a.Stdout, "Both data nodes have stopped. The machines can be powered off in any order.")
 	default:
-		fmt.Fprintln(a.Stdout,
-			"This server has stopped. The other one did not confirm: if it is running, run this there too.")
+		fmt.Fprintln(a.Stdout, "This node has stopped. The other one did not confirm: if it is running, run this there too.")
 	}
 
 	printWhoMustReturn(a, r)

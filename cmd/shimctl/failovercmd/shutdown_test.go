@@ -29,14 +29,14 @@ func TestShutdown_SaysWhichServerMustReturn(t *testing.T) {
 	}
 
 	run(&proto.ShutdownResponse{OtherStopped: true, MustReturn: "node1"}).
-		Expect(t, exitcode.OK, "Both servers have stopped", "node1 must return")
+		Expect(t, exitcode.OK, "Both data nodes have stopped", "node1 must return")
 	run(&proto.ShutdownResponse{}).
 		Expect(t, exitcode.OK, "did not confirm", "If the other server has continued without this one, it must return")
 	run(&proto.ShutdownResponse{MustReturn: "node1", Error: "PostgreSQL is hung"}).
 		Expect(t, exitcode.Failed, "node1 must return", "stderr: PostgreSQL is hung")
 
 	paired := run(&proto.ShutdownResponse{OtherStopped: true})
-	paired.Expect(t, exitcode.OK, "Both servers have stopped")
+	paired.Expect(t, exitcode.OK, "Both data nodes have stopped")
 	if strings.Contains(paired.Stdout, "must return") {
 		t.Errorf("a paired cluster needs neither server, but the output is:\n%s", paired.Stdout)
 	}

@@ -108,7 +108,7 @@ it over a secure connection, and delete it afterwards.`,
 		}),
 	}
 	r.flags(replace)
-	return command.Group("node", "replace a server, confirm that it is off, or switch it on", replace,
+	return command.Group("node", "replace a data node, confirm that it is off, or switch it on", replace,
 		workloadscmd.NewNodeOff(a), workloadscmd.NewNodeOn(a))
 }
 
@@ -303,11 +303,11 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 	switch {
 	case r.address == "" || p.GetIssuesTokens(): // such a primary follows the member by itself
 	case p.GetRole() == proto.WitnessRole:
-		fmt.Fprintf(&b, "Add members.%s.raft: %s to the configuration of both servers when convenient. "+
+		fmt.Fprintf(&b, "Add members.%s.raft: %s to the configuration of both data nodes when convenient. "+
 			"They already use the new address.\n", r.node, r.address)
 	default:
-		fmt.Fprintf(&b, "Add its three new addresses under members.%s to the configuration of the other server, "+
-			"and restart that server when convenient.\n", r.node)
+		fmt.Fprintf(&b, "Add its three new addresses under members.%s to the configuration of the other data node, "+
+			"and restart that node when convenient.\n", r.node)
 	}
 	b.WriteString(seeStatus)
 	return b.String(), nil

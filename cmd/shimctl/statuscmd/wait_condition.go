@@ -96,7 +96,7 @@ func (c *condition) check(st *proto.StatusResponse) error {
 		}
 		names = append(names, n.GetName())
 	}
-	return fmt.Errorf("%q is not a server of this cluster: use %s", c.node, strings.Join(names, " or "))
+	return fmt.Errorf("%q is not a data node of this cluster: use %s", c.node, strings.Join(names, " or "))
 }
 
 // joinReasons puts reasons on one line. Some are whole sentences.

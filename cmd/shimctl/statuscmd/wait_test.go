@@ -88,7 +88,7 @@ func TestWait_ExitCodes(t *testing.T) {
 		{node(Orphaned()), "--for available", exitcode.NotServing, "stderr: the datastore is unavailable: b may lack"},
 		{filepath.Join(SocketDir(t), "none.sock"), "", exitcode.Failed, "stderr: timeout after 1ns waiting until"},
 		{node(Current()), "--for primary=w --timeout 0", exitcode.Failed,
-			"stderr: not a server of this cluster: use a or b"},
+			"stderr: not a data node of this cluster: use a or b"},
 		{node(Current()), "--for primary", exitcode.Usage, "stderr: unknown condition"},
 		{node(Current()), "armed", exitcode.Usage, "stderr: use --for"},
 	} {

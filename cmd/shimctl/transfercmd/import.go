@@ -115,7 +115,7 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 	}
 	defer n.Close()
 	if o.replace {
-		fmt.Fprintf(a.Stdout, "\nALL KEYS of cluster %s will be deleted on both servers.\n", n.Status.GetClusterId())
+		fmt.Fprintf(a.Stdout, "\nALL KEYS of cluster %s will be deleted on both data nodes.\n", n.Status.GetClusterId())
 		if !o.yes {
 			if err := a.Confirm(ctx, ReplacePhrase); err != nil {
 				return err

@@ -138,7 +138,7 @@ func renderRestore(st *proto.StatusResponse, path string, f *savedSnapshot, o re
 		text += "  " + copiedNote + "\n"
 	}
 	if o.replace {
-		text += fmt.Sprintf("  ALL KEYS of cluster %s will be deleted on both servers.\n", st.GetClusterId())
+		text += fmt.Sprintf("  ALL KEYS of cluster %s will be deleted on both data nodes.\n", st.GetClusterId())
 	}
 	return text
 }

@@ -42,7 +42,7 @@ func TestShutdown_WithoutWitnessBesideRelease(t *testing.T) {
 				var err error
 				out, err = output(t.Context(), r.runs(node).Shimctl, "--socket", r.SocketPath(node), "shutdown")
 				must(t, err)
-				if !strings.Contains(out, "can be powered off in any order") {
+				if !strings.Contains(out, "Both data nodes have stopped") {
 					t.Errorf("shimctl on %s doesn't confirm that both have stopped:\n%s", node, out)
 				}
 			}

@@ -68,7 +68,7 @@ func (c *Client) targets() []string {
 // isNode accepts the certificates of data nodes.
 func isNode(id pki.ID) error {
 	if id.Role != pki.Data {
-		return fmt.Errorf("the certificate belongs to %s, which is not a server", id.Server)
+		return fmt.Errorf("the certificate belongs to %s, which is not a data node", id.Server)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func CheckDataNode(st *proto.StatusResponse, name string) error {
 		}
 		names = append(names, n.GetName())
 	}
-	return exitcode.Errorf(exitcode.Usage, "there is no node %q: this cluster's servers are %s", name,
+	return exitcode.Errorf(exitcode.Usage, "there is no node %q: this cluster's data nodes are %s", name,
 		strings.Join(names, " and "))
 }
 
