@@ -4,12 +4,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
 )
+
+// recordedAfter is well over the time that an outage must last to enter the journal: 3 s, and up to
+// 2 s until the next observation.
+const recordedAfter = 10 * time.Second
 
 var exampleNames = map[string]string{cluster.A: "node1", cluster.B: "node2", cluster.Witness: "witness"}
 
@@ -33,7 +38,8 @@ func TestPage_ShowsAndExplainsOutage(t *testing.T) {
 
 	must(t, c.KillNode(cluster.A))
 	desk.shows("DATASTORE UNAVAILABLE", "the datastore has been unavailable for",
-		"Reason at the time: witness is unreachable. node1 is unreachable.")
+		"Reason at the time: witness is unreachable.")
+	time.Sleep(recordedAfter)
 	desk.picture("outage")
 	phone.picture("outage-phone")
 

@@ -84,7 +84,8 @@ func TestPage_ListsSitesWorstFirst(t *testing.T) {
 
 	_, err = chromedp.RunResponse(desk, chromedp.KeyEvent(kb.Enter))
 	must(t, err)
-	desk.shows("Zürich, cluster "+zurich.ID, "on a: systemctl status kineshim", "a created the cluster")
+	desk.shows("Zürich, cluster "+zurich.ID, "check the site's uplink", "a created the cluster",
+		"the site has been unreachable from the witness for")
 	desk.picture("site")
 	_, err = chromedp.RunResponse(desk, chromedp.Click("a.back"))
 	must(t, err)
