@@ -19,9 +19,8 @@ func NewPromote(a *command.App) *cobra.Command {
 	var force bool
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:        "promote NODE",
-		SuggestFor: []string{"switchover", "failover"},
-		Short:      "make NODE the primary: a switchover, or an emergency promotion with --force",
+		Use:   "promote NODE",
+		Short: "make NODE the primary: a switchover, or an emergency promotion with --force",
 		Long: `promote makes NODE the primary.
 
 Without --force it performs a switchover: the primary stops serving, and NODE receives the last

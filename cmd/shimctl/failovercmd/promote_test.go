@@ -29,12 +29,6 @@ func TestPromote_ReportsDuration(t *testing.T) {
 	}
 }
 
-func TestPromote_SuggestedForOtherToolsCommands(t *testing.T) {
-	for _, name := range []string{"switchover", "failover"} {
-		shimctl.Invoke(t, nil, "", name).Expect(t, exitcode.Usage, "stderr: Did you mean this?\n\tpromote")
-	}
-}
-
 func TestPromote_ExplainsRefusal(t *testing.T) {
 	for name, promote := range map[string]func(context.Context, *proto.PromoteRequest) (*proto.PromoteResponse, error){
 		"answer": func(context.Context, *proto.PromoteRequest) (*proto.PromoteResponse, error) {
