@@ -199,7 +199,8 @@ func commandSuites(src testSources) []*suite {
 	}, {
 		// Judged by its exit code: -short skips what needs servers.
 		name: "race", areas: "failover engine", guess: 3 * time.Minute,
-		tests:   words("backup cmd failover internal kineshim node proto raftwitness restarts scripts volumes workloads"),
+		tests: words("backup cmd failover integration internal kineshim node proto raftwitness restarts scripts " +
+			"volumes workloads"),
 		command: `make race-test ONLY="$TEST"`,
 	}, {
 		name: "vet", areas: "install", guess: 5 * time.Minute, tests: words("modules"),
