@@ -12,7 +12,9 @@ import (
 func (w *world) acknowledgeCorruptRecord(lasts time.Duration) {
 	w.b.suffer("corrupt-wal", lasts)
 	w.require(w.b.pg.dir.damage == corruptRecord, "the WAL of b is intact")
-	w.a.takesOver(second)
+
+	// The next acknowledgment may be for a write that b had stored before the fault.
+	w.await("b has a record after the corrupt one", second, func() bool { return w.b.pg.depth() > w.b.pg.corruptAt })
 	w.a.takesOver(second)
 }
 
