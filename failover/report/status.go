@@ -154,17 +154,26 @@ func whySolo(v *datanode.View, me, primary *pb.NodeStatus) []string {
 	if primary.Reachable && primary.State.GetAppliedIndex() > me.State.GetAppliedIndex() {
 		return []string{v.Self + " has not received the latest cluster record yet"}
 	}
-	why := "the record says that " + v.Self + " may lack acknowledged writes"
-	for _, e := range slices.Backward(v.Record.History) {
-		if e.Kind == record.Solo && e.Epoch == v.Record.Epoch {
-			why += " (" + e.Why + ")"
-			break
-		}
-	}
+	why := v.Self + " may lack acknowledged writes" + soloSince(v.Record)
 	if primary.Reachable { // it runs a version before 0.3.0
 		why += ": run shimctl status on " + v.Other + " for the current reason"
 	}
 	return []string{why}
+}
+
+// soloSince returns a clause that says when and why the primary became solo; "" if no Solo event
+// caused that. The stored reason is in the present tense, so the clause marks it as past.
+func soloSince(rec *record.Record) string {
+	for _, e := range slices.Backward(rec.History) {
+		if e.Epoch != rec.Epoch || e.Kind == record.Pair {
+			break
+		}
+		if e.Kind == record.Solo {
+			return fmt.Sprintf(", because %s began to serve alone at %s UTC (the reason then: %s)",
+				rec.Primary, time.UnixMilli(e.AtUnixMilli).UTC().Format(time.DateTime), e.Why)
+		}
+	}
+	return ""
 }
 
 // notePrograms adds the members' versions to the status. It returns a reason why failover isn't

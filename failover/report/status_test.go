@@ -71,6 +71,26 @@ func TestStatus_StandbyWithoutMajorityGivesAdvice(t *testing.T) {
 	}
 }
 
+func TestSoloSince_ShowsOnlyTheCurrentReasonAsPast(t *testing.T) {
+	solo := record.Event{Kind: record.Solo, Epoch: 2, AtUnixMilli: 1e12, Why: "the standby has been silent for 1s"}
+	const clause = ", because a began to serve alone at 2001-09-09 01:46:40 UTC " +
+		"(the reason then: the standby has been silent for 1s)"
+
+	for name, c := range map[string]struct {
+		history []record.Event
+		want    string
+	}{
+		"solo":              {[]record.Event{solo}, clause},
+		"paused afterwards": {[]record.Event{solo, {Kind: record.Pause, Epoch: 2}}, clause},
+		"paired afterwards": {[]record.Event{solo, {Kind: record.Pair, Epoch: 2}, {Kind: record.Replace, Epoch: 2}}, ""},
+		"an earlier epoch":  {[]record.Event{{Kind: record.Solo, Epoch: 1}}, ""},
+	} {
+		if got := soloSince(&record.Record{Primary: "a", Epoch: 2, History: c.history}); got != c.want {
+			t.Errorf("%s: soloSince() = %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 func TestStatus_WarnsAboutUnrenewedCertificate(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Now()

@@ -16,7 +16,7 @@ var statusScenarios = []scenario{
 		w.b.shows("the witness w is not reachable", "may lack")
 		off(w.a)
 		w.sleep(5 * second)
-		w.b.shows("b may lack acknowledged writes (the witness has", "is armed")
+		w.b.shows("UTC (the reason then: the witness has", "is armed")
 	}},
 	{"the status names the way out if a solo primary doesn't start", func(w *world) {
 		w.loseWitness()
