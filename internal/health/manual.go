@@ -41,6 +41,9 @@ func ManualOf(program string) Manual {
 // citation matches a page that a message cites, unless it is the end of a longer path or of a URL.
 var citation = regexp.MustCompile("(^|[\\s(`\"])(docs/[\\w/-]+\\.md)")
 
+// CitesManual reports whether the text names a page by its relative path.
+func CitesManual(text string) bool { return citation.MatchString(text) }
+
 // Locate replaces each docs/… in text with the installed path. Use it only for display: a message
 // that is stored or sent keeps the relative path, because its reader may be on another machine.
 func (m Manual) Locate(text string) string {

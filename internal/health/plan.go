@@ -17,6 +17,9 @@ import (
 // emergencyPage is the last step of a plan.
 const emergencyPage = "for details and other cases, see docs/recover/emergency.md"
 
+// NarrowDown is a step that several causes share. It follows the steps of all of them.
+const NarrowDown = "to narrow it down, on a server: sudo shimctl doctor"
+
 // AsPlan makes an outage's remedy the safe step of a plan, which the Collector completes. lastResort is ""
 // if none would be accepted, or if none is needed.
 func (c Condition) AsPlan(lastResort string) Condition {
@@ -26,6 +29,10 @@ func (c Condition) AsPlan(lastResort string) Condition {
 
 // remedyWith returns the condition's remedy, combined with the steps of its causes.
 func (c Condition) remedyWith(ofCauses []string) []string {
+	if i := slices.Index(ofCauses, NarrowDown); i >= 0 {
+		ofCauses = slices.Concat(ofCauses[:i], ofCauses[i+1:], []string{NarrowDown})
+	}
+
 	if c.planEnd == nil || c.Waiting {
 		return union(ofCauses, c.Remedy)
 	}

@@ -41,3 +41,23 @@ func TestReachable_ShowsTheEvidence(t *testing.T) {
 		}
 	}
 }
+
+func TestOutagePlan_ChecksEachMachineOnceBeforeDoctor(t *testing.T) {
+	kinds := []string{"no_answer", "refused", "handshake_timeout", "not_authenticated", "unresolved"}
+	for _, ofPrimary := range kinds {
+		for _, ofWitness := range kinds {
+			st := &pb.StatusResponse{Node: "b", Primary: "a", Nodes: []*pb.NodeStatus{
+				{Name: "a", DialFailure: ofPrimary, DialAddress: "a:2384"},
+				{Name: "b", Self: true, Reachable: true, State: &pb.NodeState{Role: "standby", DataComplete: true}},
+				{Name: "w", Role: pb.WitnessRole, DialFailure: ofWitness, DialAddress: "w:2384"},
+			}}
+			report := (&health.Collector{Self: "b"}).Collect(time.Now(), Datastore(st, time.Now()), Members(st))
+
+			// The safe step, one step for each machine, doctor, the last resort and the page.
+			plan := report.Get(health.DatastoreUnavailable, "").Remedy
+			if len(plan) != 6 || plan[3] != health.NarrowDown {
+				t.Errorf("%s, %s: plan = %q, want 6 steps, with doctor as the fourth", ofPrimary, ofWitness, plan)
+			}
+		}
+	}
+}

@@ -141,8 +141,8 @@ func (f Failure) Explain(c health.Condition, from string, m Member) health.Condi
 
 	service := fmt.Sprintf("on %s: systemctl status %s", m.Name, m.program())
 	switch f.Kind {
-	case Refused:
-		c.Remedy = []string{service, "if it is running, make the firewall admit " + f.Address + " without a rate limit"}
+	case Refused: // a firewall's rejection looks the same as a stopped service
+		c.Remedy = []string{service + ". If it is running, make the firewall admit " + f.Address + " without a rate limit"}
 	case HandshakeTimeout, NotAuthenticated:
 		c.Remedy = []string{service}
 	case Unresolved:
@@ -154,5 +154,5 @@ func (f Failure) Explain(c health.Condition, from string, m Member) health.Condi
 	case NoRoute:
 		c.Remedy = []string{fmt.Sprintf("check the cable and the router of %s. On %[1]s: ip route", from)}
 	}
-	return c.Do("to narrow it down, on a server: sudo shimctl doctor")
+	return c.Do(health.NarrowDown)
 }
