@@ -55,6 +55,9 @@ const (
 // statusCommand is the last advice in every alarm.
 const statusCommand = "to see the current state, on either server: sudo shimctl status"
 
+// manualLocation follows the steps of a message that cites a page. Its reader may have only a phone.
+const manualLocation = "manual: the servers' packages install docs/ in /usr/share/doc/kineshim"
+
 func (t takeover) facts() Facts {
 	return Facts{
 		Headline: fmt.Sprintf("%s has taken over from %s.", t.to, t.from), Why: []string{t.why},
@@ -236,6 +239,9 @@ func (m *Message) text() string {
 	}
 	for _, do := range m.Do {
 		b.WriteString("do: " + do + "\n")
+	}
+	if slices.ContainsFunc(slices.Concat(m.Why, m.Do), health.CitesManual) {
+		b.WriteString(manualLocation + "\n")
 	}
 	for _, event := range m.Story {
 		b.WriteString(event + "\n")

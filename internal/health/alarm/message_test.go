@@ -65,3 +65,30 @@ func FuzzMessage(f *testing.F) {
 		}
 	})
 }
+
+func TestMessage_SaysWhereACitedPageIs(t *testing.T) {
+	for step, want := range map[string]bool{"see docs/recover/emergency.md": true, "check the cable": false} {
+		m := Message{Do: []string{step}}
+		m.finish()
+
+		if strings.Contains(m.Text, "/usr/share/doc/kineshim") != want || !strings.Contains(m.Text, "do: "+step+"\n") {
+			t.Errorf("text = %q, want the step unchanged, and the manual's directory: %v", m.Text, want)
+		}
+	}
+}
+
+func TestMessage_MarkAndPriorityAgreeWithFirstLine(t *testing.T) {
+	for _, state := range []string{stateFiring, stateResolved, stateInfo} {
+		for _, m := range []Message{{}, {Act: true}, {unsure: true}, {Act: true, unsure: true}} {
+			m.State = state
+			m.finish()
+			mustAct := strings.Contains(m.Text, "\nAction is required.")
+			isOver := strings.Contains(m.Text, "\nNo action is required.") && state != stateFiring
+
+			mark, isUrgent := tag(m), priority(m, ntfyDefault, ntfyUrgent) == ntfyUrgent
+			if isUrgent != mustAct || (mark == "warning") != mustAct || (mark == "white_check_mark") != isOver {
+				t.Errorf("state %s: mark %s, urgent: %v, but the text is %q", state, mark, isUrgent, m.Text)
+			}
+		}
+	}
+}

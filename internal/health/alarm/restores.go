@@ -37,6 +37,7 @@ func (f *Facts) addRestores(r health.Report, since time.Time) {
 
 	if mayLackChanges {
 		f.Act = true
+		f.Headline += " Some volumes may lack recent changes."
 		f.Do = append(f.Do, "check the applications of these volumes: changes that weren't backed up are missing. "+
 			"If the previous server returns with its disk, it keeps the old files, and its status says where")
 	}

@@ -23,7 +23,8 @@ func TestClosing_NamesRestoresOfItsOwnOutage(t *testing.T) {
 		restored.Restores = []health.Restore{{Claim: "shop/data", At: w.now, BackupAt: anyTime}}
 		w.observe(2*time.Minute, restored)
 		w.expect(sender + " workloads well")
-		const want = "Action is required.\nwhy: volume shop/data was restored from its backup of 2026-01-02 03:04:05 UTC"
+		const want = "may lack recent changes.\n\nAction is required.\n" +
+			"why: volume shop/data was restored from its backup of 2026-01-02 03:04:05 UTC"
 		if got := w.last().Text; !strings.Contains(got, want) {
 			t.Errorf("closing message = %q, want it to contain %q", got, want)
 		}

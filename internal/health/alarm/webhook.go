@@ -136,16 +136,23 @@ func transactionID(room string, msg Message) string {
 	return hex.EncodeToString(sum[:16])
 }
 
+// priority is urgent whenever action is required. A closing message may be the only one that says so.
 func priority(msg Message, normal, urgent int) int {
-	if msg.State == stateFiring && msg.Act {
+	if msg.Act {
 		return urgent
 	}
 	return normal
 }
 
+// tag returns the emoji that ntfy shows before the title. It agrees with the line below the title.
 func tag(msg Message) string {
-	if msg.State == stateFiring {
+	switch {
+	case msg.Act:
 		return "warning"
+	case msg.unsure:
+		return "grey_question"
+	case msg.State == stateFiring:
+		return "information_source"
 	}
 	return "white_check_mark"
 }
