@@ -3,6 +3,8 @@ package vip
 import (
 	"fmt"
 	"time"
+
+	"kineshim/internal/health"
 )
 
 func (k *keeper) reportHeld() {
@@ -17,7 +19,7 @@ func (k *keeper) reportHeld() {
 	k.report(problem)
 }
 
-func (k *keeper) noCarrier() string { return k.place.Interface + " has no carrier" }
+func (k *keeper) noCarrier() string { return k.place.Interface + health.PhraseNoCarrier }
 
 // fail reports a failure, which is retried after retryEvery. It returns false.
 func (k *keeper) fail(now time.Time, err error) bool {

@@ -83,6 +83,8 @@ type Condition struct {
 	// SiteUnreachable means that a remote witness hears no server, although they may be serving.
 	// DatastoreUnavailable has it.
 	SiteUnreachable bool `json:"siteUnreachable,omitempty"`
+	// NoCarrier means that the link of a virtual address is down on the subject. AddressTrouble has it.
+	NoCarrier bool `json:"noCarrier,omitempty"`
 	// Waiting means that the remedy is to wait.
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.

@@ -29,6 +29,12 @@ func (v view) addresses(n *pb.NodeStatus) health.Condition {
 	if len(c.Details) == 0 {
 		return health.Pass(health.AddressTrouble, name)
 	}
+	if i := slices.IndexFunc(n.GetState().GetVips(), lacksCarrier); i >= 0 {
+		link := strings.TrimSuffix(n.GetState().GetVips()[i].GetProblem(), health.PhraseNoCarrier)
+		c.Summary, c.NoCarrier = fmt.Sprintf("%s on %s has no carrier.", link, name), true
+		return c.Do(fmt.Sprintf("check the cable and the switch port of %s on %s, and then read the status again",
+			link, name))
+	}
 	if len(silent) < len(c.Details) {
 		return c.Do("see the table of virtual addresses in shimctl status, and run shimctl doctor on " + name)
 	}
@@ -39,8 +45,12 @@ func (v view) addresses(n *pb.NodeStatus) health.Condition {
 		fmt.Sprintf("until then, if other machines can't reach %s either: sudo shimctl promote %s", silent[0], name))
 }
 
-// addressesHeld fails for a serving primary that can't take a virtual address, or doesn't know it.
-// The moment in which an address moves doesn't count.
+func lacksCarrier(a *pb.VipState) bool {
+	return strings.HasSuffix(a.GetProblem(), health.PhraseNoCarrier)
+}
+
+// addressesHeld fails for a serving primary that can't take a virtual address, doesn't know it, or
+// has it on a link without a carrier. The moment in which an address moves doesn't count.
 func (v view) addressesHeld(n *pb.NodeStatus) health.Condition {
 	name := n.GetName()
 	if name != v.GetPrimary() || !v.GetServing() {
@@ -55,7 +65,8 @@ func (v view) addressesHeld(n *pb.NodeStatus) health.Condition {
 
 	var missing, steps []string
 	for _, a := range here {
-		failsToTake := !a.GetHeld() && !a.GetHookOnly() && a.GetProblem() != ""
+		isOnNetwork := a.GetHeld() && !lacksCarrier(a)
+		failsToTake := !isOnNetwork && !a.GetHookOnly() && a.GetProblem() != ""
 		if failsToTake && !pb.FindVIP(there, a.GetAddress()).GetHeld() {
 			missing = append(missing, a.GetAddress())
 			steps = append(steps, fmt.Sprintf("on %s: sudo shimctl doctor", name))

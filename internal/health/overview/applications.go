@@ -28,6 +28,8 @@ func (v view) running() Cell {
 		return Cell{Unused, "not watched: sudo shimctl workloads enable"}
 	case a.Unknown != "" || v.hasApplication(health.AppUnknown):
 		return Cell{Unknown, a.Summary()}
+	case v.lacksCarrier(v.Primary):
+		return Cell{Warn, a.Summary() + ", but the virtual address is down"}
 	case len(a.Problems()) > 0:
 		return Cell{Warn, a.Summary()}
 	}

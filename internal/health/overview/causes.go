@@ -18,6 +18,8 @@ func (v view) causes() (problems, notices []Cause) {
 		}
 		groups[root.Key()] = append(groups[root.Key()], c)
 	}
+	carrierFirst(roots, groups)
+
 	said := lines{}
 	for _, root := range roots {
 		group := groups[root.Key()]
@@ -54,6 +56,9 @@ func (v view) parents(c health.Condition) (all health.Report) {
 	}
 	if c.Code == health.MemberUnreachable && v.SiteUnreachable() {
 		return health.Report{v.Get(health.DatastoreUnavailable, "")}
+	}
+	if v.followsFromCarrier(c) {
+		return health.Report{v.Get(health.AddressTrouble, c.Observer)}
 	}
 
 	if c.ImpliedBy != "" {
@@ -127,6 +132,10 @@ func sentence(c health.Condition) string {
 
 // steps returns first what brings applications back without a repair, and then the repair.
 func (v view) steps(root health.Condition, group health.Report) []string {
+	if root.NoCarrier { // the symptoms' own steps can wait until the link is back
+		return slices.Concat(root.Remedy, group.Get(health.DatastoreUnavailable, "").Remedy)
+	}
+
 	var first, repairs, last []string
 	for _, c := range group.Problems() {
 		switch c.Code {

@@ -116,6 +116,8 @@ func (v view) datastore(m Member) Cell {
 	switch cell, found := v.match(m.Name, datastoreSymptoms); {
 	case found:
 		return cell
+	case m.Name == v.Primary && v.works() && v.lacksCarrier(m.Name):
+		return Cell{Warn, "no carrier"}
 	case m.Name == v.Primary && v.works():
 		return Cell{Good, "serving"}
 	case m.Name == v.Primary && v.Worst() == health.Unavailable:
