@@ -142,7 +142,8 @@ func (f Failure) Explain(c health.Condition, from string, m Member) health.Condi
 	service := fmt.Sprintf("on %s: systemctl status %s", m.Name, m.program())
 	switch f.Kind {
 	case Refused: // a firewall's rejection looks the same as a stopped service
-		c.Remedy = []string{service + ". If it is running, make the firewall admit " + f.Address + " without a rate limit"}
+		firewall := "make the firewall admit " + f.Address + " without a rate limit"
+		c.Remedy = []string{service + ". If it is running, " + firewall}
 	case HandshakeTimeout, NotAuthenticated:
 		c.Remedy = []string{service}
 	case Unresolved:
