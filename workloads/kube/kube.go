@@ -7,9 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"path"
+	"syscall"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -142,9 +144,22 @@ func send(ctx context.Context, verb string, r Resource, name string, request *re
 		if withURL, ok := errors.AsType[*url.Error](err); ok {
 			err = withURL.Err
 		}
+		if isRefusedLocally(err) {
+			err = fmt.Errorf("%w: k3s isn't running on this server, or is still starting (systemctl status k3s)", err)
+		}
 		return fmt.Errorf("%s %s: %w", verb, path.Join(r.Plural, r.Namespace, name), err)
 	}
 	return nil
+}
+
+// isRefusedLocally reports whether nothing listens on the loopback port that was dialed.
+func isRefusedLocally(err error) bool {
+	dial, ok := errors.AsType[*net.OpError](err)
+	if !ok || !errors.Is(dial, syscall.ECONNREFUSED) {
+		return false
+	}
+	address, ok := dial.Addr.(*net.TCPAddr)
+	return ok && address.IP.IsLoopback()
 }
 
 func roundTrip(ctx context.Context, request *rest.Request, in, out any) error {
