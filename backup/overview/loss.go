@@ -92,14 +92,16 @@ func (l *liveKeys) fill(ctx context.Context) error {
 	return nil
 }
 
+// String doesn't say which side is newer: another history may have later writes than the live data.
 func (l Loss) String() string {
 	var b strings.Builder
 	for _, g := range []struct {
 		Group
 		fate string
 	}{
-		{l.Deleted, "LOST, because they were created since"}, {l.Reverted, "CHANGES LOST, to keys that were modified since"},
-		{l.Returned, "Back, after they were deleted since"},
+		{l.Returned, "Keys that COME BACK, because only the backup has them"},
+		{l.Reverted, "Keys whose values in the backup COME BACK, and whose present values are LOST"},
+		{l.Deleted, "Keys that are LOST, because the backup doesn't have them"},
 	} {
 		if g.Count > 0 {
 			fmt.Fprintf(&b, "  %s: %d\n", g.fate, g.Count)
@@ -112,7 +114,7 @@ func (l Loss) String() string {
 		}
 	}
 	if b.Len() == 0 {
-		return "  No key has changed since, except perhaps for Kubernetes' leases and events.\n"
+		return "  No key differs from the backup, except perhaps for Kubernetes' leases and events.\n"
 	}
 	return b.String()
 }

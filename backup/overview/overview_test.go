@@ -41,3 +41,18 @@ func TestRead_NamesMissingObjects(t *testing.T) {
 		s.Set(lost, intact)
 	}
 }
+
+// In another history, the backup's side may be the newer one.
+func TestLoss_SaysWhatComesBackWithoutAssumingAnOrder(t *testing.T) {
+	one := Group{Count: 1, First: []string{"/key"}}
+	for want, loss := range map[string]Loss{
+		"COME BACK, because only the backup has them": {Returned: one},
+		"values in the backup COME BACK":              {Reverted: one},
+		"LOST, because the backup doesn't have them":  {Deleted: one},
+		"No key differs":                              {},
+	} {
+		if text := loss.String(); !strings.Contains(text, want) || strings.Contains(text, "since") {
+			t.Errorf("want %q, and no order in time:\n%s", want, text)
+		}
+	}
+}

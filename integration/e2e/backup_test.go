@@ -189,7 +189,7 @@ func (b *backedUp) restoreEarlierMoment(t *testing.T) {
 	time.Sleep(200 * time.Millisecond) // for writes that the restore must undo
 	b.stopLoad()
 	must(t, prints(b.shimctlCommand(t.Context(), b.primary(t), "backup", "restore", "--yes",
-		"--at", moment.Format(time.RFC3339Nano)), 0, "CHANGES LOST", `"/ledger/`, "Restored: "))
+		"--at", moment.Format(time.RFC3339Nano)), 0, "values are LOST", `"/ledger/`, "Restored: "))
 	b.check(t, b.rig, moment.Add(-b.interval/2-b.stalls.Since(moment.Add(-b.interval))), moment)
 	b.stopLoad = b.run(t, b.rig)
 }
