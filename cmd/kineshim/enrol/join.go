@@ -95,6 +95,7 @@ func (o Options) joinWithFile(ctx context.Context, stdout io.Writer) error {
 		return err
 	}
 	o.printFirewall(ctx, s.withMembers(e.Identity.Peers...).cfg, stdout)
+	fmt.Fprint(stdout, replacementSteps(e.Identity))
 	o.finishK3s(ctx, s.cfg, stdout)
 	if err := s.Own(s.cfg.DataDir); err != nil {
 		return err
@@ -136,6 +137,7 @@ func (o Options) joinWithToken(ctx context.Context, t join.Token, s nodeSetup, s
 	}
 
 	err = s.startAndAwaitArmed(ctx, stdout)
+	fmt.Fprint(stdout, replacementSteps(id))
 	o.finishK3s(ctx, s.cfg, stdout) // only now, so that it isn't lost above the progress of a clone
 	if err == nil {
 		printRemainingSteps(ctx, s.cfg.ControlSocket, stdout)

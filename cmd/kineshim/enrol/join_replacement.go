@@ -42,6 +42,15 @@ func (o Options) completeReplacement(ctx context.Context, s nodeSetup, q *join.R
 	return join.CanListen(anyPort)
 }
 
+// replacementSteps leads to the steps between a replacement's join and the installation of k3s.
+func replacementSteps(id member.Identity) string {
+	if id.IsOriginal() {
+		return ""
+	}
+	return "\nIf this is a new machine, follow docs/operate/replace.md from step 3 before you install k3s:\n" +
+		"mount the backup's directory, delete the old Node, and copy k3s's options.\n"
+}
+
 // retirePredecessor stops the kineshim that may be running here with an old identity, so that it
 // can't overwrite the new one's certificates. Its PostgreSQL data are kept.
 func (s nodeSetup) retirePredecessor(ctx context.Context, next member.Identity, stdout io.Writer) error {

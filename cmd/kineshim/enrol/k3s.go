@@ -181,10 +181,15 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 		fmt.Fprintf(stdout, "\nk3s is configured in %s, with the backup's tokens.\n%s", k.DropIn,
 			installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
 	default:
-		fmt.Fprintf(stdout, "\nk3s is configured in %s.\nKeep a copy of that file: a snapshot can't be restored "+
-			"without the token in it.\nA backup (shimctl backup setup) needs its recovery key instead.\n%s",
-			k.DropIn, installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
+		fmt.Fprintf(stdout, "\nk3s is configured in %s.\n%s%s", k.DropIn, tokenAdvice(k),
+			installSteps(*s, k, readK3sCluster(ctx, cfg.ControlSocket)))
 	}
+}
+
+// tokenAdvice names the same file as the manual. k3s writes it when it starts.
+func tokenAdvice(k k3sconfig.Server) string {
+	return fmt.Sprintf("Once k3s runs, keep a copy of %s/token: a snapshot can't be restored without it.\n"+
+		"A backup (shimctl backup setup) needs its recovery key instead.\n", k.ServerDir)
 }
 
 // installSteps explains how to install k3s. c is nil if the datastore isn't available yet.

@@ -309,6 +309,10 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 		fmt.Fprintf(&b, "Add its three new addresses under members.%s to the configuration of the other data node, "+
 			"and restart that node when convenient.\n", r.node)
 	}
+	if p.GetRole() != proto.WitnessRole {
+		b.WriteString("A new machine needs more steps after the join, such as mounting the backup's directory and\n" +
+			"deleting the old Node: see docs/operate/replace.md.\n")
+	}
 	b.WriteString(seeStatus)
 	return b.String(), nil
 }

@@ -104,3 +104,10 @@ func TestWitnessReplace_PrintsToken(t *testing.T) {
 	shimctl.Invoke(t, s, "", "witness", "replace", "--valid-for", "0s").Expect(t, exitcode.Usage,
 		"stderr: between 1s and 720h")
 }
+
+func TestNodeReplace_LeadsToLaterSteps(t *testing.T) {
+	var asked []*proto.ReplaceRequest
+	s, out := Serve(t, replacing(&asked)), filepath.Join(t.TempDir(), "b.json")
+	shimctl.Invoke(t, []string{s}, "", "node", "replace", "b", "--out", out, "--yes").Expect(t, exitcode.OK,
+		"deleting the old Node: see docs/operate/replace.md")
+}
