@@ -68,7 +68,8 @@ func cannotAcceptLoss(v *datanode.View) string {
 	case !keysDamaged && !slices.ContainsFunc(v.Postgres.Data.Damage, isFinal):
 		return "the keys on " + v.Self + " are not known to be damaged, so there is no loss to accept"
 	case keysDamaged && in.Local.Engine:
-		return v.Self + " is still serving the right keys from memory: restore a backup (shimctl backup restore)"
+		return v.Self + " is still serving the right keys from memory: restore a backup " +
+			"(stop k3s on both servers, and run shimctl backup restore)"
 	case in.StandbyPromotable() && in.Peer.Disk.Damage < in.Local.Disk.Damage:
 		return v.Other + " has an intact copy with every write, and takes over unless failover is paused: shimctl resume"
 	case !in.Raft.Leads():

@@ -25,8 +25,13 @@ import (
 	"kineshim/proto"
 )
 
-// flushTimeout is how long a command that reads the backup waits for the latest changes.
-const flushTimeout = 20 * time.Second
+const (
+	// flushTimeout is how long a command that reads the backup waits for the latest changes.
+	flushTimeout = 20 * time.Second
+	// outageFlushTimeout replaces it while the datastore is unavailable. The node then usually waits
+	// for an uploader, which needs the datastore to start.
+	outageFlushTimeout = 2 * time.Second
+)
 
 // NewBackup returns the command backup.
 func NewBackup(a *command.App) *cobra.Command {
@@ -198,13 +203,28 @@ func openBackup(ctx context.Context, a *command.App, s backupSource, n *client.N
 	b.Archive = opened
 	if b.node != nil {
 		b.moment.Current = catalog.History(b.node.Status.GetBackup().GetHistory())
-	}
-	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
-	defer cancel()
-	if err := updateBackup(ctx, a, b.node, proto.RunBackupRequest_FLUSH); err != nil {
-		fmt.Fprintf(a.Stderr, "shimctl: warning: the backup lacks the latest changes: %v\n", err)
+		flushBackup(ctx, a, b.node)
 	}
 	return b, nil
+}
+
+// flushBackup has the latest changes stored. It only warns, because the backup is readable without them.
+func flushBackup(ctx context.Context, a *command.App, n *client.Node) {
+	outage := !n.Status.GetServing()
+	timeout := flushTimeout
+	if outage {
+		timeout = outageFlushTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	switch err := updateBackup(ctx, a, n, proto.RunBackupRequest_FLUSH); {
+	case err == nil:
+	case outage:
+		fmt.Fprintln(a.Stderr, "shimctl: warning: the datastore is unavailable, so the backup may lack its last changes")
+	default:
+		fmt.Fprintf(a.Stderr, "shimctl: warning: the backup lacks the latest changes: %v\n", err)
+	}
 }
 
 // openMoment is openBackup for a command that reads one moment. It asks which history is meant, if

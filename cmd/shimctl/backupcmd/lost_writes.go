@@ -19,17 +19,33 @@ const (
 	backupDateSlack = 2 * time.Second
 )
 
+// restoreSteps takes a history. The order matters, because a restore also reverts where volumes
+// are, and which Nodes exist.
+const restoreSteps = `
+    sudo systemctl stop k3s      # on the other server too, if it is back
+    sudo shimctl backup restore --history %s
+    sudo systemctl start k3s
+
+  Do that first, before you restore volumes or replace a server: it discards what Kubernetes has
+  written in the meantime.
+`
+
 // RenderBackedUpWrites says whether the backup has the writes that a node lacks, whose own newest
-// write is from that time, or 0 if it is unknown. It returns "" without a backup.
-func RenderBackedUpWrites(ctx context.Context, a *command.App, n *client.Node, newestUnixMilli int64) string {
+// write is from that time, or 0 if it is unknown. The reminder is for when the node is serving, and
+// is "" if there is nothing to bring back. Both are "" without a backup.
+func RenderBackedUpWrites(ctx context.Context, a *command.App, n *client.Node,
+	newestUnixMilli int64) (preview, reminder string) {
 	if n.Status.GetBackup() == nil {
-		return ""
+		return "", ""
 	}
 	last, err := lastBackedUp(ctx, a, n)
 	if err != nil {
-		return fmt.Sprintf("  Backup: UNKNOWN, because it can't be read: %v\n  If it has writes that this server lacks, "+
-			"it keeps them: see shimctl backup list afterwards.\n\n", err)
+		preview = fmt.Sprintf("  Backup: UNKNOWN, because it can't be read: %v\n  If it has writes that this server "+
+			"lacks, it keeps them: see shimctl backup list afterwards.\n\n", err)
+		return preview, "\nThe backup may have writes that this server lacks. Before you restore volumes or replace a " +
+			"server,\nsee shimctl backup list, and docs/recover/emergency.md.\n"
 	}
+
 	until := fmt.Sprintf("  Backup: it has the writes until %s", catalog.Format(last.Time))
 	later := last.Time.Sub(time.UnixMilli(newestUnixMilli))
 	switch {
@@ -38,10 +54,13 @@ func RenderBackedUpWrites(ctx context.Context, a *command.App, n *client.Node, n
 	case later > backupDateSlack:
 		until += fmt.Sprintf(", %s AFTER this server's newest one.", render.Millis(later.Milliseconds()))
 	default:
-		return until + ". By their dates, this server has all of them.\n\n"
+		return until + ". By their dates, this server has all of them.\n\n", ""
 	}
-	return fmt.Sprintf("%s\n  They don't expire. To bring them back afterwards: shimctl backup restore --history %s\n\n",
-		until, last.History)
+
+	steps := fmt.Sprintf(restoreSteps, last.History)
+	preview = until + "\n  They don't expire. To bring them back afterwards, run on this server:\n" + steps + "\n"
+	reminder = "\n" + until + "\n  To bring them back, run on this server:\n" + steps
+	return preview, reminder
 }
 
 // lastBackedUp returns the cluster's newest object with keys.

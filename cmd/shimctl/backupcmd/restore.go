@@ -111,7 +111,7 @@ func restoreBackup(ctx context.Context, a *command.App, b *openedBackup, o backu
 		fmt.Fprint(a.Stdout, "  ", transfercmd.RenderAccess(access))
 	}
 	fmt.Fprint(a.Stdout, "  Volumes and application databases stay as they are.\n",
-		transfercmd.ClockWarning(r.Header, time.Now()))
+		transfercmd.ClockWarning(r.Header, time.Now()), transfercmd.RunningK3sWarning(ctx, a, b.node))
 	if err := prepareRestore(ctx, a, b.node, o, transfercmd.ReplacePhrase, proto.RunBackupRequest_FLUSH); err != nil {
 		return err
 	}

@@ -87,7 +87,8 @@ func serveDamaged(ctx context.Context, a *command.App, dryRun bool) error {
 		fmt.Fprintln(a.Stdout, "A scrub has started. For its result, run sudo shimctl verify.")
 		return nil
 	}
-	fmt.Fprintf(a.Stdout, "%s is serving. Restore the backup now (shimctl backup restore), or check what is missing.\n"+
+	fmt.Fprintf(a.Stdout, "%s is serving. Restore the backup now (stop k3s on both servers, and run "+
+		"shimctl backup restore),\nor check what is missing.\n"+
 		"Then %s.\n", self, checks.CheckDisk(self, n.Status.Member(self).GetState().GetIntegrity()))
 	return nil
 }

@@ -48,13 +48,19 @@ func forcePromote(ctx context.Context, a *command.App, target string, wait time.
 	if !preview.GetPossible() {
 		return client.NotPromoted(target, preview.GetReason())
 	}
-	fmt.Fprint(a.Stdout, renderPreview(n.Status, target, preview),
-		backupcmd.RenderBackedUpWrites(ctx, a, n, preview.GetNewestUnixMilli()))
+	backedUp, reminder := backupcmd.RenderBackedUpWrites(ctx, a, n, preview.GetNewestUnixMilli())
+	fmt.Fprint(a.Stdout, renderPreview(n.Status, target, preview), backedUp)
 	if err := a.Confirm(ctx, "promote "+target); err != nil {
 		return err
 	}
-	return n.Promote(ctx, a.Stdout,
+
+	err = n.Promote(ctx, a.Stdout,
 		&proto.PromoteRequest{Node: target, Force: true, Operator: client.Operator(), Confirm: preview.GetConfirm()}, wait)
+	if err != nil {
+		return err
+	}
+	fmt.Fprint(a.Stdout, reminder)
+	return nil
 }
 
 // renderPreview explains the cost of a forced promotion, and what must be done first.

@@ -97,8 +97,10 @@ func serveAlone(ctx context.Context, a *command.App, force, dryRun bool, wait ti
 		return refused(preview.GetReason())
 	}
 	fmt.Fprint(a.Stdout, renderAlone(self, preview))
+	var backedUp, reminder string
 	if !preview.GetSafe() {
-		fmt.Fprint(a.Stdout, backupcmd.RenderBackedUpWrites(ctx, a, n, preview.GetNewestUnixMilli()))
+		backedUp, reminder = backupcmd.RenderBackedUpWrites(ctx, a, n, preview.GetNewestUnixMilli())
+		fmt.Fprint(a.Stdout, backedUp)
 	}
 	switch {
 	case dryRun:
@@ -121,7 +123,12 @@ func serveAlone(ctx context.Context, a *command.App, force, dryRun bool, wait ti
 	case !resp.GetDone():
 		return refused(resp.GetReason())
 	}
-	return awaitAlone(ctx, a, self, resp.GetEpoch(), wait)
+
+	if err := awaitAlone(ctx, a, self, resp.GetEpoch(), wait); err != nil {
+		return err
+	}
+	fmt.Fprint(a.Stdout, reminder)
+	return nil
 }
 
 // awaitAlone waits until the node has restarted and serves in the epoch.

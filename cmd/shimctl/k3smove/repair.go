@@ -98,7 +98,7 @@ func (h *Host) Repair(ctx context.Context) error {
 			return err
 		}
 	}
-	if !d.NeedsRestart() || !h.mayRun(ctx) {
+	if !d.NeedsRestart() || !h.MayRun(ctx) {
 		return h.apply(ctx, d)
 	}
 	h.say("Stopping k3s.")
@@ -153,14 +153,14 @@ func (h *Host) RepairAfterRestore(ctx context.Context) error {
 		return err
 	}
 	h.listProblems(d)
-	if d.LostToken || len(d.OwnKeysOn) > 0 || d.NeedsRestart() && h.mayRun(ctx) {
+	if d.LostToken || len(d.OwnKeysOn) > 0 || d.NeedsRestart() && h.MayRun(ctx) {
 		return errors.New("k3s on this server needs a repair: run sudo " + repairCommand)
 	}
 	return h.apply(ctx, d)
 }
 
-// mayRun is false without systemd: the operator then stops and starts k3s.
-func (h *Host) mayRun(ctx context.Context) bool {
+// MayRun is false without systemd: the operator then stops and starts k3s.
+func (h *Host) MayRun(ctx context.Context) bool {
 	running, err := h.k3sRuns(ctx)
 	return running && err == nil
 }

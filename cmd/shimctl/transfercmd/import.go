@@ -116,6 +116,7 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 	defer n.Close()
 	if o.replace {
 		fmt.Fprintf(a.Stdout, "\nALL KEYS of cluster %s will be deleted on both data nodes.\n", n.Status.GetClusterId())
+		fmt.Fprint(a.Stdout, RunningK3sWarning(ctx, a, n))
 		if !o.yes {
 			if err := a.Confirm(ctx, ReplacePhrase); err != nil {
 				return err

@@ -25,17 +25,27 @@ func NewMoveHost(a *command.App, machine k3shost.Host, n *client.Node, o k3smove
 	return h
 }
 
+// localK3s returns this machine, and whether its k3s uses the node as its datastore.
+func localK3s(a *command.App, n *client.Node) (_ k3shost.Host, usesNode bool) {
+	machine, err := k3shost.Load(a, config.DefaultNodeFile)
+	if err != nil {
+		return machine, false // doctor reports a configuration that can't be read
+	}
+	return machine, machine.Config.ControlSocket == n.Address && k3smove.UsesNode(machine.K3s, machine.Config)
+}
+
 // repairK3s repairs this machine's k3s after its datastore's keys have been replaced. It leaves a
 // k3s with another datastore alone, such as during a trial. Failures are warnings: the data is
 // restored.
 func repairK3s(ctx context.Context, a *command.App, n *client.Node) (mayStart bool) {
-	machine, err := k3shost.Load(a, config.DefaultNodeFile)
-	if err != nil || machine.Config.ControlSocket != n.Address || !k3smove.UsesNode(machine.K3s, machine.Config) {
-		return true // doctor reports a configuration that can't be read
+	machine, usesNode := localK3s(a, n)
+	if !usesNode {
+		return true
 	}
 	fmt.Fprintln(a.Stdout)
 	reloaded := &target{kv: etcdserverpb.NewKVClient(n.Conn), next: []byte{0}}
-	if _, err = reloaded.read(ctx); err == nil {
+	_, err := reloaded.read(ctx)
+	if err == nil {
 		err = NewMoveHost(a, machine, n, k3smove.Options{}, false).RepairAfterRestore(ctx)
 	}
 	if err != nil {

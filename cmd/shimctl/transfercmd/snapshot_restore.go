@@ -88,6 +88,9 @@ func restoreSnapshot(ctx context.Context, a *command.App, path string, o restore
 	if !o.keepRevision {
 		fmt.Fprint(a.Stdout, ClockWarning(found.header, time.Now()))
 	}
+	if o.replace {
+		fmt.Fprint(a.Stdout, RunningK3sWarning(ctx, a, n))
+	}
 	if o.replace && !o.yes {
 		if err := a.Confirm(ctx, ReplacePhrase); err != nil {
 			return err
@@ -172,6 +175,7 @@ func uploadSnapshot(ctx context.Context, a *command.App, n *client.Node, f *save
 	}
 	if repairK3s(ctx, a, n) {
 		fmt.Fprintln(a.Stdout, "When shimctl status shows that the datastore is available, start k3s on all servers again.")
+		fmt.Fprintln(a.Stdout, "Where it wasn't stopped, restart it: sudo systemctl restart k3s")
 	}
 	return nil
 }
