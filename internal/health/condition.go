@@ -73,6 +73,7 @@ type Condition struct {
 	Restores []Restore `json:"restores,omitempty"`
 	// Recoveries are about the other server's applications. VolumeRecoveryUnready has them, in any status.
 	// VolumeRecoveryLapsed has those that it is about.
+	// PodsPinned has marks there until it is collected: see AskingForRecovery.
 	Recoveries []Recovery `json:"recoveries,omitempty"`
 	// Defers has the codes whose alarms wait for the subject's update window. WindowMissed has them.
 	Defers []string `json:"defers,omitempty"`
