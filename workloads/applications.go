@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 	"kineshim/workloads/rules"
@@ -23,6 +25,13 @@ type survey struct {
 	forecast []*pb.ServerForecast
 	// pinned is by server.
 	pinned map[string][]rules.PinnedWorkload
+}
+
+// hasUsersApplications leaves out the add-ons that k3s deploys at its first start.
+func (s survey) hasUsersApplications() bool {
+	return slices.ContainsFunc(s.applications, func(a rules.Application) bool {
+		return a.Namespace != metav1.NamespaceSystem
+	})
 }
 
 func (m *Manager) surveyOf(c *rules.Cluster, silent string) survey {
@@ -93,6 +102,7 @@ func withBackup(v rules.Volume, catalog *Catalog) health.Volume {
 
 func (s standpoint) row(a rules.Application) health.Application {
 	row := health.Application{Name: a.Ref(), Kind: a.Kind, State: health.AppUp, Ready: a.Ready, Wanted: a.Wanted, On: a.On}
+	row.OptedIn = a.OptedIn
 	switch {
 	case slices.Contains(s.outage.All(), a.Workload):
 		row.State = health.AppDown

@@ -23,6 +23,11 @@ func (s standpoint) pinned(c health.Condition, down string) health.Condition {
 	stranded := s.stranded(down)
 	c = c.Because(s.describeBackups(stranded)...)
 	steps := s.restoreSteps(down, stranded)
+	for _, a := range s.survey.applications {
+		if a.OptedIn && slices.Contains(s.outage.Pinned, a.Workload) {
+			c = c.AskingForRecovery(a.Ref())
+		}
+	}
 
 	// A restart of kineshim begins a new hold-off, which is no reason to expect the server again.
 	s.rebooting = s.rebooting && !s.longGone

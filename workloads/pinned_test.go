@@ -248,3 +248,24 @@ func TestVolumeMove_IsAnOutageOnlyIfItFails(t *testing.T) {
 		advises()
 	})
 }
+
+func TestPinned_OptInIsMentionedWithoutAForecast(t *testing.T) {
+	for value, want := range map[string]bool{"15m": true, "off": false, "": false} {
+		simulate(t, func(w *world) {
+			mentions := func(lines []string) bool {
+				return strings.Contains(strings.Join(lines, "\n"), "automatic recovery")
+			}
+			w.backUpPrinter()
+			w.claims[0].SetAnnotations(map[string]string{rules.RecoverAnnotation: value})
+			w.run(2 * surveyEvery)
+			w.watchReports()
+			w.require("the row's reasons for "+value, mentions(w.node1.row(printer).Why) == want)
+
+			w.node2.powerOff()
+			w.run(2 * idleEvery)
+			c := w.node1.process.report.Get(health.PodsPinned, "")
+			w.require("the details for "+value, c.Fails() && mentions(c.Details) == want)
+			w.require("no recovery is promised", !c.Waiting && len(c.Recoveries) == 0)
+		})
+	}
+}

@@ -61,6 +61,8 @@ type Application struct {
 	// Needs has the machines after whose loss it would stay down until an operator acts.
 	Needs   []string `json:"needs"`
 	Volumes []Volume `json:"volumes"`
+	// OptedIn means that a claim has asked for automatic recovery. Only Under uses it.
+	OptedIn bool `json:"-"`
 }
 
 // Volume is an application's claim or directory.

@@ -2,6 +2,9 @@ package health
 
 import "slices"
 
+// checkedEveryMinute explains a missing forecast. It comes from a timer, which needs a working k3s.
+const checkedEveryMinute = "That is checked every minute, if backups of volumes are enabled"
+
 // Recovery says whether a server would restore an application by itself, if the other one were lost.
 type Recovery struct {
 	// Application is namespace/name.
@@ -26,6 +29,9 @@ func (r Recovery) when() string {
 // current forecast.
 func (r Report) recoveryOf(application string, on ...string) (Recovery, bool) {
 	for i := range r {
+		if r[i].Code == PodsPinned { // it has no forecasts: see AskingForRecovery
+			continue
+		}
 		for _, one := range r[i].Recoveries {
 			if one.Application == application && !slices.Contains(on, r[i].Subject) {
 				return one, true
@@ -35,6 +41,13 @@ func (r Report) recoveryOf(application string, on ...string) (Recovery, bool) {
 	return Recovery{}, false
 }
 
+// AskingForRecovery marks one of PodsPinned's applications as opted in. The Collector replaces the mark
+// with what the forecast says.
+func (c Condition) AskingForRecovery(application string) Condition {
+	c.Recoveries = append(slices.Clip(c.Recoveries), Recovery{Application: application})
+	return c
+}
+
 // explainRecoveries adds to a failing PodsPinned which of its applications return by themselves.
 func (r Report) explainRecoveries(c Condition) Condition {
 	const maxExplained = 4
@@ -42,8 +55,11 @@ func (r Report) explainRecoveries(c Condition) Condition {
 	var lines []string
 	recovering := 0
 	for _, name := range c.Applications {
-		switch one, optedIn := r.recoveryOf(name); {
-		case !optedIn:
+		switch one, known := r.recoveryOf(name); {
+		case !known && slices.Contains(c.Recoveries, Recovery{Application: name}):
+			lines = append(lines, name+" has asked for automatic recovery, but it isn't known yet whether that "+
+				"is possible. "+checkedEveryMinute)
+		case !known:
 		case one.Obstacle != "":
 			lines = slices.Insert(lines, 0, name+" isn't recovered automatically: "+one.Obstacle)
 		default:
@@ -52,6 +68,7 @@ func (r Report) explainRecoveries(c Condition) Condition {
 		}
 	}
 
+	c.Recoveries = nil // other members would read the marks as forecasts
 	c.Details = union(lines[:min(len(lines), maxExplained)], c.Details)
 	if recovering > 0 && recovering == len(c.Applications) {
 		return c.Wait("wait for the recovery. If the server returns before it, nothing is lost", "", "")
@@ -61,8 +78,11 @@ func (r Report) explainRecoveries(c Condition) Condition {
 
 // addRecovery corrects the forecast of an application that only its volumes would keep down.
 func (a *Application) addRecovery(r Report) {
-	switch one, optedIn := r.recoveryOf(a.Name, a.On...); {
-	case !optedIn || a.IfFails != StaysDown:
+	switch one, known := r.recoveryOf(a.Name, a.On...); {
+	case a.IfFails != StaysDown:
+	case !known && a.OptedIn:
+		a.Why = union(a.Why, []string{r.whyNoForecast(a.On)})
+	case !known:
 	case one.Obstacle == "":
 		a.IfFails = Recovers
 		if one.Remark != "" {
@@ -71,4 +91,15 @@ func (a *Application) addRecovery(r Report) {
 	default:
 		a.Why = union(a.Why, []string{"no automatic recovery: " + one.Obstacle})
 	}
+}
+
+// whyNoForecast is about an application that has opted in, and is on the given machines.
+func (r Report) whyNoForecast(on []string) string {
+	for _, c := range r {
+		failsAltogether := c.Code == VolumeRecoveryUnready && len(c.Recoveries) == 0 && len(c.Details) > 0
+		if failsAltogether && !slices.Contains(on, c.Subject) {
+			return "no automatic recovery: " + c.Details[0]
+		}
+	}
+	return "the other server hasn't confirmed an automatic recovery yet. " + checkedEveryMinute
 }

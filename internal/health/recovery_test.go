@@ -52,3 +52,15 @@ func TestReport_NamesTheWaitBeforeARecovery(t *testing.T) {
 		}
 	}
 }
+
+func TestApplication_NamesWhyTheWholeForecastFails(t *testing.T) {
+	a := Application{Name: "shop/wiki", On: []string{"node1"}, IfFails: StaysDown, OptedIn: true}
+	a.addRecovery(Report{
+		Fail(VolumeRecoveryUnready, "node1", "unready").Because("its own problem"),
+		Fail(VolumeRecoveryUnready, "node2", "unready").Because("no Node"),
+	})
+
+	if want := []string{"no automatic recovery: no Node"}; !slices.Equal(a.Why, want) {
+		t.Errorf("got %q, want %q", a.Why, want)
+	}
+}

@@ -18,7 +18,9 @@ type Application struct {
 	// Exclusive means that one of its pods is.
 	Exclusive bool
 	// NoPods means that it has none, not even a pending one.
-	NoPods  bool
+	NoPods bool
+	// OptedIn means that one of its claims has asked for automatic recovery.
+	OptedIn bool
 	Volumes []Volume
 }
 
@@ -66,6 +68,7 @@ func (c *Cluster) application(w Workload, silent string) Application {
 	for _, p := range c.indexed().siblings[w] {
 		on := c.machines(func(n *core.Node) bool { return n.Name == p.Spec.NodeName })
 		placed = union(placed, on...)
+		a.OptedIn = a.OptedIn || c.asksForRecovery(p)
 		working := slices.ContainsFunc(c.Nodes, func(n core.Node) bool {
 			return n.Name == p.Spec.NodeName && Ready(&n) && Machine(&n) != silent
 		})
@@ -128,4 +131,11 @@ func (c *Cluster) locate(p *core.Pod, v core.Volume, podOn []string) Volume {
 		found.On = podOn
 	}
 	return found
+}
+
+func (c *Cluster) asksForRecovery(p *core.Pod) bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v core.Volume) bool {
+		claim, _ := c.volumeOf(p, v)
+		return AsksForRecovery(c.indexed().claims[p.Namespace+"/"+claim].Annotations[RecoverAnnotation])
+	})
 }

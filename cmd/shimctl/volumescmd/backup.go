@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -25,6 +26,9 @@ import (
 
 // validFor covers several runs of the timer.
 const validFor = 5 * time.Minute
+
+// errNoK3sYet stays in the status until the timer's next run, so it must still be true once k3s is ready.
+var errNoK3sYet = errors.New("k3s hadn't started on this server at the last attempt, which is repeated every minute")
 
 func newBackup(a *command.App) *cobra.Command {
 	var scheduled bool
@@ -99,6 +103,9 @@ func (s *session) scheduled(ctx context.Context) error {
 		return nil
 	}
 	if missing := s.findK3s(); missing != nil {
+		if errors.Is(missing, fs.ErrNotExist) {
+			missing = errNoK3sYet
+		}
 		s.report(ctx, backups.Unobserved(cmp.Or(err, missing)))
 		return nil
 	}

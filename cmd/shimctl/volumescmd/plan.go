@@ -78,6 +78,7 @@ func (s *session) carryOut(ctx context.Context, r restore.Restorer, p *restore.P
 
 	err := r.Run(ctx, p)
 	s.refresh(ctx)
+	s.refreshForecast(ctx)
 	return errors.Join(err, p.Refused)
 }
 

@@ -6,7 +6,9 @@ import (
 
 	"kineshim/backup/backupflags"
 	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/internal/health"
 	"kineshim/proto"
+	"kineshim/volumes"
 	"kineshim/volumes/recovery"
 	"kineshim/volumes/restore"
 	"kineshim/workloads"
@@ -20,6 +22,32 @@ func (s *session) recoverer() *recovery.Recoverer {
 		Snapshot: func(ctx context.Context) (*rules.Cluster, error) { return workloads.Snapshot(ctx, s.kube) },
 		Status:   s.currentStatus, LapseFile: filepath.Join(hostRoot, recovery.LapseFile),
 		Collection: func(ctx context.Context, node string) (string, int64) { return images.Collection(ctx, s.kube, node) },
+	}
+}
+
+// refreshForecast keeps the status from announcing the recovery of what has just been restored or
+// moved. If it can't, the daemon and the timer catch up within a minute.
+func (s *session) refreshForecast(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
+	defer cancel()
+
+	// This makes the daemon list the pods again. Until then, it would advise another restore.
+	if _, err := proto.NewWorkloadsControlClient(s.node.Conn).Report(ctx, &proto.WorkloadsRequest{}); err != nil {
+		return
+	}
+
+	if on, err := s.enabled(ctx); err != nil || !on {
+		return
+	}
+	claims, err := volumes.List(ctx, s.kube)
+	if err != nil {
+		return
+	}
+
+	r := s.recoverer()
+	r.LapseFile = "" // the obstacles' clocks belong to the timer
+	if all, _, _, err := r.Watch(ctx, claims, nil); err == nil {
+		s.report(ctx, []health.Condition{health.Report(all).Get(health.VolumeRecoveryUnready, "")})
 	}
 }
 

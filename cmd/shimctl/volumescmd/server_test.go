@@ -19,6 +19,7 @@ import (
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/node/hostreport"
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
@@ -38,12 +39,16 @@ type server struct {
 	// restarting makes the daemon refuse the next status request.
 	restarting atomic.Bool
 	workloads  atomic.Pointer[proto.WorkloadsReport]
+	checks     *hostreport.Store
+	// backsUp makes the status show a backup, and listed records a request for the workloads.
+	backsUp, listed atomic.Bool
 }
 
 func newServer(t *testing.T) *server {
-	s := &server{t: t}
+	s := &server{t: t, checks: hostreport.Open("node1", t.TempDir())}
 	s.socket = Serve(t, &FakeNode{OnStatus: s.status}, s.store.Register,
-		func(g *grpc.Server) { proto.RegisterWorkloadsControlServer(g, s) })
+		func(g *grpc.Server) { proto.RegisterWorkloadsControlServer(g, s) },
+		func(g *grpc.Server) { proto.RegisterHostChecksControlServer(g, s.checks) })
 
 	hostRoot = t.TempDir()
 	loadMachine = func(*command.App, string) (k3shost.Host, error) {
@@ -117,10 +122,16 @@ func (s *server) status(context.Context) (*proto.StatusResponse, error) {
 	if s.restarting.Swap(false) {
 		return nil, status.Error(codes.Unavailable, "injected restart")
 	}
-	return Paired(), nil
+
+	st := Paired()
+	if s.backsUp.Load() {
+		st.Backup = &proto.BackupStatus{}
+	}
+	return st, nil
 }
 
 func (s *server) Report(context.Context, *proto.WorkloadsRequest) (*proto.WorkloadsReport, error) {
+	s.listed.Store(true)
 	return s.workloads.Load(), nil
 }
 
