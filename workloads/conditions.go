@@ -51,6 +51,8 @@ type observation struct {
 	booting bool
 	// These are names of servers. absent are marked as lost, shut down or drained.
 	notReady, absent, maintenance, lifted []string
+	// joining are those of notReady whose k3s is starting for the first time.
+	joining []string
 	// rebuilding and single describe the Longhorn volumes that have one good copy, unless copiesUnknown.
 	rebuilding, single []string
 	copiesUnknown      error
@@ -85,6 +87,9 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 		o.survey = m.surveyOf(c, silent)
 	}
 	o.outage = c.WithoutBroken(c.Outage(silent, o.at), earlier.outage, silent, o.at)
+	if c.IsNew(silent, o.at) && !o.survey.hasUsersApplications() {
+		o.outage = rules.Outage{Down: o.outage.Down} // k3s's add-ons haven't run yet, so they aren't down
+	}
 	o.outage = o.outage.Continue(earlier.outage, o.survey.applications, c.Troubled(silent, o.at))
 	noLongerPinned := func(w rules.Workload) bool { return !slices.Contains(o.outage.Pinned, w) }
 	if slices.ContainsFunc(earlier.outage.Pinned, noLongerPinned) {
@@ -109,6 +114,9 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 		n := c.Server(name)
 		if n != nil && !rules.Ready(n) {
 			o.notReady = append(o.notReady, name)
+		}
+		if n != nil && rules.NeverReady(n) && o.at.Sub(n.CreationTimestamp.Time).Abs() < k3sStartsWithin {
+			o.joining = append(o.joining, name)
 		}
 		if n != nil && (rules.Expected(n) || n.Annotations[rules.LostAnnotation] != "") {
 			o.absent = append(o.absent, name)
@@ -174,8 +182,8 @@ type standpoint struct {
 	catalog         *Catalog
 	disabled, blind bool
 	// knowsOther means that the other machine hasn't fallen silent since the observation.
-	knowsOther                      bool
-	started, peerSince, unchangedAt time.Time
+	knowsOther                        bool
+	enabledAt, peerSince, unchangedAt time.Time
 }
 
 func (m *Manager) standpoint() standpoint {
@@ -189,7 +197,7 @@ func (m *Manager) standpoint() standpoint {
 	return standpoint{
 		observation: m.seen, Standing: standing, self: m.cfg.Self, other: m.cfg.Other, settings: settings, verdict: v,
 		incident: in, failure: m.failure, disabled: m.identityLoaded && !m.Enabled(), blind: m.blind,
-		knowsOther: m.seen.silent || alive, started: m.started, peerSince: m.peerSince, unchangedAt: m.unchangedAt,
+		knowsOther: m.seen.silent || alive, enabledAt: m.enabledAt, peerSince: m.peerSince, unchangedAt: m.unchangedAt,
 		catalog: m.catalog.Load(),
 	}
 }
@@ -216,7 +224,7 @@ func (s standpoint) access() health.Condition {
 			Do("on "+s.self+": sudo shimctl workloads enable", checkK3s(s.self))
 	case !s.blind:
 		return fail("Requests to k3s fail on %s.").Do(checkK3s(s.self))
-	case s.at.IsZero() && time.Since(s.started) < k3sStartsWithin:
+	case s.at.IsZero() && time.Since(s.enabledAt) < k3sStartsWithin:
 		return fail("k3s hasn't started yet on %s.").Wait(awaitK3s(s.self), "", "")
 	}
 	return fail("k3s is down on %s.").Do(checkK3s(s.self))
@@ -228,7 +236,7 @@ func (s standpoint) nodes() (all []health.Condition) {
 		if slices.Contains(s.notReady, name) {
 			ready = health.Fail(health.NodeNotReady, name, "The Node of %s is not Ready.", name).Do(checkK3s(name))
 		}
-		if ready.Fails() && s.returning(name) {
+		if ready.Fails() && (s.returning(name) || slices.Contains(s.joining, name)) {
 			ready = ready.Wait(awaitK3s(name), "", "")
 		}
 		lifted := health.Pass(health.MaintenanceLifted, name)

@@ -90,7 +90,8 @@ func (m *Manager) takeOver(ctx context.Context, a *api, c *rules.Cluster, why st
 
 // address returns whether the virtual address leads to a working k3s.
 func (s standpoint) address() health.Condition {
-	if !slices.Contains(s.notReady, s.AddressOn) {
+	isInstalling := slices.Contains(s.joining, s.AddressOn) && !s.survey.hasUsersApplications()
+	if !slices.Contains(s.notReady, s.AddressOn) || isInstalling {
 		return health.Pass(health.AddressWithoutNode, "")
 	}
 	c := health.Fail(health.AddressWithoutNode, "",

@@ -1,10 +1,15 @@
 package workloads
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	core "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"kineshim/internal/health"
+	"kineshim/workloads/rules"
 )
 
 func TestManager_TakesOverOnceFromFailedK3s(t *testing.T) {
@@ -38,4 +43,42 @@ func TestManager_TakesBackAfterRestart(t *testing.T) {
 		w.run(time.Minute)
 		w.require("a crash loop is limited, and reported", !returned() && w.node2.reports(health.AddressWithoutNode))
 	})
+}
+
+func TestManager_FirstStartOfK3sIsNoOutage(t *testing.T) {
+	const addOns = metav1.NamespaceSystem
+
+	for name, c := range map[string]struct {
+		age, readyFor time.Duration
+		namespace     string
+		waits, down   bool
+	}{
+		"installation":    {age: time.Second, namespace: addOns, waits: true},
+		"replaced server": {age: time.Second, namespace: "shop", waits: true, down: true},
+		"has been Ready":  {age: time.Minute, readyFor: time.Second, namespace: addOns, down: true},
+		"never starts":    {age: 5 * time.Minute, namespace: addOns, down: true},
+	} {
+		simulate(t, func(w *world) {
+			created := time.Now().Add(-c.age)
+			node := w.node1.node.DeepCopy()
+			node.CreationTimestamp = metav1.NewTime(created)
+			node.Status.Conditions = []core.NodeCondition{{
+				Type: core.NodeReady, Status: core.ConditionFalse,
+				LastTransitionTime: metav1.NewTime(created.Add(c.readyFor)),
+			}}
+			pod := core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "one"}}
+			pod.Spec.NodeName = node.Name
+			cluster := &rules.Cluster{Nodes: []core.Node{*node}, Pods: []core.Pod{pod}}
+
+			m := w.node1.process.manager
+			w.mu.Unlock()
+			err := m.observe(context.Background(), m.api.Load(), cluster)
+			w.mu.Lock()
+
+			w.require(name+": observed", err == nil)
+			w.require(name+": the outage", w.node1.reports(health.AddressWithoutNode) == c.down)
+			w.require(name+": the pods", w.node1.reports(health.PodsPinned) == c.down)
+			w.require(name+": the advice", w.node1.condition(health.NodeNotReady, "node1").Waiting == c.waits)
+		})
+	}
 }

@@ -112,6 +112,8 @@ type Manager struct {
 	onlyMachineHeard bool
 	// identityLoaded means that it is known whether moving pods is enabled.
 	identityLoaded bool
+	// enabledAt is when this process has loaded the current identity.
+	enabledAt time.Time
 	// failure is the error of the last pass, and seen what the last successful one saw.
 	failure error
 	seen    observation
@@ -270,6 +272,7 @@ func (m *Manager) loadIdentity(ctx context.Context) error {
 	}
 	m.api.Store(a)
 	m.identity, m.identityLoaded, m.failure, m.seen = stored, true, nil, observation{}
+	m.enabledAt = time.Now()
 	m.cfg.Log.Info("moving pods between the servers", "enabled", a != nil)
 	return nil
 }

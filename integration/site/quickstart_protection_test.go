@@ -172,3 +172,12 @@ func (s *quickstart) requireQuietDoctor() {
 		}
 	}
 }
+
+// requireNoIncident doesn't stop the test either.
+func (s *quickstart) requireNoIncident() {
+	for _, h := range s.Servers() {
+		if history := h.Run("shimctl history"); strings.Contains(history, "Incident at") {
+			s.t.Errorf("the installation has left an incident on %s:\n%s", h.Name, history)
+		}
+	}
+}

@@ -73,6 +73,7 @@ func TestQuickstart_AndFailoverTest(t *testing.T) {
 	s.requireObjectInBackup(recoveryKey)
 	s.requireFileInBackup(recoveryKey)
 	s.requireQuietDoctor()
+	s.requireNoIncident()
 	s.page.RequireAllUsed()
 
 	s.testFailover(l)

@@ -165,6 +165,12 @@ func (c *Cluster) serving(w Workload, node string) (here, elsewhere int) {
 // Ready reports whether the Node's kubelet is known to be healthy.
 func Ready(n *core.Node) bool { return readiness(n).Status == core.ConditionTrue }
 
+// NeverReady reports whether the Node's readiness is still the one that its kubelet has registered it with.
+func NeverReady(n *core.Node) bool {
+	c := readiness(n)
+	return c.Status == core.ConditionFalse && !c.LastTransitionTime.After(n.CreationTimestamp.Time)
+}
+
 // readiness returns the Node's Ready condition, or an empty one.
 func readiness(n *core.Node) core.NodeCondition {
 	for _, c := range n.Status.Conditions {

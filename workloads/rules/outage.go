@@ -148,6 +148,14 @@ func (c *Cluster) Troubled(silent string, now time.Time) bool {
 	return len(down)+len(returned) > 0
 }
 
+// IsNew reports whether all Nodes have just been registered, and none has failed since.
+func (c *Cluster) IsNew(silent string, now time.Time) bool {
+	return !c.anyNode(func(n *core.Node) bool {
+		hasFailed := !Ready(n) && !NeverReady(n) || Machine(n) == silent
+		return hasFailed || now.Sub(n.CreationTimestamp.Time).Abs() >= startTimeout
+	})
+}
+
 // troubledNodes returns the servers' Nodes that are down, since when, and those that have just returned.
 func (c *Cluster) troubledNodes(silent string, now time.Time) (down, returned map[string]bool, since time.Time) {
 	down, returned, since = map[string]bool{}, map[string]bool{}, now

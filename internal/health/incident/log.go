@@ -81,7 +81,7 @@ func (l Log) Observe(o Observation) Log {
 	var current Log
 	for _, c := range slices.Backward(o.Report) { // a lost server comes before its applications
 		partOfSite := c.Code == health.MemberUnreachable && o.Report.SiteUnreachable()
-		if isWorthRecording(c) && !partOfSite {
+		if isWorthRecording(c) && !partOfSite && !l.isOrdinaryStart(c, o.Now) {
 			current = append(current, faultsOf(c, o.Now)...)
 		}
 	}
@@ -104,6 +104,14 @@ func (l Log) Observe(o Observation) Log {
 		}
 	}
 	return l.normalized()
+}
+
+// isOrdinaryStart reports whether k3s is still expected to start, and no fault has led to that, as
+// during the installation. If it takes too long, it is recorded from its beginning.
+func (l Log) isOrdinaryStart(c health.Condition, now time.Time) bool {
+	isStarting := c.Waiting && (c.Code == health.NodeNotReady || c.Code == health.KubernetesUnreachable)
+	followsFault := slices.ContainsFunc(l, func(f Fault) bool { return f.endsAfter(now.Add(-c.Age - detection)) })
+	return isStarting && !followsFault
 }
 
 func isWorthRecording(c health.Condition) bool {

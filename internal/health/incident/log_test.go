@@ -54,3 +54,27 @@ func TestObserve_FaultFoundAtStartHasNoKnownLength(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestObserve_StartOfK3sAloneIsNoIncident(t *testing.T) {
+	for _, code := range []health.Code{health.NodeNotReady, health.KubernetesUnreachable} {
+		overdue := health.Fail(code, "node1", "not ready")
+		overdue.Impact, overdue.Age = health.Attention, time.Minute
+		starting := overdue.Wait("wait", "", "")
+
+		for name, c := range map[string]struct {
+			before    Log
+			condition health.Condition
+			recorded  bool
+		}{
+			"installation":         {nil, starting, false},
+			"long after an outage": {Log{outage(0, 1)}, starting, false},
+			"after an outage":      {Log{outage(0, 9)}, starting, true},
+			"overdue":              {nil, overdue, true},
+		} {
+			l := c.before.Observe(Observation{Now: at(10), Report: health.Report{c.condition}, Record: &record.Record{}})
+			if got := len(l) > len(c.before); got != c.recorded {
+				t.Errorf("%s, %s: recorded: %t, want %t", code, name, got, c.recorded)
+			}
+		}
+	}
+}
