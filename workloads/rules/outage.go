@@ -151,7 +151,8 @@ func (c *Cluster) Troubled(silent string, now time.Time) bool {
 // IsNew reports whether all Nodes have just been registered, and none has failed since.
 func (c *Cluster) IsNew(silent string, now time.Time) bool {
 	return !c.anyNode(func(n *core.Node) bool {
-		hasFailed := !Ready(n) && !NeverReady(n) || Machine(n) == silent
+		wasReady := !Ready(n) && !NeverReady(n)
+		hasFailed := wasReady || Machine(n) == silent
 		return hasFailed || now.Sub(n.CreationTimestamp.Time).Abs() >= startTimeout
 	})
 }
