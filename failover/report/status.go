@@ -169,7 +169,7 @@ func soloSince(rec *record.Record) string {
 			break
 		}
 		if e.Kind == record.Solo {
-			return fmt.Sprintf(", because %s began to serve alone at %s UTC (the reason then: %s)",
+			return fmt.Sprintf(", because %s began to serve without it at %s UTC (the reason then: %s)",
 				rec.Primary, time.UnixMilli(e.AtUnixMilli).UTC().Format(time.DateTime), e.Why)
 		}
 	}

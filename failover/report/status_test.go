@@ -73,7 +73,7 @@ func TestStatus_StandbyWithoutMajorityGivesAdvice(t *testing.T) {
 
 func TestSoloSince_ShowsOnlyTheCurrentReasonAsPast(t *testing.T) {
 	solo := record.Event{Kind: record.Solo, Epoch: 2, AtUnixMilli: 1e12, Why: "the standby has been silent for 1s"}
-	const clause = ", because a began to serve alone at 2001-09-09 01:46:40 UTC " +
+	const clause = ", because a began to serve without it at 2001-09-09 01:46:40 UTC " +
 		"(the reason then: the standby has been silent for 1s)"
 
 	for name, c := range map[string]struct {
