@@ -124,8 +124,18 @@ func (k *keeper) reviewConflict(now time.Time) {
 
 // conflict is the message for the operator if a foreign host has the address.
 func (k *keeper) conflict() string {
-	return fmt.Sprintf("another host, %s, has the address, so this node doesn't take it. "+
-		"Find that host by its hardware address and give it another IP address", k.foreign)
+	return fmt.Sprintf("another host, %s, has the address, so this node doesn't take it. %s",
+		k.foreign, k.conflictRemedy())
+}
+
+// conflictRemedy allows for the other data node, whose hardware addresses are unknown until its
+// first message.
+func (k *keeper) conflictRemedy() string {
+	if len(k.peerMACs()) == 0 {
+		return "If that is the other server (ip -brief link there), check the network and firewall between the " +
+			"servers. Otherwise, give that host another IP address"
+	}
+	return "Find that host by its hardware address and give it another IP address"
 }
 
 // linkChanged handles an interface's new state. When a link comes back, it may lead to another

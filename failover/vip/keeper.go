@@ -72,6 +72,8 @@ type keeper struct {
 	placed   bool // place is known
 	segment  Segment
 	up       bool // the interface's last known state
+	// lastInterface is that of the last place. Unlike place, it outlasts the loss of the subnet.
+	lastInterface string
 	// hostChanged: the host's interfaces or their addresses have changed since soughtAt.
 	hostChanged bool
 	soughtAt    time.Time
@@ -172,7 +174,7 @@ func (k *keeper) idle(now time.Time) {
 	case k.foreign != "":
 		k.report(k.conflict())
 	case !k.up:
-		k.report(k.noCarrier())
+		k.report(noCarrier(k.place.Interface))
 	case k.silence.lasts():
 		k.publish(k.unanswered(), true)
 	default:
@@ -209,6 +211,11 @@ func (k *keeper) ready(now time.Time) bool {
 		}
 		k.closeSegment()
 		k.up = false
+
+		inNoSubnet := errors.Is(err, ErrNoInterface) && k.vip.Interface == ""
+		if link := unplugged(all, k.lastInterface); inNoSubnet && link != "" {
+			err = errors.New(noCarrier(link))
+		}
 		return k.fail(now, err)
 	}
 	up, moved := upOf(all, p.Index), k.placed && p.Index != k.place.Index
@@ -220,7 +227,7 @@ func (k *keeper) ready(now time.Time) bool {
 		k.closeSegment()
 		k.announceAnew(now)
 	}
-	k.place, k.placed, k.up = p, true, up
+	k.place, k.placed, k.up, k.lastInterface = p, true, up, p.Interface
 	if k.segment != nil && !k.segment.Broken() {
 		return true
 	}

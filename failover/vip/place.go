@@ -47,6 +47,25 @@ func findPlace(h Host, v VIP, all []Interface, member []netip.Addr) (Place, erro
 	return place(v, breakTie(h, found, subnet, member)), notOurs(v, all)
 }
 
+// unplugged returns the interface whose lost carrier explains why an address is in no subnet; "" if
+// there is none. systemd-networkd and NetworkManager remove the addresses of such an interface. last
+// is where the address was placed before. If that is unknown, as after a boot, only a machine's sole
+// port counts, because any other may be unused.
+func unplugged(all []Interface, last string) string {
+	suspects := slices.DeleteFunc(slices.Clone(all), func(i Interface) bool {
+		if last != "" {
+			return i.Name != last
+		}
+		isIdleBridge := !i.Up && len(i.Addresses) > 0 // such as docker0, which keeps its address
+		return i.Loopback || i.NoARP || i.BridgePort || isIdleBridge
+	})
+
+	if len(suspects) != 1 || suspects[0].Up {
+		return ""
+	}
+	return suspects[0].Name
+}
+
 // inSmallestSubnet returns this machine's smallest subnet with the address, and its interfaces.
 func inSmallestSubnet(all []Interface, addr netip.Addr) (found []Interface, subnet netip.Prefix) {
 	longest := 0

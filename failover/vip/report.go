@@ -11,15 +11,15 @@ func (k *keeper) reportHeld() {
 	problem := ""
 	switch {
 	case k.foreign != "":
-		problem = fmt.Sprintf("another host, %s, claims the address too, so clients may reach either. "+
-			"Find that host by its hardware address and give it another IP address", k.foreign)
+		problem = fmt.Sprintf("another host, %s, claims the address too, so clients may reach either. %s",
+			k.foreign, k.conflictRemedy())
 	case !k.up:
-		problem = k.noCarrier()
+		problem = noCarrier(k.place.Interface)
 	}
 	k.report(problem)
 }
 
-func (k *keeper) noCarrier() string { return k.place.Interface + health.PhraseNoCarrier }
+func noCarrier(link string) string { return link + health.PhraseNoCarrier }
 
 // fail reports a failure, which is retried after retryEvery. It returns false.
 func (k *keeper) fail(now time.Time, err error) bool {

@@ -71,3 +71,12 @@ func TestOverview_LostCarrierHidesNoFailureOnAnotherLink(t *testing.T) {
 		t.Errorf("causes = %+v, want the carrier, and then b with its own steps", o.Causes)
 	}
 }
+
+func TestOverview_LostCarrierExplainsTheRemovedAddress(t *testing.T) {
+	absent := health.Fail(health.ListenAddressAbsent, "a", "a lacks an address.").Do("change the address")
+
+	o := withoutCarrier("b", false, absent)
+	if len(o.Causes) != 1 || !strings.Contains(o.Causes[0].Do[0], "cable") {
+		t.Errorf("causes = %+v, want only the carrier, with the cable first", o.Causes)
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"kineshim/cmd/shimctl/doctor/kubecheck"
 	"kineshim/failover/vip"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/proto"
 )
@@ -62,7 +63,12 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	}
 	s, err := vip.Inspect(ctx, host, wanted, n.memberAddresses()...)
 	addr := p.Addr().String()
+	// Only the daemon knows which interface had the subnet before it lost its carrier.
+	link, isUnplugged := strings.CutSuffix(n.ownVIP(addr).GetProblem(), health.PhraseNoCarrier)
+
 	switch {
+	case errors.Is(err, vip.ErrNoInterface) && isUnplugged:
+		failNoCarrier(f, addr, link)
 	case errors.Is(err, vip.ErrNoInterface):
 		f.Fail("set vips.interface, or fix the address; to list this machine's addresses: ip -brief address", "%v", err)
 	case errors.Is(err, vip.ErrNotOurs):
@@ -76,8 +82,7 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	case err != nil:
 		f.Fail("ip address show", "%s: checking whether another host has it failed: %v", addr, err)
 	case !s.Up:
-		f.Fail("ip link show "+s.Place.Interface+"; is the cable plugged in?", "%s would be on %s, which has no carrier",
-			addr, s.Place.Interface)
+		failNoCarrier(f, addr, s.Place.Interface)
 	default:
 		n.evaluateClaims(f, addr, s)
 	}
@@ -86,6 +91,15 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 			"%s is not in any subnet of %s, the configured interface: other hosts need a route to reach it",
 			addr, s.Place.Interface)
 	}
+}
+
+func failNoCarrier(f *finding.Group, addr, link string) {
+	f.Fail("ip link show "+link+"; is the cable plugged in?", "%s would be on %s, which has no carrier", addr, link)
+}
+
+// ownVIP returns what this node's daemon reports about the address; nil if it reports nothing.
+func (n *node) ownVIP(addr string) *proto.VipState {
+	return proto.FindVIP(n.status.Member(n.cfg.Name).GetState().GetVips(), addr)
 }
 
 // memberAddresses returns this node's own addresses, as its daemon knows them.
@@ -116,7 +130,7 @@ func (n *node) evaluateClaims(f *finding.Group, addr string, s vip.Inspection) {
 	other := n.other()
 	macs, known := n.otherMACs(addr)
 	foreign := slices.DeleteFunc(slices.Clone(s.Claims), func(mac string) bool { return slices.Contains(macs, mac) })
-	own := proto.FindVIP(n.status.Member(n.cfg.Name).GetState().GetVips(), addr)
+	own := n.ownVIP(addr)
 
 	switch {
 	case len(s.Claims) == 0 && own.GetUnanswered():
