@@ -47,6 +47,20 @@ func (n Names) addresses(ctx context.Context, host string) (all []netip.Addr, is
 	return all, true, mdns.Explain(err)
 }
 
+// CheckResolvable returns an error if the address (host:port) of a new member has a name that this
+// machine can't resolve. Callers only warn, because the name may be created later.
+func (n Names) CheckResolvable(ctx context.Context, address string) error {
+	host := HostOf(address)
+	if host == "" {
+		return nil
+	}
+
+	if _, _, err := n.addresses(ctx, host); err != nil {
+		return fmt.Errorf("both servers must be able to resolve %s: %w", host, err)
+	}
+	return nil
+}
+
 // Advertised checks the host that an operator names as this machine's, and returns what to
 // advertise to the other members. If the name is from /etc/hosts, that is the address, because the
 // others may not have the name, or use it for another machine. The same holds for the name of a

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/config"
@@ -30,15 +29,9 @@ func (o Options) reserveWitness(f *join.Bootstrap, cfg config.Node) error {
 	return f.ReserveRemoteWitness(cmp.Or(cfg.WitnessName(), remoteWitnessName), o.Witness)
 }
 
-// warnOfWitnessName only warns, because the name may be created later.
 func (o Options) warnOfWitnessName(ctx context.Context) {
-	host := join.HostOf(o.Witness)
-	if _, err := netip.ParseAddr(host); err == nil || host == "" {
-		return
-	}
-
-	if _, err := join.LocalNames().Lookup(ctx, host); err != nil {
-		o.Warn(fmt.Sprintf("--witness: both servers must be able to resolve %s: %v", host, err))
+	if err := join.LocalNames().CheckResolvable(ctx, o.Witness); err != nil {
+		o.Warn("--witness: " + err.Error())
 	}
 }
 

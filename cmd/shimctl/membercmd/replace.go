@@ -186,6 +186,9 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		return err
 	}
 
+	if err := join.LocalNames().CheckResolvable(ctx, r.address); err != nil {
+		fmt.Fprintf(a.Stderr, "warning: --raft: %v\n", err)
+	}
 	fmt.Fprint(messages, renderReplacement(n.Status, r, resp))
 	if r.dryRun {
 		fmt.Fprintln(messages, "Nothing has changed.")

@@ -57,6 +57,16 @@ func TestWitnessReplace_WritesEnrollmentAndNextSteps(t *testing.T) {
 	}
 }
 
+func TestWitnessReplace_WarnsOfAnUnresolvedName(t *testing.T) {
+	var asked []*proto.ReplaceRequest
+	s, out := Serve(t, replacing(&asked)), filepath.Join(t.TempDir(), "w.json")
+
+	const address = "vps..local:2384" // the empty label fails without a query
+	shimctl.Invoke(t, []string{s}, "", "witness", "replace", "--out", out, "--raft", address, "--dry-run").Expect(t,
+		exitcode.OK, "stderr: warning: --raft: both servers must be able to resolve vps..local",
+		"stderr: multicast (.local) names aren't supported", "Nothing has changed.")
+}
+
 func TestNodeReplace_LiveNodeRequiresYes(t *testing.T) {
 	var asked []*proto.ReplaceRequest
 	s, out := Serve(t, replacing(&asked)), filepath.Join(t.TempDir(), "b.json")

@@ -124,6 +124,9 @@ var uses = map[string]func(ctx context.Context, address string) error{
 		_, err := join.LocalNames().Advertised(ctx, host)
 		return err
 	},
+	"--witness and --raft": func(ctx context.Context, address string) error {
+		return join.LocalNames().CheckResolvable(ctx, address)
+	},
 	"a joiner's port": func(_ context.Context, address string) error { return join.CanListen(address) },
 	"import from PostgreSQL": func(ctx context.Context, address string) error {
 		_, _, err := kinedb.OpenPostgres(ctx, "postgres://me@"+address+"/kine", nil)
