@@ -10,6 +10,7 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/netio/dialfailure"
+	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	"kineshim/raftwitness/election"
@@ -264,8 +265,8 @@ func (pr *prober) probesOf(peers []member.Peer, apart map[string]string) map[str
 		switch err := s.failure(); {
 		case err != nil && time.Since(s.answered) > probeGrace:
 			result.Reachable = false
-			result.Problem = fmt.Sprintf("%s can't connect to it (%v): check that it is running, "+
-				"and the network and firewall between the two", pr.identity.Name, pr.evidence(p, err))
+			result.Problem = fmt.Sprintf("%s can't connect to it (%v): %s",
+				pr.identity.Name, pr.evidence(p, err), connectRemedy(pr.identity.Name, p, err))
 		case err != nil:
 			result.Problem = fmt.Sprintf("it answers, but can't vote with %s: %v", pr.identity.Name, err)
 		case s.health == nil:
@@ -290,6 +291,16 @@ func (pr *prober) evidence(p member.Peer, err error) string {
 		return err.Error()
 	}
 	return last.Describe(dialfailure.Member{Name: p.Name, Server: p.Role == record.Data, Remote: p.Remote()})
+}
+
+// connectRemedy returns what to check if self's probes of p fail with err. A void copy of p rejects
+// the certificates of members that have joined since it was copied.
+func connectRemedy(self string, p member.Peer, err error) string {
+	if pki.RefusedByPeer(err) {
+		return fmt.Sprintf("the host at %s rejects the certificate of %s. If this persists, check that on %[2]s this "+
+			"address resolves to %s and not to a copy of it, and check both clocks", p.Raft, self, p.Name)
+	}
+	return "check that it is running, and the network and firewall between the two"
 }
 
 // health answers a probe by an admitted caller.

@@ -1,6 +1,7 @@
 package raftwitness
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
 	"kineshim/testkit/testenv"
 )
@@ -187,4 +189,20 @@ func TestProbe_ReportsVolatileDirectoryToBothDataNodes(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestConnectRemedy_RejectedCertificateIsNoNetworkFault(t *testing.T) {
+	var witness member.Peer
+	witness.Name, witness.Raft = "w", "vps.example.org:2384"
+	rejected := errors.New("read hello: remote error: tls: bad certificate")
+
+	for err, want := range map[error]string{
+		rejected: "vps.example.org:2384 rejects the certificate of b. If this persists, check that on b this address " +
+			"resolves to w and",
+		os.ErrDeadlineExceeded: "firewall",
+	} {
+		if got := connectRemedy("b", witness, err); !strings.Contains(got, want) {
+			t.Errorf("connectRemedy(%v) = %q, want %q", err, got, want)
+		}
+	}
 }
