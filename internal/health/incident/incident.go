@@ -160,9 +160,18 @@ func (in Incident) changes(r *record.Record) (all []string) {
 		record.Alone:   "an operator let %s serve alone",
 	}
 	from, until := in.Period()
+	primary := ""
 	for _, e := range r.Events() {
+		text, isChange := texts[e.Kind]
+		if e.Kind == record.Promote && e.Node == primary {
+			text = "%s resumed as the primary after a restart"
+		}
+		if isChange || e.Kind == record.Init || e.Kind == record.Migrate {
+			primary = e.Node
+		}
+
 		at := time.UnixMilli(e.AtUnixMilli)
-		if text, ok := texts[e.Kind]; ok && from.Sub(at) < detection && (until.IsZero() || !stamp(at).After(until)) {
+		if isChange && from.Sub(at) < detection && (until.IsZero() || !stamp(at).After(until)) {
 			all = append(all, fmt.Sprintf(text, e.Node))
 		}
 	}

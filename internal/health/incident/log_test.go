@@ -78,3 +78,19 @@ func TestObserve_StartOfK3sAloneIsNoIncident(t *testing.T) {
 		}
 	}
 }
+
+func TestChanges_RestartOfThePrimaryIsNoTakeover(t *testing.T) {
+	event := func(minute int, kind record.Kind, node string) record.Event {
+		return record.Event{AtUnixMilli: at(minute).UnixMilli(), Kind: kind, Node: node}
+	}
+
+	for _, kind := range []record.Kind{record.Init, record.Promote, record.Force, record.Migrate, record.Alone} {
+		r := &record.Record{History: []record.Event{
+			event(0, kind, "a"), event(1, record.Pair, "b"), event(11, record.Promote, "a"), event(12, record.Promote, "b"),
+		}}
+		want := []string{"a resumed as the primary after a restart", "b became the primary"}
+		if got := (Incident{outage(10, 20)}).changes(r); !slices.Equal(got, want) {
+			t.Errorf("after %s: changes() = %q, want %q", kind, got, want)
+		}
+	}
+}
