@@ -1,6 +1,9 @@
 package health
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // checkedEveryMinute explains a missing forecast. It comes from a timer, which needs a working k3s.
 const checkedEveryMinute = "That is checked every minute, if backups of volumes are enabled"
@@ -50,7 +53,7 @@ func (c Condition) AskingForRecovery(application string) Condition {
 
 // explainRecoveries adds to a failing PodsPinned which of its applications return by themselves.
 func (r Report) explainRecoveries(c Condition) Condition {
-	const maxExplained = 4
+	const maxExplained = 5
 
 	var lines []string
 	recovering := 0
@@ -68,8 +71,14 @@ func (r Report) explainRecoveries(c Condition) Condition {
 		}
 	}
 
+	if len(lines) > maxExplained {
+		const shown = maxExplained - 1
+		lines = append(lines[:shown], fmt.Sprintf(
+			"and %d more that have asked for automatic recovery: see sudo shimctl workloads", len(lines)-shown))
+	}
+
 	c.Recoveries = nil // other members would read the marks as forecasts
-	c.Details = union(lines[:min(len(lines), maxExplained)], c.Details)
+	c.Details = union(lines, c.Details)
 	if recovering > 0 && recovering == len(c.Applications) {
 		return c.Wait("wait for the recovery. If the server returns before it, nothing is lost", "", "")
 	}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -62,5 +63,21 @@ func TestApplication_NamesWhyTheWholeForecastFails(t *testing.T) {
 
 	if want := []string{"no automatic recovery: no Node"}; !slices.Equal(a.Why, want) {
 		t.Errorf("got %q, want %q", a.Why, want)
+	}
+}
+
+func TestReport_ShowsOrCountsEveryRecovery(t *testing.T) {
+	for count, want := range map[int]string{4: "shop/app3 ", 5: "shop/app4 ", 6: "and 2 more", 30: "and 26 more"} {
+		var pinned, forecast Condition
+		for i := range count {
+			name := fmt.Sprint("shop/app", i)
+			pinned.Applications = append(pinned.Applications, name)
+			forecast.Recoveries = append(forecast.Recoveries, Recovery{Application: name})
+		}
+
+		got := Report{forecast}.explainRecoveries(pinned).Details
+		if !strings.HasPrefix(got[len(got)-1], want) {
+			t.Errorf("%d applications: got %q, want %q last", count, got, want)
+		}
 	}
 }
