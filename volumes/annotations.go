@@ -74,8 +74,8 @@ func (v Volume) AcceptedLoss() time.Duration {
 	return parseDuration(v.annotation(RecoverAnnotation), backupsPerLoss*minInterval)
 }
 
-// WantsRecovery reports whether the claim has opted in, possibly with an invalid value.
-func (v Volume) WantsRecovery() bool { return rules.AsksForRecovery(v.annotation(RecoverAnnotation)) }
+// WantsRecovery reports whether the claim has opted in, possibly with an invalid value or key.
+func (v Volume) WantsRecovery() bool { return v.PVC != nil && rules.AsksForRecovery(v.PVC.ObjectMeta) }
 
 // WhyNoRecovery returns a phrase that follows the claim's name; "" if it has an AcceptedLoss.
 func (v Volume) WhyNoRecovery() string {
@@ -85,6 +85,9 @@ func (v Volume) WhyNoRecovery() string {
 	switch {
 	case v.AcceptedLoss() > 0:
 		return ""
+	case value == "" && v.WantsRecovery():
+		return fmt.Sprintf("has %s, which has no effect: use the annotation %s",
+			rules.MistypedOptIn(v.PVC.ObjectMeta), RecoverAnnotation)
 	case value == "":
 		return "needs the annotation " + RecoverAnnotation + ", with " + valid
 	case !v.WantsRecovery():
@@ -206,7 +209,7 @@ func (v Volume) AnnotationErrors() (all []error) {
 	if _, err := parseExcluded(v.annotation(ExcludeAnnotation)); err != nil {
 		all = append(all, err)
 	}
-	if v.WantsRecovery() && v.AcceptedLoss() == 0 {
+	if v.annotation(RecoverAnnotation) != "" && v.WantsRecovery() && v.AcceptedLoss() == 0 {
 		all = append(all, errors.New("the claim "+v.WhyNoRecovery()))
 	}
 	if v.PVC == nil {

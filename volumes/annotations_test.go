@@ -115,3 +115,33 @@ func TestVolume_MistypedKeyIsReported(t *testing.T) {
 		t.Errorf("our own annotation is reported: %v", errs)
 	}
 }
+
+func TestVolume_MistypedOptInWantsRecovery(t *testing.T) {
+	wants := map[string]bool{
+		"kineshim/recovery": true, "kineshim.io/recover": true, "Kineshim/Recover": true, "kineshim/auto-recover": true,
+		"example.com/recover": false, "recover": false, "kineshim/bakup": false, BackupAnnotation: false,
+		PauseAnnotation: false, IntervalAnnotation: false, ExcludeAnnotation: false, SyncAnnotation: false,
+	}
+	for i := range RecoverAnnotation {
+		wants[RecoverAnnotation[:i]+RecoverAnnotation[i+1:]] = true
+	}
+
+	for key, want := range wants {
+		labeled := annotated("", "")
+		labeled.PVC.Labels = map[string]string{key: "15m"}
+		for _, v := range []Volume{annotated(key, "15m"), labeled} {
+			if v.WantsRecovery() != want || v.AcceptedLoss() > 0 || (want && !strings.Contains(v.WhyNoRecovery(), key)) {
+				t.Errorf("%s: WantsRecovery() = %t, with %q; want %t", key, v.WantsRecovery(), v.WhyNoRecovery(), want)
+			}
+
+			v.PVC.Annotations[RecoverAnnotation] = "off"
+			if v.WantsRecovery() {
+				t.Errorf("%s overrides %s=off", key, RecoverAnnotation)
+			}
+		}
+
+		if annotated(key, "off").WantsRecovery() {
+			t.Errorf("%s=off opts in", key)
+		}
+	}
+}

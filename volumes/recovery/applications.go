@@ -101,6 +101,18 @@ func (f facts) isTheirs(v volumes.Volume) bool {
 	return v.Server == f.other.Name || leaving || f.isRecovering(v)
 }
 
+// leftBehind returns the other server's claims that haven't opted in, and share an instance with one
+// of the recovered claims.
+func (f facts) leftBehind(recovered []volumes.Volume) []volumes.Volume {
+	others := slices.DeleteFunc(slices.Clone(f.volumes), func(v volumes.Volume) bool {
+		return !f.isTheirs(v) || v.WantsRecovery()
+	})
+	if len(others) == 0 {
+		return nil
+	}
+	return siblingsOf(recovered, others, claimsByInstance(owners(f.cluster, f.volumes)))
+}
+
 // claimsByInstance returns the claims of each set of pods that share a namespace and an
 // instanceLabel.
 func claimsByInstance(pods []core.Pod) [][]string {

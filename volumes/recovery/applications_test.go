@@ -138,6 +138,13 @@ func TestFacts_OneSiblingsObstacleHoldsBackAll(t *testing.T) {
 		`shop/media has the invalid value "soon"`: func(f *facts) {
 			f.volumes[1].PVC.Annotations[volumes.RecoverAnnotation] = "soon"
 		},
+		`shop/media has the annotation "kineshim/recovery"`: func(f *facts) {
+			f.volumes[1].PVC.Annotations = map[string]string{"kineshim/recovery": "15m"}
+		},
+		`shop/media has the label "kineshim/recover"`: func(f *facts) {
+			claim := f.volumes[1].PVC
+			claim.Labels, claim.Annotations = claim.Annotations, nil
+		},
 		"shop/media has an unfinished move": func(f *facts) {
 			f.volumes[1].Server, f.journals["media"] = "", volumes.Journal{Operation: volumes.Move, From: "node1"}
 		},
@@ -202,5 +209,28 @@ func TestFacts_AddNoSiblingToAJournalThatLacksIt(t *testing.T) {
 	all := f.candidates()
 	if len(all) != 1 || !all[0].resumes || all[0].String() != "shop/data" || f.permits(all[0]) {
 		t.Errorf("candidates() = %v, of which %q may begin; want only to resume shop/data", all, f.permitted())
+	}
+}
+
+func TestRecovered_NamesOnlyASiblingThatStaysBehind(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*facts)
+		named  bool
+	}{
+		"a sibling":         {func(*facts) {}, true},
+		"only a Deployment": {leaveOnlyDeployment(1), true},
+		"another instance":  {func(f *facts) { f.web().Labels[instanceLabel] = "wiki" }, false},
+		"a claim on node2":  {func(f *facts) { f.volumes[1].Server = "node2" }, false},
+	} {
+		f := twoPods()
+		f.volumes[0].Server, f.volumes[1].PVC.Annotations = "node2", nil
+		c.change(f)
+		known := volumes.Catalog{"data": {Source: volumes.Source{Server: "node2"},
+			Origin: volumes.Origin{At: time.Now(), LastAlive: lostAt}}}
+
+		got := recovered("node2", f.volumes, known, *f)
+		if strings.HasSuffix(got.Remedy[0], ": shop/media") != c.named || len(got.Cases()) != 1 {
+			t.Errorf("%s: got %+v; want one case, and shop/media named: %t", name, got, c.named)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -71,6 +72,14 @@ func (last failure) next(err error, wasted bool) failure {
 		f.delay = f.backoff
 	}
 	return f
+}
+
+// wait describes the delay. Those above a minute are whole minutes.
+func (last failure) wait() string {
+	if last.delay <= time.Minute {
+		return "a minute"
+	}
+	return fmt.Sprintf("%.0f minutes", last.delay.Minutes())
 }
 
 // isDue requires mu.

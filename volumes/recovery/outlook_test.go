@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -148,7 +149,7 @@ func TestRecovered_KeepsTheLatestInALongList(t *testing.T) {
 		known[v.UID] = volumes.Entry{Source: volumes.Source{Server: "node2"}, Origin: volumes.Origin{At: at, LastAlive: at}}
 	}
 
-	submitted := health.Report{recovered("node2", all, known)}.Sanitized()
+	submitted := health.Report{recovered("node2", all, known, facts{})}.Sanitized()
 	if got := submitted[0].Cases()[0]; !strings.HasPrefix(got, "shop/data29 ") {
 		t.Errorf("the first case is %q, want the latest recovery", got)
 	}
@@ -164,5 +165,33 @@ func TestWatch_PromisesARecoveryDespiteARemark(t *testing.T) {
 	want := []health.Recovery{{Application: "shop/wiki", Remark: "one; two"}}
 	if got := r.forecast; !slices.Equal(got.Recoveries, want) || len(got.Details) > 0 {
 		t.Errorf("the forecast is %+v, want %v without details", got, want)
+	}
+}
+
+func TestWatch_SaysWhenAFailedAttemptIsRepeated(t *testing.T) {
+	c := recoverable().candidates()[0]
+	for delay, want := range map[time.Duration]string{firstRetry: "a minute", lastRetry: "60 minutes"} {
+		r := Recoverer{failures: map[string]failure{c.String(): {err: errors.New("no NAS"), delay: delay}}}
+		r.addToForecast(facts{}, c)
+
+		if got := r.forecast.Details[0]; !strings.HasSuffix(got, "(retrying within "+want+"): no NAS") {
+			t.Errorf("the forecast is %q, want a retry within %s", got, want)
+		}
+	}
+}
+
+func TestWatch_NamesARefusedApplicationOnce(t *testing.T) {
+	s := newSite(t, "wiki")
+	r := s.recoverer()
+	f, err := r.observe(t.Context())
+	s.check(err)
+
+	s.maintenance = "node2" // only the restore's plan sees this
+	all, err := r.judge(t.Context(), f)
+	s.check(err)
+	r.addToForecast(f, all[0])
+
+	if got := r.forecast.Details[0]; !strings.HasPrefix(got, "shop/wiki: pod shop/wiki-0 can't start on node2") {
+		t.Errorf("the forecast is %q, want the application and then its pod", got)
 	}
 }

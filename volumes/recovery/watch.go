@@ -38,11 +38,12 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 		return []health.Condition{r.forecast, r.recovered}, false, true, nil
 	}
 
-	r.recovered = recovered(here, r.settled(all), known)
 	r.forecast = health.Fail(health.VolumeRecoveryUnready, "",
 		"%s may not be able to recover an application automatically.", here).Do(remedy)
 
 	f, candidates, err := r.assess(ctx, all)
+	r.recovered = recovered(here, r.settled(all), known, f)
+
 	var prospects []prospect
 	var daemon daemonView
 	if len(candidates) > 0 || err != nil {
@@ -124,7 +125,7 @@ func (r *Recoverer) judge(ctx context.Context, f facts) ([]candidate, error) {
 
 	missing := restic.Installed(ctx)
 	for i, c := range candidates {
-		candidates[i].Obstacle = cmp.Or(c.Obstacle, firstLine(missing), firstLine(plan.Refusals[c.claims[0].Ref()]))
+		candidates[i].Obstacle = cmp.Or(c.Obstacle, firstLine(missing), c.reason(plan.Refusals[c.claims[0].Ref()]))
 	}
 	return candidates, nil
 }
@@ -134,13 +135,15 @@ func (r *Recoverer) addToForecast(f facts, c candidate) {
 		c.Obstacle, c.late = "", ""
 	}
 
-	switch failed := r.failures[c.String()].err; {
+	last := r.failures[c.String()]
+	failed := last.err
+	switch {
 	case c.Obstacle != "":
 	case f.silentFor(After+doubtGrace) && !f.verdict.GetLost():
 		c.Obstacle = errUnconfirmed.Error()
 	case errors.Is(failed, restore.ErrCalledOff), errors.Is(failed, restore.ErrSourceAlive):
 	case failed != nil && !errors.Is(failed, errUnconfirmed):
-		c.Obstacle = "the last attempt has failed: " + firstLine(failed)
+		c.Obstacle = fmt.Sprintf("the last attempt has failed (retrying within %s): %s", last.wait(), c.reason(failed))
 	}
 
 	for _, name := range c.Workloads {
@@ -159,6 +162,12 @@ func (r *Recoverer) addToForecast(f facts, c candidate) {
 	}
 }
 
+// reason leaves out the list of claims that a restore's error begins with, because the forecast
+// names the application itself.
+func (c candidate) reason(err error) string {
+	return strings.TrimPrefix(firstLine(err), c.String()+": ")
+}
+
 // firstLine leaves out a restore's advice to its operator. It returns "" for nil.
 func firstLine(err error) string {
 	if err == nil {
@@ -169,11 +178,12 @@ func firstLine(err error) string {
 }
 
 // recovered returns the result of VolumeRecovered. The latest recovery comes first, because reports and
-// messages omit lines at the end.
-func recovered(here string, all []volumes.Volume, known volumes.Catalog) health.Condition {
+// messages omit lines at the end. Without facts, it names no claims that were left behind.
+func recovered(here string, all []volumes.Volume, known volumes.Catalog, f facts) health.Condition {
 	c := health.Fail(health.VolumeRecovered, "",
 		"%s has recovered applications from their backups, without their latest changes.", here)
 
+	var claims []volumes.Volume
 	latestFirst := func(a, b volumes.Volume) int { return known[b.UID].Origin.At.Compare(known[a.UID].Origin.At) }
 	for _, v := range slices.SortedStableFunc(slices.Values(all), latestFirst) {
 		e := known[v.UID]
@@ -181,6 +191,7 @@ func recovered(here string, all []volumes.Volume, known volumes.Catalog) health.
 		if o.LastAlive.IsZero() || e.Source.Server != here || time.Since(o.At).Abs() > reportedFor {
 			continue
 		}
+		claims = append(claims, v)
 
 		period := "any files from shortly before " + catalog.Format(o.LastAlive)
 		if !o.BackupTime.IsZero() {
@@ -190,6 +201,13 @@ func recovered(here string, all []volumes.Volume, known volumes.Catalog) health.
 			Do(fmt.Sprintf("check the applications. If %s was only cut off, it has later changes too", o.From),
 				fmt.Sprintf("when %s returns, it renames those directories to NAME.replaced-TIME, and keeps them. "+
 					"To list them there: sudo shimctl volumes", o.From))
+	}
+
+	// This is a step, because each new detail would be another message.
+	if left := f.leftBehind(claims); len(left) > 0 {
+		c.Remedy = slices.Insert(c.Remedy, 0, fmt.Sprintf("check that the recovered files fit these claims of the same "+
+			"applications, which haven't opted in, and stay on %s with their latest files: %s",
+			f.verdict.GetServer(), strings.Join(refsOf(left), ", ")))
 	}
 	return c.PassIfEmpty()
 }

@@ -18,10 +18,40 @@ const (
 	RecoverAnnotation = "kineshim/recover"
 )
 
-// AsksForRecovery reports whether a value of RecoverAnnotation opts in. An invalid one does, so that
-// it is reported as an obstacle.
-func AsksForRecovery(value string) bool {
-	return strings.TrimSpace(value) != "" && !textinput.IsOff(value)
+// AsksForRecovery reports whether a claim opts in. One with an invalid value or a mistyped key does,
+// so that it is an obstacle. Otherwise, the rest of its application would be rolled back without it.
+func AsksForRecovery(claim metav1.ObjectMeta) bool {
+	return optsIn(claim.Annotations[RecoverAnnotation]) || MistypedOptIn(claim) != ""
+}
+
+func optsIn(value string) bool { return strings.TrimSpace(value) != "" && !textinput.IsOff(value) }
+
+// MistypedOptIn names the annotation or label that a claim has in place of RecoverAnnotation, if any.
+func MistypedOptIn(claim metav1.ObjectMeta) string {
+	if strings.TrimSpace(claim.Annotations[RecoverAnnotation]) != "" {
+		return ""
+	}
+
+	if key := findOptIn(claim.Annotations); key != "" {
+		return fmt.Sprintf("the annotation %.80q", key)
+	}
+	if key := findOptIn(claim.Labels); key != "" {
+		return fmt.Sprintf("the label %.80q", key)
+	}
+	return ""
+}
+
+// findOptIn returns the first key that resembles RecoverAnnotation, and whose value opts in.
+func findOptIn(values map[string]string) string {
+	const word = "recover"
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		name := strings.ToLower(key[strings.LastIndex(key, "/")+1:])
+		resembles := strings.Contains(name, word) || textinput.Suggest(name, []string{word}) != ""
+		if resembles && isMeantForKineshim(key) && optsIn(values[key]) {
+			return key
+		}
+	}
+	return ""
 }
 
 // IgnoredKeys describes an object's annotations and labels that are meant for kineshim, but have no

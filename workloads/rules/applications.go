@@ -136,6 +136,6 @@ func (c *Cluster) locate(p *core.Pod, v core.Volume, podOn []string) Volume {
 func (c *Cluster) asksForRecovery(p *core.Pod) bool {
 	return slices.ContainsFunc(p.Spec.Volumes, func(v core.Volume) bool {
 		claim, _ := c.volumeOf(p, v)
-		return AsksForRecovery(c.indexed().claims[p.Namespace+"/"+claim].Annotations[RecoverAnnotation])
+		return AsksForRecovery(c.indexed().claims[p.Namespace+"/"+claim].ObjectMeta)
 	})
 }
