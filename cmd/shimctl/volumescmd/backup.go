@@ -166,6 +166,11 @@ func (s *session) backUpAll(ctx context.Context, refs []string) error {
 	for _, group := range groups {
 		failed = errors.Join(failed, s.backUp(ctx, group))
 	}
+
+	// refreshForecast wouldn't help: this server's forecast is about the other one's claims.
+	if slices.ContainsFunc(chosen, volumes.Volume.WantsRecovery) {
+		fmt.Fprintln(s.app.Stdout, "The other server updates its forecast of automatic recovery within a minute.")
+	}
 	return cmp.Or(ctx.Err(), failed)
 }
 
