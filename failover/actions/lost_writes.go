@@ -32,7 +32,7 @@ func saveLostWrites(ctx context.Context, n *datanode.Node) error {
 	}
 
 	showProgress(n)(postgres.Progress{Step: "checking for lost writes"})
-	id, list, err := findLostWrites(ctx, n, in.Raft.WasSplit)
+	id, list, err := findLostWrites(ctx, n, in)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func doubtOfLoss(in *decide.Input) string {
 
 // findLostWrites returns the name of this node's set of lost writes, and what lists them.
 func findLostWrites(
-	ctx context.Context, n *datanode.Node, afterSplit bool,
+	ctx context.Context, n *datanode.Node, in *decide.Input,
 ) (id string, list lostwrites.Lister, err error) {
 	if pg := n.State().Postgres; pg.FailedStarts > 0 {
 		id = fmt.Sprintf("%d-%X-unread", pg.Data.Timeline, uint64(pg.Data.MinRecovery))
@@ -80,7 +80,12 @@ func findLostWrites(
 			return "PostgreSQL doesn't start here, so it is unknown whether there are any changes", nil
 		}, nil
 	}
-	tail, err := n.Postgres.FindTail(ctx, afterSplit)
+
+	search := postgres.TailSearch{OwnTimelines: in.Raft.WasSplit}
+	if in.IsOverruledPrimary() {
+		search = postgres.TailSearch{OwnTimelines: true, LatestFork: in.SuccessorsFork()}
+	}
+	tail, err := n.Postgres.FindTail(ctx, search)
 	id = fmt.Sprintf("%d-%X", tail.Timeline, uint64(tail.Fork))
 	return id, func(add func(*pb.LostChange) error) (string, error) { return listTail(ctx, n, tail, add) }, err
 }

@@ -56,7 +56,7 @@ type Standby interface {
 	// Freeze returns a damage.Finding, beside the position, if the replay can't reach that.
 	Freeze(ctx context.Context) (record.LSN, error)
 	CheckUpstream(ctx context.Context) error
-	FindTail(ctx context.Context, afterSplit bool) (postgres.Tail, error)
+	FindTail(ctx context.Context, search postgres.TailSearch) (postgres.Tail, error)
 	ReadTailCommits(ctx context.Context, t postgres.Tail) (postgres.TailCommits, error)
 	Prewarm()
 	SkipTimelines(ctx context.Context, n uint32) error

@@ -23,7 +23,7 @@ func (in *Input) MayHoldLostWrites() bool {
 	switch {
 	case !hasData, local.SystemID != rec.SystemID, followedPrimary:
 		return false
-	case rec.EpochState().MustCheckLostWrites, in.Raft.WasSplit:
+	case rec.EpochState().MustCheckLostWrites, in.Raft.WasSplit, in.mayBeOverruled():
 		return true
 	case wroteItsTimeline: // its successor was verified, so its extra WAL was never acknowledged
 		return false
@@ -33,6 +33,34 @@ func (in *Input) MayHoldLostWrites() bool {
 
 	// Any extra WAL of a former standby was on the primary's disk once.
 	return local.Timeline < rec.Timeline
+}
+
+// mayBeOverruled reports whether an operator may have given up writes that this node has, by a forced
+// promotion or serve --alone.
+func (in *Input) mayBeOverruled() bool {
+	epoch := in.Record.EpochState()
+
+	// The cluster may have paired with a substitute, before this machine was enrolled again.
+	missedLossyEpoch := in.foreignTimeline() && in.Record.LastLossyEpoch() >= in.Local.MarkerEpoch
+	pairedSince := epoch.LossyEpoch == 0
+
+	return epoch.ForcedByOperator || (missedLossyEpoch && pairedSince)
+}
+
+// IsOverruledPrimary reports whether this node may have served on timelines that its successor never
+// saw, because an operator has promoted that one.
+func (in *Input) IsOverruledPrimary() bool { return in.mayBeOverruled() && in.foreignTimeline() }
+
+// SuccessorsFork returns where the other node began its first timeline after it overruled this one; 0
+// if the record doesn't say. The history files may agree beyond that: each node may have begun a
+// timeline with the same number at the same position.
+func (in *Input) SuccessorsFork() record.LSN {
+	lossyEpoch, forks := in.Record.LastLossyEpoch(), in.Record.Forks
+	first := slices.IndexFunc(forks, func(f record.Fork) bool { return f.Epoch >= lossyEpoch })
+	if lossyEpoch == 0 || first < 0 || forks[first].Primary != in.Other {
+		return 0
+	}
+	return forks[first].SwitchLSN
 }
 
 // WasPrimaryOfItsTimeline reports whether this node wrote the end of its WAL itself. An interrupted
@@ -48,7 +76,7 @@ func (in *Input) WasPrimaryOfItsTimeline() bool {
 // standby, provided that the standby's disk has lost nothing. Only an operator can replace a solo
 // primary, whose commits don't wait.
 func (in *Input) HoldsCommitsInFlight() bool {
-	return in.WasPrimaryOfItsTimeline() && !in.Record.EpochState().ForcedByOperator
+	return in.WasPrimaryOfItsTimeline() && !in.mayBeOverruled()
 }
 
 // MustStartToListWrites reports whether a rebuild waits for an attempt to start PostgreSQL, without

@@ -23,11 +23,19 @@ func TestMayHoldLostWrites(t *testing.T) {
 		c.Why = record.NoteUnverified
 		setRecord(in, after(pairedRecord(), c, timelineOf("b", 3, 1000)))
 	}
+	forced := func(in *Input) {
+		c := promotionOf("b", 2)
+		c.Kind = record.Force
+		setRecord(in, after(soloRecord(), c, timelineOf("b", 4, 1000)))
+	}
 
 	for name, c := range map[string]struct {
 		set  changes
 		want bool
 	}{
+		"an overruled primary":                     {changes{forced}, true},
+		"an overruled primary that is stopped":     {changes{forced, stopped}, true},
+		"overruled, and a substitute has paired":   {changes{forced, paired}, true},
 		"a former primary":                         {changes{diverged}, false},
 		"a former primary that is stopped":         {changes{stopped, restarted}, false},
 		"a former primary that isn't observed":     {changes{unobserved}, true},

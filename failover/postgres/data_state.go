@@ -168,6 +168,23 @@ type Tail struct {
 	Fork, End              record.LSN
 }
 
+// TailSearch is what the timeline histories can't tell about a Tail.
+type TailSearch struct {
+	// OwnTimelines is true if the timelines that this node began after the fork count too, as after a
+	// split or a forced promotion. The peer may have used their numbers.
+	OwnTimelines bool
+	// LatestFork is where the histories have diverged at the latest; 0 if that isn't known.
+	LatestFork record.LSN
+}
+
+// Fork corrects the position at which the timeline histories diverge.
+func (s TailSearch) Fork(byHistories record.LSN) record.LSN {
+	if s.LatestFork == 0 {
+		return byHistories
+	}
+	return min(byHistories, s.LatestFork)
+}
+
 // TailCommits are the transactions that committed in a Tail.
 type TailCommits struct {
 	// XIDs are their IDs, which PostgreSQL shows as xmin of the rows that they wrote.

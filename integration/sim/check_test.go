@@ -193,6 +193,7 @@ func (c *checker) recordChanged(old *record.Record) {
 				"the cluster moves to a database that %s doesn't have, or to a replaced member", m.name)
 		case e.Kind == record.Force && !e.Notes().Fallback:
 			c.must(c.mayForce, "a promotion is forced, though no operator asked for it")
+			c.leavesUnsaved(m)
 			c.acceptLoss(m)
 		case (e.Kind == record.Promote || e.Kind == record.Force) && e.Notes().UnverifiedPromotion && !c.has(m):
 			c.must(m.pg.injured, "%s is promoted without acknowledged writes", m.name)
@@ -218,8 +219,9 @@ func (c *checker) alone(m *machine, r *record.Record, promisedNoLoss bool) {
 	c.rec, c.index = r, 0
 	c.must(c.has(m) || !promisedNoLoss || overruled || m.pg.injured,
 		"the operator was assured that %s has everything, and it lacks revision %d", m.name, c.w.wal[c.floor].revision)
-	c.acceptLoss(m)
 	c.unsaved, c.movedIn = 0, 0
+	c.leavesUnsaved(m)
+	c.acceptLoss(m)
 	clear(c.records)
 }
 

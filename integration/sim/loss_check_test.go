@@ -89,10 +89,20 @@ func (c *checker) resumesWithLoss(m *machine) {
 		"%s reuses revisions, although %s was reachable when it started", m.name, other.name)
 }
 
-// loses accepts that the primary continues without writes. The other node must save those that it
-// has.
+// loses accepts that the primary continues without writes, although no operator has agreed.
 func (c *checker) loses(primary *machine) {
+	c.leavesUnsaved(primary)
+	c.losses++
+	c.acceptLoss(primary)
+}
+
+// leavesUnsaved notes the acknowledged writes that only the other node has. It must save them.
+func (c *checker) leavesUnsaved(primary *machine) {
 	log, survivor := c.w.wal, &primary.other().pg.dir
+	if survivor.system != c.rec.SystemID { // nothing compares the databases before and after an upgrade
+		return
+	}
+
 	newest := c.floor
 	for !log.holds(survivor.tip, newest) {
 		newest = log[newest].parent
@@ -100,9 +110,6 @@ func (c *checker) loses(primary *machine) {
 	if survivor.complete && !log.holds(primary.pg.dir.tip, newest) {
 		c.unsaved = newest
 	}
-
-	c.losses++
-	c.acceptLoss(primary)
 }
 
 // copies checks the source of a rewind or a clone.

@@ -44,9 +44,73 @@ var lostWALScenarios = []scenario{
 		w.b.takesOver(time.Minute)
 		w.requireNoLoss()
 	}},
+
+	{"an overruled solo primary saves its writes", func(w *world) {
+		off(w.b)
+		w.await("a is solo", 10*second, w.solo)
+		w.overruleSoloPrimary()
+		w.returnsWithLostWrites()
+	}},
+	{"an overruled primary saves the writes of a timeline that its successor has begun too", func(w *world) {
+		w.resumeWithoutStandby()
+		w.overruleSoloPrimary()
+		w.returnsWithLostWrites()
+	}},
+	{"an overruled primary saves its writes after its successor has restarted", func(w *world) {
+		w.resumeWithoutStandby()
+		w.overruleSoloPrimary()
+		w.sleep(20 * second)
+		w.b.suffer("power", second)
+		w.sleep(2 * second)
+		w.b.takesOver(time.Minute)
+		w.returnsWithLostWrites()
+	}},
+	{"an overruled primary saves the writes after its successor's corrupt record", func(w *world) {
+		w.loseToCorruptRecord()
+		w.forceNamingLoss(2)
+		w.returnsWithLostWrites()
+	}},
+	{"an overruled primary saves its writes when it is enrolled after serve --alone", func(w *world) {
+		w.resumeWithoutStandby()
+		off(w.a, w.w)
+		on(w.b)
+		w.sleep(10 * second)
+		w.require(w.b.serveAlone(), "b refuses to serve alone")
+		w.b.takesOver(time.Minute)
+
+		w.replaceAll()
+		w.a.savesLostWrites()
+	}},
+}
+
+// resumeWithoutStandby leaves a serving on a timeline that begins at the end of b's WAL.
+func (w *world) resumeWithoutStandby() {
+	w.catch("both have the same WAL", func() bool { return w.a.pg.dir.tip == w.b.pg.dir.tip })
+	off(w.machines...)
+	on(w.a, w.w)
+	w.a.takesOver(time.Minute)
+}
+
+// overruleSoloPrimary turns a off after it has acknowledged a write, and forces the promotion of b.
+func (w *world) overruleSoloPrimary() {
+	w.a.takesOver(10 * second)
+	off(w.a)
+	on(w.b)
+	w.b.force(time.Minute)
+	w.b.takesOver(time.Minute)
+}
+
+func (w *world) returnsWithLostWrites() {
+	on(w.a)
+	w.a.savesLostWrites()
+	w.b.rearms()
+	w.b.reportsLostWrites(w.a, "WRITES MAY HAVE BEEN LOST")
 }
 
 var lostWALMutants = []mutant{
+	broken("overruled-primary-unchecked", "a primary that an operator has replaced saves its writes",
+		byScenario("an overruled solo primary"),
+		inside(inDecide, "func (in *Input) mayBeOverruled() bool {", "return false")),
 	broken("erased-forks-trusted", "a fallback that restarts before its promotion is unverified",
 		byScenario("a fallback loses WAL"), always(inDecide, "len(in.Record.Forks) > 0")),
 	broken("failed-start-ends-wait", "only a comparison of the WAL shortens the wait after a restart",

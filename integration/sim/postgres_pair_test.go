@@ -217,7 +217,7 @@ func (p *pgPair) freeze(s pgServer) record.LSN {
 
 func (p *pgPair) findTail(s pgServer, afterSplit bool) (tail postgres.Tail, hasCommits bool) {
 	p.Helper()
-	tail, err := s.FindTail(p.ctx, afterSplit)
+	tail, err := s.FindTail(p.ctx, postgres.TailSearch{OwnTimelines: afterSplit})
 	p.ok(err)
 	commits, err := s.ReadTailCommits(p.ctx, tail)
 	p.ok(err)

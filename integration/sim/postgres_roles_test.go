@@ -128,22 +128,22 @@ func (db *database) identify() timelines.Peer {
 }
 
 // FindTail knows only timelines and positions, as the real one does, and not the tree of records.
-func (s server) FindTail(ctx context.Context, afterSplit bool) (tail postgres.Tail, err error) {
+func (s server) FindTail(ctx context.Context, search postgres.TailSearch) (tail postgres.Tail, err error) {
 	err = s.as(ctx, false, func() error {
 		peer, err := s.readPeer()
 		if err != nil {
 			return err
 		}
 		self := s.db.identify()
-		if self.Timeline == peer.dir.timeline && !afterSplit {
+		if self.Timeline == peer.dir.timeline && !search.OwnTimelines {
 			return nil
 		}
 
 		own := append(self.Forks, timelines.Span{Timeline: self.Timeline, End: timelines.Unbounded})
-		fork := timelines.ForkPoint(own, peer.identify())
+		fork := search.Fork(timelines.ForkPoint(own, peer.identify()))
 		first := own[slices.IndexFunc(own, func(t timelines.Span) bool { return t.End >= fork })]
 		last := first
-		if afterSplit {
+		if search.OwnTimelines {
 			last = own[len(own)-1]
 		}
 

@@ -106,8 +106,16 @@ func withLostWrites(ctx context.Context, a *command.App, f func(*client.Node, []
 	if other := n.Status.Member(n.Status.OtherData(self)); other.GetState().GetLostWrites() != "" {
 		return fmt.Errorf("%s has no lost writes, but %s does: run this command there", self, other.GetName())
 	}
-	_, err = fmt.Fprintf(a.Stdout, "%s has no lost writes.\n", self)
+	_, err = fmt.Fprintln(a.Stdout, describeEmptyArchive(self, n.Status.Member(self).GetState()))
 	return err
+}
+
+// describeEmptyArchive doesn't rule out lost writes on a server that has yet to rejoin.
+func describeEmptyArchive(name string, state *proto.NodeState) string {
+	if state.GetGateOpen() || state.GetStreaming() {
+		return name + " has no lost writes."
+	}
+	return name + " has saved no lost writes so far. It checks for them when it rejoins the cluster: see shimctl status."
 }
 
 func listLost(ctx context.Context, a *command.App, n *client.Node, sets []*lostSet, format command.Format) error {

@@ -138,7 +138,7 @@ func TestFindTail_AfterASplitIncludesTheNodesOwnTimelines(t *testing.T) {
 		t.Fatalf("the timelines are %d and %d; want the same number", own, peer)
 	}
 
-	tail, err := a.FindTail(ctx, true)
+	tail, err := a.FindTail(ctx, postgres.TailSearch{OwnTimelines: true})
 	Check(t, "find the tail", err)
 	commits, err := a.ReadTailCommits(ctx, tail)
 	Check(t, "read the tail", err)
@@ -173,7 +173,7 @@ func TestFallback_SkipsTimelinesAndTheOtherNodeFindsItsCommits(t *testing.T) {
 
 	Check(t, "start", a.Start(ctx, nil))
 	Check(t, "replay", a.AwaitReplay(ctx, nil))
-	tail, err := a.FindTail(ctx, false)
+	tail, err := a.FindTail(ctx, postgres.TailSearch{})
 	Check(t, "find the tail", err)
 	// Preallocated WAL files have no header. With this many, one is likely to be listed first.
 	for i := range 300 {

@@ -18,17 +18,17 @@ import (
 
 // FindTail asks the peer, which must be a primary, where its history diverges from this standby's.
 // The tail is empty if the standby has nothing beyond that point. It ends with the timeline that
-// the peer left, because any later one that this node began never served. After a split, those count
-// too, and the peer may have used their numbers.
-func (s *Standby) FindTail(ctx context.Context, afterSplit bool) (postgres.Tail, error) {
-	t, err := s.findTail(ctx, afterSplit)
+// the peer left, because any later one that this node began never served, unless the search says
+// otherwise.
+func (s *Standby) FindTail(ctx context.Context, search postgres.TailSearch) (postgres.Tail, error) {
+	t, err := s.findTail(ctx, search)
 	if err != nil {
 		return postgres.Tail{}, fmt.Errorf("find diverged WAL: %w", err)
 	}
 	return t, nil
 }
 
-func (s *Standby) findTail(ctx context.Context, afterSplit bool) (postgres.Tail, error) {
+func (s *Standby) findTail(ctx context.Context, search postgres.TailSearch) (postgres.Tail, error) {
 	stream, err := s.dialer.PeerStream(ctx)
 	if err != nil {
 		return postgres.Tail{}, err
@@ -39,7 +39,7 @@ func (s *Standby) findTail(ctx context.Context, afterSplit bool) (postgres.Tail,
 		return postgres.Tail{}, err
 	}
 	o, err := s.monitor.Observe(ctx)
-	allCameFromPeer := o.Timeline == peer.Timeline && !afterSplit
+	allCameFromPeer := o.Timeline == peer.Timeline && !search.OwnTimelines
 	if err != nil || allCameFromPeer {
 		return postgres.Tail{}, err
 	}
@@ -52,11 +52,11 @@ func (s *Standby) findTail(ctx context.Context, afterSplit bool) (postgres.Tail,
 		return postgres.Tail{}, err
 	}
 
-	fork := timelines.ForkPoint(own, peer)
+	fork := search.Fork(timelines.ForkPoint(own, peer))
 	// There is one, because the last timeline has no end.
 	first := own[slices.IndexFunc(own, func(t timelines.Span) bool { return t.End >= fork })]
 	last := first
-	if afterSplit {
+	if search.OwnTimelines {
 		last = own[len(own)-1]
 	}
 	return postgres.Tail{

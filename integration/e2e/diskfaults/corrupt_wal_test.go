@@ -114,6 +114,7 @@ func TestRemedy_StandbyWithCorruptWALIsForced(t *testing.T) {
 	begin(t, false)
 	r, a, b := remedyRig(t)
 	r.corruptUnreplayedWAL(a, b)
+	r.writeDoomed(a)
 	r.cutPower(a)
 	r.refusesToTakeOver(b)
 
@@ -134,5 +135,11 @@ func TestRemedy_StandbyWithCorruptWALIsForced(t *testing.T) {
 	r.asShop(b, "INSERT INTO acknowledged VALUES ('after the loss')")
 
 	r.must(r.Start(r.ctx, a))
+	listed := r.recoversDoomedKeys(a)
+	if rows := r.dumpKept(a, listed, "acknowledged"); !strings.Contains(rows, corruptedRow+"\nsecond\nthird\n") {
+		t.Errorf("the kept directory lacks acknowledged rows: %s", rows)
+	}
+
+	r.discardLostWrites(a)
 	r.endsWithRows("1")
 }
