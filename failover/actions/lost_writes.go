@@ -58,7 +58,7 @@ func saveLostWrites(ctx context.Context, n *datanode.Node) error {
 // doubtOfLoss returns what extra commits on this node prove. It affects only what is reported.
 func doubtOfLoss(in *decide.Input) string {
 	switch {
-	case in.Local.StartFailed:
+	case in.Local.StartFailed, in.HasAbandonedDatabase():
 		return pb.DoubtUnknown
 	case in.Raft.WasSplit:
 		return pb.DoubtNone
@@ -74,11 +74,13 @@ func doubtOfLoss(in *decide.Input) string {
 func findLostWrites(
 	ctx context.Context, n *datanode.Node, in *decide.Input,
 ) (id string, list lostwrites.Lister, err error) {
+	if in.HasAbandonedDatabase() {
+		id = fmt.Sprintf("database-%d", in.Local.SystemID)
+		return id, unlisted("the cluster has returned to its database from before the upgrade of PostgreSQL"), nil
+	}
 	if pg := n.State().Postgres; pg.FailedStarts > 0 {
 		id = fmt.Sprintf("%d-%X-unread", pg.Data.Timeline, uint64(pg.Data.MinRecovery))
-		return id, func(func(*pb.LostChange) error) (string, error) {
-			return "PostgreSQL doesn't start here, so it is unknown whether there are any changes", nil
-		}, nil
+		return id, unlisted("PostgreSQL doesn't start here, so it is unknown whether there are any changes"), nil
 	}
 
 	search := postgres.TailSearch{OwnTimelines: in.Raft.WasSplit}
@@ -88,6 +90,11 @@ func findLostWrites(
 	tail, err := n.Postgres.FindTail(ctx, search)
 	id = fmt.Sprintf("%d-%X", tail.Timeline, uint64(tail.Fork))
 	return id, func(add func(*pb.LostChange) error) (string, error) { return listTail(ctx, n, tail, add) }, err
+}
+
+// unlisted returns a Lister that only says why the changes can't be listed.
+func unlisted(why string) lostwrites.Lister {
+	return func(func(*pb.LostChange) error) (string, error) { return why, nil }
 }
 
 // listTail is a lostwrites.Lister. Data that can't be read must not prevent the rejoin, so a

@@ -21,6 +21,8 @@ func (in *Input) MayHoldLostWrites() bool {
 	wroteItsTimeline := local.MarkerTimeline == local.Timeline && local.UnresponsiveFor == 0
 
 	switch {
+	case hasData && in.HasAbandonedDatabase():
+		return true
 	case !hasData, local.SystemID != rec.SystemID, followedPrimary:
 		return false
 	case rec.EpochState().MustCheckLostWrites, in.Raft.WasSplit, in.mayBeOverruled():
@@ -45,6 +47,17 @@ func (in *Input) mayBeOverruled() bool {
 	pairedSince := epoch.LossyEpoch == 0
 
 	return epoch.ForcedByOperator || (missedLossyEpoch && pairedSince)
+}
+
+// HasAbandonedDatabase reports whether this node was promoted with the new database of an upgrade, and
+// an operator has since made the cluster return to the former one. Their WAL can't be compared.
+func (in *Input) HasAbandonedDatabase() bool {
+	local, rec := &in.Local, in.Record
+	unknownToRecord := local.SystemID != rec.SystemID && local.SystemID != rec.FormerSystemID
+
+	return unknownToRecord && slices.ContainsFunc(rec.History, func(e record.Event) bool {
+		return e.Kind == record.Migrate && e.Node == in.Self && e.Epoch <= local.MarkerEpoch
+	})
 }
 
 // IsOverruledPrimary reports whether this node may have served on timelines that its successor never
@@ -82,7 +95,7 @@ func (in *Input) HoldsCommitsInFlight() bool {
 // MustStartToListWrites reports whether a rebuild waits for an attempt to start PostgreSQL, without
 // which lost writes can't be listed.
 func (in *Input) MustStartToListWrites() bool {
-	return in.Local.Role == Stopped && !in.Local.StartFailed && in.MayHoldLostWrites()
+	return in.Local.Role == Stopped && !in.Local.StartFailed && in.MayHoldLostWrites() && !in.HasAbandonedDatabase()
 }
 
 // primaryRestartedSincePairing reports whether the other node has begun two timelines in a row, the

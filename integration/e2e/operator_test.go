@@ -93,6 +93,16 @@ func (r *rig) force(t *testing.T, node string) *proto.PreviewForceResponse {
 	return preview
 }
 
+// discardsLostWrites requires that the node lists lost writes with the text, and discards them.
+func (r *rig) discardsLostWrites(t *testing.T, node, text string) {
+	t.Helper()
+	must(t, prints(r.shimctlCommand(t.Context(), node, "lost-writes", "list"), 0, text))
+
+	discard := r.shimctlCommand(t.Context(), node, "lost-writes", "discard")
+	discard.Stdin = strings.NewReader("discard\n")
+	must(t, prints(discard, 0, "Discarded."))
+}
+
 // The standby lacks a write, and with missTimeline also a whole timeline of the primary; then the
 // primary is lost. There is no automatic failover, but an operator may force a promotion. The old
 // primary comes back as a standby, without the writes that only it had.
@@ -128,6 +138,7 @@ func TestForcedPromotion_LosesOnlyUnreplicatedWrites(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), armWithin)
 			defer cancel()
 			must(t, r.WaitArmed(ctx))
+			r.discardsLostWrites(t, p, prefix+"lost")
 			must(t, r.Switchover(ctx, p)) // what the old primary serves now is the forced node's history
 			if !r.has(t, p, prefix+"both") || !r.has(t, p, prefix+"after") || r.has(t, p, prefix+"lost") {
 				t.Error("the old primary came back with a different history")

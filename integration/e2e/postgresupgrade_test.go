@@ -165,6 +165,7 @@ func TestFormerDatabase_ServesIfNewOneIsLost(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), armWithin)
 	defer cancel()
 	must(t, r.WaitArmed(ctx))
+	r.discardsLostWrites(t, standby, "pgdata.lost-database-")
 	must(t, r.Switchover(ctx, standby))
 	if !r.has(t, standby, "/former/before") || r.has(t, standby, "/former/after") {
 		t.Error("the lost primary came back with a different history")

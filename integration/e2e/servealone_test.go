@@ -151,6 +151,7 @@ func TestNodeGivenUp_ServesAloneAsLastResort(t *testing.T) {
 	r.replace(t, cluster.Witness, false)
 	r.replace(t, last, false)
 	r.waitArmed(t)
+	r.discardsLostWrites(t, last, "/void/lost")
 }
 
 // The operator was wrong, or the machines come back: a node that was behind is serving alone, and
@@ -203,6 +204,7 @@ func TestMembersGivenUp_ServeNothingOnReturn(t *testing.T) {
 	if len(kept) == 0 {
 		t.Error("the old primary's diverged writes were not saved")
 	}
+	r.discardsLostWrites(t, p, "/fenced/lost")
 	ctx, cancel := context.WithTimeout(t.Context(), armWithin)
 	defer cancel()
 	must(t, r.Switchover(ctx, p))

@@ -99,10 +99,6 @@ func (c *checker) loses(primary *machine) {
 // leavesUnsaved notes the acknowledged writes that only the other node has. It must save them.
 func (c *checker) leavesUnsaved(primary *machine) {
 	log, survivor := c.w.wal, &primary.other().pg.dir
-	if survivor.system != c.rec.SystemID { // nothing compares the databases before and after an upgrade
-		return
-	}
-
 	newest := c.floor
 	for !log.holds(survivor.tip, newest) {
 		newest = log[newest].parent

@@ -103,10 +103,19 @@ func TestRemedy_StaleStandbyIsForced(t *testing.T) {
 	begin(t, true)
 	r, a, b := remedyRig(t)
 	file := r.settledFile(a, kubernetes, "kine")
-	r.stopAsOnlyCopy(a)
+	r.must(r.Stop(r.ctx, b))
+	r.solo(a)
+	r.writeDoomed(a)
+	r.must(r.Stop(r.ctx, a))
 	r.flipByte(a, file)
 	r.must(r.StartAll(r.ctx))
 	r.forceAsAdvised(b)
+
+	r.armed()
+	if listed, _ := r.shimctl(a, "", "lost-writes", "list"); !strings.Contains(listed, "the changes could not be read") {
+		t.Errorf("the lost writes in the damaged table aren't mentioned: %s", listed)
+	}
+	r.discardLostWrites(a)
 	r.endsHealthy()
 	r.hasAllValues(r.clients[a])
 }
