@@ -111,6 +111,8 @@ var lostWALMutants = []mutant{
 	broken("overruled-primary-unchecked", "a primary that an operator has replaced saves its writes",
 		byScenario("an overruled solo primary"),
 		inside(inDecide, "func (in *Input) mayBeOverruled() bool {", "return false")),
+	broken("overruled-timelines-ignored", "that includes timelines whose numbers its successor has used",
+		byScenario("an overruled primary saves the writes of a timeline"), never(inActions, "in.IsOverruledPrimary()")),
 	broken("erased-forks-trusted", "a fallback that restarts before its promotion is unverified",
 		byScenario("a fallback loses WAL"), always(inDecide, "len(in.Record.Forks) > 0")),
 	broken("failed-start-ends-wait", "only a comparison of the WAL shortens the wait after a restart",
