@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/datadir"
 	. "kineshim/failover/postgres/pgfixture"
 	"kineshim/failover/postgres/replication"
