@@ -113,6 +113,32 @@ func TestNotifier_FailureIsSharedSurvivesRestartAndClears(t *testing.T) {
 	}
 }
 
+func TestNotifier_FailureClearsSoonAfterNetworkReturns(t *testing.T) {
+	for _, unplugged := range []time.Duration{4 * time.Minute, 45 * time.Minute} {
+		w := newWorld(t, "ab")
+		b := w.members["b"]
+		b.isolated, b.offline, w.armed = true, true, false
+		w.pass(unplugged)
+		if len(b.Failures()) == 0 {
+			t.Fatalf("unplugged for %v: no delivery has failed", unplugged)
+		}
+
+		b.isolated, b.offline, w.armed = false, false, true
+		w.pass(time.Minute)
+		if f := b.Failures(); len(f) != 0 {
+			t.Errorf("a minute after being unplugged for %v: %v", unplugged, f)
+		}
+	}
+}
+
+func TestTarget_ReconnectionHonorsRetryAfter(t *testing.T) {
+	var x target
+	x.record(&deliveryError{retryAfter: time.Hour}, anyTime)
+	if x.retrySoon(anyTime); !x.retryAt.Equal(anyTime.Add(time.Hour)) {
+		t.Errorf("retryAt = %v, want an hour after %v", x.retryAt, anyTime)
+	}
+}
+
 func TestNotifier_SuccessfulTestClearsFailure(t *testing.T) {
 	a := newWorld(t, "a").members["a"]
 	for _, a.offline = range []bool{true, false} {

@@ -71,6 +71,8 @@ type Notifier struct {
 	sending, later []Kind
 	// blind means that the last check had no view.
 	blind bool
+	// wasCutOff means that the last check reached no other member.
+	wasCutOff bool
 	// recovered is since when the problem of each open announcement has been observed to be over.
 	recovered map[[3]string]time.Time
 	// stored is the significant part of File's content.
@@ -184,6 +186,7 @@ func (n *Notifier) step(ctx context.Context, now time.Time) {
 		return
 	}
 	n.state.observe(n.cfg.Self.Name, v, n.after, now)
+	n.retryIfReconnected(v, now)
 	closing := len(n.orphans(v, now)) > 0 || slices.ContainsFunc(n.targets, func(x *target) bool {
 		return !now.Before(x.retryAt) && n.state.owesClosing(x.name)
 	})
@@ -194,6 +197,18 @@ func (n *Notifier) step(ctx context.Context, now time.Time) {
 	}
 	n.sendDue(ctx, v, now)
 	n.save()
+}
+
+// retryIfReconnected tries the failing targets soon after this member's network has returned. It
+// requires mu.
+func (n *Notifier) retryIfReconnected(v View, now time.Time) {
+	cut := isCutOff(v.Others)
+	if n.wasCutOff && !cut {
+		for _, x := range n.targets {
+			x.retrySoon(now)
+		}
+	}
+	n.wasCutOff = cut
 }
 
 func (n *Notifier) sendDue(ctx context.Context, v View, now time.Time) {

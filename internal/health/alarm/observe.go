@@ -27,6 +27,9 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 			a.track(k, v.conditions(k, self), after, now)
 		}
 	}
+	a.Conditions[NotArmed].forgetIfPartOf(a.Conditions[NobodyServes])
+	a.Conditions[NotArmed].forgetIfPartOf(a.Conditions[Workloads])
+
 	// An isolated member can't know whether another node was serving. Afterwards only the primary knows:
 	// if it is still the primary in the same epoch, no other node was. The others leave the report to it.
 	switch c := a.Conditions[NobodyServes]; {
@@ -34,6 +37,29 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 		c.Epoch = v.Record.Epoch
 	case !c.Open && outage.Open && c.Cut && (v.Record.Primary != self || v.Record.Epoch != c.Epoch):
 		a.skip(NobodyServes)
+	}
+}
+
+// forgetIfPartOf restarts the delay of a problem that began and ended with an outage, whose closing
+// message has reported that time. It never affects a problem that persists.
+func (c *condition) forgetIfPartOf(outage *condition) {
+	isInGap := !c.Open && !c.firingSince.IsZero() && !c.clearSince.IsZero()
+	wasReported := !outage.Open && (outage.Impact.IsOutage() || outage.OutageOver)
+	beganWithin := outage.From.Sub(c.firstFailed) < clearAfter && c.firstFailed.Before(outage.Until)
+	endedWithin := c.clearSince.Sub(outage.Until) < clearAfter
+
+	if isInGap && wasReported && beganWithin && endedWithin {
+		c.firingSince = time.Time{}
+	}
+}
+
+// backdate allows for conditions that were failing before the first check, as after a change of the
+// settings.
+func (c *condition) backdate(firing health.Report, now time.Time) {
+	for _, x := range firing {
+		if began := now.Add(-x.Age); began.Before(c.firstFailed) {
+			c.firstFailed = began
+		}
 	}
 }
 
@@ -56,6 +82,8 @@ func (a *alarmState) track(k Kind, all health.Report, after map[Kind]time.Durati
 		a.update(k, new(factsOf(firing)), after, now)
 		if c.Open {
 			c.noteFiring(firing, unresolved, before, now)
+		} else {
+			c.backdate(firing, now)
 		}
 	case len(unresolved) == 0:
 		a.update(k, nil, after, now)
@@ -168,13 +196,13 @@ func (a *alarmState) update(k Kind, f *Facts, after map[Kind]time.Duration, now 
 	}
 	switch {
 	case c.firingSince.IsZero():
-		c.firingSince = now
+		c.firingSince, c.firstFailed = now, now
 	case !c.clearSince.IsZero() && !c.Open: // gaps don't count toward the delay
 		c.firingSince = c.firingSince.Add(now.Sub(c.clearSince))
 	}
 	c.clearSince = time.Time{}
 	if !c.Open && now.Sub(c.firingSince) >= after[k] {
-		*c = condition{Open: true, From: c.firingSince, Count: c.Count + 1, firingSince: c.firingSince}
+		*c = condition{Open: true, From: c.firstFailed, Count: c.Count + 1, firingSince: c.firingSince}
 	}
 	if c.Open {
 		c.Facts = *f

@@ -30,6 +30,7 @@ func (a *alarmState) trackSite(all health.Report, after map[Kind]time.Duration, 
 		c.firingSince, c.clearSince = time.Time{}, time.Time{}
 		if datastore.SiteUnreachable {
 			c.firingSince = now.Add(-datastore.Age)
+			c.firstFailed = c.firingSince
 		}
 	}
 

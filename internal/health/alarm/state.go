@@ -74,6 +74,8 @@ type condition struct {
 	// firingSince and clearSince are when the problem appeared and disappeared; zero if it hasn't.
 	// Short gaps in the problem move firingSince forward.
 	firingSince, clearSince time.Time
+	// firstFailed is when the problem really appeared. It is valid while firingSince is.
+	firstFailed time.Time
 	// waiting is when this member started waiting for another one to send.
 	waiting time.Time
 	// missed means that the incident predates this process, so others have had time to report it.

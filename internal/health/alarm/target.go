@@ -25,6 +25,8 @@ type target struct {
 	// retries counts the alarms that failed since the last success. Nothing is sent before retryAt.
 	retries int
 	retryAt time.Time
+	// throttled means that the service's last response asked for a delay.
+	throttled bool
 	// nextProbe is when a failing target gets a test message, if it has no alarm to retry.
 	nextProbe time.Time
 	// lastLogged is when a failure was last logged.
@@ -39,8 +41,22 @@ func (x *target) record(err error, now time.Time) {
 		return
 	}
 	x.nextProbe = now.Add(min(maxProbeDelay, max(minProbeDelay, now.Sub(x.deliveries.failure.Since))))
-	if d := asDeliveryError(err).retryAfter; d > 0 {
-		x.postpone(now.Add(d))
+	delay := asDeliveryError(err).retryAfter
+	if x.throttled = delay > 0; x.throttled {
+		x.postpone(now.Add(delay))
+	}
+}
+
+// retrySoon shortens the delays that have grown while this member had no network.
+func (x *target) retrySoon(now time.Time) {
+	if !x.deliveries.failing() || x.throttled {
+		return
+	}
+
+	soon := now.Add(minRetryDelay) // DHCP and DNS may need a moment
+	x.retries, x.nextProbe = 0, soon
+	if x.retryAt.After(soon) {
+		x.retryAt = soon
 	}
 }
 
