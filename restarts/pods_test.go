@@ -66,6 +66,22 @@ func TestPods_MissingOneStopsTheRunUntilItIsAccepted(t *testing.T) {
 	}
 }
 
+func TestPods_MissingOneIsNoReasonToRebootAgain(t *testing.T) {
+	withApplications(t, func(w *world) {
+		w.application("camera").startsIn = never
+		w.ask(Reboot)
+		w.runUntilActions(1)
+		if got := w.request().Remedy()[0]; !strings.Contains(got, "sudo reboot") {
+			t.Errorf("before node2 has reported: the first step is %q, want the command to reboot", got)
+		}
+
+		w.run(7 * time.Minute)
+		if got := w.request().Remedy()[0]; !strings.HasPrefix(got, "fix what node2 has reported") {
+			t.Errorf("with a missing pod: the first step is %q", got)
+		}
+	})
+}
+
 func TestPods_CancelEndsTheWait(t *testing.T) {
 	withApplications(t, func(w *world) {
 		w.application("dns").startsIn = never

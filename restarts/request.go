@@ -152,7 +152,9 @@ func (q Request) Progress() string {
 
 // Remedy returns the steps for a request that has stopped, or whose turn doesn't end.
 func (q Request) Remedy() (steps []string) {
-	if t, found := q.find(Begun); found {
+	if t, found := q.find(Begun); found && t.Waiting != "" {
+		steps = append(steps, fmt.Sprintf("fix what %s has reported, and check that it is still running", t.Server))
+	} else if found {
 		steps = append(steps, fmt.Sprintf("get %s running and healthy. If it has never gone down, run there: %s",
 			t.Server, wordings[t.Action].byHand))
 	} else if t, found := q.find(Asked); found {

@@ -19,6 +19,7 @@ func (s *step) takeTurn(ctx context.Context, own *Turn) error {
 	case own.Phase == Begun && hasActed && own.hasRestarted(s.view):
 		s.awaitReturn(ctx, own)
 	case own.Phase == Begun && hasActed: // it may go down at any time
+		own.Waiting = "" // act may have failed to store that
 	case own.Phase == Begun && !q.isOpen():
 		own.Phase = Acknowledged // only this server knows that it hasn't acted, and now it never will
 	case !q.isOpen():
