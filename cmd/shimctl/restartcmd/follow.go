@@ -10,22 +10,33 @@ import (
 
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/health"
 	"kineshim/internal/timers"
+	"kineshim/node/checks"
 	"kineshim/restarts"
 )
 
 // settleFor is how long a new request waits for health, as just after a restart of the witness.
 const settleFor = 30 * time.Second
 
-func (s *server) awaitHealthy(ctx context.Context, q restarts.Request) error {
-	report := console.WaitReport{Out: s.app.Stdout, Began: time.Now()}
-	for {
-		err := s.RequireHealthy(ctx, q.Ignores)
-		if err == nil || time.Since(report.Began) > settleFor || !timers.Sleep(ctx, stepEvery) {
-			return err
-		}
-		report.Show(err.Error(), time.Now())
+// awaitHealthy leaves the reasons to its error, because they can be long. A dry run doesn't wait
+// for the end of a lasting fault.
+func (s *server) awaitHealthy(ctx context.Context, q restarts.Request, dryRun bool) error {
+	began := time.Now()
+	err := s.RequireHealthy(ctx, q.Ignores)
+	if err == nil || dryRun && slices.ContainsFunc(checks.Report(s.status), isLastingFault) {
+		return err
 	}
+
+	fmt.Fprintf(s.app.Stdout, "Waiting up to %v for the cluster to become healthy.\n", settleFor)
+	for err != nil && time.Since(began) <= settleFor && timers.Sleep(ctx, stepEvery) {
+		err = s.RequireHealthy(ctx, q.Ignores)
+	}
+	return err
+}
+
+func isLastingFault(c health.Condition) bool {
+	return c.Fails() && c.Impact.Rank() >= health.NotArmed.Rank() && c.Age > settleFor
 }
 
 // follow shows the progress of a request until it ends. Without an ID, it takes the latest one.

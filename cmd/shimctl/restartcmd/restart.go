@@ -116,7 +116,7 @@ func (s *server) request(ctx context.Context, o options) error {
 	}
 	s.printPlan(ctx, q)
 
-	if err := s.requireReady(ctx, q); err != nil {
+	if err := s.requireReady(ctx, q, o.dryRun); err != nil {
 		return exitcode.Errorf(exitcode.Unsafe, "it can't begin now: %w", err)
 	}
 	if o.dryRun {
@@ -151,7 +151,7 @@ func (s *server) newRequest(ctx context.Context, o options) (restarts.Request, e
 }
 
 // requireReady spares the operator a request that could only wait. Each server checks again for itself.
-func (s *server) requireReady(ctx context.Context, q restarts.Request) error {
+func (s *server) requireReady(ctx context.Context, q restarts.Request, dryRun bool) error {
 	if err := s.store().RequireIdle(ctx); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (s *server) requireReady(ctx context.Context, q restarts.Request) error {
 	if err := s.RequireUninhibited(ctx, q.Turns[0].Action); err != nil {
 		return err
 	}
-	return s.awaitHealthy(ctx, q)
+	return s.awaitHealthy(ctx, q, dryRun)
 }
 
 func (s *server) cancel(ctx context.Context) error {
