@@ -67,8 +67,8 @@ const doctorOutput = "shimctl doctor || true"
 
 func (h *Host) requirePodNetworkSkipped() {
 	h.site.t.Helper()
-	if out := h.Run(doctorOutput, "failed:"); regexp.MustCompile(`(?m)^\w+ +pod network`).MatchString(out) {
-		h.site.t.Fatal("doctor should have skipped the pod network")
+	if out := h.Run(doctorOutput, "failed:"); !regexp.MustCompile(`(?m)^ok +pod network .*NOT TESTED`).MatchString(out) {
+		h.site.t.Fatal("doctor should have said that it skipped the pod network")
 	}
 }
 

@@ -54,45 +54,58 @@ type end struct {
 	pods []netip.Addr
 }
 
-// findPaths returns the paths that a query can test.
-func (c *checker) findPaths(ctx context.Context) ([]path, error) {
+// findPaths returns the paths that a query can test. If there are none, obstacle says why.
+func (c *checker) findPaths(ctx context.Context) (paths []path, obstacle string, err error) {
 	self, err := c.k3s.NodeName()
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	servers, err := kube.List[core.Node](ctx, c.client, kube.Nodes, kube.Selector{Labels: serverLabel})
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	i := slices.IndexFunc(servers, func(n core.Node) bool { return n.Name == self })
 	if i < 0 {
-		return nil, nil
+		return nil, "Kubernetes has no server Node named " + self, nil
 	}
 	own := servers[i]
 
 	policies, err := kube.List[struct{}](ctx, c.client, networkPolicies, kube.Selector{})
-	if err != nil || len(policies) > 0 {
-		return nil, err
+	if err != nil {
+		return nil, "", err
 	}
+	if len(policies) > 0 {
+		return nil, "a NetworkPolicy in kube-system might drop the query to CoreDNS", nil
+	}
+
 	pods, err := kube.List[core.Pod](ctx, c.client, kube.Pods.In(meta.NamespaceSystem),
 		kube.Selector{Labels: coreDNSLabel})
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 
-	var paths []path
+	obstacle = "no other server's Node is Ready"
 	for _, other := range servers {
 		if other.Name == self || !nodeIsReady(other) {
 			continue
 		}
+
+		obstacle = "flannel doesn't run on both servers"
 		for _, f := range families {
 			p := path{f, own.Annotations[backendAnnotation], f.endAt(own, pods), f.endAt(other, pods)}
-			if p.own.flannelIP.IsValid() && p.other.flannelIP.IsValid() && len(p.other.pods) > 0 {
+			switch {
+			case !p.own.flannelIP.IsValid() || !p.other.flannelIP.IsValid():
+			case len(p.other.pods) == 0:
+				obstacle = other.Name + " has no ready CoreDNS pod of kube-system in the pod network to query"
+				if len(p.own.pods) > 0 {
+					obstacle += ". This server has one, so doctor on " + other.Name + " can test it"
+				}
+			default:
 				paths = append(paths, p)
 			}
 		}
 	}
-	return paths, nil
+	return paths, obstacle, nil
 }
 
 func (f family) endAt(n core.Node, pods []core.Pod) end {

@@ -45,8 +45,8 @@ type checker struct {
 }
 
 // Check checks the pod network of the k3s below root. otherIsUp means that kineshim reaches the
-// other server. There are no findings without flannel, without a ready CoreDNS pod on the other
-// server, or if a NetworkPolicy might drop the query.
+// other server. There are no findings without k3s. If it can't send a query, it says why, without a
+// warning.
 func Check(ctx context.Context, root string, otherIsUp bool) []finding.Finding {
 	c := &checker{otherIsUp: otherIsUp, dnsPort: dnsPort, tryTimeout: tryTimeout}
 	return c.run(ctx, root)
@@ -60,7 +60,8 @@ func (c *checker) run(ctx context.Context, root string) []finding.Finding {
 		return nil
 	}
 	if c.k3s.Flags().Shared("flannel-backend") == "none" { // the Nodes may still have its annotations
-		return nil
+		c.skip("k3s doesn't use flannel")
+		return c.All
 	}
 
 	c.client, err = kubeconfig.K3sClient(root)
@@ -76,10 +77,16 @@ func (c *checker) run(ctx context.Context, root string) []finding.Finding {
 	return c.All
 }
 
+func (c *checker) skip(why string) { c.OK("pod traffic between the servers was NOT TESTED: %s", why) }
+
 func (c *checker) checkPaths(ctx context.Context) error {
-	paths, err := c.findPaths(ctx)
+	paths, obstacle, err := c.findPaths(ctx)
 	if err != nil {
 		return err
+	}
+	if len(paths) == 0 {
+		c.skip(obstacle)
+		return nil
 	}
 
 	question, err := query(c.k3s.Flags().Shared("cluster-domain"))
@@ -116,7 +123,7 @@ func (c *checker) explainSilence(ctx context.Context, p path, ownReplies bool) e
 	// Kubernetes keeps calling a Node and its pods ready for a while after they have stopped.
 	stopped := !c.otherIsUp || kubeletRefuses(ctx, p.other)
 
-	current, err := c.findPaths(ctx)
+	current, _, err := c.findPaths(ctx)
 	if err != nil {
 		return err
 	}

@@ -204,19 +204,23 @@ func TestCheck_PassesOnAnyReply(t *testing.T) {
 	})
 }
 
-func TestCheck_Skips(t *testing.T) {
+func TestCheck_SaysWhyItSkips(t *testing.T) {
+	skips := func(why string) []string { return []string{"ok NOT TESTED: " + why} }
+	noFlannel, noPod := skips("flannel doesn't run"), skips("node2 has no ready CoreDNS pod")
+
 	runCases(t, never, map[string]testCase{
-		"another CNI":        {change: func(s *site) { s.own.Annotations, s.other.Annotations = nil, nil }},
-		"flannel is removed": {change: func(s *site) { s.config = "flannel-backend: none" }},
-		"not yet there":      {change: func(s *site) { s.other.Annotations = nil }},
-		"no Node yet":        {change: func(s *site) { s.own.Name = "former" }},
-		"a NetworkPolicy":    {change: func(s *site) { s.policies = []struct{}{{}} }},
-		"no pod there":       {change: func(s *site) { s.pods = s.pods[:1] }},
-		"a pod on an agent":  {change: func(s *site) { s.pods[1].Spec.NodeName = "agent" }},
-		"an unready pod":     {change: func(s *site) { s.pods[1].Status.Conditions[0].Status = "False" }},
-		"a deleted pod":      {change: func(s *site) { s.pods[1].DeletionTimestamp = new(meta.Now()) }},
-		"the host's network": {change: func(s *site) { s.pods[1].Spec.HostNetwork = true }},
-		"an unready Node":    {change: func(s *site) { s.other.Status.Conditions[0].Status = "Unknown" }},
+		"another CNI":        {func(s *site) { s.own.Annotations, s.other.Annotations = nil, nil }, noFlannel},
+		"flannel is removed": {func(s *site) { s.config = "flannel-backend: none" }, skips("k3s doesn't use flannel")},
+		"not yet there":      {func(s *site) { s.other.Annotations = nil }, noFlannel},
+		"no Node yet":        {func(s *site) { s.own.Name = "former" }, skips("Kubernetes has no server Node")},
+		"a NetworkPolicy":    {func(s *site) { s.policies = []struct{}{{}} }, skips("a NetworkPolicy")},
+		"no CoreDNS":         {func(s *site) { s.pods = nil }, noPod},
+		"a single replica":   {func(s *site) { s.pods = s.pods[:1] }, []string{"ok doctor on node2 can test it"}},
+		"a pod on an agent":  {func(s *site) { s.pods[1].Spec.NodeName = "agent" }, noPod},
+		"an unready pod":     {func(s *site) { s.pods[1].Status.Conditions[0].Status = "False" }, noPod},
+		"a deleted pod":      {func(s *site) { s.pods[1].DeletionTimestamp = new(meta.Now()) }, noPod},
+		"the host's network": {func(s *site) { s.pods[1].Spec.HostNetwork = true }, noPod},
+		"an unready Node":    {func(s *site) { s.other.Status.Conditions[0].Status = "Unknown" }, skips("no other")},
 	})
 	doctortest.Expect(t, Check(t.Context(), t.TempDir(), true))
 }
