@@ -133,7 +133,7 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.members["b"].isolated, w.members["b"].offline, w.armed = true, true, false
 			w.pass(time.Hour)
 			w.members["b"].isolated, w.members["b"].offline, w.armed = false, false, true
-		}, []string{"a not_armed wrong", "a not_armed well"}},
+		}, []string{"a not_armed wrong", "b test news", "a not_armed well"}},
 		{"each has a full disk", "abw", func(w *world) {
 			for _, s := range w.members {
 				s.disk = true
