@@ -17,6 +17,18 @@ import (
 // No entry may repeat the host's own address: systemd-resolved, Avahi and dhcpcd identify an entry
 // by its address alone, and would lose the real one with ours.
 
+// ownAddressWait is how long a virtual address stays off an interface that has lost its own address.
+// Avahi publishes even a deprecated address if it is the only one. If the host's own returns while
+// Avahi is probing for that record, it may take its own probe for a conflict, and rename the host.
+// The limit covers a DHCP client that probes its address first, which takes up to 9 s (RFC 5227).
+const ownAddressWait = 10 * time.Second
+
+// addressOnLink identifies a virtual address on one interface.
+type addressOnLink struct {
+	address netip.Prefix
+	index   int
+}
+
 // isOurs reports whether the entry looks like one that kineshim has added, for any virtual address.
 func isOurs(a *netlink.Addr) bool {
 	ones, bits := a.Mask.Size()
@@ -63,13 +75,20 @@ func arrange(there []netlink.Addr, vip netip.Addr) (scope int, misplaced bool) {
 
 // putIPv4 adds or renews the address. A renewal changes neither its scope nor its position, so a
 // misplaced address is removed first. Its connections survive that.
-func putIPv4(h *netlink.Handle, p Place) error {
+func (k *Kernel) putIPv4(h *netlink.Handle, p Place) error {
 	there, err := listConsistently(func() ([]netlink.Addr, error) { return h.AddrList(linkOf(p), netlink.FAMILY_V4) })
 	if err != nil {
 		return err
 	}
 
 	scope, misplaced := arrange(there, p.Address.Addr())
+	hasOwn := scope == unix.RT_SCOPE_UNIVERSE
+	if hasOwn {
+		k.noteOwnAddress(p)
+	} else if k.justLostOwnAddress(p) {
+		return ignoreMissing(h.AddrDel(linkOf(p), request(p)))
+	}
+
 	if misplaced {
 		if err := ignoreMissing(h.AddrDel(linkOf(p), request(p))); err != nil {
 			return err
@@ -79,6 +98,31 @@ func putIPv4(h *netlink.Handle, p Place) error {
 	entry := request(p)
 	entry.Scope = scope
 	return h.AddrReplace(linkOf(p), entry)
+}
+
+func (k *Kernel) noteOwnAddress(p Place) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	if k.ownSeenAt == nil {
+		k.ownSeenAt = map[addressOnLink]time.Time{}
+	}
+	k.ownSeenAt[addressOnLink{p.Address, p.Index}] = time.Now()
+}
+
+func (k *Kernel) justLostOwnAddress(p Place) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	seenAt, seen := k.ownSeenAt[addressOnLink{p.Address, p.Index}]
+	return seen && time.Since(seenAt) < ownAddressWait
+}
+
+func (k *Kernel) forgetOwnAddress(p Place) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	delete(k.ownSeenAt, addressOnLink{p.Address, p.Index})
 }
 
 func ignoreMissing(err error) error {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 	apinet "k8s.io/apimachinery/pkg/util/net"
 
@@ -158,6 +160,69 @@ func TestKernel_OutlivesEntryOfOlderRelease(t *testing.T) {
 	s.awaitOrder("a")
 }
 
+// kernel returns a Kernel that changes the host's addresses, and the place of vip4 there.
+func (s *segmentNet) kernel(host string) (*Kernel, Place) {
+	s.t.Helper()
+	ns, err := netns.GetFromName(s.ns(host))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer ns.Close()
+
+	handle, err := netlink.NewHandleAt(ns, unix.NETLINK_ROUTE)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	k := &Kernel{handle: handle}
+	s.t.Cleanup(k.Close)
+
+	link, err := handle.LinkByName("eth0")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return k, Place{Address: netip.PrefixFrom(vip4, 32), Interface: "eth0", Index: link.Attrs().Index}
+}
+
+// A renewal doesn't leave the virtual address alone on an interface that has just lost its own,
+// where Avahi would publish it. In all other cases, above all in a takeover, it is there at once.
+func TestKernel_WaitsForOwnAddress(t *testing.T) {
+	s := newSegment(t, "a")
+	s.ip("a", "-4 addr flush dev eth0")
+	k, p := s.kernel("a")
+
+	var hasOwn, hadOwn bool // hadOwn: since the virtual address was taken
+	random := rand.New(rand.NewPCG(1, 0))
+	events := []string{"renewal", "takeover", "own address added", "own address removed", "all removed"}
+	for range 100 {
+		event := events[random.IntN(len(events))]
+		t.Log(event)
+		switch event {
+		case "takeover":
+			if err := k.Remove(p); err != nil {
+				t.Fatal(err)
+			}
+			hadOwn = false
+		case "own address added":
+			s.ip("a", "addr replace 10.77.0.1/24 dev eth0")
+			hasOwn = true
+		case "own address removed":
+			s.ip("a", "-4 addr flush dev eth0 to 10.77.0.1/32")
+			hasOwn = false
+		case "all removed":
+			s.ip("a", "-4 addr flush dev eth0")
+			hasOwn = false
+		}
+		hadOwn = hadOwn || hasOwn
+
+		if err := k.Put(p); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := s.has("a", vip4), hasOwn || !hadOwn; got != want {
+			t.Fatalf("the virtual address is there: %v, want %v\n%s", got, want, s.ip("a", "-4 addr show dev eth0"))
+		}
+	}
+}
+
 // With its last address, an interface loses its routes, and programs that watch addresses are
 // notified.
 func TestKernel_RenewsOnlyAddressInPlace(t *testing.T) {
@@ -165,6 +230,7 @@ func TestKernel_RenewsOnlyAddressInPlace(t *testing.T) {
 	a := s.start("a", "node a")
 	s.serve("a", a)
 	s.ip("a", "addr del 10.77.0.1/24 dev eth0")
+	time.Sleep(ownAddressWait)
 	testenv.Until(t, "it is the only one", func() bool {
 		there := s.ip("a", "-4 -o addr show dev eth0")
 		return strings.Count(there, "inet ") == 1 && strings.Contains(there, vip4.String()+"/32 scope host")

@@ -21,7 +21,8 @@ type Host interface {
 	// Gateways returns the routers to the internet that are neighbors of the address, at most two;
 	// nil if there is none, or it can't be found out. This machine must have the address.
 	Gateways(Place) []netip.Addr
-	// Put adds or renews the address. The kernel removes it leaseFor later.
+	// Put adds or renews the address. The kernel removes it leaseFor later. While the interface
+	// has just lost its own IPv4 address, a renewal removes the virtual one (see ownAddressWait).
 	Put(Place) error
 	// Remove removes the address. It is no error if it isn't there.
 	Remove(Place) error

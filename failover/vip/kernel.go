@@ -16,8 +16,11 @@ import (
 // Kernel is this machine's network, in the process's namespace. The zero Kernel is ready for use,
 // and must be closed.
 type Kernel struct {
-	mu     sync.Mutex // guards handle
+	mu     sync.Mutex // guards handle and ownSeenAt
 	handle *netlink.Handle
+	// ownSeenAt is when Put last found one of the host's own addresses beside a virtual IPv4 address.
+	// Remove deletes the entry, so that taking an address never waits.
+	ownSeenAt map[addressOnLink]time.Time
 }
 
 var _ Host = (*Kernel)(nil)
@@ -163,7 +166,7 @@ func (k *Kernel) Put(p Place) error {
 		return err
 	}
 	if p.Address.Addr().Is4() {
-		err = putIPv4(h, p)
+		err = k.putIPv4(h, p)
 	} else {
 		err = h.AddrReplace(linkOf(p), request(p))
 	}
@@ -175,6 +178,8 @@ func (k *Kernel) Put(p Place) error {
 
 // Remove deletes the address.
 func (k *Kernel) Remove(p Place) error {
+	k.forgetOwnAddress(p)
+
 	h, err := k.netlink()
 	if err != nil {
 		return err
