@@ -25,7 +25,12 @@ const (
 	// disconnectPoll is the interval at which sessions that block the exchange are disconnected.
 	// PostgreSQL waits 5 s for them.
 	disconnectPoll = 50 * time.Millisecond
+	// trialWait limits how long TryDatabase waits for the staging database, and trialPoll is the interval
+	// of its attempts. Both servers may verify their backups at the same time.
+	trialWait, trialPoll = time.Minute, 250 * time.Millisecond
 )
+
+var errStagingInUse = errors.New("another database is being restored or verified: wait until that has finished")
 
 // ReplaceDatabase replaces the content of an application's database, on a primary.
 //
@@ -51,7 +56,15 @@ func (ad *Admin) ReplaceDatabase(
 
 // TryDatabase is ReplaceDatabase without the exchange: what fill creates is discarded.
 func (ad *Admin) TryDatabase(ctx context.Context, a postgres.Application, fill func(conninfo string) error) error {
-	return ad.withStaging(ctx, a, fill, func(_, _ *pgconn.PgConn) error { return nil })
+	deadline := time.Now().Add(trialWait)
+	for {
+		err := ad.withStaging(ctx, a, fill, func(_, _ *pgconn.PgConn) error { return nil })
+
+		mayWait := errors.Is(err, errStagingInUse) && time.Now().Before(deadline)
+		if !mayWait || !timers.Sleep(ctx, trialPoll) {
+			return err
+		}
+	}
 }
 
 func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, fill func(conninfo string) error,
@@ -69,7 +82,7 @@ func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, fill f
 	case err != nil:
 		return err
 	case !locked:
-		return errors.New("another database is being restored or verified: wait until that has finished")
+		return errStagingInUse
 	}
 	err = ad.fillStaging(ctx, a, fill, func(conn *pgconn.PgConn) error { return use(conn, control) })
 
