@@ -24,7 +24,10 @@ const settleFor = 30 * time.Second
 func (s *server) awaitHealthy(ctx context.Context, q restarts.Request, dryRun bool) error {
 	began := time.Now()
 	err := s.RequireHealthy(ctx, q.Ignores)
-	if err == nil || dryRun && slices.ContainsFunc(checks.Report(s.status), isLastingFault) {
+	if err == nil {
+		return nil
+	}
+	if dryRun && slices.ContainsFunc(checks.Report(s.status), isLastingFault) {
 		return err
 	}
 
