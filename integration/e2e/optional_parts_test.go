@@ -102,6 +102,7 @@ func newCrashRig(t *testing.T) (*crashRig, context.Context) {
 			o.Extra[node] = fmt.Sprintf("alarms: {nobody_serves_after: 5s, webhooks: [{url: '%s'}]}\n", web.URL)
 		}
 		o.Env = map[string][]string{cluster.A: {"PANIC_DIR=a/panics"}, cluster.B: {"PANIC_DIR=b/panics"}}
+		o.OnDisk = true // a voter on tmpfs allows no restart
 	})
 	return r, ctx
 }
