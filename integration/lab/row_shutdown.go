@@ -50,10 +50,11 @@ var shutdownRows = []Row{
 	}},
 }
 
-// losesWitness leaves A solo, with commits that still wait for B.
+// losesWitness leaves A solo in both servers' records, with commits that still wait for B.
 func (t *Trial) losesWitness() {
 	t.PowerOff(t.W)
 	t.solo(t.A)
+	t.Mode(t.B, proto.ModeSolo)
 	t.untilTrue("commits wait for B", serveWithin, func() bool { return t.status(t.A).GetSynchronous() })
 }
 
