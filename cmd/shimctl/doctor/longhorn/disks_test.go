@@ -20,6 +20,13 @@ func chattr(t *testing.T, args ...string) {
 	}
 }
 
+// useDiskWithAttributes must precede the test's first temporary directory.
+func useDiskWithAttributes(t *testing.T) {
+	t.Helper()
+	t.Setenv("TMPDIR", "/var/tmp") // /tmp may be a tmpfs, which lacks the attribute S
+	chattr(t, "+S", t.TempDir())
+}
+
 func (c *cluster) addDisk(node, path string) {
 	c.merge(lhNodes, node, `{"spec": {"disks": {%q: {"path": %[1]q, "diskType": "filesystem"}}}}`, path)
 }
@@ -41,7 +48,7 @@ func withoutSync(t *testing.T, dir string) (paths []string) {
 }
 
 func TestDisks_RemedyCoversExistingAndNewFiles(t *testing.T) {
-	chattr(t, "+S", t.TempDir())
+	useDiskWithAttributes(t)
 	const disk = "/mnt/Bob's $(disk) *"
 	c := newLonghorn(t)
 	c.addDisk("node1", disk+"/")
@@ -71,7 +78,7 @@ func TestDisks_RemedyCoversExistingAndNewFiles(t *testing.T) {
 }
 
 func TestDisks_RemedyFollowsALinkToTheReplicas(t *testing.T) {
-	chattr(t, "+S", t.TempDir())
+	useDiskWithAttributes(t)
 	c := newLonghorn(t)
 	c.addDisk("node1", "/disk")
 	c.write("/disk/longhorn-disk.cfg", "{}")
