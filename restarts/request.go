@@ -177,6 +177,8 @@ func (q Request) Condition() health.Condition {
 		c.Summary = name + " has succeeded."
 	case q.Failed():
 		return health.Fail(c.Code, "", "%s has stopped.", name).Because(q.Stopped).Do(q.Remedy()...)
+	case q.InProgress() && q.Canceled != "":
+		c.Summary = name + " was canceled, but " + q.Progress() + "."
 	case q.InProgress():
 		c.Summary = name + " is in progress: " + q.Progress() + "."
 	default:

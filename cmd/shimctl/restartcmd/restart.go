@@ -55,6 +55,8 @@ With --reboot, the primary also waits until the standby's pods are ready again, 
 The servers do the work, and this command only shows it. It continues after Ctrl-C, a lost connection,
 or this server's own reboot. shimctl status shows the result.
 
+After the update window's reboot, --cancel also prevents the automatic recovery of that server's applications.
+
 Exit codes: 0 both servers are back; 5 it can't begin now; 1 it has stopped, or was canceled.`,
 		Example: `  sudo shimctl maintenance restart
   sudo shimctl maintenance restart --reboot --dry-run
