@@ -30,7 +30,7 @@ func (m *Manager) refuseDamagedDatabase(name string) error {
 func (s *session) refuseUnfitCopy() error {
 	err := s.m.refuseDamagedKeys()
 	if err == nil && !s.m.isCurrent() {
-		return errDetached
+		return s.m.whyDetached()
 	}
 	return err
 }

@@ -2,7 +2,11 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
@@ -66,7 +70,9 @@ func replicates(a, b *pb.BackupReport) bool {
 type peerState struct {
 	// report is nil if the last call failed.
 	report *pb.BackupReport
-	at     time.Time
+	// refusal is the other node's reason, if it runs without backups.
+	refusal string
+	at      time.Time
 	// caughtUp is the time of the last report whose revision this node has reached since.
 	caughtUp time.Time
 }
@@ -109,6 +115,9 @@ func (m *Manager) askPeer(ctx context.Context) {
 	}
 	m.mu.Lock()
 	next := peerState{report: report, at: time.Now(), caughtUp: m.peer.caughtUp}
+	if s := status.Convert(err); s.Code() == codes.FailedPrecondition {
+		next.refusal = s.Message()
+	}
 	if j := m.job; j != nil {
 		revision, _ := j.data.Position()
 		for _, p := range []peerState{m.peer, next} {
@@ -171,4 +180,15 @@ func (m *Manager) isCurrent() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.report(time.Now(), primary).GetRank() != rankDetached
+}
+
+// whyDetached explains why this node can't know that it has the newest data.
+func (m *Manager) whyDetached() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if m.peer.refusal != "" {
+		return fmt.Errorf("%s isn't the primary, and needs its help for a snapshot, but %s", m.Node, m.peer.refusal)
+	}
+	return errDetached
 }

@@ -101,6 +101,9 @@ func newCrashRig(t *testing.T) (*crashRig, context.Context) {
 		for _, node := range cluster.Nodes {
 			o.Extra[node] = fmt.Sprintf("alarms: {nobody_serves_after: 5s, webhooks: [{url: '%s'}]}\n", web.URL)
 		}
+		for _, node := range cluster.DataNodes {
+			o.Extra[node] += fmt.Sprintf("applications: {listen: ['%s'], accept_plain_text: true}\n", testenv.Address(t))
+		}
 		o.Env = map[string][]string{cluster.A: {"PANIC_DIR=a/panics"}, cluster.B: {"PANIC_DIR=b/panics"}}
 		o.OnDisk = true // a voter on tmpfs allows no restart
 	})
@@ -232,6 +235,9 @@ func TestOptionalParts_CannotKeepTheDatastoreDown(t *testing.T) {
 	r.create(t, a, "/backed-up")
 	(&backedUp{rig: r.rig}).waitStored(t, b)
 
+	t.Log("while that server is the primary, a full backup needs the advised switchover")
+	r.requireSwitchoverRestoresBackups(ctx, t, a)
+
 	t.Log("a retry starts a part in the running daemon, and the remedy all of them")
 	r.inject(t, a)
 	r.retryAlarmsSoon(ctx, t, a)
@@ -257,6 +263,31 @@ func TestOptionalParts_CannotKeepTheDatastoreDown(t *testing.T) {
 
 	r.requireCommandsWork(ctx, t, a)
 	r.shutDown(ctx, t, "1h", "Both data nodes have stopped", a)
+}
+
+// requireSwitchoverRestoresBackups begins with a server that runs without backups.
+func (r *crashRig) requireSwitchoverRestoresBackups(ctx context.Context, t *testing.T, crashed string) {
+	intact := cluster.Other(crashed)
+	must(t, r.WaitArmed(ctx))
+	must(t, prints(r.shimctlCommand(ctx, intact, "database", "create", "wiki"), 0))
+	must(t, r.Switchover(ctx, crashed))
+	must(t, r.WaitArmed(ctx))
+
+	testenv.Within(t, armWithin, "the refusal names the cause", func() error {
+		return prints(r.shimctlCommand(ctx, intact, "backup", "now"), 1, `"backup" has crashed repeatedly on `+crashed)
+	})
+
+	var advice []string
+	must(t, r.WaitStatus(ctx, intact, "a switchover is advised", func(st *proto.StatusResponse) string {
+		remedy := strings.Join(cluster.Condition(st, health.PartLeftOut, crashed).Remedy, "\n")
+		if advice = regexp.MustCompile(`sudo shimctl (promote \S+)`).FindStringSubmatch(remedy); advice == nil {
+			return remedy
+		}
+		return ""
+	}))
+
+	must(t, prints(r.shimctlCommand(ctx, intact, strings.Fields(advice[1])...), 0))
+	must(t, prints(r.shimctlCommand(ctx, intact, "backup", "now"), 0, "wiki"))
 }
 
 func (r *crashRig) requireCommandsWork(ctx context.Context, t *testing.T, node string) {

@@ -59,7 +59,7 @@ func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 	own := slices.Concat(pods, backups, n.Settings.Conditions(), n.Takeover(), n.Isolation(),
 		[]health.Condition{
 			n.Recovery.Condition(), n.BulkWrite(), certificates(n.Config.Name, n.ownCertificates(), now),
-			n.Parts.condition(n.Config.Name, n.Config.DataDir),
+			n.partsCondition(),
 		},
 		agent, datastore)
 	return n.Alarms.Health.Report(own, n.Alarms.failures())

@@ -40,8 +40,8 @@ func NewParts(set *optional.Set) *Parts {
 		"data and certificates")
 	p.Workloads = add("workloads", "doesn't watch or move pods, use power switches, or drain itself before a shutdown",
 		health.WorkloadsCodes()...)
-	p.Backup = add("backup", "makes and verifies no backups of the datastore and the databases",
-		health.BackupCodes()...)
+	p.Backup = add("backup", "makes and verifies no backups. While it is the primary, the other server "+
+		"only uploads the datastore's changes, and no snapshots or dumps of databases", health.BackupCodes()...)
 	p.PackageCheck = add("package-check", "doesn't notice missing packages, or that PostgreSQL needs a restart",
 		health.PackageMissing, health.RestartNeeded, health.ExtensionOutdated)
 	p.FirewallCheck = add("firewall-check", "doesn't compare the servers' open ports", health.PortBlocked)
@@ -70,6 +70,18 @@ func (p *Parts) condition(self, dataDir string) health.Condition {
 		}
 	}
 	return c.PassIfEmpty()
+}
+
+// partsCondition adds a switchover if this primary keeps the standby from making full backups.
+func (n *Node) partsCondition() health.Condition {
+	c := n.Parts.condition(n.Config.Name, n.Config.DataDir)
+
+	lacksBackups := n.Parts.Backup.State() == optional.LeftOut && n.Current().Backup.To != ""
+	if lacksBackups && n.Agent.Gate.Admits() {
+		c = c.Do(fmt.Sprintf(`for snapshots and dumps, if %s runs the part "backup": sudo shimctl promote %[1]s`,
+			n.Config.Other()))
+	}
+	return c
 }
 
 // backupStatus returns nil only if no backup is configured.

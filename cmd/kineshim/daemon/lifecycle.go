@@ -136,7 +136,7 @@ func (n *node) startRaftPort(ctx context.Context) (stop func() error, err error)
 
 // createParts decides which optional parts are left out, and captures this process's crash.
 func (n *node) createParts(context.Context) (stop func() error, err error) {
-	n.parts = monitoring.NewParts(optional.Open(n.cfg.DataDir, version.Version, n.log))
+	n.parts = monitoring.NewParts(optional.Open(n.cfg.Name, n.cfg.DataDir, version.Version, n.log))
 	return nil, nil
 }
 

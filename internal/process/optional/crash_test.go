@@ -70,7 +70,7 @@ func panicInPart(p, _ *Part) { p.Do(func() { panic(errors.New("bug")) }) }
 
 func TestMain(m *testing.M) {
 	if name := os.Getenv("OPTIONAL_TEST_CRASH"); name != "" {
-		s := Open(os.Getenv("OPTIONAL_TEST_DIR"), "1", discard)
+		s := Open("node1", os.Getenv("OPTIONAL_TEST_DIR"), "1", discard)
 		crashes[name].crash(s.Part("backup"), s.Part("route-check"))
 		return
 	}

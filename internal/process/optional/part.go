@@ -97,8 +97,9 @@ func (p *Part) Outside(f func()) {
 	pprof.SetGoroutineLabels(p.labeled)
 }
 
-// Refusal is the message for a request that needs the part while it is left out.
+// Refusal is the message for a request that needs the part while it is left out. It names the
+// server, because the other one may pass it on.
 func (p *Part) Refusal() string {
-	return fmt.Sprintf("the part %q has crashed repeatedly on this server, and is left out until %s: see shimctl status",
-		p.name, p.RetryAt().Format("2006-01-02 15:04 MST"))
+	return fmt.Sprintf("the part %q has crashed repeatedly on %s, and is left out until %s: see shimctl status",
+		p.name, p.set.server, p.RetryAt().Format("2006-01-02 15:04 MST"))
 }

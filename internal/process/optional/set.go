@@ -13,8 +13,9 @@ import (
 
 // Set is the optional parts of a daemon. It is safe for concurrent use.
 type Set struct {
-	files files
-	log   *slog.Logger
+	server string
+	files  files
+	log    *slog.Logger
 	// started is the wall clock at the start, and elapsed measures the time since then.
 	started time.Time
 	elapsed func() time.Duration
@@ -25,9 +26,11 @@ type Set struct {
 
 // Open accounts for the crash that has ended the previous run, if any, and captures that of this
 // process. Errors are only logged, because the daemon must start regardless.
-func Open(dataDir, version string, log *slog.Logger) *Set {
+func Open(server, dataDir, version string, log *slog.Logger) *Set {
 	dir := directory(filepath.Join(dataDir, Dir))
 	s := open(dir, version, time.Now(), log)
+	s.server = server
+
 	if err := dir.captureCrash(); err != nil {
 		log.Warn("can't record crashes, so an optional part that keeps crashing won't be left out", "error", err)
 	}
