@@ -21,6 +21,13 @@ import (
 
 const lostPrefix, lostKeys = "/registry/lost/", 20
 
+// lostWALRig is a spentRig whose buffers are so large that PostgreSQL evicts no changed page. On the
+// disk, such a page would be newer than the remaining WAL, and the primary's data inconsistent.
+func lostWALRig(t *testing.T) (r *rig, primary, standby string) {
+	clusters := &pool{sharedBuffers: largeBuffers}
+	return clusters.newRig(t, clusterDir(t)).spend()
+}
+
 // settle leaves no scrub or checkpoint that could write the doomed keys' pages to disk.
 func (r *rig) settle(primary string) {
 	r.until("no scrub is left to evict the doomed pages", r.verify)
@@ -66,7 +73,7 @@ func hasLostWrites(s *proto.StatusResponse) bool { return cluster.Self(s).GetLos
 // The standby's last observation of its PostgreSQL is older than the writes that the primary loses.
 func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
 	begin(t, true)
-	r, a, b := spentRig(t)
+	r, a, b := lostWALRig(t)
 	r.settle(a)
 	r.armed()
 	r.must(r.FreezePostgres(b))
@@ -91,7 +98,7 @@ func TestRestartedPrimary_WaitsForHungStandby(t *testing.T) {
 
 func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 	begin(t, true)
-	r, a, b := spentRig(t)
+	r, a, b := lostWALRig(t)
 	r.settle(a)
 	r.armed()
 	_, damageWAL := r.writeDoomed(a)
@@ -128,7 +135,7 @@ func TestStandby_DropsReplicaWithLostWrites(t *testing.T) {
 
 func TestSoloPrimary_ReusesNoRevisionOfReachableStandby(t *testing.T) {
 	begin(t, true)
-	r, a, b := spentRig(t)
+	r, a, b := lostWALRig(t)
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)
 	r.settle(a)
@@ -185,10 +192,9 @@ func (r *rig) writePageAhead(primary, table string) (file string) {
 }
 
 // The standby is only at risk if the primary serves without knowing of its damage. So the page
-// belongs to a table that only a scrub reads, and large buffers keep all other pages off the disk.
+// belongs to a table that only a scrub reads.
 func sparesStandby(t *testing.T, powerCut bool) {
-	clusters := &pool{sharedBuffers: largeBuffers}
-	r, a, b := clusters.newRig(t, clusterDir(t)).spend()
+	r, a, b := lostWALRig(t)
 	r.sql(a, kubernetes, "CREATE EXTENSION IF NOT EXISTS pageinspect", "CREATE TABLE IF NOT EXISTS unread AS SELECT 1")
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)

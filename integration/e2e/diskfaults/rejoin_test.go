@@ -121,7 +121,7 @@ func TestRejoin_OrdinaryFailoverEndsInARewind(t *testing.T) {
 // The standby's last observation is older than the writes that a solo primary loses.
 func TestRejoin_HungStandbySavesLostWrites(t *testing.T) {
 	begin(t, true)
-	r, a, b := spentRig(t)
+	r, a, b := lostWALRig(t)
 	r.must(r.KillNode(cluster.Witness))
 	r.solo(a)
 	r.settle(a)
