@@ -64,17 +64,8 @@ var remoteRows = []Row{
 
 func withRemoteWitness(_ context.Context, _ string, o *cluster.Options) error {
 	hosts := o.Place.(*testnet.Network)
-	if err := hosts.MoveOffSite(cluster.Witness, gateway, uplinkRoundTrip); err != nil {
-		return err
-	}
-	for _, host := range []string{cluster.A, cluster.B, foreign} {
-		if _, err := hosts.Run(host, "", "ip", "route", "add", "default", "via", gateway); err != nil {
-			return err
-		}
-	}
-
 	o.RemoteWitness = true
-	return nil
+	return hosts.MoveOffSite(cluster.Witness, gateway, uplinkRoundTrip, cluster.A, cluster.B, foreign)
 }
 
 // remote adds a check to a row: W has dialed nothing, from its enrollment until the recovery.

@@ -40,7 +40,7 @@ func (s *site) measure(ctx context.Context, binaries cluster.Binaries, window ti
 	}
 	defer func() { err = errors.Join(err, network.Close()) }()
 	if s.remote {
-		if err := moveWitnessOffSite(network); err != nil {
+		if err := network.MoveOffSite(cluster.Witness, gateway, roundTrip, cluster.DataNodes...); err != nil {
 			return err
 		}
 	}
@@ -67,19 +67,6 @@ func (s *site) measure(ctx context.Context, binaries cluster.Binaries, window ti
 	after, err := witnessTraffic(ctx, c)
 	s.used = traffic{after.bytes - before.bytes, after.packets - before.packets}
 	return err
-}
-
-func moveWitnessOffSite(network *testnet.Network) error {
-	if err := network.MoveOffSite(cluster.Witness, gateway, roundTrip); err != nil {
-		return err
-	}
-
-	for _, node := range cluster.DataNodes {
-		if _, err := network.Run(node, "", "ip", "route", "add", "default", "via", gateway); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // witnessTraffic reads the kernel's counters. It fails unless failover is armed, because a witness

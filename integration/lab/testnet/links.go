@@ -108,9 +108,14 @@ func (s *Network) SetInterface(host string, up bool) error {
 
 	ns := s.namespace(host)
 	_, err := command("ip", "-n", ns, "link", "set", "dev", Interface, upOrDown[up])
-	if up { // the kernel removes IPv6 addresses when an interface goes down
-		_, err6 := command("ip", "-n", ns, "addr", "replace", s.Address6(host)+"/64", "dev", Interface, "nodad")
-		err = errors.Join(err, err6)
+	if err != nil || !up {
+		return err
+	}
+
+	// The kernel has removed the interface's IPv6 addresses and routes. A network manager would restore them.
+	_, err = command("ip", "-n", ns, "addr", "replace", s.Address6(host)+"/64", "dev", Interface, "nodad")
+	if s.Uplink != nil && slices.Contains(s.Uplink.routed, host) {
+		err = errors.Join(err, s.Uplink.setDefaultRoute(host))
 	}
 	return err
 }

@@ -46,18 +46,20 @@ const remoteRules = `table ip uplink {
 
 // Uplink connects the switch, as a masquerading router, to one host outside the site.
 type Uplink struct {
-	net    *Network
-	host   string
-	public netip.Addr
-	taps   []*os.File
-	relays sync.WaitGroup
+	net     *Network
+	host    string
+	gateway string
+	routed  []string // the hosts whose default route is the gateway
+	public  netip.Addr
+	taps    []*os.File
+	relays  sync.WaitGroup
 }
 
 // MoveOffSite unplugs a host, and gives it a new address beyond the Uplink. The switch takes the
-// address gateway, to which the other hosts need a route. The host must not be Reset. Call it once,
-// while nothing else asks for the host's address.
-func (s *Network) MoveOffSite(host, gateway string, roundTrip time.Duration) error {
-	u := &Uplink{net: s, host: host, public: netip.MustParseAddr(firstPublicAddress)}
+// address gateway, which becomes the default route of the routed hosts. The host must not be Reset.
+// Call it once, while nothing else asks for the host's address.
+func (s *Network) MoveOffSite(host, gateway string, roundTrip time.Duration, routed ...string) error {
+	u := &Uplink{net: s, host: host, gateway: gateway, routed: routed, public: netip.MustParseAddr(firstPublicAddress)}
 	s.Uplink = u
 	for _, end := range []string{Switch, host} {
 		if err := s.In(end, u.addTap); err != nil {
@@ -90,7 +92,18 @@ func (s *Network) MoveOffSite(host, gateway string, roundTrip time.Duration) err
 	if err != nil {
 		return err
 	}
+
+	for _, inSite := range routed {
+		if err := u.setDefaultRoute(inSite); err != nil {
+			return err
+		}
+	}
 	return u.ChangeAddress()
+}
+
+func (u *Uplink) setDefaultRoute(host string) error {
+	_, err := command("ip", "-n", u.net.namespace(host), "route", "replace", "default", "via", u.gateway)
+	return err
 }
 
 func (u *Uplink) addTap() error {

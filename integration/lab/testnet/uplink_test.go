@@ -9,10 +9,7 @@ import (
 func newSiteWithUplink(t *testing.T) *Network {
 	const gateway = "10.77.0.254"
 	s := newSite(t, "a", "w")
-	if err := s.MoveOffSite("w", gateway, time.Millisecond); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Run("a", "", "ip", "route", "add", "default", "via", gateway); err != nil {
+	if err := s.MoveOffSite("w", gateway, time.Millisecond, "a"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -45,6 +42,17 @@ func TestUplink_DropsAndCountsInboundDials(t *testing.T) {
 	if n, err := s.Uplink.Dials(); n == 0 || err != nil {
 		t.Errorf("Dials() = %d, %v after an inbound dial; want at least 1", n, err)
 	}
+}
+
+func TestUplink_IsReachableAfterInterfaceWasDown(t *testing.T) {
+	s := newSiteWithUplink(t)
+	for _, up := range []bool{false, true} {
+		if err := s.SetInterface("a", up); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	connectOutbound(t, s)
 }
 
 func TestUplink_FaultsTakeEffect(t *testing.T) {
