@@ -64,6 +64,15 @@ func (in *Input) ProvesWALComplete() bool {
 		return true
 	}
 
+	// Only a leader knows that the epoch still has no timeline. Otherwise: node2 takes over, pairs, and
+	// loses power and WAL before it has stored either commit. It restarts with the record of its
+	// takeover, has the WAL up to that, and serves.
+	return in.Raft.Leads() && in.hasWALUpToTakeover()
+}
+
+// hasWALUpToTakeover reports whether, by the record, the epoch has no timeline yet, and this node has
+// the WAL that precedes it.
+func (in *Input) hasWALUpToTakeover() bool {
 	epoch := in.Record.EpochState()
 	if epoch.Phase != record.PhaseProvisional && !epoch.TakeoverPending {
 		return false

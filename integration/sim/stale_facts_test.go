@@ -1,6 +1,10 @@
 package sim
 
-import "time"
+import (
+	"time"
+
+	"kineshim/raftwitness/incarnation/registry"
+)
 
 // In these scenarios, a node must not act on what it knew before a restart.
 var staleFactScenarios = []scenario{
@@ -94,6 +98,20 @@ var staleFactScenarios = []scenario{
 
 		on(w.a)
 		w.a.savesLostWrites()
+	}},
+	{"a new primary restarts with shortened WAL, and the record of its takeover", func(w *world) {
+		w.b.restartWithoutSnapshots()
+		w.b.promote()
+		w.catch("b's takeover is committed", func() bool { return w.primary() == w.b })
+		w.restartWithOutdatedRecord(w.b)
+	}},
+	{"a standby restarts with shortened WAL, and the record of a provisional epoch", func(w *world) {
+		w.b.restartWithoutSnapshots()
+		w.blackout()
+		on(w.machines...)
+		w.catch("a's epoch is provisional", func() bool { return w.record().Provisional() })
+		w.a.suffer("freeze-postgres", registry.WriteDelay+400*ms) // so that b stores this record
+		w.restartWithOutdatedRecord(w.b)
 	}},
 	{"a standby loses WAL after the primary has drained for a switchover", func(w *world) {
 		w.timing.RestartWait = second // on b, from its restart
@@ -240,6 +258,41 @@ func (w *world) awaitUnobservedWrite(machines ...*machine) {
 func (m *machine) crashWithShortWAL() {
 	m.killPostgres()
 	m.damage(shortenWAL)
+}
+
+// restartWithoutSnapshots leaves the standby's registry as the only record of what is committed.
+func (m *machine) restartWithoutSnapshots() {
+	off(m)
+	m.w.locked(func() { m.w.snapshotAfter = 256 })
+	m.w.sleep(2 * second)
+
+	on(m)
+	m.other().rearms()
+	m.w.sleep(2 * second)
+}
+
+// restartWithOutdatedRecord cuts all power just after the next pairing, before the machine has stored
+// that any later entry is committed. It returns first, with shortened WAL, and must wait.
+func (w *world) restartWithOutdatedRecord(m *machine) {
+	w.catch("the nodes are paired", func() bool { return w.record().Paired() })
+	pairedAt := w.check.floor
+	w.catch("a write is acknowledged", func() bool { return w.check.floor != pairedAt })
+	w.blackout()
+
+	m.damage(shortenWAL)
+	w.require(!w.check.has(m), "%s has lost no acknowledged write", m.name)
+
+	on(m)
+	w.sleep(second)
+	rec, _ := m.process.voter.Record()
+	w.require(rec.Timeline == 0, "%s knows the epoch's timeline", m.name)
+
+	on(w.w)
+	w.staysUnavailable(w.timing.RestartWait / 2)
+
+	on(m.other())
+	m.other().takesOver(20 * second)
+	w.requireNoLoss()
 }
 
 // lockOutPrimaryWithMoreWAL leaves the cluster unavailable, with advice on b.
