@@ -108,6 +108,7 @@ func (w *world) promote(n *node) {
 	db, s, rec := &n.db, &n.process.state, n.process.record
 	timeline := max(db.newestTimeline, db.wal.timeline()+rec.epochState.TimelinesToSkip) + 1
 
+	n.storeRecord()
 	s.PromotionBegins()
 	s.Promoted(rec.Epoch, timeline, db.wal.end())
 

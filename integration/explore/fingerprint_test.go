@@ -42,6 +42,7 @@ func (w *world) fingerprint() fingerprint {
 		h.add(&n.machine, &n.db, &n.wait, &n.permitted, new(w.missing(n)))
 		h.addWAL(n.db.wal[len(common)-1:], &w.ledger)
 		h.addRecord(n.process.record)
+		h.addRecord(n.storedRecord)
 		if n.running {
 			h.addProcess(&n.process)
 		}

@@ -68,14 +68,30 @@ func (w *world) settleRaft() {
 		return
 	}
 
-	leader.process.record = r.committed
+	leader.learn(r.committed)
 	if w.connected() {
-		w.other(leader).process.record, r.heardOtherAt = r.committed, w.now
+		w.other(leader).learn(r.committed)
+		r.heardOtherAt = w.now
 	}
 	if !w.witnessDown {
 		r.heardWitnessAt = w.now
 	}
 }
+
+// learn applies a committed record. As in raftwitness.Node.beforeApply, only the node's own going solo
+// is stored at once.
+func (n *node) learn(next *version) {
+	old := n.process.record
+	n.process.record = next
+
+	keepsEpoch := next.Primary == n.name() && next.Epoch == old.Epoch
+	if keepsEpoch && old.Paired() && next.Solo() {
+		n.storeRecord()
+	}
+}
+
+// storeRecord also runs in a promotion, in a clean exit, and when a second has passed.
+func (n *node) storeRecord() { n.storedRecord = n.process.record }
 
 // keepLeaderKnown stands in for the decisions that a pause skips. Without them, an agent would take
 // the pause for a time without a leader.

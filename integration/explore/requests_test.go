@@ -85,6 +85,7 @@ func (w *world) continueShutdown(n *node) (over bool) {
 }
 
 func (w *world) exitCleanly(n *node) {
+	n.storeRecord()
 	w.powerOff(n)
 	n.refusing = true
 }

@@ -63,7 +63,7 @@ func initialized(t *testing.T) world {
 		ledger: ledger{faultyDisk: nobody, soloServer: nobody},
 	}
 	for i, n := range w.both() {
-		n.process.record = created
+		n.process.record, n.storedRecord = created, created
 		n.db = database{wal: wal{{timeline: 1}}, complete: i == 0}
 		w.boot(n)
 	}

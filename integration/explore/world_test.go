@@ -47,6 +47,8 @@ type node struct {
 	machine
 	db      database
 	process process
+	// storedRecord is the record with which kineshim would start after a power cut.
+	storedRecord *version
 
 	wait wait
 	// permitted is the exception under which it may serve next, if its disk has lost writes by
@@ -104,7 +106,7 @@ func (w *world) boot(n *node) {
 // powerOff ends a server's kineshim and its PostgreSQL, and with them the faults of either.
 func (w *world) powerOff(n *node) {
 	w.exit(n)
-	n.machine = machine{}
+	n.machine, n.process.record = machine{}, n.storedRecord
 	n.db.startIsSlow, n.db.startFails, n.db.startFailed, n.db.copying = false, false, false, false
 }
 
@@ -139,6 +141,7 @@ func (w *world) pause(steps []time.Duration) {
 		w.now = w.now.Add(step)
 		w.keepLeaderKnown()
 		for _, n := range w.both() {
+			n.storeRecord()
 			w.observe(n)
 			w.noteWaited(n, step)
 			n.request.timedOut = n.request.kind == pairForShutdown
@@ -160,13 +163,15 @@ func (w *world) wantedActions() (all [2 * len(lanes)]decide.Action) {
 	return all
 }
 
-// recovered reports whether failover is armed, and no restart has left a doubt.
+// recovered reports whether failover is armed, no restart has left a doubt, and both servers have
+// stored the record.
 func (w *world) recovered() bool {
 	for _, n := range w.both() {
 		standby := w.other(n)
 		if w.serves(n) && w.streams(standby) {
 			armed := w.raft.committed.Paired() && len(n.process.state.NotArmed) == 0
-			return armed && !standby.process.in.Local.UnverifiedSinceStart
+			stored := n.storedRecord == w.raft.committed && standby.storedRecord == w.raft.committed
+			return armed && stored && !standby.process.in.Local.UnverifiedSinceStart
 		}
 	}
 	return false

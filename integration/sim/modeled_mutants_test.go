@@ -13,7 +13,7 @@ var modeledMutants = []string{
 	"order", "solo-before-recorded", "insync", "whole", "provisional-serves",
 	"standby-ahead-ignored", "restart-trusted", "outdated-position-trusted", "takeover-outlives-postgres",
 	"failed-start-ends-wait", "silence-ends-wait", "erased-forks-trusted", "unverified-not-noted", "tail-unchecked",
-	"search-verification-kept", "search-old-position-of-standby",
+	"search-verification-kept", "search-old-position-of-standby", "outdated-record-trusted",
 }
 
 func TestModeledMutantsAreFound(t *testing.T) {
