@@ -189,7 +189,8 @@ func (c *checker) recordChanged(old *record.Record) {
 		switch m := c.w.named(e.Node); {
 		case e.Kind == record.Migrate:
 			c.movedIn = e.Epoch
-			c.must(m.pg.dataFor(c.rec.SystemID).system == c.rec.SystemID && !m.lost || c.rec.Epoch > e.Epoch,
+			hasDatabase := m.pg.dataFor(c.rec.SystemID).system == c.rec.SystemID
+			c.must(hasDatabase && m.isVoterOf(c.rec) || c.rec.Epoch > e.Epoch,
 				"the cluster moves to a database that %s doesn't have, or to a replaced member", m.name)
 		case e.Kind == record.Force && !e.Notes().Fallback:
 			c.must(c.mayForce, "a promotion is forced, though no operator asked for it")

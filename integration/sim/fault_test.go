@@ -341,6 +341,8 @@ func (m *machine) lose(wipe bool) (replace func()) {
 
 func (m *machine) wipeRaftLog() {
 	m.kill(false)
+	m.change(func() { m.serverID = "" })
+
 	logs, _ := filepath.Glob(filepath.Join(m.dir, "raft*")) // the pattern is valid
 	for _, dir := range logs {
 		err := os.RemoveAll(dir)

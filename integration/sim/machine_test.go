@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/disk"
 	"kineshim/internal/pki"
+	"kineshim/internal/record"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
 	"kineshim/testkit/livedir"
@@ -47,6 +48,8 @@ type machine struct {
 	// lost: the member is gone, and an operator has yet to replace it. retired: it must stay off
 	// until then.
 	lost, retired bool
+	// serverID is the identity with which it was enrolled; "" once its Raft log is wiped.
+	serverID string
 	// renewedAt is when an operator last renewed its certificate. Only the driver uses it.
 	renewedAt time.Duration
 
@@ -86,7 +89,7 @@ func (w *world) install() {
 // directory.
 func (m *machine) enroll(e member.Enrolment) {
 	old := m.dir
-	m.w.locked(func() { m.dir, m.lost, m.retired = m.newDir(), false, false })
+	m.w.locked(func() { m.dir, m.serverID, m.lost, m.retired = m.newDir(), e.Identity.ServerID, false, false })
 	if old != "" && m.pg != nil {
 		err := os.Rename(old, m.dir)
 		m.w.require(err == nil, "keep the files of %s: %v", m.name, err)
@@ -94,6 +97,13 @@ func (m *machine) enroll(e member.Enrolment) {
 
 	err := e.Save(m.dir)
 	m.w.require(err == nil, "save the identity of %s: %v", m.name, err)
+}
+
+// isVoterOf reports whether the machine can still vote under a record. That includes a lost one that
+// keeps running, and whose replacement isn't committed yet.
+func (m *machine) isVoterOf(rec *record.Record) bool {
+	listed, _ := rec.Member(m.name)
+	return listed.ServerID == m.serverID && !m.retired
 }
 
 func (m *machine) newDir() string { return filepath.Join(m.w.dir, fmt.Sprint(m.name, m.w.unique())) }

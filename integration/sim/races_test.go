@@ -190,6 +190,15 @@ var raceScenarios = []scenario{
 		w.sleep(3 * second)
 		w.a.takesOver(20 * second)
 	}},
+	{"the standby completes its upgrade before it can be replaced", func(w *world) {
+		w.b.upgradePostgres(0)
+		w.catch("a stops writes", w.a.wants("stop-writes"))
+		w.b.change(func() { w.b.lost = true })
+
+		w.await("b is the primary", 10*second, func() bool { return w.primary() == w.b })
+		w.replaceAll()
+		w.await("b is replaced", 2*time.Minute, func() bool { return !w.b.lost })
+	}},
 	{"only the standby is left, with an upgrade that may be recorded", func(w *world) {
 		w.proposesUpgrade()
 		w.cut([2]*machine{w.b, w.a}, [2]*machine{w.w, w.a})
