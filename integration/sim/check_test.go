@@ -50,6 +50,8 @@ type checker struct {
 	lastCut time.Duration
 	// movedIn is the epoch in which the cluster moved to a new database.
 	movedIn uint64
+	// onlyCopyDamaged: a disk has kept pages beyond its WAL while the other node had no complete data.
+	onlyCopyDamaged bool
 }
 
 type timeline struct {

@@ -104,13 +104,14 @@ func (w *world) stoppedWithRemedy() bool {
 	return reports(health.DatastoreUnavailable) && reports(health.MemberUnreachable)
 }
 
-// restoreIfInconsistent stands for the operator of a primary whose pages are newer than its WAL,
-// and whose standby can't follow it. The cluster must stay unarmed then, so that the intact copy
-// survives.
+// restoreIfInconsistent stands for the operator of a primary whose pages are newer than its WAL.
+// If the standby can't follow it, the cluster must stay unarmed, so that the intact copy survives. If
+// the standby had no copy, its clone has the same pages.
 func (w *world) restoreIfInconsistent() {
 	primary := w.primary()
 	diverged := !w.wal.holds(primary.pg.dir.tip, primary.other().pg.dir.tip)
-	if primary.pg.dir.damage == pagesBeyondWAL && primary.hasVerdict() && diverged {
+	standbyCannotHelp := diverged || w.check.onlyCopyDamaged
+	if primary.pg.dir.damage == pagesBeyondWAL && primary.hasVerdict() && standbyCannotHelp {
 		primary.restoreBackup()
 	}
 }

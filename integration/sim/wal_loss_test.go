@@ -24,6 +24,7 @@ func walLoss(interrupt func(*machine), leaves defect) injector {
 			if d.damage == intact {
 				d.damage, d.pagesAt = leaves, d.tip
 			}
+			w.check.onlyCopyDamaged = d.damage == pagesBeyondWAL && !m.other().pg.dir.complete
 			dropRecords(w, d, pick[int32](w.rng, 1, 1, 2, 5))
 			w.say(faultLine, "the WAL of %s now ends at %v", m.name, d.lsn(m.pg.depth()))
 		})
