@@ -332,7 +332,7 @@ func (m *machine) lose(wipe bool) (replace func()) {
 	if !w.settled() || m == w.primary() || !w.primary().serves() || m.pg != nil && !w.expendable(m) {
 		return nil
 	}
-	m.change(func() { m.lost = true })
+	m.markForReplacement()
 	if wipe {
 		m.wipeRaftLog()
 	}
@@ -341,7 +341,7 @@ func (m *machine) lose(wipe bool) (replace func()) {
 
 func (m *machine) wipeRaftLog() {
 	m.kill(false)
-	m.change(func() { m.serverID = "" })
+	m.change(func() { m.outgoingID = "" })
 
 	logs, _ := filepath.Glob(filepath.Join(m.dir, "raft*")) // the pattern is valid
 	for _, dir := range logs {

@@ -48,8 +48,9 @@ type machine struct {
 	// lost: the member is gone, and an operator has yet to replace it. retired: it must stay off
 	// until then.
 	lost, retired bool
-	// serverID is the identity with which it was enrolled; "" once its Raft log is wiped.
-	serverID string
+	// outgoingID is the identity with which a lost member keeps voting until it is replaced; "" if it
+	// has none.
+	outgoingID string
 	// renewedAt is when an operator last renewed its certificate. Only the driver uses it.
 	renewedAt time.Duration
 
@@ -89,7 +90,7 @@ func (w *world) install() {
 // directory.
 func (m *machine) enroll(e member.Enrolment) {
 	old := m.dir
-	m.w.locked(func() { m.dir, m.serverID, m.lost, m.retired = m.newDir(), e.Identity.ServerID, false, false })
+	m.w.locked(func() { m.dir, m.outgoingID, m.lost, m.retired = m.newDir(), "", false, false })
 	if old != "" && m.pg != nil {
 		err := os.Rename(old, m.dir)
 		m.w.require(err == nil, "keep the files of %s: %v", m.name, err)
@@ -99,11 +100,17 @@ func (m *machine) enroll(e member.Enrolment) {
 	m.w.require(err == nil, "save the identity of %s: %v", m.name, err)
 }
 
-// isVoterOf reports whether the machine can still vote under a record. That includes a lost one that
-// keeps running, and whose replacement isn't committed yet.
+// markForReplacement makes a member lost, although it keeps running.
+func (m *machine) markForReplacement() {
+	listed, _ := m.w.record().Member(m.name)
+	m.change(func() { m.lost, m.outgoingID = true, listed.ServerID })
+}
+
+// isVoterOf reports whether the machine can still vote under a record.
 func (m *machine) isVoterOf(rec *record.Record) bool {
 	listed, _ := rec.Member(m.name)
-	return listed.ServerID == m.serverID && !m.retired
+	awaitsReplacement := listed.ServerID == m.outgoingID && !m.retired
+	return !m.lost || awaitsReplacement
 }
 
 func (m *machine) newDir() string { return filepath.Join(m.w.dir, fmt.Sprint(m.name, m.w.unique())) }

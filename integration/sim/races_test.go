@@ -185,7 +185,7 @@ var raceScenarios = []scenario{
 		w.catch("a stops writes", w.a.wants("stop-writes"))
 		w.sleep(10 * ms)
 		w.b.suffer("freeze", second)
-		w.b.change(func() { w.b.lost = true })
+		w.b.markForReplacement()
 		w.replaceAll()
 		w.sleep(3 * second)
 		w.a.takesOver(20 * second)
@@ -193,7 +193,7 @@ var raceScenarios = []scenario{
 	{"the standby completes its upgrade before it can be replaced", func(w *world) {
 		w.b.upgradePostgres(0)
 		w.catch("a stops writes", w.a.wants("stop-writes"))
-		w.b.change(func() { w.b.lost = true })
+		w.b.markForReplacement()
 
 		w.await("b is the primary", 10*second, func() bool { return w.primary() == w.b })
 		w.replaceAll()
