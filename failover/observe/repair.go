@@ -43,7 +43,7 @@ func reindex(ctx context.Context, n *datanode.Node) {
 		n.LogFailure(ctx, "rebuild indexes", err)
 	}
 	n.Update(func(s *state.State, now time.Time) {
-		s.Reindexing.End(due, err, now)
+		s.EndReindex(due, err, now)
 		s.Scrubs.Progress = postgres.Progress{}
 	})
 }

@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -93,6 +94,7 @@ func scrub(ctx context.Context, n *datanode.Node, q damage.Request) {
 		return
 	}
 
+	r.OthersErr = cmp.Or(before.DuplicateKeys(), r.OthersErr)
 	n.LogFailure(ctx, "the scrub could not finish", errors.Join(r.OwnErr, r.OthersErr))
 	ownDataPassed := r.OwnErr == nil && r.Found.Scope() <= damage.Applications
 	if q.Covers == damage.Everything && ownDataPassed {

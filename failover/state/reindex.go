@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -102,8 +103,28 @@ func (s *State) ReindexMustStop(ran time.Duration) bool {
 	return s.Requests.yielding() || delaysUrgentScrub
 }
 
-// End takes the result for the places. The table gets one attempt, because requests wait for it.
-func (r *Reindexing) End(tried Reindex, err error, now time.Time) {
+// DuplicateKeys returns the error of this primary's last rebuild, if an application's table contradicts
+// its unique index. No scrub finds that, and none may pass meanwhile.
+func (s *State) DuplicateKeys() error {
+	err := s.Reindexing.retry.err
+	if _, needsOperator := errors.AsType[damage.Unverifiable](err); needsOperator && s.Primary.Session.Engine {
+		return err
+	}
+	return nil
+}
+
+// EndReindex takes the result of a rebuild. A scrub reports duplicate keys when they appear or are gone.
+func (s *State) EndReindex(tried Reindex, err error, now time.Time) {
+	hadDuplicates := s.DuplicateKeys() != nil
+	s.Reindexing.end(tried, err, now)
+
+	if hasDuplicates := s.DuplicateKeys() != nil; hasDuplicates != hadDuplicates {
+		s.Scrubs.ScrubBy(now)
+	}
+}
+
+// end takes the result for the places. The table gets one attempt, because requests wait for it.
+func (r *Reindexing) end(tried Reindex, err error, now time.Time) {
 	if tried.Table {
 		r.pending.Table = false
 	}

@@ -115,7 +115,7 @@ func TestReindexDue_AfterATakeoverOrADamagedClone(t *testing.T) {
 		if due.Table != c.table || len(due.Places) != c.places {
 			t.Errorf("%s: %+v", name, due)
 		}
-		f.Reindexing.End(due, nil, f.Now)
+		f.EndReindex(due, nil, f.Now)
 		f.Note(&f.Env)
 		if again := f.ReindexDue(f.Now); !again.Empty() {
 			t.Errorf("%s: due a second time: %+v", name, again)
@@ -130,7 +130,7 @@ func TestReindex_FailureDelaysOnlyRepairsThatCanWait(t *testing.T) {
 		if f.scrubs(0, nil) {
 			t.Error("a scrub runs before the indexes are rebuilt")
 		}
-		f.Reindexing.End(f.ReindexDue(f.Now), errors.New("no space"), f.Now)
+		f.EndReindex(f.ReindexDue(f.Now), errors.New("no space"), f.Now)
 		f.scrubs(time.Second, nil)
 		f.wantObstacle(t, scope, want)
 		f.RetryRepairs()
@@ -147,6 +147,25 @@ func TestReindexDue_AfterAPassingFaultOfAPrimary(t *testing.T) {
 		f.ReindexWithdrawn(damage.Verdict{{Place: damage.Place{Database: "shop", File: "base/1/2"}}})
 		if due := f.ReindexDue(f.Now); len(due.Places) != want {
 			t.Errorf("promoted in epoch %d: %+v", epoch, due)
+		}
+	}
+}
+
+func TestDuplicateKeys_AreReportedUntilARebuildPasses(t *testing.T) {
+	f := serving()
+	f.hears("applications", &pb.Integrity{RepairedUnixMilli: 4})
+	due := f.ReindexDue(f.Now)
+
+	f.EndReindex(due, errors.New("no space"), f.Now)
+	if err := f.DuplicateKeys(); err != nil {
+		t.Errorf("another failure counts as duplicate keys: %v", err)
+	}
+
+	for _, result := range []error{damage.Unverifiable{Cause: errors.New("duplicate key")}, nil} {
+		f.Scrubs.Due = f.Now.Add(time.Hour)
+		f.EndReindex(due, result, f.Now)
+		if err := f.DuplicateKeys(); !errors.Is(err, result) || f.Scrubs.Due.After(f.Now) {
+			t.Errorf("after %v: DuplicateKeys() = %v, and the next scrub is at %v", result, err, f.Scrubs.Due)
 		}
 	}
 }

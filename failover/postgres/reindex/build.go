@@ -19,6 +19,7 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/bytesize"
+	"kineshim/internal/damage"
 )
 
 const (
@@ -114,7 +115,7 @@ func (b *builder) rebuildAll(ctx context.Context, files []string) error {
 	return errors.Join(first, b.dropLeftovers(ctx, files))
 }
 
-const lockNotAvailable = "55P03"
+const lockNotAvailable, uniqueViolation = "55P03", "23505"
 
 func (b *builder) checkHeaps(ctx context.Context, indexes []index) error {
 	var heaps []string
@@ -141,8 +142,18 @@ func (b *builder) rebuild(ctx context.Context, i index) error {
 	if err := b.checkSpace(i); err != nil {
 		return err
 	}
-	return b.execute(ctx, more, sql+i.Name)
+
+	err := b.execute(ctx, more, sql+i.Name)
+	if pgsession.SQLState(err) == uniqueViolation && b.database != postgres.Database && !i.Catalog {
+		return damage.Unverifiable{Cause: err, Remedy: duplicatesRemedy}
+	}
+	return err
 }
+
+// duplicatesRemedy is for an application's table. A stale page brings back old versions of its rows,
+// and the index still has entries for them, so no scrub finds it.
+const duplicatesRemedy = "restore that database from a backup, or delete the outdated rows: its table has several " +
+	"rows with the same unique key (docs/recover/emergency.md#a-table-has-duplicate-keys)"
 
 func (b *builder) execute(ctx context.Context, more map[string]string, sql string) error {
 	return b.session(ctx, more, func(ctx context.Context, conn *pgconn.PgConn) error {

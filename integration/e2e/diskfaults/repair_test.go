@@ -54,7 +54,13 @@ func (c *trial) settle() {
 		case c.role != onWitness && !c.isVoterState(): // no scrub reads those files
 			why = c.verify()
 		}
-		if why = cmp.Or(why, c.tend()); why == "" {
+		trouble := c.tend()
+		if trouble == "" && c.hasSpreadOldRows() {
+			c.logf("exception: a stale page has brought back old rows on both copies")
+			c.spread = true
+			return
+		}
+		if why = cmp.Or(why, trouble); why == "" {
 			c.logf("armed and verified")
 			return
 		}
