@@ -91,9 +91,11 @@ func (w *world) resumeWithoutStandby() {
 	w.a.takesOver(time.Minute)
 }
 
-// overruleSoloPrimary turns a off after it has acknowledged a write, and forces the promotion of b.
+// overruleSoloPrimary turns a off after it has acknowledged a write that b lacks, and forces the
+// promotion of b.
 func (w *world) overruleSoloPrimary() {
 	w.a.takesOver(10 * second)
+	w.await("b lacks a write", 10*second, func() bool { return !w.check.has(w.b) })
 	off(w.a)
 	on(w.b)
 	w.b.force(time.Minute)
