@@ -196,7 +196,7 @@ func TestFreeze_FindsWhereTheReplayWouldEnd(t *testing.T) {
 
 // withOwnPrograms lets a test replace pg_waldump in the returned directory.
 func withOwnPrograms(t *testing.T) (dir string, change func(*postgres.Config)) {
-	installed := NewNode(t, 1, 2).Runner.BinDir()
+	installed := NewNode(t, testenv.Port(t), testenv.Port(t)).Runner.BinDir()
 	programs, err := os.ReadDir(installed)
 	Check(t, "list programs", err)
 
