@@ -36,6 +36,9 @@ const (
 	SynchronousStandbyNames = "ANY 1 (" + StandbyName + ", " + SoloName + ")"
 )
 
+// IsOwnDatabase reports whether a database is one of kineshim's, which no application can change.
+func IsOwnDatabase(name string) bool { return name == "postgres" || name == Database }
+
 // HostPort is a TCP address. Host is an IP address or a name.
 type HostPort struct {
 	Host string

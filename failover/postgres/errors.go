@@ -39,6 +39,8 @@ var (
 	ErrCannotFollow = errors.New("the other node's WAL doesn't continue this node's")
 	// ErrNoRoom: the copy doesn't fit on the disk beside the old data directory.
 	ErrNoRoom = errors.New("not enough free space for the copy")
+	// ErrDuplicateKeys: a unique index of an application can't be rebuilt from its table.
+	ErrDuplicateKeys = errors.New("the table has duplicate keys")
 	// ErrNoPeer: the method needs the peer's server, which is unreachable.
 	ErrNoPeer = errors.New("the other node's PostgreSQL does not answer")
 	// ErrForeign: the peer's database comes from another initdb.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/record"
@@ -34,6 +35,8 @@ func (r Reindex) Empty() bool { return !r.Table && len(r.Places) == 0 }
 type Reindexing struct {
 	pending Reindex
 	retry   backoff
+	// duplicateKeys is the last error that reported those. Only a successful rebuild clears it.
+	duplicateKeys error
 }
 
 // planReindex schedules the indexes of what is damaged on the other node, in two cases:
@@ -103,14 +106,13 @@ func (s *State) ReindexMustStop(ran time.Duration) bool {
 	return s.Requests.yielding() || delaysUrgentScrub
 }
 
-// DuplicateKeys returns the error of this primary's last rebuild, if an application's table contradicts
-// its unique index. No scrub finds that, and none may pass meanwhile.
+// DuplicateKeys returns an error if this primary has found that an application's table contradicts its
+// unique index. No scrub finds that, and none may pass meanwhile.
 func (s *State) DuplicateKeys() error {
-	err := s.Reindexing.retry.err
-	if _, needsOperator := errors.AsType[damage.Unverifiable](err); needsOperator && s.Primary.Session.Engine {
-		return err
+	if !s.Primary.Session.Engine {
+		return nil
 	}
-	return nil
+	return s.Reindexing.duplicateKeys
 }
 
 // EndReindex takes the result of a rebuild. A scrub reports duplicate keys when they appear or are gone.
@@ -127,6 +129,9 @@ func (s *State) EndReindex(tried Reindex, err error, now time.Time) {
 func (r *Reindexing) end(tried Reindex, err error, now time.Time) {
 	if tried.Table {
 		r.pending.Table = false
+	}
+	if err == nil || errors.Is(err, postgres.ErrDuplicateKeys) {
+		r.duplicateKeys = err
 	}
 	if err != nil {
 		r.retry.failed(err, reindexRetry, now)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
@@ -156,14 +157,15 @@ func TestDuplicateKeys_AreReportedUntilARebuildPasses(t *testing.T) {
 	f.hears("applications", &pb.Integrity{RepairedUnixMilli: 4})
 	due := f.ReindexDue(f.Now)
 
-	f.EndReindex(due, errors.New("no space"), f.Now)
+	f.EndReindex(due, damage.Unverifiable{Cause: errors.New("missing locale")}, f.Now)
 	if err := f.DuplicateKeys(); err != nil {
 		t.Errorf("another failure counts as duplicate keys: %v", err)
 	}
 
-	for _, result := range []error{damage.Unverifiable{Cause: errors.New("duplicate key")}, nil} {
+	for _, result := range []error{postgres.ErrDuplicateKeys, nil} {
 		f.Scrubs.Due = f.Now.Add(time.Hour)
 		f.EndReindex(due, result, f.Now)
+		f.EndReindex(due, errors.New("lock timeout"), f.Now)
 		if err := f.DuplicateKeys(); !errors.Is(err, result) || f.Scrubs.Due.After(f.Now) {
 			t.Errorf("after %v: DuplicateKeys() = %v, and the next scrub is at %v", result, err, f.Scrubs.Due)
 		}

@@ -1,7 +1,6 @@
 package reindex
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,21 +97,25 @@ func (b *builder) rebuildAll(ctx context.Context, files []string) error {
 	if err := b.checkHeaps(ctx, indexes); err != nil {
 		return err
 	}
-	var first error
+
+	var reported error // duplicate keys, or else the first failure
 	for _, i := range indexes {
 		err := b.rebuild(ctx, i)
 		b.rebuilt[i.Name] = err == nil
-		if err != nil {
-			first = cmp.Or(first, fmt.Errorf("index %s: %w", i.Name, err))
+
+		isFirstFailure := err != nil && reported == nil
+		if isFirstFailure || errors.Is(err, postgres.ErrDuplicateKeys) {
+			reported = fmt.Errorf("index %s: %w", i.Name, err)
 		}
 		if ctx.Err() != nil || pgsession.SQLState(err) == lockNotAvailable { // the others would wait too
 			break
 		}
 	}
-	if first == nil {
+
+	if reported == nil {
 		return nil
 	}
-	return errors.Join(first, b.dropLeftovers(ctx, files))
+	return errors.Join(reported, b.dropLeftovers(ctx, files))
 }
 
 const lockNotAvailable, uniqueViolation = "55P03", "23505"
@@ -144,8 +147,9 @@ func (b *builder) rebuild(ctx context.Context, i index) error {
 	}
 
 	err := b.execute(ctx, more, sql+i.Name)
-	if pgsession.SQLState(err) == uniqueViolation && b.database != postgres.Database && !i.Catalog {
-		return damage.Unverifiable{Cause: err, Remedy: duplicatesRemedy}
+	ofAnApplication := !postgres.IsOwnDatabase(b.database) && !i.Catalog
+	if ofAnApplication && pgsession.SQLState(err) == uniqueViolation {
+		return damage.Unverifiable{Cause: fmt.Errorf("%w: %w", postgres.ErrDuplicateKeys, err), Remedy: duplicatesRemedy}
 	}
 	return err
 }

@@ -75,7 +75,7 @@ func New(
 // Reindex rebuilds the indexes of the tables at some places, concurrently where PostgreSQL can. It
 // skips templates, and what no longer exists. It refuses if those tables are damaged here too, since
 // their indexes may be the only evidence of that. The error wraps postgres.ErrNoRoom if an index
-// doesn't fit, and damage.Unverifiable if an application's table has duplicate keys. After any error,
+// doesn't fit, and postgres.ErrDuplicateKeys if an application's table has those. After any error,
 // another call continues the work, and removes what was left.
 func (r *Reindexer) Reindex(ctx context.Context, places []damage.Place) error {
 	r.mu.Lock()

@@ -98,6 +98,22 @@ func TestReindex_ChoosesByPlace(t *testing.T) {
 	}
 }
 
+func TestReindex_ReportsDuplicateKeysAmongOtherFailures(t *testing.T) {
+	ctx := Context(t)
+	a, _ := shopPair(t, ctx)
+	const setUnique = "UPDATE pg_index SET indisunique = NOT indisunique WHERE indexrelid = 'b_unique'::regclass"
+	const divide = "CREATE OR REPLACE FUNCTION divide(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS "
+	a.In(ctx, "shop", divide+"'BEGIN RETURN $1; END'", "CREATE TABLE twice AS SELECT 1 AS id",
+		"CREATE INDEX a_fails ON twice (divide(id))",
+		"CREATE UNIQUE INDEX b_unique ON twice (id)",
+		"CREATE INDEX c_fails ON twice (divide(id))")
+	a.In(ctx, "shop", setUnique, "INSERT INTO twice VALUES (1)", setUnique, divide+"'BEGIN RETURN $1 / 0; END'")
+
+	if err := a.Reindex(ctx, placeOf(ctx, a, "twice")); !errors.Is(err, postgres.ErrDuplicateKeys) {
+		t.Errorf("Reindex() = %v; want duplicate keys", err)
+	}
+}
+
 func TestReindex_RunsNoCodeAsSuperuser(t *testing.T) {
 	ctx := Context(t)
 	a, _ := shopPair(t, ctx)

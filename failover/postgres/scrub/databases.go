@@ -30,17 +30,16 @@ func (r *run) listDatabases(ctx context.Context) (all []database, err error) {
 // scope returns what damage in the database affects. It depends on the name, which only a role that
 // may create databases can change.
 func (db database) scope() damage.Scope {
-	switch db.Name {
-	case "postgres", postgres.Database:
+	switch {
+	case db.own():
 		return damage.Files
-	case "template0", "template1":
+	case db.Name == "template0", db.Name == "template1":
 		return damage.Templates
 	}
 	return damage.Applications
 }
 
-// own reports whether this is one of kineshim's own databases, which no application can change.
-func (db database) own() bool { return db.scope() == damage.Files }
+func (db database) own() bool { return postgres.IsOwnDatabase(db.Name) }
 
 // hasShared reports whether the database's check includes the shared catalogs.
 func (db database) hasShared() bool { return db.Name == "postgres" }

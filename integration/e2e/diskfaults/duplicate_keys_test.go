@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
@@ -20,10 +21,9 @@ func (c *trial) hasSpreadOldRows() bool {
 	return c.numbers(c.primary(), shop, "SELECT count(*) - count(DISTINCT id) FROM sold")[0] > 0
 }
 
-func TestRemedy_DuplicateKeysOfAnApplication(t *testing.T) {
-	begin(t, true)
-	r, a, b := spentRig(t)
-	r.settle(a)
+// reportsDuplicateKeys gives both copies such keys, and waits until the standby b has taken over and says so.
+func (r *rig) reportsDuplicateKeys(a, b string) {
+	r.t.Helper()
 
 	// This is the table that a stale page leaves behind, once WAL has carried it to both copies.
 	const setUnique = "UPDATE pg_index SET indisunique = NOT indisunique WHERE indexrelid = 'sold_pkey'::regclass"
@@ -44,12 +44,35 @@ func TestRemedy_DuplicateKeysOfAnApplication(t *testing.T) {
 	r.reports(b, cluster.Failing(health.DataUnverified, b))
 	r.names(b, "sold_pkey", "backup", "#a-table-has-duplicate-keys")
 	if why := r.verify(); !strings.Contains(why, "verify "+b) {
-		t.Fatalf("verify() = %q; want a failure on %s", why, b)
+		r.t.Fatalf("verify() = %q; want a failure on %s", why, b)
 	}
+}
+
+func TestRemedy_DuplicateKeysOfAnApplication(t *testing.T) {
+	begin(t, true)
+	r, a, b := spentRig(t)
+	r.settle(a)
+	r.reportsDuplicateKeys(a, b)
 
 	const duplicates = "SELECT ctid FROM sold WHERE id IN (SELECT id FROM sold GROUP BY id HAVING count(*) > 1)"
 	outdated := r.sql(b, shop, duplicates+" AND n = -1")
 	r.sql(b, shop, "DELETE FROM sold WHERE ctid = '"+outdated[0]+"'")
+
+	r.until("both copies are intact", r.verify)
+	r.must(r.askShop(r.ctx, b))
+	r.must(r.amcheck(b, shop))
+}
+
+func TestRemedy_DuplicateKeysAreRestoredFromABackup(t *testing.T) {
+	begin(t, true)
+	r, a, b := remedyRig(t)
+	r.settle(a)
+	r.setUpBackup(a)
+	beforeTheDamage := time.Now().Format(time.RFC3339Nano)
+	r.reportsDuplicateKeys(a, b)
+
+	_, err := r.shimctl(b, "replace shop", "backup", "restore", "--database", shop, "--at", beforeTheDamage)
+	r.must(err)
 
 	r.until("both copies are intact", r.verify)
 	r.must(r.askShop(r.ctx, b))
