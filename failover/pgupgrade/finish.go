@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -108,6 +109,7 @@ func (u *Successor) last(ctx context.Context, t *tools, p progress) error {
 		}
 		return p.covers(s)
 	})
+	all.Go(func() error { return u.clearEpochTimeline(ctx) })
 	var slots []string
 	for name, d := range p.Databases {
 		if d.Slot != "" {
@@ -135,6 +137,14 @@ func (u *Successor) last(ctx context.Context, t *tools, p progress) error {
 		return in(ctx, u.here, "template1", func(conn *pgconn.PgConn) error { return r.apply(ctx, t, conn) })
 	})
 	return all.Wait()
+}
+
+// clearEpochTimeline changes the copied epoch, whose timeline is the old database's. This one may have
+// reached the same number, and the check of the commit log would then report interrupted transactions.
+func (u *Successor) clearEpochTimeline(ctx context.Context) error {
+	return in(ctx, u.here, postgres.Database, func(conn *pgconn.PgConn) error {
+		return pgsession.Execute(ctx, conn, `UPDATE kineshim.epoch SET timeline = 0`)
+	})
 }
 
 // covers returns ErrChanged unless this is a copy of exactly these databases.
