@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/testkit/testenv"
 	"kineshim/workloads/rules"
 )
 
@@ -71,7 +72,7 @@ func injectBriefFault(r *rand.Rand, m *machine) time.Duration {
 
 // A seed fixes the schedule, but not the order of concurrent requests.
 func TestManager_RandomBriefFaults(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range testenv.Seeds(*seeds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.installServedApps()

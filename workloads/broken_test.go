@@ -10,6 +10,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/health"
+	"kineshim/testkit/testenv"
 )
 
 const (
@@ -198,7 +199,7 @@ func changeApps(w *world, r *rand.Rand, percent int) {
 
 // Servers go down in turn, while applications start slowly, break, are repaired, and are deleted.
 func TestOutage_RandomApplications(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range testenv.Seeds(*seeds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate(t, func(w *world) { runApplicationHistory(w, rand.New(rand.NewPCG(seed, 2))) })
 		})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/testkit/testenv"
 	"kineshim/workloads/rules"
 )
 
@@ -58,7 +59,7 @@ var randomEvents = []struct {
 
 // A seed fixes the schedule, but not the order of concurrent requests.
 func TestManager_RandomFaults(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range testenv.Seeds(*seeds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.watchReports()

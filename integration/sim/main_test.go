@@ -1,21 +1,13 @@
 package sim
 
 import (
-	"runtime/debug"
 	"testing"
 
 	"kineshim/failover/postgres/pgfixture"
-)
-
-// A history leaves much garbage but little live data, so fewer collections save about 17% of its CPU
-// time.
-const (
-	gcPercent        = 400
-	memoryLimitBytes = 2 << 30
+	"kineshim/testkit/testenv"
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(gcPercent)
-	debug.SetMemoryLimit(memoryLimitBytes)
+	testenv.MostlyGarbage()
 	pgfixture.Main(m)
 }

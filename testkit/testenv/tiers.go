@@ -43,6 +43,14 @@ func Long(t testing.TB, target string) {
 // IsLong reports whether tests run all of their cases, at their full length.
 func IsLong() bool { return os.Getenv(longVariable) == "1" }
 
+// Seeds returns how many of a random test's n seeds to run: all, or with -short the first quarter.
+func Seeds(n uint64) uint64 {
+	if testing.Short() {
+		return (n + 3) / 4
+	}
+	return n
+}
+
 func isSlow() bool {
 	return !testing.Short() && (IsLong() || os.Getenv(slowVariable) == "1")
 }

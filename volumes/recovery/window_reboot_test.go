@@ -18,12 +18,13 @@ import (
 
 	pb "kineshim/proto"
 	"kineshim/restarts"
+	"kineshim/testkit/testenv"
 	"kineshim/volumes/restore"
 	"kineshim/workloads"
 	"kineshim/workloads/rules"
 )
 
-var nights = flag.Int("nights", 20, "the number of random update windows")
+var nights = flag.Uint64("nights", 20, "the number of random update windows")
 
 type nightEvent struct {
 	at   time.Duration
@@ -233,10 +234,10 @@ func TestWindowReboot_IsJudgedAgainAfterTheDownload(t *testing.T) {
 
 func TestWindowReboot_RandomNights(t *testing.T) {
 	names := slices.Sorted(maps.Keys(nightFaults))
-	recoveries := 0
+	seeds, recoveries := testenv.Seeds(*nights), 0
 
-	for seed := range *nights {
-		random := rand.New(rand.NewPCG(uint64(seed), 0))
+	for seed := range seeds {
+		random := rand.New(rand.NewPCG(seed, 0))
 		rarely := func() bool { return random.IntN(10) == 0 }
 		setup := nightSetup{
 			backupTakes: oneOf(random, 0, 0, time.Minute, time.Minute, 9*time.Minute, 11*time.Minute),
@@ -258,7 +259,7 @@ func TestWindowReboot_RandomNights(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d of %d nights have ended with a recovery", recoveries, *nights)
+	t.Logf("%d of %d nights have ended with a recovery", recoveries, seeds)
 }
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }

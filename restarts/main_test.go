@@ -1,0 +1,12 @@
+package restarts
+
+import (
+	"testing"
+
+	"kineshim/testkit/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.MostlyGarbage()
+	m.Run()
+}

@@ -1,0 +1,12 @@
+package workloads
+
+import (
+	"testing"
+
+	"kineshim/testkit/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.MostlyGarbage()
+	m.Run()
+}
