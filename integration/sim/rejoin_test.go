@@ -162,12 +162,14 @@ func (w *world) failOverWithTail() {
 	w.require(!w.wal.holds(w.b.pg.dir.tip, w.a.pg.dir.tip), "a has not diverged")
 }
 
-// awaitUnreplicatedWrite returns while a has a client's write that b lacks. Cutting the link at any other
-// moment may leave the client waiting for a write that b has, and a then writes no other.
+// awaitUnreplicatedWrite returns while a client's write is on its way from a to b. Cutting the link at any
+// other moment may leave the client waiting for a write that b has, and a then writes no other.
 func (w *world) awaitUnreplicatedWrite() {
-	w.catch("a has a write that b lacks", func() bool {
-		return w.wal[w.a.pg.dir.tip].revision > w.wal[w.b.pg.dir.tip].revision
-	})
+	isAhead := func() bool { return w.wal[w.a.pg.dir.tip].revision > w.wal[w.b.pg.dir.tip].revision }
+
+	// b may have received an earlier write, and would flush it despite the cut.
+	w.catch("b has all of a's writes", func() bool { return !isAhead() })
+	w.catch("a has a write that b lacks", isAhead)
 }
 
 // interruptTakeover leaves both nodes powered off. The record names b the primary, which has not been
