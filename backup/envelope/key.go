@@ -37,6 +37,7 @@ type Key struct {
 
 // Generate returns a new recovery key, and the servers' key for it.
 func Generate() (recoveryKey string, _ *Key, _ error) {
+	//lint:ignore SA1019 released versions read only X25519 keys, and the other server may run one
 	recovery, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", nil, err
@@ -61,6 +62,7 @@ func ParseKey(file []byte) (*Key, error) {
 	if comment == nil || comment[1] == identity.Recipient().String() { // a note may have both keys
 		return derive(identity)
 	}
+	//lint:ignore SA1019 stored keys are X25519
 	recovery, err := age.ParseX25519Recipient(comment[1])
 	if err != nil {
 		return nil, fmt.Errorf("recovery recipient: %w", err)

@@ -49,7 +49,7 @@ func TestLoss_SaysWhatComesBackWithoutAssumingAnOrder(t *testing.T) {
 		"COME BACK, because only the backup has them": {Returned: one},
 		"values in the backup COME BACK":              {Reverted: one},
 		"LOST, because the backup doesn't have them":  {Deleted: one},
-		"No key differs":                              {},
+		"No key differs": {},
 	} {
 		if text := loss.String(); !strings.Contains(text, want) || strings.Contains(text, "since") {
 			t.Errorf("want %q, and no order in time:\n%s", want, text)

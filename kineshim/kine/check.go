@@ -170,6 +170,8 @@ func checkForm(r *etcdserverpb.TxnRequest) error {
 	}
 	c := r.Compare[0]
 	switch {
+	case len(r.Failure) > 0 && r.Failure[0].GetRequestRange() == nil:
+		return server.ErrNotSupported // kine would skip a write in the else branch
 	case string(c.Key) == compactKey && c.Target != etcdserverpb.Compare_VERSION:
 		return server.ErrNotSupported // kine has a row of that name for itself
 	case c.Target == etcdserverpb.Compare_MOD && c.GetModRevision() < 0:
@@ -180,8 +182,8 @@ func checkForm(r *etcdserverpb.TxnRequest) error {
 	return nil
 }
 
-// withElse adds a range to a transaction without an else branch, and reports whether it did. Except
-// for creates, kine only recognizes transactions that have one.
+// withElse adds a range to a transaction without an else branch, and reports whether it did.
+// plausibleTxn needs the range's result. Creates are left as they are.
 func withElse(r *etcdserverpb.TxnRequest) (with *etcdserverpb.TxnRequest, added bool) {
 	if len(r.Failure) > 0 || len(r.Compare) != 1 || r.Compare[0].GetModRevision() == 0 {
 		return r, false

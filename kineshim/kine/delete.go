@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// getAndDelete serves the transaction that reads a key and deletes it without a compare. kine would
-// compare with revision 0, and so never delete.
+// getAndDelete serves the transaction that reads a key and deletes it without a compare. kine's
+// response lacks the result of the read, and it doesn't retry after a concurrent write.
 func (e *kineEngine) getAndDelete(
 	ctx context.Context, r *etcdserverpb.DeleteRangeRequest,
 ) (*etcdserverpb.TxnResponse, error) {

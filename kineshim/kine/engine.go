@@ -157,7 +157,7 @@ func (e *kineEngine) start(ctx context.Context, dsn string) error {
 	if err := inner.Start(ctx); err != nil {
 		return err
 	}
-	e.backend = &kineBackend{Backend: inner, engine: e}
+	e.backend = &kineBackend{Backend: inner}
 	e.KVServerBridge = server.New(e.backend, "http", progressInterval, etcdVersion)
 	return nil
 }

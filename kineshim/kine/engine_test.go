@@ -179,6 +179,10 @@ func TestKine_RunsTxnsAsWrittenOrRejectsThem(t *testing.T) {
 		"create of another key": c.Txn(soon(t)).If(mod("/missing", 0)).Then(clientv3.OpPut("/other", "x")),
 		"delete of a range": c.Txn(soon(t)).If(mod("/b", b)).Then(clientv3.OpDelete("/b",
 			clientv3.WithPrefix())).Else(clientv3.OpGet("/b")),
+		"else with a put": c.Txn(soon(t)).If(mod("/a", a)).
+			Then(clientv3.OpPut("/a", "x")).Else(clientv3.OpPut("/a", "y")),
+		"else with a delete": c.Txn(soon(t)).If(mod("/a", a)).
+			Then(clientv3.OpDelete("/a")).Else(clientv3.OpDelete("/a")),
 		"delete if missing": c.Txn(soon(t)).If(mod("/a",
 			0)).Then(clientv3.OpDelete("/a")).Else(clientv3.OpGet("/a")),
 		"else of another key": c.Txn(soon(t)).If(mod("/a", 1)).Then(clientv3.OpPut("/a",

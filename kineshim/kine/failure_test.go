@@ -71,7 +71,7 @@ func TestKine_ListIsCompleteOrAnError(t *testing.T) {
 	request := func() *pb.RangeRequest {
 		return &pb.RangeRequest{Key: []byte("/many/"), RangeEnd: []byte("/many0")}
 	}
-	const like = "%ORDER BY name ASC%"
+	const like = "%ORDER BY k.name ASC%"
 
 	// Make sure that this test can fail: kine itself returns a part of the list as the whole.
 	truncated := false
@@ -132,7 +132,7 @@ func TestKine_WatchCatchesUpWithoutAGapWhenItsBackendIsKilled(t *testing.T) {
 	for n := 0; n < 3 || n < 15 && kills == 0; n++ {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 		seen, last := 0, int64(0)
-		killed := killWhile(t, admin, "%ORDER BY id ASC%", func() {
+		killed := killWhile(t, admin, "%ORDER BY k.id ASC%", func() {
 			for r := range c.Watch(ctx, "/many/", clientv3.WithPrefix(), clientv3.WithRev(first)) {
 				if r.Err() != nil {
 					t.Errorf("watch: %v", r.Err())

@@ -85,7 +85,7 @@ e2e: setup ## Kubernetes' own storage tests (OLDER=1 takes an older release), th
 
 .PHONY: kine-releases kines
 kines: kine-releases
-kine-releases: setup ## hand the table over between kineshim and nine releases of kine, 0.9 to 0.17, and back
+kine-releases: setup ## hand the table over between kineshim and releases of kine from 0.9 to 0.18, and back
 	@KINESHIM_LONG=1 go test ./integration/engine/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
 
 .PHONY: upgrade-test

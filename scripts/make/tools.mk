@@ -25,7 +25,7 @@ setup-lint:
 	@scripts/setup.sh lint
 
 # These modules are separate because they need more than the product may link. The list omits
-# integration/engine/kubernetes, which needs a newer Go: make e2e compiles it.
+# integration/engine/kubernetes, which only compiles with the overlay of its run.sh.
 OTHER_MODULES := integration/engine/oracle integration/e2e/controlplane integration/engine/kinereleases integration/e2e/browser integration/site/csi deploy/oci
 changed = $(shell git diff --quiet $(call quote,$(VET_SINCE)) -- $(1) 2>/dev/null || echo $(1))
 

@@ -1,6 +1,6 @@
 module kineshim/scripts/tools
 
-go 1.26.0
+go 1.27.4
 
 tool (
 	google.golang.org/grpc/cmd/protoc-gen-go-grpc

@@ -71,6 +71,7 @@ func (c *Cluster) dataIn(p *core.Pod, v core.Volume) Data {
 		return data(Unavailable, "volume %s has no good copy on another ready node", claim)
 	case claim != "":
 		return data(Unknown, "the copies of volume %s are not checked", claim)
+	//lint:ignore SA1019 a pod may still name the removed in-tree Ceph volumes
 	case v.ISCSI != nil || v.FC != nil || v.CephFS != nil || v.RBD != nil || v.CSI != nil:
 		return data(Unknown, "the copies of volume %s are not checked", v.Name)
 	}

@@ -1,6 +1,6 @@
 module kineshim/integration/benchmark/t4
 
-go 1.26.5
+go 1.27.4
 
 tool github.com/k3s-io/kine
 

@@ -21,8 +21,8 @@ var exampleNames = map[string]string{cluster.A: "node1", cluster.B: "node2", clu
 // unfold opens the Details of all causes.
 func (p *tab) unfold() {
 	p.t.Helper()
-	must(p.t, chromedp.Run(p, chromedp.Evaluate(
-		`document.querySelectorAll(".cause details").forEach((d) => { d.open = true })`, nil)))
+	p.run(chromedp.Evaluate[chromedp.Void](
+		`document.querySelectorAll(".cause details").forEach((d) => { d.open = true })`))
 }
 
 func TestPage_ShowsAndExplainsOutage(t *testing.T) {

@@ -88,13 +88,13 @@ func browser(t *testing.T) func(url string, width int64) *tab {
 	// Chromium is killed when the thread that started it exits. A thread that starts a node exits
 	// with that node, so this must be a different one.
 	goruntime.LockOSThread()
-	must(t, chromedp.Run(first))
+	must(t, chromedp.Do(first))
 	return func(url string, width int64) *tab {
 		ctx, end := chromedp.NewContext(first)
 		t.Cleanup(end)
 		p := &tab{Context: ctx, t: t}
-		chromedp.ListenTarget(ctx, p.hear)
-		must(t, chromedp.Run(ctx, chromedp.EmulateViewport(width, 900), chromedp.Navigate(url+"/status")))
+		must(t, chromedp.Listen(ctx, p.hear))
+		must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, 900), chromedp.Navigate(url+"/status")))
 		return p
 	}
 }
@@ -104,9 +104,9 @@ func (p *tab) hear(event any) {
 	said := ""
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		said = e.ExceptionDetails.Error()
+		said = (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error()
 	case *log.EventEntryAdded:
-		if e.Entry.Source == log.SourceSecurity || e.Entry.Source == log.SourceJavascript {
+		if e.Entry.Source == log.EntrySourceSecurity || e.Entry.Source == log.EntrySourceJavascript {
 			said = e.Entry.Text
 		}
 	}
@@ -117,12 +117,18 @@ func (p *tab) hear(event any) {
 	}
 }
 
+// run returns an action's result, or fails the test.
+func (p *tab) run[T any](action chromedp.Action[T]) T {
+	p.t.Helper()
+	result, err := chromedp.Run(p, action)
+	must(p.t, err)
+	return result
+}
+
 // text is what the page shows.
 func (p *tab) text() string {
 	p.t.Helper()
-	var text string
-	must(p.t, chromedp.Run(p, chromedp.Text("body", &text)))
-	return text
+	return p.run(chromedp.Text("body"))
 }
 
 // shows waits until the page shows all the texts.
@@ -151,8 +157,7 @@ func missing(text string, parts []string) string {
 func (p *tab) picture(name string) {
 	p.t.Helper()
 	if dir := os.Getenv("OUT"); dir != "" {
-		var png []byte
-		must(p.t, chromedp.Run(p, chromedp.FullScreenshot(&png, 100)))
+		png := p.run(chromedp.FullScreenshot(100))
 		must(p.t, os.WriteFile(filepath.Join(dir, name+".png"), png, 0o644))
 	}
 }
@@ -233,9 +238,7 @@ func (p *tab) keepsSelection(want string) {
 		showView(view);
 		return getSelection().toString();
 	})`
-	await := func(e *runtime.EvaluateParams) *runtime.EvaluateParams { return e.WithAwaitPromise(true) }
-	var got string
-	must(p.t, chromedp.Run(p, chromedp.Evaluate(script, &got, await)))
+	got := p.run(chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
 	if got != want {
 		p.t.Errorf("selected: %q, want %q", got, want)
 	}
@@ -245,13 +248,11 @@ func (p *tab) keepsSelection(want string) {
 func (p *tab) usable() {
 	p.t.Helper()
 	p.shows("Writes per second", "an hour")
-	var chosen, spoken string
-	var wide int
-	must(p.t, chromedp.Run(p,
-		chromedp.Focus("input[name=span]"), chromedp.KeyEvent(kb.ArrowRight),
-		chromedp.Value("input[name=span]:checked", &chosen),
-		chromedp.TextContent("table[aria-label=Machines] th[scope=row]", &spoken),
-		chromedp.Evaluate("document.documentElement.scrollWidth", &wide)))
+	must(p.t, chromedp.Do(p, chromedp.Focus("input[name=span]"), chromedp.KeyEvent(kb.ArrowRight)))
+
+	chosen := p.run(chromedp.Value("input[name=span]:checked"))
+	spoken := p.run(chromedp.TextContent("table[aria-label=Machines] th[scope=row]"))
+	wide := p.run(chromedp.Evaluate[int]("document.documentElement.scrollWidth"))
 	if chosen != "day" || !strings.Contains(spoken, "a: healthy") {
 		p.t.Errorf("chosen: %q; a screen reader says: %q", chosen, spoken)
 	}

@@ -33,8 +33,8 @@ func (p *tab) lists(want ...string) {
 	p.t.Helper()
 	const script = `[...document.querySelectorAll(".site strong")].map((e) => e.textContent)`
 	testenv.Within(p.t, stepTimeout, "the page lists the sites", func() error {
-		var got []string
-		if err := chromedp.Run(p, chromedp.Evaluate(script, &got)); err != nil || slices.Equal(got, want) {
+		got, err := chromedp.Run(p, chromedp.Evaluate[[]string](script))
+		if err != nil || slices.Equal(got, want) {
 			return err
 		}
 		return fmt.Errorf("got %q; want %q", got, want)
@@ -43,9 +43,7 @@ func (p *tab) lists(want ...string) {
 
 func (p *tab) holds(expression string) {
 	p.t.Helper()
-	var ok bool
-	must(p.t, chromedp.Run(p, chromedp.Evaluate(expression, &ok)))
-	if !ok {
+	if !p.run(chromedp.Evaluate[bool](expression)) {
 		p.t.Errorf("false: %s", expression)
 	}
 }
@@ -71,7 +69,7 @@ func TestPage_ListsSitesWorstFirst(t *testing.T) {
 	desk.lists(unnamed, "Oslo", markup, "Berlin", "Zürich")
 
 	// The keyboard's focus follows a line that moves.
-	must(t, chromedp.Run(desk, chromedp.Focus("#site-"+zurich.ID)))
+	desk.run(chromedp.Focus("#site-" + zurich.ID))
 	must(t, zurich.Stop())
 	for _, p := range []*tab{desk, phone} {
 		p.lists("Zürich", unnamed, "Oslo", markup, "Berlin")

@@ -38,6 +38,7 @@ var releases = []release{
 	{version: "0.17.3", module: "go.mod", compacts: true},
 	{version: "0.17.6", module: "go.mod", compacts: true},
 	{version: "0.17.8", module: "go.mod", compacts: true}, // 0.16.9 has the same SQL
+	{version: "0.18.0", module: "go.mod", compacts: true},
 }
 
 var (

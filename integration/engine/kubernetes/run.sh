@@ -43,7 +43,6 @@ if [[ -n ${OLDER:-} ]]; then
 	tags=older
 else
 	packages+=(k8s.io/apiserver/pkg/storage/cacher)
-	export GOTOOLCHAIN=auto # go.mod needs a newer Go than the product does
 fi
 cp "$mod.mod" "$work/go.mod"
 cp "$mod.sum" "$work/go.sum"

@@ -1,17 +1,17 @@
 module kineshim/integration/site/csi
 
-go 1.26.5
+go 1.27.4
 
 require (
 	github.com/container-storage-interface/spec v1.14.0
-	google.golang.org/grpc v1.85.0
-	k8s.io/kubelet v0.37.0
+	google.golang.org/grpc v1.86.0
+	k8s.io/kubelet v0.38.0
 )
 
 require (
-	golang.org/x/net v0.60.0 // indirect
-	golang.org/x/sys v0.48.0 // indirect
-	golang.org/x/text v0.42.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	golang.org/x/net v0.63.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261202194610-22e8acf14972 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

@@ -9,8 +9,8 @@ import (
 
 const labelKey = "part"
 
-// label matches the end of a goroutine's header. Go 1.26 prints [running labels:{"part": "backup"}]:
-// and Go 1.27 [running] {part: backup}: with quotes only where they are needed.
+// label matches the end of a goroutine's header. Go 1.27 prints [running] {part: backup}: with quotes
+// only where they are needed. A crash of an older build may have left [running labels:{"part": "backup"}]:
 var label = regexp.MustCompile(`\{"?` + labelKey + `"?: "?([a-z-]+)"?\}\]?:\n`)
 
 // blame returns the part whose panic the crash output shows; "" for anything else.
@@ -35,9 +35,8 @@ func blame(output string) string {
 
 // showLabels makes traces include goroutine labels, however the process was started.
 //
-// The runtime rereads GODEBUG when the program sets it, and the last value of a setting counts. Go
-// 1.26 doesn't accept this one in a go:debug line. Children inherit it, which only gives traces of Go
-// programs the labels that Go 1.27 prints by default.
+// The runtime rereads GODEBUG when the program sets it, and the last value of a setting counts. This
+// one is Go's default, but the environment may have switched it off. Children inherit it.
 func showLabels() error {
 	debug.SetTraceback("single") // GOTRACEBACK can still ask for more, but not for none
 

@@ -1,6 +1,6 @@
 module kineshim/scripts/tools/nfpm
 
-go 1.26.0
+go 1.27.4
 
 tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 
