@@ -28,12 +28,12 @@ const (
 
 // runningKineSQL returns how many other sessions this database has, and those of kine processes as
 // JSON, or NULL. All versions since 0.9 are recognized by their statements: they poll for the
-// newest rows, and insert. A kine's other sessions are those that were opened in the same way.
-// Sessions of kineshim don't count, whichever engine it runs. Other applications have databases of
-// their own.
+// newest rows and the compacted revision (since 0.18 without MAX), and insert. A kine's other
+// sessions are those that were opened in the same way. Sessions of kineshim don't count, whichever
+// engine it runs. Other applications have databases of their own.
 const runningKineSQL = `WITH others AS (
 	SELECT pid, application_name, usename, client_addr, state,
-		query ~* 'max\((crkv\.)?prev_revision\)|into +kine\(name, *created' AS kine
+		query ~* 'max\((crkv\.)?prev_revision\)|select prev_revision as compact_rev |into +kine\(name, *created' AS kine
 	FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND usesysid IS NOT NULL
 		AND coalesce(backend_type, 'client backend') = 'client backend' AND application_name NOT LIKE 'kineshim%'
 )
