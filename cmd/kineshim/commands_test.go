@@ -58,7 +58,7 @@ func TestCommandLine_SpellingsOfReleases(t *testing.T) {
 		{"--check", 2, "--config is missing"},
 		{"--config", 2, "needs an argument"},
 		{"--config FILE --check=maybe", 2, "maybe"},
-		{"--config FILE --max-wait 2", 2, "missing unit"},
+		{"--config FILE --max-wait 2", 2, `must be a duration like "30s"`},
 		{"--config FILE --check false", 2, `unknown command "false"`},
 	} {
 		expectCall(t, c.code, c.want, strings.Fields(strings.ReplaceAll(c.line, "FILE", path))...)
