@@ -122,30 +122,79 @@ func TestRemedy_StaleStandbyIsForced(t *testing.T) {
 
 func TestRemedy_KeysOfBothCopiesAreRestored(t *testing.T) {
 	begin(t, true)
-	for name, stopped := range map[string]bool{"serving": false, "stopped": true} {
-		t.Run(name, func(t *testing.T) {
-			r, a, b := remedyRig(t)
-			r.setUpBackup(a)
-			file := r.settledFile(a, kubernetes, "kine")
-			if stopped {
-				r.stopAsOnlyCopy(a)
-				r.flipByte(a, file)
-				r.flipByte(b, file)
-				r.must(r.StartAll(r.ctx))
-				r.advice(a, "both copies are damaged")
-				moment := time.Now().UTC().Format(time.RFC3339)
-				restore := strings.Fields(strings.Replace(r.advice(a, "backup restore --no-undo --at TIME"), "TIME", moment, 1))
-				r.must(r.follow(a, "serve --accept-loss", "accept loss"))
-				_, err := r.shimctl(a, "replace all keys", restore...)
-				r.must(err)
-			} else {
-				r.damageBoth(a, file)
-				r.must(r.follow(a, "backup restore", "replace all keys"))
-			}
-			r.endsHealthy()
-			r.hasAllValues(r.clients[b])
-		})
+
+	t.Run("serving", func(t *testing.T) {
+		r, a, b := remedyRig(t)
+		r.setUpBackup(a)
+		r.damageBoth(a, r.settledFile(a, kubernetes, "kine"))
+
+		r.must(r.follow(a, "backup restore", "replace all keys"))
+		r.endsHealthy()
+		r.hasAllValues(r.clients[b])
+	})
+
+	// A salvaged copy counts as damaged until its scrub has ended, so the standby may take over before
+	// the restore. The next two cases each force one order.
+	t.Run("stopped", func(t *testing.T) {
+		r, a, b := remedyRig(t)
+		restore := r.restartWithBothTablesDamaged(a)
+
+		_, err := r.shimctl(a, "", "pause")
+		r.must(err)
+		r.must(r.follow(a, "serve --accept-loss", "accept loss"))
+		_, err = r.shimctl(a, "replace all keys", restore...)
+		r.must(err)
+		_, err = r.shimctl(a, "", "resume")
+		r.must(err)
+
+		r.endsHealthy()
+		r.hasAllValues(r.clients[b])
+	})
+
+	t.Run("stopped, and the standby takes over", func(t *testing.T) {
+		r, a, b := remedyRig(t)
+		restore := r.restartWithBothTablesDamaged(a)
+
+		r.must(r.follow(a, "serve --accept-loss", "accept loss"))
+		r.endsHealthy()
+		if r.primary() == a {
+			r.switchTo(b)
+		}
+
+		out, err := r.shimctl(a, "replace all keys", restore...)
+		if err == nil || !strings.Contains(out, "restored on the primary, "+b) {
+			t.Fatalf("restore on the standby: %v; want a refusal that names %s", err, b)
+		}
+		_, err = r.shimctl(b, "replace all keys", restore...)
+		r.must(err)
+
+		r.endsHealthy()
+		r.hasAllValues(r.clients[a])
+	})
+}
+
+// restartWithBothTablesDamaged returns the arguments of the advised restore, for a moment before any
+// loss is accepted.
+func (r *rig) restartWithBothTablesDamaged(primary string) (restore []string) {
+	r.setUpBackup(primary)
+	file := r.settledFile(primary, kubernetes, "kine")
+	r.stopAsOnlyCopy(primary)
+	for _, node := range cluster.DataNodes {
+		r.flipByte(node, file)
 	}
+
+	r.must(r.StartAll(r.ctx))
+	r.advice(primary, "both copies are damaged")
+	r.until("the primary has a majority again", func() string {
+		if out, err := r.shimctl(primary, "", "serve", "--accept-loss", "--dry-run"); err != nil {
+			return out
+		}
+		return ""
+	})
+
+	moment := time.Now().UTC().Format(time.RFC3339)
+	advised := r.advice(primary, "backup restore --no-undo --at TIME")
+	return strings.Fields(strings.Replace(advised, "TIME", moment, 1))
 }
 
 func TestRemedy_CatalogOfBothCopiesNeedsANewCluster(t *testing.T) {
