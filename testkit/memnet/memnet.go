@@ -48,7 +48,8 @@ func (n *Network) SetCut(from, to string, cut bool) {
 	n.changed = make(chan struct{})
 }
 
-// SetRefused makes new connections in one direction fail, as a firewall does.
+// SetRefused makes new connections in one direction fail, as a firewall does. That includes dials
+// that are still waiting for a cut link.
 func (n *Network) SetRefused(from, to string, refused bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -169,7 +170,6 @@ func (n *Network) Dialer(from string) func(string, time.Duration) (net.Conn, err
 		n.mu.Lock()
 		handshakes := n.travel(from, to, synMargin) + n.travel(to, from, synMargin) + // TCP
 			n.travel(from, to, dataMargin) + n.travel(to, from, dataMargin) // TLS
-		refused := n.refused[[2]string{from, to}]
 		n.mu.Unlock()
 		if time.Sleep(min(handshakes, timeout)); handshakes > timeout {
 			return nil, os.ErrDeadlineExceeded
@@ -177,6 +177,7 @@ func (n *Network) Dialer(from string) func(string, time.Duration) (net.Conn, err
 		for {
 			n.mu.Lock()
 			l, cut, changed := n.listeners[to], n.cut[[2]string{from, to}] || n.cut[[2]string{to, from}], n.changed
+			refused := n.refused[[2]string{from, to}]
 			n.mu.Unlock()
 			if !cut {
 				if l == nil || refused {
