@@ -37,7 +37,7 @@ vet: ## go vet on all modules; VET_SINCE=commit leaves out the separate modules 
 # Not part of make lint: its result changes without a commit, and it needs the network.
 .PHONY: vulncheck
 vulncheck: ## report known vulnerabilities in the code that the programs call (needs vuln.go.dev, or DB=file:///a/copy)
-	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(if $(DB),-db $(call quote,$(DB))) $(PRODUCTS)
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(if $(DB),-db $(call quote,$(DB))) $(PRODUCTS)
 
 .PHONY: proto
 proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc: apt-get install protobuf-compiler)
