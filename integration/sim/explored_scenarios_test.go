@@ -16,11 +16,11 @@ var exploredScenarios = []scenario{
 		heal := w.cutBetween(w.a, w.b)
 		w.b.takesOver(10 * second)
 
-		recovered := w.a.slowDisk(100 * ms) // so that it streams before the voters can commit
+		healRaft := w.cutRaftBetween(w.a, w.b) // so that a streams, but b can't record its timeline
 		heal()
 		w.catch("a has b's writes", func() bool { return w.wal.holds(w.a.pg.dir.tip, w.check.floor) })
 		off(w.a, w.b)
-		recovered()
+		healRaft()
 		w.require(w.record().Timeline == 0, "b has recorded its timeline")
 
 		w.b.damage(shortenWAL)

@@ -209,6 +209,19 @@ func (w *world) cutBetween(x, y *machine) (heal func()) {
 	return w.cut([2]*machine{x, y}, [2]*machine{y, x})
 }
 
+// cutRaftBetween cuts only the voters' connections. WAL and the servers' own calls still pass.
+func (w *world) cutRaftBetween(x, y *machine) (heal func()) {
+	refuse := func(refused bool) {
+		w.net.SetRefused(x.name, y.name, refused)
+		w.net.SetRefused(y.name, x.name, refused)
+	}
+
+	refuse(true)
+	w.net.Forget(x.name, y.name)
+	w.net.Forget(y.name, x.name)
+	return func() { refuse(false) }
+}
+
 func (m *machine) isolate() (heal func()) {
 	var links [][2]*machine
 	for _, o := range m.w.machines {

@@ -82,10 +82,7 @@ var raceScenarios = []scenario{
 		w.soloWithCurrentLogs()
 
 		// b tells a of each new run of the witness. Over a cut link, that call would outlast a's lease.
-		w.net.SetRefused("b", "a", true)
-		w.net.SetRefused("a", "b", true)
-		w.net.Forget("a", "b")
-		w.net.Forget("b", "a")
+		healRaft := w.cutRaftBetween(w.a, w.b)
 
 		for i := 0; i < 15 && !w.b.leads(); i++ {
 			w.sleep(600*ms + w.random(500*ms))
@@ -96,8 +93,7 @@ var raceScenarios = []scenario{
 			heal()
 		}
 
-		w.net.SetRefused("b", "a", false)
-		w.net.SetRefused("a", "b", false)
+		healRaft()
 	}},
 	{"a new leader is slow to apply the last entry", func(w *world) {
 		w.a.setPaused(true, 0)
