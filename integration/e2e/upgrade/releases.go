@@ -21,11 +21,12 @@ var Releases = []Release{
 	{"2144ec93a3cb8f9eefd84ccb13b3ad6d5e541086", "0.5.0-dev", 3, 3},
 	{"fcdd3c4448206a1c5d3176d663ad25b78fe352d2", "0.5.0", 3, 3},
 	{"ddb06d4eb8d5a91f8689ee6ba1bef0861d63444f", "0.6.0", 3, 3},
+	{"2a5d00f08313b7ece725c92e3f1e9b40365c8c8c", "0.7.0", 3, 3},
 }
 
 // Stable names the release that users run. The tests that have many variants run all of them only
 // with this one.
-const Stable = "0.6.0"
+const Stable = "0.7.0"
 
 // Orders returns the orders in which the members are upgraded from the release, and rolled back:
 // all six for the stable release, and otherwise the manual's.
