@@ -166,6 +166,8 @@ type NodeState struct {
 	// The file system of the data directory. A total of 0 means unknown, as from older versions.
 	DiskFreeBytes  uint64 `protobuf:"varint,77,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	DiskTotalBytes uint64 `protobuf:"varint,78,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
+	// The memory of the machine, or the service's limit if that is lower. 0 before 0.8.0.
+	MemoryBytes uint64 `protobuf:"varint,79,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// Standby: why its takeover would fail or leave clients without service. Empty: it wouldn't.
 	TakeoverProblems []*TakeoverProblem `protobuf:"bytes,90,rep,name=takeover_problems,json=takeoverProblems,proto3" json:"takeover_problems,omitempty"`
 	// The witness has recently answered this node's probe.
@@ -555,6 +557,13 @@ func (x *NodeState) GetDiskFreeBytes() uint64 {
 func (x *NodeState) GetDiskTotalBytes() uint64 {
 	if x != nil {
 		return x.DiskTotalBytes
+	}
+	return 0
+}
+
+func (x *NodeState) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
 	}
 	return 0
 }
@@ -5546,7 +5555,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\x82\x11\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xa5\x11\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -5601,7 +5610,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\fdata_damaged\x18K \x01(\bR\vdataDamaged\x12%\n" +
 	"\x0ereplay_trouble\x18L \x01(\tR\rreplayTrouble\x12&\n" +
 	"\x0fdisk_free_bytes\x18M \x01(\x04R\rdiskFreeBytes\x12(\n" +
-	"\x10disk_total_bytes\x18N \x01(\x04R\x0ediskTotalBytes\x12I\n" +
+	"\x10disk_total_bytes\x18N \x01(\x04R\x0ediskTotalBytes\x12!\n" +
+	"\fmemory_bytes\x18O \x01(\x04R\vmemoryBytes\x12I\n" +
 	"\x11takeover_problems\x18Z \x03(\v2\x1c.kineshim.v1.TakeoverProblemR\x10takeoverProblems\x12+\n" +
 	"\x11witness_reachable\x18[ \x01(\bR\x10witnessReachable\x12#\n" +
 	"\rwrite_trouble\x18\\ \x01(\tR\fwriteTrouble\x12\x1f\n" +

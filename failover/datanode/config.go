@@ -140,6 +140,8 @@ type Config struct {
 	DataDir string
 	// DiskName is how operators find that disk.
 	DiskName string
+	// MemoryBytes is how much memory this node may use. It is only reported.
+	MemoryBytes int64
 	// Now is the clock. Nil: time.Now.
 	Now func() time.Time
 	// Peer calls the other data node.

@@ -20,7 +20,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 	s := &pb.NodeState{
 		Node: v.Self, ServerId: node.ServerID, Version: node.Version, Instance: node.Instance,
 		ClientUrls: node.ClientURLs, Leaving: v.Requests.Leaving, UpgradingTo: uint32(v.Requests.UpgradeTo),
-		SupportsRemoteWitness: true,
+		SupportsRemoteWitness: true, MemoryBytes: uint64(node.MemoryBytes),
 
 		Epoch: v.Record.Epoch, RecordConfirmed: v.Confirmed, Void: raft.Void, Leader: raft.Leader, Term: raft.Term,
 		LeaseLeftMs: raft.LeaseLeft.Milliseconds(), CommitIndex: raft.CommitIndex,

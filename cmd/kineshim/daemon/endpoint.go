@@ -19,6 +19,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/monitor/nodemetrics"
+	"kineshim/internal/process/memory"
 	"kineshim/internal/version"
 	"kineshim/kineshim"
 	"kineshim/kineshim/native"
@@ -97,7 +98,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		ServerID: n.id.ServerID, ClusterID: n.id.ClusterID, Members: n.id.Members(), Version: version.Version,
 		Store: voterstore.Store{Node: n.raft}, Postgres: datanode.Server{Server: n.pg}, LostWrites: lost,
 		Disk: &disk.Watch{Dir: n.cfg.DataDir, Data: n.pc.DataDir}, DataDir: n.cfg.DataDir,
-		DiskName: disk.Name(n.cfg.DataDir),
+		DiskName: disk.Name(n.cfg.DataDir), MemoryBytes: memory.Here().Total,
 		Copies: cutover.Copies{
 			Server: n.pg, New: n.newPostgresSuccessor, DataDir: n.cfg.DataDir, PostgresDir: n.pc.DataDir,
 		},

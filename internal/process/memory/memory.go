@@ -15,6 +15,8 @@ import (
 // programs can reclaim, and Kubernetes' API server caches all objects itself. So they stay small on
 // large machines too.
 type Sizes struct {
+	// Total is the memory that the other sizes are derived from.
+	Total int64
 	// Cache is for values, and RecentChanges for watches that fall behind.
 	Cache, RecentChanges int64
 	// OldRows is a count: the replaced and deleted rows that the index may hold while their deletion is
@@ -38,6 +40,7 @@ func For(total int64) Sizes {
 		return min(max(total/divisor>>20, leastMiB), mostMiB) << 20
 	}
 	return Sizes{
+		Total: total,
 		Cache: share(64, 16, 32), RecentChanges: share(256, 4, 8), SharedBuffers: share(64, 16, 32),
 		OldRows:   int(share(32, 4, 48) / oldRowBytes),
 		Responses: share(8, 32, 512), LargestResponse: max(total/8*3, 32<<20), Heap: total / 2,
