@@ -148,7 +148,7 @@ func TestAnsible(t *testing.T) {
 	a.play(repository+"kineshim/", failed, "shimctl node replace node1")
 	s.Node1.Run("test -e /etc/apt/sources.list.d/kineshim.list; test -z \"$(ls /var/lib/kineshim)\"")
 	s.Node2.Run("shimctl wait --for primary=node2")
-	s.Node2.Until("cd /lab/share; shimctl node replace node1")
+	s.Node2.Until("shimctl node replace node1 --out /lab/share/node1.json")
 	s.Node1.Run("kineshim join /lab/share/node1.json") // the role starts it
 
 	s.Logf("k3s is installed, once")

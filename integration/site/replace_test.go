@@ -108,7 +108,7 @@ func TestReplace_KeepsMachinesAndData(t *testing.T) {
 		{s.Node2, "shimctl node replace node2 --yes", "node2.json", withFile.Command("kineshim join node2.json")},
 		{s.Spare, "shimctl witness replace --yes", "witness.json", withFile.Command("raftwitness join witness.json")},
 	} {
-		join = joinCommand(t, s.Node1.Run(m.command))
+		join = joinCommand(t, s.Node1.Run(m.command+" --out "+m.file))
 		m.host.startWithInput("cat >"+m.file, s.Node1.Run("cat "+m.file), nil)()
 		m.host.Run(m.script)
 		s.Primary()

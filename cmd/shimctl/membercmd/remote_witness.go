@@ -75,8 +75,12 @@ func pipeEnrollment(a *command.App, r replacement, p *proto.ReplaceResponse) err
 	return nil
 }
 
-// renderRemoteEnrollment explains how the enrollment file gets to a remote witness.
+// renderRemoteEnrollment explains how an enrollment gets to a remote witness.
 func renderRemoteEnrollment(st *proto.StatusResponse, r replacement, p *proto.ReplaceResponse) string {
+	if r.out == "" {
+		return fmt.Sprintf("%s\nTo enroll the new witness, on this machine:\n\n  %s\n\n%s",
+			renderNewID(r, p), witnesspipe.Command(r.remoteAddress(st), false), seeStatus)
+	}
 	return fmt.Sprintf("%s\nOn this machine:\n\n  sudo cat %s | %s\n\n"+
 		"Delete the file afterwards: it contains a private key.\n%s",
 		renderNewID(r, p), service.ShellQuote(r.out), witnesspipe.Receiver(r.remoteAddress(st)), seeStatus)

@@ -3,7 +3,6 @@
 package membercmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,14 +47,13 @@ datastore stays available, and failover is armed again once the new witness has 
 Run it on either server. Both must be running, because the change needs a quorum, unless one serves
 alone (shimctl serve --alone).
 
-Without --no-file, it also writes an enrollment file, which can be used instead of the command's
-token. Whichever is used first invalidates the other.
+With --out, it also writes an enrollment file with a private key, which can be used instead of the
+command's token. Whichever is used first invalidates the other.
 
 A remote witness is outside the site, and needs no route to the servers. It gets no token: pipe its
 enrollment over ssh. Its successors are remote too, at the same address, unless you pass --on-site
 or --raft. With --out -, stdout has only the enrollment, and you can repeat a pipe that has failed.`,
-		Example: `  sudo shimctl witness replace --no-file    prints the command for the new witness
-  sudo shimctl witness replace              also writes ./witness.json
+		Example: `  sudo shimctl witness replace              prints the command for the new witness
   sudo shimctl witness replace --dry-run    only checks whether it is possible
   sudo shimctl witness replace --remote --raft HOST --out - | ssh HOST sudo raftwitness join -`,
 		Args: command.NoArgs,
@@ -70,7 +68,7 @@ or --raft. With --out -, stdout has only the enrollment, and you can repeat a pi
 	r.flags(replace)
 	f := replace.Flags()
 	f.Lookup("raft").Usage = "the new witness's address, `HOST[:PORT]`; with a token, it is detected"
-	f.Lookup("out").Usage = "the `file` to write, or - for stdout; by default NAME.json in the current directory"
+	f.Lookup("out").Usage = "write an enrollment `file`, or - for stdout"
 	f.BoolVar(&r.remote, "remote", false, "the new witness is outside the site, at --raft")
 	f.BoolVar(&r.onSite, "on-site", false, "the new witness is on site, although the old one is remote")
 	return command.Group("witness", "replace the witness", replace)
@@ -90,11 +88,10 @@ PostgreSQL data if it is compatible, and failover is then armed again.
 Run it on either server. The witness must be reachable, because the change needs a quorum. On the
 server that it replaces, it only prints the command, and nothing changes until that is run.
 
-Without --no-file, it also writes an enrollment file, which can be used instead of the command's
+With --out, it also writes an enrollment file, which can be used instead of the command's
 token. Whichever is used first invalidates the other. The file contains the cluster's secrets: copy
 it over a secure connection, and delete it afterwards.`,
-		Example: `  sudo shimctl node replace node2 --no-file    prints the command for the new node2
-  sudo shimctl node replace node2              also writes ./node2.json
+		Example: `  sudo shimctl node replace node2    prints the command for the new node2
   sudo shimctl node replace node2 --out /media/usb/node2.json`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -115,14 +112,14 @@ it over a secure connection, and delete it afterwards.`,
 func (r *replacement) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&r.address, "raft", "", "the new member's Raft address, `HOST:PORT`; with a token, it is detected")
-	f.StringVar(&r.out, "out", "", "the `file` to write; by default NAME.json in the current directory")
-	f.BoolVar(&r.noFile, "no-file", false, "write no enrollment file")
+	f.StringVar(&r.out, "out", "", "write an enrollment `file`")
+	f.BoolVar(&r.noFile, "no-file", false, "write no enrollment file, which is the default")
 	f.DurationVar(&r.validFor, "valid-for", join.DefaultValidFor, "how long the token is valid")
 	f.BoolVar(&r.alive, "yes", false, "replace the member even if it is still running")
 	f.BoolVar(&r.dryRun, "dry-run", false, "only check whether it is possible")
 }
 
-// replaceMember requests the replacement, prints the token and writes the enrollment file.
+// replaceMember requests the replacement, prints the token and writes the enrollment file if asked to.
 func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 	switch {
 	case r.noFile && r.out != "":
@@ -150,8 +147,13 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		return exitcode.Errorf(exitcode.Unsafe, "only the primary can create an enrollment file for %s: run this there",
 			r.node)
 	}
-	if r.noFile = r.noFile || r.node == n.Status.GetNode(); !r.noFile && !r.piped {
-		if r.out, err = filepath.Abs(cmp.Or(r.out, r.node+".json")); err != nil {
+	isSelf := r.node == n.Status.GetNode()
+	if isSelf {
+		r.out = ""
+	}
+	tokenOnly := r.out == "" && (r.noFile || r.onSite || r.node != witness)
+	if r.out != "" && !r.piped {
+		if r.out, err = filepath.Abs(r.out); err != nil {
 			return err
 		}
 		if err := canWrite(r.out); err != nil {
@@ -165,7 +167,6 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 	}
 
 	// This comes before the check, which refuses to replace a running server without --yes.
-	isSelf := r.node == n.Status.GetNode()
 	excludesNow := r.alive && !r.dryRun
 	canMove := isSelf || (n.Status.Member(r.node).GetReachable() && !excludesNow)
 	applications := proto.ApplicationsOf(n.Status.GetApplications())
@@ -173,14 +174,14 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 
 	req := &proto.ReplaceRequest{Node: r.node, Operator: client.Operator(), Address: r.address, Alive: r.alive,
 		Check: true, Remote: r.remote, OnSite: r.onSite,
-		NoFile: r.noFile, TokenValidMs: r.validFor.Milliseconds()}
+		NoFile: tokenOnly, TokenValidMs: r.validFor.Milliseconds()}
 	resp, err := askReplace(ctx, a, n, req)
 	if err != nil {
 		return err
 	}
-	if r.noFile && !resp.GetIssuesTokens() {
+	if r.out == "" && !resp.GetIssuesTokens() {
 		return exitcode.Errorf(exitcode.Unsafe,
-			"the primary runs a version before 0.3.0, which issues no tokens: omit --no-file")
+			"the primary runs a version before 0.3.0, which issues no tokens: use --out FILE")
 	}
 	if err := r.checkStaysRemote(n.Status, resp); err != nil {
 		return err
@@ -194,7 +195,10 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 		fmt.Fprintln(messages, "Nothing has changed.")
 		return nil
 	}
-	req.Check = false
+
+	// The primary only replaces a remote witness together with an enrollment. Without --out, that is
+	// discarded: a stolen witness must be excluded at once, and the pipe can follow.
+	req.Check, req.NoFile = false, r.out == "" && !resp.GetRemote()
 	if resp, err = askReplace(ctx, a, n, req); err != nil {
 		return err
 	}
@@ -203,7 +207,7 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 	if r.piped {
 		return pipeEnrollment(a, r, resp)
 	}
-	if !r.noFile {
+	if r.out != "" {
 		if err := fsutil.WriteDurably(r.out, resp.GetEnrolment(), 0o600); err != nil {
 			return fmt.Errorf("%s is now %s, but writing its enrollment file failed: %w\nfree some space and run this again",
 				r.node, resp.GetServerId(), err)
@@ -298,7 +302,7 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 			r.node, t.Expires.Format("2006-01-02 15:04 UTC"), t.Command())
 		withFile = "Or, instead of the token, with the file"
 	}
-	if !r.noFile {
+	if r.out != "" {
 		fmt.Fprintf(&b, "\n%s %s:\n\n  %s join %s\n  systemctl restart %[3]s\n\n"+
 			"Delete the file afterwards, even if you didn't use it: it contains private keys.\n",
 			withFile, r.out, program, filepath.Base(r.out))

@@ -3,6 +3,7 @@ package membercmd
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
@@ -93,9 +94,8 @@ func TestNodeReplace_LiveNodeRequiresYes(t *testing.T) {
 func TestWitnessReplace_PrintsToken(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var asked []*proto.ReplaceRequest
-	shimctl.Invoke(t, []string{Serve(t, replacing(&asked))}, "", "witness", "replace", "--no-file").Expect(t,
-		exitcode.Unsafe,
-		"stderr: issues no tokens")
+	shimctl.Invoke(t, []string{Serve(t, replacing(&asked))}, "", "witness", "replace").Expect(t,
+		exitcode.Unsafe, "stderr: issues no tokens: use --out")
 	if len(asked) != 1 {
 		t.Errorf("a primary without tokens has replaced the witness: %v", asked)
 	}
@@ -105,14 +105,40 @@ func TestWitnessReplace_PrintsToken(t *testing.T) {
 			return &proto.ReplaceResponse{Done: true, IssuesTokens: true, Role: "witness", Token: token.String()}
 		}})}
 	shimctl.Invoke(t, s, "", "witness", "replace", "--no-file").Expect(t, exitcode.OK, token.Command())
-	if _, err := os.Stat("w.json"); err == nil {
-		t.Error("a file was written")
-	}
-	shimctl.Invoke(t, s, "", "witness", "replace").Expect(t, exitcode.OK, token.Command(), "raftwitness join w.json")
+	shimctl.Invoke(t, s, "", "witness", "replace", "--out", "w.json").Expect(t, exitcode.OK, token.Command(),
+		"raftwitness join w.json")
 	shimctl.Invoke(t, s, "", "witness", "replace", "--no-file", "--out", "x").Expect(t, exitcode.Usage,
 		"stderr: contradict")
 	shimctl.Invoke(t, s, "", "witness", "replace", "--valid-for", "0s").Expect(t, exitcode.Usage,
 		"stderr: between 1s and 720h")
+}
+
+func TestReplace_WritesNoKeyWithoutOut(t *testing.T) {
+	t.Chdir(t.TempDir())
+	token := join.Token{Cluster: "0123456789abcdef", Role: record.Witness, Replaces: "w", Addresses: []string{"a:1"}}
+
+	for command, want := range map[string]string{
+		"node replace b":            token.Command(),
+		"node replace b --no-file":  token.Command(),
+		"witness replace":           token.Command(),
+		"witness replace --no-file": token.Command(),
+
+		"witness replace --remote --raft 192.0.2.1": "--raft 192.0.2.1:2384 --out - | ssh 192.0.2.1",
+	} {
+		var last *proto.ReplaceRequest
+		s := Serve(t, &FakeNode{OnStatus: Always(Paired()), OnReplace: func(q *proto.ReplaceRequest) *proto.ReplaceResponse {
+			last = q
+			return &proto.ReplaceResponse{Done: true, IssuesTokens: true, Remote: q.Remote, Token: token.String()}
+		}})
+		shimctl.Invoke(t, []string{s}, "", strings.Fields(command)...).Expect(t, exitcode.OK, want)
+
+		if last.Check || last.NoFile == last.Remote {
+			t.Errorf("%s: the last request is %v; want a replacement, with a key only for a remote witness", command, last)
+		}
+		if files, err := os.ReadDir("."); len(files) > 0 || err != nil {
+			t.Errorf("%s: ReadDir() = %v, %v; want no files", command, files, err)
+		}
+	}
 }
 
 func TestNodeReplace_LeadsToLaterSteps(t *testing.T) {

@@ -45,7 +45,7 @@
     msg: >-
       {{ inventory_hostname }} should be a member of cluster {{ kineshim_cluster }}, but has no identity
       in {{ kineshim_data_dir }}. If its disk isn't mounted, mount it. If it was wiped or is a new
-      machine, run "shimctl {{ 'node replace ' ~ lost if kineshim_is_server else 'witness replace' }} --no-file" on
+      machine, run "shimctl {{ 'node replace ' ~ lost if kineshim_is_server else 'witness replace' }}" on
       {{ kineshim_first_server }}, and the command that it prints on {{ inventory_hostname }} (docs/operate/replace.md).
       Then run this again. The cluster was not changed.
   when: kineshim_complete and not kineshim_is_member and not kineshim_state.has_token
