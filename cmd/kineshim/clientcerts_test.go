@@ -12,13 +12,10 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-// A joining node authenticates clients like the other node, so a cluster of the first release can
-// still be downgraded, and k3s has the same settings on both.
+// A joining node authenticates clients like the other node, so that k3s has the same settings on both.
 func TestJoin_InheritsClientAuthentication(t *testing.T) {
 	for name, c := range map[string]struct{ founders, url, printed string }{
-		"as the first release knew it": {"", "http://127.0.0.1:2379",
-			" has no accept_plain_text: it is interpreted as in version 0.1.0.\nWarning: " +
-				"http://127.0.0.1:2379 requires no client certificate"},
+		"not mentioned": {"", "https://127.0.0.1:2379", "--datastore-endpoint=https://127.0.0.1:2379"},
 		"with certificates": {"accept_plain_text: false\n", "https://127.0.0.1:2379",
 			"--datastore-endpoint=https://127.0.0.1:2379 --datastore-cafile="},
 		"in plain text, as wanted": {"accept_plain_text: true\n", "http://127.0.0.1:2379", ""},
@@ -56,7 +53,7 @@ func TestInit_HTTPSelectsPlainText(t *testing.T) {
 	a := newMachine(t, "a")
 	url := "http://" + testenv.Address(t)
 	code, out := typed(t.Context(), "", a.flags("init", "--client-listen", url)...)
-	if code != 0 || !strings.Contains(out, "This cluster is in plain text, because --client-listen has http://") ||
+	if code != 0 || !strings.Contains(out, "This server is in plain text, because --client-listen has http://") ||
 		!strings.Contains(out, "Warning: "+url+" requires no client certificate") {
 		t.Errorf("exit %d, %s", code, out)
 	}
@@ -82,7 +79,7 @@ func TestInit_RequiresClientCertificates(t *testing.T) {
 		}
 	}
 	// A regenerated configuration matches k3s's settings.
-	text, err := config.NodeFile{By: "x", Name: "a", DataDir: "/d", Shared: config.RefusePlainText}.Text()
+	text, err := config.NodeFile{By: "x", Name: "a", DataDir: "/d"}.Text()
 	if err != nil || !strings.Contains(string(text), "client_listen: https://127.0.0.1:2379\n") {
 		t.Error(text)
 	}

@@ -66,7 +66,8 @@ func (o *options) initCommand() *cobra.Command {
 		Use:   "init",
 		Short: "create a cluster, with this machine as its first server",
 		Long: `init creates a cluster, starts the service, and prints the commands for the other two machines.
-Run it as root. It writes the configuration from the flags, unless the file exists.
+Run it as root. It writes the configuration from the flags, unless the file exists. To a file that
+lacks accept_plain_text, it adds that key as false.
 
 With --k3s, it also configures k3s, here and on the server that joins, and generates k3s's server
 token and agent token. To recover a k3s cluster on new machines, pass its old server token in

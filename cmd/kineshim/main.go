@@ -68,6 +68,9 @@ func (o *options) serve(cmd *cobra.Command) error {
 				return err
 			}
 		}
+		if err := enrol.CheckClientAccess(o.Config, cfg); err != nil {
+			return err
+		}
 
 		file := &daemon.File{Path: o.Config, Config: cfg, Load: o.load}
 		output := journald.NewQueue(cmd.ErrOrStderr())
@@ -93,7 +96,7 @@ func (o *options) cleanUp(cmd *cobra.Command) error {
 
 func (o *options) check(cmd *cobra.Command) error {
 	return o.configured(func(cfg config.Node, misread configcheck.Problems) error {
-		problems, err := daemon.Check(cmd.Context(), cfg)
+		problems, err := daemon.Check(cmd.Context(), o.Config, cfg)
 		if err != nil {
 			return err
 		}

@@ -42,6 +42,7 @@ remove_files() { while read -r file; do rm -f "$destdir$file"; done; }
 install_one() {
 	local name=$1 root=$work/$1 list=$work/$1.list manifest file versions=2
 	manifest=$(manifest "$name")
+	run_script "$name" preinst 2
 	deploy/packages/stage.sh "$name" "$BIN" "$root" "$prefix"
 	[[ -n $destdir ]] || ((EUID == 0)) || rm -rf "${root:?}/etc"
 	find "$root" -type f -printf '/%P\n' | LC_ALL=C sort >"$list"

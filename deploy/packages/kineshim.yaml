@@ -27,3 +27,4 @@ overrides:
         (postgresql15-server and postgresql15-contrib) or
         (postgresql14-server and postgresql14-contrib))
       - (shadow-utils or shadow)
+      - gawk # for preinst.sh

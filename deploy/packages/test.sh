@@ -108,7 +108,11 @@ done
 
 say "upgrade, remove, install again, purge"
 install -D /dev/stdin "$system/var/lib/kineshim/pgdata/PG_VERSION" <<<15
-echo 'node: node1' >"$system/etc/kineshim/kineshim.yaml"
+printf 'node: node1\ndata_dir: /var/lib/kineshim\n' >"$system/etc/kineshim/kineshim.yaml"
+touch "$system/var/lib/kineshim/identity.json"
+expect "a member without accept_plain_text refuses the upgrade" refuse install_version 0.0.2 kineshim
+expect "and keeps its version" is "$(in_system dpkg-query -W -f '${Version} ${db:Status-Status}' kineshim)" "$older installed"
+echo 'accept_plain_text: true' >>"$system/etc/kineshim/kineshim.yaml"
 expect "a release replaces a development version" install_version 0.0.2 "${packages[@]}"
 expect "the removal" apt_get remove "${packages[@]}"
 expect "the program is gone" test ! -e "$system/usr/bin/kineshim"

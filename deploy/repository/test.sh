@@ -107,22 +107,22 @@ install -D -m 644 /dev/stdin "$system/etc/dnf/vars/releasever" <<<1
 # Debian's rpm keeps its database in the home directory, where zypper doesn't look.
 install -D -m 644 /dev/stdin "$system/etc/rpm/macros" <<<'%_dbpath /var/lib/rpm'
 manager=dnf
-distribution shadow-utils-4.9 postgresql-{server,contrib}-16.4
+distribution gawk-5 shadow-utils-4.9 postgresql-{server,contrib}-16.4
 test_manager /etc/yum.repos.d/kineshim.repo rpm
 expect "it has Fedora's names for PostgreSQL" in_system rpm -q postgresql-server postgresql-contrib
 mv "$DIST/repository" "$DIST/unreachable"
 expect "dnf works without our repository" in_system dnf -q -y --refresh --setopt=skip_if_unavailable=0 makecache
 mv "$DIST/unreachable" "$DIST/repository"
 erase_rpms
-distribution shadow-utils-4.9 postgresql-{server,contrib}-13.20
+distribution gawk-5 shadow-utils-4.9 postgresql-{server,contrib}-13.20
 expect "PostgreSQL 13 is refused" fails_with "needs PostgreSQL 14 to 18" own kineshim
-distribution shadow-utils-4.9 postgresql-{server,contrib}-19.0
+distribution gawk-5 shadow-utils-4.9 postgresql-{server,contrib}-19.0
 expect "PostgreSQL 19 is refused" fails_with "needs PostgreSQL 14 to 18" own kineshim
 in_system rpm -e --allmatches gpg-pubkey # zypper accepts every key that rpm has
 
 rm "$system/usr/bin/dnf"
 manager=zypper
-distribution filesystem-1 shadow-4.8 postgresql-{server,contrib}-19.0 postgresql17-{server,contrib}-17.2
+distribution filesystem-1 gawk-5 shadow-4.8 postgresql-{server,contrib}-19.0 postgresql17-{server,contrib}-17.2
 in_system sh -c 'rpm -i /packages/distribution/filesystem*' # zypper can't cache an empty rpm database
 test_manager /etc/zypp/repos.d/kineshim.repo rpm
 expect "it has openSUSE's names" in_system rpm -q shadow postgresql17-server postgresql17-contrib

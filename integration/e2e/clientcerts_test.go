@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -148,19 +149,32 @@ func TestOperatorPort_RejectsEtcdClients(t *testing.T) {
 	}
 }
 
-// The shared cluster has a configuration of the first release: its clients use plain text, and a
-// warning says what to change.
-func TestConfig_FirstReleaseServesPlainText(t *testing.T) {
-	r := armed(t)
-	for _, node := range cluster.DataNodes {
-		put(t, r, "put in plain text", etcdClient(t, nil, r.ClientURL(node)))
-	}
-	out, err := exec.CommandContext(t.Context(), shared.binaries.Shimctl, "--socket", r.SocketPath(cluster.A),
-		"status").CombinedOutput()
-	for _, node := range cluster.DataNodes {
-		want := fmt.Sprintf("\n%s: %s requires no client certificate", node, r.ClientURL(node))
-		if err != nil || !strings.Contains(string(out), want) || !strings.Contains(string(out), "accept_plain_text: false") {
-			t.Errorf("status: %v, want %q\n%s", err, want, out)
-		}
+// A running server keeps its protocol when the key disappears from its file, and doesn't start again
+// until the operator has chosen one.
+func TestPlainText_NeedsAChoice(t *testing.T) {
+	t.Parallel()
+	testenv.Cluster(t, "cluster-test")
+	r, ctx := ownCluster(t, func(*cluster.Options) {})
+	const node, keep, change = cluster.B, "accept_plain_text: true", "accept_plain_text: false"
+
+	r.reload(t, node, keep, "# the key", 1, "nothing was changed", keep, change)
+	put(t, r, "put in plain text", etcdClient(t, nil, r.ClientURL(node)))
+
+	must(t, r.Stop(ctx, node))
+	must(t, prints(exec.CommandContext(ctx, shared.binaries.Kineshim, "--config", r.configFile(node)), 1, keep, change))
+
+	text, err := os.ReadFile(r.configFile(node))
+	must(t, err)
+	must(t, os.WriteFile(r.configFile(node), []byte(string(text)+change+"\n"), 0o644))
+	must(t, r.Start(ctx, node))
+	must(t, r.WaitArmed(ctx))
+	secure := strings.Replace(r.ClientURL(node), "http://", "https://", 1)
+	put(t, r, "put with a certificate", etcdClient(t, asK3s(t, r, node), secure))
+	put(t, r, "put through the unchanged server", etcdClient(t, nil, r.ClientURL(cluster.A)))
+
+	once, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if got, err := etcdClient(t, nil, r.ClientURL(node)).Get(once, "/", clientv3.WithSerializable()); err == nil {
+		t.Errorf("Get() in plain text = %v; want an error", got)
 	}
 }

@@ -23,8 +23,7 @@ type Node struct {
 	ClientTLS    ClientTLS    `yaml:"client_tls,omitempty"`
 	// AcceptPlainText true allows clients without a certificate, and plain text in ClientListen, on
 	// loopback addresses. False refuses both, and lets the cluster issue the certificates that
-	// ClientTLS doesn't name. nil occurs in files from the first release, which had neither:
-	// everything stays allowed, and operators are warned.
+	// ClientTLS doesn't name. With nil, a server starts only if ClientTLS verifies all clients.
 	AcceptPlainText *bool `yaml:"accept_plain_text,omitempty"`
 	// Engine serves the etcd API on the primary: EngineNative or EngineKine.
 	Engine string `yaml:"engine"`
@@ -188,8 +187,11 @@ func LoadNode(path string) (Node, error) {
 }
 
 // ParseNode parses and validates the text of a data node's file. Errors name path.
-func ParseNode(path string, text []byte) (Node, error) {
-	n := Node{Engine: EngineNative}
+func ParseNode(path string, text []byte) (Node, error) { return parseOnto(Node{}, path, text) }
+
+// parseOnto is ParseNode with n's values for the keys that the text lacks.
+func parseOnto(n Node, path string, text []byte) (Node, error) {
+	n.Engine = EngineNative
 	err := decode(path, text, &n)
 	n.setDefaults()
 	return n, validateParsed(path, err, n.Validate)

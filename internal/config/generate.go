@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"kineshim/internal/cli/textinput"
-
 	"go.yaml.in/yaml/v3"
 )
 
@@ -28,13 +26,6 @@ const (
 // defaultHTTPListen is in generated files, so that new nodes can be monitored.
 const defaultHTTPListen = "127.0.0.1:8008"
 
-// The files of new clusters contain one of these, as YAML. With RefusePlainText, etcd clients need a
-// certificate, which the cluster issues.
-const (
-	RefusePlainText = "accept_plain_text: false\n"
-	AcceptPlainText = "accept_plain_text: true\n"
-)
-
 // VIPEtcdYAML serves the etcd API on the virtual addresses, at etcd's usual port.
 const VIPEtcdYAML = "vip_etcd:\n  port: 2379\n"
 
@@ -45,12 +36,9 @@ func SharedSettings(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if b, err = textinput.Text(b); err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
-	var doc yaml.Node
-	if err := yaml.Unmarshal(b, &doc); err != nil {
-		return "", fmt.Errorf("%s: %w", path, explainSyntax(b, err))
+	_, doc, err := parseTree(path, b)
+	if err != nil {
+		return "", err
 	}
 	if len(doc.Content) != 1 || doc.Content[0].Kind != yaml.MappingNode {
 		return "", nil
@@ -69,7 +57,7 @@ func SharedSettings(path string) (string, error) {
 	if len(kept) == 0 {
 		return "", nil
 	}
-	top.Content = kept
+	top.Content, top.Style = kept, 0 // lines are added to it, so it must not be in braces
 	return encode(top)
 }
 
@@ -85,9 +73,13 @@ type NodeFile struct {
 
 // Text returns the file's content.
 func (w NodeFile) Text() ([]byte, error) {
+	shared, err := w.Flags.withPlainTextKey(w.Shared)
+	if err != nil {
+		return nil, fmt.Errorf("add %s to the configuration: %w", plainTextKey, err)
+	}
 	client, http := w.Flags.ClientListen, cmp.Or(w.Flags.HTTPListen, defaultHTTPListen)
 	w.Flags.ClientListen, w.Flags.HTTPListen = "", "" // every file has these keys, at the top
-	more, err := w.Flags.addTo(w.Shared)
+	more, err := w.Flags.addTo(shared)
 	if err != nil {
 		return nil, fmt.Errorf("add the flags to the configuration: %w", err)
 	}

@@ -126,8 +126,8 @@ func explainEmpty(key string, n *yaml.Node, t reflect.Type) string {
 		if isNull(n) {
 			return `has no value: give it one, write "" for an empty string, or remove the key`
 		}
-	case key == "accept_plain_text":
-		return "has no value, which allows clients without a certificate: write false, or true to allow them"
+	case key == plainTextKey:
+		return "has no value: write false, or true to allow clients without a certificate"
 	case t.Kind() == reflect.Bool:
 		return "has no value: write true or false"
 	case key == "applications.from":

@@ -31,7 +31,7 @@ func TestParseNode_ReportsMisreadValues(t *testing.T) {
 		{"postgres: {settings: {max_connections: '0300'}}", "reads 0300 as octal: write 300"},
 		{"postgres: {settings: {work_mem: 1.024kB}}", "write 1024kB"},
 		{"postgres: {settings: {work_mem: }}", "postgres.settings.work_mem: has no value"},
-		{"accept_plain_text:", "accept_plain_text: has no value, which allows clients without a certificate"},
+		{"accept_plain_text:", "accept_plain_text: has no value: write false, or true to allow clients"},
 		{"accept_plain_text: ~", "line 8: accept_plain_text: has no value"},
 		{"client_tls: {client_cert_auth: }", "client_tls.client_cert_auth: has no value"},
 		{"page: {password_file: ''}", "page.password_file: is empty"},

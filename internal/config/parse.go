@@ -19,27 +19,35 @@ import (
 // blankForm matches lines that contain only blanks.
 var blankForm = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 
+// parseTree checks the syntax and the size of a file. It returns the text that it has parsed, in UTF-8.
+func parseTree(path string, b []byte) (text []byte, doc *yaml.Node, err error) {
+	if text, err = textinput.Text(b); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	doc = &yaml.Node{}
+	if yaml.Unmarshal(text, doc) != nil { // the library refuses tabs in an otherwise empty line
+		text = blankForm.ReplaceAll(text, nil)
+		if err := yaml.Unmarshal(text, doc); err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", path, explainSyntax(text, err))
+		}
+	}
+	if err := checkSize(doc); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return text, doc, nil
+}
+
 // decode parses YAML into v, and refuses unknown keys. Errors name the line and the remedy, because
 // most files are typed by hand.
 func decode(path string, b []byte, v any) error {
-	text, err := textinput.Text(b)
+	text, doc, err := parseTree(path, b)
 	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	var doc yaml.Node
-	if yaml.Unmarshal(text, &doc) != nil { // the library refuses tabs in an otherwise empty line
-		text = blankForm.ReplaceAll(text, nil)
-		if err := yaml.Unmarshal(text, &doc); err != nil {
-			return fmt.Errorf("%s: %w", path, explainSyntax(text, err))
-		}
-	}
-	if err := checkSize(&doc); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return err
 	}
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	err = d.Decode(v)
-	findings := findTags(&doc)
+	findings := findTags(doc)
 	if err != nil && len(findings) > 0 {
 		return fmt.Errorf("%s:\n  %s", path, findings[0])
 	}
@@ -52,7 +60,7 @@ func decode(path string, b []byte, v any) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", path, explainSyntax(text, err))
 	}
-	findings = slices.Concat(findings, findLookalikes(&doc, text), findMisreadValues(&doc, reflect.TypeOf(v)))
+	findings = slices.Concat(findings, findLookalikes(doc, text), findMisreadValues(doc, reflect.TypeOf(v)))
 	if err := refuseSecondDocument(d, text); err != nil {
 		findings = append(findings, err.Error())
 	}

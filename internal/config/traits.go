@@ -18,8 +18,7 @@ const (
 	// can make another one run something; and files that belong to the local k3s.
 	machine
 	// joined sections are copied by a joining data node. Files, addresses and accounts of a single machine
-	// aren't. accept_plain_text is, so that both k3s servers are configured alike, and so that a cluster of the
-	// first release, whose files lack it, can be downgraded as a whole.
+	// aren't. accept_plain_text is, so that both k3s servers are configured alike.
 	joined
 	// public and secret keys name a file that the service reads, and program keys one that it runs.
 	public

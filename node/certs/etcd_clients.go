@@ -58,9 +58,9 @@ func (s *Store) renewClients(now time.Time, log *slog.Logger) error {
 	return errors.Join(err, readErr)
 }
 
-// Advice returns what an operator should know or do about this node's certificates and
-// access to its etcd endpoint, a line for each; "" if nothing.
-func (s *Store) Advice(cfg config.Node, path string) string {
+// Advice returns what an operator should know or do about this node's certificates, a line for
+// each; "" if nothing.
+func (s *Store) Advice() string {
 	var all []string
 	if why := s.authorities.waiting.Load(); why != nil && *why != "" {
 		all = append(all, "the cluster's certificate authority is being renewed: "+*why)
@@ -68,9 +68,6 @@ func (s *Store) Advice(cfg config.Node, path string) string {
 	if v := s.k3s.Load(); v != nil && v.Overdue(time.Now()) {
 		all = append(all, fmt.Sprintf("the certificate of its k3s expires on %s and was not renewed: "+
 			"see kineshim's log there", v.NotAfter.UTC().Format(time.DateTime)))
-	}
-	if open := cfg.UnconfirmedPlainText(); len(open) > 0 {
-		all = append(all, clientcerts.PlainTextRisk(open)+": "+clientcerts.PlainTextRemedy(path))
 	}
 	return strings.Join(all, "\n")
 }

@@ -13,7 +13,7 @@ import (
 
 // Check validates the configuration together with the node's enrolment, if it has one. The error is
 // for a configuration that doesn't fit the enrolment.
-func Check(ctx context.Context, cfg config.Node) (configcheck.Problems, error) {
+func Check(ctx context.Context, path string, cfg config.Node) (configcheck.Problems, error) {
 	if _, err := enrol.CompleteMembers(&cfg); err != nil {
 		return nil, err
 	}
@@ -22,6 +22,9 @@ func Check(ctx context.Context, cfg config.Node) (configcheck.Problems, error) {
 		err = enrol.CheckIdentity(cfg, id)
 	}
 	if err != nil && !errors.Is(err, member.ErrNotEnrolled) {
+		return nil, err
+	}
+	if err := enrol.CheckClientAccess(path, cfg); err != nil {
 		return nil, err
 	}
 	all := enrol.Validate(ctx, cfg)

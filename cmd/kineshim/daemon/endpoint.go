@@ -103,7 +103,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 			Server: n.pg, New: n.newPostgresSuccessor, DataDir: n.cfg.DataDir, PostgresDir: n.pc.DataDir,
 		},
 		Peer: pb.NewPeerClient(peer), PeerLink: peer, PeerAddress: n.cfg.Members[n.cfg.Other()].Peer,
-		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: func() string { return n.certs.Advice(n.cfg, n.cfgPath) },
+		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: n.certs.Advice,
 		Ports: n.unservedPorts,
 		VIPs:  n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
 	})

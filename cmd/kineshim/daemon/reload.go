@@ -77,6 +77,9 @@ func (n *node) loadFile(ctx context.Context) (cfg config.Node, warnings []string
 	if err != nil {
 		return cfg, nil, err
 	}
+	if err := enrol.CheckClientAccess(n.file.Path, cfg); err != nil {
+		return cfg, nil, err
+	}
 	all = append(all, enrol.Validate(ctx, cfg)...)
 	running := n.config.File()
 	all.TolerateUnchanged(append(running.Listeners(), running.MemberListeners()...),

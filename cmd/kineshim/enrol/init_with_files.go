@@ -46,6 +46,9 @@ func (o Options) InitWithFiles(ctx context.Context, stdout io.Writer) (err error
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}
+	if err := s.saveAmended(stdout); err != nil {
+		return err
+	}
 	return o.createCluster(ctx, s.cfg, k3s, stdout)
 }
 

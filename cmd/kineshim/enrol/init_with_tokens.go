@@ -14,7 +14,6 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/pki"
-	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/record"
 	"kineshim/node/passwords"
 	"kineshim/raftwitness/join"
@@ -38,15 +37,10 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	if o.K3s && o.VIP != "" { // k3s's second endpoint
 		shared += config.VIPEtcdYAML
 	}
-	clients := config.RefusePlainText
-	// http:// has always meant plain text, and scripts for 0.1.0 have it
-	if strings.Contains(o.ClientListen, "http://") {
-		if o.K3s {
-			return fmt.Errorf("--k3s: %w", k3ssetup.ErrOwnCertificates)
-		}
-		clients = config.AcceptPlainText
+	if o.K3s && o.SelectsPlainText() {
+		return fmt.Errorf("--k3s: %w", k3ssetup.ErrOwnCertificates)
 	}
-	s, err := o.newSetup("kineshim init", clients+shared)
+	s, err := o.newSetup("kineshim init", shared)
 	if err != nil {
 		return err
 	}
@@ -93,6 +87,9 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	if o.DryRun {
 		return o.printInitPlan(ctx, s, self, stdout)
 	}
+	if err := s.saveAmended(stdout); err != nil {
+		return err
+	}
 	tokens, err := o.bootstrap(ctx, s, f, k3s)
 	if err != nil {
 		return err
@@ -108,13 +105,7 @@ func (o Options) InitWithTokens(ctx context.Context, stdin io.Reader, stdout io.
 	fmt.Fprint(stdout, instructions(f, tokens)) // the tokens can't be shown again
 	o.printRecoverySteps(stdout)
 	o.finishK3s(ctx, s.withMembers(self).cfg, stdout)
-	if s.Text != nil && clients == config.AcceptPlainText {
-		open := strings.Split(o.ClientListen, ",")
-		fmt.Fprintf(stdout, "\nThis cluster is in plain text, because --client-listen has http://, and %s has "+
-			"accept_plain_text: true.\nWarning: %s.\nTo require client certificates, do this before the other "+
-			"server joins: set accept_plain_text: false and https:// in client_listen there, then: systemctl restart kineshim\n",
-			s.Path, clientcerts.PlainTextRisk(open))
-	}
+	o.printPlainTextNotice(s, stdout)
 	if started && k3s != nil && k3s.MigrateFrom != "" {
 		return o.offerMigration(ctx, s.cfg, stdin, stdout)
 	}
@@ -128,7 +119,7 @@ func (o Options) printInitPlan(ctx context.Context, s nodeSetup, self member.Pee
 		return err
 	}
 	fmt.Fprintf(stdout, "Nothing has changed. kineshim init would:\n")
-	setup.PrintConfigPlan(stdout, s.ConfigFile)
+	s.printConfigPlan(stdout)
 	fmt.Fprintf(stdout, "  create a cluster, with this machine as %s at %s, Raft %s, peer %s, "+
 		"PostgreSQL %d at %s\n", self.Name, join.HostOf(self.Raft), self.Raft, self.Peer, major, self.Postgres)
 	fmt.Fprintf(stdout, "  keep its identity, its certificate authority and its data in %s\n", s.cfg.DataDir)

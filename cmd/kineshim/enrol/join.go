@@ -15,7 +15,6 @@ import (
 	"kineshim/cmd/internal/setup"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/record"
@@ -82,6 +81,9 @@ func (o Options) joinWithFile(ctx context.Context, stdout io.Writer) error {
 	if o.Check {
 		return setup.PrintValid(stdout)
 	}
+	if err := s.saveAmended(stdout); err != nil {
+		return err
+	}
 	if err := o.applyEnrolment(s.cfg, o.Enrolment, e, stdout); err != nil {
 		return err
 	}
@@ -97,6 +99,7 @@ func (o Options) joinWithFile(ctx context.Context, stdout io.Writer) error {
 	o.printFirewall(ctx, s.withMembers(e.Identity.Peers...).cfg, stdout)
 	fmt.Fprint(stdout, replacementSteps(e.Identity))
 	o.finishK3s(ctx, s.cfg, stdout)
+	o.printPlainTextNotice(s, stdout)
 	if err := s.Own(s.cfg.DataDir); err != nil {
 		return err
 	}
@@ -139,6 +142,7 @@ func (o Options) joinWithToken(ctx context.Context, t join.Token, s nodeSetup, s
 	err = s.startAndAwaitArmed(ctx, stdout)
 	fmt.Fprint(stdout, replacementSteps(id))
 	o.finishK3s(ctx, s.cfg, stdout) // only now, so that it isn't lost above the progress of a clone
+	o.printPlainTextNotice(s, stdout)
 	if err == nil {
 		printRemainingSteps(ctx, s.cfg.ControlSocket, stdout)
 	}
@@ -161,11 +165,7 @@ func (s nodeSetup) startAndAwaitArmed(ctx context.Context, stdout io.Writer) err
 // settings that both nodes share.
 func (o Options) restoreConfig(id member.Identity, stdout io.Writer) error {
 	o.Name = id.Name
-	shared := ""
-	if _, err := clientcerts.In(o.DataDir).Validity(); err == nil { // k3s is configured to use certificates
-		shared = config.RefusePlainText
-	}
-	s, err := o.joinSetup(shared)
+	s, err := o.joinSetup("")
 	if err == nil {
 		err = s.Save(s.cfg.DataDir)
 	}
@@ -177,6 +177,10 @@ func (o Options) restoreConfig(id member.Identity, stdout io.Writer) error {
 	}
 	fmt.Fprintf(stdout, "%s was missing, and has been created. It lacks the settings that both data nodes share, "+
 		"such as vips: copy them from the other node's file, then run this command again.\n", s.Path)
+	if _, err := clientcerts.In(o.DataDir).Validity(); err != nil && s.cfg.IssuesCertificates() {
+		fmt.Fprintln(stdout, "It requires client certificates, but this server has issued none so far. To keep its "+
+			"clients as they are, also copy accept_plain_text, client_listen and client_tls.")
+	}
 	return nil
 }
 
@@ -193,6 +197,9 @@ func (o Options) requestEnrolment(ctx context.Context, t join.Token, s nodeSetup
 	}
 	if o.DryRun {
 		return id, s, o.printJoinPlan(ctx, v, s, stdout)
+	}
+	if err := s.saveAmended(stdout); err != nil {
+		return id, s, err
 	}
 
 	v.Admitted = func(a join.Answer, q join.Request) {
@@ -309,7 +316,7 @@ func (o Options) printJoinPlan(ctx context.Context, v join.Client, s nodeSetup, 
 	o.warnOfSetup(ctx, s.cfg)
 	fmt.Fprintf(stdout, "Nothing has changed. %s would accept this machine in cluster %s. kineshim join would:\n",
 		a.Founder, v.Token.Cluster)
-	setup.PrintConfigPlan(stdout, s.ConfigFile)
+	s.printConfigPlan(stdout)
 	if s.Text != nil && a.Settings == "" { // the first release doesn't send the settings in advance
 		fmt.Fprintf(stdout, "      (and the settings that both data nodes share, as %s has them)\n", a.Founder)
 	}

@@ -159,7 +159,7 @@ func (o Options) printK3sSteps(ctx context.Context, cfg config.Node, stdout io.W
 	case err != nil:
 		o.Warn(err.Error())
 	case s == nil:
-		printK3sOptions(o.Config, cfg, stdout)
+		printK3sOptions(cfg, stdout)
 		if k, err := o.inspectK3s(); err == nil && needsMigration(k) {
 			fmt.Fprintf(stdout, "\nThe k3s in %s has data. Don't change its configuration: it would start an empty "+
 				"cluster. To move its data into kineshim: shimctl k3s migrate\n", k.ServerDir)
@@ -237,10 +237,9 @@ func readK3sCluster(ctx context.Context, socket string) *k3sdata.Cluster {
 	return c
 }
 
-// printK3sOptions prints how k3s on this machine connects to its datastore, or a warning if any
-// local user can.
-func printK3sOptions(path string, cfg config.Node, stdout io.Writer) {
-	switch open := cfg.UnconfirmedPlainText(); {
+// printK3sOptions prints how k3s on this machine connects to its datastore.
+func printK3sOptions(cfg config.Node, stdout io.Writer) {
+	switch {
 	case cfg.IssuesCertificates() && cfg.ClientTLS.Enabled():
 		fmt.Fprintf(stdout, "\nThe k3s on this machine needs, besides the address and what verifies "+
 			"client_tls.cert_file, in %s:\n\n  %s\n",
@@ -251,9 +250,5 @@ func printK3sOptions(path string, cfg config.Node, stdout io.Writer) {
 		d := clientcerts.In(cfg.DataDir)
 		fmt.Fprintf(stdout, "\nk3s on this machine, as root:\n\n  %s\n\nor, in %s:\n\n  %s\n", d.K3sCommand(a.URL()),
 			clientcerts.K3sConfig, strings.Join(d.K3sYAML(a.URL()), "\n  "))
-	case len(open) > 0:
-		fmt.Fprintf(stdout, "\nClients need no certificate here, because %s has no accept_plain_text: "+
-			"it is interpreted as in version 0.1.0.\nWarning: %s.\nTo change that: %s\n",
-			path, clientcerts.PlainTextRisk(open), clientcerts.PlainTextRemedy(path))
 	}
 }

@@ -38,6 +38,8 @@ type nodeSetup struct {
 	misread configcheck.Problems
 	// inherited means that the file to be written has settings from the other data node.
 	inherited bool
+	// amended is the text of an existing file with the accept_plain_text that it lacks; otherwise nil.
+	amended []byte
 }
 
 // name is the configuration's name in errors.
@@ -79,11 +81,18 @@ func (o Options) joinSetup(shared string) (nodeSetup, error) {
 	return s, err
 }
 
-// existingSetup reads the configuration, which init and join never change.
+// existingSetup reads the configuration, to which init and join add at most accept_plain_text.
 func (o Options) existingSetup() (s nodeSetup, err error) {
 	s.Path = o.Config
-	s.cfg, err = config.LoadNode(o.Config)
+	text, err := config.Read(o.Config)
+	if err != nil {
+		return s, err
+	}
+	s.cfg, s.amended, err = o.parseExisting(text)
 	if s.misread, err = configcheck.Parsed(err); err != nil {
+		return s, err
+	}
+	if err := CheckClientAccess(o.Config, s.cfg); err != nil {
 		return s, err
 	}
 	if err := o.checkFlagsAgree(s.cfg); err != nil {

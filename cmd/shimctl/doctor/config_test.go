@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/doctor/doctortest"
 	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/internal/pki"
+	raftmember "kineshim/raftwitness/member"
 	"kineshim/testkit/pgtest/pgbin"
 )
 
@@ -185,12 +186,12 @@ func TestConfig_ServerCertificate(t *testing.T) {
 
 func TestClients_ReportsUnacceptedPlainText(t *testing.T) {
 	for name, tc := range map[string]struct{ more, want string }{
-		"of the first release": {"client_listen: http://127.0.0.1:2379",
-			"warn every account on the machine // accept_plain_text: false, and client_listen: https://127.0.0.1:2379; then: " +
+		"in plain text": {"client_listen: http://127.0.0.1:2379",
+			"FAIL every account on the machine // accept_plain_text: false, and client_listen: https://127.0.0.1:2379; then: " +
 				"systemctl restart kineshim\nin /etc/rancher/k3s/config.yaml, and then: systemctl restart k3s\n" +
 				"  datastore-endpoint: https://127.0.0.1:2379\n  datastore-cafile: "},
 		"with TLS, and without client_cert_auth": {"client_tls: {cert_file: /c, key_file: /k}\nclient_listen: :2379",
-			"warn https://:2379 requires no client certificate: anyone who can connect // accept_plain_text: false; then: " +
+			"FAIL https://:2379 requires no client certificate: anyone who can connect // accept_plain_text: false; then: " +
 				"systemctl restart kineshim\nin /etc/rancher/k3s/config.yaml, and then: systemctl restart k3s\n" +
 				"  datastore-certfile: "},
 		"accepted": {"accept_plain_text: true", ""},
@@ -199,7 +200,9 @@ func TestClients_ReportsUnacceptedPlainText(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := finding.Group{}
-			newNode(t, tc.more).checkClients(&f)
+			n := newNode(t, tc.more)
+			n.enrollment.id = &raftmember.Identity{}
+			n.checkClients(&f)
 			if tc.want == "" {
 				doctortest.Expect(t, f.All)
 				return

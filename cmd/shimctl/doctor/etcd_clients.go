@@ -13,7 +13,7 @@ import (
 func (n *node) checkClients(f *finding.Group) {
 	dir := clientcerts.In(n.cfg.DataDir)
 	switch open := n.cfg.UnconfirmedPlainText(); {
-	case len(open) > 0:
+	case len(open) > 0 && n.enrollment.id != nil: // otherwise, init or join adds the key
 		url, plain := strings.CutPrefix(open[0], "http:")
 		listen, k3s := "", dir.K3sCertificateYAML()
 		switch {
@@ -23,9 +23,10 @@ func (n *node) checkClients(f *finding.Group) {
 		case plain:
 			listen, k3s = ", and client_listen: https:"+url, dir.K3sYAML("https:"+url)
 		}
-		f.Warn(fmt.Sprintf("in %s: accept_plain_text: false%s; then: systemctl restart kineshim\nin %s, and then: "+
+		f.Fail(fmt.Sprintf("in %s: accept_plain_text: false%s; then: systemctl restart kineshim\nin %s, and then: "+
 			"systemctl restart k3s\n  %s\nor, to leave it as it is, in %[1]s: accept_plain_text: true",
-			n.path, listen, clientcerts.K3sConfig, strings.Join(k3s, "\n  ")), "%s", clientcerts.PlainTextRisk(open))
+			n.path, listen, clientcerts.K3sConfig, strings.Join(k3s, "\n  ")),
+			"kineshim won't start without accept_plain_text, because %s", clientcerts.PlainTextRisk(open))
 	case n.cfg.IssuesCertificates():
 		v, err := dir.Validity()
 		if err != nil {

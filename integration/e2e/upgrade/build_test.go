@@ -53,6 +53,7 @@ func (r Release) Build(ctx context.Context, module, dir string) (cluster.Binarie
 	if err != nil {
 		return fail(err)
 	}
+	b.RejectsPlainTextKey = r.before("0.2.0")
 	return b, os.RemoveAll(source)
 }
 

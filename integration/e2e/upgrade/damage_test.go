@@ -60,7 +60,7 @@ func TestFinding_OfReleaseIsWithdrawn(t *testing.T) {
 
 		must(t, r.Stop(t.Context(), cluster.A))
 		must(t, os.WriteFile(path, intact, 0o600))
-		r.use(cluster.A, r.now)
+		r.use(t, cluster.A, r.now)
 		must(t, r.Start(t.Context(), cluster.A))
 		r.waitStatus(t, cluster.A, "the finding is withdrawn", func(s *proto.StatusResponse) bool {
 			self := cluster.Self(s)

@@ -214,13 +214,14 @@ func (r *rig) switchover(t *testing.T, to string) {
 func (r *rig) change(t *testing.T, node string, to cluster.Binaries) {
 	t.Helper()
 	must(t, r.Stop(t.Context(), node))
-	r.use(node, to)
+	r.use(t, node, to)
 	must(t, r.Start(t.Context(), node))
 }
 
 // use makes the node run the binaries from its next start on.
-func (r *rig) use(node string, b cluster.Binaries) {
-	r.Use(node, b)
+func (r *rig) use(t *testing.T, node string, b cluster.Binaries) {
+	t.Helper()
+	must(t, r.ChangeRelease(node, b))
 	r.versions[node] = b
 }
 

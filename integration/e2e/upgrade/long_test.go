@@ -62,6 +62,9 @@ func TestJoin_WithTokensOfRelease(t *testing.T) {
 			"the founder changes":  {cluster.A: now},
 			"all change":           {cluster.A: now, cluster.B: now, cluster.Witness: now},
 		} {
+			if release.before("0.2.0") && after[cluster.B] != now {
+				continue // the joining server would copy the founder's accept_plain_text, which it doesn't know
+			}
 			t.Run(who, func(t *testing.T) {
 				r := createdBy(t, release, func(o *cluster.Options) { o.AfterInit = after })
 				want := release.InitialLevel
@@ -99,9 +102,9 @@ func TestUpgrade_OfRepairedCluster(t *testing.T) {
 		must(t, r.KillNode(cluster.Witness))
 		r.serveAlone(t, cluster.B)
 		// The release enrolls them, and they join as this version.
-		r.use(cluster.Witness, r.now)
+		r.use(t, cluster.Witness, r.now)
 		r.replace(t, cluster.Witness)
-		r.use(cluster.A, r.now)
+		r.use(t, cluster.A, r.now)
 		r.replace(t, cluster.A)
 		r.waitArmed(t)
 		s := r.store(t)

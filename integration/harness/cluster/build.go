@@ -14,7 +14,11 @@ import (
 const BinDirEnv = "KINESHIM_BIN_DIR"
 
 // Binaries are the paths of the daemons and of shimctl. Shimctl may be "".
-type Binaries struct{ Kineshim, Raftwitness, Shimctl string }
+type Binaries struct {
+	Kineshim, Raftwitness, Shimctl string
+	// RejectsPlainTextKey is for release 0.1.0, which doesn't know accept_plain_text.
+	RejectsPlainTextKey bool
+}
 
 // BinariesIn takes the binaries from a directory.
 func BinariesIn(dir string) (Binaries, error) {

@@ -54,8 +54,7 @@ type Options struct {
 	// Place puts each node on a host of its own. Nil: all are on loopback.
 	Place Place
 	// Certificates makes the etcd endpoints require the certificates that the cluster issues, as
-	// new clusters' do. Without it they serve plain text, as with configurations of the first
-	// release.
+	// new clusters' do. Without it they serve plain text.
 	Certificates bool
 	// Extra are lines to add to the nodes' configurations, by node.
 	Extra map[string]string

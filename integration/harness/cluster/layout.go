@@ -102,6 +102,29 @@ func (c *Cluster) writeConfigs() error {
 	return nil
 }
 
+const acceptPlainText = "accept_plain_text: true"
+
+// ChangeRelease is Use for an operator who follows the steps of the changelog.
+func (c *Cluster) ChangeRelease(node string, b Binaries) error {
+	c.Use(node, b)
+	if !isDataNode(node) || c.opts.Certificates {
+		return nil
+	}
+	text, err := os.ReadFile(c.configPath(node))
+	if errors.Is(err, fs.ErrNotExist) { // join will write it
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	changed := strings.Replace(string(text), "\n"+acceptPlainText+"\n", "\n", 1)
+	if !b.RejectsPlainTextKey {
+		changed += acceptPlainText + "\n"
+	}
+	return os.WriteFile(c.configPath(node), []byte(changed), 0o644)
+}
+
 // config is the node's configuration.
 func (c *Cluster) config(node string) string {
 	var b strings.Builder
@@ -114,6 +137,8 @@ func (c *Cluster) config(node string) string {
 		line("client_listen: 127.0.0.1:%d", own.Client)
 		if c.opts.Certificates {
 			line("accept_plain_text: false")
+		} else if !c.opts.Binaries.RejectsPlainTextKey {
+			line(acceptPlainText)
 		}
 		line("members:")
 		for _, other := range Nodes {

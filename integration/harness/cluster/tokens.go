@@ -49,7 +49,9 @@ func (c *Cluster) createByTokens(ctx context.Context) error {
 		return fmt.Errorf("want two tokens, but init printed\n%s", printed)
 	}
 	for node, b := range c.opts.AfterInit {
-		c.Use(node, b)
+		if err := c.ChangeRelease(node, b); err != nil {
+			return err
+		}
 	}
 	if err := c.configure(A, c.opts.Extra[A]); err != nil {
 		return err

@@ -61,9 +61,3 @@ func PlainTextRisk(addresses []string) string {
 	return strings.Join(addresses, ", ") + " requires no client certificate: " + who +
 		" can read and change the whole cluster, unless access control is enabled"
 }
-
-// PlainTextRemedy returns a one-line fix for that risk. path is the node's configuration file.
-func PlainTextRemedy(path string) string {
-	return fmt.Sprintf("set accept_plain_text: false and https:// in client_listen in %s, "+
-		"and give k3s its certificate (sudo shimctl doctor has the steps); or set accept_plain_text: true", path)
-}
