@@ -112,6 +112,17 @@ func TestJob_ContinuesWhileAPartIsLeftOut(t *testing.T) {
 	})
 }
 
+func TestJob_ContinuesWhileKeysOrHistoryGrow(t *testing.T) {
+	for _, code := range []health.Code{health.KeysNearLimit, health.CompactionMissing} {
+		simulate(t, func(w *world) {
+			w.problem = new(health.Fail(code, "", "growing"))
+			w.ask(Kineshim)
+			w.run(30 * time.Minute)
+			w.expect("node2 kineshim node1 kineshim")
+		})
+	}
+}
+
 func TestJob_RestoredKeyDoesNothing(t *testing.T) {
 	for cancelAfter := 10 * time.Second; cancelAfter < 4*time.Minute; cancelAfter += 10 * time.Second {
 		simulate(t, func(w *world) {

@@ -119,6 +119,8 @@ func (q Request) Ignores(c health.Condition) bool {
 		return true
 	case c.Code == health.PartLeftOut: // it would block the upgrade that fixes it
 		return true
+	case c.Code == health.KeysNearLimit, c.Code == health.CompactionMissing: // their remedies need a restart
+		return true
 	}
 
 	return slices.ContainsFunc(q.Turns[:], func(t Turn) bool {

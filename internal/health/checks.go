@@ -106,7 +106,7 @@ const (
 )
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
-var Checks = slices.Concat(splitChecks, datastoreChecks, isolationChecks,
+var Checks = slices.Concat(splitChecks, datastoreChecks, memoryChecks, isolationChecks,
 	podChecks, takeoverChecks, upkeepChecks, volumeChecks, restartChecks, updateChecks, packageChecks, partChecks)
 
 // datastoreChecks are about serving, and about failover.

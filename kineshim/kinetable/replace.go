@@ -76,7 +76,7 @@ func (s *Store) replace(ctx context.Context, tx pgx.Tx, meta Meta,
 	}
 	if _, err := tx.Exec(ctx,
 		`UPDATE kineshim_state SET lease_clock_ms = $1, identity_upto = 0, lineage = 0, digest = NULL,
-			access = COALESCE($2::bytea, access)`,
+			baseline_bytes = DEFAULT, access = COALESCE($2::bytea, access)`,
 		meta.LeaseClock.Milliseconds(), meta.Access); err != nil {
 		return 0, fmt.Errorf("state: %w", err)
 	}

@@ -88,6 +88,7 @@ type Store struct {
 	attempts *attemptIndex
 
 	lineage      int64
+	quota        QuotaState
 	closeTimeout time.Duration
 
 	failed  chan struct{} // closed by fail
@@ -154,8 +155,10 @@ func (s *Store) begin(ctx context.Context, session *Session) error {
 	}
 	s.naming = rowname.Naming{MaxChars: s.shape.MaxNameBytes, UTF8: s.shape.UTF8}
 	var identityUpto int64
-	if err := conn.QueryRow(ctx, "SELECT identity_upto, lineage FROM kineshim_state").
-		Scan(&identityUpto, &s.lineage); err != nil {
+	err = conn.QueryRow(ctx, `SELECT identity_upto, lineage, baseline_bytes, uncompacted_minutes, uncompacted_revision
+		FROM kineshim_state`).Scan(&identityUpto, &s.lineage, &s.quota.BaselineBytes, &s.quota.UncompactedMinutes,
+		&s.quota.CompactedRevision)
+	if err != nil {
 		return fmt.Errorf("read the state: %w", err)
 	}
 	s.identityUpto.Store(identityUpto)

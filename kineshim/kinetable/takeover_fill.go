@@ -53,7 +53,8 @@ func (t *takeover) fill(ctx context.Context, tx pgx.Tx, before *inspection) erro
 		return err
 	}
 	if before.Table != nil && len(before.Table.Kine) > 0 { // kine has used the table
-		if _, err := tx.Exec(ctx, "UPDATE "+state+" SET lineage = 0"); err != nil { // which also voids the digests
+		// This also voids the digests.
+		if _, err := tx.Exec(ctx, "UPDATE "+state+" SET lineage = 0, baseline_bytes = DEFAULT"); err != nil {
 			return err
 		}
 	}

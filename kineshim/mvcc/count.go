@@ -22,10 +22,21 @@ type liveLog struct {
 func (l *liveLog) append(c liveChange) {
 	l.log.append(c)
 	if len(l.log.chunks) > liveChunks {
-		oldest := l.log.chunks[0]
-		l.dropped = oldest[len(oldest)-1].mod
-		l.log.drop(1)
+		l.dropChunks(1)
 	}
+}
+
+// forget drops entries that no Count at rev or later needs. They would keep deleted keys in memory.
+func (l *liveLog) forget(rev int64) {
+	if unneeded, _ := l.log.search(func(e *liveChange) bool { return e.mod > rev }); unneeded > 0 {
+		l.dropChunks(unneeded)
+	}
+}
+
+func (l *liveLog) dropChunks(n int) {
+	newest := l.log.chunks[n-1]
+	l.dropped = newest[len(newest)-1].mod
+	l.log.drop(n)
 }
 
 // recent holds the changes after a revision.

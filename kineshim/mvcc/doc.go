@@ -50,5 +50,5 @@
 // of recent creations and deletions.
 //
 // A million keys of 60 bytes with one revision each take about 160 MB of heap, 64 MB of it for the
-// keys themselves. An older revision takes 60 to 80 bytes.
+// keys themselves. An older revision takes 60 to 80 bytes. Size estimates the total.
 package mvcc

@@ -182,6 +182,7 @@ func (x *Index) forget(key string, id int64) {
 	if r.id() <= id && !r.dead() {
 		panic("mvcc: attempt to prune the newest row of a live key: " + key)
 	}
+	x.records.subtract(key, r)
 	if r.old != nil {
 		x.revisions -= r.old.forget(id)
 		if r.old.empty() {
@@ -193,6 +194,7 @@ func (x *Index) forget(key string, id int64) {
 		x.tree.remove(path, i)
 		return
 	}
+	x.records.add(key, r)
 	l.mark(i)
 }
 
@@ -203,4 +205,5 @@ func (x *Index) Compacted(rev int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.rows.forget(rev - 1)
+	x.lives.forget(rev)
 }

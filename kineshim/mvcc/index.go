@@ -41,6 +41,7 @@ type Index struct {
 	rows      rowIDs
 	lives     liveLog
 	digest    uint64 // see Digest
+	records   Size   // of the keys and their newest revisions
 }
 
 // New returns an empty Index.
@@ -78,7 +79,9 @@ func (x *Index) put(key string, next revision) (own string, change int) {
 		r := &l.recs[i]
 		x.digest -= r.hash(key)
 		change = alive(&next) - alive(&r.revision)
+		x.records.subtract(key, r)
 		r.replace(next)
+		x.records.add(key, r)
 		l.mark(i)
 		l.newest = max(l.newest, next.mod)
 		if change != 0 {
@@ -93,6 +96,7 @@ func (x *Index) put(key string, next revision) (own string, change int) {
 	}
 	own, change = strings.Clone(key), alive(&next)
 	l.insert(i, own, record{revision: next})
+	x.records.add(key, &l.recs[i])
 	l.newest = max(l.newest, next.mod)
 	x.tree.count(path, sums{live: change, keys: 1})
 	return own, change

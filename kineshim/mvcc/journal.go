@@ -21,6 +21,15 @@ func (j *journal[T]) append(v T) {
 	j.chunks[n-1] = append(j.chunks[n-1], v)
 }
 
+// len returns the number of entries. All chunks but the last are full.
+func (j *journal[T]) len() int {
+	n := len(j.chunks)
+	if n == 0 {
+		return 0
+	}
+	return (n-1)*journalChunk + len(j.chunks[n-1])
+}
+
 // last returns the newest entry, or nil.
 func (j *journal[T]) last() *T {
 	n := len(j.chunks)

@@ -66,6 +66,7 @@ func (x *Index) undo(key string, id, rev int64) {
 	own, r := l.keys[i], &l.recs[i]
 	before := alive(&r.revision)
 	x.digest -= r.hash(key)
+	x.records.subtract(key, r)
 	n, left, oldest := r.undo(id)
 	if oldest <= rev {
 		panic(fmt.Sprintf("mvcc: roll back to row %d at revision %d: a later row of key %q has revision %d",
@@ -76,6 +77,7 @@ func (x *Index) undo(key string, id, rev int64) {
 	if left {
 		change += alive(&r.revision)
 		x.digest += r.hash(key)
+		x.records.add(key, r)
 		l.mark(i)
 		x.tree.count(path, sums{live: change})
 	} else {

@@ -11,6 +11,7 @@ import (
 	"kineshim/kineshim/lease"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/native/membership"
+	"kineshim/kineshim/native/quota"
 	"kineshim/kineshim/native/sequencer"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -35,6 +36,8 @@ type Config struct {
 	// DataDir is PostgreSQL's data directory. The NOSPACE alarm is raised before its file system is
 	// full; "" disables that.
 	DataDir string
+	// Memory returns the memory that the keys must fit into, without blocking. Nil is this machine's.
+	Memory func() quota.Memory
 	// WatchProgressEvery is the interval of progress notifications on an idle watch that requested
 	// them; 0 is the hub's default.
 	WatchProgressEvery time.Duration
@@ -73,6 +76,11 @@ func (c *Config) SetDefaults() {
 	}
 	if c.MaxTxnOps == 0 {
 		c.MaxTxnOps = defaultMaxTxnOps
+	}
+	if c.Memory == nil {
+		c.Memory = func() quota.Memory {
+			return quota.Memory{Server: "this server", Bytes: memory.Here().Total, Compared: true}
+		}
 	}
 	if c.Suspect == nil {
 		c.Suspect = func(error) {}

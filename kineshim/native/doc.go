@@ -10,6 +10,7 @@
 //	keyspace     the keys in memory; reads and watches
 //	sequencer    the order of writes, batches and commits
 //	diskspace    free disk space and alarms
+//	quota        the limit on the keys' memory
 //	failure      whether and why the engine has failed
 //	kv, lessor, access, compaction, maintenance, membership, snapshots, export
 //	             the methods of etcd's API

@@ -27,6 +27,7 @@ import (
 	"kineshim/kineshim/native/lessor"
 	"kineshim/kineshim/native/maintenance"
 	"kineshim/kineshim/native/membership"
+	"kineshim/kineshim/native/quota"
 	"kineshim/kineshim/native/sequencer"
 	"kineshim/kineshim/native/snapshots"
 )
@@ -55,6 +56,7 @@ type Engine struct {
 
 	Keys    *keyspace.Keyspace
 	Seq     *sequencer.Sequencer
+	Quota   *quota.Guard
 	Failure *failure.Latch
 
 	cfg   Config
@@ -184,8 +186,12 @@ func (e *Engine) assemble(serves func() bool) {
 	c, k, sizes := e.cfg, e.Keys, new(maintenance.Sizes)
 	e.Failure = failure.NewLatch(e.onFailure)
 	e.space = diskspace.NewMonitor(c.DataDir, c.spaceOf, c.Cluster.Leader, e.log)
+	e.Quota = quota.New(quota.Config{
+		Keys: k, Stored: e.store.QuotaState(), Save: e.store.SaveQuotaState, Memory: c.Memory,
+		Compact: e.compactTo, HasRetention: c.Retention > 0, Log: e.log,
+	})
 	e.Seq = sequencer.New(sequencer.Config{
-		Keys: k, Store: e.store, Space: e.space, Clock: e.clock, Failure: e.Failure, Log: e.log,
+		Keys: k, Store: e.store, Space: e.space, Quota: e.Quota, Clock: e.clock, Failure: e.Failure, Log: e.log,
 		MaxRequestBytes: c.MaxRequestBytes, QueueTime: c.Measures.Queue, BatchTime: c.Measures.Batch,
 		CommitTime: c.Measures.Commit, BatchOperations: c.Measures.BatchOperations,
 	})
@@ -198,7 +204,7 @@ func (e *Engine) assemble(serves func() bool) {
 	e.Compactor = compaction.New(compaction.Config{
 		Keys: k, Store: e.store, Seq: e.Seq, Space: e.space, Failure: e.Failure, Log: e.log,
 		Retention: c.Retention, Batch: c.CompactionBatch, MaxOldRows: memory.Here().OldRows,
-		Defragmented: sizes.Forget,
+		MemoryTight: func() bool { return e.Quota.Usage().NearLimit }, Defragmented: sizes.Forget,
 	})
 	e.Service = maintenance.New(maintenance.Config{
 		Keys: k, Store: e.store, Space: e.space, Failure: e.Failure, Log: e.log, Cluster: c.Cluster, Sizes: sizes,
@@ -206,8 +212,14 @@ func (e *Engine) assemble(serves func() bool) {
 	e.Directory = &membership.Directory{Cluster: c.Cluster, Keys: k, Failure: e.Failure}
 	e.Manager = snapshots.New(snapshots.Config{
 		Keys: k, Store: e.store, Seq: e.Seq, Space: e.space, Clock: e.clock, Failure: e.Failure, Log: e.log,
-		Cluster: c.Cluster, Compactor: e.Compactor, PaceWAL: c.PaceWAL,
+		Cluster: c.Cluster, Compactor: e.Compactor, Quota: e.Quota, PaceWAL: c.PaceWAL,
 	})
+}
+
+// compactTo compacts on the engine's own behalf.
+func (e *Engine) compactTo(ctx context.Context, revision int64) error {
+	_, err := e.Compact(ctx, new(engine.Call), &pb.CompactionRequest{Revision: revision})
+	return err
 }
 
 // start starts the engine's goroutines. Close waits for them.
@@ -221,6 +233,7 @@ func (e *Engine) start() {
 	e.running.Go(func() { e.Compactor.Run(ctx) })
 	e.running.Go(func() { e.Lessor.Run(ctx) })
 	e.running.Go(func() { e.space.Run(ctx) })
+	e.running.Go(func() { e.Quota.Run(ctx) })
 	e.running.Go(func() { e.Compactor.RunRetention(ctx) })
 	e.running.Go(func() { e.Compactor.RunTidy(ctx) })
 	e.running.Go(func() {

@@ -56,7 +56,7 @@ func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 	pods := optional.Get(n.Parts.Workloads, n.Workloads.Conditions)
 	backups := optional.Get(n.Parts.Backup, func() health.Report { return backup.Conditions(b) })
 
-	own := slices.Concat(pods, backups, n.Settings.Conditions(), n.Takeover(), n.Isolation(),
+	own := slices.Concat(pods, backups, n.Settings.Conditions(), n.Takeover(), n.Isolation(), n.memoryConditions(),
 		[]health.Condition{
 			n.Recovery.Condition(), n.BulkWrite(), certificates(n.Config.Name, n.ownCertificates(), now),
 			n.partsCondition(),

@@ -85,6 +85,7 @@ type Catalog struct {
 	Guard                   *string // the source of the guard's function
 	State, Lease, Sequenced bool    // whether the side tables and a sequence of kine's name exist
 	Lineage, Access, Digest bool    // whether the state has these columns
+	Quota                   bool    // whether it has those of the memory quota
 	Strangers               []object
 }
 
@@ -160,6 +161,8 @@ SELECT json_build_object(
 		AND NOT attisdropped),
 	'digest', EXISTS (SELECT FROM ours JOIN pg_attribute a ON a.attrelid = ours.oid WHERE relname = '%[1]s'
 		AND attname = 'digest' AND NOT attisdropped),
+	'quota', EXISTS (SELECT FROM ours JOIN pg_attribute a ON a.attrelid = ours.oid WHERE relname = '%[1]s'
+		AND attname = 'baseline_bytes' AND NOT attisdropped),
 	'lease', EXISTS (SELECT FROM ours WHERE relname = '%[2]s'),
 	'sequenced', EXISTS (SELECT FROM ours WHERE relname = 'kine_id_seq'),
 	'strangers', (SELECT json_agg(DISTINCT jsonb_build_object('kind', kind, 'name', name, 'owner', pg_get_userbyid(owner)))
@@ -292,6 +295,11 @@ func (c *Catalog) Pending() []string {
 	if !c.Digest {
 		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS digest bytea, "+
 			"ADD COLUMN IF NOT EXISTS digest_xid xid", c.Qualified(StateTable)))
+	}
+	if !c.Quota {
+		todo = append(todo, fmt.Sprintf("ALTER TABLE %s ADD COLUMN IF NOT EXISTS baseline_bytes bigint NOT NULL DEFAULT -1, "+
+			"ADD COLUMN IF NOT EXISTS uncompacted_minutes bigint NOT NULL DEFAULT 0, "+
+			"ADD COLUMN IF NOT EXISTS uncompacted_revision bigint NOT NULL DEFAULT 0", c.Qualified(StateTable)))
 	}
 	if !c.Lease {
 		todo = append(todo, fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (id bigint PRIMARY KEY, ttl bigint NOT NULL, "+

@@ -34,7 +34,7 @@ type backlog struct {
 
 // pressure is what may call for a deletion before its time.
 type pressure struct {
-	// urgent: a client is waiting, or disk space is tight.
+	// urgent: a client is waiting, or disk space or memory is tight.
 	urgent bool
 	// oldRows counts the index's rows that aren't a key's newest.
 	oldRows int

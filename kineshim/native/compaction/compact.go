@@ -39,6 +39,8 @@ type Config struct {
 	// Batch is native.Config.CompactionBatch. From MaxOldRows on, the index's history takes too much
 	// memory to wait for a batch.
 	Batch, MaxOldRows int
+	// MemoryTight reports whether the keys are near their memory limit.
+	MemoryTight func() bool
 	// Defragmented is called after each defragmentation, successful or not.
 	Defragmented func()
 }
@@ -234,7 +236,7 @@ func (c *Compactor) work(ctx context.Context, b *backlog) error {
 
 func (c *Compactor) pressure() pressure {
 	return pressure{
-		urgent:      c.waiters.Load() > 0 || c.Space.Tight() || c.Space.NoSpace(),
+		urgent:      c.waiters.Load() > 0 || c.Space.Tight() || c.Space.NoSpace() || c.MemoryTight(),
 		oldRows:     c.Keys.Index.Revisions() - c.Keys.Index.Keys(),
 		compactions: c.compactions.Load(),
 		bytes:       c.Seq.CommittedBytes.Load(),

@@ -193,7 +193,8 @@ func (w *txnRun) check(v keyspace.View, r *pb.TxnRequest, p *txnPath) error {
 
 // checkPut refuses a put that refers to a missing lease, or that keeps the value or lease of a key
 // which doesn't exist or will have been deleted by then. (etcd panics if it hasn't noticed that
-// such a deletion and the put overlap.) It also makes sure that a value to be kept is in memory.
+// such a deletion and the put overlap.) It also makes sure that a value to be kept is in memory,
+// and that a new key fits.
 func (w *txnRun) checkPut(v keyspace.View, r *pb.PutRequest) error {
 	if r.Lease != 0 {
 		if _, _, ok := w.k.Leases.Get(r.Lease); !ok {
@@ -211,7 +212,7 @@ func (w *txnRun) checkPut(v keyspace.View, r *pb.PutRequest) error {
 			}
 		}
 	}
-	return nil
+	return w.srv.Seq.Quota.CheckPut(r.Key)
 }
 
 // execute runs the branches of the path. now returns the keyspace with the changes so far. t makes

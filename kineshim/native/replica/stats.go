@@ -1,6 +1,9 @@
 package replica
 
-import "kineshim/kineshim/watch"
+import (
+	"kineshim/kineshim/native/quota"
+	"kineshim/kineshim/watch"
+)
 
 // Stats describes the replica and the engine that serves from it.
 type Stats struct {
@@ -19,6 +22,14 @@ type Stats struct {
 	// replica was loaded.
 	CacheBytes, CacheHits, CacheMisses int64
 	Watch                              watch.Stats
+}
+
+// Usage returns the keys' memory and its limit; ok is false unless an engine serves here.
+func (r *Replica) Usage() (_ quota.Usage, ok bool) {
+	if e := r.serving.Load(); e != nil {
+		return e.Quota.Usage(), true
+	}
+	return quota.Usage{}, false
 }
 
 // Stats returns the current numbers. It holds locks only briefly.

@@ -5,6 +5,7 @@ import (
 
 	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/diskspace"
+	"kineshim/kineshim/native/quota"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
@@ -19,16 +20,23 @@ func (q *Sequencer) NoSpace() bool {
 	return q.Space.NoSpace() || q.Keys.Index.HeadID() > q.Store.MaxID()-idReserve
 }
 
-// CheckDeletes refuses to delete the keys of the spans if their tombstones don't fit on the disk.
+// CheckDeletes refuses to delete the keys of the spans if their tombstones don't fit on the disk, or
+// into memory at once.
 func (t *WriteTxn) CheckDeletes(spans ...mvcc.Span) error {
-	cost := int64(0)
+	var keys, diskBytes, memoryBytes int64
 	for _, s := range spans {
 		t.View().Each(s, func(i mvcc.Item) bool {
-			cost += diskspace.RowCost(i.Key, 0)
+			keys++
+			diskBytes += diskspace.RowCost(i.Key, 0)
+			memoryBytes += quota.DeleteCost(i.Key)
 			return true
 		})
 	}
-	return t.CheckTombstones(cost)
+
+	if err := t.q.Quota.CheckDelete(keys, memoryBytes); err != nil {
+		return err
+	}
+	return t.CheckTombstones(diskBytes)
 }
 
 // CheckTombstones refuses tombstones of the given cost, without values, if they don't fit on the

@@ -21,6 +21,7 @@ import (
 	"kineshim/kineshim/native/diskspace"
 	"kineshim/kineshim/native/failure"
 	"kineshim/kineshim/native/keyspace"
+	"kineshim/kineshim/native/quota"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
@@ -50,6 +51,7 @@ type Config struct {
 	Keys    *keyspace.Keyspace
 	Store   *kinetable.Store
 	Space   *diskspace.Monitor
+	Quota   *quota.Guard
 	Clock   *lease.Clock
 	Failure *failure.Latch
 	Log     *slog.Logger

@@ -13,6 +13,7 @@ import (
 	"kineshim/kineshim/native/failure"
 	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/native/membership"
+	"kineshim/kineshim/native/quota"
 	"kineshim/kineshim/native/sequencer"
 )
 
@@ -21,6 +22,7 @@ type Config struct {
 	Keys      *keyspace.Keyspace
 	Store     *kinetable.Store
 	Space     *diskspace.Monitor
+	Quota     *quota.Guard
 	Failure   *failure.Latch
 	Cluster   membership.Cluster
 	Log       *slog.Logger

@@ -50,7 +50,10 @@ func (m *Manager) Restore(ctx context.Context, r io.Reader, o engine.RestoreOpti
 		return none, err // before the upload, to fail fast
 	}
 	began := time.Now()
-	s, err := newSpool(ctx, r, o.TempDir)
+	s, err := newSpool(ctx, r, o.TempDir, m.Quota.Restorable())
+	if large, ok := errors.AsType[tooLargeError](err); ok {
+		return none, m.Quota.RestoreError(large.bytes)
+	}
 	if err != nil {
 		return none, spoolError(ctx, err)
 	}

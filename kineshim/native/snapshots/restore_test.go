@@ -74,10 +74,13 @@ func TestSpool_EmptySnapshotReusesNoRowID(t *testing.T) {
 	}
 }
 
+// maxTestBytes is more memory than any snapshot of these tests needs.
+const maxTestBytes = 1 << 30
+
 // spoolOf returns a snapshot as Restore stores it.
 func spoolOf(t *testing.T, b []byte) *spool {
 	t.Helper()
-	s, err := newSpool(t.Context(), bytes.NewReader(b), t.TempDir())
+	s, err := newSpool(t.Context(), bytes.NewReader(b), t.TempDir(), maxTestBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +133,7 @@ func TestOnlyACompleteSnapshotIsAccepted(t *testing.T) {
 		"a broken reader": {io.MultiReader(bytes.NewReader(whole[:200]), iotest.ErrReader(errors.New("broken"))),
 			codes.Aborted, "nothing has changed"},
 	} {
-		_, err := newSpool(t.Context(), c.r, t.TempDir())
+		_, err := newSpool(t.Context(), c.r, t.TempDir(), maxTestBytes)
 		if err == nil {
 			t.Errorf("%s: accepted", name)
 			continue
@@ -141,10 +144,10 @@ func TestOnlyACompleteSnapshotIsAccepted(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := newSpool(ctx, bytes.NewReader(whole), t.TempDir()); !errors.Is(err, context.Canceled) {
+	if _, err := newSpool(ctx, bytes.NewReader(whole), t.TempDir(), maxTestBytes); !errors.Is(err, context.Canceled) {
 		t.Errorf("ended before: %v", err)
 	}
-	if _, err := newSpool(t.Context(), bytes.NewReader(whole), "/nowhere"); err == nil ||
+	if _, err := newSpool(t.Context(), bytes.NewReader(whole), "/nowhere", maxTestBytes); err == nil ||
 		status.Code(spoolError(t.Context(), err)) != codes.Aborted {
 		t.Errorf("nowhere to keep it: %v", err)
 	}

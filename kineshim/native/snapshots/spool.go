@@ -15,7 +15,9 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/kineshim/kinetable"
+	"kineshim/kineshim/mvcc"
 	"kineshim/kineshim/native/diskspace"
+	"kineshim/kineshim/native/keyspace"
 	"kineshim/kineshim/snapshot"
 
 	"google.golang.org/grpc/codes"
@@ -39,14 +41,22 @@ type spooled struct {
 	length      int
 }
 
-// newSpool stores a stream in a file. It reads to the end and accepts only a complete snapshot.
-func newSpool(ctx context.Context, r io.Reader, dir string) (*spool, error) {
+// tooLargeError refuses a snapshot whose keys would take about that many bytes of memory.
+type tooLargeError struct{ bytes int64 }
+
+func (e tooLargeError) Error() string {
+	return "the keys need " + bytesize.Format(e.bytes) + " of memory"
+}
+
+// newSpool stores a stream in a file. It reads to the end and accepts only a complete snapshot, whose
+// keys take at most maxBytes in memory.
+func newSpool(ctx context.Context, r io.Reader, dir string, maxBytes int64) (*spool, error) {
 	file, err := os.CreateTemp(dir, "kineshim-restore-*")
 	if err != nil {
 		return nil, fmt.Errorf("store the snapshot: %w", err)
 	}
 	s := &spool{file: file, ttls: map[int64]int64{}}
-	err = errors.Join(os.Remove(file.Name()), s.fill(ctx, r))
+	err = errors.Join(os.Remove(file.Name()), s.fill(ctx, r, maxBytes))
 	if err != nil {
 		s.close()
 		return nil, err
@@ -60,7 +70,7 @@ func newSpool(ctx context.Context, r io.Reader, dir string) (*spool, error) {
 
 func (s *spool) close() { _ = s.file.Close() } // the content isn't needed anymore
 
-func (s *spool) fill(ctx context.Context, r io.Reader) error {
+func (s *spool) fill(ctx context.Context, r io.Reader, maxBytes int64) error {
 	w := bufio.NewWriterSize(spoolFile{s.file}, spoolBuffer)
 	in, err := snapshot.NewReader(io.TeeReader(r, w))
 	if err != nil {
@@ -70,6 +80,7 @@ func (s *spool) fill(ctx context.Context, r io.Reader) error {
 	if s.header.Revision > maxRestorable {
 		return fmt.Errorf("%w: its revision is %d", snapshot.ErrDamaged, s.header.Revision)
 	}
+	var size memorySize
 	for ctx.Err() == nil {
 		rec, err := in.Next()
 		switch {
@@ -80,11 +91,29 @@ func (s *spool) fill(ctx context.Context, r io.Reader) error {
 		case rec.Lease != nil:
 			s.leases = append(s.leases, *rec.Lease)
 			s.ttls[rec.Lease.ID] = rec.Lease.TTL
+			size.leaseBytes += keyspace.LeaseBytes
 		default:
 			s.index = append(s.index, spooled{mod: rec.Row.Mod, offset: rec.Offset, length: rec.Length})
+			size.keys++
+			size.keyBytes += mvcc.KeyBytes(rec.Row.Key, rec.Row.Lease)
+		}
+		if size.leaseBytes+size.keyBytes > maxBytes { // before the spool itself exhausts the memory
+			return tooLargeError{size.extrapolate(s.header)}
 		}
 	}
 	return ctx.Err()
+}
+
+// memorySize is what the part of a snapshot that was read so far would take in memory.
+type memorySize struct{ keys, keyBytes, leaseBytes int64 }
+
+// extrapolate estimates the size of the whole snapshot.
+func (m memorySize) extrapolate(h snapshot.Header) int64 {
+	perKey := mvcc.KeyBytes("", 0)
+	if m.keys > 0 {
+		perKey = m.keyBytes / m.keys
+	}
+	return h.Keys*perKey + h.Leases*keyspace.LeaseBytes
 }
 
 // spoolFile marks its write errors, to distinguish them from the stream's.
