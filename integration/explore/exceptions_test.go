@@ -1,7 +1,6 @@
 package explore
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -40,21 +39,43 @@ type wait struct {
 	otherFailedToStart, otherAnswered bool
 }
 
+// excuses are the exceptions that apply to a server. A broken rule must not be able to earn one after
+// the loss, so each is granted at the moment of a fault, or for time in which a fault has lasted.
+type excuses struct {
+	// waited is that of its last wait, if that was long enough.
+	waited exception
+	// whileSolo and inTakeover are the writes that its disk lost in those states.
+	whileSolo, inTakeover writes
+}
+
 func (w *world) waits(n *node) bool { return n.db.up && !n.db.primary && w.leads(n) }
 
-// settleWait forgets a wait that was interrupted, and the exception of a node that has become the
-// standby.
-func (w *world) settleWait(n *node) {
+// settleExcuses forgets a wait that was interrupted, and whatever no longer applies.
+func (w *world) settleExcuses(n *node) {
 	if !w.waits(n) {
 		n.wait = wait{}
 	}
 	if w.serves(w.other(n)) {
-		n.permitted, n.db.revisionsJumped = noException, false
+		n.forgetExcuses()
+	}
+	if w.raft.inDoubt == nil {
+		n.excusesIfDropped = excuses{}
+	}
+	if !n.hasUnservedTimeline() {
+		n.promotionInterrupted = false
 	}
 }
 
+// forgetExcuses is for the moment at which either server serves.
+func (n *node) forgetExcuses() {
+	n.excuses, n.excusesIfDropped, n.db.revisionsJumped = excuses{}, excuses{}, false
+}
+
+// noteWaited doesn't count the time in which only its own agent keeps the other PostgreSQL down.
 func (w *world) noteWaited(n *node, d time.Duration) {
-	if w.waits(n) {
+	other := &w.other(n).db
+	startIsWithheld := w.connected() && !other.up && !other.startIsSlow && !other.startFails
+	if w.waits(n) && !startIsWithheld {
 		n.wait.total += d
 		n.wait.silence += d
 	}
@@ -73,9 +94,9 @@ func (w *world) noteEndOfWait(n *node) {
 
 	switch {
 	case n.wait.silence >= restartWait:
-		n.permitted = otherServerLate
+		n.excuses.waited = otherServerLate
 	case failedInTime, tookTooLong:
-		n.permitted = otherPostgresLate
+		n.excuses.waited = otherPostgresLate
 	}
 }
 
@@ -85,11 +106,41 @@ func (w *world) noteTruncation(n *node, gone writes) {
 	l.faultyDisk = n.id
 	l.truncated |= gone
 
-	newest := cmp.Or(w.raft.inDoubt, w.raft.committed)
-	takesOver := newest.Primary == n.name() && n.db.wal.last().author != n.id
-	if takesOver {
-		n.permitted = truncatedInTakeover
+	n.excuses.noteTruncation(n, gone, w.raft.committed, l.soloServer == n.id)
+	if proposed := w.raft.inDoubt; proposed != nil {
+		n.excusesIfDropped.noteTruncation(n, gone, w.raft.committed, l.soloServer == n.id)
+		n.excuses.noteTruncation(n, gone, proposed, l.soloServer == n.id || goesSolo(w.raft.committed, proposed))
 	}
+}
+
+func (e *excuses) noteTruncation(n *node, gone writes, rec *version, wasSolo bool) {
+	e.whileSolo &^= gone
+	e.inTakeover &^= gone
+
+	excludesOther := rec.Primary == n.name() && !rec.Promotable(names[1-n.id])
+	switch {
+	case excludesOther && wasSolo:
+		e.whileSolo |= gone
+	case excludesOther && n.db.wal.last().author != n.id:
+		e.inTakeover |= gone
+	}
+}
+
+// noteFault takes any injected fault, after its effect.
+func (w *world) noteFault() {
+	for _, n := range w.both() {
+		n.promotionInterrupted = n.hasUnservedTimeline()
+	}
+}
+
+// hasUnservedTimeline reports whether the node has begun a timeline, and never served on it.
+func (n *node) hasUnservedTimeline() bool {
+	tip := n.db.wal.last()
+	return tip.author == n.id && tip.write == 0
+}
+
+func goesSolo(before, after *version) bool {
+	return before.Paired() && !after.Paired() && after.Epoch == before.Epoch
 }
 
 // noteCommit takes a change of the record.
@@ -97,23 +148,23 @@ func (w *world) noteCommit(before, after *version) {
 	switch {
 	case after.Paired():
 		w.ledger.soloServer = nobody
-	case before.Paired() && after.Epoch == before.Epoch:
+	case goesSolo(before, after):
 		w.ledger.soloServer = slices.Index(names[:], after.Primary)
 	}
 }
 
-// exceptionFor returns what permits the node to serve without the truncated writes.
-func (w *world) exceptionFor(n *node) exception {
-	other := w.other(n)
-	tip := other.db.wal.last()
-	otherNeverServedItsTimeline := tip.author == other.id && tip.write == 0
+// exceptionFor returns what permits the node to serve without some writes.
+func (w *world) exceptionFor(n *node, missing writes) exception {
+	notWhileSolo := missing &^ n.excuses.whileSolo
 
 	switch {
-	case w.ledger.soloServer == n.id:
+	case notWhileSolo == 0:
 		return truncatedWhileSolo
-	case n.permitted != noException:
-		return n.permitted
-	case otherNeverServedItsTimeline:
+	case notWhileSolo&^n.excuses.inTakeover == 0:
+		return truncatedInTakeover
+	case n.excuses.waited != noException:
+		return n.excuses.waited
+	case w.other(n).promotionInterrupted:
 		return promotionInterrupted
 	}
 	return noException

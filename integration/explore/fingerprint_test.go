@@ -39,7 +39,10 @@ func (w *world) fingerprint() fingerprint {
 	}
 
 	for _, n := range w.both() {
-		h.add(&n.machine, &n.db, &n.wait, &n.permitted, new(w.missing(n)))
+		h.add(&n.machine, &n.db, &n.wait, &n.promotionInterrupted, new(w.missing(n)))
+		for _, e := range []*excuses{&n.excuses, &n.excusesIfDropped} {
+			h.add(e, new(w.missing(n)&^e.whileSolo), new(w.missing(n)&^e.inTakeover))
+		}
 		h.addWAL(n.db.wal[len(common)-1:], &w.ledger)
 		h.addRecord(n.process.record)
 		h.addRecord(n.storedRecord)

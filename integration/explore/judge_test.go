@@ -60,14 +60,14 @@ func (w *world) judgeServers() {
 		if w.commitsReturn(n) {
 			l.acknowledged |= n.db.wal.writes()
 		}
-		n.permitted, n.db.revisionsJumped = noException, false
+		n.forgetExcuses()
 	}
 }
 
 // judgeLoss checks a server that answers clients without acknowledged writes.
 func (w *world) judgeLoss(n *node) {
 	l, missing := &w.ledger, w.missing(n)
-	permitted := w.exceptionFor(n)
+	permitted := w.exceptionFor(n, missing)
 
 	switch {
 	case n.id != l.faultyDisk || missing&^l.truncated != 0:

@@ -120,7 +120,7 @@ func repairs() []move {
 		{repair, named("the witness is back"),
 			func(w *world) bool { return w.witnessDown }, func(w *world) { w.witnessDown = false }},
 		{repair, named("the proposal is committed"), inDoubt, func(w *world) { w.commit(w.raft.inDoubt) }},
-		{repair, named("the proposal is dropped"), mayBeDropped, func(w *world) { w.raft.inDoubt = nil }},
+		{repair, named("the proposal is dropped"), mayBeDropped, (*world).dropProposal},
 		{repair, named("failover is resumed"), mayResume, func(w *world) { w.command(record.Resume) }},
 	}...)
 }
@@ -191,7 +191,19 @@ func (w *world) loseWAL(n *node) {
 	n.db.wal = rest
 }
 
-func (w *world) proposeInDoubt(n *node) { w.raft.inDoubt = w.appendEntry(n) }
+func (w *world) proposeInDoubt(n *node) {
+	for _, server := range w.both() {
+		server.excusesIfDropped = server.excuses
+	}
+	w.raft.inDoubt = w.appendEntry(n)
+}
+
+func (w *world) dropProposal() {
+	for _, n := range w.both() {
+		n.excuses = n.excusesIfDropped
+	}
+	w.raft.inDoubt = nil
+}
 
 func (w *world) takesCommands() bool { return w.raft.leader != nobody && w.raft.inDoubt == nil }
 

@@ -138,6 +138,9 @@ func (s *search) take(depth int, m *move, left budget) bool {
 func (w *world) take(m *move) {
 	w.now = w.now.Add(moveTakes)
 	m.do(w)
+	if m.kind == fault {
+		w.noteFault()
+	}
 	w.settle()
 }
 

@@ -51,9 +51,10 @@ type node struct {
 	storedRecord *version
 
 	wait wait
-	// permitted is the exception under which it may serve next, if its disk has lost writes by
-	// then.
-	permitted exception
+	// excusesIfDropped replaces excuses if the entry that is in doubt is never committed.
+	excuses, excusesIfDropped excuses
+	// promotionInterrupted is true if a fault has struck since it began a timeline that has not served.
+	promotionInterrupted bool
 }
 
 // machine is the truth about a server, apart from its PostgreSQL.
@@ -116,7 +117,7 @@ func (w *world) settle() {
 	w.settleRaft()
 	for _, n := range w.both() {
 		w.settleStream(n)
-		w.settleWait(n)
+		w.settleExcuses(n)
 	}
 
 	for _, n := range w.both() {

@@ -14,6 +14,7 @@ var modeledMutants = []string{
 	"standby-ahead-ignored", "restart-trusted", "outdated-position-trusted", "takeover-outlives-postgres",
 	"failed-start-ends-wait", "silence-ends-wait", "erased-forks-trusted", "unverified-not-noted", "tail-unchecked",
 	"search-verification-kept", "search-old-position-of-standby", "outdated-record-trusted",
+	"solo-without-serving",
 }
 
 func TestModeledMutantsAreFound(t *testing.T) {
