@@ -83,7 +83,7 @@ func findLostWrites(
 		return id, unlisted("PostgreSQL doesn't start here, so it is unknown whether there are any changes"), nil
 	}
 
-	search := postgres.TailSearch{OwnTimelines: in.Raft.WasSplit}
+	search := postgres.TailSearch{OwnTimelines: in.MayHaveOwnTimelines()}
 	if in.IsOverruledPrimary() {
 		search = postgres.TailSearch{OwnTimelines: true, LatestFork: in.SuccessorsFork()}
 	}

@@ -19,8 +19,7 @@ func startFollowing(ctx context.Context, n *datanode.Node) error {
 		if err := n.Postgres.StartFollowing(ctx, progress); err != nil {
 			return err
 		}
-		_, err := n.Postgres.Freeze(ctx)
-		if err := noteCorruptWAL(n, err); err != nil {
+		if _, err := n.Postgres.Freeze(ctx); err != nil {
 			return errors.Join(err, stopImmediately(ctx, n))
 		}
 		return nil

@@ -7,7 +7,6 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
-	"kineshim/internal/damage"
 	"kineshim/internal/record"
 )
 
@@ -41,18 +40,10 @@ func propose(ctx context.Context, n *datanode.Node, c record.Command) error {
 		n.Log.Info("the promotion is committed", "phase", "promote_committed", "epoch", c.Epoch+1)
 	case record.Force:
 		n.Update(func(s *state.State, _ time.Time) { s.Requests.ForceUntil = time.Time{} })
-		acceptCorruptWAL(n)
+		n.AcceptCorruptWAL()
 	}
 	n.Push.Send()
 	return nil
-}
-
-// acceptCorruptWAL lets a node serve whose forced promotion has given up the WAL that it can't replay.
-// Its data is intact up to there.
-func acceptCorruptWAL(n *datanode.Node) {
-	if n.State().Postgres.Data.Damage.HasCorruptWAL() {
-		n.Remedied(damage.Finding.IsCorruptWAL)
-	}
 }
 
 // noteCause remembers, for the metrics, why a new epoch is proposed. If the primary has asked to be

@@ -91,10 +91,12 @@ func startBy(ctx context.Context, n *datanode.Node, launch starter) error {
 	exited := n.Postgres.Exited()
 	n.Update(func(s *state.State, now time.Time) {
 		s.PostgresStarted(now)
+		s.Froze(obs.ReceiveLSN, now) // only a start with an upstream has received any WAL
 		s.Observed(obs, began, now)
 	})
 	n.OnClosed(exited, func() { noteExit(n) })
 	n.Check.Send()
+	n.CheckWAL.Send()
 	n.Push.Send()
 	return nil
 }

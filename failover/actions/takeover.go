@@ -16,8 +16,8 @@ import (
 //
 //  1. The standby becomes the Raft leader, after the primary's silence or proof of its death.
 //  2. takeOverBecause in decide/takeover.go decides that it must take over, and gives the reason.
-//  3. The rule "freeze" stops replication, so that the WAL position doesn't move. If the replay can't
-//     reach that position, the data counts as damaged, and the takeover ends here.
+//  3. The rule "freeze" stops replication, so that the WAL position doesn't move. The takeover waits
+//     until the replay is known to reach that position (observe/wal_check.go).
 //  4. The rule "take-over" proposes a new epoch with this node as its primary (propose.go). The
 //     record's Apply refuses that unless the node was in sync.
 //  5. The rules "promote", "open-session", "commit-epoch" and "start-engine" make PostgreSQL and
@@ -31,29 +31,12 @@ import (
 func freeze(ctx context.Context, n *datanode.Node) error {
 	setUpstream(n, state.Unclear)
 	at, err := n.Postgres.Freeze(ctx)
-	if err := noteCorruptWAL(n, err); err != nil {
+	if err != nil {
 		return err
 	}
 
-	n.Update(func(s *state.State, now time.Time) {
-		s.UpstreamChanged(state.Frozen, now)
-		s.Run.Obs.ReceiveLSN = max(s.Run.Obs.ReceiveLSN, at)
-	})
-	return nil
-}
-
-// noteCorruptWAL records the finding in an error of Freeze, and returns any other error. It must run
-// before the standby counts as frozen, which lets it propose its promotion.
-func noteCorruptWAL(n *datanode.Node, err error) error {
-	if !damage.In(err).IsCorruptWAL() {
-		return err
-	}
-
-	wasKnown := n.State().Postgres.Data.Damage.HasCorruptWAL()
-	n.NoteDamage(err)
-	if !wasKnown { // an operator who is forcing the promotion has not been shown this loss
-		n.Update(func(s *state.State, _ time.Time) { s.Requests.ForceUntil = time.Time{} })
-	}
+	n.Update(func(s *state.State, now time.Time) { s.Froze(at, now) })
+	n.CheckWAL.Send()
 	return nil
 }
 

@@ -21,7 +21,7 @@ import (
 //  1. PreviewForce shows the operator the possible loss, with a token that confirms exactly that.
 //  2. forcePromotion checks the token and sets Requests.ForceUntil.
 //  3. In package decide, the rule "freeze" stops replication and the rule "force" proposes the new
-//     epoch. If the freeze finds a corrupt record, it ends the request, because the loss has grown.
+//     epoch. A new doubt about the unreplayed WAL ends the request, because the loss may have grown.
 //  4. From there on it is a takeover like any other; see actions/takeover.go.
 
 // forceTimeout limits a forced promotion.
@@ -85,18 +85,30 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 			}
 		}
 	}
-	if corrupt := v.Postgres.Data.Damage.Where(damage.Finding.IsCorruptWAL); len(corrupt) > 0 {
-		r.LossBytes, r.LossMs = lossWithCorruptWAL(v, r.LossKnown), 0
-		r.LossKnown, r.Reason = true, fmt.Sprintf("on %s, %s. The commits in it are lost.", n.Self, corrupt.Worst().What)
+	if found := corruptWAL(v); found.IsCorruptWAL() {
+		r.LossBytes, r.LossMs = lossWithCorruptWAL(v, found, r.LossKnown), 0
+		r.LossKnown, r.Reason = true, explainCorruptWAL(n.Self, found)
+	} else if obstacle := v.WALCheckObstacle(v.Now); obstacle != "" {
+		r.LossKnown, r.LossBytes, r.LossMs = false, 0, 0
+		r.Reason = fmt.Sprintf("on %s, %s. The commits in it may be lost.", n.Self, obstacle)
 	}
 	r.Confirm = confirmToken(in.Record, n.Instance, r)
 	return r
 }
 
+// corruptWAL returns the finding about a corrupt record; zero if there is none.
+func corruptWAL(v *datanode.View) damage.Finding {
+	return v.Postgres.Data.Damage.Where(damage.Finding.IsCorruptWAL).Worst()
+}
+
+func explainCorruptWAL(node string, found damage.Finding) string {
+	return fmt.Sprintf("on %s, %s. The commits in it are lost.", node, found.What)
+}
+
 // lossWithCorruptWAL returns how much WAL is known to follow this node's corrupt record: here, or on
 // the primary if its position counts.
-func lossWithCorruptWAL(v *datanode.View, knowsPrimary bool) (bytes uint64) {
-	at, end := v.Postgres.Data.Damage.Where(damage.Finding.IsCorruptWAL).Worst().Unreplayable()
+func lossWithCorruptWAL(v *datanode.View, found damage.Finding, knowsPrimary bool) (bytes uint64) {
+	at, end := found.Unreplayable()
 	if knowsPrimary {
 		end = max(end, record.LSN(v.Peer.Last.GetFlushLsn()))
 	}
@@ -112,17 +124,19 @@ func toldPosition(s *pb.NodeState) bool {
 // confirmToken ties a confirmation to the loss that the operator was shown, which doesn't change
 // while the primary is silent.
 func confirmToken(r *record.Record, instance string, shown *pb.PreviewForceResponse) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %t %d", r.ClusterID, r.Primary, r.Epoch, instance,
-		shown.LossKnown, shown.LossBytes))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %t %d %t", r.ClusterID, r.Primary, r.Epoch, instance,
+		shown.LossKnown, shown.LossBytes, showsWALLoss(shown)))
 	return hex.EncodeToString(sum[:6])
 }
+
+// showsWALLoss reports whether a preview that allows the promotion warns of corrupt or unchecked WAL.
+func showsWALLoss(shown *pb.PreviewForceResponse) bool { return shown.Reason != "" }
 
 func forcePromotion(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest) (*pb.PromoteResponse, error) {
 	began := n.Now()
 	if in.Node != n.Self {
 		return &pb.PromoteResponse{Reason: runOnNode + in.Node}, nil
 	}
-	showsCorruptWAL := n.State().Postgres.Data.Damage.HasCorruptWAL()
 	preview := previewForcedPromotion(n)
 	if !preview.Possible {
 		return &pb.PromoteResponse{Reason: preview.Reason}, nil
@@ -132,10 +146,7 @@ func forcePromotion(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest
 	}
 
 	n.Update(func(s *state.State, _ time.Time) {
-		s.Requests.ForceUntil = time.Time{}
-		if showsCorruptWAL || !s.Postgres.Data.Damage.HasCorruptWAL() {
-			s.Requests.ForceUntil = began.Add(forceTimeout)
-		}
+		s.Requests.ForceUntil, s.Requests.ForceAcceptsWALLoss = began.Add(forceTimeout), showsWALLoss(preview)
 	})
 	n.Log.Warn("forced promotion by an operator", "operator", in.Operator,
 		"lossKnown", preview.LossKnown, "lossBytes", preview.LossBytes)
@@ -149,12 +160,12 @@ func forcePromotion(ctx context.Context, n *datanode.Node, in *pb.PromoteRequest
 		if rec.Primary == n.Self {
 			return n.Gate.IsOpen()
 		}
-		return s.Requests.ForceUntil.IsZero() && s.Postgres.Data.Damage.HasCorruptWAL()
+		return s.Requests.ForceUntil.IsZero()
 	})
 	switch {
 	case over && rec.Primary != n.Self:
-		return &pb.PromoteResponse{Reason: "a corrupt record was found in the WAL on " + n.Self +
-			", so more would be lost than was shown: run the command again"}, nil
+		return &pb.PromoteResponse{Reason: "the WAL on " + n.Self + " is corrupt or couldn't be checked, " +
+			"so more may be lost than was shown: run the command again"}, nil
 	case over:
 		return &pb.PromoteResponse{Done: true, Epoch: rec.Epoch, TookMs: n.Now().Sub(began).Milliseconds()}, nil
 	case ctx.Err() != nil:

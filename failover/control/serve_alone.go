@@ -40,15 +40,17 @@ type SoleMember interface {
 }
 
 // PreviewAlone returns what would be lost, as far as known, if this node served alone.
-func (s Server) PreviewAlone(context.Context, *pb.PreviewAloneRequest) (*pb.PreviewAloneResponse, error) {
+func (s Server) PreviewAlone(ctx context.Context, _ *pb.PreviewAloneRequest) (*pb.PreviewAloneResponse, error) {
 	if s.SoleMember == nil {
 		return nil, status.Error(codes.Unimplemented, s.Node.Self+" cannot serve alone")
 	}
-	r, _, err := previewAlone(s.Node, s.SoleMember)
+	r, _, err := previewAlone(ctx, s.Node, s.SoleMember)
 	return r, err
 }
 
-func previewAlone(n *datanode.Node, loner SoleMember) (*pb.PreviewAloneResponse, record.Record, error) {
+func previewAlone(
+	ctx context.Context, n *datanode.Node, loner SoleMember,
+) (*pb.PreviewAloneResponse, record.Record, error) {
 	rec, err := loner.LastRecord()
 	if err != nil {
 		return nil, rec, status.Error(codes.Internal, err.Error())
@@ -76,13 +78,10 @@ func previewAlone(n *datanode.Node, loner SoleMember) (*pb.PreviewAloneResponse,
 		r.NewestUnixMilli = t.UnixMilli()
 	}
 	aloneLoss(v, &known, r)
-	if v.Postgres.Data.Damage.HasCorruptWAL() {
-		r.LossBytes, r.LossMs = lossWithCorruptWAL(v, r.LossKnown), 0
-		r.Safe, r.LossKnown = false, true
-	}
 	r.Reason = aloneRefused(v, &rec, verdict, survivor, doubt)
 	r.Possible = r.Reason == ""
 	if r.Possible {
+		addWALLoss(ctx, n, v, &known, r)
 		r.Confirm = aloneToken(&rec, n.Instance, r.Safe, verdict)
 	}
 	return r, rec, nil
@@ -94,7 +93,7 @@ func previewAlone(n *datanode.Node, loner SoleMember) (*pb.PreviewAloneResponse,
 //   - Both say that only this node is in sync: no other node could have been promoted.
 //   - Both say paired, or the epoch is provisional: the others could continue without this node.
 //     Only a process that has been in contact with the other data node knows how long they may have
-//     done so.
+//     done so. If its PostgreSQL has restarted, it must also have verified its WAL.
 //   - They differ: this node tried to change who is in sync and never learned the outcome. The
 //     others may have continued.
 //
@@ -104,7 +103,8 @@ func aloneSafe(v *datanode.View, known, newest *record.Record) bool {
 	if !known.InSyncHas(v.Self) || !slices.Equal(known.InSync, newest.InSync) || v.Peer.Last.GetEpoch() > newest.Epoch {
 		return false
 	}
-	return known.Solo() && !known.Provisional() || v.Peer.Last != nil
+	certainlySolo := known.Solo() && !known.Provisional()
+	return certainlySolo || (v.Peer.Last != nil && !v.In.Local.UnverifiedSinceStart)
 }
 
 // aloneLoss adds what this process knows from the other data node.
@@ -178,12 +178,12 @@ func aloneToken(r *record.Record, instance string, safe bool, v *pb.Verdict) str
 }
 
 // ServeAlone makes this node continue without the others.
-func (s Server) ServeAlone(_ context.Context, in *pb.ServeAloneRequest) (*pb.ServeAloneResponse, error) {
+func (s Server) ServeAlone(ctx context.Context, in *pb.ServeAloneRequest) (*pb.ServeAloneResponse, error) {
 	if s.SoleMember == nil || s.Enroller == nil {
 		return nil, status.Error(codes.Unimplemented, s.Node.Self+" cannot serve alone")
 	}
 	n := s.Node
-	preview, rec, err := previewAlone(n, s.SoleMember)
+	preview, rec, err := previewAlone(ctx, n, s.SoleMember)
 	no := func(why string) (*pb.ServeAloneResponse, error) { return &pb.ServeAloneResponse{Reason: why}, nil }
 	switch {
 	case err != nil:
@@ -215,6 +215,7 @@ func (s Server) ServeAlone(_ context.Context, in *pb.ServeAloneRequest) (*pb.Ser
 		n.Log.Error("serve --alone failed", "error", err)
 		return nil, status.Error(codes.Internal, err.Error())
 	}
+	n.AcceptCorruptWAL()
 	n.Log.Warn("serving alone at an operator's request", "operator", in.Operator, "safe", preview.Safe,
 		"lossKnown", preview.LossKnown, "lossBytes", preview.LossBytes, "epoch", next.Epoch, "server", next.GenerationID)
 	n.Gate.End("this node is restarting to serve alone")

@@ -1,12 +1,14 @@
 package control
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/postgres"
 	"kineshim/failover/state"
@@ -44,6 +46,11 @@ func (l *fakeSoleMember) GoAlone(r record.Record) error {
 	return l.err
 }
 
+// intactWAL is a PostgreSQL that can replay all its WAL.
+type intactWAL struct{ datanode.Postgres }
+
+func (intactWAL) CheckWAL(context.Context) error { return nil }
+
 // lastStanding is b, a healthy standby that has had no leader for a while, and whose last record is
 // rec.
 func lastStanding(t *testing.T, rec *record.Record) (nodetest.Node, Server, *fakeSoleMember) {
@@ -51,6 +58,7 @@ func lastStanding(t *testing.T, rec *record.Record) (nodetest.Node, Server, *fak
 	f := nodetest.New("b", &record.Record{}) // after a restart, Raft has applied nothing
 	f.S.Leadership.LeaderSeenAt = time.Now().Add(-2 * aloneAfter)
 	f.S.Postgres.Data = postgres.DataState{Exists: true, Complete: true, SystemID: 7, Timeline: 2, MinRecovery: 100}
+	f.Postgres = intactWAL{f.Postgres}
 	l := &fakeSoleMember{rec: *rec}
 	return f, Server{Node: f.Node, SoleMember: l, Enroller: enroller{}}, l
 }
@@ -93,6 +101,21 @@ func TestPreviewAlone_ReportsPossibleLoss(t *testing.T) {
 				t.Errorf("members to shut down: %v", p.Others)
 			}
 		})
+	}
+}
+
+func TestPreviewAlone_UnknownWALIsNotSafe(t *testing.T) {
+	for name, change := range map[string]func(nodetest.Node){
+		"PostgreSQL is down":       func(f nodetest.Node) { f.Postgres = f.Postgres.(intactWAL).Postgres },
+		"PostgreSQL has restarted": func(f nodetest.Node) { f.S.PostgresStarted(time.Now()) },
+	} {
+		f, s, _ := lastStanding(t, recordtest.Paired())
+		f.S.Peer = state.Peer{Last: &pb.NodeState{Epoch: 1, Role: "primary", FlushLsn: 100}, At: time.Now().Add(-time.Minute)}
+		change(f)
+
+		if p, err := s.PreviewAlone(t.Context(), nil); err != nil || !p.Possible || p.Safe {
+			t.Errorf("%s: PreviewAlone() = %v, %v; want it to need --force", name, p, err)
+		}
 	}
 }
 

@@ -26,8 +26,8 @@ type Node struct {
 	// Decide, Push and Observe request an immediate decision, exchange with the other node, and
 	// observation of PostgreSQL.
 	Decide, Push, Observe Signal
-	// Check and Scrub wake the goroutines that verify the data.
-	Check, Scrub Signal
+	// Check, CheckWAL and Scrub wake the goroutines that verify the data.
+	Check, CheckWAL, Scrub Signal
 	// Calm is state.Calm at the last decision.
 	Calm atomic.Bool
 
@@ -64,7 +64,7 @@ func New(cfg Config) *Node {
 	return &Node{
 		Config: cfg, Gate: gate.New(cfg.Store), Instance: rand.Text(),
 		Decide: make(Signal, 1), Push: make(Signal, 1), Observe: make(Signal, 1),
-		Check: make(Signal, 1), Scrub: make(Signal, 1),
+		Check: make(Signal, 1), CheckWAL: make(Signal, 1), Scrub: make(Signal, 1),
 		stopped: make(chan struct{}), failures: loglimit.New(time.Hour), state: state.New(cfg.Setup, cfg.Now()),
 	}
 }
@@ -149,6 +149,7 @@ func (n *Node) readEnv(now time.Time) state.Env {
 	env := state.Env{Now: now, Pairing: n.Gate.Pairing.Load()}
 	env.Raft = n.Store.Status()
 	env.Record, _ = n.Store.Record()
+	env.Reenrolled = env.Record.IsUnpairedReplacement(n.ServerID)
 	env.Confirmed = n.Gate.Confirmed.Load()
 	env.SessionAlive, env.Solo = n.sentinel != nil && n.sentinel.Alive(), n.Postgres.SoloConnected()
 	env.KeepData = n.LostWrites.Set(n.state.Rebuild.TailID).GetDataDirectory() != ""

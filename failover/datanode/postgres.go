@@ -53,8 +53,9 @@ type DataDirectory interface {
 // Standby controls a PostgreSQL in recovery.
 type Standby interface {
 	Follow(ctx context.Context) error
-	// Freeze returns a damage.Finding, beside the position, if the replay can't reach that.
 	Freeze(ctx context.Context) (record.LSN, error)
+	CheckWAL(ctx context.Context) error
+	ResumeReplay(ctx context.Context) error
 	CheckUpstream(ctx context.Context) error
 	FindTail(ctx context.Context, search postgres.TailSearch) (postgres.Tail, error)
 	ReadTailCommits(ctx context.Context, t postgres.Tail) (postgres.TailCommits, error)

@@ -53,9 +53,12 @@ type Input struct {
 	Confirmed bool
 	// Pairing: this node has proposed to pair and doesn't know the outcome yet.
 	Pairing bool
-	Raft    Raft
-	Local   Local
-	Peer    Peer
+	// Reenrolled is true from this node's replacement until the next pairing. The record says nothing
+	// about where its data came from.
+	Reenrolled bool
+	Raft       Raft
+	Local      Local
+	Peer       Peer
 	// WAL compares the two nodes while the local PostgreSQL is in recovery.
 	WAL     Comparison
 	Request OperatorRequest
@@ -164,6 +167,9 @@ type Local struct {
 	PromotedLSN   record.LSN
 	// Frozen: this node has stopped the standby's walreceiver, so LSN doesn't move.
 	Frozen bool
+	// WALUncheckedFor is how long it has been unknown whether a frozen standby can replay all its WAL;
+	// 0 if it can.
+	WALUncheckedFor time.Duration
 	// UpstreamUnclear: an attempt to stop or start the walreceiver has not succeeded yet, so LSN may
 	// move, or nothing may stream.
 	UpstreamUnclear bool
@@ -308,6 +314,8 @@ type OperatorRequest struct {
 	Drained bool
 	// Force: promote this node although it may lack writes.
 	Force bool
+	// ForceAcceptsWALLoss is true if that also applies to WAL that it can't replay.
+	ForceAcceptsWALLoss bool
 	// AcceptLoss: serve what can be read of a damaged table.
 	AcceptLoss bool
 	// Replace is the member that is being replaced; "": none. Pairing is suspended meanwhile.

@@ -16,15 +16,20 @@ import (
 func (in *Input) MayHoldLostWrites() bool {
 	local, rec := &in.Local, in.Record
 	hasData := local.Role == Standby || local.Role == Stopped
-	followedPrimary := local.Timeline == rec.Timeline && !in.foreignTimeline()
 	// While observations fail, PostgreSQL may have followed the other node to a later timeline.
 	wroteItsTimeline := local.MarkerTimeline == local.Timeline && local.UnresponsiveFor == 0
 
 	switch {
 	case hasData && in.HasAbandonedDatabase():
 		return true
-	case !hasData, local.SystemID != rec.SystemID, followedPrimary:
+	case !hasData, local.SystemID != rec.SystemID:
 		return false
+	case in.followedPrimary():
+		// A replaced server may have followed a copy of the primary. If its PostgreSQL doesn't start, it
+		// probably has a new clone, and keeping each of those would fill the disk.
+		return in.Reenrolled && !local.StartFailed
+	case in.Reenrolled: // it may be the side of a split that never met the other one
+		return true
 	case rec.EpochState().MustCheckLostWrites, in.Raft.WasSplit, in.mayBeOverruled():
 		return true
 	case wroteItsTimeline: // its successor was verified, so its extra WAL was never acknowledged
@@ -35,6 +40,18 @@ func (in *Input) MayHoldLostWrites() bool {
 
 	// Any extra WAL of a former standby was on the primary's disk once.
 	return local.Timeline < rec.Timeline
+}
+
+// followedPrimary reports whether this node is on the primary's timeline, by its number, and didn't
+// begin it.
+func (in *Input) followedPrimary() bool {
+	return in.Local.Timeline == in.Record.Timeline && !in.foreignTimeline()
+}
+
+// MayHaveOwnTimelines reports whether this node may have served on timelines that the primary never
+// saw, as one side of a split.
+func (in *Input) MayHaveOwnTimelines() bool {
+	return (in.Raft.WasSplit || in.Reenrolled) && !in.followedPrimary()
 }
 
 // mayBeOverruled reports whether an operator may have given up writes that this node has, by a forced
@@ -87,9 +104,9 @@ func (in *Input) WasPrimaryOfItsTimeline() bool {
 
 // HoldsCommitsInFlight reports whether any commits that only this node has were still waiting for the
 // standby, provided that the standby's disk has lost nothing. Only an operator can replace a solo
-// primary, whose commits don't wait.
+// primary, whose commits don't wait. A replaced server may have been one.
 func (in *Input) HoldsCommitsInFlight() bool {
-	return in.WasPrimaryOfItsTimeline() && !in.mayBeOverruled()
+	return in.WasPrimaryOfItsTimeline() && !in.mayBeOverruled() && !in.Reenrolled
 }
 
 // MustStartToListWrites reports whether a rebuild waits for an attempt to start PostgreSQL, without

@@ -12,6 +12,8 @@ func TestMayHoldLostWrites(t *testing.T) {
 	wasStandby := func(in *Input) { in.Local.MarkerEpoch, in.Local.MarkerTimeline = 0, 0 }
 	followed := func(in *Input) { in.Local.Timeline = 3 }
 	stopped := func(in *Input) { in.Local.Role = Stopped }
+	replaced := func(in *Input) { in.Reenrolled = true }
+	startFails := func(in *Input) { in.Local.StartFailed = true }
 	unobserved := func(in *Input) { in.Local.UnresponsiveFor = followTimeout }
 	restarted := func(in *Input) { setRecord(in, after(*in.Record, timelineOf("b", 4, 2000))) }
 	unrecorded := func(in *Input) {
@@ -41,6 +43,10 @@ func TestMayHoldLostWrites(t *testing.T) {
 		"a former primary that isn't observed":     {changes{unobserved}, true},
 		"a former standby":                         {changes{wasStandby}, true},
 		"a standby that has followed":              {changes{followed}, false},
+		"a replaced primary":                       {changes{replaced, diverged}, true},
+		"a replaced primary that doesn't start":    {changes{replaced, stopped, startFails}, true},
+		"replaced, on the primary's timeline":      {changes{replaced, followed}, true},
+		"replaced, with a clone that fails":        {changes{replaced, followed, stopped, startFails}, false},
 		"a former standby beyond the fork":         {changes{wasStandby, diverged}, true},
 		"an unverified successor":                  {changes{unverified, diverged}, true},
 		"an unverified successor, and stopped":     {changes{unverified, stopped}, true},

@@ -320,6 +320,10 @@ func checkRaft(t *rapid.T, in *Input, p Plan) {
 		if c.Kind == record.Promote && !r.InSyncHas(in.Self) || c.Node != in.Self || !ready {
 			t.Errorf("%s: in sync %v, local %+v", c.Kind, r.InSync, l)
 		}
+		acceptedByOperator := in.Request.Force && (in.Request.ForceAcceptsWALLoss || forcedWhilePending)
+		if r.Primary == in.Other && l.WALUncheckedFor > 0 && !acceptedByOperator {
+			t.Errorf("%s with unchecked WAL: %+v", c.Kind, l)
+		}
 		if c.Kind == record.Force && !in.Request.Force && !r.Provisional() {
 			t.Errorf("a force without an operator, in an epoch that may have served: %+v", r)
 		}

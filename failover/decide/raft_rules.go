@@ -30,7 +30,8 @@ var raftRules = []rule{
 		name: "force",
 		when: func(in *Input) bool {
 			frozen := in.Local.Role == Standby && in.Local.Frozen
-			ready := frozen || (in.Local.Role == Stopped && in.Local.SnapshotPending)
+			lossIsAccepted := in.canReplayAll() || in.Request.ForceAcceptsWALLoss
+			ready := (frozen && lossIsAccepted) || (in.Local.Role == Stopped && in.Local.SnapshotPending)
 			hasClustersData := in.Local.SystemID == in.Record.SystemID || in.HasFormer()
 			return in.forces() && in.otherIsPrimary() && in.Raft.Leads() && ready && hasClustersData
 		},
@@ -121,7 +122,7 @@ var raftRules = []rule{
 	},
 	{
 		name: "take-over",
-		when: func(in *Input) bool { return in.takeOverBecause() != "" && in.Local.Frozen && in.checked() },
+		when: func(in *Input) bool { return in.takeOverBecause() != "" && in.canReplayAll() && in.checked() },
 		do:   promotion,
 		why:  func(in *Input) string { return in.takeOverBecause() },
 	},

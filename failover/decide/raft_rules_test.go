@@ -39,12 +39,23 @@ var proposalCases = []ruleCase{
 			"it is not forced":           func(in *Input) { in.Request.Force = false },
 			"the primary serves again":   func(in *Input) { in.Peer.Age, in.Peer.Refused, in.Peer.GateOpen = 0, false, true },
 			"WAL may still be received":  func(in *Input) { in.Local.Frozen = false },
+			"its WAL is unchecked":       func(in *Input) { in.Local.WALUncheckedFor = ms },
 			"it is already the primary":  func(in *Input) { setRecord(in, failedOver()) },
 			"it does not lead":           func(in *Input) { in.Raft.Leader = false },
 			"no barrier yet":             func(in *Input) { in.Raft.Barrier = false },
 			"PostgreSQL is down":         func(in *Input) { in.Local.Role = Stopped },
 			"the database is another":    func(in *Input) { in.Local.SystemID = 8 },
 			"the cluster is not founded": func(in *Input) { setRecord(in, record.Record{}) },
+		},
+	},
+	{
+		rule: "force", name: "with unchecked WAL", in: primarySilent, action: Propose, kind: record.Force,
+		why: "operator forced",
+		set: func(in *Input) {
+			in.Request.Force, in.Request.ForceAcceptsWALLoss, in.Local.WALUncheckedFor = true, true, ms
+		},
+		not: map[string]func(*Input){
+			"the operator wasn't shown that": func(in *Input) { in.Request.ForceAcceptsWALLoss = false },
 		},
 	},
 	{

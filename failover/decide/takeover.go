@@ -26,8 +26,8 @@ func (in *Input) takeOverBecause() string {
 	}
 
 	waits := in.awaitsOtherWAL() && !in.primaryLockedOut()
-	paused := in.Record.Paused && !in.Peer.Relief
-	if waits || paused {
+	heldBack := (in.Record.Paused || in.walCheckIsLate()) && !in.Peer.Relief
+	if waits || heldBack {
 		return ""
 	}
 
@@ -113,5 +113,12 @@ func (in *Input) standbyIsAhead() bool {
 
 // mayNotTakeOver reports whether this standby would not take over even if the primary were gone.
 func (in *Input) mayNotTakeOver() bool {
-	return in.Record.Paused || in.notPromotableBecause() != "" || in.Local.Disk.unfitToServe() != ""
+	unfit := in.notPromotableBecause() != "" || in.Local.Disk.unfitToServe() != ""
+	return in.Record.Paused || in.walCheckIsLate() || unfit
 }
+
+// canReplayAll reports whether this standby has stopped receiving WAL, and a promotion would keep all
+// that it has acknowledged.
+func (in *Input) canReplayAll() bool { return in.Local.Frozen && in.Local.WALUncheckedFor == 0 }
+
+func (in *Input) walCheckIsLate() bool { return in.Local.WALUncheckedFor > WALCheckPatience }

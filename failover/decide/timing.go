@@ -26,6 +26,9 @@ const (
 	// allows for a stalled disk, because a restarted standby can't take over until it is verified
 	// again.
 	UnresponsiveLimit = 30 * time.Second
+	// WALCheckPatience is how long a takeover may wait for the check of the WAL before that is reported,
+	// and a primary that still runs gets the leadership back. The check continues.
+	WALCheckPatience = 3 * time.Second
 	// deferStartFor is how long the start of PostgreSQL waits for the other node's promotion:
 	// several times what that takes.
 	deferStartFor = time.Second

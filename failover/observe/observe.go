@@ -31,6 +31,7 @@ const (
 func Start(ctx context.Context, n *datanode.Node) {
 	n.Go(func() { watchPostgres(ctx, n) })
 	n.Go(func() { watchTable(ctx, n) })
+	n.Go(func() { watchUnreplayedWAL(ctx, n) })
 	n.Go(func() { runScrubs(ctx, n) })
 	if n.Disk != nil {
 		n.Go(func() { watchDisk(ctx, n) })
@@ -66,6 +67,7 @@ func watchPostgres(ctx context.Context, n *datanode.Node) {
 		}
 		if n.State().Run.Up {
 			observePostgres(ctx, n)
+			resumeReplay(ctx, n)
 		}
 		pause := observeEvery
 		if n.Calm.Load() {

@@ -23,13 +23,16 @@ const (
 	NeedOwnVote     = "own_vote"
 	NeedPostgres    = "postgres"
 	NeedWAL         = "wal"
+	NeedWALCheck    = pb.NeedWALCheck
 	NeedVIP         = pb.NeedVIP
 	NeedData        = "data"
 	NeedSpace       = "space"
 )
 
 // Needs lists them all.
-var Needs = []string{NeedWitnessLink, NeedWitnessVote, NeedOwnVote, NeedPostgres, NeedWAL, NeedVIP, NeedData, NeedSpace}
+var Needs = []string{
+	NeedWitnessLink, NeedWitnessVote, NeedOwnVote, NeedPostgres, NeedWAL, NeedWALCheck, NeedVIP, NeedData, NeedSpace,
+}
 
 // unreadyAfter is how long PostgreSQL may fail a check before that is reported. It ignores a single
 // slow response, and a new standby that is still replaying the creation of the tables.
@@ -65,6 +68,9 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 		check(state.Since(view.Now, view.Standby.Prepare.Since) > unreadyAfter, NeedPostgres,
 			"the standby %s can't open its database: check its log (%v)", self, view.Standby.Prepare.Last)
 		check(in.Local.UnverifiedSinceStart, NeedWAL, "the standby %s has not caught up since its restart", self)
+		obstacle := view.WALCheckObstacle(view.Now)
+		check(obstacle != "", NeedWALCheck, "the standby %s doesn't take over until its replay or its check "+
+			"has finished: %s", self, obstacle)
 		check(dataProblem(view) != "", NeedData, "the standby %s %s", self, dataProblem(view))
 	}
 	check(view.Disk.Total > 0 && view.Disk.Refused(), NeedSpace,

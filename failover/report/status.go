@@ -111,6 +111,8 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 			" is not reachable from "+v.Self+", and failover needs "+in.TheWitness()+": "+witnessApart)
 	case !other.Reachable && !reachesWitness:
 		why = append(why, "there is no majority: "+v.Self+" reaches neither the primary "+v.Other+" nor "+in.TheWitness())
+	case !other.Reachable && me.State.AwaitsWALCheck(): // its takeover problems say why
+		why = append(why, "the primary "+v.Other+" is not reachable from "+v.Self)
 	case !other.Reachable && in.Record.Paired() && !in.Record.Paused && !in.Local.SnapshotPending:
 		why = append(why, "the primary "+v.Other+" is not reachable from "+v.Self+
 			": run shimctl status on "+v.Other+", or wait for the failover")

@@ -12,7 +12,7 @@ import (
 func (s *State) Input(env *Env) decide.Input {
 	in := decide.Input{
 		Self: s.Self, Other: s.Other, Witness: s.Witness, Founder: s.Founder, Timing: s.Timing,
-		Record: env.Record, Confirmed: env.Confirmed, Pairing: env.Pairing,
+		Record: env.Record, Confirmed: env.Confirmed, Pairing: env.Pairing, Reenrolled: env.Reenrolled,
 		Raft:    s.Leadership.input(&env.Raft, &s.Setup, env.Now),
 		Local:   s.localInput(env),
 		Peer:    s.Peer.input(env.Now, s.Started, s.Leadership.Since),
@@ -78,6 +78,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		in.UpstreamUnclear = in.UpstreamUnclear || s.Run.Obs.PeerMoved
 		in.Streaming, in.SettingsTooSmall = standby.UnstreamedSince.IsZero(), standby.Replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = Since(now, standby.UnstreamedSince), standby.WALRemoved
+		in.WALUncheckedFor = s.walUncheckedFor(now)
 		in.UnverifiedSinceStart = !s.Run.Verification.Done
 		in.LackedWALAgo = Since(now, s.Run.Verification.lackedAt)
 	case decide.Primary:

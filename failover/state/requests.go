@@ -36,6 +36,8 @@ type Requests struct {
 	shutdownUntil time.Time
 	// ForceUntil is how long a forced promotion of this node is tried; zero: none is wanted.
 	ForceUntil time.Time
+	// ForceAcceptsWALLoss is true if its operator was shown that WAL here is corrupt or unchecked.
+	ForceAcceptsWALLoss bool
 	// AcceptLoss: an operator wants this primary to serve its damaged table.
 	AcceptLoss bool
 	// Replace is the member that is being replaced; "": none. Pairing is suspended meanwhile.
@@ -102,6 +104,6 @@ func (r *Requests) input(now time.Time) decide.OperatorRequest {
 	return decide.OperatorRequest{
 		SwitchTo: r.SwitchTo, Drained: r.Drained, Force: now.Before(r.ForceUntil), Stopping: r.Leaving,
 		Replace: r.Replace, Migrating: r.Migrating, WritesStopped: r.WritesStopped, AcceptLoss: r.AcceptLoss,
-		Waiver: r.waiver(now),
+		ForceAcceptsWALLoss: r.ForceAcceptsWALLoss && now.Before(r.ForceUntil), Waiver: r.waiver(now),
 	}
 }

@@ -22,6 +22,7 @@ type Standby struct {
 	// WALRemoved: the primary has confirmed that it no longer has the WAL that comes next here.
 	WALRemoved bool
 	Replay     Replay
+	WALCheck   WALCheck
 	// Prepare tracks the rehearsal of the steps after a promotion.
 	Prepare Failure
 }
@@ -67,6 +68,7 @@ func (s *State) UpstreamChanged(u Upstream, now time.Time) {
 	b := &s.Standby
 	b.Frozen, b.UpstreamUnclear = u == Frozen, u == Unclear
 	b.UnstreamedSince, b.receiverPID, b.WALRemoved = now, 0, false
+	b.WALCheck = WALCheck{}
 	b.upstreamFrom = s.nextToken()
 }
 

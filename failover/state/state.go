@@ -61,6 +61,8 @@ type Env struct {
 	Record *record.Record
 	// Confirmed and Pairing are the gate's; see decide.Input.
 	Confirmed, Pairing bool
+	// Reenrolled is as in decide.Input.
+	Reenrolled bool
 	// SessionAlive: the sentinel session is. Solo: kineshim acknowledges commits itself.
 	SessionAlive, Solo bool
 	EngineFailed       bool
@@ -95,6 +97,7 @@ func (s *State) Note(env *Env) (elected bool) {
 	s.suspends.note(env.Now, env.Raft.Uptime)
 	s.noteSplit(&env.Raft)
 	s.notePeerDamage(env)
+	s.endOutdatedForce(env.Now)
 	return s.Leadership.note(&env.Raft, s.Timing.Silence, env.Now)
 }
 

@@ -45,6 +45,76 @@ func (w *world) forceNamingLoss(lostRecords int32) {
 	w.b.takesOver(10 * second)
 }
 
+// loseToUncheckedWAL turns a off while b has a corrupt record, and a fault that keeps it from finding that.
+func (w *world) loseToUncheckedWAL(scanFault string) {
+	w.b.suffer(scanFault, forever)
+	w.acknowledgeCorruptRecord(forever)
+	epoch := w.record().Epoch
+	off(w.a)
+
+	w.staysUnavailable(2 * time.Minute)
+	w.require(w.record().Epoch == epoch && !w.b.hasVerdict(), "b has begun an epoch, or has a verdict")
+	w.b.shows("shimctl promote b --force", "wait for the failover")
+}
+
+func (w *world) awaitsPrimaryWith(scanFault, reason string) {
+	w.loseToUncheckedWAL(scanFault)
+	w.b.shows(reason)
+
+	on(w.a)
+	w.a.takesOver(30 * second)
+	w.requireNoLoss()
+}
+
+func (w *world) isForcedWith(scanFault string) {
+	w.loseToUncheckedWAL(scanFault)
+	preview := w.b.previewForce()
+	w.require(!preview.LossKnown && strings.Contains(preview.Reason, "may be lost"), "the preview is %v", preview)
+
+	w.b.force(0)
+	w.b.takesOver(10 * second)
+}
+
+// takesOverByReplay turns a off while b has intact WAL that it hasn't replayed.
+func (w *world) takesOverByReplay() {
+	w.b.suffer("pause-replay", forever)
+	w.await("b has unreplayed WAL", second, func() bool { return w.b.pg.replayed() < w.b.pg.received() })
+	off(w.a)
+
+	w.b.takesOver(3 * second)
+	w.require(!w.b.hasVerdict(), "b has a verdict")
+	w.requireNoLoss()
+}
+
+// previewAlone turns off a and the witness, and returns what b would lose. That must change nothing.
+func (w *world) previewAlone() *pb.PreviewAloneResponse {
+	off(w.a, w.w)
+	w.sleep(10 * second)
+
+	p := w.b.process
+	preview, err := p.control.PreviewAlone(p.ctx, &pb.PreviewAloneRequest{})
+	w.require(err == nil && preview.Possible, "PreviewAlone() = %v, %v", preview, err)
+	w.require(w.b.pg.follows && !w.b.hasVerdict(), "the preview has frozen b, or given it a verdict")
+	return preview
+}
+
+func (w *world) needsForceToServeAlone(because string) {
+	preview := w.previewAlone()
+	w.require(!preview.Safe && strings.Contains(preview.Reason, because), "the preview is %v", preview)
+
+	p := w.b.process
+	r, err := p.control.ServeAlone(p.ctx, &pb.ServeAloneRequest{Confirm: preview.Confirm})
+	w.require(err == nil && strings.Contains(r.Reason, "--force"), "ServeAlone() = %v, %v; want a refusal", r, err)
+
+	w.b.isAloneByForce()
+}
+
+func (m *machine) isAloneByForce() {
+	m.w.require(m.serveAlone(), "%s refuses to serve alone", m.name)
+	m.takesOver(time.Minute)
+	m.w.replaceAll()
+}
+
 var corruptWALScenarios = []scenario{
 	{"a standby with a corrupt record waits for the primary", func(w *world) {
 		w.loseToCorruptRecord()
@@ -107,6 +177,58 @@ var corruptWALScenarios = []scenario{
 		w.await("b finds the damage", 5*second, w.b.hasVerdict)
 		w.stays("a is the primary", 5*second, func() bool { return w.primary() == w.a })
 		w.forceNamingLoss(2)
+	}},
+	{"a standby whose scan fails waits for the primary", func(w *world) {
+		w.awaitsPrimaryWith("failing-wal-scan", "too many open files")
+	}},
+	{"a standby whose scan hangs waits for the primary", func(w *world) {
+		w.awaitsPrimaryWith("hung-wal-scan", "is still being checked")
+	}},
+	{"a standby whose scan fails is forced", func(w *world) { w.isForcedWith("failing-wal-scan") }},
+	{"a standby whose scan hangs is forced", func(w *world) { w.isForcedWith("hung-wal-scan") }},
+	{"a standby whose scan hangs yields to a primary that only the witness reaches", func(w *world) {
+		w.loseToUncheckedWAL("hung-wal-scan")
+		w.cutBetween(w.a, w.b)
+		on(w.a)
+		w.a.takesOver(time.Minute)
+		w.require(w.check.losses == 0, "writes were lost")
+	}},
+	{"a standby whose scan fails takes over once it has replayed", func(w *world) {
+		w.b.suffer("failing-wal-scan", forever)
+		w.takesOverByReplay()
+	}},
+	{"a standby whose scan hangs takes over once it has replayed", func(w *world) {
+		w.b.suffer("hung-wal-scan", forever)
+		w.takesOverByReplay()
+	}},
+	{"a standby withdraws its finding about a record that it replays", func(w *world) {
+		w.b.change(func() { w.b.pg.misreadsWAL = true })
+		w.takesOverByReplay()
+		w.b.change(func() { w.b.pg.misreadsWAL = false })
+
+		withdrawn := w.b.status().Member("b").GetState().GetIntegrity().GetWithdrawn()
+		w.require(strings.Contains(withdrawn, "can't be replayed"), "the withdrawn finding is %q", withdrawn)
+	}},
+	{"serve --alone needs no force with intact WAL", func(w *world) {
+		w.b.suffer("pause-replay", forever)
+		w.a.takesOver(second)
+		preview := w.previewAlone()
+		w.require(preview.Safe && preview.Reason == "", "the preview is %v", preview)
+	}},
+	{"serve --alone finds a corrupt record", func(w *world) {
+		w.acknowledgeCorruptRecord(forever)
+		w.needsForceToServeAlone("can't be replayed")
+	}},
+	{"serve --alone needs force if its scan hangs", func(w *world) {
+		w.b.suffer("hung-wal-scan", forever)
+		w.acknowledgeCorruptRecord(forever)
+		w.needsForceToServeAlone("can't be checked")
+	}},
+	{"serve --alone accepts a corrupt record that is known", func(w *world) {
+		w.loseToCorruptRecord()
+		off(w.w)
+		w.sleep(10 * second)
+		w.b.isAloneByForce()
 	}},
 	{"a standby receives a corrupt record again, and takes over", func(w *world) {
 		w.acknowledgeCorruptRecord(second)

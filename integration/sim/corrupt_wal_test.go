@@ -2,6 +2,8 @@ package sim
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"time"
 
 	"kineshim/internal/damage"
@@ -71,10 +73,36 @@ func (db *database) forgetCorruptRecord() {
 	}
 }
 
-// checkUnreplayed is the result of Freeze's check.
-func (db *database) checkUnreplayed() error {
-	if db.received() == db.depth() {
-		return nil
+var errUnreadableWAL = errors.New("open a WAL file: too many open files")
+
+func (s server) CheckWAL(ctx context.Context) error {
+	var found error
+	if err := s.asStandby(ctx, func() { found = s.db.scanUnreplayed() }); err != nil {
+		return err
 	}
-	return damage.CorruptWAL(db.dir.lsn(db.depth()), db.dir.lsn(db.received()), "wrong checksum")
+	return cmp.Or(s.until(ctx, func() (bool, error) { return s.db.hungWALScans == 0, nil }), found)
+}
+
+func (db *database) scanUnreplayed() error {
+	corruptFrom := func(depth int32) error {
+		return damage.CorruptWAL(db.dir.lsn(depth), db.dir.lsn(db.received()), "wrong checksum")
+	}
+
+	switch {
+	case db.replayed() == db.received():
+		return nil
+	case db.failingWALScans > 0:
+		return errUnreadableWAL
+	case db.misreadsWAL:
+		return corruptFrom(db.replayed())
+	case db.corruptAt != 0 && db.corruptAt <= db.depth():
+		return corruptFrom(db.corruptAt - 1)
+	case db.depth() < db.received():
+		return corruptFrom(db.depth())
+	}
+	return nil
+}
+
+func (s server) ResumeReplay(ctx context.Context) error {
+	return s.asStandby(ctx, func() { s.db.pausedAt = 0 })
 }

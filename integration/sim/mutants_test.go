@@ -9,6 +9,7 @@ const (
 	inDatadir  = "failover/postgres/datadir"
 	inDecide   = "failover/decide"
 	inGate     = "failover/gate"
+	inObserve  = "failover/observe"
 	inRecord   = "internal/record"
 	inReport   = "failover/report"
 	inState    = "failover/state"
@@ -43,6 +44,9 @@ var mutants = []mutant{
 	broken("solo-before-recorded", "kineshim acknowledges commits only after the record says solo",
 		byScenario("the standby stalls while Raft is slow"), soloUnchecked,
 		inside(inDecide, "func (in *Input) wantSolo() bool {", `if in.soloBecause() != "" { return true }`)),
+	broken("solo-without-serving", "only a primary that serves goes solo: a restarted one may have lost WAL",
+		byExploration, patch{inDecide, "in.serves() && in.Raft.Leads() && in.Record.Paired() && in.soloBecause()",
+			"(in.serves() || MUTANT && in.isPrimary()) && in.Raft.Leads() && in.Record.Paired() && in.soloBecause()"}),
 	broken("lag-is-trouble", "writes that wait for a lagging standby make the primary go solo, not hand over",
 		byScenario("one statement writes more than the link carries"),
 		never(inState, "p.Session.flushed > p.Session.standbyFlushed+laggingBytes")),
@@ -92,8 +96,17 @@ var mutants = []mutant{
 		before(inActions, "at, err := n.Postgres.Freeze(ctx)", "setUpstream(n, state.Frozen); return nil")),
 	broken("corrupt-wal-ignored", "a standby that can't replay all its WAL doesn't take over",
 		byScenario("a standby with a corrupt record waits"),
-		inside(inActions, "func noteCorruptWAL(n *datanode.Node, err error) error {",
-			"if damage.In(err).IsCorruptWAL() { return nil }")),
+		before(inDatanode, "found := damage.Verdict{}.With(damage.In(err))", "err = nil")),
+	broken("unchecked-wal-promoted", "a scan of the WAL that fails or hangs blocks the takeover",
+		byScenario("a standby whose scan fails waits"), always(inDecide, "in.Local.WALUncheckedFor == 0")),
+	broken("replay-stays-paused", "a takeover that waits for the replay resumes it",
+		byScenario("a standby whose scan fails takes over"), never(inObserve, "obs.ReplayPaused")),
+	broken("force-hides-wal", "a forced promotion gives up no WAL that the operator wasn't shown",
+		byScenario("a forced promotion that finds a corrupt record"), always(inControl, "shown.Reason != \"\"")),
+	broken("blocked-standby-leads", "a standby that waits for its check lets a running primary lead",
+		byScenario("a standby whose scan hangs yields"), never(inDecide, "in.Local.WALUncheckedFor > WALCheckPatience")),
+	broken("alone-skips-wal", "serve --alone checks the unreplayed WAL",
+		byScenario("serve --alone finds a corrupt record"), skip(inControl, "err = scanWAL(ctx, n)")),
 	broken("restart-unconfirmed", "a restarted node confirms the record with a majority before it serves",
 		byScenario("53c only a solo primary"),
 		before(inDatanode, "env.Confirmed = n.Gate.Confirmed.Load()",

@@ -97,7 +97,7 @@ func (s server) Freeze(ctx context.Context) (end record.LSN, err error) {
 		s.db.follows, end = false, s.db.dir.lsn(s.db.received())
 		s.db.closeReceiver()
 		s.db.reachCorruptRecord()
-		return s.db.checkUnreplayed()
+		return nil
 	})
 	return end, err
 }
@@ -135,15 +135,15 @@ func (s server) FindTail(ctx context.Context, search postgres.TailSearch) (tail 
 			return err
 		}
 		self := s.db.identify()
-		if self.Timeline == peer.dir.timeline && !search.OwnTimelines {
+		own := append(self.Forks, timelines.Span{Timeline: self.Timeline, End: timelines.Unbounded})
+		if timelines.SameHistory(own, peer.identify()) && !search.OwnTimelines {
 			return nil
 		}
 
-		own := append(self.Forks, timelines.Span{Timeline: self.Timeline, End: timelines.Unbounded})
 		fork := search.Fork(timelines.ForkPoint(own, peer.identify()))
 		first := own[slices.IndexFunc(own, func(t timelines.Span) bool { return t.End >= fork })]
 		last := first
-		if search.OwnTimelines {
+		if search.OwnTimelines || self.Timeline == peer.dir.timeline {
 			last = own[len(own)-1]
 		}
 

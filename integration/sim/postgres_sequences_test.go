@@ -129,7 +129,7 @@ var sequences = []sequence{
 		p.before(paused.ReplayLSN, switchLSN)
 		p.notAfter(switchLSN, frozen) // a partial record may follow
 	}},
-	{"a promotion ends the WAL before a corrupt record, which only the freeze reports", func(p *pgPair) {
+	{"a promotion ends the WAL before a corrupt record, which only the check reports", func(p *pgPair) {
 		p.pair()
 		p.b.pauseReplay()
 		testenv.Until(p, "replay is paused", func() bool { return p.observe(p.b).ReplayPaused })
@@ -139,8 +139,12 @@ var sequences = []sequence{
 		p.commit(p.a)
 		p.stop(p.a)
 
+		p.equal("the check before the freeze finds it", damage.In(p.b.CheckWAL(p.ctx)).IsCorruptWAL(), true)
 		frozen, err := p.b.Freeze(p.ctx)
-		p.equal("the freeze reports corrupt WAL", damage.In(err).IsCorruptWAL(), true)
+		p.ok(err)
+		p.ok(p.b.ResumeReplay(p.ctx))
+		err = p.b.CheckWAL(p.ctx)
+		p.equal("the check reports corrupt WAL", damage.In(err).IsCorruptWAL(), true)
 		corruptAt, end := damage.In(err).Unreplayable()
 		p.equal("the finding's end", end, frozen)
 		p.before(corruptAt, committed)
@@ -244,10 +248,10 @@ var sequences = []sequence{
 		p.stop(p.a)
 		p.start(p.a)
 
-		tail, _ := p.findTail(p.a, false)
-		p.equal("the tail without a known split", tail, postgres.Tail{})
-		tail, hasCommits := p.findTail(p.a, true)
 		want := postgres.Tail{Timeline: 2, LastTimeline: 3, Fork: switchLSN, End: p.observe(p.a).ReplayLSN}
+		tail, _ := p.findTail(p.a, false)
+		p.equal("the tail without a known split", tail, want)
+		tail, hasCommits := p.findTail(p.a, true)
 		p.equal("the tail", tail, want)
 		p.equal("the tail has commits", hasCommits, true)
 

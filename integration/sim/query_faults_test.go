@@ -27,6 +27,10 @@ type queryFaults struct {
 	flakyQueries, lateAnswers int
 	// hungMonitor makes observations hang, until PostgreSQL is restarted.
 	hungMonitor int
+	// These affect the scan of the unreplayed WAL, but not its replay. misreadsWAL makes the first
+	// record look corrupt.
+	failingWALScans, hungWALScans int
+	misreadsWAL                   bool
 }
 
 func (f queryFaults) any() bool { return f != queryFaults{} }

@@ -141,6 +141,9 @@ func (s *scheduler) sequence(forces bool) {
 		add(fault{kind: s.oneOf("freeze", "one-way", "lossy"), node: x, other: y, at: s.upTo(5 * second)})
 	case n == 10: // the standby must take over with a corrupt record
 		add(fault{kind: "corrupt-wal", node: y, lasts: second + s.upTo(3*second)})
+		if s.r.IntN(2) == 0 {
+			add(fault{kind: s.oneOf("failing-wal-scan", "hung-wal-scan"), node: y, lasts: s.upTo(20 * second)})
+		}
 		if s.r.IntN(3) == 0 {
 			add(fault{kind: "switchover", node: y, at: s.upTo(second)})
 		} else {

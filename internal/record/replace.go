@@ -42,6 +42,26 @@ func (r *Record) ReplacementOf(serverID string) (Replacement, bool) {
 	return r.Replaced[i], true
 }
 
+// IsUnpairedReplacement reports whether the data node with the server ID has replaced another one, and
+// has not been paired since. It assumes so if the record precedes the replacement, or if the history
+// no longer shows a pairing.
+func (r *Record) IsUnpairedReplacement(serverID string) bool {
+	m, known := r.Voter(serverID)
+	if !known {
+		return r.Initialized()
+	}
+
+	for _, e := range slices.Backward(r.History) {
+		if e.Kind == Pair {
+			return false
+		}
+		if e.Kind == Replace && e.Node == m.Name {
+			return true
+		}
+	}
+	return slices.ContainsFunc(r.Replaced, func(x Replacement) bool { return x.By == serverID })
+}
+
 // isVoter reports whether the node votes, with the given server ID if that isn't "".
 func (r *Record) isVoter(node, serverID string) bool {
 	m, ok := r.Member(node)

@@ -89,6 +89,9 @@ func (v view) regainPrimary() string {
 		return ""
 	case v.onlyInSync() == primary.GetName():
 		return bringBack(primary.GetName())
+	case standby.GetState().AwaitsWALCheck():
+		return fmt.Sprintf("bring back %s, or wait for the check on %s. If that keeps failing, fix its cause",
+			primary.GetName(), standby.GetName())
 	case v.GetPaused():
 		return fmt.Sprintf("bring back %s, or let %s take over: sudo shimctl resume", primary.GetName(), standby.GetName())
 	}
@@ -136,7 +139,8 @@ func (v view) withoutPrimary(primary, standby *pb.NodeStatus) string {
 		return health.RecoverFromBackup(lost)
 	}
 
-	takesOver := standby.GetInSync() && !state.GetSnapshotPending() && damageOf(standby) <= scope.Applications
+	waits := state.GetSnapshotPending() || state.AwaitsWALCheck()
+	takesOver := standby.GetInSync() && !waits && damageOf(standby) <= scope.Applications
 	isPromotable := state.GetRole() == "standby" || state.GetSnapshotPending()
 	if takesOver || !isPromotable || v.GetLeader() == "" {
 		return ""

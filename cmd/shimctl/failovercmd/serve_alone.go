@@ -227,6 +227,9 @@ func renderAlone(self string, p *proto.PreviewAloneResponse) string {
 			"at worst, all later writes are lost.\n",
 			self, at.Format(time.DateTime), render.Millis(max(0, time.Since(at).Milliseconds())))
 	}
+	if p.GetReason() != "" {
+		fmt.Fprintf(&b, "  Note: %s\n", p.GetReason())
+	}
 	b.WriteString(renderVerdict(self, p.GetVerdict()))
 	fmt.Fprintf(&b, "\n  First power off these machines (unplug them), or make sure that they are permanently lost:\n\n")
 	for _, m := range p.GetOthers() {

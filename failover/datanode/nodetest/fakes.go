@@ -153,5 +153,6 @@ func (s *Sentinel) Ended() bool { return s.Dead.Load() }
 type noPostgres struct{ datanode.Postgres }
 
 func (noPostgres) SoloConnected() bool                              { return false }
+func (noPostgres) CheckWAL(context.Context) error                   { return postgres.ErrNotRunning }
 func (noPostgres) Major() int                                       { return 0 }
 func (noPostgres) AwaitStandby(context.Context) (record.LSN, error) { return 0, postgres.ErrNotRunning }

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"io/fs"
 )
 
 func (a *acknowledger) Disconnect() { a.close() }
@@ -15,3 +16,5 @@ const TimelinesOfSegment = timelinesOfSegment
 func (pr *Primary) OpenAcknowledger(ctx context.Context) (*acknowledger, error) {
 	return pr.openAcknowledger(ctx)
 }
+
+func (s *Standby) CheckWALIn(ctx context.Context, dir fs.FS) error { return s.checkWAL(ctx, dir) }

@@ -39,12 +39,12 @@ func (s *Standby) findTail(ctx context.Context, search postgres.TailSearch) (pos
 		return postgres.Tail{}, err
 	}
 	o, err := s.monitor.Observe(ctx)
-	allCameFromPeer := o.Timeline == peer.Timeline && !search.OwnTimelines
-	if err != nil || allCameFromPeer {
+	if err != nil {
 		return postgres.Tail{}, err
 	}
 	own, err := s.history.History(o.Timeline)
-	if err != nil {
+	allCameFromPeer := timelines.SameHistory(own, peer) && !search.OwnTimelines
+	if err != nil || allCameFromPeer {
 		return postgres.Tail{}, err
 	}
 	end, err := s.replayEnd(ctx)
@@ -56,7 +56,7 @@ func (s *Standby) findTail(ctx context.Context, search postgres.TailSearch) (pos
 	// There is one, because the last timeline has no end.
 	first := own[slices.IndexFunc(own, func(t timelines.Span) bool { return t.End >= fork })]
 	last := first
-	if search.OwnTimelines {
+	if search.OwnTimelines || o.Timeline == peer.Timeline { // the histories differ, so only a split explains that
 		last = own[len(own)-1]
 	}
 	return postgres.Tail{

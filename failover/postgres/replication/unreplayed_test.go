@@ -3,11 +3,11 @@ package replication_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -22,20 +22,12 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-const (
-	segmentBytes, pageBytes = datadir.WALSegmentMB << 20, 8 << 10
-	// skippedCheck is in the warning about a check without a result.
-	skippedCheck = "can't check the unreplayed WAL"
-)
+const segmentBytes, pageBytes = datadir.WALSegmentMB << 20, 8 << 10
 
 func newRand(t *testing.T) *rand.Rand {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	return rand.New(rand.NewPCG(seed, 0))
-}
-
-func logTo(log *LogBuffer) func(*postgres.Config) {
-	return func(c *postgres.Config) { c.Log = slog.New(slog.NewTextHandler(log, nil)) }
 }
 
 func pauseReplay(ctx context.Context, n *Node) {
@@ -52,8 +44,8 @@ type backlog struct {
 	from, small, last, end record.LSN
 }
 
-func newBacklog(t *testing.T, ctx context.Context, change ...func(*postgres.Config)) *backlog {
-	a, standby := Pair(t, ctx, change...)
+func newBacklog(t *testing.T, ctx context.Context) *backlog {
+	a, standby := Pair(t, ctx)
 	position := func() record.LSN {
 		at, err := record.ParseLSN(a.Value(ctx, `SELECT pg_current_wal_insert_lsn()`))
 		Check(t, "position", err)
@@ -74,7 +66,8 @@ func newBacklog(t *testing.T, ctx context.Context, change ...func(*postgres.Conf
 
 	var err error
 	b.end, err = b.Freeze(ctx)
-	Check(t, "freeze with intact WAL", err)
+	Check(t, "freeze", err)
+	Check(t, "check intact WAL", b.CheckWAL(ctx))
 	return b
 }
 
@@ -120,13 +113,13 @@ func (b *backlog) truncate(at record.LSN) (undo func()) {
 	return undo
 }
 
-// verdict returns where Freeze says that the replay will end, or 0 if it finds no damage.
+// verdict returns where CheckWAL says that the replay will end, or 0 if it finds no damage.
 func (b *backlog) verdict(ctx context.Context) record.LSN {
 	b.T.Helper()
-	frozen, err := b.Freeze(ctx)
-	at, _ := damage.In(err).Unreplayable()
-	if frozen != b.end || (err != nil && at == 0) {
-		b.T.Fatalf("Freeze() = %v, %v; want %v, and no error but a finding", frozen, err, b.end)
+	err := b.CheckWAL(ctx)
+	at, end := damage.In(err).Unreplayable()
+	if err != nil && end != b.end {
+		b.T.Fatalf("CheckWAL() = %v; want no error but a finding up to %v", err, b.end)
 	}
 	return at
 }
@@ -138,9 +131,9 @@ func (b *backlog) isReadable(ctx context.Context) bool {
 	return b.Runner.RunCommand(ctx, cmd, nil) == nil
 }
 
-func TestFreeze_FindsWhereTheReplayWouldEnd(t *testing.T) {
-	ctx, log := Context(t), new(LogBuffer)
-	b := newBacklog(t, ctx, logTo(log))
+func TestCheckWAL_FindsWhereTheReplayWouldEnd(t *testing.T) {
+	ctx := Context(t)
+	b := newBacklog(t, ctx)
 	lastFile := b.last - b.last%segmentBytes
 	middlePage := lastFile + 3*pageBytes
 
@@ -161,9 +154,9 @@ func TestFreeze_FindsWhereTheReplayWouldEnd(t *testing.T) {
 		"a truncated file":              func() func() { return b.truncate(middlePage) },
 		"a missing first file":          func() func() { return b.remove(b.from) },
 		"a missing last file":           func() func() { return b.remove(lastFile) },
-	}
-	if testenv.IsLong() { // pg_waldump waits 5 s for it
-		faults["a missing file in between"] = func() func() { return b.remove(lastFile - 1) }
+		"a missing file in between":     func() func() { return b.remove(lastFile - 1) },
+		"a file's system identifier":    func() func() { return b.flip(lastFile+24, 1) },
+		"the last page's timeline":      func() func() { return b.flip((b.end-1)/pageBytes*pageBytes+5, 1) },
 	}
 	for name, inject := range faults {
 		undo := inject()
@@ -183,7 +176,7 @@ func TestFreeze_FindsWhereTheReplayWouldEnd(t *testing.T) {
 		undo()
 	}
 	if t.Failed() {
-		t.Fatal(log.String())
+		t.FailNow()
 	}
 
 	b.flip(middlePage+100, 1)
@@ -194,81 +187,33 @@ func TestFreeze_FindsWhereTheReplayWouldEnd(t *testing.T) {
 	}
 }
 
-// withOwnPrograms lets a test replace pg_waldump in the returned directory.
-func withOwnPrograms(t *testing.T) (dir string, change func(*postgres.Config)) {
-	installed := NewNode(t, testenv.Port(t), testenv.Port(t)).Runner.BinDir()
-	programs, err := os.ReadDir(installed)
-	Check(t, "list programs", err)
-
-	dir = TempDir(t)
-	for _, p := range programs {
-		Check(t, "link", os.Symlink(filepath.Join(installed, p.Name()), filepath.Join(dir, p.Name())))
-	}
-	return dir, func(c *postgres.Config) { c.BinDir = dir }
-}
-
-func TestFreeze_SucceedsWithoutConfirmation(t *testing.T) {
-	ctx, log := Context(t), new(LogBuffer)
-	programs, change := withOwnPrograms(t)
-	b := newBacklog(t, ctx, change, logTo(log))
-	b.flip(b.last-pageBytes+100, 1)
-	if b.verdict(ctx) == 0 {
-		t.Fatal("no verdict with the real pg_waldump")
-	}
-
-	dump := filepath.Join(programs, "pg_waldump")
-	Check(t, "remove pg_waldump", os.Remove(dump))
-	for i, script := range []string{
-		"", // it isn't installed
-		"kill -KILL $$",
-		fmt.Sprintf(`echo 'could not open file "%s": Permission denied' >&2; exit 1`, filepath.Base(b.file(b.last))),
-		fmt.Sprintf(`echo 'rmgr: Heap len (rec/tot): 59/59, tx: 1, lsn: %v, prev 0/0'`, b.last),
-		`echo 'could not find a valid record after 0/0' >&2; exit 1`,
-	} {
-		if script != "" {
-			Check(t, "replace pg_waldump", os.WriteFile(dump, []byte("#!/bin/sh\n"+script+"\n"), 0o755))
-		}
-		if at := b.verdict(ctx); at != 0 || strings.Count(log.String(), skippedCheck) != i+1 {
-			t.Errorf("with %q: verdict at %v; want none, and a warning:\n%s", script, at, log.String())
-		}
-	}
-}
-
-// The standby replays the first file while pg_waldump runs. To the check, that file was recycled.
-func TestFreeze_ContinuesAfterWhatTheReplayHasPassed(t *testing.T) {
+// A restartpoint recycles the files that the replay has passed, and the scan may still need them.
+func TestCheckWAL_ContinuesAfterWhatTheReplayHasPassed(t *testing.T) {
 	ctx := Context(t)
-	programs, change := withOwnPrograms(t)
-	b := newBacklog(t, ctx, change)
+	b := newBacklog(t, ctx)
 	b.flip(b.last-pageBytes+100, 1)
 	want := b.verdict(ctx)
 
-	dump, signals := filepath.Join(programs, "pg_waldump"), TempDir(t)
-	Check(t, "chmod", os.Chmod(signals, 0o777))
-	Check(t, "move pg_waldump", os.Rename(dump, dump+".real"))
-	script := fmt.Sprintf("#!/bin/sh\ncd %s\n[ -e go ] && exec %s.real \"$@\"\n: >started\n"+
-		"until [ -e go ]; do sleep 0.01; done\necho 'could not open file \"%s\"' >&2\nexit 1\n",
-		signals, dump, filepath.Base(b.file(b.from)))
-	Check(t, "replace pg_waldump", os.WriteFile(dump, []byte(script), 0o755))
-
-	restore := b.remove(b.from)
-	result := make(chan error, 1)
-	go func() {
-		_, err := b.Freeze(ctx)
-		result <- err
-	}()
-	testenv.Until(t, "pg_waldump", func() bool {
-		_, err := os.Stat(filepath.Join(signals, "started"))
-		return err == nil
+	overtake := sync.OnceFunc(func() {
+		Check(t, "resume", b.ResumeReplay(ctx))
+		b.AwaitReplayed(ctx, want)
+		b.remove(b.from)
 	})
-	restore()
-	b.SQL(ctx, `SELECT pg_wal_replay_resume()`)
-	b.AwaitReplayed(ctx, want)
-	Check(t, "release pg_waldump", os.WriteFile(filepath.Join(signals, "go"), nil, 0o644))
-
-	err := MustReturn(t, ctx, result)
+	err := b.CheckWALIn(ctx, hookedFS{os.DirFS(b.Dir.WALDir()), overtake})
 	if at, _ := damage.In(err).Unreplayable(); at != want {
-		t.Errorf("Freeze() = %v; want a verdict at %v", err, want)
+		t.Errorf("CheckWAL() = %v; want a verdict at %v", err, want)
 	}
+}
+
+// hookedFS calls a function before it opens a file.
+type hookedFS struct {
+	fs.FS
+	before func()
+}
+
+func (h hookedFS) Open(name string) (fs.File, error) {
+	h.before()
+	return h.FS.Open(name)
 }
 
 // largeTransactions writes about 10 MB, in records of all sizes, and sometimes switches the WAL file.
@@ -314,14 +259,14 @@ func interruptStream(ctx context.Context, a *Node, rng *rand.Rand, fallsBehind b
 	}
 }
 
-// A false verdict is an outage. Even a suspicion that pg_waldump refutes fails this test.
-func TestFreeze_FindsNothingInCutStreams(t *testing.T) {
+// A false verdict is an outage.
+func TestCheckWAL_FindsNothingInCutStreams(t *testing.T) {
 	cuts := 6
 	if testenv.IsLong() {
 		cuts = 48
 	}
-	ctx, log, rng := Context(t), new(LogBuffer), newRand(t)
-	a, b := Pair(t, ctx, logTo(log), WithSettings(map[string]string{"wal_keep_size": "512MB"}))
+	ctx, rng := Context(t), newRand(t)
+	a, b := Pair(t, ctx, WithSettings(map[string]string{"wal_keep_size": "512MB"}))
 	a.SQL(ctx, `CREATE TABLE t (n int)`)
 
 	seen := map[string]int{}
@@ -338,8 +283,10 @@ func TestFreeze_FindsNothingInCutStreams(t *testing.T) {
 			resume() // or it couldn't exit
 			Check(t, "crash a", a.StopImmediate(ctx))
 		}
+		Check(t, fmt.Sprint("check before cut ", cut), b.CheckWAL(ctx)) // as for serve --alone
 		end, err := b.Freeze(ctx)
-		Check(t, fmt.Sprint("cut ", cut), err)
+		Check(t, "freeze", err)
+		Check(t, fmt.Sprint("check after cut ", cut), b.CheckWAL(ctx))
 
 		replayed := b.MustObserve(ctx).ReplayLSN
 		for kind, is := range map[string]bool{
@@ -362,7 +309,7 @@ func TestFreeze_FindsNothingInCutStreams(t *testing.T) {
 	}
 
 	t.Logf("%d cuts up to timeline %d: %v", cuts, b.MustObserve(ctx).Timeline, seen)
-	if seen["unreplayed"] == 0 || strings.Contains(log.String(), skippedCheck) {
-		t.Errorf("a check was skipped, or none had anything to read:\n%s", log.String())
+	if seen["unreplayed"] == 0 {
+		t.Error("no check had anything to read")
 	}
 }

@@ -23,7 +23,7 @@ const (
 	pollFreeze = time.Millisecond
 	// reloadGrace is how long the reload may take to stop the walreceiver before it gets a signal.
 	reloadGrace = 300 * time.Millisecond
-	// freezeTimeout limits Freeze up to its check of the WAL, regardless of the caller's context.
+	// freezeTimeout limits Freeze, regardless of the caller's context.
 	freezeTimeout = 5 * time.Second
 )
 
@@ -73,15 +73,14 @@ func (s *Standby) forgetUnfinishedPromotion() error {
 func unfinished(p postgres.Promotion) bool { return p.Epoch != 0 && p.Timeline == 0 }
 
 // Freeze stops replication and returns the end of the WAL on this disk, which doesn't move until
-// Follow. ErrNotStandby if the server is not in recovery. If a promotion would lose some of that WAL,
-// the error has a damage.Finding. The standby is frozen then too, and the position is valid.
+// Follow. ErrNotStandby if the server is not in recovery. CheckWAL shows whether a promotion would
+// replay all of that WAL.
 //
 // The order matters. The walreceiver's password is removed first, then its connection string by a
 // reload, and then Freeze waits for it to exit. The process that starts walreceivers may still use
 // the old string once. But every walreceiver is visible before it reads the password. So once none
 // is visible, no later one can connect.
 func (s *Standby) Freeze(ctx context.Context) (record.LSN, error) {
-	checkCtx := ctx // the check has its own timeout
 	ctx, cancel := context.WithTimeout(ctx, freezeTimeout)
 	defer cancel()
 	release, err := s.dir.Acquire(ctx)
@@ -107,13 +106,11 @@ func (s *Standby) Freeze(ctx context.Context) (record.LSN, error) {
 		if err := s.awaitNoWalReceiver(ctx, conn, c, reloadGrace); err != nil {
 			return err
 		}
-		if replayed, at, err = s.lastWAL(ctx, conn); err != nil {
-			return err
-		}
-		return s.checkUnreplayed(checkCtx, conn, replayed, at)
+		replayed, at, err = s.lastWAL(ctx, conn)
+		return err
 	})
 	if err != nil {
-		return at, fmt.Errorf("freeze: %w", err)
+		return 0, fmt.Errorf("freeze: %w", err)
 	}
 	s.log.Info("replication frozen", "lsn", at, "replayed", replayed)
 	return at, nil
@@ -150,9 +147,9 @@ func (s *Standby) awaitNoWalReceiver(
 	})
 }
 
-// lastWAL returns the replayed position, and the end of the WAL on the disk of a standby without a
-// walreceiver. If WAL has been received since the start, its end is known. Otherwise only the
-// replayed position is, which is the end of the WAL only once the standby looks for more.
+// lastWAL returns the replayed position, and the end of the WAL on a standby's disk. If WAL has been
+// received since the start, its end is known. Otherwise only the replayed position is, which is the
+// end of the WAL only once the standby looks for more.
 func (s *Standby) lastWAL(ctx context.Context, conn *pgconn.PgConn) (replayed, end record.LSN, err error) {
 	const query = `SELECT json_build_object(
 		'received', pg_last_wal_receive_lsn(),

@@ -131,6 +131,12 @@ func ForkPoint(own []Span, peer Peer) record.LSN {
 	return began
 }
 
+// SameHistory reports whether the peer is on the last of the timelines, and has begun each of them at
+// the same position.
+func SameHistory(own []Span, peer Peer) bool {
+	return slices.Equal(own, append(slices.Clone(peer.Forks), Span{peer.Timeline, Unbounded}))
+}
+
 // CurrentTimeline asks a primary for the timeline that it writes. pg_control lags until the next
 // checkpoint, but the name of the current WAL file doesn't.
 func CurrentTimeline(ctx context.Context, conn *pgconn.PgConn) (uint32, error) {

@@ -20,8 +20,9 @@ const readBytes = 32 * PageBytes
 
 // The fields of a page's header. A segment's first page has the long one.
 const (
-	flagsAt, timelineAt, addressAt, remainingAt, segmentBytesAt, pageBytesAt = 2, 4, 8, 16, 32, 36
-	shortHeaderBytes, longHeaderBytes                                        = 24, 40
+	flagsAt, timelineAt, addressAt, remainingAt = 2, 4, 8, 16
+	systemIDAt, segmentBytesAt, pageBytesAt     = 24, 32, 36
+	shortHeaderBytes, longHeaderBytes           = 24, 40
 
 	continuesRecord, hasLongHeader, abandonsRecord, allFlags = 0x1, 0x2, 0x8, 0xf
 )
@@ -112,15 +113,25 @@ func (r *pageReader) read(ctx context.Context, at uint64) (page, error) {
 func (r *pageReader) isValid(p page, at uint64) bool {
 	magic, known := magics[r.Major]
 	hasMagic := !known || binary.NativeEndian.Uint16(p) == magic
-	inPlace := binary.NativeEndian.Uint64(p[addressAt:]) == at && p.field(timelineAt) >= r.pageTimeline
-	if !hasMagic || !inPlace || p.has(^uint16(allFlags)) {
+	inPlace := binary.NativeEndian.Uint64(p[addressAt:]) == at
+	inHistory := p.field(timelineAt) >= r.pageTimeline && p.field(timelineAt) <= r.newestTimeline()
+	if !hasMagic || !inPlace || !inHistory || p.has(^uint16(allFlags)) {
 		return false
 	}
 
 	if at%r.SegmentBytes != 0 {
 		return !p.has(hasLongHeader)
 	}
-	return p.has(hasLongHeader) && uint64(p.field(segmentBytesAt)) == r.SegmentBytes && p.field(pageBytesAt) == PageBytes
+	sameLayout := uint64(p.field(segmentBytesAt)) == r.SegmentBytes && p.field(pageBytesAt) == PageBytes
+	return p.has(hasLongHeader) && sameLayout && binary.NativeEndian.Uint64(p[systemIDAt:]) == r.SystemID
+}
+
+// newestTimeline is the highest one that recovery may accept. The first one has no history file.
+func (r *pageReader) newestTimeline() uint32 {
+	if len(r.candidates) == 0 {
+		return 1
+	}
+	return r.candidates[0]
 }
 
 // fill reads at least the page that starts at a position.

@@ -35,19 +35,17 @@ type WAL struct {
 	Dir          fs.FS
 	SegmentBytes uint64
 	// Major is the version of PostgreSQL.
-	Major int
+	Major    int
+	SystemID uint64
 }
 
 // Break is a record that can't be replayed.
 type Break struct {
 	// At is where a replay ends: at the end of the previous record.
 	At record.LSN
-	// Previous is where that record starts, or 0 if the scan began after it.
-	Previous record.LSN
-	// File was being read, and Timeline is the one in its name.
-	File     string
-	Timeline uint32
-	Why      string
+	// File was being read.
+	File string
+	Why  string
 }
 
 // invalid is an error that ends a replay. Any other one says nothing about the WAL.
@@ -75,9 +73,7 @@ func (w WAL) Scan(ctx context.Context, from, end record.LSN) (*Break, error) {
 	for {
 		err := s.readRecord(ctx)
 		if why, ok := errors.AsType[invalid](err); ok {
-			return &Break{
-				At: from, Previous: record.LSN(s.previous), File: pages.name, Timeline: pages.timeline, Why: string(why),
-			}, nil
+			return &Break{At: from, File: pages.name, Why: string(why)}, nil
 		}
 
 		switch {

@@ -185,8 +185,8 @@ func TestScan_AcceptsAPartialRecordOnlyAtTheEndOfAPage(t *testing.T) {
 	}
 
 	broken := scan(t, w.files(), 0, 2*PageBytes+512)
-	if broken == nil || broken.At != w.ends[0] || broken.Previous != w.starts[0] {
-		t.Errorf("within a page: Scan() = %+v, want a break after the record at %v", broken, w.starts[0])
+	if broken == nil || broken.At != w.ends[0] {
+		t.Errorf("within a page: Scan() = %+v, want a break at %v", broken, w.ends[0])
 	}
 }
 

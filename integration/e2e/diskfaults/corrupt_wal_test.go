@@ -27,6 +27,10 @@ func (r *rig) corruptUnreplayedWAL(primary, standby string) {
 	r.armed()
 
 	r.must(r.FreezeProcess(standby, "startup"))
+	r.commitCorruptRows(primary, standby)
+}
+
+func (r *rig) commitCorruptRows(primary, standby string) {
 	file, _ := r.walPosition(primary)
 	for _, row := range []string{corruptedRow, "second", "third"} {
 		r.asShop(primary, "INSERT INTO acknowledged VALUES ('"+row+"')")

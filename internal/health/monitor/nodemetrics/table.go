@@ -73,7 +73,7 @@ var table = append([]sampled{
 		func(s *Sample) bool { return s.Armed }),
 	partly("kineshim_takeover_blocked", monitor.Gauge,
 		"1 if the standby has found that a precondition of a takeover fails: "+
-			"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `vip`, `data`, `space`",
+			"`witness_link`, `witness_vote`, `own_vote`, `postgres`, `wal`, `wal_check`, `vip`, `data`, `space`",
 		"while the standby is reachable", func(s *Sample, e emit) {
 			for need, fails := range s.TakeoverBlocked {
 				e(monitor.BoolValue(fails), need)
