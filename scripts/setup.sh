@@ -127,7 +127,8 @@ install_long() {
 	command -v dbus-daemon >/dev/null || missing+=(dbus)
 	command -v pkaction >/dev/null || missing+=(polkitd)
 	command -v mkfs.xfs >/dev/null || missing+=(xfsprogs)
-	install_for "the status page, the fencing recipes, firewalld and reflinks" "${missing[@]}"
+	command -v etcdctl >/dev/null || missing+=(etcd-client)
+	install_for "the status page, the fencing recipes, the emergency page, firewalld and reflinks" "${missing[@]}"
 }
 
 # install_release installs what `make release-check` needs in addition. It stops at once for what it

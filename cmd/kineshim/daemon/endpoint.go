@@ -148,7 +148,7 @@ func (n *node) newReplica() *replica.Replica {
 		Engine: native.Config{
 			Cluster: cluster, CacheBytes: n.cfg.Native.CacheBytes, MaxRequestBytes: n.cfg.Native.MaxRequestBytes,
 			MaxTxnOps: n.cfg.Native.MaxTxnOps, Retention: n.cfg.Native.AutoCompactionRetention, DataDir: n.pc.DataDir,
-			CompactionBatch: compaction.DefaultBatch,
+			CompactionBatch: compaction.DefaultBatch, Memory: n.smallerMemory,
 			AskPrimary: func(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 				return n.endpoint.AskPrimary(ctx, r)
 			},

@@ -6,6 +6,8 @@ import (
 	"kineshim/failover/disk"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/process/memory"
+	"kineshim/kineshim/native/quota"
 	"kineshim/raftwitness/transport"
 )
 
@@ -40,6 +42,17 @@ func (m machines) PeerLost() bool {
 	own := n.raft.SideChannel().PingPeer()
 	return <-witness == transport.Silent && own == transport.Silent &&
 		time.Since(n.agent.State().Peer.At) >= n.config.Current().Workloads.MoveAfter
+}
+
+// smallerMemory describes the server with less memory. The other one's last report counts while it is
+// down, because it must load the keys when it returns.
+func (n *node) smallerMemory() quota.Memory {
+	other := int64(n.agent.State().Peer.Last.GetMemoryBytes())
+	smaller := quota.Memory{Server: n.cfg.Name, Bytes: memory.Here().Total, Compared: other > 0}
+	if smaller.Compared && other < smaller.Bytes {
+		smaller.Server, smaller.Bytes = n.cfg.Other(), other
+	}
+	return smaller
 }
 
 func (n *node) isolationConditions() []health.Condition {
