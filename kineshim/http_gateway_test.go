@@ -202,3 +202,18 @@ func TestGateway_TooManyOperationsIsABadRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestGateway_RefusesRoundedRevisions(t *testing.T) {
+	primary, _ := startPair(t)
+	for path, body := range map[string]string{
+		"/v3/watch":        `{"create_request": {"key": "YQ==", "start_revision": 1.7994269108978e+15}}`,
+		"/v3beta/kv/range": `{"key": "YQ==", "revision": 1.7994269108978e+15}`,
+	} {
+		answer := post(t, primary, path, body, http.Header{})
+		text, err := io.ReadAll(answer.Body)
+		answer.Body.Close()
+		if err != nil || answer.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "floating-point") {
+			t.Errorf("%s: %s %s, %v; want status 400 and the reason", path, answer.Status, text, err)
+		}
+	}
+}

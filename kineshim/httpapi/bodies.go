@@ -68,6 +68,10 @@ func (j *jsonBodies) admit(next http.Handler) http.Handler {
 			rejectJSON(w, err)
 			return
 		}
+		if err := checkRevisions(body.data); err != nil {
+			rejectJSON(w, err)
+			return
+		}
 		body.streamed = isStream(r)
 		r.Body = io.NopCloser(body)
 		next.ServeHTTP(w, r)
