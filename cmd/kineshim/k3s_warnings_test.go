@@ -19,6 +19,7 @@ func TestInitAndJoin_WarnOfK3sFile(t *testing.T) {
 		"a: [b,\n c]\ntoken: *hunter2\nd: e":   "not valid YAML at line 3",
 		"debug: true\ndisable:\n\t- hunter2":   "not valid YAML at line 3",
 		"cluster-cidr: 10.52.0.0\n":            "cluster-cidr is not an address range",
+		"etcd-s3-secret-key: hunter2\n":        "k3s ignores etcd-s3-secret-key",
 		"node-ip: node1\n":                     "node-ip is not an IP address",
 		"node-ip: [127.0.0.1, 203.0.113.77]\n": "203.0.113.77 is not an address of this machine",
 	} {

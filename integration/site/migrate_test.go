@@ -121,7 +121,7 @@ func migrateFromEtcd(t *testing.T, s *Site, page *Page) {
 		t.Fatal("the Node still has etcd's finalizer or role")
 	}
 	h.requireK3sPassesDoctor()
-	h.Run("shimctl doctor || true", "no longer takes scheduled or S3 snapshots")
+	h.Run("shimctl doctor || true", "k3s ignores etcd-snapshot-retention")
 	h.Run("k3s kubectl create configmap in-kineshim")
 
 	h.Run(answer("undo", page.Command("--undo")), "has its old datastore again")

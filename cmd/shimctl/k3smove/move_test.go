@@ -286,6 +286,15 @@ func TestHost_Moves(t *testing.T) {
 			}
 		}
 	})
+	t.Run("a rehearsal names the options of embedded etcd", func(t *testing.T) {
+		m := newMachine(t, kv)
+		k3stest.WriteFiles(t, m.root, map[string]string{k3sconfig.DefaultFile + ".d/a.yaml": "etcd-expose-metrics: true"})
+		k3stest.Must(t, m.run(Options{DryRun: true}, (*Host).Migrate))
+
+		if out, want := m.out.String(), "k3s ignores etcd-expose-metrics"; !strings.Contains(out, want) {
+			t.Errorf("migrate printed:\n%s\nwant %q", out, want)
+		}
+	})
 	t.Run("refusals change nothing", func(t *testing.T) {
 		m := newMachine(t, kv)
 		refused := func(o Options, command func(*Host, context.Context) error, want string) {

@@ -42,8 +42,8 @@ func readValues(configFile string, skip ...string) ([]Value, error) {
 	return all, err
 }
 
-// Values returns all values of the flags, those from the files first. None of the flags may be
-// boolean.
+// Values returns all values of the flags, those from the files first. The text of a boolean
+// flag on the command line is meaningless: use Enabled.
 func (k Server) Values(flags ...string) []Value {
 	all := slices.DeleteFunc(slices.Clone(k.fileValues), func(v Value) bool { return !slices.Contains(flags, v.Flag) })
 
@@ -58,7 +58,8 @@ func (k Server) Values(flags ...string) []Value {
 		if !attached && i+1 < len(command) {
 			text = command[i+1] // even if it begins with a dash
 		}
-		all = append(all, Value{Flag: flag, Text: text, File: k.service.fileWith(text), OnCommandLine: true})
+		file := k.service.fileWith(cmp.Or(text, word))
+		all = append(all, Value{Flag: flag, Text: text, File: file, OnCommandLine: true})
 	}
 	return all
 }

@@ -50,7 +50,7 @@ func FindMistakes(ctx context.Context, cfg config.Node, k k3sconfig.Server) ([]M
 	n.used = append(subnets.Resolve(ctx, hosts...), n.virtual...)
 
 	return slices.Concat(syntaxMistakes(k), n.nodeIPMistakes(k), n.overlaps(k, Ranges(k, NodeIPs(cfg, k))),
-		electionMistakes(k), n.advertiseMistakes(k)), nil
+		electionMistakes(k), n.advertiseMistakes(k), etcdMistakes(cfg, k)), nil
 }
 
 func syntaxMistakes(k k3sconfig.Server) (all []Mistake) {

@@ -16,9 +16,6 @@ import (
 	"kineshim/internal/k3s/k3sdata"
 )
 
-// snapshotFlags configure the snapshots of k3s's embedded etcd.
-var snapshotFlags = []string{"etcd-snapshot-schedule-cron", "etcd-snapshot-retention", "etcd-snapshot-dir", "etcd-s3"}
-
 // CheckK3sData finds what will keep the k3s below Root from starting with the data in kineshim.
 func (s Server) CheckK3sData(ctx context.Context) []finding.Finding {
 	f := finding.Group{Check: DatastoreCheck}
@@ -49,16 +46,12 @@ func (s Server) CheckK3sData(ctx context.Context) []finding.Finding {
 	return f.All
 }
 
+// checkSnapshots finds those of embedded etcd. CheckK3sMistakes finds its options.
 func checkSnapshots(f *finding.Group, k k3sconfig.Server) {
 	dir := filepath.Join(k.ServerDir, "db/snapshots")
 	old, _ := os.ReadDir(dir) // it only exists after embedded etcd
-	leftovers := slices.DeleteFunc(slices.Clone(snapshotFlags), func(flag string) bool { return !k.Enabled(flag) })
 	if len(old) > 0 {
-		leftovers = append(leftovers, dir)
-	}
-	if len(leftovers) > 0 {
-		f.Warn("use shimctl backup setup instead (docs/set-up/backup.md)\nthen remove "+strings.Join(leftovers, ", "),
-			"%s", k3smove.SnapshotsStop)
+		f.Warn("use shimctl backup setup instead (docs/set-up/backup.md)\nthen remove "+dir, "%s", k3smove.SnapshotsStop)
 	}
 }
 

@@ -23,8 +23,6 @@ func TestK3sData_FindsIncompleteMigrations(t *testing.T) {
 		"interrupted": {files: map[string]string{
 			server + "db/kineshim/0001-leave/journal.json": `{"command": "leave", "phase": "saved", "etcd": true}`},
 			want: []string{"FAIL has not finished // sudo shimctl k3s leave --to etcd"}},
-		"S3 snapshots": {files: map[string]string{config: usesKineshim + "etcd-s3: true\n"},
-			want: []string{"warn no longer takes scheduled or S3 snapshots // remove etcd-s3"}},
 		"default snapshots": {files: map[string]string{config: usesKineshim, server + "db/snapshots/one": ""},
 			want: []string{"warn no longer takes scheduled or S3 snapshots // db/snapshots"}},
 	} {

@@ -16,7 +16,8 @@ func TestK3sMistakes_OnlyWhatIsWrong(t *testing.T) {
 		"node-ip: 203.0.113.77":         {"warn not an address of this machine"},
 		"cluster-cidr: 198.51.100.0/24": {"warn cluster-cidr 198.51.100.0/24 overlaps"},
 		"cluster-cidr: 198.51.100.0/24\nflannel-backend: none": nil,
-		"kube-scheduler-arg: [leader-elect=false]":             {"FAIL config.yaml, so the scheduler // to true"},
+		"etcd-s3: true": {"warn k3s ignores etcd-s3 in // shimctl backup setup"},
+		"kube-scheduler-arg: [leader-elect=false]": {"FAIL config.yaml, so the scheduler // to true"},
 	} {
 		t.Run(file, func(t *testing.T) {
 			s := newServer(t)
