@@ -60,9 +60,11 @@ type call struct {
 	// own means that the call asks about this node's data, so it must not be forwarded.
 	own bool
 	// epoch is the epoch that a forwarded call is addressed to; 0 matches any.
-	epoch   uint64
-	attempt engine.Attempt
-	ticket  waitqueue.Ticket
+	epoch uint64
+	// peerTerm is the Gate.Term of the node that forwarded the call, or 0.
+	peerTerm uint64
+	attempt  engine.Attempt
+	ticket   waitqueue.Ticket
 
 	// session and ranIn describe the last attempt that reached a primary: its session, if it was
 	// local, and its epoch.

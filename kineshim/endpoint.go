@@ -115,11 +115,13 @@ func New(opt Options) (*Endpoint, error) {
 		local: localServer{gate: opt.Gate, router: opt.Router, header: opt.HeaderInfo, queue: &d.queue},
 		replica: replicaServer{
 			data: opt.Replica, router: opt.Router, header: opt.HeaderInfo, queue: &d.queue, life: e.life,
-			readIndexer: readIndexer{router: opt.Router, forwarder: &d.forwarder, life: e.life, spawn: e.spawn},
-			leader:      leaderMonitor{gate: opt.Gate, router: opt.Router, maxWait: opt.MaxWait},
+			readIndexer: readIndexer{
+				gate: opt.Gate, router: opt.Router, forwarder: &d.forwarder, life: e.life, spawn: e.spawn,
+			},
+			leader: leaderMonitor{gate: opt.Gate, router: opt.Router, maxWait: opt.MaxWait},
 		},
 		forwarder: forward.New(forward.Config{
-			Node: opt.Node, Router: opt.Router, Queue: &d.queue, DialOptions: opt.DialOptions,
+			Node: opt.Node, Router: opt.Router, Term: opt.Gate.Term, Queue: &d.queue, DialOptions: opt.DialOptions,
 			Life: e.life, Spawn: e.spawn,
 		}),
 		queue: waitqueue.New(waitqueue.Config{

@@ -23,6 +23,9 @@ type fakeGate struct {
 	check   error         // returned by Check
 	dead    bool          // the token can never hold again
 	changed chan struct{} // closed at every change
+	// unconfirmed is returned by Confirm, unless the caller has this gate's term.
+	unconfirmed error
+	term        uint64
 }
 
 func newFakeGate() *fakeGate {
@@ -50,6 +53,22 @@ func (g *fakeGate) Check(t Token) error {
 		return ErrTokenDead
 	}
 	return g.check
+}
+
+func (g *fakeGate) Confirm(_ context.Context, t Token, peerTerm uint64) error {
+	g.mu.Lock()
+	err, term := g.unconfirmed, g.term
+	g.mu.Unlock()
+	if err != nil && (peerTerm == 0 || peerTerm != term) {
+		return err
+	}
+	return g.Check(t)
+}
+
+func (g *fakeGate) Term() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.term
 }
 
 func (g *fakeGate) Wait(ctx context.Context, t Token) error {

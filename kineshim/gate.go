@@ -15,6 +15,11 @@ type Gate interface {
 	// Check is called after a response's data was read, just before it is sent. It returns nil if the
 	// node is still in the token's epoch and generation and may serve right now.
 	Check(Token) error
+	// Confirm is Check for a response that claims to be current, and has no commit to prove it. It may
+	// take a round trip, unless peerTerm is the other node's Term from after the request began.
+	Confirm(ctx context.Context, t Token, peerTerm uint64) error
+	// Term is sent with each request to the primary, for Confirm there; 0 proves nothing.
+	Term() uint64
 	// Wait blocks until Check(t) succeeds again. It returns an error if that can never happen, or
 	// when ctx is done.
 	Wait(ctx context.Context, t Token) error

@@ -103,9 +103,12 @@ func (l *localServer) checkGate(ctx context.Context, c *call, token Token, resul
 	if result.Err != nil {
 		err = callError(ctx, result.Err, c.kind != readOnly)
 	}
-	if closed := c.session.mayAnswer(l.gate, token, result.Gathered); closed != nil && !l.waitForGate(ctx, c, token, err) {
+	if closed := l.passGate(ctx, c, token, result, err); closed != nil {
 		if status.Code(err) == codes.Unavailable {
 			return nil, err
+		}
+		if errors.Is(closed, ctx.Err()) {
+			return nil, engine.ContextError(closed)
 		}
 		why := errTokenDead.Error() + " before the response could be sent: " + closed.Error()
 		if c.kind == readOnly {
@@ -118,6 +121,24 @@ func (l *localServer) checkGate(ctx context.Context, c *call, token Token, resul
 	}
 	l.header.fill(result.Response)
 	return result.Response, nil
+}
+
+// passGate returns nil once the result may be sent. err is the client's error for it.
+func (l *localServer) passGate(ctx context.Context, c *call, token Token, result engine.Result, err error) error {
+	if !c.needsConfirmation(result.Response, err) {
+		closed := c.session.mayAnswer(l.gate, token, result.Gathered)
+		if closed != nil && l.waitForGate(ctx, c, token, err) {
+			return nil
+		}
+		return closed
+	}
+
+	for {
+		closed := l.gate.Confirm(ctx, token, c.peerTerm)
+		if closed == nil || !l.waitForGate(ctx, c, token, err) {
+			return closed
+		}
+	}
 }
 
 // waitForGate waits for the gate to reopen, and gives up when the session closes. It doesn't wait

@@ -117,26 +117,32 @@ func (s *localStream) Context() context.Context { return s.ctx }
 // SendMsg sends a message if the gate is still open after its data was read. Otherwise it waits for
 // the gate to reopen, or closes the stream if it never will.
 func (s *localStream) SendMsg(m any) error {
-	if err := s.pass(); err != nil {
+	if err := s.pass(m); err != nil {
 		return err
 	}
 	s.server.header.fill(m)
 	return s.ServerStream.SendMsg(m)
 }
 
-func (s *localStream) pass() error {
+func (s *localStream) pass(m any) error {
 	for range maxWaits {
 		if s.ctx.Err() != nil {
 			return engine.Unavailable(engine.ErrStopped.Error())
 		}
-		gate := s.server.gate
-		if gate.Check(s.token) == nil {
+		if s.check(m) == nil {
 			return nil
 		}
-		if gate.Wait(s.ctx, s.token) != nil {
+		if s.server.gate.Wait(s.ctx, s.token) != nil {
 			break
 		}
 	}
 	s.cancel(errTokenDead)
 	return engine.Unavailable(errTokenDead.Error())
+}
+
+func (s *localStream) check(m any) error {
+	if reportsMissingLease(m) {
+		return s.server.gate.Confirm(s.ctx, s.token, 0)
+	}
+	return s.server.gate.Check(s.token)
 }

@@ -28,7 +28,7 @@ func TestMetadata_DropsNodeKeysFromClients(t *testing.T) {
 	client, _ = membudget.New(1<<20, 1<<20, time.Second).Reserve(client, membudget.Terms{})
 	var md metadata.MD
 	_ = membudget.Relay(client, func() error { // it returns this function's error
-		out := caller.Outgoing(client, "b", 7, engine.Attempt{ID: 1, After: 1, Again: true})
+		out := caller.Outgoing(client, "b", 4, 7, engine.Attempt{ID: 1, After: 1, Again: true})
 		md, _ = metadata.FromOutgoingContext(out)
 		return nil
 	})

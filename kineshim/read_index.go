@@ -25,6 +25,7 @@ const readIndexTimeout = 2 * time.Second
 // readIndexer asks the primary for its newest durable revision, which Raft calls a read index. At
 // most one request is in flight, and all reads that arrive meanwhile share the next.
 type readIndexer struct {
+	gate      Gate
 	router    Router
 	forwarder *forward.Forwarder
 	life      context.Context // the endpoint's
@@ -112,6 +113,7 @@ type indexStream struct {
 
 // ask sends one request to whichever node is the primary now.
 func (a *readIndexer) ask() (readPoint, error) {
+	term := a.gate.Term() // after the last read has joined the request
 	route := a.router.Route()
 	if route.Target == "" {
 		a.disconnect()
@@ -122,7 +124,7 @@ func (a *readIndexer) ask() (readPoint, error) {
 		a.disconnect()
 	}
 	if l := a.stream; l != nil {
-		revision, err := l.ask()
+		revision, err := l.ask(term)
 		if err == nil || l.ctx.Err() != nil {
 			return revision, err
 		}
@@ -132,7 +134,7 @@ func (a *readIndexer) ask() (readPoint, error) {
 	if a.stream, err = a.openIndexStream(route); err != nil {
 		return readPoint{}, err
 	}
-	revision, err := a.stream.ask()
+	revision, err := a.stream.ask(term)
 	if err != nil {
 		a.disconnect()
 	}
@@ -169,11 +171,11 @@ func (a *readIndexer) openIndexStream(route Route) (*indexStream, error) {
 var errIndexTimeout = errors.New("timed out waiting for the primary's revision")
 
 // ask sends one request and waits for the response. After an error the stream is unusable.
-func (l *indexStream) ask() (readPoint, error) {
+func (l *indexStream) ask(term uint64) (readPoint, error) {
 	timeout := time.AfterFunc(readIndexTimeout, func() { l.cancel(errIndexTimeout) })
 	defer timeout.Stop()
 	// An error from Send only says that the stream is closed; Recv returns the reason.
-	_ = l.stream.Send(&pb.ReadIndexRequest{})
+	_ = l.stream.Send(&pb.ReadIndexRequest{Term: term})
 	answer, err := l.stream.Recv()
 	switch {
 	case err == nil:
@@ -211,13 +213,14 @@ func (s readsServer) ReadIndex(stream pb.Reads_ReadIndexServer) error {
 		return err
 	}
 	for {
-		if _, err := stream.Recv(); err != nil {
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
+		request, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
 			return err
 		}
-		at, err := s.revision(epoch)
+		at, err := s.revision(stream.Context(), epoch, request.GetTerm())
 		if err != nil {
 			return err
 		}
@@ -233,7 +236,7 @@ func (s readsServer) ReadIndex(stream pb.Reads_ReadIndexServer) error {
 
 // revision returns the newest durable revision if this node is the primary of the epoch; 0 matches
 // any epoch.
-func (s readsServer) revision(epoch uint64) (at readPoint, err error) {
+func (s readsServer) revision(ctx context.Context, epoch, peerTerm uint64) (at readPoint, err error) {
 	token, session, err := s.local.enterGate()
 	if err != nil {
 		return at, err
@@ -260,7 +263,7 @@ func (s readsServer) revision(epoch uint64) (at readPoint, err error) {
 		return at, engine.Unavailable(engine.ErrBroken.Error())
 	default:
 	}
-	if err := s.local.gate.Check(token); err != nil {
+	if err := s.local.gate.Confirm(ctx, token, peerTerm); err != nil {
 		return at, engine.Unavailable(errTokenDead.Error() + ": " + err.Error())
 	}
 	return at, nil

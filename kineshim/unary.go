@@ -34,7 +34,7 @@ const etcdServices = "/etcdserverpb."
 //	dispatcher.try          asks the router who serves: the local engine, the replica or the primary
 //	localServer.serve       enters the gate
 //	engine.Invoke           authorizes the caller and calls Engine.Txn
-//	localServer.checkGate   releases the response if the gate is still open
+//	localServer.checkGate   releases the response if the gate is still open; a read waits for a heartbeat
 func (e *Endpoint) interceptUnary(from origin) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		switch {
@@ -120,6 +120,7 @@ func (d *dispatcher) servePeer(ctx context.Context, c *call) (any, error) {
 	if c.epoch, c.attempt, err = caller.TargetOf(ctx); err != nil {
 		return nil, err
 	}
+	c.peerTerm = caller.TermOf(ctx)
 	if !d.router.Route().Local {
 		err = engine.Unavailable(errNotPrimary.Error())
 	}

@@ -4878,7 +4878,10 @@ func (x *AlarmFailure) GetError() string {
 }
 
 type ReadIndexRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sender's Raft term after its reads began. If the primary leads in that term, it needs no
+	// heartbeat to confirm them. 0 proves nothing.
+	Term          uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4911,6 +4914,13 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
 	return file_kineshim_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ReadIndexRequest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
 }
 
 type ReadIndexResponse struct {
@@ -6003,8 +6013,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06target\x18\x03 \x01(\tR\x06target\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\tR\x05since\x12\x12\n" +
 	"\x04last\x18\x05 \x01(\tR\x04last\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error\"\x12\n" +
-	"\x10ReadIndexRequest\"\x9c\x01\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"&\n" +
+	"\x10ReadIndexRequest\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"\x9c\x01\n" +
 	"\x11ReadIndexResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x16\n" +
 	"\x06access\x18\x02 \x01(\x04R\x06access\x12\x1d\n" +

@@ -330,7 +330,7 @@ func (n *Node) newVoter(logger hclog.Logger) *election.Voter {
 		Promise: id.Promise, Clock: n.cfg.Clock, Campaigns: id.Role == record.Data, Others: n.others, IsVoid: n.replaced,
 		Stored:  func(server string, term, held, commit uint64) { n.registry.Stored(server, term, held, commit) },
 		Applied: func() uint64 { return n.registry.Applied() }, OnConflict: n.histories.noteConflict,
-		Stalled: n.log.Stalled, WriteTime: n.store.WriteTime,
+		Stalled: n.log.Stalled, WriteTime: n.store.WriteTime, OtherVoter: n.otherVoter,
 		Signatures: signed, Departures: n.group.Departures(), Log: n.cfg.Log,
 	})
 }
@@ -413,7 +413,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.voter.Run(inner, n.stopped) })
 	for _, run := range []func(context.Context){
 		n.lead, n.announceTo(record.Data), n.announceTo(record.Witness),
-		n.align, n.registry.Run, n.repairSnapshot, n.keepLink,
+		n.align, n.registry.Run, n.repairSnapshot, n.keepLink, n.voter.RunConfirmations,
 		n.prober.probeOthers, n.prober.checkDisk, n.renewer.renewCertificates,
 	} {
 		wg.Go(func() { run(inner) })

@@ -65,7 +65,7 @@ func (n *Node) Status() Status {
 	if v := n.registry.Void(); v != nil {
 		s.Void = v.Why
 	}
-	// In this order, as in LeaseLeft.
+	// In this order, as in leadingTerm.
 	s.Leader = n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && s.Void == ""
 	s.Apart, s.Exclusions = n.apart()
 	s.WasSplit = n.histories.splits.Any()
@@ -164,13 +164,22 @@ func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclu
 // has no lease before it has committed and applied an entry of its own term. The call takes less
 // than a microsecond.
 func (n *Node) LeaseLeft() time.Duration {
+	term := n.leadingTerm()
+	if term == 0 {
+		return 0
+	}
+	return n.lease.Left(term)
+}
+
+// leadingTerm is the term in which this node leads and has applied all earlier entries; 0 if it doesn't.
+func (n *Node) leadingTerm() uint64 {
 	// In this order: terms only increase, so the state that is read between the two is that of a
 	// server in this term.
 	term := n.barrierTerm.Load()
 	if term == 0 || n.raft.State() != raft.Leader || n.raft.CurrentTerm() != term || n.voided.Load() {
 		return 0
 	}
-	return n.lease.Left(term)
+	return term
 }
 
 // Term is Raft's current term.

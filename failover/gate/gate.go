@@ -33,6 +33,11 @@ type Voter interface {
 	// LeaseLeft is how long this leader may serve without contacting a majority; 0: not at all. It is
 	// called on every request.
 	LeaseLeft() time.Duration
+	// ConfirmLeadership returns nil once a majority shows that this leader had no successor when a request
+	// began. peerTerm is the other data node's VotingTerm at some time after that, or 0.
+	ConfirmLeadership(ctx context.Context, peerTerm uint64) error
+	// VotingTerm is a Raft term after which this node hasn't voted; 0 if it is unknown.
+	VotingTerm() uint64
 }
 
 // Gate decides whether this node may answer clients as the primary. It is checked after a
@@ -171,13 +176,44 @@ func (g *Gate) checkLease(t Token) error {
 	switch {
 	case r.Epoch != t.Epoch || g.latest.Load() > t.Epoch:
 		return ErrTokenDead
-	case r.Solo() && !pairing && g.Confirmed.Load():
+	case g.isSoloIn(r, pairing):
 		return nil
 	case leased:
 		return nil
 	}
 	return ErrNoLease
 }
+
+// isSoloIn reports whether the cluster is certainly solo. pairing must have been read before the record.
+func (g *Gate) isSoloIn(r *record.Record, pairing bool) bool {
+	return r.Solo() && !pairing && g.Confirmed.Load()
+}
+
+// Confirm is Check for a response that claims to be current, and has no commit to prove it. Check alone
+// trusts the lease, and so a clock that a hypervisor may have stopped. Confirm first waits until another
+// voter shows that this node had no successor when the request began.
+//
+// peerTerm is the other node's Term if the request came from there, or 0. It can save the wait.
+func (g *Gate) Confirm(ctx context.Context, t Token, peerTerm uint64) error {
+	if g.mayHaveSuccessor() {
+		err := g.voter.ConfirmLeadership(ctx, peerTerm)
+		if err != nil && g.mayHaveSuccessor() {
+			return err
+		}
+	}
+
+	// This comes last: a node that was elected again may have learned of a successor's epoch meanwhile.
+	return g.Check(t)
+}
+
+func (g *Gate) mayHaveSuccessor() bool {
+	pairing := g.Pairing.Load()
+	r, _ := g.voter.Record()
+	return !g.isSoloIn(r, pairing)
+}
+
+// Term is what this node sends with a request to the primary, for Confirm there.
+func (g *Gate) Term() uint64 { return g.voter.VotingTerm() }
 
 // Over reports whether something long-lived that began under the token, such as an application's
 // connection to PostgreSQL, must be closed: the gate is closed, or the token is dead. An expired

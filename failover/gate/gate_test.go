@@ -18,7 +18,12 @@ type fakeVoter struct {
 	lease atomic.Int64
 	// afterRecord runs after Record has read its result.
 	afterRecord func()
+	// confirm is ConfirmLeadership.
+	confirm func() error
 }
+
+func (v *fakeVoter) ConfirmLeadership(context.Context, uint64) error { return v.confirm() }
+func (v *fakeVoter) VotingTerm() uint64                              { return 0 }
 
 func (v *fakeVoter) Record() (*record.Record, uint64) {
 	if v.afterRecord != nil {
@@ -86,6 +91,40 @@ func TestGate_Check(t *testing.T) {
 			}
 			if _, err := g.Enter(); (err == nil) != (c.want == nil) {
 				t.Errorf("Enter: %v", err)
+			}
+		})
+	}
+}
+
+func TestGate_Confirm(t *testing.T) {
+	errSilent := errors.New("no voter answers")
+	solo, paired := recordtest.Solo(), recordtest.Paired()
+	for _, c := range []struct {
+		name string
+		// The record changes from before to after while the voter waits for its answer.
+		before, after *record.Record
+		pairing       bool
+		answer, want  error
+	}{
+		{"paired, answered", paired, paired, false, nil, nil},
+		{"paired, unanswered", paired, paired, false, errSilent, errSilent},
+		{"perhaps paired, unanswered", solo, solo, true, errSilent, errSilent},
+		{"solo, so nobody is asked", solo, paired, false, errSilent, nil},
+		{"goes solo", paired, solo, false, errSilent, nil},
+		{"elected again after a successor", paired, recordtest.FailedOver(), false, nil, ErrTokenDead},
+		{"learns that its successor is solo", paired, recordtest.FailedOver(), false, errSilent, ErrTokenDead},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := openGate(c.before)
+			g.Pairing.Store(c.pairing)
+			g.voter.setLease(time.Second)
+			g.voter.confirm = func() error {
+				g.voter.set(c.after)
+				return c.answer
+			}
+
+			if err := g.Confirm(t.Context(), Token{Epoch: 1, Generation: 1}, 0); !errors.Is(err, c.want) {
+				t.Errorf("Confirm() = %v; want %v", err, c.want)
 			}
 		})
 	}

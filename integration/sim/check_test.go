@@ -116,7 +116,7 @@ func (c *checker) sample() {
 	var leased, answers *machine
 	for _, m := range c.w.machines {
 		p := m.process
-		if p == nil {
+		if p == nil || m.leaseMayBeStale() {
 			continue
 		}
 		if f := c.facts(p); p.voter.LeaseLeft() > 0 {
@@ -235,7 +235,7 @@ func (c *checker) elected(p *process, term uint64) {
 	c.readRecords()
 	c.facts(p).electedAt = c.index
 	for _, m := range c.w.machines {
-		if o := m.process; o != nil && o != p && o.ledTerm.Load() < term {
+		if o := m.process; o != nil && o != p && o.ledTerm.Load() < term && !m.leaseMayBeStale() {
 			c.must(o.voter.LeaseLeft() == 0, "%s is elected in term %d while %s has a lease", p.m.name, term, m.name)
 		}
 	}
@@ -268,7 +268,8 @@ func (c *checker) shown(p *process, epoch uint64, e entry) bool {
 	if epoch < c.forced {
 		return false
 	}
-	c.must(epoch >= c.rec.Epoch, "%s answers in epoch %d after epoch %d has begun", name, epoch, c.rec.Epoch)
+	c.must(epoch >= c.rec.Epoch || p.m.leaseMayBeStale(),
+		"%s answers in epoch %d after epoch %d has begun", name, epoch, c.rec.Epoch)
 	if c.w.wal.holds(e, c.floor) {
 		c.floor = e
 	}

@@ -13,7 +13,7 @@ import (
 
 const (
 	engineTakes = 30 * ms
-	// readTakes is the time between gathering a read's data and checking the gate.
+	// readTakes is the time between confirming a read and sending its response.
 	readTakes = 2 * ms
 	// leaseWait is how long a response waits for a lease.
 	leaseWait = 2 * second
@@ -29,7 +29,7 @@ type engine struct {
 	failed chan struct{}
 	// writingSince is when the write in progress began; 0: there is none.
 	writingSince time.Duration
-	// reading: a read has gathered its data. The next one takes slowRead longer.
+	// reading: a read has been confirmed. The next one takes slowRead longer.
 	reading  bool
 	slowRead time.Duration
 }
@@ -158,10 +158,13 @@ func (e *engine) readForever() {
 			continue
 		}
 		var seen, floor entry
+		w.locked(func() { seen, floor = run.committed, w.check.floor })
+		if e.p.agent.Gate.Confirm(e.p.ctx, token, 0) != nil {
+			continue
+		}
+
 		takes := readTakes
-		w.locked(func() {
-			seen, floor, takes, e.reading, e.slowRead = run.committed, w.check.floor, takes+e.slowRead, true, 0
-		})
+		w.locked(func() { takes, e.reading, e.slowRead = takes+e.slowRead, true, 0 })
 		if e.p.work(e.p.ctx, takes) == nil {
 			e.respond(token, func() { w.check.read(e.p, token.Epoch, seen, floor) })
 		}

@@ -210,7 +210,8 @@ func (m *machine) powerOn() {
 type clock struct {
 	began time.Time
 	// rate is how much of it passes in one unit of true time.
-	rate float64
+	rate   float64
+	pauses pauses
 
 	mu sync.Mutex // guards the fields below
 	// slept is the time spent suspended until suspendedAt, which is 0 while the machine runs.
@@ -219,7 +220,7 @@ type clock struct {
 
 // boot is CLOCK_BOOTTIME, which continues during a suspension.
 func (c *clock) boot() time.Duration {
-	return time.Hour + time.Duration(float64(time.Since(c.began))*c.rate)
+	return time.Hour + time.Duration(float64(time.Since(c.began)-c.pauses.total())*c.rate)
 }
 
 // now is CLOCK_MONOTONIC, which doesn't.

@@ -116,7 +116,8 @@ func (o overlay) write(dir string) (flag string, err error) {
 // random.
 const scenarioAttempts = 6
 
-var allMutants = slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, exploredMutants, searchMutants)
+var allMutants = slices.Concat(mutants, honestMutants, copyMutants, lostWALMutants, exploredMutants, searchMutants,
+	pausedVMMutants)
 
 func TestMutantsAreKilled(t *testing.T) { killAll(t, allMutants) }
 

@@ -16,7 +16,8 @@ type scenario struct {
 func scenarios() []scenario {
 	return slices.Concat(labScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
 		damageScenarios, repairScenarios, staleFactScenarios, waitScenarios, honestScenarios, waiverScenarios,
-		rejoinScenarios, corruptWALScenarios, remoteScenarios, copyScenarios, lostWALScenarios, exploredScenarios)
+		rejoinScenarios, corruptWALScenarios, remoteScenarios, copyScenarios, lostWALScenarios, exploredScenarios,
+		pausedVMScenarios)
 }
 
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {

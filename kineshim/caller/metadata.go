@@ -33,6 +33,8 @@ const (
 	OperatorKey = "kineshim-operator"
 	// EpochKey is the epoch that the call is addressed to, in decimal.
 	EpochKey = "kineshim-epoch"
+	// termKey is the forwarding node's Raft term at some time after the call began, in decimal.
+	termKey = "kineshim-term"
 	// AttemptKey has three values: the attempt's ID, After and Again.
 	AttemptKey = "kineshim-attempt"
 	// AllowanceKey limits the size of the response: see membudget.Relay.
@@ -42,7 +44,8 @@ const (
 // NodeMetadata lists the keys that are only accepted from the other node, on the peer address. They
 // are dropped from clients' calls.
 var NodeMetadata = []string{
-	ForwardedKey, AuthorityKey, TLSKey, ageKey, CommonNameKey, OperatorKey, EpochKey, AttemptKey, AllowanceKey,
+	ForwardedKey, AuthorityKey, TLSKey, ageKey, CommonNameKey, OperatorKey, EpochKey, termKey, AttemptKey,
+	AllowanceKey,
 }
 
 // Trailers sent on the peer address.
@@ -54,10 +57,11 @@ const (
 )
 
 // Outgoing returns the context for forwarding a call. It has the client's metadata and deadline,
-// the client's identity, and the call's epoch, attempt and allowance.
-func Outgoing(ctx context.Context, node string, epoch uint64, a engine.Attempt) context.Context {
+// the client's identity, this node's Raft term, and the call's epoch, attempt and allowance.
+func Outgoing(ctx context.Context, node string, term, epoch uint64, a engine.Attempt) context.Context {
 	out := ClientMetadata(ctx, node)
 	SetTarget(out, epoch, a)
+	out.Set(termKey, strconv.FormatUint(term, 10))
 	out.Set(AllowanceKey, membudget.Allowance(ctx)...)
 	return metadata.NewOutgoingContext(ctx, out)
 }
@@ -129,6 +133,20 @@ func TargetOf(ctx context.Context) (epoch uint64, a engine.Attempt, err error) {
 		return 0, engine.Attempt{}, errMetadata(AttemptKey, v)
 	}
 	return epoch, a, nil
+}
+
+// TermOf returns the Raft term of the node that forwarded the call; 0, which proves nothing, if the call
+// has no valid one.
+func TermOf(ctx context.Context) uint64 {
+	v := metadata.ValueFromIncomingContext(ctx, termKey)
+	if len(v) == 0 {
+		return 0
+	}
+	term, err := strconv.ParseUint(v[0], 10, 64)
+	if err != nil {
+		return 0
+	}
+	return term
 }
 
 func errMetadata(key string, v []string) error {

@@ -28,6 +28,8 @@ type Config struct {
 	// Node is this node's name.
 	Node   string
 	Router interface{ Route() serving.Route }
+	// Term returns this node's Raft term, which saves the primary a heartbeat for a forwarded read.
+	Term func() uint64
 	// Queue is where a write waits when its route has been replaced.
 	Queue *waitqueue.Queue
 	// DialOptions are added to those of every connection.
@@ -67,7 +69,7 @@ func (f *Forwarder) Call(
 	if err != nil {
 		return Reply{}, err
 	}
-	out, cancel := f.WithRoute(caller.Outgoing(ctx, f.cfg.Node, route.Epoch, attempt), route, write)
+	out, cancel := f.WithRoute(f.outgoing(ctx, route, attempt), route, write)
 	defer cancel(nil)
 	// gRPC fills this in at the end of the call if the call had a stream, which it has once its
 	// headers were handed to the connection. gRPC itself retries, once, a stream that the server has
@@ -84,6 +86,10 @@ func (f *Forwarder) Call(
 	return Reply{response, header, trailer}, nil
 }
 
+func (f *Forwarder) outgoing(ctx context.Context, route serving.Route, attempt engine.Attempt) context.Context {
+	return caller.Outgoing(ctx, f.cfg.Node, f.cfg.Term(), route.Epoch, attempt)
+}
+
 // Range reads from the primary on this node's own behalf, so it needs no permission.
 func (f *Forwarder) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 	route := f.cfg.Router.Route()
@@ -94,7 +100,7 @@ func (f *Forwarder) Range(ctx context.Context, r *etcdserverpb.RangeRequest) (*e
 	if err != nil {
 		return nil, err
 	}
-	ctx = caller.Outgoing(caller.AsOperator(ctx), f.cfg.Node, route.Epoch, engine.Attempt{})
+	ctx = f.outgoing(caller.AsOperator(ctx), route, engine.Attempt{})
 	out, cancel := f.WithRoute(ctx, route, nil)
 	defer cancel(nil)
 	return etcdserverpb.NewKVClient(conn).Range(out, r)
@@ -129,7 +135,7 @@ func (f *Forwarder) Stream(ss grpc.ServerStream, method string, route serving.Ro
 	if err != nil {
 		return false, err
 	}
-	out, cancel := f.WithRoute(caller.Outgoing(ss.Context(), f.cfg.Node, route.Epoch, engine.Attempt{}), route, nil)
+	out, cancel := f.WithRoute(f.outgoing(ss.Context(), route, engine.Attempt{}), route, nil)
 	defer cancel(nil)
 	// Always bidirectional: on the wire, a single request is just a message followed by a half-close.
 	desc := &grpc.StreamDesc{StreamName: method, ServerStreams: true, ClientStreams: true}

@@ -115,6 +115,9 @@ func (n *node) Check(serving.Token) error                 { return nil }
 func (n *node) Wait(context.Context, serving.Token) error { return nil }
 func (n *node) Route() serving.Route                      { return *n.route.Load() }
 
+func (n *node) Confirm(context.Context, serving.Token, uint64) error { return nil }
+func (n *node) Term() uint64                                         { return 0 }
+
 // startNode starts a node without an engine. Its requests don't wait for a primary.
 func startNode(t *testing.T, name string, route serving.Route) *node {
 	t.Helper()

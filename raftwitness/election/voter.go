@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/internal/record"
 	"kineshim/raftwitness/transport"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +24,7 @@ import (
 // NetworkTransport, and adds what leases need and hashicorp/raft doesn't have:
 //
 //   - It records when each successful AppendEntries was sent; see Lease.
+//   - It confirms for each batch of reads that this server still leads; see confirmation.go.
 //   - It keeps promises exactly. A vote is refused until the promise to a leader expires, and
 //     granted immediately afterward. (hashicorp/raft refuses until its own, randomized election
 //     timer has fired.) Its own candidacy keeps them too. (A hashicorp/raft candidate that was
@@ -49,6 +51,8 @@ type Voter struct {
 	*raft.NetworkTransport
 	cfg   Config
 	lease *Lease
+	// confirmations has the reads that wait for a heartbeat.
+	confirmations *confirmations
 	// silentUntil is the end of the startup silence, during which no votes are granted.
 	silentUntil time.Duration
 	promise     *Promise
@@ -91,6 +95,8 @@ type Config struct {
 	Campaigns bool
 	// Others returns the server IDs of the other voters.
 	Others func() []raft.ServerID
+	// OtherVoter returns the other voter with a role.
+	OtherVoter func(record.Role) (record.Member, bool)
 	// IsVoid reports that a server isn't a voter anymore, so that no lease relies on it.
 	IsVoid func(server string) bool
 	// Stored is called when a server has stored the term and all entries up to held, while entries up
@@ -120,8 +126,8 @@ const ConnectionPool = 3
 func New(cfg Config) *Voter {
 	return &Voter{
 		NetworkTransport: cfg.Transport, cfg: cfg, lease: NewLease(cfg.Promise, cfg.Clock),
-		silentUntil: cfg.Clock() + cfg.Promise,
-		promise:     NewPromise(cfg.Promise, cfg.Clock), out: make(chan raft.RPC), latencies: latencies{now: cfg.Clock},
+		confirmations: newConfirmations(), silentUntil: cfg.Clock() + cfg.Promise,
+		promise: NewPromise(cfg.Promise, cfg.Clock), out: make(chan raft.RPC), latencies: latencies{now: cfg.Clock},
 	}
 }
 
@@ -179,13 +185,8 @@ func (v *Voter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *
 		v.alignHeartbeat(id)
 	}
 
-	// Raft stops replicating only once it has stored the newer term, which a failed disk prevents. Each
-	// request would renew the promise of a voter that is still in the old term, and block all elections.
-	if v.raft != nil && !v.leadsIn(req.Term) {
-		return errDeposed
-	}
-	if v.cfg.Stalled != nil && v.cfg.Stalled() {
-		return errStalled
+	if err := v.mayAppend(req.Term); err != nil {
+		return err
 	}
 	if v.knows(id, req) {
 		*resp = raft.AppendEntriesResponse{Term: req.Term, Success: true}
@@ -197,10 +198,29 @@ func (v *Voter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *
 	return v.appendEntries(id, target, req, resp)
 }
 
+// mayAppend returns why this server must send no heartbeats or entries of the term.
+func (v *Voter) mayAppend(term uint64) error {
+	// Raft stops replicating only once it has stored the newer term, which a failed disk prevents. Each
+	// request would renew the promise of a voter that is still in the old term, and block all elections.
+	if v.raft != nil && !v.leadsIn(term) {
+		return errDeposed
+	}
+	if v.cfg.Stalled != nil && v.cfg.Stalled() {
+		return errStalled
+	}
+	return nil
+}
+
+// accepts reports whether the response is that of a voter that is still in the request's term.
+func (v *Voter) accepts(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+	return resp.Success && resp.Term == req.Term && !v.isVoid(id)
+}
+
 func (v *Voter) appendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) error {
 	sent := v.cfg.Clock()
+	waiting := v.confirmations.current.Load() // before the request is sent
 	var end uint64
 	if v.raft != nil {
 		end = v.raft.LastIndex()
@@ -220,8 +240,9 @@ func (v *Voter) appendEntries(id raft.ServerID, target raft.ServerAddress, req *
 	} else {
 		v.told.Delete(id) // it may have been restarted
 	}
-	if err == nil && resp.Success && resp.Term == req.Term && !v.isVoid(id) {
+	if err == nil && v.accepts(id, req, resp) {
 		v.lease.Contacted(string(id), req.Term, sent)
+		waiting.end(req.Term) // after the lease is renewed, which the reads check next
 		v.lease.Holds(string(id), req.Term, lastEntry(req))
 		if !namesNoEntry(req) && lastEntry(req) >= end {
 			v.lease.Followed(string(id), req.Term, sent)
@@ -413,6 +434,9 @@ func (v *Voter) Run(ctx context.Context, done <-chan struct{}) {
 func (v *Voter) handle(ctx context.Context, done <-chan struct{}, rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
+		if v.answerForReads(rpc, req) {
+			return
+		}
 		if err := v.checkEntries(req.Entries); err != nil {
 			// A deposed leader may have such entries, since it doesn't know that they were overwritten.
 			if errors.Is(err, errConflict) && req.Term >= v.raft.CurrentTerm() && v.cfg.OnConflict != nil {

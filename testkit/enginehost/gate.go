@@ -26,5 +26,11 @@ func (g *gate) Check(t kineshim.Token) error {
 	return nil
 }
 
+// Confirm implements kineshim.Gate.
+func (g *gate) Confirm(_ context.Context, t kineshim.Token, _ uint64) error { return g.Check(t) }
+
+// Term implements kineshim.Gate.
+func (g *gate) Term() uint64 { return 0 }
+
 // Wait implements kineshim.Gate.
 func (g *gate) Wait(_ context.Context, t kineshim.Token) error { return g.Check(t) }
