@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -49,8 +48,8 @@ func Mismatch(format string, args ...any) error {
 }
 
 // IsSymptom reports whether an error may mean damage. Timeouts, recovery conflicts, lost connections,
-// missing packages and a lack of memory or space don't. An application's code can raise any error, so
-// the statement must have run none.
+// missing packages and a lack of resources don't. An application's code can raise any error, so the
+// statement must have run none.
 func IsSymptom(err error) bool {
 	if errors.Is(err, ErrMismatch) || errors.Is(err, syscall.EIO) {
 		return true
@@ -61,17 +60,25 @@ func IsSymptom(err error) bool {
 	if LacksLocale(err) || LacksLibrary(err) {
 		return false
 	}
-	// io_error and undefined_file; internal_error, as for a missing catalog row, and corrupted data or indexes.
-	code := sqlState(err)
-	return code == "58030" || code == "58P01" || strings.HasPrefix(code, "XX")
+
+	switch sqlState(err) {
+	case "58030", "58P01", "XX001", "XX002": // io_error, undefined_file, data_corrupted, index_corrupted
+		return true
+	case internalErrorCode: // as for a missing catalog row
+		return !LacksResources(err)
+	}
+	return false
 }
 
 // IsRefusal reports whether PostgreSQL has refused a statement for a reason that waiting won't fix. That
 // is damage only if the other copy accepts the same statement.
 func IsRefusal(err error) bool {
 	code := sqlState(err)
-	// Connections, conflicts, resources, locks, and shutdowns or cancellations.
-	return len(code) == 5 && !slices.Contains([]string{"08", "40", "53", "55", "57"}, code[:2])
+	if len(code) != 5 || LacksResources(err) {
+		return false
+	}
+	// Connections, conflicts, locks, and shutdowns or cancellations.
+	return !slices.Contains([]string{"08", "40", "55", "57"}, code[:2])
 }
 
 func sqlState(err error) string {
@@ -103,7 +110,7 @@ func Confirm(ctx context.Context, scope Scope, read func() error) error {
 	if errors.Is(err, ErrShort) {
 		f.Check = ShortExtent
 	}
-	if sqlState(err) == "XX000" {
+	if sqlState(err) == internalErrorCode {
 		return internalError{f}
 	}
 	return f

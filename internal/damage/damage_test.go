@@ -31,13 +31,14 @@ func TestIsSymptom(t *testing.T) {
 		&pgconn.PgError{Code: "58P01", File: "dfmgr.c"}:                             false,
 		&pgconn.PgError{Code: "XX000", File: "dfmgr.c"}:                             false,
 
-		refusal("40001", "conflict with recovery"): false,
-		refusal("57014", "statement timeout"):      false,
-		refusal("53100", "could not extend file"):  false,
-		refusal("53200", "out of memory"):          false,
-		context.DeadlineExceeded:                   false,
-		io.ErrUnexpectedEOF:                        false,
-		nil:                                        false,
+		refusal("40001", "conflict with recovery"):    false,
+		refusal("57014", "statement timeout"):         false,
+		refusal("53100", "could not extend file"):     false,
+		refusal("53200", "out of memory"):             false,
+		refusal("XX000", "could not write init file"): false,
+		context.DeadlineExceeded:                      false,
+		io.ErrUnexpectedEOF:                           false,
+		nil:                                           false,
 	} {
 		if got := IsSymptom(err); got != want {
 			t.Errorf("%v: %v, want %v", err, got, want)

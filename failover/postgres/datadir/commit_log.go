@@ -42,7 +42,7 @@ func (in *Inspector) checkCommitLog(ctx context.Context, d postgres.DataState) (
 		return "", ctx.Err()
 	case wasInterrupted(err):
 		return "", fmt.Errorf("%w: %w", postgres.ErrPrograms, err)
-	case damage.LacksAccess(err):
+	case damage.LacksAccess(err), damage.LacksResources(err):
 		return "", err
 	case err != nil: // also without pg_waldump, which is optional
 		return fmt.Sprintf("%s, and the last checkpoint can't be read: %v", missing, err), nil

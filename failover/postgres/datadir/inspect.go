@@ -43,8 +43,8 @@ func NewInspector(
 const inspectTimeout = 10 * time.Second
 
 // Inspect reads the markers and pg_control, whether or not PostgreSQL runs. If the data directory
-// is missing or damaged, that is not an error: the DataState describes it. On ErrPrograms or a
-// permission error, there is a data directory whose state can't be determined.
+// is missing or damaged, that is not an error: the DataState describes it. On ErrPrograms, a
+// permission error or a shortage, there is a data directory whose state can't be determined.
 func (in *Inspector) Inspect(ctx context.Context) (postgres.DataState, error) {
 	d, _, err := in.InspectWithMarker(ctx)
 	if err != nil {
@@ -94,7 +94,7 @@ func (in *Inspector) InspectWithMarker(ctx context.Context) (postgres.DataState,
 	case controlErr != nil && (ctx.Err() != nil || errors.Is(controlErr, postgres.ErrPrograms)):
 		return d, m, controlErr
 	case d.Why != "":
-	case damage.LacksAccess(controlErr):
+	case damage.LacksAccess(controlErr), damage.LacksResources(controlErr):
 		return d, m, controlErr
 	case controlErr != nil:
 		d.Why = controlErr.Error()

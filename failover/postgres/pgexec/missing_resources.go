@@ -6,18 +6,17 @@ import (
 	"regexp"
 
 	"kineshim/failover/postgres"
+	"kineshim/internal/damage"
 )
 
-// noResources matches the system's messages about a lack of memory, disk space, files or processes,
-// from PostgreSQL's log or from this process.
-var noResources = regexp.MustCompile(`(?i)no space left on device|disk quota exceeded|read-only file system|` +
-	`cannot allocate memory|too many open files|insufficient file descriptors|could not fork |` +
-	`terminated by signal 9\b`) // by the kernel, when memory runs out
+// readOnlyOrKilled matches a disk that isn't writable, and a process that the kernel has killed for memory.
+var readOnlyOrKilled = regexp.MustCompile(`(?i)read-only file system|terminated by signal 9\b`)
 
 // ExplainFailure adds ErrNoResources to the error of a start or a rewind if that is the reason.
 // Settings errors are exempt, because settings can request more than any machine has.
 func ExplainFailure(err error) error {
-	if !errors.Is(err, postgres.ErrSettings) && noResources.MatchString(err.Error()) {
+	lacksResources := damage.LacksResources(err) || readOnlyOrKilled.MatchString(err.Error())
+	if lacksResources && !errors.Is(err, postgres.ErrSettings) {
 		return fmt.Errorf("%w: %w", postgres.ErrNoResources, err)
 	}
 	return err

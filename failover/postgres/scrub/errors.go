@@ -31,7 +31,7 @@ var quoted = regexp.MustCompile(`"([^"]+)"`)
 // bytes.
 func (db database) classify(err error) error {
 	e, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok {
+	if !ok || damage.LacksResources(err) {
 		return err
 	}
 
