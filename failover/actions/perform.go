@@ -26,7 +26,7 @@ type action struct {
 
 var table = map[decide.Action]action{
 	decide.InitDB: {do: initDB},
-	decide.Start:  {do: start},
+	decide.Start:  {do: confirmingRepair(start)},
 	decide.Stop:   {do: stop},
 	decide.Freeze: {do: freeze, timeout: 30 * time.Second},
 	decide.Follow: {do: follow, timeout: 10 * time.Second},
@@ -34,7 +34,7 @@ var table = map[decide.Action]action{
 	decide.Clone:  {do: rebuildBy(clone)},
 	decide.Adopt:  {do: adopt},
 
-	decide.StartFollowing: {do: startFollowing},
+	decide.StartFollowing: {do: confirmingRepair(startFollowing)},
 
 	decide.Promote:     {do: promote, timeout: time.Minute, setup: true},
 	decide.OpenSession: {do: openSession, timeout: 30 * time.Second, setup: true},

@@ -150,8 +150,27 @@ func clone(ctx context.Context, n *datanode.Node) error {
 	inheritDamage(n)
 	if found := damageToRepair(v); found != "" {
 		noteRepair(n, found)
+	} else if why := unstartable(v); why != "" {
+		wasFreshClone := v.Postgres.Data.FreshClone()
+		n.Update(func(s *state.State, _ time.Time) { s.Postgres.ClonedUnstartable(why, wasFreshClone) })
 	}
 	return nil
+}
+
+// confirmingRepair returns a start that also records the repair of data that didn't start.
+func confirmingRepair(start func(context.Context, *datanode.Node) error) func(context.Context, *datanode.Node) error {
+	return func(ctx context.Context, n *datanode.Node) error {
+		if err := start(ctx, n); err != nil {
+			return err
+		}
+
+		var found string
+		n.Update(func(s *state.State, _ time.Time) { found = s.Postgres.ConfirmRepair() })
+		if found != "" {
+			noteRepair(n, found)
+		}
+		return nil
+	}
 }
 
 func noteRepair(n *datanode.Node, found string) {
@@ -173,14 +192,20 @@ func inheritDamage(n *datanode.Node) {
 	n.Revise(found, nil)
 }
 
-// damageToRepair describes what the disk has done to the data; "" if a clone has another reason.
+// damageToRepair describes what the disk is known to have done to the data; "" if nothing is known.
 func damageToRepair(v *datanode.View) string {
 	switch d := &v.Postgres.Data; {
 	case d.Damage.Scope() > v.In.Peer.Disk.Damage:
 		return d.Damage.Worst().What
 	case !d.Complete && d.What != "" && !d.Interrupted:
 		return d.Why
-	case d.NeedsUpstream: // the first start after a rewind depends on the primary and its WAL
+	}
+	return ""
+}
+
+// unstartable returns why failed starts point to the data; "" if they don't.
+func unstartable(v *datanode.View) string {
+	if d := &v.Postgres.Data; d.NeedsUpstream { // the first start after a rewind depends on the primary and its WAL
 		return ""
 	}
 	return v.In.Local.Unstartable()

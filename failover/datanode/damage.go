@@ -54,9 +54,10 @@ type updater func(event func(*state.State, time.Time))
 func (n *Node) revise(update updater, found, passed damage.Verdict) {
 	revise := func(v damage.Verdict) damage.Verdict { return v.Without(passed...).With(found...) }
 	known := n.State().Postgres.Data.Damage
+	againstDisk := known.Where(func(f damage.Finding) bool { return f.Check != damage.Remedied && !f.RestsOnShortage() })
 	// First, so that the alarm about the disk is sent even if the process dies in between.
-	if len(revise(known)) == 0 && len(known) > len(known.Of(damage.Remedied)) {
-		n.ChangeRepair(func(r *postgres.Repair) { r.WithdrawnAt, r.Withdrawn = n.Now().UTC(), known.Worst().What })
+	if len(revise(known)) == 0 && len(againstDisk) > 0 {
+		n.ChangeRepair(func(r *postgres.Repair) { r.WithdrawnAt, r.Withdrawn = n.Now().UTC(), againstDisk.Worst().What })
 	}
 	for _, f := range found.Without(known...) {
 		n.Log.Error("this node's data is damaged: check the disk", "scope", f.Scope.String(), "found", f.What,
@@ -65,6 +66,10 @@ func (n *Node) revise(update updater, found, passed damage.Verdict) {
 	withdrawn := known.Without(revise(known)...)
 	n.Update(func(s *state.State, _ time.Time) { s.ReindexWithdrawn(withdrawn) })
 	for _, f := range withdrawn {
+		if f.RestsOnShortage() {
+			n.Log.Info("a finding is withdrawn, because a shortage had caused it", "found", f.What)
+			continue
+		}
 		n.Log.Warn("a finding is withdrawn, because its check passes now: check the disk", "found", f.What,
 			"dir", n.DataDir)
 	}

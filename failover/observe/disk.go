@@ -2,13 +2,21 @@ package observe
 
 import (
 	"context"
+	"time"
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/disk"
+	"kineshim/failover/state"
 )
 
 func watchDisk(ctx context.Context, n *datanode.Node) {
+	wasLow := false
 	n.Disk.Run(ctx, func(s disk.State) {
+		if wasLow && !s.Low {
+			n.Update(func(s *state.State, _ time.Time) { s.SpaceReturned() })
+		}
+		wasLow = s.Low
+
 		if t := s.Trouble(); t != "" {
 			n.Log.Warn("disk: "+t, "dir", n.DataDir)
 		} else {

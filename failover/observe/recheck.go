@@ -20,14 +20,15 @@ func recheck(ctx context.Context, n *datanode.Node) {
 
 	ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool { return !s.CanRecheck() })
 	defer cancel()
+	findings := before.FindingsToRecheck()
 	var r damage.Report
-	if known := before.Postgres.Data.Damage.Of(damage.FileScrub); len(known) > 0 {
+	if known := findings.Of(damage.FileScrub); len(known) > 0 {
 		r = n.Postgres.Scrub(ctx, damage.Request{
 			Covers: damage.KnownFindings, Pace: damage.Urgent, Progress: scrubProgress(n), Known: known,
 		})
 	}
 
-	passed, err := recheckTable(ctx, n, &before)
+	passed, err := recheckTable(ctx, n, &before, findings)
 	passed, err = slices.Concat(passed, r.Withdrawn), errors.Join(err, r.OwnErr)
 	// A check that crashes PostgreSQL must not delay the repair again.
 	if now := n.State(); !now.Current(before.Token()) {
@@ -44,9 +45,10 @@ func recheck(ctx context.Context, n *datanode.Node) {
 
 // recheckTable returns the findings about the table whose checks pass. The error is that of a check
 // which has neither passed nor met the damage again.
-func recheckTable(ctx context.Context, n *datanode.Node, s *state.State) (passed damage.Verdict, open error) {
-	data := &s.Postgres.Data
-	if len(data.Damage.Of(damage.TableEnd, damage.TableLoad, damage.TableRows)) == 0 {
+func recheckTable(
+	ctx context.Context, n *datanode.Node, s *state.State, findings damage.Verdict,
+) (passed damage.Verdict, open error) {
+	if len(findings.Of(damage.TableEnd, damage.TableLoad, damage.TableRows)) == 0 {
 		return nil, nil
 	}
 
@@ -54,7 +56,7 @@ func recheckTable(ctx context.Context, n *datanode.Node, s *state.State) (passed
 	defer cancel()
 	note := func(check damage.Check, err error) {
 		if err == nil {
-			passed = append(passed, data.Damage.Of(check)...)
+			passed = append(passed, findings.Of(check)...)
 		} else if !damage.IsSymptom(err) && damage.In(err).Scope == damage.None {
 			open = err
 		}
@@ -65,8 +67,8 @@ func recheckTable(ctx context.Context, n *datanode.Node, s *state.State) (passed
 	for _, check := range []damage.Check{damage.TableLoad, damage.TableRows} {
 		// A serving primary's scrub reads the rows, without a second keyspace.
 		leftToScrub := check == damage.TableRows && s.Primary.Session.Engine
-		if len(data.Damage.Of(check)) > 0 && !leftToScrub {
-			note(check, n.Engine.RecheckTable(ctx, check, data.Verified.Keys))
+		if len(findings.Of(check)) > 0 && !leftToScrub {
+			note(check, n.Engine.RecheckTable(ctx, check, s.Postgres.Data.Verified.Keys))
 		}
 	}
 	return passed, open

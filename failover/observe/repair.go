@@ -61,7 +61,7 @@ func (c *spaceChecker) check(_ context.Context, n *datanode.Node) {
 	}
 	err := n.Postgres.CheckCloneSpace(s.MayOutdoPeer())
 	c.next = n.Now().Add(cloneSpaceAgain)
-	n.Update(func(s *state.State, _ time.Time) { s.Repairs.SpaceChecked, s.Repairs.NoSpace = true, err })
+	n.Update(func(s *state.State, _ time.Time) { s.CloneSpaceChecked(err) })
 }
 
 // manageReplacedData sets aside or deletes the data that a clone has replaced, and lists what is set aside.

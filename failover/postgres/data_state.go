@@ -64,6 +64,9 @@ func (d DataState) Rewindable() bool {
 	return clean && d.CheckpointTimeline == d.Timeline
 }
 
+// FreshClone reports whether the data is a copy of the peer's that has never passed a scrub.
+func (d DataState) FreshClone() bool { return d.What == Cloned && d.Verified == Verified{} }
+
 // MayHaveBegunTimeline reports whether this node may have begun the data directory's timeline, and
 // not followed another node to it.
 func (d DataState) MayHaveBegunTimeline() bool {
@@ -158,8 +161,13 @@ type Repair struct {
 	HandedOverAt time.Time `json:"handedOverAt,omitzero"`
 }
 
-// Upgraded is DataState.What for a data directory that Adopt has moved into place.
-const Upgraded = "upgrade"
+// Values of DataState.What.
+const (
+	// Cloned is for a data directory that Clone has created.
+	Cloned = "clone"
+	// Upgraded is for a data directory that Adopt has moved into place.
+	Upgraded = "upgrade"
+)
 
 // Tail is the WAL that a standby has beyond the point at which the peer's history left its own.
 type Tail struct {

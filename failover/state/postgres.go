@@ -30,6 +30,11 @@ type Postgres struct {
 	walMissing                 bool
 	// snapshotPending and followFailed describe the last failed start; see decide.Local.
 	snapshotPending, followFailed bool
+	// unconfirmedRepair is why a clone has replaced data that didn't start, until the clone's own start
+	// has a result.
+	unconfirmedRepair string
+	// reclonePause is how many starts of a fresh clone must fail before the data is blamed.
+	reclonePause int
 
 	// ReplicaEpoch is the epoch in which this process began its in-memory replica; 0: it has none.
 	ReplicaEpoch uint64
@@ -51,7 +56,7 @@ func (p *Postgres) StartFailed(err error) {
 		p.dataFailures, p.walMissing = 0, false
 		return
 	}
-	if damage.LacksAccess(err) {
+	if damage.LacksAccess(err) || damage.LacksResources(err) {
 		return
 	}
 
@@ -62,6 +67,11 @@ func (p *Postgres) StartFailed(err error) {
 		if errors.Is(err, other) {
 			return
 		}
+	}
+
+	p.unconfirmedRepair = ""
+	if p.recloneWaits() {
+		return
 	}
 
 	p.dataFailures++

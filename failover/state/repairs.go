@@ -31,10 +31,13 @@ type Repairs struct {
 	// SetAside lists the data directories that only an operator may delete.
 	SetAside []string
 
-	// requests counts the start of the process and each shimctl verify. A restart of PostgreSQL doesn't
-	// count, or a finding that only shows after a promotion would cause one promotion after another.
+	// requests counts the start of the process, each shimctl verify, and each return of free space. A
+	// restart of PostgreSQL doesn't count, or a finding that only shows after a promotion would cause one
+	// promotion after another.
 	requests, answered uint64
-	recheck, clone     backoff
+	// errorsOnly is true if the recheck covers only the findings that rest on an error.
+	errorsOnly     bool
+	recheck, clone backoff
 	// extraClone is true if an operator allows one clone beyond maxRepairClones.
 	extraClone bool
 }
@@ -46,13 +49,46 @@ func (r *Repairs) RecheckPending() bool { return r.answered < r.requests }
 func (s *State) RetryRepairs() {
 	r, data := &s.Repairs, &s.Postgres.Data
 	s.Reindexing.retry.until = time.Time{}
+	s.Postgres.reclonePause = 0
 	if len(data.Damage) == 0 {
 		return
 	}
 
 	r.requests++
+	r.errorsOnly = false
 	r.clone = backoff{}
 	r.extraClone = data.Repair.Clones >= maxRepairClones
+}
+
+// SpaceReturned asks for a recheck of the findings that a lack of space may have caused.
+func (s *State) SpaceReturned() {
+	r := &s.Repairs
+	if !slices.ContainsFunc(s.Postgres.Data.Damage, damage.Finding.RestsOnError) {
+		return
+	}
+
+	if unfinished := r.RecheckPending() || r.recheck.err != nil; !unfinished {
+		r.errorsOnly = true
+	}
+	r.requests++
+}
+
+// CloneSpaceChecked takes the reason why a clone doesn't fit, or nil. When it begins to fit, a recheck
+// precedes the clone.
+func (s *State) CloneSpaceChecked(noSpace error) {
+	r := &s.Repairs
+	if r.NoSpace != nil && noSpace == nil {
+		s.SpaceReturned()
+	}
+	r.SpaceChecked, r.NoSpace = true, noSpace
+}
+
+// FindingsToRecheck returns the findings that the next recheck covers.
+func (s *State) FindingsToRecheck() damage.Verdict {
+	if s.Repairs.errorsOnly {
+		return s.Postgres.Data.Damage.Where(damage.Finding.RestsOnError)
+	}
+	return s.Postgres.Data.Damage
 }
 
 // CanRecheck reports whether PostgreSQL is in recovery, or serves.
@@ -78,7 +114,16 @@ func (s *State) EndRecheck(before *State, err error, now time.Time) {
 		return
 	}
 
+	if damage.LacksResources(err) { // nothing announces free memory or descriptors, so the pause doesn't grow
+		r.recheck = backoff{}
+	}
 	r.recheck.failed(err, recheckRetry, now)
+}
+
+// awaitsResources reports whether a shortage may explain all findings, and has prevented their recheck.
+func (s *State) awaitsResources() bool {
+	all := s.Postgres.Data.Damage
+	return damage.LacksResources(s.Repairs.recheck.err) && len(all.Where(damage.Finding.RestsOnError)) == len(all)
 }
 
 // CloneFailed delays the next attempt to repair the data. The pause grows only if each attempt
@@ -117,6 +162,8 @@ func (s *State) RepairObstacle(now time.Time) (obstacle string, cause error) {
 		return pb.RepairGaveUp, nil
 	case r.NoSpace != nil:
 		return pb.RepairNoSpace, r.NoSpace
+	case s.awaitsResources():
+		return pb.RepairChecking, s.Repairs.recheck.err
 	case r.clone.waits(now):
 		return pb.RepairCloneFailed, r.clone.err
 	}
@@ -137,8 +184,8 @@ func (s *State) PreviousMayBeOnlyCopy() bool {
 func (s *State) PreviousIsExpendable() bool {
 	pg := &s.Postgres
 	known := !pg.Inspecting && pg.Unread == "" && pg.Data.Complete && !s.Clones()
-	return known && pg.Data.Repair.Clones == 0 &&
-		max(pg.Data.Damage.Scope(), DamageOf(s.Peer.Last)) < damage.Applications
+	followsRepair := pg.Data.Repair.Clones > 0 || pg.unconfirmedRepair != ""
+	return known && !followsRepair && max(pg.Data.Damage.Scope(), DamageOf(s.Peer.Last)) < damage.Applications
 }
 
 // Clones reports whether a clone is in progress.

@@ -103,9 +103,9 @@ func (b *Builder) clone(ctx context.Context, job cloneJob) error {
 		}
 	}
 	if b.keepsPrevious(job.old) {
-		return b.exchangeDataDir(ctx, fresh, "clone", true)
+		return b.exchangeDataDir(ctx, fresh, postgres.Cloned, true)
 	}
-	return b.replaceDataDir(ctx, fresh, "clone")
+	return b.replaceDataDir(ctx, fresh, postgres.Cloned)
 }
 
 // copyUsable is copyPeer, with another attempt for each obstacle that may be removed.
