@@ -37,15 +37,15 @@ type Config struct {
 	Node config.Node
 	// SharedSettings returns the YAML that a new server copies into its file.
 	SharedSettings func() (string, error)
-	// PostgresBits returns the word size of this node's PostgreSQL.
-	PostgresBits func() int
-	Identity     member.Identity
-	Agent        *datanode.Node
-	Voter        *raftwitness.Node
-	Renewer      *certs.Renewer
-	Hosts        *hostcache.Cache
-	Limits       *ports.Limits
-	Log          *slog.Logger
+	// PostgresBuild describes this node's PostgreSQL.
+	PostgresBuild func() join.Build
+	Identity      member.Identity
+	Agent         *datanode.Node
+	Voter         *raftwitness.Node
+	Renewer       *certs.Renewer
+	Hosts         *hostcache.Cache
+	Limits        *ports.Limits
+	Log           *slog.Logger
 }
 
 // Service is the node's control.Enroller, and the join.Cluster behind its tokens.
@@ -182,7 +182,7 @@ func (c cluster) View() (join.View, error) {
 	if view.PostgresMajor == 0 {
 		return view, join.NotYet("PostgreSQL has not started on " + self)
 	}
-	view.PostgresBits = c.cfg.PostgresBits()
+	view.Build = c.cfg.PostgresBuild()
 	for _, v := range c.cfg.Agent.VIPStates() {
 		if address, err := netip.ParseAddr(v.Address); err == nil {
 			view.VIPs = append(view.VIPs, address)

@@ -46,9 +46,9 @@ type Client struct {
 	// founder reaches it. For a replacement, the request already has the addresses to use by default,
 	// and the cluster's version of PostgreSQL.
 	SetAddresses func(q *Request, local net.IP) error
-	// FindPostgres returns the word size of a major version on this machine, or an error if it can't
+	// FindPostgres returns the build of a major version on this machine, or an error if it can't
 	// be used. A witness leaves it nil.
-	FindPostgres func(major int) (bits int, err error)
+	FindPostgres func(major int) (Build, error)
 	// Admitted, if set, is called once by Join, as soon as the shared settings are known. A founder
 	// before 0.6.0 sends them only with the enrollment.
 	Admitted func(Answer, Request)
@@ -85,7 +85,7 @@ func (cl Client) Join(ctx context.Context) (member.Enrolment, Answer, error) {
 	unknownSince := time.Now()
 	for {
 		a, q, err := cl.request(ctx, key)
-		cl.Request.PostgresMajor, cl.Request.PostgresBits = q.PostgresMajor, q.PostgresBits // it is negotiated once
+		cl.Request.PostgresMajor, cl.Request.Build = q.PostgresMajor, q.Build // it is negotiated once
 
 		settingsKnown := a.Settings != "" || a.Enrolment != nil
 		if err == nil && settingsKnown && cl.Admitted != nil {

@@ -25,15 +25,15 @@ func TestClient_NegotiatesPostgres(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFounder(t)
-			f.host.PostgresBits = c.founderBits
+			f.host.Build.Bits = c.founderBits
 
 			v := f.visit(t, f.data, "b")
-			v.Request.PostgresMajor, v.Request.PostgresBits = c.offered, c.installed[c.offered]
-			v.FindPostgres = func(major int) (int, error) {
+			v.Request.PostgresMajor, v.Request.Bits = c.offered, c.installed[c.offered]
+			v.FindPostgres = func(major int) (Build, error) {
 				if bits, ok := c.installed[major]; ok {
-					return bits, nil
+					return Build{Bits: bits}, nil
 				}
-				return 0, errors.New("not installed")
+				return Build{}, errors.New("not installed")
 			}
 			key, err := v.key()
 			if err != nil {
@@ -58,7 +58,37 @@ func TestClient_NegotiatesPostgres(t *testing.T) {
 	}
 }
 
-func TestReplacements_RefuseAnotherWordSize(t *testing.T) {
+func TestServer_ComparesLZ4(t *testing.T) {
+	with, without := new(true), new(false)
+	for name, c := range map[string]struct {
+		founder, joiner *bool
+		remedy          string
+	}{
+		"both have it":           {with, with, ""},
+		"neither has it":         {without, without, ""},
+		"the joiner lacks it":    {with, without, "Install a build with lz4 on this machine"},
+		"the founder lacks it":   {without, with, "Install a build with lz4 on the other server"},
+		"unknown here":           {with, nil, ""},
+		"unknown at the founder": {nil, without, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFounder(t)
+			f.host.Build.LZ4 = c.founder
+			v := f.visit(t, f.data, "b")
+			v.Request.LZ4 = c.joiner
+
+			_, _, err := v.Check(t.Context())
+			if c.remedy == "" && err != nil {
+				t.Errorf("Check() = %v, want nil", err)
+			}
+			if c.remedy != "" && (!errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.remedy)) {
+				t.Errorf("Check() = %v, want a refusal with %q", err, c.remedy)
+			}
+		})
+	}
+}
+
+func TestReplacements_RefuseAnotherBuild(t *testing.T) {
 	c := newReplacing(t, Terms{})
 	key, err := pki.NewKey()
 	if err != nil {
@@ -66,14 +96,16 @@ func TestReplacements_RefuseAnotherWordSize(t *testing.T) {
 	}
 	at := c.members[1]
 	q := Request{Secret: c.token.Secret[:], Name: "b", Raft: at.Raft, Peer: at.Peer, Postgres: at.Postgres}
-	q.PostgresBits = 32
 	if q.CSR, err = pki.Request(key); err != nil {
 		t.Fatal(err)
 	}
 
-	_, err = c.server().answer(t.Context(), q, "192.0.2.2", c.now)
-	if err == nil || !strings.Contains(err.Error(), "word size") {
-		t.Errorf("answer() = %v, want a refusal for the word size", err)
+	for reason, build := range map[string]Build{"word size": {Bits: 32}, "lz4": {Bits: 64, LZ4: new(false)}} {
+		q.Build = build
+		_, err = c.server().answer(t.Context(), q, "192.0.2.2", c.now)
+		if err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("answer() = %v, want a refusal that names %s", err, reason)
+		}
 	}
 	if err := c.machine("192.0.2.2")(); err != nil {
 		t.Errorf("the token after the refusal: %v", err)

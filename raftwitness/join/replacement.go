@@ -59,8 +59,8 @@ type View struct {
 	// VIPs are the virtual addresses, which no member may have as its own.
 	VIPs          []netip.Addr
 	PostgresMajor int
-	// PostgresBits is the word size of this node's PostgreSQL; 0 if it is unknown.
-	PostgresBits int
+	// Build describes this node's PostgreSQL.
+	Build Build
 	// Settings is YAML with the configuration that both data nodes share.
 	Settings string
 }
@@ -161,7 +161,10 @@ func (r *Replacements) answer(ctx context.Context, q Request, from string, now t
 	if err := checkRemoteSupport(q, view.Members); err != nil {
 		return Answer{}, err
 	}
-	if err := checkWordSize(q.PostgresBits, view.PostgresBits); err != nil {
+	if err := checkWordSize(q.Bits, view.Build.Bits); err != nil {
+		return Answer{}, err
+	}
+	if err := checkLZ4(q.LZ4, view.Build.LZ4); err != nil {
 		return Answer{}, err
 	}
 	next := q.peer(current.Role, current.ServerID)

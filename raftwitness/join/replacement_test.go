@@ -78,7 +78,7 @@ func (c *replacing) machine(host string) func() error {
 }
 
 func (c *replacing) View() (View, error) {
-	return View{Primary: "a", Members: c.members, PostgresBits: 64}, nil
+	return View{Primary: "a", Members: c.members, Build: Build{Bits: 64, LZ4: new(true)}}, nil
 }
 
 func (c *replacing) Joined(server string) bool { return server == c.joined }

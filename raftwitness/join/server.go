@@ -38,8 +38,9 @@ type Server struct {
 	Settings func() (string, error)
 	// K3s, if set, returns Enrolment.K3s.
 	K3s func() (json.RawMessage, error)
-	// PostgresMajor is the major version of the founder's PostgreSQL, and PostgresBits its word size.
-	PostgresMajor, PostgresBits int
+	// PostgresMajor is the major version of the founder's PostgreSQL, and Build describes it.
+	PostgresMajor int
+	Build         Build
 	// VIPs are the cluster's virtual addresses, which no member may have as its own.
 	VIPs []netip.Addr
 	// Current returns the current server ID of a member, so that a joiner that was replaced since is
@@ -177,13 +178,13 @@ func (h *Server) fits(q Request, joiner Joiner) error {
 	}
 
 	// The word size comes first: installing another version wouldn't help.
-	if err := checkWordSize(q.PostgresBits, h.PostgresBits); err != nil {
+	if err := checkWordSize(q.Bits, h.Build.Bits); err != nil {
 		return err
 	}
 	if q.PostgresMajor != h.PostgresMajor {
 		return otherMajorError{joiner: q.PostgresMajor, founder: h.PostgresMajor}
 	}
-	return nil
+	return checkLZ4(q.LZ4, h.Build.LZ4)
 }
 
 func (h *Server) enroll(f *Bootstrap, joiner Joiner, csr []byte, now time.Time) (*member.Enrolment, error) {

@@ -34,8 +34,8 @@ type Request struct {
 	Postgres string `json:"postgres,omitempty"`
 	// PostgresMajor is the major version of its PostgreSQL; 0 if it has none.
 	PostgresMajor int `json:"postgresMajor,omitempty"`
-	// PostgresBits is the word size of that PostgreSQL; 0 if it is unknown.
-	PostgresBits int `json:"postgresBits,omitempty"`
+	// Build describes that PostgreSQL.
+	Build
 	// Dry asks whether the joiner would be admitted, and changes nothing.
 	Dry bool `json:"dry,omitempty"`
 	// DialBack asks the server to try a connection to Raft, in a dry request.

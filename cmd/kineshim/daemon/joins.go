@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kineshim/cmd/kineshim/enrol"
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/node/replacement"
 	"kineshim/raftwitness/join"
 )
@@ -49,7 +48,7 @@ func (n *node) startReplacements(ctx context.Context) (stop func() error, err er
 	n.enroller = replacement.New(ctx, replacement.Config{
 		Node: n.cfg, Identity: n.id, Agent: n.agent.Node, Voter: n.raft, Renewer: n.renewer,
 		SharedSettings: n.sharedSettings, Hosts: n.hosts, Limits: n.limits, Log: n.log,
-		PostgresBits: func() int { return pgexec.WordBits(n.pg.Runner.BinDir()) },
+		PostgresBuild: func() join.Build { return enrol.PostgresBuild(ctx, n.pg, n.pg.Runner.BinDir()) },
 	}, n.listener)
 	return n.group.Worker(n.enroller.FollowWitness)(ctx)
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"kineshim/cmd/internal/setup"
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/pki/clientcerts"
@@ -256,14 +255,14 @@ func (s nodeSetup) newClient(ctx context.Context, t join.Token, stdout io.Writer
 		return v, err
 	}
 
-	v.FindPostgres = func(major int) (bits int, err error) {
+	v.FindPostgres = func(major int) (join.Build, error) {
 		dir, err := pg.ProgramsOf(ctx, major)
 		if err != nil {
-			return 0, err
+			return join.Build{}, err
 		}
-		return pgexec.WordBits(dir), nil
+		return PostgresBuild(ctx, pg, dir), nil
 	}
-	v.Request.PostgresBits = pgexec.WordBits(pg.Runner.BinDir())
+	v.Request.Build = PostgresBuild(ctx, pg, pg.Runner.BinDir())
 	v.Request.PostgresMajor, err = pg.MajorVersion(ctx)
 	return v, err
 }

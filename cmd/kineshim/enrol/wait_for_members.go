@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3s/k3ssetup"
@@ -163,6 +162,6 @@ func NewHost(ctx context.Context, path string, cfg config.Node, currentServerID 
 		Settings: func() (string, error) { return config.SharedSettings(path) },
 		K3s:      func() (json.RawMessage, error) { return k3ssetup.ReadEncoded(cfg.DataDir) },
 		VIPs:     vips, Current: currentServerID, Log: log,
-		PostgresMajor: major, PostgresBits: pgexec.WordBits(pg.Runner.BinDir()),
+		PostgresMajor: major, Build: PostgresBuild(ctx, pg, pg.Runner.BinDir()),
 	}, nil
 }

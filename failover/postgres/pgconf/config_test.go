@@ -111,4 +111,12 @@ func TestWALCompression_IsLZ4IfAvailable(t *testing.T) {
 	if a.Value(ctx, query) != "t" {
 		t.Errorf("wal_compression is %s", a.Value(ctx, `SHOW wal_compression`))
 	}
+
+	want := a.Value(ctx, `SELECT 'lz4' = ANY (enumvals) FROM pg_settings WHERE name = 'default_toast_compression'`) == "t"
+	if has, known := a.Conf.HasLZ4(ctx, a.Runner.BinDir()); has != want || !known {
+		t.Errorf("HasLZ4() = %v, %v; want %v, true", has, known, want)
+	}
+	if _, known := a.Conf.HasLZ4(ctx, t.TempDir()); known {
+		t.Error("HasLZ4() has an answer without any programs")
+	}
 }

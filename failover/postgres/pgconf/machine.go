@@ -2,10 +2,12 @@ package pgconf
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 
+	"kineshim/failover/postgres"
 	"kineshim/internal/process/memory"
 )
 
@@ -42,6 +44,13 @@ func (w *Writer) detectLZ4(ctx context.Context) {
 	if trySettings(ctx, dir, map[string]string{"wal_compression": "lz4"}, w.dir.User.Apply) == nil {
 		w.lz4BinDir.Store(&dir)
 	}
+}
+
+// HasLZ4 reports whether the programs in binDir were built with lz4. It tries the compression of values,
+// because version 14 has none for WAL.
+func (w *Writer) HasLZ4(ctx context.Context, binDir string) (has, known bool) {
+	err := trySettings(ctx, binDir, map[string]string{"default_toast_compression": "lz4"}, w.dir.User.Apply)
+	return err == nil, err == nil || errors.Is(err, postgres.ErrSettings)
 }
 
 // syncMethod chooses how a server that starts in recovery syncs its files. One syncfs is much faster
