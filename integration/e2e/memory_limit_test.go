@@ -32,7 +32,7 @@ func (r *rig) emergencyScript(ctx context.Context, t *testing.T, node string) *e
 	return exec.CommandContext(ctx, "sh", "-c", strings.ReplaceAll(script, socket, r.SocketPath(node)))
 }
 
-// Only the standby is small. Its limit is 16 MiB, or about 25,000 of these keys.
+// Only the standby is small. Its limit is 16 MiB, or about 73,000 of these keys.
 func TestMemoryLimit_AlarmRefusalAndWayOut(t *testing.T) {
 	testenv.Root(t)
 	testenv.Program(t, "etcdctl")
@@ -47,11 +47,11 @@ func TestMemoryLimit_AlarmRefusalAndWayOut(t *testing.T) {
 		r.reports(t, cluster.B, cluster.Passing(code, ""))
 	}
 
-	keys := clusterload.Filler{Prefix: "/registry/events/" + strings.Repeat("n", 500) + "/"}
+	keys := clusterload.Filler{Prefix: "/registry/events/" + strings.Repeat("n", 95) + "/"}
 	r.create(t, cluster.A, "/registry/pods/kept")
-	must(t, keys.Add(ctx, r.clients[cluster.B], 20_000))
+	must(t, keys.Add(ctx, r.clients[cluster.B], 55_000))
 	r.reports(t, cluster.B, cluster.Failing(health.KeysNearLimit, ""))
-	if err := keys.Add(ctx, r.clients[cluster.B], 10_000); !errors.Is(err, rpctypes.ErrNoSpace) {
+	if err := keys.Add(ctx, r.clients[cluster.B], 30_000); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatalf("error %v after %d keys; want NOSPACE", err, keys.Count)
 	}
 	r.reports(t, cluster.A, cluster.Failing(health.KeysRefused, ""))

@@ -82,10 +82,10 @@ func (l limits) restorable(size mvcc.Size) int64 {
 	return max(percentOf(l.regular(), restorePercent), l.effective(), size.Keys)
 }
 
-// deletable returns the working memory for one request's deletions: what the index leaves of Go's soft
-// limit.
+// deletable returns the working memory for one request's deletions. Together with the index and the
+// collector's headroom, it stays within Go's soft limit.
 func (l limits) deletable(size mvcc.Size) int64 {
-	return max(l.memory.Bytes/2-size.Total(), l.alwaysDeletable())
+	return max(l.memory.Bytes/8*3-size.Total(), l.alwaysDeletable())
 }
 
 // alwaysDeletable lets an operator delete keys that are far over the limit.
