@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/decide"
+	"kineshim/failover/disk"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgfixture"
 	"kineshim/internal/record/recordtest"
@@ -46,6 +47,22 @@ func failUntilCloned(t *testing.T, ctx context.Context, f nodetest.Node) (starts
 		t.Errorf("a repair is recorded before the clone has started: %+v", repair)
 	}
 	return starts
+}
+
+type fullDisk struct{ datanode.Disk }
+
+func (fullDisk) State() disk.State { return disk.State{Low: true, Full: true} }
+
+func TestStart_FailureOnAFullDiskIsNoReasonToClone(t *testing.T) {
+	ctx := pgfixture.Context(t)
+	_, f := unstartableStandby(t, ctx)
+	f.Disk = fullDisk{}
+	if err := start(ctx, f.Node); err == nil {
+		t.Fatal("PostgreSQL has started")
+	}
+	if n := f.View().In.Local.StartFailures; n != 0 {
+		t.Errorf("%d starts are blamed on the data", n)
+	}
 }
 
 func TestClone_IsARepairOnceItStarts(t *testing.T) {

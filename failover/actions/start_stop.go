@@ -67,6 +67,10 @@ type starter func(context.Context, func(postgres.Progress)) error
 func startBy(ctx context.Context, n *datanode.Node, launch starter) error {
 	defer showProgress(n)(postgres.Progress{})
 	failed := func(err error) error {
+		// On a full disk, PostgreSQL may be unable to log why it has failed.
+		if n.View().In.Local.Disk.Full && !errors.Is(err, postgres.ErrNoResources) {
+			err = fmt.Errorf("%w: %w", postgres.ErrNoResources, err)
+		}
 		if ctx.Err() == nil { // a canceled start says nothing about the data
 			n.Update(func(s *state.State, _ time.Time) { s.Postgres.StartFailed(err) })
 		}
