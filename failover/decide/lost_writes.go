@@ -28,9 +28,7 @@ func (in *Input) MayHoldLostWrites() bool {
 		// A replaced server may have followed a copy of the primary. If its PostgreSQL doesn't start, it
 		// probably has a new clone, and keeping each of those would fill the disk.
 		return in.Reenrolled && !local.StartFailed
-	case in.Reenrolled: // it may be the side of a split that never met the other one
-		return true
-	case rec.EpochState().MustCheckLostWrites, in.Raft.WasSplit, in.mayBeOverruled():
+	case rec.EpochState().MustCheckLostWrites, in.MayHaveOwnTimelines(), in.mayBeOverruled():
 		return true
 	case wroteItsTimeline: // its successor was verified, so its extra WAL was never acknowledged
 		return false
@@ -49,7 +47,7 @@ func (in *Input) followedPrimary() bool {
 }
 
 // MayHaveOwnTimelines reports whether this node may have served on timelines that the primary never
-// saw, as one side of a split.
+// saw, as one side of a split. It may have been replaced before the two sides met.
 func (in *Input) MayHaveOwnTimelines() bool {
 	return (in.Raft.WasSplit || in.Reenrolled) && !in.followedPrimary()
 }

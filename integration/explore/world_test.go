@@ -107,6 +107,7 @@ func (w *world) boot(n *node) {
 // powerOff ends a server's kineshim and its PostgreSQL, and with them the faults of either.
 func (w *world) powerOff(n *node) {
 	w.exit(n)
+	n.promotionInterrupted = n.hasUnservedTimeline() // a requested stop takes effect only now
 	n.machine, n.process.record = machine{}, n.storedRecord
 	n.db.startIsSlow, n.db.startFails, n.db.startFailed, n.db.copying = false, false, false, false
 }

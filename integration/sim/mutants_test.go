@@ -25,6 +25,8 @@ var (
 	soloUnchecked = inside(inState, "func (s *State) BeginSolo(env *Env) bool {", "return true")
 	grantIgnored  = inside(inActions, "rec *record.Record, nonce string) error {", "return nil")
 	neverForfeits = skip(inElection, "l.forfeited = max(l.forfeited, term)")
+
+	forgetsReplacement = skip(inDatanode, "env.Reenrolled = env.Record.IsUnpairedReplacement(n.ServerID)")
 )
 
 func broken(name, rule string, by killer, patches ...patch) mutant {
@@ -247,6 +249,8 @@ var mutants = []mutant{
 		inside(inDecide, "func (in *Input) promotionMayLoseWrites() bool {", "return false")),
 	broken("tail-unchecked", "after an unverified promotion, the other node saves its writes before it is rebuilt",
 		byScenario("a late standby saves"), inside(inDecide, "func (in *Input) MayHoldLostWrites() bool {", "return false")),
+	broken("replaced-unchecked", "a replaced server saves its writes before it is rebuilt",
+		byScenario("one side of a split is replaced"), forgetsReplacement),
 	broken("unreadable-tail-deleted", "a node that can't list such writes keeps its data directory",
 		byScenario("a late standby that doesn't start"),
 		inside(inDecide, "func (in *Input) MayHoldLostWrites() bool {", "if in.Local.StartFailed { return false }")),

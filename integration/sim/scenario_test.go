@@ -17,13 +17,13 @@ func scenarios() []scenario {
 	return slices.Concat(labScenarios, recoveryScenarios, raceScenarios, statusScenarios, stopScenarios, levelScenarios,
 		damageScenarios, repairScenarios, staleFactScenarios, waitScenarios, honestScenarios, waiverScenarios,
 		rejoinScenarios, corruptWALScenarios, remoteScenarios, copyScenarios, lostWALScenarios, exploredScenarios,
-		pausedVMScenarios)
+		pausedVMScenarios, replacedSideScenarios)
 }
 
 func (s scenario) simulate(t *testing.T, seed uint64, inputs *coverage) {
 	o := options{seed: seed, timing: defaultTiming, skew: 0.01, snapshotAfter: 8, clientEvery: 100 * ms}
 	o.upgraded = slices.ContainsFunc(levelScenarios, func(l scenario) bool { return l.name == s.name })
-	remote := slices.Concat(remoteScenarios, copyScenarios)
+	remote := slices.Concat(remoteScenarios, copyScenarios, replacedSideScenarios)
 	o.remote = slices.ContainsFunc(remote, func(r scenario) bool { return r.name == s.name })
 	simulate(t, o, inputs, func(w *world) {
 		w.await("a writes", 5*second, w.a.writes())

@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"kineshim/integration/harness/cluster"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
-
-// In these tests, the scan of the standby's unreplayed WAL is not part of a quick takeover.
 
 func TestCorruptWAL_ServeAloneNeedsForce(t *testing.T) {
 	begin(t, false)
@@ -54,17 +54,21 @@ func TestUncheckedWAL_TakeoverWaitsForTheScan(t *testing.T) {
 	r.must(r.FreezeProcess(b, "startup"))
 	file, _ := r.walPosition(a)
 	r.asShop(a, "INSERT INTO acknowledged VALUES ('unchecked')")
+
+	// PostgreSQL has the file open. The scan finds a directory in its place, which is no sign of damage.
 	path := filepath.Join(r.DataDir(b), file)
-	r.must(os.Chmod(path, 0))
+	r.must(os.Mkdir(path+".other", 0o755))
+	exchange := func() { r.must(unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, path+".other", unix.RENAME_EXCHANGE)) }
+	exchange()
 	r.cutPower(a)
 
 	r.advice(b, `shimctl promote \S+ --force`)
 	if s := r.status(b); !cluster.Self(s).AwaitsWALCheck() || isDamaged(s) || s.GetPrimary() != r.Name(a) {
 		t.Fatalf("want %s to wait for its check, without a finding: %s", b, statusText(s))
 	}
-	r.runStatus(b, "permission denied")
+	r.runStatus(b, "is a directory")
 
-	r.must(os.Chmod(path, 0o600))
+	exchange()
 	r.untilStatus(b, b+" begins an epoch", func(s *proto.StatusResponse) bool { return s.GetPrimary() == r.Name(b) })
 	r.must(r.ThawNode(b))
 	r.serves(b)
