@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
@@ -27,6 +29,8 @@ type histories struct {
 	// older is true for a voter of an older version, in tests. It compares nothing.
 	older bool
 	log   *slog.Logger
+	// metAt is when this process first met another history; nil if it hasn't since the last split ended.
+	metAt atomic.Pointer[time.Time]
 }
 
 // comparingVoter is what histories needs of its Node.
@@ -52,17 +56,42 @@ func openHistories(n *Node, dataDir string) *histories {
 	}
 }
 
-// compare returns an error if the server's committed history contradicts this voter's. The voter that
-// has applied less can't see that, so it accepts the other one's finding.
+// compare stores a split and returns an error, if the history of a verified server differs.
 func (h *histories) compare(server string, claim incarnation.Claim) error {
+	if h.differs(server, claim) {
+		return h.noteSplit(server)
+	}
+	return nil
+}
+
+// differs reports whether the server's committed history contradicts this voter's. The voter that has
+// applied less can't see that, so it accepts the other one's finding. It stores no split, which would
+// also exclude the original of a copy.
+func (h *histories) differs(server string, claim incarnation.Claim) bool {
 	r, index := h.voter.Record()
 	foundHere := h.isSplitFrom(server) || (!h.older && r.Contradicts(index, claim.History))
 	foundThere := slices.Contains(claim.SplitFrom, h.identity.ServerID)
 
-	if foundHere || foundThere {
-		return h.noteSplit(server)
+	if !foundHere && !foundThere {
+		return false
 	}
-	return nil
+
+	h.metAt.CompareAndSwap(nil, new(time.Now()))
+	return true
+}
+
+// isBehind reports whether this voter has applied too little to compare the claim's history itself.
+func (h *histories) isBehind(claim incarnation.Claim) bool {
+	r, index := h.voter.Record()
+	return claim.History.Generation == r.GenerationID && claim.History.Index > index
+}
+
+// sinceMet returns how long this voter has known of another history; 0 if it knows of none.
+func (h *histories) sinceMet() time.Duration {
+	if at := h.metAt.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return 0
 }
 
 // noteConflict takes in that a leader lacks an entry that is committed here. The histories may not differ
@@ -115,6 +144,7 @@ func (h *histories) forgetEndedSplit() {
 		return
 	}
 
+	h.metAt.Store(nil)
 	if err := h.splits.Clear(); err != nil {
 		h.log.Warn("can't forget the split that has ended", "error", err)
 	}

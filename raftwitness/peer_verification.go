@@ -3,7 +3,6 @@ package raftwitness
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"kineshim/internal/netio/hostcache"
@@ -69,6 +68,7 @@ func (n verifier) Claim(rival string) incarnation.Claim {
 
 	r, index := n.Record()
 	c.Witnesses, c.History = n.witnessRuns.known(), r.Mark(index)
+	c.Yields = c.Witnesses != nil && n.yields()
 	for _, m := range n.histories.splitFrom() {
 		c.SplitFrom = append(c.SplitFrom, m.ServerID)
 	}
@@ -124,6 +124,7 @@ func (n verifier) Admit(c transport.Call) error {
 	if _, ok := c.Message.(transport.Departed); ok { // from a deathwatch, which has no log to verify
 		return nil
 	}
+	n.compareBeforeAdopting(c)
 	// A version that is too old needs its certificate to rejoin later.
 	if err := n.verify(c.From, c.Claim); err != nil || renews {
 		return err
@@ -159,7 +160,7 @@ func (n verifier) verify(server string, claim incarnation.Claim) error {
 		return err
 	}
 	if why := n.duplicate(m, claim); why != "" {
-		return n.refuse(server, m, incarnation.Duplicated, why)
+		return n.refuse(m, claim, incarnation.Duplicated, why)
 	}
 
 	if m.Role == record.Witness && known.IsNew(claim) {
@@ -170,9 +171,9 @@ func (n verifier) verify(server string, claim incarnation.Claim) error {
 
 	b, why, err := n.registry.Accept(server, claim)
 	if b != "" {
-		return n.refuse(server, m, b, why)
+		return n.refuse(m, claim, b, why)
 	}
-	if err == nil {
+	if err == nil && !n.keepsOwnWitness(server, claim) {
 		n.witnessRuns.adopt(server, claim)
 	}
 	return err
@@ -192,15 +193,7 @@ func (n verifier) judge(m record.Member, known incarnation.Known, claim incarnat
 	if breach == "" {
 		return nil
 	}
-
-	// The other server's witness lacks this side's terms and entries. If it were voided for that, the
-	// side that still serves would lose its majority.
-	other, _ := n.otherServer()
-	isOthersWitness := known.Adopted && !known.Contested && claim.RunID() == known.RunID()
-	if isOthersWitness && n.histories.isSplitFrom(other.ServerID) {
-		return errors.New(n.histories.explainSplit(m))
-	}
-	return n.refuse(m.ServerID, m, breach, why)
+	return n.refuse(m, claim, breach, why)
 }
 
 // duplicate detects a copy of a running voter. When a known voter has started a new run, this voter asks
@@ -310,8 +303,13 @@ func lostBecause(r *record.Record) string {
 }
 
 // refuse returns the error for a server that is refused permanently, and logs it at a limited rate.
-func (n verifier) refuse(server string, m record.Member, b incarnation.Breach, why string) error {
+func (n verifier) refuse(m record.Member, claim incarnation.Claim, b incarnation.Breach, why string) error {
+	server := m.ServerID
 	r := &incarnation.Refusal{Breach: b, Why: b.Explain(server, why, m)}
+	if err := n.spare(m, claim, r.Why); err != nil {
+		return err
+	}
+
 	if n.cfg.Identity.Role == record.Witness { // data nodes need no proof, and their replies are already long
 		r.Proof = n.registry.StatementOf(server)
 	}
@@ -337,9 +335,8 @@ func (n verifier) Refused(server string, r transport.Reply) {
 		return
 	}
 
-	// A voter that has found a split refuses every call, so this is the only way to learn from it.
-	foundSplit := slices.Contains(r.Claim.SplitFrom, n.cfg.Identity.ServerID)
-	if foundSplit && !r.Claim.Void && n.verify(server, r.Claim) == nil {
+	// A voter of the other side of a split refuses every call, so this is the only way to learn from it.
+	if n.histories.differs(server, r.Claim) && !r.Claim.Void && n.verify(server, r.Claim) == nil {
 		_ = n.histories.compare(server, r.Claim) // the connection has failed already
 		return
 	}

@@ -23,6 +23,7 @@ type witnessRuns struct {
 	group    *transport.Group
 	// lastIndex returns the end of this voter's Raft log.
 	lastIndex func() uint64
+	histories *histories
 
 	mu sync.Mutex // guards reported
 	// reported is the newest run that the other data node has reported; zero if its last hello had none,
@@ -41,6 +42,7 @@ type sharingVoter interface {
 func newWitnessRuns(n *Node) *witnessRuns {
 	return &witnessRuns{
 		voter: n, identity: n.cfg.Identity, registry: n.registry, group: n.group, lastIndex: n.raft.LastIndex,
+		histories: n.histories,
 	}
 }
 
@@ -54,10 +56,23 @@ func (w *witnessRuns) known() map[string]incarnation.RunID {
 	return map[string]incarnation.RunID{witness.ServerID: known.RunID()}
 }
 
-// adopt takes in which witness a verified server knows. Only the other data node is believed. What it
-// reports is on disk before it gets a reply, since it then uses that witness's vote.
+// isBelieved reports whether the server's report of the witness counts: only the other data node's does.
+func (w *witnessRuns) isBelieved(server string) bool {
+	other, ok := w.voter.otherServer()
+	return ok && other.ServerID == server
+}
+
+// isNews reports whether adopt would end the known run of the witness.
+func (w *witnessRuns) isNews(from string, claim incarnation.Claim) bool {
+	witness, _ := w.voter.witness()
+	known := w.registry.Of(witness.ServerID)
+	return w.isBelieved(from) && known.Log != "" && known.Adopt(claim.Witnesses[witness.ServerID]) != known
+}
+
+// adopt takes in which witness a verified server knows. That is on disk before the server gets a reply,
+// since it then uses that witness's vote.
 func (w *witnessRuns) adopt(from string, claim incarnation.Claim) {
-	if other, ok := w.voter.otherServer(); !ok || other.ServerID != from {
+	if !w.isBelieved(from) {
 		return
 	}
 
@@ -92,17 +107,25 @@ func (w *witnessRuns) share(witness string, claim incarnation.Claim) error {
 	if !ok {
 		return nil
 	}
-	if address, ok := w.voter.addressOf(other); ok {
-		_, _ = w.group.Call(transport.Direct, other.ServerID, address, askTimeout, transport.Introduce{})
-	}
+	w.callOtherServer()
 
 	// Each committed entry is on two voters. An old copy may lack it, and could elect this node without it.
+	// The entries of another history never arrive, so waiting for them would end this side's majority.
 	stated := w.registry.StatementOf(other.ServerID)
-	if stated != nil && stated.Index > max(w.lastIndex(), claim.Index) {
+	lacksEntry := stated != nil && stated.Index > max(w.lastIndex(), claim.Index)
+	if lacksEntry && !w.histories.isSplitFrom(other.ServerID) {
 		return fmt.Errorf("%s has committed entry %d of the Raft log, which neither %s nor the witness has yet",
 			other.Name, stated.Index, w.identity.Name)
 	}
 	return nil
+}
+
+// callOtherServer exchanges hellos with the other data node, if that is reachable.
+func (w *witnessRuns) callOtherServer() {
+	other, _ := w.voter.otherServer()
+	if address, ok := w.voter.addressOf(other); ok {
+		_, _ = w.group.Call(transport.Direct, other.ServerID, address, askTimeout, transport.Introduce{})
+	}
 }
 
 // addDifference adds a problem to the witness's probe, if the other data node votes with this one but

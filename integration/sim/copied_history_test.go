@@ -37,12 +37,37 @@ func runCopiedHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) 
 			})
 		}
 		w.scheduleCopy(r)
-		w.sleep(copySpan)
+		losesWitness := r.IntN(2) == 0
+		endsEarly := w.run(copySpan, func() bool { return losesWitness && w.hasTwoMajorities() })
 
 		healed := w.now()
-		w.recoverFromCopy()
+		if endsEarly {
+			lost := pick(r, w.w, w.copied.machine)
+			w.named(lost.leader()).returnsWithout(lost)
+		} else {
+			w.recoverFromCopy()
+		}
 		sum.add(w, w.now()-healed)
 	})
+}
+
+// hasTwoMajorities reports whether each server serves its own history, which its own witness has too.
+func (w *world) hasTwoMajorities() bool {
+	if w.copied == nil || !w.a.serves() || !w.b.serves() {
+		return false
+	}
+
+	original, copied := w.w.leader(), w.copied.leader()
+	followBoth := original+copied == "ab" || original+copied == "ba"
+	return followBoth && w.a.leads() && w.b.leads() && w.w.contradicts(w.copied.machine)
+}
+
+// leader returns the name of the leader that the machine's voter follows; "" if there is none.
+func (m *machine) leader() string {
+	if !m.runs() {
+		return ""
+	}
+	return m.process.voter.Status().LeaderName
 }
 
 // scheduleCopy schedules the copy, and the faults that decide who meets it.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"strings"
+	"testing"
 	"time"
 
 	pb "kineshim/proto"
@@ -110,19 +111,72 @@ var copyScenarios = []scenario{
 		w.require(w.primary() == w.b, "the side with the majority wasn't kept")
 		w.a.requireLostWrites()
 	}},
-	{"a split between equal runs ends with serve --alone", func(w *world) {
+	{"a split between equal runs leaves at most one majority", func(w *world) {
 		w.splitCluster()
-		w.w.kill(false)
-		w.w.start()
-		w.sleep(5 * second)
+		w.w.restartVoter()
 
 		w.heal()
-		w.await("both witnesses are void", 20*second, func() bool { return w.w.isVoid() && w.copied.isVoid() })
+		w.await("a witness is void", 20*second, func() bool { return w.w.isVoid() || w.copied.isVoid() })
+		w.recoverFromCopy()
+	}},
+	{"a split without a majority ends with serve --alone", func(w *world) {
+		w.splitCluster()
+		w.heal()
+		off(w.w, w.copied.machine)
+
+		w.await("both servers report the split", splitShowsWithin, w.bothReportSplit)
+		w.sleep(second)
 		w.staysUnavailable(5 * second)
 		w.a.refusesToServeAlone("stop kineshim on b")
 
+		w.followSplitAdvice()
 		w.recoverFromCopy()
 		w.b.requireLostWrites()
+	}},
+	{"a server returns without its witness, and with the longer log", func(w *world) {
+		w.splitCluster()
+		w.b.outgrows(w.a)
+		w.b.returnsWithout(w.copied.machine)
+	}},
+	{"a server returns without its witness, and with the shorter log", func(w *world) {
+		w.splitCluster()
+		w.a.outgrows(w.b)
+		w.b.returnsWithout(w.copied.machine)
+	}},
+	{"a server returns without its witness, whose run is equal", func(w *world) {
+		w.splitCluster()
+		w.w.restartVoter()
+		w.b.returnsWithout(w.copied.machine)
+	}},
+	{"a server returns without its witness, whose run is older", func(w *world) {
+		w.splitCluster()
+		w.a.returnsWithout(w.w)
+	}},
+	{"a server returns before the other one's witness has applied anything", func(w *world) {
+		copied := w.snapshotWitness()
+		w.locked(func() { w.check.permitSplit("b reaches neither a nor the original") })
+		w.cutBetween(w.a, w.b)
+		w.cutBetween(w.b, w.w)
+		w.catch("a is solo", w.solo)
+		off(w.w)
+
+		copied.boot()
+		copied.redirect(true, w.b)
+		w.b.takesOver(20 * second)
+
+		w.heal()
+		off(copied.machine)
+		w.cutBetween(w.a, w.w)
+		w.cutBetween(w.b, w.w)
+		w.await("both servers report the split", splitShowsWithin, w.bothReportSplit)
+
+		w.heal()
+		w.cutBetween(w.a, w.w)
+		copied.redirect(false, w.b)
+		w.stays("the original isn't void", splitShowsWithin, func() bool { return !w.w.isVoid() })
+		w.require(w.check.hasMet(w.b, w.w), "b hasn't met the original")
+
+		w.b.returnsWithout(copied.machine)
 	}},
 	{"a split is found although the primary lost power right after going solo", func(w *world) {
 		copied := w.snapshotWitness()
@@ -142,6 +196,22 @@ var copyScenarios = []scenario{
 	}},
 }
 
+// A witness on site calls the servers, so its hello may come before it has compared the histories.
+func TestSplit_WitnessCallsServerThatIsBehind(t *testing.T) {
+	scenario{run: func(w *world) {
+		w.splitCluster()
+		w.a.outgrows(w.b)
+
+		w.heal()
+		off(w.copied.machine)
+		w.cutBetween(w.a, w.b)
+		w.w.restartVoter()
+		w.require(w.check.hasMet(w.b, w.w) && !w.w.isVoid(), "the original hasn't called b, or is void")
+
+		w.b.returnsWithout(w.copied.machine)
+	}}.simulate(t, envNumber(t, "SIM_SEED", 1), nil)
+}
+
 // meetCopyWithoutOriginal makes b dial the copy, and lose the original.
 func (w *world) meetCopyWithoutOriginal(copied *witnessCopy) {
 	w.cutBetween(w.b, w.w)
@@ -157,11 +227,57 @@ func (w *world) splitCluster() {
 	copied := w.snapshotWitness()
 	w.locked(func() { w.check.permitSplit("b reaches neither a nor the original") })
 	w.cutBetween(w.a, w.b)
+	if !w.remote {
+		w.cutBetween(w.a, copied.machine) // it would call a, which reaches the original
+	}
 	w.meetCopyWithoutOriginal(copied)
 
 	w.b.takesOver(20 * second)
 	w.a.takesOver(5 * second)
 	w.sleep(2 * second)
+}
+
+// restartVoter begins the witness's next run.
+func (m *machine) restartVoter() {
+	m.kill(false)
+	m.start()
+	m.w.sleep(5 * second)
+}
+
+// outgrows makes the Raft log of one side of a split longer than the other side's.
+func (m *machine) outgrows(other *machine) {
+	applied := func(m *machine) uint64 {
+		_, index := m.process.voter.Record()
+		return index
+	}
+
+	for applied(m) <= applied(other) {
+		m.restartVoter()
+		m.takesOver(time.Minute)
+	}
+}
+
+// returnsWithout ends the partition of a split, just when the server's own witness loses power. The other
+// server must keep serving, and the advice must be to keep its data.
+func (m *machine) returnsWithout(lost *machine) {
+	w, keeper, kept := m.w, m.other(), m.w.w
+	if lost == w.w {
+		kept = w.copied.machine
+	}
+
+	w.heal()
+	off(lost)
+	w.copied.redirect(kept != w.w, w.a, w.b)
+	w.await("both servers report the split", splitShowsWithin, w.bothReportSplit)
+	keeper.takesOver(splitShowsWithin)
+	w.sleep(second)
+	w.stays("only "+keeper.name+" serves", splitShowsWithin, func() bool { return keeper.serves() && !m.serves() })
+	keeper.shows("shimctl node replace "+m.name, "--alone", "is serving")
+
+	w.followSplitAdvice()
+	keeper.rearms()
+	w.require(!kept.isVoid(), "the remedy has voided the witness")
+	w.recoverFromCopy()
 }
 
 // countsOnWitness reports whether the server's last probe of the witness has succeeded.

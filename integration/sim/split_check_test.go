@@ -126,19 +126,23 @@ func (c *checker) permitSplit(why string) {
 	}
 }
 
-// historiesDiffer reports whether each server has committed an event that the other one lacks.
-func (w *world) historiesDiffer() bool {
+// contradicts reports whether each of two voters has committed an event that the other one lacks.
+func (m *machine) contradicts(other *machine) bool {
 	lacksLastOf := func(m, other *machine) bool {
 		own, _ := m.process.voter.Record()
 		theirs, _ := other.process.voter.Record()
 		isLast := func(e record.Event) bool { return e == theirs.History[len(theirs.History)-1] }
 		return len(theirs.History) > 0 && !slices.ContainsFunc(own.History, isLast)
 	}
-	return lacksLastOf(w.a, w.b) && lacksLastOf(w.b, w.a)
+	return lacksLastOf(m, other) && lacksLastOf(other, m)
 }
 
 func (m *machine) splitCondition() health.Condition {
 	return m.report().Get(health.ClusterSplit, m.name)
+}
+
+func (w *world) bothReportSplit() bool {
+	return w.a.splitCondition().Fails() && w.b.splitCondition().Fails()
 }
 
 // recoverFromCopy ends all faults, and is the operator until the cluster is armed.
@@ -148,11 +152,9 @@ func (w *world) recoverFromCopy() {
 	w.copied.powerOn()
 	w.sleep(relinkTakes)
 
-	if w.historiesDiffer() {
+	if w.a.contradicts(w.b) {
 		w.require(w.check.maySplit.Load(), "the servers have different histories")
-		w.await("both servers report the split", splitShowsWithin, func() bool {
-			return w.a.splitCondition().Fails() && w.b.splitCondition().Fails()
-		})
+		w.await("both servers report the split", splitShowsWithin, w.bothReportSplit)
 		w.sleep(second)
 		w.require(!w.a.serves() || !w.b.serves(), "both servers serve, although they know of the split")
 	}
@@ -175,8 +177,7 @@ func (w *world) recoverFromCopy() {
 
 // keepOneWitness switches off the witness that the cluster doesn't use, or else the copy.
 func (w *world) keepOneWitness() {
-	followsLeader := func(m *machine) bool { return m.runs() && m.process.voter.Status().LeaderName != "" }
-	keepsCopy := followsLeader(w.copied.machine) || (w.w.isVoid() && w.copied.runs() && !w.copied.isVoid())
+	keepsCopy := w.copied.leader() != "" || (w.w.isVoid() && w.copied.runs() && !w.copied.isVoid())
 	w.copied.redirect(keepsCopy, w.a, w.b)
 	if keepsCopy {
 		off(w.w)

@@ -49,7 +49,7 @@ func Datastore(st *pb.StatusResponse, now time.Time) (all []health.Condition) {
 			}
 		}
 	}
-	return all
+	return append(all, v.otherSideOfSplit()...)
 }
 
 // Members returns the members in a status, without their reports.

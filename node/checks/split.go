@@ -14,11 +14,24 @@ func (v view) split(n *pb.NodeStatus) health.Condition {
 	if len(others) == 0 {
 		return health.Pass(health.ClusterSplit, name)
 	}
+	return splitCondition(name, others).Do(v.splitAdvice(n)...)
+}
 
+// otherSideOfSplit returns the condition of the other server, if this one is split from it. It takes the
+// place of the one in that server's report, whose advice would contradict this one's: neither server
+// knows whether the other one has a majority.
+func (v view) otherSideOfSplit() []health.Condition {
+	self, other := v.Member(v.GetNode()), v.OtherData(v.GetNode())
+	if !slices.Contains(self.GetState().GetSplitFrom(), other) {
+		return nil
+	}
+	return []health.Condition{splitCondition(other, []string{v.GetNode()}).Do(v.splitAdvice(self)...)}
+}
+
+func splitCondition(name string, others []string) health.Condition {
 	return health.Fail(health.ClusterSplit, name, "THE CLUSTER IS SPLIT: %s has another history than %s.",
 		name, strings.Join(others, " and ")).
-		Because("a member was copied, and both sides may have acknowledged writes").
-		Do(v.splitAdvice(n)...)
+		Because("a member was copied, and both sides may have acknowledged writes")
 }
 
 // splitAdvice returns how to end the split that a server has found.

@@ -29,13 +29,16 @@ type Claim struct {
 	// whose histories it has found to contradict that.
 	History   record.Mark `json:"history,omitzero"`
 	SplitFrom []string    `json:"splitFrom,omitempty"`
+	// Yields is true unless a data node has kept a majority since it met another history. Only then does
+	// a data node with another history adopt its Witnesses.
+	Yields bool `json:"yields,omitempty"`
 	member.Lineage
 }
 
 // Brief returns the claim without what it says about other voters and the history, as versions before
 // 0.7.0 send it.
 func (c Claim) Brief() Claim {
-	c.Witnesses, c.History, c.SplitFrom = nil, record.Mark{}, nil
+	c.Witnesses, c.History, c.SplitFrom, c.Yields = nil, record.Mark{}, nil, false
 	return c
 }
 
