@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -107,6 +108,7 @@ func (v *Voter) RunConfirmations(ctx context.Context) {
 			return
 		}
 
+		runtime.Gosched() // lets reads that are ready to run join: a round costs more CPU time than a read
 		r := c.next.Swap(newRound())
 		r.term = v.raft.CurrentTerm()
 		c.current.Store(r)
