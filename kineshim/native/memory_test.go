@@ -141,7 +141,9 @@ func TestMemory_OnlyNewKeysAreRefused(t *testing.T) {
 		l.restartWith(smallMemory)
 	}
 
-	must(t, l.deleteRange(0, 200))
+	for from := 0; from < 200; from += 50 {
+		must(t, l.deleteRange(from, from+50))
+	}
 	testenv.Eventually(t, "new keys are accepted", func() error { return l.putRange(l.created) })
 }
 
