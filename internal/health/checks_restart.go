@@ -1,14 +1,18 @@
 package health
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 const RestartNeeded Code = "restart_needed"
 
 var restartChecks = []Check{
 	{Code: RestartNeeded, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: time.Hour,
 		Meaning: "An update has replaced PostgreSQL's files, " +
-			"or the databases need more connections or a preloaded library.",
-		Remedy: "Run [`sudo shimctl maintenance restart`](../operate/updates.md#restart-both-servers)."},
+			"the databases need more connections or a preloaded library, or k3s must load a renewed CA.",
+		Remedy: "Run [`sudo shimctl maintenance restart`](../operate/updates.md#restart-both-servers), " +
+			"with `--k3s` if the status says so."},
 }
 
 // Restart returns the result of RestartNeeded for the server self.
@@ -20,6 +24,26 @@ func Restart(self string, reasons []string) Condition {
 	return c.Do("on either server: sudo shimctl maintenance restart",
 		"if another problem prevents that, on the standby and then on the primary: "+
 			"sudo shimctl wait && sudo systemctl restart kineshim").PassIfEmpty()
+}
+
+// WithRestart adds the result of RestartNeeded for a server's etcd clients to the one for its PostgreSQL, which
+// the report may lack. It passes only if both do.
+func (r Report) WithRestart(clients Condition) Report {
+	i := slices.IndexFunc(r, func(c Condition) bool { return c.Code == RestartNeeded })
+	switch {
+	case clients.Status == OK:
+		return r
+	case i < 0:
+		return append(slices.Clone(r), clients)
+	}
+
+	merged := slices.Clone(r)
+	if !r[i].Fails() {
+		merged[i] = clients
+	} else if clients.Fails() {
+		merged[i] = clients.Because(r[i].Details...).Do(r[i].Remedy...)
+	}
+	return merged
 }
 
 // WithoutPendingRestarts returns the report for deciding whether a server may be restarted or

@@ -131,9 +131,9 @@ func (h CertificateSubject) template(lifetime time.Duration, now time.Time) *x50
 // endpointFile stores the CA of the etcd endpoint once the cluster's CA has been renewed.
 const endpointFile = "endpoint.pem"
 
-// EndpointAuthority returns the CA that signs the etcd endpoint's certificate: the client CA as it
-// was when the cluster was created. It is kept when the members' CA is renewed, because k3s reads
-// its CA file only at startup. Which clients the endpoint accepts follows the current CA instead.
+// EndpointAuthority returns the CA that signs the etcd endpoint's certificate. That is the client CA,
+// or an earlier one until the clients have restarted, because k3s reads its CA file only at startup.
+// Which clients the endpoint accepts always follows the current CA.
 func EndpointAuthority(dir string, present *Authority) (*Authority, error) {
 	b, err := fsutil.ReadFile(filepath.Join(dir, endpointFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -162,10 +162,27 @@ func Renewed(dir string) (bool, error) {
 // derived, is replaced.
 func KeepEndpointAuthority(dir string, present *Authority) error {
 	a, err := EndpointAuthority(dir, present)
-	if err == nil {
-		err = a.save(filepath.Join(dir, endpointFile))
+	if err != nil {
+		return err
 	}
-	return err
+	return a.SaveAsEndpoint(dir)
+}
+
+// SaveAsEndpoint makes this the CA that signs the etcd endpoint's certificate.
+func (a *Authority) SaveAsEndpoint(dir string) error {
+	if err := a.save(filepath.Join(dir, endpointFile)); err != nil {
+		return fmt.Errorf("store the CA of the etcd endpoint: %w", err)
+	}
+	return nil
+}
+
+// CheckAuthorities returns an error unless the PEM text consists of intact CA certificates.
+func CheckAuthorities(text []byte) error {
+	all, err := decodeCertificates(text)
+	if err != nil {
+		return err
+	}
+	return checkIntact(all...)
 }
 
 // RenewPair returns the pair unchanged while it is valid for the subject, and otherwise with a new

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +26,7 @@ import (
 //  1. All members also trust the new authority, and the data nodes have its key.
 //  2. The data nodes sign with the new authority, and every member gets a new certificate.
 //  3. No member trusts the old authority any more. Connections that it verified are replaced;
-//     see WatchTrust.
+//     see WatchTrust. EndpointRenewal then replaces the CA of the etcd endpoint.
 //
 // A member that was enrolled but has never connected isn't waited for: it may never come, and
 // meanwhile, a thief could use the old authority. An enrollment made during a renewal is therefore
@@ -147,6 +148,11 @@ func (r *Renewer) followers() []record.Member {
 	return all
 }
 
+// IsAlone reports whether the other data node is lost, or was enrolled and has never connected.
+func (r *Renewer) IsAlone() bool {
+	return !slices.ContainsFunc(r.followers(), func(m record.Member) bool { return m.Role == record.Data })
+}
+
 // notJoined returns the name of the other data node if it was enrolled and has never connected; ""
 // otherwise.
 func (r *Renewer) notJoined() string {
@@ -236,7 +242,7 @@ func (r *Renewer) AdvanceCARenewals(ctx context.Context) error {
 			return nil
 		case <-t.C:
 		}
-		s, why := r.Store, ""
+		s, why := r.Store, r.Endpoint.Waiting()
 		if s.authorities.next.Load() != nil || s.Credentials.Renewing() || r.Passwords.Pending() {
 			why = r.advanceRenewal(ctx)
 		} else if err := r.Passwords.Relabel(ctx); err != nil {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
 )
@@ -39,6 +41,8 @@ func TestLoad_DamagedFileIsRepairedOrNamedWithTheRemedy(t *testing.T) {
 	next, err := first.Successor(id.ClusterID, time.Now())
 	must(err)
 	must(errors.Join(e.Certificates.Save(dir), pki.KeepEndpointAuthority(dir, first), next.SaveAsNext(dir)))
+	endpoint, err := first.Clients()
+	must(err)
 	// start returns the CAs that the node would use.
 	start := func() (string, error) {
 		s, err := Load(cfg, id, log)
@@ -50,10 +54,15 @@ func TestLoad_DamagedFileIsRepairedOrNamedWithTheRemedy(t *testing.T) {
 		must(clients.Renew(time.Now()))
 		_, err = clients.Validity()
 		must(err)
+		forK3s, err := os.ReadFile(clients.CA())
+		must(err)
+		must(pki.CheckAuthorities(forK3s))
 		return fmt.Sprintf("%v %s %s", s.Credentials.ID(), s.Credentials.Trusted(), clients.Authorities.Endpoint.PEM()), nil
 	}
 	want, err := start()
 	must(err)
+	trust := clientcerts.Trust{CAs: []string{string(endpoint.PEM()), string(next.PEM())}}
+	must(clientcerts.In(data).SaveTrust(trust))
 	intact := votertest.Files(t, data)
 	for _, file := range slices.Sorted(maps.Keys(intact)) {
 		repairable := strings.HasPrefix(file, "clients/") || file == "tls/member.pem"

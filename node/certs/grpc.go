@@ -65,3 +65,30 @@ func (c ControlServer) Renew(ctx context.Context, in *pb.RenewAuthorityRequest) 
 	}
 	return &pb.RenewAuthorityResponse{Waiting: c.Renewer.advanceRenewal(ctx)}, nil
 }
+
+// EndpointServer serves the renewal of the etcd endpoint's CA: Exchange to the other data node, and Confirm to
+// operators on this machine.
+type EndpointServer struct {
+	pb.UnimplementedEndpointCAPeerServer
+	pb.UnimplementedEndpointCAControlServer
+	Renewal *EndpointRenewal
+}
+
+// Exchange implements the RPC.
+func (s EndpointServer) Exchange(_ context.Context, in *pb.EndpointCAProgress) (*pb.EndpointCAProgress, error) {
+	own, err := s.Renewal.answer(in)
+	if err != nil {
+		return nil, status.Error(codes.Internal, err.Error())
+	}
+	return own, nil
+}
+
+// Confirm implements the RPC.
+func (s EndpointServer) Confirm(ctx context.Context, in *pb.ConfirmClientsRequest) (*pb.ConfirmClientsResponse, error) {
+	s.Renewal.Log.Warn("operator request: confirm that the etcd clients have restarted", "operator", in.GetOperator())
+	wasNeeded, err := s.Renewal.confirm(ctx)
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return &pb.ConfirmClientsResponse{WasNeeded: wasNeeded}, nil
+}

@@ -29,6 +29,7 @@ type Renewer struct {
 	Postgres  *pgserver.Server
 	Peer      grpc.ClientConnInterface // to the other data node
 	Passwords *passwords.Rotation
+	Endpoint  *EndpointRenewal
 	Log       *slog.Logger
 }
 

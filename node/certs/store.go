@@ -92,8 +92,8 @@ func Load(cfg config.Node, id member.Identity, log *slog.Logger) (*Store, error)
 	return s, nil
 }
 
-// reissue issues a new certificate for this node. Its CAs are kept, because k3s verifies the etcd
-// endpoint with the cluster's original CA.
+// reissue issues a new certificate for this node. Its CAs are kept, because a running k3s trusts only
+// the etcd endpoint's current CA.
 func (s *Store) reissue(dataDir string, id member.Identity) (*pki.Credentials, error) {
 	e, err := id.Enrolment(s.authorities.current(), s.lifetime)
 	if err != nil {

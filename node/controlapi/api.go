@@ -66,6 +66,7 @@ func (a *API) LocalServer() *grpc.Server {
 	a.Endpoint.Register(s)
 	pb.RegisterControlServer(s, a.control())
 	pb.RegisterAuthorityControlServer(s, certs.ControlServer{Renewer: a.Renewer})
+	pb.RegisterEndpointCAControlServer(s, certs.EndpointServer{Renewal: a.Renewer.Endpoint})
 	pb.RegisterAlarmControlServer(a.Parts.Alarms.Registrar(s), alarmControl{alarms: a.Alarms})
 	pb.RegisterSettingsControlServer(s, settingsControl{settings: a.Settings, file: a.File})
 	pb.RegisterShutdownControlServer(s, shutdown.ControlServer{Coordinator: a.Shutdown})

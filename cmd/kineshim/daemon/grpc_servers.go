@@ -91,6 +91,7 @@ func (n *node) newPeerServer() serverswap.Successor {
 	n.endpoint.Register(peer)
 	pb.RegisterPeerServer(peer, control.PeerServer{Node: n.agent.Node, Enroller: n.enroller})
 	pb.RegisterAuthorityPeerServer(peer, certs.PeerServer{Renewer: n.renewer})
+	pb.RegisterEndpointCAPeerServer(peer, certs.EndpointServer{Renewal: n.renewer.Endpoint})
 	pb.RegisterApiServerPeerServer(peer, n.watchReporter())
 	pb.RegisterPortsPeerServer(n.parts.FirewallCheck.Registrar(peer), n.firewall)
 	pb.RegisterShutdownPeerServer(peer, shutdown.PeerServer{Coordinator: n.shutdown})

@@ -62,7 +62,8 @@ func (n *node) start(ctx context.Context) error {
 		g.Worker(func(ctx context.Context) { n.hosts.Run(ctx, n.dialedAddresses) }),
 		g.Task(func(ctx context.Context) error { return n.liveness.WatchRaft(ctx, n.raft.CheckLiveness) }),
 		n.startInterruptedJoins,
-		n.startEndpoint, // these five create the parts that are started below
+		n.startEndpoint, // these six create the parts that are started below
+		n.createEndpointRenewal,
 		n.createWorkloads,
 		n.createBackup,
 		n.createRecovery,
@@ -89,6 +90,7 @@ func (n *node) start(ctx context.Context) error {
 		g.Task(n.peerURLs.Run),
 		g.Task(n.renewer.RenewCertificates),
 		g.Task(n.renewer.AdvanceCARenewals),
+		g.Task(n.renewer.Endpoint.Run),
 		g.Task(func(ctx context.Context) error { return n.renewer.WatchTrust(ctx, n.servers.reconnect) }),
 		g.Task(func(ctx context.Context) error { return n.observed.ReportStatus(ctx, n.systemd) }),
 		n.keepVoterForShutdown,

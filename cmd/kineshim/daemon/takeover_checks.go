@@ -29,9 +29,10 @@ func (n *node) takeoverConditions() []health.Condition {
 		servers = b.States()
 	}
 	api := apiservers.Condition(n.config.Current(), servers, n.workloads.Enabled())
+	packages := health.Report(optional.Get(n.parts.PackageCheck, n.packageConditions))
 
 	return slices.Concat(n.hostReport.Conditions(), []health.Condition{api, n.listenCondition()},
-		optional.Get(n.parts.FirewallCheck, n.firewall.Conditions), optional.Get(n.parts.PackageCheck, n.packageConditions))
+		optional.Get(n.parts.FirewallCheck, n.firewall.Conditions), packages.WithRestart(n.renewer.Endpoint.Condition()))
 }
 
 func (n *node) packageConditions() []health.Condition {

@@ -101,9 +101,8 @@ func (n *node) ownManualCertificates() []manualCertificates {
 		page,
 		{files: []string{n.cfg.APIServer.CertFile, n.cfg.APIServer.CAFile}, notice: leafNotice,
 			remedy: "create the load balancer's files again; see docs/set-up/address.md"},
-		{files: []string{pki.AuthorityFile(dir)}, notice: caNotice, remedy: "sudo shimctl certificates renew"},
-		{files: []string{clientcerts.In(n.cfg.DataDir).CA()}, notice: caNotice,
-			remedy: "this CA can't be renewed: move the data to a new cluster; see docs/recover/restore.md"},
+		{files: []string{pki.AuthorityFile(dir), clientcerts.In(n.cfg.DataDir).CA()}, notice: caNotice,
+			remedy: "sudo shimctl certificates renew\nthen restart k3s when shimctl status asks for it"},
 	}
 }
 

@@ -319,6 +319,7 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 	if p.GetRole() != proto.WitnessRole {
 		b.WriteString("A new machine needs more steps after the join, such as mounting the backup's directory and\n" +
 			"deleting the old Node: see docs/operate/replace.md.\n")
+		b.WriteString(restartK3sTwice)
 	}
 	b.WriteString(seeStatus)
 	return b.String(), nil

@@ -15,6 +15,7 @@ import (
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/version"
 	"kineshim/node/checks"
 	"kineshim/restarts"
@@ -27,10 +28,10 @@ const rebootRequiredFile = "/run/reboot-required"
 const podsValidFor = 5 * time.Second
 
 func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
-	postgres := checks.Report(s.status).Get(health.RestartNeeded, s.status.GetNode())
-	isChecked := !postgres.Unsupported && postgres.ImpliedBy != health.PartLeftOut
-	if postgres.Status == health.Unknown && isChecked {
-		return w, errors.New("it is unknown whether PostgreSQL needs a restart")
+	restart := checks.Report(s.status).Get(health.RestartNeeded, s.status.GetNode())
+	isChecked := !restart.Unsupported && restart.ImpliedBy != health.PartLeftOut
+	if restart.Status == health.Unknown && isChecked {
+		return w, errors.New("it is unknown whether PostgreSQL or k3s needs a restart")
 	}
 
 	cfg, err := config.LoadNode(filepath.Join(s.root, config.DefaultNodeFile))
@@ -42,7 +43,16 @@ func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 		return w, err
 	}
 
-	w.Cures = []health.Code{health.RestartNeeded}
+	trust, err := clientcerts.In(filepath.Join(s.root, cfg.DataDir)).Trust()
+	if err != nil {
+		return w, err
+	}
+	clientsNeedRestart := restart.Fails() && !trust.Loaded
+	_, k3sHasOldCA := trust.Services[clientcerts.K3sService]
+
+	if k3sHasOldCA || !clientsNeedRestart { // only an operator can restart other clients
+		w.Cures = []health.Code{health.RestartNeeded}
+	}
 	if !renewals.NeedOperator {
 		w.Cures = append(w.Cures, health.RenewalDue)
 	}
@@ -60,7 +70,9 @@ func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 		w.Action, w.Why = restarts.Reboot, rebootRequiredFile+" exists"
 	case renewals.RestartK3s:
 		w.Action, w.Why = restarts.K3s, "k3s's certificates expire soon"
-	case postgres.Fails():
+	case clientsNeedRestart && k3sHasOldCA:
+		w.Action, w.Why = restarts.K3s, "k3s must load the etcd endpoint's renewed CA"
+	case restart.Fails() && !clientsNeedRestart:
 		w.Action, w.Why = restarts.Kineshim, "PostgreSQL needs a restart"
 	case installed != version.Name(s.status.GetVersion()):
 		w.Action, w.Why = restarts.Kineshim, "kineshim "+installed+" was installed"

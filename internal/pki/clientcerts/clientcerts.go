@@ -3,8 +3,7 @@
 // as, can read them.
 //
 // k3s and its API server read their certificate for each new connection, as etcd's client library
-// does, so a renewal needs no restart. Only the endpoint's CA is read once, and that never changes;
-// see pki.EndpointAuthority.
+// does, so a renewal needs no restart. Only the CA file is read once; see Trust.
 //
 // The three files of the client are overwritten in place. RKE2 mounts each of them into the API
 // server's pod, which would never see a file that was replaced, and k0s's API server needs an ACL
@@ -37,7 +36,7 @@ func In(dataDir string) Dir { return Dir(filepath.Join(dataDir, "clients")) }
 
 func (d Dir) file(name string) string { return filepath.Join(string(d), name) }
 
-// CA is the CA of the endpoint's certificate, which clients need. Accepted are the CAs whose
+// CA has the CAs of the endpoint's certificate, which clients need. Accepted are the CAs whose
 // clients the endpoint accepts. Cert and Key are k3s's, ServerCert and ServerKey the endpoint's.
 func (d Dir) CA() string         { return d.file("ca.crt") }
 func (d Dir) Accepted() string   { return d.file("accepted.crt") }
@@ -72,14 +71,13 @@ type Renewer struct {
 // Renew writes the files that are missing, due for renewal or out of date. During a renewal of the
 // CA, clients with older certificates stay accepted.
 func (k Renewer) Renew(now time.Time) error {
-	a := k.Authorities
 	accepted, err := k.accepted()
 	if err == nil {
 		err = fsutil.MkdirAll(string(k.Dir), 0o700)
 	}
 	if err == nil {
-		err = errors.Join(fsutil.Overwrite(0o600, fsutil.Content{Path: k.CA(), Bytes: a.Endpoint.PEM()}),
-			fsutil.ReplaceIfChanged(k.Accepted(), accepted, 0o600), k.renewServer(now), k.renewClient(now))
+		err = errors.Join(k.renewCA(), fsutil.ReplaceIfChanged(k.Accepted(), accepted, 0o600),
+			k.renewServer(now), k.renewClient(now))
 	}
 	if err != nil {
 		return fmt.Errorf("create etcd client certificates: %w", err)
