@@ -3,6 +3,8 @@ package site
 import (
 	"strings"
 	"testing"
+
+	"kineshim/internal/health"
 )
 
 // The data of both restores is from before the features were enabled.
@@ -54,6 +56,7 @@ func TestProcedures_CARenewal(t *testing.T) {
 	before := s.Node1.Run(issuer)
 	s.Node1.Run("shimctl certificates renew")
 	s.Node1.Until(issuer + " | grep -v " + before)
+	s.restartK3sAfterRenewal(s.Node1)
 	s.requireEverythingWorks()
 }
 
@@ -94,7 +97,21 @@ func TestProcedures_ServerReplacement(t *testing.T) {
 	s.Node2.Until(ofNode1("delete node"))
 	h.Run(page.Command("install-command"))
 	s.configurePlugs(h)
+	s.AwaitNodes(h)
+	s.restartK3sAfterRenewal(s.Node2)
 	s.requireEverythingWorks()
+}
+
+// restartK3sAfterRenewal follows the manual. The k3s of h has been running since before the renewal.
+func (s *Site) restartK3sAfterRenewal(h *Host) {
+	s.t.Helper()
+	page := ReadSection(s.t, "docs/operate/security.md", "Restart k3s after a renewal")
+
+	for range 2 {
+		h.AwaitCondition(health.RestartNeeded, h.Name, health.Failing)
+		h.Run(page.Command("--k3s")+" --yes", "has succeeded")
+	}
+	h.AwaitCondition(health.RestartNeeded, h.Name, health.OK)
 }
 
 func TestProcedures_Leaving(t *testing.T) {

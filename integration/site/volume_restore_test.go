@@ -100,6 +100,7 @@ func (s *bank) replaceNode2() {
 	refuses(s.t, h, backUpNow, "shimctl volumes restore")
 	s.restore(h, page.Command("volumes restore"))
 	s.backUp(h, hourPasses+runUnit)
+	s.restartK3sAfterRenewal(s.Node1)
 	s.awaitHealthy()
 }
 
