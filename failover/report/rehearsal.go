@@ -69,8 +69,7 @@ func takeoverProblems(view *datanode.View, vips []*pb.VipState, ports ...string)
 			"the standby %s can't open its database: check its log (%v)", self, view.Standby.Prepare.Last)
 		check(in.Local.UnverifiedSinceStart, NeedWAL, "the standby %s has not caught up since its restart", self)
 		obstacle := view.WALCheckObstacle(view.Now)
-		check(obstacle != "", NeedWALCheck, "the standby %s doesn't take over until its replay or its check "+
-			"has finished: %s", self, obstacle)
+		check(obstacle != "", NeedWALCheck, "the standby %s waits: %s", self, obstacle)
 		check(dataProblem(view) != "", NeedData, "the standby %s %s", self, dataProblem(view))
 	}
 	check(view.Disk.Total > 0 && view.Disk.Refused(), NeedSpace,
