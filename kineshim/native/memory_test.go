@@ -7,8 +7,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"kineshim/kineshim/engine"
+	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/quota"
 	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
@@ -235,4 +237,23 @@ func TestMemory_DeleteThatWouldExhaustItIsRefused(t *testing.T) {
 		must(t, l.deleteRange(from, from+atOnce))
 	}
 	testenv.Eventually(t, "new keys are accepted", func() error { return l.putRange(l.created) })
+}
+
+func TestMemory_MissingCompactionIsReportedUntilClientCompacts(t *testing.T) {
+	l := openLimited(t, smallMemory)
+	for l.Keys.Size().History < smallLimit/3 {
+		must(t, l.putRange(0))
+	}
+	l.awaitBaseline()
+	halfAnHour := kinetable.QuotaState{UncompactedMinutes: 30, CompactedRevision: l.Keys.Compacted()}
+	must(t, l.store.SaveQuotaState(t.Context(), halfAnHour))
+
+	l.restartWith(smallMemory)
+	if u := l.Quota.Usage(); u.Uncompacted != 30*time.Minute || u.NearLimit {
+		t.Fatalf("Usage() = %+v after a restart; want 30 minutes without a compaction, and enough memory", u)
+	}
+
+	_, err := l.Compact(t.Context(), new(engine.Call), &pb.CompactionRequest{Revision: 2})
+	must(t, err)
+	testenv.Until(t, "the report ends", func() bool { return l.Quota.Usage().Uncompacted == 0 })
 }
