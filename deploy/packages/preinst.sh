@@ -58,6 +58,7 @@ open_data_dir() {
 			}
 		}
 
+		BEGIN { depth = 0 } # BusyBox compares an unset variable as a string
 		NR == 1 { sub(/^\357\273\277/, "") }
 		{ rest = rest "\n" $0 }
 		END {
