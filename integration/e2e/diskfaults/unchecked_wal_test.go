@@ -58,7 +58,9 @@ func TestUncheckedWAL_TakeoverWaitsForTheScan(t *testing.T) {
 	// PostgreSQL has the file open. The scan finds a directory in its place, which is no sign of damage.
 	path := filepath.Join(r.DataDir(b), file)
 	r.must(os.Mkdir(path+".other", 0o755))
-	exchange := func() { r.must(unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, path+".other", unix.RENAME_EXCHANGE)) }
+	exchange := func() {
+		r.must(unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, path+".other", unix.RENAME_EXCHANGE))
+	}
 	exchange()
 	r.cutPower(a)
 
