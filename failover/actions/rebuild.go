@@ -151,7 +151,7 @@ func clone(ctx context.Context, n *datanode.Node) error {
 	if found := damageToRepair(v); found != "" {
 		noteRepair(n, found)
 	} else if why := unstartable(v); why != "" {
-		wasFreshClone := v.Postgres.Data.FreshClone()
+		wasFreshClone := v.Postgres.FreshClone()
 		n.Update(func(s *state.State, _ time.Time) { s.Postgres.ClonedUnstartable(why, wasFreshClone) })
 	}
 	return nil

@@ -64,9 +64,6 @@ func (d DataState) Rewindable() bool {
 	return clean && d.CheckpointTimeline == d.Timeline
 }
 
-// FreshClone reports whether the data is a copy of the peer's that has never passed a scrub.
-func (d DataState) FreshClone() bool { return d.What == Cloned && d.Verified == Verified{} }
-
 // MayHaveBegunTimeline reports whether this node may have begun the data directory's timeline, and
 // not followed another node to it.
 func (d DataState) MayHaveBegunTimeline() bool {

@@ -30,6 +30,8 @@ type Postgres struct {
 	walMissing                 bool
 	// snapshotPending and followFailed describe the last failed start; see decide.Local.
 	snapshotPending, followFailed bool
+	// cloned is true once this process has cloned the data.
+	cloned bool
 	// unconfirmedRepair is why a clone has replaced data that didn't start, until the clone's own start
 	// has a result.
 	unconfirmedRepair string
@@ -106,5 +108,6 @@ func (s *State) Role() decide.Role {
 // Cloned notes that the data directory has been replaced by a copy of the primary's.
 func (s *State) Cloned() {
 	s.Postgres.forgetFailedStarts()
+	s.Postgres.cloned = true
 	s.Rebuild.TailID, s.Postgres.Data.Damage = "", nil
 }
