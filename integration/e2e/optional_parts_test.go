@@ -61,7 +61,7 @@ func injectedPanics() (all []cluster.Replacement) {
 }
 
 func TestInjectedPanics_MatchSources(t *testing.T) {
-	_, err := cluster.Overlay("../..", t.TempDir(), injectedPanics()...)
+	_, err := cluster.Overlay("../..", t.TempDir(), append(injectedPanics(), fatalBugs...)...)
 	must(t, err)
 }
 
@@ -82,10 +82,10 @@ func (r *crashRig) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
 	}
 }
 
-func newCrashRig(t *testing.T) (*crashRig, context.Context) {
+func newCrashRig(t *testing.T, more ...cluster.Replacement) (*crashRig, context.Context) {
 	source, err := cluster.Source(t.Context())
 	must(t, err)
-	overlay, err := cluster.Overlay(source, t.TempDir(), injectedPanics()...)
+	overlay, err := cluster.Overlay(source, t.TempDir(), append(injectedPanics(), more...)...)
 	must(t, err)
 	binaries, remove, err := cluster.BuildTemp(t.Context(), "-overlay", overlay)
 	must(t, err)
@@ -162,15 +162,15 @@ func (r *crashRig) awaitCrash(t *testing.T, node string) {
 	}
 }
 
-// retryAlarmsSoon restarts the server with an hour's pause that has nearly passed.
-func (r *crashRig) retryAlarmsSoon(ctx context.Context, t *testing.T, node string) {
+// retrySoon restarts the server, with only so much left of the part's pause.
+func (r *crashRig) retrySoon(ctx context.Context, t *testing.T, node, part string, left time.Duration) {
 	must(t, r.Stop(ctx, node))
 	path := filepath.Join(r.DataDir(node), optional.Dir, optional.HistoryFile)
 	history, err := os.ReadFile(path)
 	must(t, err)
 
-	soon := time.Now().Add(3 * time.Second).Format(time.RFC3339)
-	history = regexp.MustCompile(`("alarms":\{[^}]*"retryAt":")[^"]*`).ReplaceAll(history, []byte("${1}"+soon))
+	soon := time.Now().Add(left).Format(time.RFC3339)
+	history = regexp.MustCompile(`("`+part+`":\{[^}]*"retryAt":")[^"]*`).ReplaceAll(history, []byte("${1}"+soon))
 	must(t, os.WriteFile(path, history, 0o600))
 	must(t, r.Start(ctx, node))
 }
@@ -209,7 +209,7 @@ func TestOptionalParts_CannotKeepTheDatastoreDown(t *testing.T) {
 	r, ctx := newCrashRig(t)
 	const a, b = cluster.A, cluster.B
 
-	t.Log("the core's panics and the watchdog's aborts count for nothing")
+	t.Log("two panics of the core, and the watchdog's aborts, leave nothing out")
 	for range 2 {
 		r.inject(t, b, "core")
 		r.awaitCrash(t, b)
@@ -240,7 +240,7 @@ func TestOptionalParts_CannotKeepTheDatastoreDown(t *testing.T) {
 
 	t.Log("a retry starts a part in the running daemon, and the remedy all of them")
 	r.inject(t, a)
-	r.retryAlarmsSoon(ctx, t, a)
+	r.retrySoon(ctx, t, a, "alarms", 3*time.Second)
 	testenv.Within(t, armWithin, "the alarms work again", func() error {
 		return prints(r.shimctlCommand(ctx, a, "notify", "test"), 0, "webhook")
 	})

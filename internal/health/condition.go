@@ -79,6 +79,8 @@ type Condition struct {
 	Defers []string `json:"defers,omitempty"`
 	// Suspends has the codes whose checks the subject doesn't run. PartLeftOut has them.
 	Suspends []Code `json:"suspends,omitempty"`
+	// Runs has the optional parts that the subject still runs. PartLeftOut has them while it fails.
+	Runs []string `json:"runs,omitempty"`
 	// CallsFrom is the IP address of a subject that has moved. MemberUnreachable has it.
 	CallsFrom string `json:"callsFrom,omitempty"`
 	// SiteUnreachable means that a remote witness hears no server, although they may be serving.

@@ -43,7 +43,7 @@ func (r Report) Sanitized() Report {
 		c.Summary, c.CallsFrom = oneLine(c.Summary), oneLine(c.CallsFrom)
 		c.Details, c.Remedy = oneLineEach(c.Details, maxLines), oneLineEach(c.Remedy, maxLines)
 		c.Applications = oneLineEach(c.Applications, maxApplications)
-		c.Defers = oneLineEach(c.Defers, maxLines)
+		c.Defers, c.Runs = oneLineEach(c.Defers, maxLines), oneLineEach(c.Runs, maxLines)
 		c.Suspends = c.Suspends[:min(len(c.Suspends), maxConditions)] // they are only compared, never shown
 		c.Updates = oneLineEach(c.Updates, MaxUpdates)
 		c.Restores = slices.Clone(c.Restores[:min(len(c.Restores), MaxRestores)])

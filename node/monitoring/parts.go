@@ -1,7 +1,9 @@
 package monitoring
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -10,6 +12,8 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/process/optional"
+	"kineshim/internal/record"
+	"kineshim/internal/version"
 	pb "kineshim/proto"
 )
 
@@ -17,37 +21,70 @@ import (
 type Parts struct {
 	Alarms, Workloads, Backup, PackageCheck, FirewallCheck, RouteCheck *optional.Part
 
-	all []describedPart
+	set *optional.Set
 }
 
-type describedPart struct {
-	*optional.Part
+// partDescriptions are in the order of optional.Open. The names are stored, and sent to the other server.
+var partDescriptions = []struct {
+	name string
 	// effect is what no longer works without the part, and codes are the checks that it runs.
 	effect string
 	codes  []health.Code
+}{
+	{"alarms", "sends no alarms or heartbeats, and no other member sends those about its disk, " +
+		"data and certificates", nil},
+	{"backup", "makes and verifies no backups. While it is the primary, the other server " +
+		"only uploads the datastore's changes, and no snapshots or dumps of databases", health.BackupCodes()},
+	{"workloads", "doesn't watch or move pods, use power switches, or drain itself before a shutdown",
+		health.WorkloadsCodes()},
+	{"package-check", "doesn't notice missing packages, or that PostgreSQL needs a restart",
+		[]health.Code{health.PackageMissing, health.RestartNeeded, health.ExtensionOutdated}},
+	{"firewall-check", "doesn't compare the servers' open ports", []health.Code{health.PortBlocked}},
+	{"route-check", "doesn't check its routes to the other members",
+		[]health.Code{health.RouteThroughMember, health.RouteThroughTunnel}},
 }
 
-// NewParts names the parts. The names are stored.
-func NewParts(set *optional.Set) *Parts {
-	p := &Parts{}
-	add := func(name, effect string, codes ...health.Code) *optional.Part {
-		part := set.Part(name)
-		p.all = append(p.all, describedPart{part, effect, codes})
-		return part
+func partNames() (names []string) {
+	for _, d := range partDescriptions {
+		names = append(names, d.name)
+	}
+	return names
+}
+
+// OpenParts decides which parts are left out, and captures this process's crash.
+func OpenParts(cfg config.Node, log *slog.Logger) *Parts {
+	set := optional.Open(cfg.Name, cfg.DataDir, version.Version, partNames(), log)
+	return &Parts{
+		Alarms: set.Part("alarms"), Workloads: set.Part("workloads"), Backup: set.Part("backup"),
+		PackageCheck: set.Part("package-check"), FirewallCheck: set.Part("firewall-check"),
+		RouteCheck: set.Part("route-check"), set: set,
+	}
+}
+
+// SuperviseParts retries the parts that are left out, until ctx is canceled or all are stable.
+func (n *Node) SuperviseParts(ctx context.Context) {
+	n.Parts.set.Supervise(ctx, func() optional.Situation {
+		rec, _ := n.Voter.Record()
+		_, reports, _ := n.Alarms.Health.Others()
+		other := n.Config.Other()
+		return partsSituation(rec, other, reports[other])
+	})
+}
+
+// partsSituation returns this server's situation, given the other server's name and report.
+func partsSituation(rec *record.Record, other string, report health.Report) optional.Situation {
+	switch {
+	case rec.Primary == other && report.Serving():
+		return optional.Situation{Role: optional.Standby}
+	case rec.Primary == other || !rec.Paired():
+		return optional.Situation{Role: optional.Solo}
 	}
 
-	p.Alarms = add("alarms", "sends no alarms or heartbeats, and no other member sends those about its disk, "+
-		"data and certificates")
-	p.Workloads = add("workloads", "doesn't watch or move pods, use power switches, or drain itself before a shutdown",
-		health.WorkloadsCodes()...)
-	p.Backup = add("backup", "makes and verifies no backups. While it is the primary, the other server "+
-		"only uploads the datastore's changes, and no snapshots or dumps of databases", health.BackupCodes()...)
-	p.PackageCheck = add("package-check", "doesn't notice missing packages, or that PostgreSQL needs a restart",
-		health.PackageMissing, health.RestartNeeded, health.ExtensionOutdated)
-	p.FirewallCheck = add("firewall-check", "doesn't compare the servers' open ports", health.PortBlocked)
-	p.RouteCheck = add("route-check", "doesn't check its routes to the other members",
-		health.RouteThroughMember, health.RouteThroughTunnel)
-	return p
+	c := report.Get(health.PartLeftOut, other)
+	if c.Status == health.OK {
+		c.Runs = partNames()
+	}
+	return optional.Situation{Role: optional.PairedPrimary, StandbyRuns: c.Runs}
 }
 
 // condition keeps failing during a retry, so that each retry doesn't resolve the alarm and send it again.
@@ -55,18 +92,26 @@ func (p *Parts) condition(self, dataDir string) health.Condition {
 	c := health.Fail(health.PartLeftOut, self, "A part of kineshim on %s has crashed repeatedly.", self).
 		Do("on " + self + ", run sudo shimctl report, and attach the archive to a bug report")
 
-	for _, part := range p.all {
-		switch part.State() {
+	for _, d := range partDescriptions {
+		part := p.set.Part(d.name)
+		state := part.State()
+		if state != optional.Running && part.IsSuspect() {
+			c.Summary = fmt.Sprintf("kineshim on %s has crashed repeatedly, perhaps because of an optional part.", self)
+		}
+		if state != optional.LeftOut {
+			c.Runs = append(c.Runs, d.name)
+		}
+
+		switch state {
 		case optional.LeftOut:
 			history := filepath.Join(dataDir, optional.Dir, optional.HistoryFile)
-			c = c.Because(fmt.Sprintf("%s runs without the part %q until %s, so it %s",
-				self, part.Name(), part.RetryAt().Format("2006-01-02 15:04 MST"), part.effect)).
-				Do(fmt.Sprintf("undo the change that has triggered it, if any. To retry at once, on %s: "+
-					"sudo rm %s && sudo systemctl restart kineshim", self, history))
-			c.Suspends = append(c.Suspends, part.codes...)
+			c = c.Because(fmt.Sprintf("%s runs without the part %q %s, so it %s", self, d.name, part.Until(), d.effect)).
+				Do(fmt.Sprintf("undo the change that has triggered it, if any. The standby retries a part before the "+
+					"primary does. To retry at once, on %s: sudo rm %s && sudo systemctl restart kineshim", self, history))
+			c.Suspends = append(c.Suspends, d.codes...)
 		case optional.Retrying:
 			c = c.Because(fmt.Sprintf("%s is retrying the part %q; this warning ends once that has run for %d minutes",
-				self, part.Name(), optional.StableAfter/time.Minute))
+				self, d.name, optional.StableAfter/time.Minute))
 		}
 	}
 	return c.PassIfEmpty()

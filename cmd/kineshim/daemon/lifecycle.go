@@ -15,7 +15,6 @@ import (
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/process/memory"
-	"kineshim/internal/process/optional"
 	"kineshim/internal/process/service"
 	"kineshim/internal/version"
 	"kineshim/node/applications"
@@ -102,6 +101,7 @@ func (n *node) start(ctx context.Context) error {
 		g.Optional(n.parts.PackageCheck, n.packages.Run),
 		g.Optional(n.parts.FirewallCheck, n.firewall.Run),
 		g.Optional(n.parts.RouteCheck, func(ctx context.Context) { n.alarms.Health.WatchRoutes(ctx, n.hosts.First) }),
+		g.Worker(func(ctx context.Context) { n.observed.SuperviseParts(ctx) }),
 		n.startReloads,
 		n.config.Listen(n.cfg.DataDir, func(ln net.Listener) net.Listener { return controlapi.RefusePostgres(ln, n.log) }),
 		g.Worker(func(context.Context) { n.settings.Run(ctx) }), // ends when the shutdown begins
@@ -138,7 +138,7 @@ func (n *node) startRaftPort(ctx context.Context) (stop func() error, err error)
 
 // createParts decides which optional parts are left out, and captures this process's crash.
 func (n *node) createParts(context.Context) (stop func() error, err error) {
-	n.parts = monitoring.NewParts(optional.Open(n.cfg.Name, n.cfg.DataDir, version.Version, n.log))
+	n.parts = monitoring.OpenParts(n.cfg, n.log)
 	return nil, nil
 }
 

@@ -4,11 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/pprof"
-	"sync"
 	"sync/atomic"
-	"time"
-
-	"kineshim/internal/timers"
 )
 
 // State says whether a part runs.
@@ -31,9 +27,11 @@ type Part struct {
 	// record is the part's history at the daemon's start.
 	record record
 	state  atomic.Int32
+	// retried is closed when a part that was left out may run.
+	retried chan struct{}
 }
 
-// Name returns the name that Set.Part was given.
+// Name returns the name that Open was given.
 func (p *Part) Name() string { return p.name }
 
 // State doesn't block. A part that runs is never left out before the next start.
@@ -41,32 +39,28 @@ func (p *Part) State() State { return State(p.state.Load()) }
 
 func (p *Part) setState(s State) { p.state.Store(int32(s)) }
 
-// RetryAt returns when a part that is left out will run again, in UTC.
-func (p *Part) RetryAt() time.Time { return p.record.RetryAt.UTC() }
+// IsSuspect reports whether the part was left out after crashes whose traces didn't name it.
+func (p *Part) IsSuspect() bool { return p.record.Suspect }
+
+// Until says for how long the part is left out, as in "until it is retried".
+func (p *Part) Until() string {
+	if !p.record.RetryAt.After(p.set.now()) {
+		return "until it is retried"
+	}
+	return "until at least " + p.record.RetryAt.UTC().Format("2006-01-02 15:04 MST")
+}
 
 // Run calls the part's main function, after the wait for its retry if it is left out. It returns
 // once ctx is canceled, or earlier if f does.
 func (p *Part) Run(ctx context.Context, f func(context.Context)) {
 	if p.State() == LeftOut {
-		if !timers.Sleep(ctx, p.record.RetryAt.Sub(p.set.started)-p.set.elapsed()) {
+		select {
+		case <-p.retried:
+		case <-ctx.Done():
 			return
 		}
-		p.set.log.Info("retrying an optional part", "part", p.name)
-		p.setState(Retrying)
 	}
-
-	var forgetting sync.WaitGroup
-	if p.record.Crashes != 0 {
-		forgetting.Go(func() {
-			if timers.Sleep(ctx, StableAfter) {
-				p.set.forget(p.name)
-				p.setState(Running)
-			}
-		})
-	}
-
 	p.Do(func() { f(ctx) })
-	forgetting.Wait()
 }
 
 // Do calls the part's code on a goroutine of the core, and reports whether it has: it doesn't while
@@ -100,6 +94,10 @@ func (p *Part) Outside(f func()) {
 // Refusal is the message for a request that needs the part while it is left out. It names the
 // server, because the other one may pass it on.
 func (p *Part) Refusal() string {
-	return fmt.Sprintf("the part %q has crashed repeatedly on %s, and is left out until %s: see shimctl status",
-		p.name, p.set.server, p.RetryAt().Format("2006-01-02 15:04 MST"))
+	why := "has crashed repeatedly"
+	if p.IsSuspect() {
+		why = "may have caused repeated crashes"
+	}
+	return fmt.Sprintf("the part %q %s on %s, and is left out %s: see shimctl status",
+		p.name, why, p.set.server, p.Until())
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -47,7 +48,7 @@ func (f *fakeFiles) write(name string, content []byte) error {
 	return nil
 }
 
-// machine runs a daemon with one optional part, in virtual time.
+// machine runs a standby with one buggy part, in virtual time.
 type machine struct {
 	files   fakeFiles
 	version int
@@ -61,12 +62,16 @@ func newMachine() *machine { return &machine{files: fakeFiles{content: map[strin
 // how long the part was left out, and whether it has run.
 func (m *machine) run(d time.Duration, buggy bool) (leftOut time.Duration, ran bool) {
 	began := time.Now()
-	p := open(&m.files, strconv.Itoa(m.version), began.Add(m.offset), discard).Part("backup")
+	s := open(&m.files, strconv.Itoa(m.version), names, began.Add(m.offset), discard)
 
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
+	var supervising sync.WaitGroup
+	defer supervising.Wait()
+	supervising.Go(func() { s.supervise(ctx, func() Situation { return Situation{Role: Standby} }, StableAfter) })
+
 	leftOut = d
-	p.Run(ctx, func(context.Context) {
+	s.Part("backup").Run(ctx, func(context.Context) {
 		leftOut, ran = time.Since(began), true
 		if buggy {
 			m.crash("panic: bug\n\ngoroutine 7 [running] {part: backup}:\nmain.main()")
@@ -92,7 +97,7 @@ func (m *machine) dieInStart(write, kept int) {
 		}
 	}()
 	m.files.dieIn, m.files.kept = write, kept
-	open(&m.files, strconv.Itoa(m.version), time.Now().Add(m.offset), discard)
+	open(&m.files, strconv.Itoa(m.version), names, time.Now().Add(m.offset), discard)
 }
 
 const week = 7 * 24 * time.Hour

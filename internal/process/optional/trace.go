@@ -13,24 +13,41 @@ const labelKey = "part"
 // only where they are needed. A crash of an older build may have left [running labels:{"part": "backup"}]:
 var label = regexp.MustCompile(`\{"?` + labelKey + `"?: "?([a-z-]+)"?\}\]?:\n`)
 
-// blame returns the part whose panic the crash output shows; "" for anything else.
-func blame(output string) string {
-	// A signal such as the watchdog's, or a lack of memory, strikes whichever goroutine is running.
-	if !strings.HasPrefix(output, "panic: ") {
-		return ""
+// The beginnings of crash outputs. The runtime doesn't copy the message of a fatal error, so only its first
+// frames show what it was.
+var (
+	// sentSignal is the watchdog's abort, or a signal from kill.
+	sentSignal = regexp.MustCompile(`^SIG(ABRT|QUIT): |^SIG[A-Z]+: .*\nPC=\S+ m=\d+ sigcode=0\b`)
+	// ownFault is a crash that the first goroutine has caused: a panic; a misuse of a map or a lock; or a
+	// stack overflow. Others, such as a lack of memory, strike whichever goroutine is running.
+	ownFault = regexp.MustCompile(`^panic: ` +
+		`|^goroutine .*\n\S+\.fatal\(` +
+		`|^runtime stack:\nruntime\.throw\(.*\n.*\nruntime\.newstack\(`)
+	// anyCrash tells a trace from what a power cut or a damaged disk has left in the file.
+	anyCrash = regexp.MustCompile(`(?m)^(panic: |runtime stack:$|goroutine \d+ )`)
+	// goroutineHeader doesn't match within a panic's message, whose further lines the runtime indents.
+	goroutineHeader = regexp.MustCompile(`(?m)^goroutine .*\n`)
+)
+
+// ending is how a run of the daemon has ended.
+type ending struct {
+	// crashed is false after a stop, a kill, the watchdog's abort or a power cut.
+	crashed bool
+	// part is the one that has caused the crash; "" if that is unknown.
+	part string
+}
+
+// endingOf reads a run's crash output, which has no leading white space.
+func endingOf(output string) ending {
+	if sentSignal.MatchString(output) || !anyCrash.MatchString(output) {
+		return ending{}
 	}
 
-	// The panicking goroutine comes first. The runtime indents further lines of the panic's message.
-	for line := range strings.Lines(output) {
-		if !strings.HasPrefix(line, "goroutine ") {
-			continue
-		}
-		if match := label.FindStringSubmatch(line); match != nil {
-			return match[1]
-		}
-		break
+	match := label.FindStringSubmatch(goroutineHeader.FindString(output))
+	if match == nil || !ownFault.MatchString(output) {
+		return ending{crashed: true}
 	}
-	return ""
+	return ending{crashed: true, part: match[1]}
 }
 
 // showLabels makes traces include goroutine labels, however the process was started.
