@@ -328,6 +328,6 @@ func (s *stored) lookAtFiles(at *sight) {
 	for _, name := range []string{"a.yaml", "b.yaml", "w.yaml", "a/identity.json", "b/identity.json", "a/secrets.json",
 		"b/secrets.json", "a/tls/ca.crt", "b/tls/ca.crt"} {
 		text, err := os.ReadFile(s.file(name))
-		at.note(name, string(text), err)
+		at.note(name, cluster.WithoutPlainTextKey(string(text)), err)
 	}
 }

@@ -118,11 +118,19 @@ func (c *Cluster) ChangeRelease(node string, b Binaries) error {
 		return err
 	}
 
-	changed := strings.Replace(string(text), "\n"+acceptPlainText+"\n", "\n", 1)
-	if !b.RejectsPlainTextKey {
-		changed += acceptPlainText + "\n"
+	config := string(text)
+	switch {
+	case b.RejectsPlainTextKey:
+		config = WithoutPlainTextKey(config)
+	case !strings.Contains(config, "\naccept_plain_text:"):
+		config += acceptPlainText + "\n"
 	}
-	return os.WriteFile(c.configPath(node), []byte(changed), 0o644)
+	return os.WriteFile(c.configPath(node), []byte(config), 0o644)
+}
+
+// WithoutPlainTextKey returns a configuration without the line that ChangeRelease may add or remove.
+func WithoutPlainTextKey(config string) string {
+	return strings.Replace(config, "\n"+acceptPlainText+"\n", "\n", 1)
 }
 
 // config is the node's configuration.
