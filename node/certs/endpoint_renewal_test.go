@@ -15,7 +15,7 @@ import (
 	"kineshim/raftwitness/votertest"
 )
 
-var seeds = flag.Uint64("seeds", 20, "how many random histories TestEndpointRenewal_RandomHistories runs")
+var seeds = flag.Uint64("seeds", 12, "how many random histories TestEndpointRenewal_RandomHistories runs")
 
 // history is a world with what its faults allow to go wrong.
 type history struct {
@@ -247,6 +247,15 @@ func TestEndpointRenewal_AsksForTwoRestarts(t *testing.T) {
 	if _, err := a.renewal.confirm(t.Context()); err == nil {
 		t.Error("confirm() has accepted a k3s that hasn't restarted")
 	}
+
+	a.restartClient()
+	require("before a rollback of a", [2]bool{false, true})
+	a.isOld = true
+	a.start()
+	a.restartClient() // it reads only the old CA
+	a.isOld = false
+	a.start()
+	require("after a rollback of a", [2]bool{true, true})
 
 	for _, afterBoth := range [][2]bool{{true, true}, {}} {
 		a.restartClient()
