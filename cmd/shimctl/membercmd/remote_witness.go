@@ -79,7 +79,7 @@ func pipeEnrollment(a *command.App, r replacement, p *proto.ReplaceResponse) err
 func renderRemoteEnrollment(st *proto.StatusResponse, r replacement, p *proto.ReplaceResponse) string {
 	if r.out == "" {
 		return fmt.Sprintf("%s\nTo enroll the new witness, on this machine:\n\n  %s\n\n%s",
-			renderNewID(r, p), witnesspipe.Command(r.remoteAddress(st), false), seeStatus)
+			renderNewID(r, p), witnesspipe.Command(r.remoteAddress(st), r.alive), seeStatus)
 	}
 	return fmt.Sprintf("%s\nOn this machine:\n\n  sudo cat %s | %s\n\n"+
 		"Delete the file afterwards: it contains a private key.\n%s",
