@@ -109,6 +109,7 @@ func (s *Site) restartK3sAfterRenewal(h *Host) {
 
 	for range 2 {
 		h.AwaitCondition(health.RestartNeeded, h.Name, health.Failing)
+		h.Run(page.Command("wait --for"))
 		h.Run(page.Command("--k3s")+" --yes", "has succeeded")
 	}
 	h.AwaitCondition(health.RestartNeeded, h.Name, health.OK)
