@@ -94,6 +94,9 @@ func (l *link) serve(ctx context.Context) {
 			"Connect to the virtual address, or to the node that is the primary.")
 		return
 	}
+	if !l.encryptedOrExempt(ctx) {
+		return
+	}
 	if packet, err = l.restrict(packet); err != nil {
 		l.refuse(diskFull, "kineshim: "+err.Error(), "Run shimctl status on a server.")
 		return

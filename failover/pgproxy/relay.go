@@ -63,7 +63,7 @@ func (Always) Over() bool { return false }
 type Account struct{ Database, User string }
 
 // Config is what a Relay needs. All fields are required except Committed, Pause, Replicator,
-// Everywhere, From, Proven, TLS, NoPlainText, Linger and Hint.
+// Everywhere, From, Proven, TLS, NoPlainText, AdmitPlainText, Linger and Hint.
 type Config struct {
 	// For names the clients in the log: "applications".
 	For string
@@ -97,7 +97,10 @@ type Config struct {
 	// TLS is for clients that ask for it; nil: there is none. NoPlainText refuses those that don't.
 	TLS         *tls.Config
 	NoPlainText bool
-	Log         *slog.Logger
+	// AdmitPlainText returns why a client may not start a session without TLS; nil admits all. It is
+	// asked once for each connection, so a change of its answer closes none.
+	AdmitPlainText func(ctx context.Context, client netip.Addr) error
+	Log            *slog.Logger
 
 	unresponsiveAfter uint8 // only set in tests; otherwise the constant
 }
