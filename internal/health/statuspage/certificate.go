@@ -1,16 +1,11 @@
 package statuspage
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
 	"log/slog"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,12 +13,9 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/pki"
 	"kineshim/internal/pki/tlsfiles"
 )
-
-// selfSignedLifetime is long because the certificate is never renewed. Browsers warn about it
-// anyway, and would warn again about each new one.
-const selfSignedLifetime = 10 * 365 * 24 * time.Hour
 
 // SelfSignedFile returns the path of the certificate that TLS generates in dir.
 func SelfSignedFile(dir string) string { return filepath.Join(dir, "page.crt") }
@@ -45,7 +37,8 @@ func TLS(cfg config.Page, dir string, log *slog.Logger) (*tls.Config, error) {
 	return s.ServerConfig(), nil
 }
 
-// ensureCertificate generates the files unless they exist and match.
+// ensureCertificate generates the files unless they exist and match. It never renews them, because
+// browsers would warn again about each new certificate.
 func ensureCertificate(files tlsfiles.Files, now time.Time) error {
 	if _, err := tls.LoadX509KeyPair(files.Cert, files.Key); err == nil {
 		return nil
@@ -54,31 +47,17 @@ func ensureCertificate(files tlsfiles.Files, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	cert, err := pki.SelfSigned(host, addresses(), now)
 	if err != nil {
 		return err
 	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return err
-	}
-	template := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: host},
-		DNSNames: []string{host, "localhost"}, IPAddresses: addresses(),
-		NotBefore: now.Add(-24 * time.Hour), NotAfter: now.Add(selfSignedLifetime), BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		return err
-	}
-	private, err := x509.MarshalPKCS8PrivateKey(key)
+	private, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
 	if err != nil {
 		return err
 	}
 	for path, block := range map[string]*pem.Block{
 		files.Key:  {Type: "PRIVATE KEY", Bytes: private},
-		files.Cert: {Type: "CERTIFICATE", Bytes: cert},
+		files.Cert: {Type: "CERTIFICATE", Bytes: cert.Leaf.Raw},
 	} {
 		if err := fsutil.WriteDurably(path, pem.EncodeToMemory(block), 0o600); err != nil {
 			return err
