@@ -190,7 +190,9 @@ type NodeState struct {
 	// The URLs of this node's etcd API. Loopback addresses are for clients on the same machine.
 	ClientUrls []string `protobuf:"bytes,80,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
 	// Advice for operators about access to the etcd API; empty: none.
-	ClientAdvice  string `protobuf:"bytes,81,opt,name=client_advice,json=clientAdvice,proto3" json:"client_advice,omitempty"`
+	ClientAdvice string `protobuf:"bytes,81,opt,name=client_advice,json=clientAdvice,proto3" json:"client_advice,omitempty"`
+	// The machine's own IP addresses, from which applications need no TLS. Empty before 0.8.0.
+	Addresses     []string `protobuf:"bytes,82,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -650,6 +652,13 @@ func (x *NodeState) GetClientAdvice() string {
 		return x.ClientAdvice
 	}
 	return ""
+}
+
+func (x *NodeState) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
 }
 
 // Integrity is what a node knows about its copy of the data. Times are in Unix milliseconds, by that
@@ -5565,7 +5574,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"elapsed_ms\x18\x04 \x01(\x03R\telapsedMs\x12\x12\n" +
-	"\x04step\x18\x05 \x01(\tR\x04step\"\xa5\x11\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\"\xc3\x11\n" +
 	"\tNodeState\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1b\n" +
 	"\tserver_id\x18\x02 \x01(\tR\bserverId\x12\x18\n" +
@@ -5635,7 +5644,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x0fvip_connections\x18= \x03(\v2\x1a.kineshim.v1.VipConnectionR\x0evipConnections\x12\x1f\n" +
 	"\vclient_urls\x18P \x03(\tR\n" +
 	"clientUrls\x12#\n" +
-	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\"\xd9\x05\n" +
+	"\rclient_advice\x18Q \x01(\tR\fclientAdvice\x12\x1c\n" +
+	"\taddresses\x18R \x03(\tR\taddresses\"\xd9\x05\n" +
 	"\tIntegrity\x12!\n" +
 	"\fdamage_scope\x18\x01 \x01(\tR\vdamageScope\x12\x16\n" +
 	"\x06damage\x18\x02 \x01(\tR\x06damage\x12\x12\n" +

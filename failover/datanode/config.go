@@ -156,6 +156,8 @@ type Config struct {
 	// ClientAdvice is what the operator should change about client access to that API; "" if
 	// nothing. Nil: there is never any advice.
 	ClientAdvice func() string
+	// Addresses returns this machine's IP addresses, which are only reported. Nil: none are.
+	Addresses func() []string
 	// VIPs returns this node's virtual addresses for the status. Nil: there are none.
 	VIPs func() []*pb.VipState
 	// Ports returns why this node can't listen on ports that clients expect at those addresses. Nil: it can.

@@ -55,6 +55,9 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 	if l.Role == decide.Standby {
 		s.ReplayTrouble = v.Standby.Replay.Trouble
 	}
+	if node.Addresses != nil {
+		s.Addresses = node.Addresses()
+	}
 	if node.ClientAdvice != nil {
 		s.ClientAdvice = node.ClientAdvice()
 	}
