@@ -79,9 +79,11 @@ func (d Databases) mayImport(ctx context.Context, r *pb.ImportDatabaseRequest) e
 	return nil
 }
 
-// loadScript doesn't wait for the standby, because the exchange of the databases does that for all commits.
+// loadSettings don't wait for the standby, because the exchange of the databases does that for all commits.
+const loadSettings = " synchronous_commit=off statement_timeout=0"
+
 func loadScript(ctx context.Context, conninfo string, script io.Reader, source string) (sqlscript.Result, error) {
-	conn, err := pgconn.Connect(ctx, conninfo+" synchronous_commit=off statement_timeout=0")
+	conn, err := pgconn.Connect(ctx, conninfo+loadSettings)
 	if err != nil {
 		return sqlscript.Result{}, err
 	}

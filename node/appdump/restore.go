@@ -27,8 +27,8 @@ const maxStatement = 200
 
 // Restore replaces the content of a database with a dump, atomically; see admin.ReplaceDatabase. It
 // works on the primary only, and needs disk space for both contents. The configured user owns all
-// objects, and the dump's privileges are ignored. The locale is the dump's. dump must not block once
-// ctx is done.
+// objects, and gets their owner's privileges. Those of PUBLIC are restored too, but no other role's.
+// The locale is the dump's. dump must not block once ctx is done.
 //
 // Indexes, constraints, triggers and the like that can't be created are skipped. If the database has
 // tables, that needs AllowPartial.
@@ -134,7 +134,7 @@ func (d Databases) prepare(name string, dump io.Reader) (a postgres.Application,
 func (d Databases) load(
 	ctx context.Context, conninfo string, a postgres.Application, dump io.Reader, rows bool,
 ) ([]string, error) {
-	// The last step needs only the table of contents, which is what a listing reads.
+	// The last steps need only the table of contents, which is what a listing reads.
 	var contents bytes.Buffer
 	if err := d.pgRestore(ctx, io.TeeReader(dump, &contents), nil, "--list"); err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func (d Databases) load(
 	}
 
 	var failed failedStatements
-	err := d.pgRestore(ctx, &contents, failed.add, append(into, "--section=post-data")...)
+	err := d.pgRestore(ctx, bytes.NewReader(contents.Bytes()), failed.add, append(into, "--section=post-data")...)
 	if err != nil && (!failed.finished || failed.interrupted || len(failed.all) == 0) {
 		return nil, err
 	}
@@ -165,7 +165,13 @@ func (d Databases) load(
 	if err := dropUpgradePublication(ctx, conninfo); err != nil {
 		return nil, fmt.Errorf("drop the upgrade's publication: %w", err)
 	}
-	return slices.DeleteFunc(failed.all, sqlscript.IsUpgradePublication), nil
+	skipped := slices.DeleteFunc(failed.all, sqlscript.IsUpgradePublication)
+	if !rows { // the privileges may name large objects
+		return skipped, nil
+	}
+
+	rejected, err := d.restorePrivileges(ctx, conninfo, a.User, contents.Bytes())
+	return append(skipped, rejected...), err
 }
 
 // dropUpgradePublication cleans up after a dump that was taken during a major upgrade. pg_restore's

@@ -70,20 +70,25 @@ type loader struct {
 	// unfinished counts pg_dump's headers that haven't had their trailer.
 	unfinished int
 	created    bool
+	privileges privileges
 	result     Result
 }
 
 // Load runs the script. Of the output of pg_dumpall, it runs the part about the database source.
-// After an error, the database must be discarded.
+// The owner's and PUBLIC's privileges are applied last. After an error, the database must be discarded.
 func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source string) (Result, error) {
 	conn.Frontend().SetMaxBodyLen(maxStatement)
 	escapes := func() bool { return conn.ParameterStatus("standard_conforming_strings") == "off" }
 	l := loader{conn: conn, script: newScanner(script, escapes), source: source}
 	for {
 		text, err := l.script.next()
+		if !l.elsewhere {
+			l.privileges.add(text)
+		}
+
 		switch {
 		case err == io.EOF:
-			return l.result, l.checkComplete()
+			return l.finish(ctx)
 		case err != nil:
 			return Result{}, err
 		case strings.HasPrefix(text, "--"):
@@ -96,6 +101,24 @@ func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source str
 		if err != nil {
 			return Result{}, fmt.Errorf("line %d, %.80q: %w", l.script.start, text, err)
 		}
+	}
+}
+
+func (l *loader) finish(ctx context.Context) (Result, error) {
+	if err := l.checkComplete(); err != nil {
+		return Result{}, err
+	}
+
+	rejected, err := l.privileges.apply(ctx, l.conn)
+	for _, statement := range rejected {
+		l.note("Skipped %q", statement)
+	}
+	return l.result, err
+}
+
+func (l *loader) note(format string, args ...any) {
+	if len(l.result.Notes) < maxNotes {
+		l.result.Notes = append(l.result.Notes, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -156,10 +179,7 @@ func (l *loader) statement(ctx context.Context, sql string) error {
 	case l.elsewhere, foreign.MatchString(sql), IsUpgradePublication(sql):
 		return nil
 	case reported.MatchString(sql):
-		if len(l.result.Notes) < maxNotes {
-			l.result.Notes = append(l.result.Notes,
-				fmt.Sprintf("Skipped line %d: %.200q", l.script.start, reported.FindString(sql)))
-		}
+		l.note("Skipped line %d: %.200q", l.script.start, reported.FindString(sql))
 		return nil
 	case l.unfinished > 0 && !l.created && cleanup.MatchString(sql):
 		return nil

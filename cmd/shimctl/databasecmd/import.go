@@ -26,7 +26,8 @@ func newImport(a *command.App) *cobra.Command {
 		Use: "import NAME [FILE]", Short: "load a dump from another server", Args: cobra.RangeArgs(1, 2),
 		Long: `import loads the output of pg_dump (plain, custom or tar) or pg_dumpall, which may be gzipped, from
 the file or standard input. Create the database first, with its extensions. Its user gets all
-objects; the dump's owners and grants are ignored. If a statement fails, nothing changes.`,
+objects, with their owner's privileges. Of the other grants, only those to PUBLIC are kept. If a
+statement fails, nothing changes.`,
 		Example: `  docker exec db pg_dump -U postgres shop | sudo shimctl database import shop`,
 		RunE: withSession(a, func(ctx context.Context, s session, args []string) error {
 			r.Name = args[0]
