@@ -307,6 +307,7 @@ func (n verifier) refuse(m record.Member, claim incarnation.Claim, b incarnation
 	server := m.ServerID
 	r := &incarnation.Refusal{Breach: b, Why: b.Explain(server, why, m)}
 	if err := n.spare(m, claim, r.Why); err != nil {
+		n.noteRefusal(server, err.Error())
 		return err
 	}
 
@@ -346,6 +347,11 @@ func (n verifier) Refused(server string, r transport.Reply) {
 		why = fmt.Sprintf("%s refuses this node, but doesn't prove its reason. "+
 			"If it is wrong, or may have been stolen, replace it. Its reason: %s", server, r.Error)
 	}
+	n.noteRefusal(server, why)
+}
+
+// noteRefusal stores for the status why this voter and the server are apart.
+func (n *Node) noteRefusal(server, why string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.refusals[server] = refused{why: why, at: time.Now()}

@@ -156,13 +156,21 @@ func TestRefusalByAWipedWitnessIsExplained(t *testing.T) {
 	if got := n.Status().Apart["w"]; !strings.Contains(got, "is not a voter") {
 		t.Errorf("by the witness that is known: %q", got)
 	}
-	blank.Log = "another"
-	verifier{n}.Refused(server, transport.Reply{
-		Server: server, Error: `"a-2" is not a voter of this cluster`, Claim: blank,
-	})
-	if got := n.Status().Apart["w"]; !strings.Contains(got, "was wiped") ||
-		!strings.Contains(got, "shimctl witness replace") {
-		t.Errorf("by one with another log: %q", got)
+
+	// A witness that has applied more than this voter isn't voided yet, but is explained in the same way.
+	for _, entriesAhead := range []uint64{0, 100} {
+		n.noteRefusal(server, "an earlier reason")
+		wiped := blank
+		wiped.Log = "another"
+		wiped.History.Index += entriesAhead
+		verifier{n}.Refused(server, transport.Reply{
+			Server: server, Error: `"a-2" is not a voter of this cluster`, Claim: wiped,
+		})
+
+		got := n.Status().Apart["w"]
+		if !strings.Contains(got, "was wiped") || !strings.Contains(got, "shimctl witness replace") {
+			t.Errorf("by one with another log, %d entries ahead: %q", entriesAhead, got)
+		}
 	}
 }
 
