@@ -63,7 +63,10 @@ func (in *Inspector) InspectWithMarker(ctx context.Context) (postgres.DataState,
 	if d.Promotion, err = in.dir.ReadPromotion(); err != nil {
 		return d, m, err
 	}
-	d.Damage, d.Verified, d.Repair = in.dir.ReadIntegrity()
+	if d.Damage, err = in.dir.ReadDamage(); err != nil {
+		return d, m, err
+	}
+	d.Verified, d.Repair = in.dir.ReadScrubAndRepair()
 	d.Exists, err = statedir.Exists(in.cfg.DataDir)
 	if errors.Is(err, fs.ErrPermission) {
 		if err = in.ensureAccess(); err != nil {

@@ -33,22 +33,31 @@ func (d *Dir) verifiedPath() string { return d.Path("verified.json") }
 
 func (d *Dir) repairPath() string { return d.Path("repaired.json") }
 
-// ReadIntegrity returns what is recorded about the data directory. These files are on the same disk,
-// so they may be unreadable: damage then still counts, and the others don't.
-func (d *Dir) ReadIntegrity() (found damage.Verdict, verified postgres.Verified, repair postgres.Repair) {
+// ReadDamage returns the recorded verdict. Its file is on the same disk, so an unreadable one counts as
+// damage. After a shortage or a permission error, the verdict is unknown.
+func (d *Dir) ReadDamage() (damage.Verdict, error) {
 	known := Damage{What: "PostgreSQL has found pages with wrong checksums"}
-	if there, err := ReadMarker(d.damagePath(), &known); there {
-		found = known.verdict()
-	} else if errors.Is(err, ErrBadMarker) {
-		found = damage.Verdict{{Scope: damage.Files, What: err.Error()}}
+	exists, err := ReadMarker(d.damagePath(), &known)
+	switch {
+	case damage.LacksResources(err), damage.LacksAccess(err):
+		return nil, err
+	case err != nil:
+		return damage.Verdict{{Scope: damage.Files, What: err.Error()}}, nil
+	case exists:
+		return known.verdict(), nil
 	}
+	return nil, nil
+}
+
+// ReadScrubAndRepair returns the last clean scrub and the last repair. One whose file is unreadable doesn't count.
+func (d *Dir) ReadScrubAndRepair() (verified postgres.Verified, repair postgres.Repair) {
 	if _, err := ReadMarker(d.verifiedPath(), &verified); err != nil {
 		verified = postgres.Verified{}
 	}
 	if _, err := ReadMarker(d.repairPath(), &repair); err != nil {
 		repair = postgres.Repair{}
 	}
-	return found, verified, repair
+	return verified, repair
 }
 
 // MarkDamaged records a verdict. An empty one removes the record.
