@@ -1,15 +1,12 @@
 package lab
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
-	"strconv"
+	"context"
 	"strings"
-	"syscall"
 	"time"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/strace"
 )
 
 // Failovers must work with these disks and this link to the witness.
@@ -97,23 +94,15 @@ func (t *Trial) farWitness(roundTrip time.Duration) (restore func()) {
 // slowDisks delays each fsync of the nodes' main processes, but not those of PostgreSQL.
 func (t *Trial) slowDisks(nodes ...string) (restore func()) {
 	t.Logf("FAULT fsync takes %v on %s", slowFsync, strings.Join(nodes, ", "))
-	var tracers []*exec.Cmd
+	var restores []func()
 	for _, node := range nodes {
-		pid := strconv.Itoa(t.PID(node))
-		tracer := exec.Command("strace", "-f", "--detach-on=execve", "-qq", "-o", os.DevNull,
-			"-e", "trace=fsync,fdatasync", "-e", "signal=none",
-			"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_exit=%d", slowFsync.Microseconds()), "-p", pid)
-		t.Must(tracer.Start())
-		tracers = append(tracers, tracer)
-		t.untilTrue("strace is attached to "+node, serveWithin, func() bool {
-			status, _ := os.ReadFile("/proc/" + pid + "/status")
-			return strings.Contains(string(status), fmt.Sprintf("TracerPid:\t%d\n", tracer.Process.Pid))
-		})
+		restore, err := strace.Delay(context.Background(), t.PID(node), "fsync,fdatasync", slowFsync)
+		t.Must(err)
+		restores = append(restores, restore)
 	}
 	return func() {
-		for _, tracer := range tracers {
-			_ = tracer.Process.Signal(syscall.SIGTERM) // it may have exited with its process
-			_ = tracer.Wait()
+		for _, restore := range restores {
+			restore()
 		}
 	}
 }

@@ -1,20 +1,17 @@
 package diskfaults
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/integration/harness/strace"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
@@ -94,21 +91,9 @@ const (
 
 // slowReads delays each positioned read of a process, until the test ends.
 func (r *rig) slowReads(pid int, by time.Duration) {
-	tracer := exec.Command("strace", "-f", "--detach-on=execve", "-qq", "-o", os.DevNull, "-e", "trace=pread64",
-		"-e", "signal=none", "-e", fmt.Sprint("inject=pread64:delay_exit=", by.Microseconds()), "-p", strconv.Itoa(pid))
-	r.must(tracer.Start())
-	r.t.Cleanup(func() {
-		_ = tracer.Process.Signal(syscall.SIGTERM) // it may have exited with its process
-		_ = tracer.Wait()
-	})
-
-	r.until("strace is attached", func() string {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		if !strings.Contains(string(status), fmt.Sprintf("TracerPid:\t%d\n", tracer.Process.Pid)) {
-			return fmt.Sprint("it isn't: ", err)
-		}
-		return ""
-	})
+	restore, err := strace.Delay(r.t.Context(), pid, "pread64", by)
+	r.must(err)
+	r.t.Cleanup(restore)
 }
 
 // slowBacklogRig returns a cluster whose standby reads slowly, and has much WAL left to replay.
