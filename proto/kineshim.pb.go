@@ -946,7 +946,7 @@ func (x *Finding) GetOfKeys() bool {
 // TakeoverProblem is a precondition of a takeover that a standby has tested, and that fails.
 type TakeoverProblem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Need          string                 `protobuf:"bytes,1,opt,name=need,proto3" json:"need,omitempty"` // witness_link, witness_vote, own_vote, postgres, wal, vip, data or space
+	Need          string                 `protobuf:"bytes,1,opt,name=need,proto3" json:"need,omitempty"` // witness_link, witness_vote, own_vote, postgres, wal, wal_check, vip, data or space
 	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`   // the cause, for operators
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2566,7 +2566,7 @@ func (*PreviewAloneRequest) Descriptor() ([]byte, []int) {
 type PreviewAloneResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Possible        bool                   `protobuf:"varint,1,opt,name=possible,proto3" json:"possible,omitempty"`
-	Reason          string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // the reason for a refusal, and what to do
+	Reason          string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // the reason for a refusal, and what to do; otherwise, why the WAL isn't verified
 	Epoch           uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`  // epoch, primary and in_sync are from the latest record that this node has
 	Primary         string                 `protobuf:"bytes,4,opt,name=primary,proto3" json:"primary,omitempty"`
 	InSync          []string               `protobuf:"bytes,5,rep,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`

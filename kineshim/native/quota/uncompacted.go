@@ -37,5 +37,6 @@ func (u *uncompacted) isLong() bool { return u.minutes >= urgentMinutes }
 
 func (u *uncompacted) isOverdue(historyBytes, limitBytes int64) bool {
 	isUrgent := u.isLong() && historyBytes >= percentOf(limitBytes, urgentPercent)
-	return isUrgent || u.minutes >= overdueMinutes && historyBytes >= overdueBytes
+	isOld := u.minutes >= overdueMinutes && historyBytes >= overdueBytes
+	return isUrgent || isOld
 }
