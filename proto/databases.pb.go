@@ -130,6 +130,7 @@ type CreateDatabaseRequest struct {
 	AcceptPlainText bool                   `protobuf:"varint,6,opt,name=accept_plain_text,json=acceptPlainText,proto3" json:"accept_plain_text,omitempty"`
 	Listen          string                 `protobuf:"bytes,7,opt,name=listen,proto3" json:"listen,omitempty"`
 	NewPassword     bool                   `protobuf:"varint,8,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
+	AllowBulkLoad   *bool                  `protobuf:"varint,9,opt,name=allow_bulk_load,json=allowBulkLoad,proto3,oneof" json:"allow_bulk_load,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -220,6 +221,13 @@ func (x *CreateDatabaseRequest) GetNewPassword() bool {
 	return false
 }
 
+func (x *CreateDatabaseRequest) GetAllowBulkLoad() bool {
+	if x != nil && x.AllowBulkLoad != nil {
+		return *x.AllowBulkLoad
+	}
+	return false
+}
+
 type DatabaseLogin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -229,6 +237,7 @@ type DatabaseLogin struct {
 	Port          string                 `protobuf:"bytes,5,opt,name=port,proto3" json:"port,omitempty"`
 	Tls           bool                   `protobuf:"varint,6,opt,name=tls,proto3" json:"tls,omitempty"`
 	Notes         []string               `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
+	AllowBulkLoad bool                   `protobuf:"varint,8,opt,name=allow_bulk_load,json=allowBulkLoad,proto3" json:"allow_bulk_load,omitempty"` // of this database's entry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,6 +319,13 @@ func (x *DatabaseLogin) GetNotes() []string {
 		return x.Notes
 	}
 	return nil
+}
+
+func (x *DatabaseLogin) GetAllowBulkLoad() bool {
+	if x != nil {
+		return x.AllowBulkLoad
+	}
+	return false
 }
 
 type ListDatabasesRequest struct {
@@ -577,7 +593,7 @@ const file_databases_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\"%\n" +
 	"\rDatabaseNotes\x12\x14\n" +
-	"\x05notes\x18\x01 \x03(\tR\x05notes\"\x80\x02\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xc1\x02\n" +
 	"\x15CreateDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -588,7 +604,9 @@ const file_databases_proto_rawDesc = "" +
 	"\vconnections\x18\x05 \x01(\x05R\vconnections\x12*\n" +
 	"\x11accept_plain_text\x18\x06 \x01(\bR\x0facceptPlainText\x12\x16\n" +
 	"\x06listen\x18\a \x01(\tR\x06listen\x12!\n" +
-	"\fnew_password\x18\b \x01(\bR\vnewPassword\"\xa3\x01\n" +
+	"\fnew_password\x18\b \x01(\bR\vnewPassword\x12+\n" +
+	"\x0fallow_bulk_load\x18\t \x01(\bH\x00R\rallowBulkLoad\x88\x01\x01B\x12\n" +
+	"\x10_allow_bulk_load\"\xcb\x01\n" +
 	"\rDatabaseLogin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1a\n" +
@@ -596,7 +614,8 @@ const file_databases_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x05 \x01(\tR\x04port\x12\x10\n" +
 	"\x03tls\x18\x06 \x01(\bR\x03tls\x12\x14\n" +
-	"\x05notes\x18\a \x03(\tR\x05notes\"\x16\n" +
+	"\x05notes\x18\a \x03(\tR\x05notes\x12&\n" +
+	"\x0fallow_bulk_load\x18\b \x01(\bR\rallowBulkLoad\"\x16\n" +
 	"\x14ListDatabasesRequest\"P\n" +
 	"\x15ListDatabasesResponse\x127\n" +
 	"\tdatabases\x18\x01 \x03(\v2\x19.kineshim.v1.DatabaseInfoR\tdatabases\"\xfb\x01\n" +
@@ -673,6 +692,7 @@ func file_databases_proto_init() {
 	if File_databases_proto != nil {
 		return
 	}
+	file_databases_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

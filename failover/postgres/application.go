@@ -21,6 +21,20 @@ type Application struct {
 	Extensions []string
 	// ExtensionSchemas are the schemas that a restore creates for extensions, by extension.
 	ExtensionSchemas map[string]string
+	// AllowBulkLoad lets the role set session_replication_role, in all its databases.
+	AllowBulkLoad bool
+}
+
+// firstWithParameterGrants is the first major version that has GRANT SET ON PARAMETER.
+const firstWithParameterGrants = 15
+
+// CheckBulkLoad returns an error if a major version can't support Application.AllowBulkLoad.
+func CheckBulkLoad(major int) error {
+	if major < firstWithParameterGrants {
+		return fmt.Errorf("allowing bulk loads needs PostgreSQL %d or later, and this is %d: "+
+			"see shimctl postgres upgrade", firstWithParameterGrants, major)
+	}
+	return nil
 }
 
 // Locale is a database's LC_COLLATE and LC_CTYPE. The zero value is DefaultLocale.

@@ -46,6 +46,8 @@ type Application struct {
 	Locale string `yaml:"locale,omitempty"`
 	// Extensions are created in the database, including those that need a superuser.
 	Extensions []string `yaml:"extensions,omitempty"`
+	// AllowBulkLoad lets the user set session_replication_role, which turns off foreign keys and triggers.
+	AllowBulkLoad bool `yaml:"allow_bulk_load,omitempty"`
 }
 
 // ReadPassword returns the content of PasswordFile, without the trailing newline.

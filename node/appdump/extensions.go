@@ -43,8 +43,12 @@ func extensionSchemas(dump io.Reader) (schemas map[string]string, whole io.Reade
 var refusedExtension = regexp.MustCompile(
 	`(?:create extension "|Command was: CREATE EXTENSION IF NOT EXISTS "?)([\w-]+)`)
 
-// explainExtension adds the remedy to the error of a load that couldn't create an extension.
+// explainExtension adds the remedy to the error of a load that couldn't create an extension, or turn off
+// foreign keys.
 func explainExtension(err error, database string) error {
+	if strings.Contains(fmt.Sprint(err), `permission denied to set parameter "session_replication_role"`) {
+		return fmt.Errorf("%w. Allow that, and try again: shimctl database create %s --allow-bulk-load", err, database)
+	}
 	if m := refusedExtension.FindStringSubmatch(fmt.Sprint(err)); m != nil {
 		return fmt.Errorf("%w. Add %s to the database's extensions, and try again: "+
 			"shimctl database create %s --extension %[2]s", err, m[1], database)

@@ -243,15 +243,16 @@ func (s *Server) ensureDatabases(ctx context.Context, all []config.Application) 
 	ctx, cancel := context.WithTimeout(ctx, provisionTimeout)
 	defer cancel()
 	var errs []error
-	limits, _ := postgres.ShareConnections(AllPostgres(all), s.maxConnections())
+	wanted := AllPostgres(all)
+	limits, _ := postgres.ShareConnections(wanted, s.maxConnections())
 	for i, d := range all {
 		password, err := d.ReadPassword()
 		if err != nil {
 			errs = append(errs, fmt.Errorf("applications.databases.%d.password_file: %w", i, err))
 			continue
 		}
-		d.Connections = limits[d.User]
-		if err := s.Postgres.EnsureApplication(ctx, Postgres(d), password); err != nil {
+		wanted[i].Connections = limits[d.User]
+		if err := s.Postgres.EnsureApplication(ctx, wanted[i], password); err != nil {
 			errs = append(errs, databaseError{err, d.Name})
 		}
 	}
@@ -285,13 +286,14 @@ func (s applicationsSession) Over() bool                     { return s.g.Over(s
 func Postgres(d config.Application) postgres.Application {
 	return postgres.Application{
 		Database: d.Name, User: d.User, Connections: d.Connections, Extensions: d.Extensions,
-		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale},
+		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale}, AllowBulkLoad: d.AllowBulkLoad,
 	}
 }
 
-// AllPostgres is Postgres for a list.
+// AllPostgres is Postgres for a list, in which a user's databases share AllowBulkLoad.
 func AllPostgres(databases []config.Application) (all []postgres.Application) {
 	for _, d := range databases {
+		d.AllowBulkLoad = mayBulkLoad(databases, d.User)
 		all = append(all, Postgres(d))
 	}
 	return all

@@ -10,6 +10,7 @@ import (
 	"kineshim/failover/postgres/pgconf"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
+	"kineshim/internal/config/settings"
 )
 
 // Validate finds the entries that can't work on this machine.
@@ -91,8 +92,19 @@ func CheckLocaleChanges(
 	return all
 }
 
-// NewForm returns something in the applications that releases before 0.5.0 refuse; "" if there is nothing.
-func NewForm(cfg config.Node) string {
+// NewestForm returns what needs the latest format in the applications; the zero value if all releases read them.
+func NewestForm(cfg config.Node) settings.Form {
+	if slices.ContainsFunc(cfg.Applications.Databases, func(d config.Application) bool { return d.AllowBulkLoad }) {
+		return settings.Form{Name: "allow_bulk_load", Format: settings.Format080}
+	}
+	if name := formSince050(cfg); name != "" {
+		return settings.Form{Name: name, Format: settings.Format050}
+	}
+	return settings.Form{}
+}
+
+// formSince050 returns something in the applications that releases before 0.5.0 refuse; "" if there is nothing.
+func formSince050(cfg config.Node) string {
 	all := cfg.Applications.Databases
 	for i, d := range all {
 		switch {

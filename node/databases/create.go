@@ -141,6 +141,9 @@ func (s *section) setEntry(r *pb.CreateDatabaseRequest, user, verifier string) e
 	entry.Locale = cmp.Or(r.Locale, entry.Locale)
 	entry.Connections = cmp.Or(int(r.Connections), entry.Connections)
 	entry.Extensions = withExtensions(entry.Extensions, r.Extensions)
+	if r.AllowBulkLoad != nil {
+		entry.AllowBulkLoad = r.GetAllowBulkLoad()
+	}
 	if r.NewPassword {
 		s.newPassword = rand.Text()
 		for i, d := range s.Databases {

@@ -24,6 +24,7 @@ func (p *Primary) Login(_ context.Context, r *pb.DatabaseRequest) (*pb.DatabaseL
 		return nil, fmt.Errorf("read the password: %w", err)
 	}
 	login := &pb.DatabaseLogin{Name: entry.Name, User: entry.User, Tls: cfg.Applications.TLS().Enabled()}
+	login.AllowBulkLoad = entry.AllowBulkLoad
 	if !postgres.IsVerifier(password) {
 		login.Password = []byte(password)
 	}

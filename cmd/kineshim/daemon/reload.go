@@ -60,9 +60,9 @@ func (n *node) openConfig(file config.Node) {
 			Provided:      func() []string { return applications.Provided(n.config.Current()) },
 			FileHasAlarms: func() bool { return settings.Overridable(n.config.File().Alarms) },
 		},
-		NewForm: func(s settings.Snapshot) string {
+		NewestForm: func(s settings.Snapshot) settings.Form {
 			cfg, _ := s.Override(n.config.File()) // sections that don't fit are refused or reported elsewhere
-			return applications.NewForm(cfg)
+			return applications.NewestForm(cfg)
 		},
 		Name: file.Name, Primary: n.primaryVersion, Check: n.checkSettings,
 	}
@@ -119,6 +119,7 @@ func (n *node) checkChange(ctx context.Context, next config.Node) configcheck.Pr
 		return locale, err
 	}
 	before := n.config.Current().Applications.Databases
+	all = append(all, applications.CheckBulkLoad(next.Applications.Databases, n.pg.Major())...)
 	return append(all, applications.CheckLocaleChanges(before, next.Applications.Databases, actual)...)
 }
 

@@ -21,6 +21,7 @@ import (
 func newCreate(a *command.App) *cobra.Command {
 	var r proto.CreateDatabaseRequest
 	var target secret
+	var allowBulkLoad bool
 	format := command.Table
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a database with its user, and print how to connect", Args: oneName,
@@ -33,6 +34,11 @@ and the Secret have CloudNativePG's keys.`,
 			return s.create(ctx, &r, &target)
 		}),
 	}
+	cmd.PreRun = func(*cobra.Command, []string) {
+		if cmd.Flags().Changed("allow-bulk-load") { // without the flag, the setting stays as it is
+			r.AllowBulkLoad = &allowBulkLoad
+		}
+	}
 	f := cmd.Flags()
 	f.StringVar(&r.User, "user", "", "the owner's `name` (default: the database's)")
 	f.StringVar(&r.Locale, "locale", "", "a `locale` that both servers have, such as C or de_DE.UTF-8")
@@ -40,6 +46,7 @@ and the Secret have CloudNativePG's keys.`,
 	f.Int32Var(&r.Connections, "connections", 0, "limit the connections to this `number` (default 20)")
 	f.BoolVar(&r.AcceptPlainText, "accept-plain-text", false, "allow connections without TLS, to all databases")
 	f.StringVar(&r.Listen, "listen", "", "serve all databases at `host:port` (default: the virtual addresses, 5432)")
+	f.BoolVar(&allowBulkLoad, "allow-bulk-load", false, "let the user turn off foreign keys for a session; =false revokes")
 	f.BoolVar(&r.NewPassword, "new-password", false, "replace the user's password, for all its databases")
 	f.Var(&target, "secret", "write the credentials to this Kubernetes Secret")
 	f.StringVar(&target.kubeconfig, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
@@ -69,6 +76,10 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	defer s.noteRestart(ctx)
 	if r.NewPassword {
 		defer ReportOutdatedSecrets(ctx, s.node, s.Stderr)
+	}
+	if r.GetAllowBulkLoad() && !login.AllowBulkLoad {
+		return errors.New("the database exists, but --allow-bulk-load isn't in effect: " +
+			"upgrade kineshim on both servers, and run this again")
 	}
 	if target.name != "" {
 		if err := target.write(ctx, login); err != nil {

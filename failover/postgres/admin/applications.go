@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -114,7 +115,12 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 	if err := ad.restrictDatabase(ctx, conn, a.Database, a.User); err != nil {
 		return err
 	}
-	return ad.ensureExtensions(ctx, a.Database, a)
+
+	setBulkLoad := forbidBulkLoad
+	if a.AllowBulkLoad {
+		setBulkLoad = allowBulkLoad
+	}
+	return errors.Join(setBulkLoad(ctx, conn, a.User), ad.ensureExtensions(ctx, a.Database, a))
 }
 
 // ExistingLocale returns a database's locale, or the zero value if there is no such database.

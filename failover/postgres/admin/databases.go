@@ -77,6 +77,9 @@ func (ad *Admin) DropApplication(ctx context.Context, database, owner string, ke
 	if err != nil || keepOwner {
 		return err
 	}
+	if err := forbidBulkLoad(ctx, conn, owner); err != nil { // a role with a privilege can't be dropped
+		return err
+	}
 	err = pgsession.Execute(ctx, conn, `DROP ROLE IF EXISTS `+pgx.Identifier{owner}.Sanitize())
 	if pgsession.SQLState(err) == hasDependents {
 		return nil

@@ -46,8 +46,8 @@ type Server struct {
 	Primary func() (Version, bool)
 	// Check returns why the settings, in which these sections have changed, don't suit this machine.
 	Check func(ctx context.Context, proposed Snapshot, changed []string) error
-	// NewForm, if not nil, returns something in the applications that older servers can't read, or "".
-	NewForm func(Snapshot) string
+	// NewestForm, if not nil, returns what needs the latest format in the applications.
+	NewestForm func(Snapshot) Form
 
 	changing sync.Mutex // held during a Change
 	checking sync.Mutex // held while a proposal's files are on the disk
@@ -219,7 +219,7 @@ func (s *Server) problems(m record.Member, p peer) (all []string) {
 	if lacks := ours.newerThan(p.reply.Versions); len(lacks) > 0 {
 		why := "doesn't have the current cluster settings for " + strings.Join(slices.Sorted(maps.Keys(lacks)), ", ")
 		all = append(all, strings.TrimSuffix(why+": "+p.reply.Error, ": "))
-	} else if m.Role == record.Data && p.format >= format {
+	} else if m.Role == record.Data && p.format >= Format050 {
 		all = lacking(p.reply.Provided, s.provided(), s.Name)
 	}
 	if form := s.newForm(ours, p.format); form != "" {
