@@ -57,7 +57,10 @@ type cluster struct {
 	partitioned, broken atomic.Bool
 	// version and dumpTakes describe the database, and tried is the result of loading its dump.
 	version, dumpTakes atomic.Int64
-	tried              atomic.Pointer[pb.RestoreDatabaseResponse]
+	// migrating makes the application wait for every dump, and yields counts those that have yielded.
+	migrating atomic.Bool
+	yields    atomic.Int64
+	tried     atomic.Pointer[pb.RestoreDatabaseResponse]
 	// capacity limits the objects in the destination, unless it is 0.
 	capacity atomic.Int64
 
@@ -327,7 +330,7 @@ func (n *node) Dump(ctx context.Context, r *pb.DumpRequest, _ ...grpc.CallOption
 	if m == nil {
 		return nil, errors.New("unreachable")
 	}
-	return dumps{c: n.c}, m.dumpOwn(ctx, r.GetName(), io.Discard)
+	return dumps{c: n.c}, PeerServer{Manager: m}.Dump(r, emptyDump{ctx: ctx})
 }
 
 func (n *node) DescribeDatabase(ctx context.Context, r *pb.DumpRequest,
@@ -377,6 +380,22 @@ func (d dumps) Dump(ctx context.Context, _ string, _ io.Writer) error {
 	}
 	return nil
 }
+
+func (d dumps) DumpYielding(ctx context.Context, name string, to io.Writer) error {
+	if d.c.migrating.Load() {
+		d.c.yields.Add(1)
+		return pb.ErrDumpYielded
+	}
+	return d.Dump(ctx, name, to)
+}
+
+// emptyDump is the sender's end of the stream.
+type emptyDump struct {
+	pb.BackupPeer_DumpServer
+	ctx context.Context
+}
+
+func (e emptyDump) Context() context.Context { return e.ctx }
 
 func (dumps) Recv() (*pb.DumpResponse, error) { return nil, io.EOF }
 

@@ -99,7 +99,7 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 	if !m.uploading {
 		access, able = h.probe, h.probe.succeeded()
 	}
-	return health.Report{
+	all := health.Report{
 		check(health.BackupDamaged, h.damage, err == nil, verified),
 		check(health.BackupIncomplete, h.incomplete, h.config.succeeded(), time.Time{}),
 		check(health.BackupUnverified, unverified, err == nil, verified),
@@ -111,6 +111,24 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 			able, time.Time{}),
 		m.job.divergence(),
 	}
+	return append(all, m.keptLocks(s)...)
+}
+
+// keptLocks names the databases whose dumps no longer yield. The caller holds mu.
+func (m *Manager) keptLocks(s *pb.BackupStatus) health.Report {
+	var names []string
+	for _, d := range s.GetDumps() {
+		if m.uploading && m.job.databases[d.GetName()].keepsLocks() {
+			names = append(names, d.GetName())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	return health.Report{health.Fail(health.BackupDumpBlocking, "",
+		"The dump of %s has yielded %d times in a row, so the next one keeps its locks: schema changes wait for it.",
+		strings.Join(names, ", "), maxYields)}
 }
 
 // divergence fails from a rollback until the table has a new lineage ID. Until then, clients may have

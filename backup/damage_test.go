@@ -9,6 +9,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
+	pb "kineshim/proto"
 )
 
 func TestManager_DamagedCopyNeverBecomesASnapshot(t *testing.T) {
@@ -72,7 +73,8 @@ func TestManager_DamageFoundDuringADumpDiscardsIt(t *testing.T) {
 	simulate(t, farAway, func(c *cluster) {
 		c.dumpTakes.Store(int64(time.Minute))
 		time.AfterFunc(time.Second, func() { c.a.damage.Store(&damage.Finding{Scope: damage.Applications}) })
-		if err := c.a.manager.Load().dumpOwn(c.Context(), "shop", io.Discard); damage.In(err).Scope == damage.None {
+		shop := &pb.DumpRequest{Name: "shop"}
+		if err := c.a.manager.Load().dumpOwn(c.Context(), shop, io.Discard); damage.In(err).Scope == damage.None {
 			c.Fatalf("got %v", err)
 		}
 	})

@@ -23,6 +23,11 @@ const (
 	// maxDumpAge applies to a database without changes, whose dump could otherwise outlive its object
 	// lock, or a change that the statistics have missed.
 	maxDumpAge = 24 * time.Hour
+	// maxYields is how many scheduled dumps in a row yield to the application. Without a limit, one
+	// that truncates a table every minute would never be backed up.
+	maxYields = 3
+	// yieldPause lets an update finish its other migrations before the next dump begins.
+	yieldPause = 5 * time.Minute
 )
 
 // databaseState is what the uploader knows about a database besides the listing.
@@ -35,7 +40,13 @@ type databaseState struct {
 	currentAt time.Time
 	// problem is why the last dump that it has loaded isn't complete.
 	problem string
+	// yields counts the dumps that have yielded since the last complete one, most recently at yieldedAt.
+	yields    int
+	yieldedAt time.Time
 }
+
+// keepsLocks reports whether the next scheduled dump makes the application wait.
+func (d databaseState) keepsLocks() bool { return d.yields >= maxYields }
 
 // database returns a database's newest dump, and the state, which is about that dump.
 func (j *job) database(name string, now time.Time) databaseState {
@@ -66,8 +77,37 @@ func (s *session) eachDatabase(f func(name string, d databaseState) error) error
 	return errors.Join(errs...)
 }
 
-// dumpIfDue dumps the databases whose turn it is, unless they haven't changed.
+// dumpOnSchedule dumps the databases whose turn it is. A dump that yields is repeated later.
+func (s *session) dumpOnSchedule(ctx context.Context) error {
+	return s.eachDue(func(name string, d databaseState) error {
+		if time.Since(d.yieldedAt) < min(yieldPause, s.settings.DatabasesEvery) {
+			return nil
+		}
+
+		err := s.dumpDatabase(ctx, &pb.DumpRequest{Name: name, Yield: !d.keepsLocks()}, d.version, 0, quiet{})
+		if !errors.Is(err, pb.ErrDumpYielded) {
+			return err
+		}
+
+		d = s.updateDatabase(name, func(d *databaseState) {
+			d.yields++
+			d.yieldedAt = time.Now()
+		})
+		s.m.Log.Info("a dump has yielded to the application, and will be repeated", "database", name, "yields", d.yields)
+		return nil
+	})
+}
+
+// dumpIfDue dumps the databases whose turn it is, for an operator who waits for that.
 func (s *session) dumpIfDue(ctx context.Context, p progress) error {
+	return s.eachDue(func(name string, d databaseState) error {
+		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, d.version, 0, p)
+	})
+}
+
+// eachDue calls dump for the databases whose turn it is. The state has no version if the database must
+// be dumped even without changes.
+func (s *session) eachDue(dump func(name string, d databaseState) error) error {
 	return s.eachDatabase(func(name string, d databaseState) error {
 		every := s.settings.DatabasesEvery
 		if every == config.DefaultDatabasesEvery {
@@ -79,17 +119,22 @@ func (s *session) dumpIfDue(ctx context.Context, p progress) error {
 		if time.Since(d.dump.Time) >= maxDumpAge {
 			d.version = ""
 		}
-		return s.dumpDatabase(ctx, name, d.version, 0, p)
+		return dump(name, d)
 	})
 }
 
 // dumpAll dumps all databases, as part of the moment at a revision.
 func (s *session) dumpAll(ctx context.Context, revision int64, p progress) error {
-	return s.eachDatabase(func(name string, _ databaseState) error { return s.dumpDatabase(ctx, name, "", revision, p) })
+	return s.eachDatabase(func(name string, _ databaseState) error {
+		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, "", revision, p)
+	})
 }
 
 // dumpDatabase dumps a database unless it is still at that version. Revision 0 is the present one.
-func (s *session) dumpDatabase(ctx context.Context, name, unless string, revision int64, p progress) error {
+func (s *session) dumpDatabase(
+	ctx context.Context, r *pb.DumpRequest, unless string, revision int64, p progress,
+) error {
+	name := r.GetName()
 	began := time.Now()
 	now, err := s.m.describe(ctx, name) // before the dump, so that changes during it count for the next one
 	switch {
@@ -102,7 +147,7 @@ func (s *session) dumpDatabase(ctx context.Context, name, unless string, revisio
 	p.doing("dumping the database " + name)
 	e := catalog.Entry{Kind: catalog.Database, Time: began, Through: revision, Database: name}
 	e, err = s.put(ctx, e, func(w io.Writer) error {
-		if err := s.m.dump(ctx, name, w); err != nil || len(now.GetSettings()) == 0 {
+		if err := s.m.dump(ctx, r, w); err != nil || len(now.GetSettings()) == 0 {
 			return err
 		}
 		e.Kind = catalog.Settings // they are stored first, so that no dump lacks them
@@ -113,6 +158,7 @@ func (s *session) dumpDatabase(ctx context.Context, name, unless string, revisio
 	}
 	s.updateDatabase(name, func(d *databaseState) {
 		d.dump, d.version, d.took, d.currentAt = e, now.GetVersion(), time.Since(began), began
+		d.yields = 0
 	})
 	s.m.Log.Info("backed up a database", "database", name, "bytes", e.Size)
 	p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", name, bytesize.Format(e.Size)))
@@ -141,13 +187,13 @@ func (p PeerServer) DescribeDatabase(ctx context.Context, r *pb.DumpRequest) (*p
 }
 
 // dump gets a dump from the primary.
-func (m *Manager) dump(ctx context.Context, name string, to io.Writer) error {
+func (m *Manager) dump(ctx context.Context, request *pb.DumpRequest, to io.Writer) error {
 	if m.Primary() {
-		return m.dumpOwn(ctx, name, to)
+		return m.dumpOwn(ctx, request, to)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	in, err := m.Peer.Dump(ctx, &pb.DumpRequest{Name: name})
+	in, err := m.Peer.Dump(ctx, request)
 	for err == nil {
 		var r *pb.DumpResponse
 		if r, err = in.Recv(); err == io.EOF {
@@ -156,15 +202,24 @@ func (m *Manager) dump(ctx context.Context, name string, to io.Writer) error {
 			_, err = to.Write(r.GetData())
 		}
 	}
+	if status.Code(err) == codes.Aborted {
+		return pb.ErrDumpYielded
+	}
 	return errors.New(status.Convert(err).Message())
 }
 
 // dumpOwn dumps a database of this node. A dump of a damaged one could silently lack rows.
-func (m *Manager) dumpOwn(ctx context.Context, name string, to io.Writer) error {
+func (m *Manager) dumpOwn(ctx context.Context, r *pb.DumpRequest, to io.Writer) error {
+	name := r.GetName()
 	if err := m.refuseDamagedDatabase(name); err != nil {
 		return err
 	}
-	if err := m.Databases.Dump(ctx, name, to); err != nil {
+
+	dump := m.Databases.Dump
+	if r.GetYield() {
+		dump = m.Databases.DumpYielding
+	}
+	if err := dump(ctx, name, to); err != nil {
 		return err
 	}
 	return m.refuseDamagedDatabase(name) // damage may have been found meanwhile
@@ -172,7 +227,11 @@ func (m *Manager) dumpOwn(ctx context.Context, name string, to io.Writer) error 
 
 // Dump implements BackupPeer.
 func (p PeerServer) Dump(r *pb.DumpRequest, out pb.BackupPeer_DumpServer) error {
-	if err := p.Manager.dumpOwn(out.Context(), r.GetName(), dumpWriter{out}); err != nil {
+	err := p.Manager.dumpOwn(out.Context(), r, dumpWriter{out})
+	switch {
+	case errors.Is(err, pb.ErrDumpYielded):
+		return status.Error(codes.Aborted, err.Error())
+	case err != nil:
 		return refuse(err)
 	}
 	return nil

@@ -44,6 +44,7 @@ type Data interface {
 type Databases interface {
 	Describe(ctx context.Context, name string) (*pb.DatabaseDescription, error)
 	Dump(ctx context.Context, name string, to io.Writer) error
+	DumpYielding(ctx context.Context, name string, to io.Writer) error
 	Try(ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader) (*pb.RestoreDatabaseResponse, error)
 	Restore(ctx context.Context, r *pb.RestoreDatabaseRequest, dump io.Reader) (*pb.RestoreDatabaseResponse, error)
 }

@@ -34,7 +34,7 @@ func (s *session) runSchedule(ctx context.Context) {
 			continue
 		}
 		s.attempt(ctx, &s.m.health.config, retryAfter, func(ctx context.Context) error { return s.storeConfig(ctx, false) })
-		s.attempt(ctx, &s.m.health.dump, retryAfter, func(ctx context.Context) error { return s.dumpIfDue(ctx, quiet{}) })
+		s.attempt(ctx, &s.m.health.dump, retryAfter, s.dumpOnSchedule)
 		s.attempt(ctx, &s.m.health.verify, retryAfter, s.verifyIfDue)
 		s.attempt(ctx, &s.m.health.load, retryAfter, s.loadDumpsIfDue)
 		s.attempt(ctx, &s.m.health.maintain, retryAfter, s.maintain)

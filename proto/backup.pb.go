@@ -135,6 +135,7 @@ func (x *DatabaseDescription) GetSkip() bool {
 type DumpRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Yield         bool                   `protobuf:"varint,2,opt,name=yield,proto3" json:"yield,omitempty"` // fail with ABORTED as soon as another session waits for the dump
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +175,13 @@ func (x *DumpRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DumpRequest) GetYield() bool {
+	if x != nil {
+		return x.Yield
+	}
+	return false
 }
 
 type DumpResponse struct {
@@ -796,9 +804,10 @@ const file_backup_proto_rawDesc = "" +
 	"\x13DatabaseDescription\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1a\n" +
 	"\bsettings\x18\x02 \x01(\fR\bsettings\x12\x12\n" +
-	"\x04skip\x18\x03 \x01(\bR\x04skip\"!\n" +
+	"\x04skip\x18\x03 \x01(\bR\x04skip\"7\n" +
 	"\vDumpRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\"\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05yield\x18\x02 \x01(\bR\x05yield\"\"\n" +
 	"\fDumpResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"d\n" +
 	"\x11TestBackupRequest\x12 \n" +

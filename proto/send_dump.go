@@ -1,6 +1,12 @@
 package proto
 
-import "io"
+import (
+	"errors"
+	"io"
+)
+
+// ErrDumpYielded is the error of a dump that was aborted because another session waited for its locks.
+var ErrDumpYielded = errors.New("the dump has yielded to a session that waited for its locks")
 
 // DumpChunk is the size of the messages in which a dump goes to the primary.
 const DumpChunk = 256 << 10

@@ -44,6 +44,7 @@ const (
 	BackupConfigFailing Code = "backup_config_failing"
 	BackupDumpFailing   Code = "backup_dump_failing"
 	BackupDumpUnusable  Code = "backup_dump_unusable"
+	BackupDumpBlocking  Code = "backup_dump_blocking"
 	BackupIncomplete    Code = "backup_incomplete"
 	BackupOneServer     Code = "backup_one_server"
 	BackupDiverged      Code = "backup_diverged"
@@ -207,6 +208,10 @@ var upkeepChecks = []Check{
 		Meaning: "The dump of an application database can't be restored, or only without some indexes or constraints. " +
 			"Its last good dump is kept.",
 		Remedy: "`sudo shimctl backup verify` names the objects. Correct them in the database, and run it again."},
+	{Code: BackupDumpBlocking, Scope: Occasional, Impact: Notice,
+		Meaning: "Three scheduled dumps in a row have yielded to an application's schema changes, so the next one " +
+			"keeps its locks. Such a change then waits, and blocks its table.",
+		Remedy: "Let that dump finish before you update the application."},
 	{Code: BackupConfigFailing, Scope: Cluster, Impact: Attention, Alarm: "backup",
 		Meaning: "The cluster's configuration can't be read or stored.",
 		Remedy:  "Fix the error that is named, and run `sudo shimctl backup now`."},

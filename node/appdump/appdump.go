@@ -3,25 +3,34 @@ package appdump
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/admin"
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/pgserver"
+	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/scrub"
 	"kineshim/internal/config"
 	"kineshim/node/applications"
 )
 
 const (
-	// applicationName identifies a dump's session in pg_stat_activity.
+	// applicationName, with a random suffix, identifies a dump's session in pg_stat_activity.
 	applicationName = "kineshim_dump"
 	// lockWait limits a dump's wait for a table. Meanwhile it holds locks on others, which would
 	// block the rest of an application's schema migration.
 	lockWait = "5s"
+	// deadlockWait makes the dump the victim of a deadlock that its own request completes. The
+	// application may have waited for almost its whole deadlock_timeout by then.
+	deadlockWait = "1ms"
+	// watchTimeout limits one search for sessions that wait for the dump.
+	watchTimeout = time.Minute
 )
 
 // Databases are the configured databases of a data node. It is safe for concurrent use.
@@ -50,21 +59,30 @@ func (d Databases) find(name string) (postgres.Application, error) {
 }
 
 // Dump writes an uncompressed dump to w. After an error, the output is incomplete. w must not block
-// once ctx is done.
+// once ctx is done. A statement that needs exclusive use of a table waits until the dump has ended.
 //
 // It works on the primary only, because a long query on the standby would delay replay or be
 // canceled by it. A switchover or failover doesn't wait for a dump, which fails.
 func (d Databases) Dump(ctx context.Context, name string, w io.Writer) error {
+	return d.dumpWith(ctx, keepLocks, name, w)
+}
+
+// DumpYielding is Dump, but fails with pb.ErrDumpYielded as soon as another session waits for it.
+func (d Databases) DumpYielding(ctx context.Context, name string, w io.Writer) error {
+	return d.dumpWith(ctx, yieldLocks, name, w)
+}
+
+func (d Databases) dumpWith(ctx context.Context, policy lockPolicy, name string, w io.Writer) error {
 	if _, err := d.find(name); err != nil {
 		return err
 	}
-	if err := d.dump(ctx, name, w); err != nil {
+	if err := d.dump(ctx, policy, name, w); err != nil {
 		return fmt.Errorf("dump database %s: %w", name, err)
 	}
 	return nil
 }
 
-func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
+func (d Databases) dump(ctx context.Context, policy lockPolicy, name string, w io.Writer) error {
 	if description, err := d.Describe(ctx, name); err != nil {
 		return err
 	} else if description.GetSkip() { // an uploader of an older version doesn't ask first
@@ -76,14 +94,20 @@ func (d Databases) dump(ctx context.Context, name string, w io.Writer) error {
 		return fmt.Errorf("%w: run shimctl verify", err)
 	}
 
+	session := applicationName + "_" + rand.Text()
+	return d.watchLocks(ctx, policy, session, func(ctx context.Context) error { return d.pgDump(ctx, session, name, w) })
+}
+
+func (d Databases) pgDump(ctx context.Context, session, name string, w io.Writer) error {
 	major, err := d.Postgres.MajorVersion(ctx)
 	if err != nil {
 		return err
 	}
-	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, applicationName, major)
+	conninfo, _, err := d.Postgres.SuperuserConninfo(ctx, session, major)
 	if err != nil {
 		return err
 	}
+	conninfo += admin.SessionOptions(pgsession.GuardedSettings(major, map[string]string{"deadlock_timeout": deadlockWait}))
 
 	// With a pipe of its own, Run would give up on a slow w a few seconds after pg_dump has exited.
 	output, out, err := os.Pipe()

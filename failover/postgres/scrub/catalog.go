@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/tablefiles"
 	"kineshim/internal/damage"
 )
@@ -86,7 +87,8 @@ func (c *databaseCheck) list(ctx context.Context) ([]table, error) {
 	defer s.close()
 
 	var all catalog
-	if err := s.query(ctx, fmt.Sprintf(catalogQuery, c.server.OldestXID), &all); err != nil {
+	read := func() error { return s.query(ctx, fmt.Sprintf(catalogQuery, c.server.OldestXID), &all) }
+	if err := c.yielding(ctx, read); err != nil {
 		return nil, err
 	}
 	if all.Database != c.db.OID {
@@ -102,6 +104,20 @@ func (c *databaseCheck) list(ctx context.Context) ([]table, error) {
 		c.keyFiles = all.filesOf(tables, "kine", "kineshim_lease")
 	}
 	return slices.DeleteFunc(tables, func(t table) bool { return isShared(t.main().File) && !c.db.hasShared() }), nil
+}
+
+// yielding runs a query, and has it start over if an application waits for it. The query locks none
+// of the application's tables, but CREATE INDEX CONCURRENTLY waits for its snapshot.
+func (c *databaseCheck) yielding(ctx context.Context, query func() error) error {
+	if c.db.own() {
+		return query()
+	}
+
+	yield := func() {
+		// After a failure, the next call reconnects, and statement_timeout still limits the query.
+		_ = c.control.attempt(ctx, pgsession.TerminateIfBlocking(applicationName), new(bool))
+	}
+	return pgsession.WatchLocks(yield, query)
 }
 
 // pgClass is the OID of pg_class.
