@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/kineshim/kinetable/connpool"
 	"kineshim/kineshim/kinetable/rowname"
 )
 
@@ -52,14 +51,15 @@ func (s *Store) FindAttempt(ctx context.Context, afterID, attempt int64) ([]Load
 }
 
 func (s *Store) findAttempt(ctx context.Context, afterID, attempt int64) ([]LoadedRow, error) {
-	span, found, err := s.attempts.locate(ctx, s.readers, afterID, attempt)
+	span, found, err := s.attempts.locate(ctx, s, afterID, attempt)
 	if err != nil || !found {
 		return nil, err
 	}
 	var rows []LoadedRow
 	identityUpto := s.identityUpto.Load()
 	args := [][]byte{encoded(max(span.first, afterID+1)), encoded(span.last), encoded(attempt)}
-	err = s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = s.read(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		rows = nil
 		return query(ctx, conn, selectAttempt, args, rowColumnCount+1, func(fields [][]byte) error {
 			r, err := scanVersioned(fields, identityUpto)
 			rows = append(rows, r)
@@ -70,15 +70,14 @@ func (s *Store) findAttempt(ctx context.Context, afterID, attempt int64) ([]Load
 }
 
 // locate extends the index to all rows after afterID, and looks the attempt up.
-func (x *attemptIndex) locate(ctx context.Context, readers *connpool.Pool,
-	afterID, attempt int64) (idSpan, bool, error) {
+func (x *attemptIndex) locate(ctx context.Context, s *Store, afterID, attempt int64) (idSpan, bool, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.spans == nil {
 		x.spans, x.after, x.upto = map[int64]idSpan{}, afterID, afterID
 		time.AfterFunc(attemptsLifetime, x.clear)
 	}
-	err := readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.read(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		if afterID < x.after {
 			newest, err := x.scan(ctx, conn, afterID, x.after)
 			if err != nil {

@@ -74,6 +74,8 @@ func (a *batchAnswer) ready(status byte) error {
 		return err
 	}
 	switch {
+	case a.rolledBackForMemory(status) && a.batch.last == nil:
+		return a.retry()
 	case a.err != nil:
 		return fmt.Errorf("write: %w", a.err)
 	case a.doubt != "":

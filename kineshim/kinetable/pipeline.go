@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -39,6 +40,10 @@ type pipeline struct {
 	committed chan struct{}
 	ended     chan struct{} // closed when the receiver has exited
 
+	// sending is held from the first change of out until it has been sent. So while sent is empty, the
+	// receiver can take it to send the last batch again.
+	sending sync.Mutex
+
 	// Used only by Write:
 	out    pgencode.Buffer
 	counts []int64
@@ -52,6 +57,10 @@ type pipeline struct {
 type expected struct {
 	counts []int64       // how many rows each statement must change, or noCount
 	last   chan struct{} // set for Close's statements, which aren't a batch; closed when they are done
+	// messages are the batch as it was sent. The next batch overwrites them.
+	messages []byte
+	// firstFailure is when PostgreSQL first rolled the batch back; zero if it hasn't.
+	firstFailure time.Time
 }
 
 // newPipeline prepares the statements and turns conn into a pipeline. conn must not be used any
@@ -101,12 +110,17 @@ func (p *pipeline) send(e expected) error {
 			return p.store.why
 		}
 	}
-	p.sent <- e
-	_, err := p.conn.Write(p.out.Buf)
+	e.messages = p.out.Buf
 	if cap(p.out.Buf) > maxKeptBuffer {
 		p.out.Buf = nil
 	}
-	if err != nil {
+	p.sent <- e
+	return p.transmit(e.messages)
+}
+
+// transmit writes to the connection. An error fails the Store.
+func (p *pipeline) transmit(messages []byte) error {
+	if _, err := p.conn.Write(messages); err != nil {
 		p.store.fail(fmt.Errorf("%w: send: %w", ErrInDoubt, err))
 		return p.store.Why()
 	}
@@ -141,10 +155,7 @@ func (p *pipeline) done() error {
 func (p *pipeline) finish(deadline time.Time) error {
 	_ = p.conn.SetDeadline(deadline) // fails only on a closed connection
 	last := make(chan struct{})
-	p.out.Buf = p.out.Buf[:0]
-	p.closing()
-	p.out.Terminate()
-	if err := p.send(expected{counts: []int64{noCount, 1}, last: last}); err != nil {
+	if err := p.sendClosing(last); err != nil {
 		return err
 	}
 	select {
@@ -157,6 +168,16 @@ func (p *pipeline) finish(deadline time.Time) error {
 	default:
 		return fmt.Errorf("the sequence was not set: %w", p.store.Why())
 	}
+}
+
+func (p *pipeline) sendClosing(last chan struct{}) error {
+	p.sending.Lock()
+	defer p.sending.Unlock()
+
+	p.out.Buf = p.out.Buf[:0]
+	p.closing()
+	p.out.Terminate()
+	return p.send(expected{counts: []int64{noCount, 1}, last: last})
 }
 
 // cut closes the connection and waits for the receiver.

@@ -85,7 +85,7 @@ func (s *Store) Values(ctx context.Context, ids []int64, each func(id int64, val
 		return nil
 	}
 	v := newValueReader(ids, each)
-	if err := s.readers.With(ctx, v.read); err != nil {
+	if err := s.read(ctx, v.read); err != nil {
 		return fmt.Errorf("read values: %w", err)
 	}
 	return nil
@@ -152,7 +152,7 @@ func (v *valueReader) take(row [][]byte) error {
 // database.
 func (s *Store) Rows(ctx context.Context, ids []int64, each func(HistoryRow) error) error {
 	r := rowReader{wanted: ids, each: each}
-	if err := s.readers.With(ctx, r.read); err != nil {
+	if err := s.read(ctx, r.read); err != nil {
 		return fmt.Errorf("read rows: %w", err)
 	}
 	return nil
@@ -237,7 +237,8 @@ func (s *Store) HistoryPage(ctx context.Context, afterID, uptoID int64, p Page,
 		bytes += valueBytes(fields)
 		return err
 	}
-	err = s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = s.read(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		rows, bytes = nil, 0
 		return query(ctx, conn, selectHistory, p.args(afterID, uptoID), rowColumnCount+2, one)
 	})
 	if err != nil {
@@ -260,7 +261,8 @@ func (s *Store) Sizes(ctx context.Context, afterID, uptoID int64, limit int) ([]
 		return nil
 	}
 	args := [][]byte{encoded(afterID), encoded(uptoID), encoded(int64(limit))}
-	err := s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.read(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		rows = nil
 		return query(ctx, conn, selectSizes, args, 5, one)
 	})
 	if err != nil {
@@ -397,7 +399,7 @@ func own(b []byte) []byte {
 // Size returns the table's size on disk in bytes, with its indexes, and an estimate of how much of
 // it is in use, based on a sample of its rows.
 func (s *Store) Size(ctx context.Context) (total, inUse int64, err error) {
-	err = s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = s.read(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		total, inUse, err = sizeOf(ctx, conn)
 		return err
 	})

@@ -90,6 +90,8 @@ type Store struct {
 	lineage      int64
 	quota        QuotaState
 	closeTimeout time.Duration
+	// memoryPatience is the constant, except in tests.
+	memoryPatience time.Duration
 
 	failed  chan struct{} // closed by fail
 	failing sync.Once
@@ -110,7 +112,10 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 }
 
 func open(ctx context.Context, c Config) (*Store, error) {
-	s := &Store{log: c.Log, attempts: new(attemptIndex), closeTimeout: closeTimeout, failed: make(chan struct{})}
+	s := &Store{
+		log: c.Log, attempts: new(attemptIndex), failed: make(chan struct{}),
+		closeTimeout: closeTimeout, memoryPatience: memoryPatience,
+	}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}

@@ -21,7 +21,8 @@ const (
 // ids; 0 for a row that is missing.
 func (s *Store) ValueLengths(ctx context.Context, ids []int64) ([]int64, error) {
 	lengths := make([]int64, 0, len(ids))
-	err := s.readers.With(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err := s.read(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		lengths = lengths[:0]
 		return query(ctx, conn, selectLengths, [][]byte{pgencode.BigintArray(ids)}, 1, func(f [][]byte) error {
 			lengths = append(lengths, bigint(f[0]))
 			return nil

@@ -97,12 +97,15 @@ func writeStatements(sequence string) map[string]string {
 
 // Write sends a batch without waiting for those before it, of which at most 256 may be unreported.
 // The batch is committed when Done reports it. An error means that the Store has failed. Write
-// keeps nothing of b.
+// keeps nothing of b. A batch for which PostgreSQL lacks memory is retried, if it is the only one in flight.
 func (s *Store) Write(b Batch) error {
 	if err := s.Why(); err != nil {
 		return err
 	}
 	p := s.pipeline
+	p.sending.Lock()
+	defer p.sending.Unlock()
+
 	p.out.Buf, p.counts = p.out.Buf[:0], nil
 	before := p.batch
 	p.batch++
