@@ -61,7 +61,10 @@ type Options struct {
 	// Streamed, if not nil, is called when a client opens a stream to etcd's services. The function
 	// it returns is called when the stream closes.
 	Streamed func(method string) (ended func(codes.Code))
-	Log      *slog.Logger
+	// Restarting, if not nil, is called before an engine replaces another in the same epoch, with the
+	// reason for which that has failed; "" if it was only stopped.
+	Restarting func(failure string)
+	Log        *slog.Logger
 }
 
 // Endpoint serves etcd's API on a data node. It is safe for concurrent use; calls to StartEngine
@@ -74,6 +77,8 @@ type Endpoint struct {
 
 	// changing is held while the session changes.
 	changing sync.Mutex
+	// stopped describes the last engine from its stop until the next start. changing guards it.
+	stopped *stoppedEngine
 
 	streams       streamLimit
 	watchClients  watchClients
@@ -153,6 +158,7 @@ func (e *Endpoint) StartEngine(ctx context.Context, s engine.Session) error {
 	if e.life.Err() != nil {
 		return errors.New("start engine: the endpoint is closed")
 	}
+	e.reportRestart(s.Epoch)
 	if s.Log == nil {
 		s.Log = e.opt.Log
 	}
@@ -186,6 +192,7 @@ func (e *Endpoint) stop() {
 	if old == nil {
 		return
 	}
+	e.stopped = &stoppedEngine{epoch: old.Epoch, failure: failureOf(old.engine)}
 	left, err := old.end(engine.ErrStopped)
 	if err != nil || left > 0 {
 		e.opt.Log.Warn("the engine did not stop cleanly", "epoch", old.Epoch, "calls", left, "error", err)

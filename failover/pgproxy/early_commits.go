@@ -39,6 +39,7 @@ type commitWatcher struct {
 	kept []byte // the beginning of its body, if it may matter
 	left int    // the rest of its body
 	pid  uint32 // from BackendKeyData
+	use  sharedUse
 }
 
 // early takes the next chunk. It reports whether a message that ends in it may report a commit that
@@ -54,7 +55,8 @@ func (w *commitWatcher) early(chunk []byte) (found bool) {
 			w.left = max(0, int(binary.BigEndian.Uint32(w.head[1:]))-4)
 		}
 		n := min(w.left, len(chunk))
-		if w.head[0] == commandComplete || w.head[0] == noticeResponse || w.head[0] == backendKeyData {
+		switch w.head[0] {
+		case commandComplete, noticeResponse, errorResponse, backendKeyData:
 			w.kept = append(w.kept, chunk[:min(n, keepBytes-len(w.kept))]...)
 		}
 		w.left, chunk = w.left-n, chunk[n:]
@@ -64,6 +66,7 @@ func (w *commitWatcher) early(chunk []byte) (found bool) {
 		if w.head[0] == backendKeyData && len(w.kept) >= 4 {
 			w.pid = binary.BigEndian.Uint32(w.kept)
 		}
+		w.use.see(w.head[0], w.kept)
 		found = found || isEarly(w.head[0], w.kept)
 		w.head, w.kept = w.head[:0], w.kept[:0]
 	}

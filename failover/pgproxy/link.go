@@ -43,6 +43,8 @@ type link struct {
 	// relay.mu guards these four.
 	cut, restrictable, readOnly bool
 	database                    string
+	// use is written with relay.mu held.
+	use sharedUse
 	// pid is that of PostgreSQL's process; 0 before the login.
 	pid atomic.Uint32
 	// params are those of the startup packet; nil before it.
@@ -98,7 +100,7 @@ func (l *link) serve(ctx context.Context) {
 		return
 	}
 	if packet, err = l.restrict(packet); err != nil {
-		l.refuse(diskFull, "kineshim: "+err.Error(), "Run shimctl status on a server.")
+		l.refuse(sqlStateOf(err), "kineshim: "+err.Error(), "Run shimctl status on a server.")
 		return
 	}
 	d := net.Dialer{Timeout: dialWithin}
@@ -261,6 +263,7 @@ func (l *link) answer(ctx context.Context, server net.Conn, session Session) {
 				return
 			}
 			l.pid.Store(watch.pid)
+			l.noteUse(watch.use)
 			if session.Check() != nil && !l.hold(ctx, session) {
 				return
 			}

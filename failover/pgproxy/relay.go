@@ -152,6 +152,9 @@ type Relay struct {
 	mu    sync.Mutex // guards links, ended, and each link's cut
 	links map[*link]struct{}
 	ended []backend
+	// suspensions and outOfMemoryAt are by database. mu guards them too.
+	suspensions   map[string]suspension
+	outOfMemoryAt map[string]time.Time
 	// roles ticks while there are connections whose session may end.
 	roles *time.Ticker
 }

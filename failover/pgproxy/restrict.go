@@ -15,7 +15,7 @@ type Restriction struct {
 	Refused []string
 }
 
-var errRefusedForSpace = errors.New("disk space is low, and this database kept growing")
+var errRefusedForSpace = errors.New("disk space is low, and this database kept using more")
 
 // Restrict replaces the restriction; nil lifts it. A session's default is set when it starts, so
 // connections with the wrong one are closed.
@@ -30,15 +30,32 @@ func (r *Restriction) refuses(database string) bool {
 	return r != nil && slices.Contains(r.Refused, database)
 }
 
-// restrict applies the current restriction to an admitted startup packet.
+// sqlStateOf returns the SQLSTATE for an error of restrict.
+func sqlStateOf(refusal error) string {
+	if errors.Is(refusal, errRefusedForSpace) {
+		return diskFull
+	}
+	return insufficientResources
+}
+
+const insufficientResources = "53000"
+
+// restrict applies the current restriction and suspension to an admitted startup packet.
 func (l *link) restrict(packet []byte) ([]byte, error) {
 	l.relay.mu.Lock()
 	defer l.relay.mu.Unlock()
 	params := *l.params.Load()
 	l.database = databaseIn(params)
 	l.restrictable = params["application_name"] != Maintenance
+	if !l.restrictable {
+		return packet, nil
+	}
+	if err := l.relay.checkSuspension(l.database); err != nil {
+		return nil, err
+	}
+
 	restriction := l.relay.restriction.Load()
-	if restriction == nil || !l.restrictable {
+	if restriction == nil {
 		return packet, nil
 	}
 	if restriction.refuses(l.database) {

@@ -87,6 +87,7 @@ type Capabilities interface {
 	CommittedRevision() int64
 	CompactedRevision() int64
 	EngineID() int64
+	FailureReason() string
 	AccessVersion() uint64
 	WritesStalledFor() time.Duration
 }
@@ -248,6 +249,9 @@ func (e *Engine) start() {
 // Failed is closed when the engine has failed permanently, for example because a connection was
 // lost or the outcome of a commit is unknown.
 func (e *Engine) Failed() <-chan struct{} { return e.Failure.Failed() }
+
+// FailureReason returns why Failed is closed.
+func (e *Engine) FailureReason() string { return e.Failure.Reason() }
 
 // onFailure stops the sequencer. Queued operations are refused, and those in progress get an
 // unknown outcome.

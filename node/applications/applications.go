@@ -48,9 +48,13 @@ type Server struct {
 	Machines Machines
 	Log      *slog.Logger
 
-	// pacer and space are nil if there are no applications.
+	// RecordEvent adds an action to the history.
+	RecordEvent func(code health.Code, summary string)
+
+	// pacer, space and shared are nil if there are no applications.
 	pacer  *pacer
 	space  *spaceGuard
+	shared *sharedGuard
 	killed atomic.Pointer[killedQuery]
 	// wanted is nil unless the relay runs.
 	wanted atomic.Pointer[provision]
@@ -139,6 +143,7 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	s.updateRelay()
 	s.Limits.AddCounter("applications", r)
 	s.space = s.newSpaceGuard(r)
+	s.shared = s.newSharedGuard(r)
 	stopIsolation := g.Go(func(ctx context.Context) error { return s.isolate(ctx, r) })
 	stopRelay := g.Go(func(ctx context.Context) error { return r.Run(ctx, lns) })
 	stopProvision, stopPacer := g.Go(s.provisionDatabases), g.Go(s.pacer.run)

@@ -32,6 +32,7 @@ type Machines interface {
 func (s *Server) isolate(ctx context.Context, relay *pgproxy.Relay) error {
 	var all sync.WaitGroup
 	all.Go(func() { s.space.run(ctx) })
+	all.Go(func() { s.shared.run(ctx) })
 	all.Go(func() { s.closeLostClients(ctx, relay) })
 	all.Go(func() { s.attributeKills(ctx, relay) })
 	all.Wait()

@@ -40,9 +40,13 @@ type spaceGuard struct {
 	usages    func(context.Context) ([]admin.DatabaseUsage, error)
 	ownUsage  func(context.Context) (admin.OwnUsage, error)
 	tempFiles func() (map[int]int64, error)
-	relay     *pgproxy.Relay
-	log       *slog.Logger
-	logLimit  *loglimit.Limiter
+	// directorySizes measures what belongs to no database.
+	directorySizes func() (map[string]int64, error)
+	// record adds an event to the history.
+	record   func(code health.Code, summary string)
+	relay    *pgproxy.Relay
+	log      *slog.Logger
+	logLimit *loglimit.Limiter
 
 	// input is locked while applications' input is held back.
 	input sync.RWMutex
@@ -55,10 +59,15 @@ type spaceGuard struct {
 
 	// Only run uses the fields below.
 
-	// smallest is each database's lowest size since writes were stopped. Those in refused have grown.
+	// smallest is each database's lowest size since writes were stopped. Those in refused have grown,
+	// or are in filled.
 	smallest map[string]int64
 	refused  []string
-	// writers were writing when that happened.
+	// smallestDirectories has the same for the directories that belong to no database.
+	smallestDirectories map[string]int64
+	// filled has the growing directory for each database that was refused for being active.
+	filled map[string]string
+	// writers were writing when writes were stopped.
 	writers      []string
 	measuredAt   time.Time
 	measuredFree int64
@@ -72,8 +81,9 @@ type spaceGuard struct {
 func (s *Server) newSpaceGuard(relay *pgproxy.Relay) *spaceGuard {
 	return &spaceGuard{
 		self: s.Config.Name, disks: s.Machines.Disks, primary: s.Gate.Admits, usages: s.Postgres.DatabaseUsages,
-		ownUsage: s.Postgres.OwnUsage, tempFiles: s.Postgres.TempFiles,
-		relay: relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute), shortAt: map[string]time.Time{},
+		ownUsage: s.Postgres.OwnUsage, tempFiles: s.Postgres.TempFiles, record: s.RecordEvent,
+		directorySizes: s.directorySizes,
+		relay:          relay, log: s.Log, logLimit: loglimit.New(loglimit.EveryMinute), shortAt: map[string]time.Time{},
 	}
 }
 
@@ -172,6 +182,8 @@ func (g *spaceGuard) stop(ctx context.Context) {
 	g.input.Lock()
 	defer g.input.Unlock()
 	g.smallest = map[string]int64{}
+	g.smallestDirectories = map[string]int64{}
+	g.filled = map[string]string{}
 	g.refused = nil
 	g.writers = nil
 	for end := time.Now().Add(abortWithin); time.Now().Before(end) && ctx.Err() == nil; {
@@ -199,6 +211,7 @@ func (g *spaceGuard) restrict(ctx context.Context, short []string) {
 		g.measuredFree = g.disks()[g.self].Free
 	}
 	all := g.measure(ctx)
+	refusedBefore := len(g.refused)
 	for _, d := range all {
 		g.smallest[d.Name] = min(d.Bytes, cmp.Or(g.smallest[d.Name], d.Bytes))
 		if d.Bytes > g.smallest[d.Name]+slackBytes && !slices.Contains(g.refused, d.Name) {
@@ -206,6 +219,8 @@ func (g *spaceGuard) restrict(ctx context.Context, short []string) {
 			g.log.Warn("disk space is low, and a database keeps growing: refusing its connections", "database", d.Name)
 		}
 	}
+	g.refuseActive(all, len(g.refused) > refusedBefore)
+
 	g.relay.Restrict(&pgproxy.Restriction{Refused: g.refused})
 	c := g.describe(ctx, short, all)
 	g.failing.Store(&c)

@@ -46,6 +46,9 @@ func (g *spaceGuard) describe(ctx context.Context, short []string, all []admin.D
 	for i, d := range all {
 		size := fmt.Sprintf("database %s has %s", d.Name, bytesize.Format(d.Bytes))
 		switch {
+		case g.filled[d.Name] != "":
+			c = c.Because(fmt.Sprintf("%s, and was active while PostgreSQL's %s kept growing, so its "+
+				"connections are refused", size, g.filled[d.Name]))
 		case slices.Contains(g.refused, d.Name):
 			c = c.Because(size + ", and kept growing, so its connections are refused")
 		case slices.Contains(g.writers, d.Name):

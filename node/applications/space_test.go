@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"kineshim/failover/pgproxy"
 	"kineshim/failover/postgres/admin"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
 )
 
 // Free megabytes of a large disk.
@@ -22,6 +24,10 @@ type guardRig struct {
 	*spaceGuard
 	t          *testing.T
 	databaseMB int64
+	// others are further databases, and directoryMB the sizes of the shared directories.
+	others      []admin.DatabaseUsage
+	directoryMB map[string]int64
+	history     []string
 }
 
 func newGuardRig(t *testing.T) *guardRig {
@@ -31,14 +37,22 @@ func newGuardRig(t *testing.T) *guardRig {
 		t.Fatal(err)
 	}
 
-	r := &guardRig{t: t, databaseMB: 8}
+	r := &guardRig{t: t, databaseMB: 8, directoryMB: map[string]int64{"pg_notify": 0, "pg_wal": 64}}
 	r.spaceGuard = &spaceGuard{
 		self: "node1", relay: relay, log: log, shortAt: map[string]time.Time{},
 		primary:   func() bool { return true },
 		tempFiles: func() (map[int]int64, error) { return nil, nil },
 		usages: func(context.Context) ([]admin.DatabaseUsage, error) {
-			return []admin.DatabaseUsage{{Name: "shop", Bytes: r.databaseMB << 20}}, nil
+			return append([]admin.DatabaseUsage{{Name: "shop", Bytes: r.databaseMB << 20}}, r.others...), nil
 		},
+		directorySizes: func() (map[string]int64, error) {
+			sizes := map[string]int64{}
+			for name, megabytes := range r.directoryMB {
+				sizes[name] = megabytes << 20
+			}
+			return sizes, nil
+		},
+		record: func(_ health.Code, summary string) { r.history = append(r.history, summary) },
 		ownUsage: func(context.Context) (admin.OwnUsage, error) {
 			return admin.OwnUsage{DatastoreBytes: 40 << 20, WALBytes: 2 << 30, RetainedBytes: 1 << 30}, nil
 		},
@@ -99,5 +113,42 @@ func TestSpaceGuard_NamesWhatUsesTheSpace(t *testing.T) {
 		r.expect(true, time.Second, aboveResume, belowStop)
 		says(true, "on node2, applications' databases use 10.0 GiB", "TRUNCATE")
 		says(false, "on node1")
+	})
+}
+
+func TestSpaceGuard_RefusesActiveDatabasesWhileADirectoryGrows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newGuardRig(t)
+		r.others = []admin.DatabaseUsage{{Name: "chat", Active: true}, {Name: "wiki"}}
+		free := int64(belowStop)
+		fill := func(directory string, refused ...string) {
+			t.Helper()
+			free -= 20
+			if directory != "" {
+				r.directoryMB[directory] += 20
+			}
+			r.expect(true, time.Second, free, aboveResume)
+			if !slices.Equal(r.refused, refused) {
+				t.Fatalf("after %q has grown, refused = %q; want %q", directory, r.refused, refused)
+			}
+		}
+
+		r.expect(true, 5*time.Second, free, aboveResume)
+		fill("")       // another program
+		fill("pg_wal") // Kubernetes
+		fill("pg_notify", "chat")
+		for _, text := range []string{fmt.Sprint(r.failing.Load().Details), fmt.Sprint(r.history)} {
+			if !strings.Contains(text, "database chat") || !strings.Contains(text, "pg_notify") {
+				t.Errorf("%s lacks the database or the directory", text)
+			}
+		}
+
+		r.others[1].Active = true
+		fill("", "chat")
+		r.others[1].HasWritten = true
+		r.databaseMB += 20
+		fill("pg_wal", "chat", "shop")
+		fill("pg_wal", "chat", "shop", "wiki")
+		r.expect(false, time.Second, aboveResume, aboveResume)
 	})
 }

@@ -12,32 +12,6 @@ import (
 // more than a gigabyte a second.
 const spillingEvery = 20 * time.Millisecond
 
-// spill is a database's temporary files.
-type spill struct {
-	database string
-	bytes    int64
-	sessions []int
-}
-
-// largestSpill groups the sessions' temporary files by database. It ignores sessions that don't use
-// the relay, because they can't be closed.
-func largestSpill(files map[int]int64, databaseOf func(pid int) string) (largest spill) {
-	all := map[string]spill{}
-	for pid, bytes := range files {
-		database := databaseOf(pid)
-		if database == "" {
-			continue
-		}
-		s := all[database]
-		s = spill{database, s.bytes + bytes, append(s.sessions, pid)}
-		all[database] = s
-		if s.bytes >= largest.bytes {
-			largest = s
-		}
-	}
-	return largest
-}
-
 // abortSpilling aborts the statements with temporary files in the database that has most of them,
 // once such files have taken half of the space that applications had left. The mark for other
 // writes would be too late, and PostgreSQL's own limit applies to each process separately.
@@ -54,18 +28,18 @@ func (g *spaceGuard) abortSpilling() {
 		total += bytes
 	}
 	g.spilling = total > 0
-	s := largestSpill(files, g.relay.DatabaseOf)
-	if total <= own.Free-own.StopMark() || s.bytes <= slackBytes {
+	s := largestHolding(files, g.relay.DatabaseOf)
+	if total <= own.Free-own.StopMark() || s.amount <= slackBytes {
 		return
 	}
 	g.relay.CloseBackends(s.sessions,
-		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", s.database, bytesize.Format(s.bytes)))
+		fmt.Sprintf("disk space is low, and database %s has %s of temporary files", s.database, bytesize.Format(s.amount)))
 	if err := admin.TerminateWorkers(s.sessions); err != nil && g.logLimit.Allow(time.Now(), "terminate", "").Due {
 		g.log.Warn("can't terminate parallel workers that write temporary files", "error", err)
 	}
 
-	if s.bytes > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
-		g.abortedBytes = s.bytes
+	if s.amount > g.abortedBytes || time.Since(g.abortedAt) > abortWithin {
+		g.abortedBytes = s.amount
 		g.abortedAt = time.Now()
 	}
 }

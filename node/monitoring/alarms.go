@@ -6,8 +6,10 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/incident"
 	"kineshim/internal/process/optional"
@@ -29,6 +31,7 @@ type Alarms struct {
 	self    string
 	log     *slog.Logger
 	node    atomic.Pointer[Node] // nil until ExchangeReports is called
+	events  incident.Events
 
 	mu sync.Mutex // guards settings, and keeps their changes in order
 	// settings are the latest ones. Service lacks them while it is left out.
@@ -90,6 +93,20 @@ func (a *Alarms) Answer() (answer []byte) {
 // Journal returns this member's encoded journal, for the other members.
 func (a *Alarms) Journal() []byte { return optional.Get(a.part, a.Service.Journal) }
 
+// RecordEvent adds an action of this server to the history. It doesn't block.
+func (a *Alarms) RecordEvent(code health.Code, summary string) {
+	a.events.Add(code, a.self, summary, time.Now())
+}
+
+// RecordEngineRestart is kineshim.Options.Restarting.
+func (a *Alarms) RecordEngineRestart(failure string) {
+	summary := "kineshim restarted the datastore's engine on " + a.self
+	if failure != "" {
+		summary += ": " + failure
+	}
+	a.RecordEvent(incident.EngineRestarted, summary)
+}
+
 func (a *Alarms) faults() incident.Log { return optional.Get(a.part, a.Service.Faults) }
 
 func (a *Alarms) failures() []alarm.Failure { return optional.Get(a.part, a.Service.Failures) }
@@ -125,7 +142,7 @@ func (a *Alarms) view() (alarm.View, bool) {
 	}
 	rec, _ := n.Voter.Record()
 	others, _, _ := a.Health.Others()
-	return alarm.View{Report: n.Report(), Record: rec, Others: others}, true
+	return alarm.View{Report: n.Report(), Record: rec, Others: others, Events: a.events.Latest()}, true
 }
 
 // EncodedReport returns the health report for another member; see members.EncodeReport.

@@ -120,6 +120,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		},
 		MaxRequestBytes: n.cfg.Native.MaxRequestBytes, MaxWait: n.cfg.MaxWait,
 		Answered: n.observed.Metrics.Answered, Streamed: n.observed.Metrics.Streamed,
+		Restarting: n.alarms.RecordEngineRestart,
 		DialOptions: []grpc.DialOption{
 			grpc.WithTransportCredentials(n.peerCredentials()), grpc.WithContextDialer(n.hosts.DialContext),
 		},

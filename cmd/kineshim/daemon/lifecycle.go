@@ -197,7 +197,8 @@ func (n *node) startReplication(context.Context) (stop func() error, err error) 
 func (n *node) startApplications(context.Context) (stop func() error, err error) {
 	cfg := n.config.Current()
 	server := &applications.Server{
-		Config: cfg, Gate: n.agent.Gate, Postgres: n.pg, TLS: awaitApplicationTLS(cfg, n.log),
+		RecordEvent: n.alarms.RecordEvent,
+		Config:      cfg, Gate: n.agent.Gate, Postgres: n.pg, TLS: awaitApplicationTLS(cfg, n.log),
 		Hosts: n.hosts, VIPs: n.vips, Limits: n.limits, Machines: machines{n}, Log: n.log,
 	}
 	if stop, err = server.Start(n.group); err != nil {

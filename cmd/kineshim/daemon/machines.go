@@ -57,5 +57,6 @@ func (n *node) smallerMemory() quota.Memory {
 
 func (n *node) isolationConditions() []health.Condition {
 	s := n.applications.Load()
-	return []health.Condition{s.SpaceCondition(n.cfg.Name), s.MemoryCondition(n.cfg.Name, n.pg.Process)}
+	return append(s.SharedConditions(n.cfg.Name), s.SpaceCondition(n.cfg.Name),
+		s.MemoryCondition(n.cfg.Name, n.pg.Process))
 }

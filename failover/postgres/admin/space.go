@@ -39,13 +39,22 @@ type DatabaseUsage struct {
 	Bytes int64
 	// Writing are the process IDs of the sessions that run a long statement, and have written.
 	Writing []int
+	// Active is true if an application's session is busy, or was within the last second. HasWritten is true
+	// if one has written in its open transaction.
+	Active, HasWritten bool
 }
 
 const usageQuery = `SELECT coalesce(json_agg(u ORDER BY bytes DESC NULLS LAST), '[]') FROM (
 	SELECT datname AS name, pg_database_size(oid) AS bytes,
 		ARRAY(SELECT pid FROM pg_stat_activity WHERE datid = d.oid AND state = 'active' AND backend_xid IS NOT NULL
-			AND wait_event IS DISTINCT FROM 'SyncRep' AND query_start < now() - interval '250ms') AS writing
-	FROM pg_database d WHERE datname NOT IN ('template0', 'template1', 'postgres', '` + postgres.Database + `')) u`
+			AND wait_event IS DISTINCT FROM 'SyncRep' AND query_start < now() - interval '250ms') AS writing,
+		s.*
+	FROM pg_database d, LATERAL (
+		SELECT bool_or(state <> 'idle' OR state_change > now() - interval '1s') AS active,
+			bool_or(backend_xid IS NOT NULL) AS hasWritten
+		FROM pg_stat_activity
+		WHERE datid = d.oid AND backend_type = 'client backend' AND usename <> '` + postgres.Superuser + `') s
+	WHERE datname NOT IN ('template0', 'template1', 'postgres', '` + postgres.Database + `')) u`
 
 // DatabaseUsages measures the applications' databases. The largest comes first.
 func (ad *Admin) DatabaseUsages(ctx context.Context) (all []DatabaseUsage, err error) {

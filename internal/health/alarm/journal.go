@@ -149,6 +149,9 @@ func (j *journal) observe(self string, v View, now time.Time) {
 		}
 		o.Started = j.started
 		e.Faults = e.Faults.Observe(o)
+		if len(v.Events) > 0 {
+			e.Faults = e.Faults.Merge(v.Events, now)
+		}
 	})
 }
 

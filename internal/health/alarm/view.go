@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/incident"
 	"kineshim/internal/record"
 )
 
@@ -83,6 +84,8 @@ type View struct {
 	Record *record.Record
 	// Others are the other members' recent answers.
 	Others []Other
+	// Events are this member's latest actions, for the journal.
+	Events incident.Log
 
 	// forHost limits the alarms to those of NewHostService.
 	forHost bool

@@ -52,6 +52,13 @@ func (l Log) refutes(f Fault) bool {
 
 // topic separates upkeep, such as backups, from availability, which is "".
 func (f Fault) topic() string {
+	if f.Code == health.DatabaseDisconnected {
+		return health.DatabaseRefused.Check().Alarm
+	}
+	if f.Code == EngineRestarted {
+		return ""
+	}
+
 	check := f.Code.Check()
 	if check.Explains || check.Impact.Rank() >= health.NotArmed.Rank() || check.Alarm == health.PodsWaiting.Check().Alarm {
 		return ""
@@ -89,9 +96,9 @@ func (in Incident) Since(t time.Time) Incident {
 // Story tells what failed, what was done, and what was down for how long. Each line starts with a label.
 func (in Incident) Story(r *record.Record, now time.Time) []string {
 	var failed, down, risk []string
-	done := in.changes(r)
+	done := append(in.changes(r), in.events()...)
 	for i, f := range in {
-		if slices.ContainsFunc(in[:i], func(o Fault) bool { return o.key() == f.key() }) {
+		if f.isEvent() || slices.ContainsFunc(in[:i], func(o Fault) bool { return o.key() == f.key() }) {
 			continue
 		}
 		length := in.length(f.key(), now)
