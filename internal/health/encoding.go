@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"kineshim/internal/cli/abridge"
 )
 
 // These limit what another member can add to a report.
@@ -41,7 +43,7 @@ func (r Report) Sanitized() Report {
 	for i, c := range r {
 		c.Code, c.Subject, c.Impact = Code(oneLine(string(c.Code))), oneLine(c.Subject), Impact(oneLine(string(c.Impact)))
 		c.Summary, c.CallsFrom = oneLine(c.Summary), oneLine(c.CallsFrom)
-		c.Details, c.Remedy = oneLineEach(c.Details, maxLines), oneLineEach(c.Remedy, maxLines)
+		c.Details, c.Remedy = shownLines(c.Details), shownLines(c.Remedy)
 		c.Applications = oneLineEach(c.Applications, maxApplications)
 		c.Defers, c.Runs = oneLineEach(c.Defers, maxLines), oneLineEach(c.Runs, maxLines)
 		c.Suspends = c.Suspends[:min(len(c.Suspends), maxConditions)] // they are only compared, never shown
@@ -58,6 +60,9 @@ func (r Report) Sanitized() Report {
 	}
 	return r
 }
+
+// shownLines is oneLineEach for a list that people read.
+func shownLines(lines []string) []string { return oneLineEach(abridge.List(lines, maxLines), maxLines) }
 
 func oneLineEach(lines []string, limit int) (clean []string) {
 	for _, line := range lines[:min(len(lines), limit)] {

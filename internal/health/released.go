@@ -87,7 +87,7 @@ func (b *Brief) Report() Report {
 	condition := func(code Code, fails bool) Condition {
 		c := Condition{Code: code, Status: OK, Impact: code.Check().Impact, Summary: oneLine(b.Headline)}
 		if fails {
-			c.Status, c.Details, c.Remedy = Failing, oneLineEach(b.Why, maxLines), oneLineEach(b.Do, maxLines)
+			c.Status, c.Details, c.Remedy = Failing, shownLines(b.Why), shownLines(b.Do)
 			c.Waiting = !slices.ContainsFunc(b.Do, func(do string) bool { return !strings.HasPrefix(do, PhraseWait) })
 		}
 		return c

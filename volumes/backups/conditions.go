@@ -119,7 +119,7 @@ func (st State) backupAge(journals map[string]volumes.Journal) health.Condition 
 
 	details := slices.Concat(unbound, old)
 	c := health.Fail(health.VolumeBackupOld, "", "There is no recent backup of %d of the volumes.", len(details)).
-		Because(abridge(details)...).Do(remedies[:min(len(remedies), maxListed)]...)
+		Because(abridge(details)...).Do(abridge(remedies)...)
 	if len(old) > 0 {
 		c = c.Do("On the volume's server: sudo shimctl volumes backup",
 			"If that server is lost, on the other one: sudo shimctl volumes restore NAMESPACE/CLAIM")

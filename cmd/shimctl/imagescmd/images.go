@@ -14,6 +14,7 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
 	"kineshim/node/hostreport"
 	"kineshim/volumes"
@@ -164,6 +165,6 @@ func condition(self string, missing []string, err error) health.Condition {
 		return health.Pass(health.ImageMissing, self)
 	}
 	return health.Fail(health.ImageMissing, self, "%s lacks %d of the images that it needs for a failover.",
-		self, len(missing)).Because(missing[:min(len(missing), maxListed)]...).
+		self, len(missing)).Because(abridge.List(missing, maxListed)...).
 		Do("Fix the cause, and retry on "+self+": sudo shimctl images pull", credentialsHint)
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/internal/cli/abridge"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
 	"kineshim/internal/record"
@@ -237,7 +238,7 @@ func (s *Server) problems(m record.Member, p peer) (all []string) {
 
 // prefixed returns a member's warnings with its name, as single lines of limited length.
 func prefixed(name string, warnings []string) (all []string) {
-	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
+	for _, w := range abridge.List(warnings, maxWarnings) {
 		all = append(all, name+": "+termsafe.Line(strings.ToValidUTF8(w[:min(len(w), maxWarningBytes)], "")))
 	}
 	return all

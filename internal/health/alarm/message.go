@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
 	"kineshim/internal/health/incident"
 	"kineshim/internal/record"
@@ -217,7 +218,7 @@ func (m *Message) finish() {
 		short.Story = append(slices.Clone(m.Story[:n]), "…")
 	}
 	for n := len(m.Why) - 1; n >= 1 && tooLong(); n-- {
-		short.Why = append(slices.Clone(m.Why[:n]), "…")
+		short.Why = abridge.List(m.Why, n+1)
 	}
 	m.Text = cut(short.text(), maxText)
 }
@@ -286,12 +287,13 @@ func line(s string) string {
 	return cut(strings.Join(strings.Fields(s), " "), maxLine)
 }
 
-// lines returns the entries as lines. If there are too many, the last one is kept, because it is
-// statusCommand.
+// lines returns at most maxLines of the entries as lines. statusCommand is kept, because it shows the others.
 func lines(all []string) []string {
-	if n := len(all); n > maxLines {
-		all = append(slices.Clone(all[:maxLines-1]), all[n-1])
+	if n := len(all); n > maxLines && all[n-1] == statusCommand {
+		all = append(abridge.List(all[:n-1], maxLines-1), statusCommand)
 	}
+	all = abridge.List(all, maxLines)
+
 	out := make([]string, 0, len(all))
 	for _, s := range all {
 		out = append(out, line(s))

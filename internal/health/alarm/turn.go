@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
@@ -102,10 +103,14 @@ func (a Answer) encode() []byte {
 			a.Channels = nil
 		case len(a.Failures) > 1:
 			a.Failures = a.Failures[:len(a.Failures)-1]
+		case len(c.Why) > 2: // the second line counts the rest
+			c.Why = abridge.List(c.Why, len(c.Why)-1)
+		case len(c.Do) > 2:
+			c.Do = abridge.List(c.Do, len(c.Do)-1)
 		case len(c.Why) > 1:
-			c.Why = c.Why[:len(c.Why)-1]
+			c.Why = c.Why[:1]
 		case len(c.Do) > 1:
-			c.Do = c.Do[:len(c.Do)-1]
+			c.Do = c.Do[:1]
 		case len(a.Failures) > 0:
 			a.Failures = nil
 		case c.Headline != "":
