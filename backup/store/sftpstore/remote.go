@@ -2,13 +2,22 @@ package sftpstore
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/pkg/sftp"
 
 	"kineshim/backup/store/filestore"
+	"kineshim/internal/cli/abridge"
 )
+
+// maxNamedFolders limits the length of an error.
+const maxNamedFolders = 12
 
 // remote implements filestore.FS. SFTP's plain rename doesn't replace files.
 type remote struct{ *sftp.Client }
@@ -28,6 +37,36 @@ func (r remote) Mkdir(path string) error {
 		return &fs.PathError{Op: "mkdir", Path: path, Err: err}
 	}
 	return nil
+}
+
+func (r remote) lacks(dir string) bool {
+	_, err := r.Stat(dir)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// describeNearest returns a sentence about the folders in the part of a path that exists. SFTP's root may
+// differ from the shell's.
+func (r remote) describeNearest(dir string) string {
+	for dir != path.Dir(dir) && r.lacks(dir) {
+		dir = path.Dir(dir)
+	}
+	entries, err := r.ReadDir(dir)
+	if err != nil {
+		return fmt.Sprintf("Over SFTP, %s can't be listed.", dir)
+	}
+
+	var names []string
+	for _, entry := range entries {
+		if !entry.Mode().IsRegular() && !strings.HasPrefix(entry.Name(), ".") {
+			names = append(names, strconv.Quote(entry.Name()))
+		}
+	}
+	if len(names) == 0 {
+		return fmt.Sprintf("Over SFTP, %s has no folders.", dir)
+	}
+
+	slices.Sort(names)
+	return fmt.Sprintf("Over SFTP, %s has the folders %s.", dir, strings.Join(abridge.List(names, maxNamedFolders), ", "))
 }
 
 // SyncDirectory works with OpenSSH. The protocol doesn't promise it, so a refusal is no error.

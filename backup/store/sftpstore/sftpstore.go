@@ -39,7 +39,7 @@ func New(u *url.URL, hostKey string, credentials []byte) (store.Tree, error) {
 	}
 	b := &backend{
 		address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "22")), user: u.User.Username(),
-		algorithms: hostKeyAlgorithms, lock: make(chan struct{}, 1),
+		root: path.Clean(root), algorithms: hostKeyAlgorithms, lock: make(chan struct{}, 1),
 	}
 	var err error
 	if b.auth, err = parseCredentials(credentials); err != nil {
@@ -49,12 +49,13 @@ func New(u *url.URL, hostKey string, credentials []byte) (store.Tree, error) {
 		return nil, err
 	}
 	b.open, b.close = context.WithCancel(context.Background())
-	return filestore.New(b, path.Clean(root)), nil
+	return filestore.New(b, b.root), nil
 }
 
 // backend shares one connection among all calls, because providers limit their number.
 type backend struct {
 	address, user string
+	root          string
 	auth          []ssh.AuthMethod
 	fingerprints  []string
 	open          context.Context
@@ -98,6 +99,10 @@ func (b *backend) Use(ctx context.Context, f func(filestore.FS) error) error {
 	case errors.Is(err, sftp.ErrSSHFxConnectionLost), errors.Is(err, io.EOF), errors.As(err, new(*net.OpError)):
 		c.close()
 		return fmt.Errorf("the connection to %s was lost: %w", b.address, err)
+	case mayLackRoot(err) && remote{c.client}.lacks(b.root):
+		return fmt.Errorf("%w. %s Name a directory that user %s can write to. A NAS may show only its shares, "+
+			"so that /volume1/SHARE is /SHARE; /~/ stands for the home directory",
+			err, remote{c.client}.describeNearest(b.root), b.user)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: user %s must be able to read and write the directory; its path is absolute, "+
 			"unless it starts with /~/", err, b.user)
@@ -105,6 +110,12 @@ func (b *backend) Use(ctx context.Context, f func(filestore.FS) error) error {
 		return fmt.Errorf("%w: the server's disk may be full or read-only", store.Permanent(err))
 	}
 	return err
+}
+
+// mayLackRoot reports whether an error is one that a wrong path causes, in a setup or in a restore.
+func mayLackRoot(err error) bool {
+	pathErr, ok := errors.AsType[*fs.PathError](err)
+	return (ok && pathErr.Op == "mkdir") || errors.Is(err, store.ErrNoMarker)
 }
 
 func (b *backend) connection(ctx context.Context) (*connection, error) {
@@ -138,8 +149,11 @@ func (b *backend) connection(ctx context.Context) (*connection, error) {
 				algorithms = rest
 				continue
 			}
-		case len(rejected) == 0 || !errors.As(err, new(*ssh.AlgorithmNegotiationError)):
+		case !errors.As(err, new(*ssh.AlgorithmNegotiationError)):
 			return nil, err
+		case len(rejected) == 0:
+			return nil, fmt.Errorf("the server offers only outdated algorithms, such as ssh-rsa with SHA-1: update it, "+
+				"give it an Ed25519 or ECDSA host key, or mount its share and back up to that (%w)", store.Permanent(err))
 		}
 		return nil, hostKeyError(len(b.fingerprints) > 0, rejected)
 	}

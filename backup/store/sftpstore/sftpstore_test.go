@@ -6,6 +6,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
+	"crypto/rsa"
 	"encoding/pem"
 	"errors"
 	"net"
@@ -39,10 +40,11 @@ type server struct {
 	hostKeys      []ssh.PublicKey
 	userKey       []byte
 	logins        atomic.Int32
+	readOnly      atomic.Bool
 	latest        atomic.Pointer[net.Conn]
 }
 
-func startServer(t *testing.T) *server {
+func startServer(t *testing.T, change ...func(*ssh.ServerConfig)) *server {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { listener.Close() })
@@ -73,6 +75,9 @@ func startServer(t *testing.T) *server {
 		config.AddHostKey(key)
 		s.hostKeys = append(s.hostKeys, key.PublicKey())
 	}
+	for _, change := range change {
+		change(config)
+	}
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -99,7 +104,11 @@ func (s *server) serve(conn net.Conn, config *ssh.ServerConfig) {
 		if err != nil || (<-requests).Reply(true, nil) != nil {
 			return
 		}
-		if files, err := sftp.NewServer(channel, sftp.WithServerWorkingDirectory(s.home)); err == nil {
+		options := []sftp.ServerOption{sftp.WithServerWorkingDirectory(s.home)}
+		if s.readOnly.Load() {
+			options = append(options, sftp.ReadOnly())
+		}
+		if files, err := sftp.NewServer(channel, options...); err == nil {
 			_ = files.Serve()
 		}
 	}
@@ -155,6 +164,41 @@ func TestStore_HostKey(t *testing.T) {
 	for _, hostKey := range []string{s.fingerprint(0)[:20], "@revoked nas " + line} {
 		_, err := parseHostKey(hostKey)
 		storetest.WantError(t, err, "complete fingerprint")
+	}
+}
+
+func TestStore_ExplainsOutdatedHostKey(t *testing.T) {
+	key, err := rsa.GenerateKey(nil, 2048)
+	check(t, err)
+	signer, err := ssh.NewSignerFromKey(key)
+	check(t, err)
+	onlySHA1, err := ssh.NewSignerWithAlgorithms(signer.(ssh.AlgorithmSigner), []string{ssh.KeyAlgoRSA})
+	check(t, err)
+	s := startServer(t, func(config *ssh.ServerConfig) {
+		*config = ssh.ServerConfig{PasswordCallback: config.PasswordCallback}
+		config.AddHostKey(onlySHA1)
+	})
+
+	_, err = s.open(t, "/~", ssh.FingerprintSHA256(signer.PublicKey()), password).List(t.Context())
+	storetest.WantError(t, err, "Ed25519 or ECDSA host key")
+	if !store.IsPermanent(err) {
+		t.Errorf("%v is not permanent", err)
+	}
+}
+
+func TestStore_NamesTheFoldersBesideAWrongRoot(t *testing.T) {
+	s := startServer(t)
+	s.readOnly.Store(true)
+	for _, folder := range []string{"photos", "archive", ".hidden"} {
+		check(t, os.Mkdir(s.home+"/"+folder, 0o700))
+	}
+
+	for _, root := range []string{s.home + "/volume1/archive/cluster", "/~/volume1/archive"} {
+		const want = `has the folders "archive", "photos".`
+		opened := s.open(t, root, s.fingerprint(0), password)
+		storetest.WantError(t, opened.Put(t.Context(), store.Marker, strings.NewReader("{}"), 2), want)
+		_, err := opened.List(t.Context())
+		storetest.WantError(t, err, want)
 	}
 }
 
