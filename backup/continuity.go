@@ -50,7 +50,7 @@ func (s *session) checkContinuity(ctx context.Context, listed catalog.Catalog, r
 	end := own.End(s.history)
 	result, err := s.findDescent(ctx, own, end)
 	switch {
-	case archive.IsLost(err), errors.Is(err, archive.ErrWrongKey):
+	case archive.IsUnreadable(err), errors.Is(err, archive.ErrWrongKey):
 		s.reportMissing(broken(err))
 	case err != nil:
 		return fmt.Errorf("compare the backup with the live data: %w", err)

@@ -147,7 +147,7 @@ func (s *session) merge(ctx context.Context, previous catalog.Entry, parts catal
 	if err == nil {
 		err = s.archive.Copy(ctx, io.Discard, whole)
 	}
-	if archive.IsLost(err) { // the other node has merged them, or else a verification repairs the chain
+	if archive.IsUnreadable(err) { // the other node has merged them, or else a verification repairs the chain
 		return s.verify(ctx, quiet{})
 	} else if err != nil {
 		return fmt.Errorf("merge small objects: %w", err)

@@ -79,7 +79,7 @@ func (m *Manager) test(ctx context.Context, r *pb.TestBackupRequest, first bool)
 	if err != nil {
 		return nil, err
 	}
-	undeletable, err := a.Probe(ctx)
+	undeletable, err := a.Probe(ctx, m.Cluster)
 	if errors.Is(err, archive.ErrWrongKey) {
 		err = fmt.Errorf("%w: name that with --recovery-key-file, or choose another path", err)
 	}

@@ -110,7 +110,7 @@ func (s *session) compare(ctx context.Context, p progress) (marker catalog.Entry
 	}
 	moment := catalog.Moment{History: string(s.history), Revision: revision}
 	restored, err := replay.Build(ctx, s.archive, replay.Options{Moment: moment, Progress: percent(p, "restoring aside")})
-	if archive.IsLost(err) {
+	if archive.IsUnreadable(err) {
 		return marker, broken(err)
 	} else if err != nil {
 		return marker, err
@@ -145,7 +145,7 @@ func (s *session) checkEnd(ctx context.Context, listed catalog.Catalog, revision
 	if err == nil && end < revision {
 		err = fmt.Errorf("the objects with the revisions %d to %d are %w", end+1, revision, archive.ErrMissing)
 	}
-	if archive.IsLost(err) {
+	if archive.IsUnreadable(err) {
 		return broken(err)
 	}
 	return err
@@ -163,7 +163,7 @@ func (s *session) readDumps(ctx context.Context, stored catalog.Catalog, p progr
 		if err == nil {
 			err = s.archive.Copy(ctx, io.Discard, dumps.Latest())
 		}
-		if archive.IsLost(err) {
+		if archive.IsUnreadable(err) {
 			return broken(err)
 		} else if err != nil {
 			return err

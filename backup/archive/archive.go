@@ -3,6 +3,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -57,9 +58,23 @@ var ErrUpload = errors.New("upload")
 // won't help.
 func IsLost(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, envelope.ErrDamaged) }
 
+// IsUnreadable is IsLost, or about an object that is archived. A new backup replaces either. But a restore must
+// not settle for older data because of an archived object, which the operator can get back.
+func IsUnreadable(err error) bool { return IsLost(err) || errors.Is(err, store.ErrArchived) }
+
 // List returns the objects that are ours.
 func (a *Archive) List(ctx context.Context) (catalog.Catalog, error) {
 	return parseListing(a.Store.List(ctx))
+}
+
+// ListWithArchived also returns those of the objects that the listing shows as archived.
+func (a *Archive) ListWithArchived(ctx context.Context) (all, archived catalog.Catalog, _ error) {
+	objects, err := a.Store.List(ctx)
+	if all, err = parseListing(objects, err); err != nil {
+		return nil, nil, err
+	}
+	archived, err = parseListing(slices.DeleteFunc(objects, func(o store.Object) bool { return !o.Archived }), nil)
+	return all, archived, err
 }
 
 // ListSince returns a history's objects that are dated t or later, and perhaps others.
@@ -120,6 +135,8 @@ func (a *Archive) Open(ctx context.Context, e catalog.Entry) (*Object, error) {
 	stored, err := a.download(ctx, e.Name())
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, fmt.Errorf("%s is %w", e.Name(), ErrMissing)
+	} else if errors.Is(err, store.ErrArchived) {
+		return nil, fmt.Errorf("%s is %w", e.Name(), store.ErrArchived)
 	} else if err != nil {
 		return nil, fmt.Errorf("download %s: %w", e.Name(), err)
 	}
@@ -179,26 +196,40 @@ func (a *Archive) DumpSettings(ctx context.Context, c catalog.Catalog, dump cata
 	return body.Bytes(), nil
 }
 
-// keyTrials is how many objects must reject a key before it counts as wrong.
-const keyTrials = 3
+const (
+	// keyTrials is how many objects must reject a key before it counts as wrong.
+	keyTrials = 3
+	// maxArchivedTrials limits the search for an object that isn't archived. Small ones often aren't.
+	maxArchivedTrials = 20
+)
 
 // ErrWrongKey is returned by CheckKey.
 var ErrWrongKey = errors.New("the backups at this destination were made with another recovery key")
 
-// CheckKey returns ErrWrongKey if the key opens none of the newest objects.
+// CheckKey returns ErrWrongKey if the key opens none of the newest objects. If archived objects leave that
+// unknown, the error wraps store.ErrArchived.
 func (a *Archive) CheckKey(ctx context.Context, c catalog.Catalog) error {
 	c = c.Where(func(e catalog.Entry) bool { return e.Kind != catalog.Unreadable })
 	c = slices.SortedFunc(slices.Values(c), func(a, b catalog.Entry) int { return b.Time.Compare(a.Time) })
 	var verdict error
-	for _, e := range c[:min(len(c), keyTrials)] {
+	trials := 0
+	for _, e := range c[:min(len(c), keyTrials+maxArchivedTrials)] {
 		switch o, err := a.Open(ctx, e); {
 		case err == nil:
 			o.Close()
 			return nil
+		case errors.Is(err, store.ErrArchived):
+			verdict = cmp.Or(verdict, err)
+			continue
 		case errors.Is(err, envelope.ErrWrongKey):
 			verdict = ErrWrongKey
 		case !IsLost(err):
 			return err
+		}
+
+		trials++
+		if trials == keyTrials {
+			break
 		}
 	}
 	return verdict

@@ -58,8 +58,8 @@ func (d *download) open() error {
 func (d *download) mayRetry(err error) bool {
 	_ = d.Close() // it has failed already
 	d.failures++
-	return d.failures <= downloadRetries && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrNoMarker) &&
-		timers.Sleep(d.ctx, firstRetryPause<<(d.failures-1))
+	isFinal := errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrNoMarker) || errors.Is(err, store.ErrArchived)
+	return d.failures <= downloadRetries && !isFinal && timers.Sleep(d.ctx, firstRetryPause<<(d.failures-1))
 }
 
 func (d *download) Read(p []byte) (n int, err error) {

@@ -25,9 +25,12 @@ const probePrefix = "kineshim-test-"
 // HasMarker reports whether the destination has been set up.
 func (a *Archive) HasMarker(ctx context.Context) (bool, error) {
 	r, err := a.Store.Get(ctx, store.Marker)
-	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrNoMarker) {
+	switch {
+	case errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrNoMarker):
 		return false, nil
-	} else if err != nil {
+	case errors.Is(err, store.ErrArchived):
+		return true, nil
+	case err != nil:
 		return false, err
 	}
 	return true, r.Close()
@@ -40,14 +43,23 @@ func (a *Archive) PutMarker(ctx context.Context) error {
 
 // Probe checks that the key fits any backups in the destination, and that an object can be written,
 // listed and read. Deleting it may fail, as on an append-only server; undeletable is the reason.
-func (a *Archive) Probe(ctx context.Context) (undeletable, err error) {
+func (a *Archive) Probe(ctx context.Context, cluster string) (undeletable, err error) {
 	c, err := a.List(ctx)
-	if err == nil {
-		err = a.CheckKey(ctx, c)
-	}
 	if err != nil {
 		return nil, err
 	}
+
+	// A cluster must be able to resume its backups, even if all of them have been archived meanwhile.
+	err = a.CheckKey(ctx, c)
+	if errors.Is(err, store.ErrArchived) {
+		if len(c.OfCluster(cluster)) == 0 {
+			return nil, fmt.Errorf("the recovery key can't be checked against another cluster's backups: %w. "+
+				"Or choose another path", err)
+		}
+	} else if err != nil {
+		return nil, err
+	}
+
 	name, content := probePrefix+randomID(), make([]byte, probeBytes)
 	rand.Read(content) // never fails
 	if err := a.Store.Put(ctx, name, bytes.NewReader(content), probeBytes); err != nil {
@@ -80,7 +92,8 @@ func (a *Archive) readBack(ctx context.Context, name string, content []byte) err
 		return errors.New("the destination has altered the test object: don't use it, or try without --signed-payload")
 	}
 	listed, err := a.Store.List(ctx)
-	if err == nil && !slices.Contains(listed, store.Object{Name: name, Size: probeBytes}) {
+	isProbe := func(o store.Object) bool { return o.Name == name && o.Size == probeBytes }
+	if err == nil && !slices.ContainsFunc(listed, isProbe) {
 		err = errors.New("the destination doesn't list the test object")
 	}
 	return err

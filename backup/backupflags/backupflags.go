@@ -64,7 +64,7 @@ func (d *Destination) Add(f *pflag.FlagSet) {
 	f.StringVar(&d.Endpoint, "endpoint", "", "`URL` of an S3 service other than AWS")
 	f.StringVar(&d.Region, "region", "", "S3 region, if the service needs one")
 	f.StringVar(&d.CAFile, "ca-file", "", "`file` with the S3 service's private CA")
-	f.BoolVar(&d.PathStyle, "path-style", false, "put the S3 bucket into the path instead of the host name")
+	f.BoolVar(&d.PathStyle, "path-style", false, "never put the S3 bucket into the host name")
 	f.BoolVar(&d.SignedPayload, "signed-payload", false, "sign the body of each S3 request")
 	f.StringVar(&d.HostKey, "host-key", "", "the SFTP server's public key, or its SHA256 `fingerprint`")
 	f.StringVar(&d.KeyFile, "recovery-key-file", "", "`file` with the recovery key; - for standard input")

@@ -15,8 +15,16 @@ import (
 
 // Store is a store.Store in memory. Its zero value is empty.
 type Store struct {
-	mu      sync.Mutex
-	objects map[string][]byte
+	mu       sync.Mutex
+	objects  map[string][]byte
+	archived []string
+}
+
+// Archive replaces the set of objects that are listed, but can't be read.
+func (s *Store) Archive(names ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.archived = names
 }
 
 // Set creates or replaces an object; nil deletes it. It returns the previous content.
@@ -60,6 +68,9 @@ func (s *Store) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	if !ok {
 		return nil, store.ErrNotFound
 	}
+	if slices.Contains(s.archived, name) {
+		return nil, store.ErrArchived
+	}
 	return io.NopCloser(bytes.NewReader(b)), nil
 }
 
@@ -68,7 +79,9 @@ func (s *Store) List(context.Context) (all []store.Object, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(s.objects)) {
-		all = append(all, store.Object{Name: name, Size: int64(len(s.objects[name]))})
+		all = append(all, store.Object{
+			Name: name, Size: int64(len(s.objects[name])), Archived: slices.Contains(s.archived, name),
+		})
 	}
 	return all, nil
 }

@@ -47,7 +47,7 @@ func (c Check) compareChanges(ctx context.Context, after int64) (_ Result, all b
 	equal := map[int64]bool{}
 	for _, e := range c.Stored.Of(catalog.Changes).Where(live.overlaps) {
 		stored, err := c.storedChanges(ctx, e)
-		if archive.IsLost(err) { // it may have been merged
+		if archive.IsUnreadable(err) { // it may have been merged
 			continue
 		} else if err != nil {
 			return Unknown, false, err

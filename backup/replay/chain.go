@@ -96,7 +96,7 @@ func MissingSnapshots(ctx context.Context, a *archive.Archive, c catalog.Catalog
 			if named, ok := catalog.Parse(object.Previous, 0); ok && named.Kind == catalog.Snapshot {
 				e = named
 			}
-		} else if !archive.IsLost(err) {
+		} else if !archive.IsUnreadable(err) {
 			return nil, err
 		}
 		missing = append(missing, e)

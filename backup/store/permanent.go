@@ -20,7 +20,7 @@ func IsPermanent(err error) bool {
 		return true
 	}
 
-	known := []error{ErrNoMarker, fs.ErrPermission, fs.ErrExist, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS,
-		syscall.ENOTDIR, syscall.EISDIR}
+	known := []error{ErrNoMarker, ErrArchived, fs.ErrPermission, fs.ErrExist, syscall.ENOSPC, syscall.EDQUOT,
+		syscall.EROFS, syscall.ENOTDIR, syscall.EISDIR}
 	return slices.ContainsFunc(known, func(target error) bool { return errors.Is(err, target) })
 }

@@ -22,12 +22,18 @@ var (
 	ErrNotFound = errors.New("the object doesn't exist")
 	// ErrNoMarker is wrapped by errors about a destination that lacks Marker.
 	ErrNoMarker = errors.New(Marker + " is missing")
+	// ErrArchived is wrapped by the error for an object whose storage class can't be read.
+	ErrArchived = errors.New("archived in a storage class that can't be read: restore it with the provider's tools, " +
+		"and remove the bucket's rule that archives objects")
 )
 
 // Object is an entry of a listing.
 type Object struct {
 	Name string
 	Size int64
+	// Archived means that its storage class usually can't be read. Only ErrArchived proves that, because the
+	// object may have been restored for some days.
+	Archived bool
 }
 
 // IsFolder reports whether the entry stands for a folder.

@@ -28,7 +28,7 @@ type Backup struct {
 	Endpoint string `yaml:"endpoint,omitempty"`
 	CAFile   string `yaml:"ca_file,omitempty"`
 	Region   string `yaml:"region,omitempty"`
-	// PathStyle puts the bucket into the path even if the service is known to want it in the host name.
+	// PathStyle always puts the bucket into the path. Otherwise it goes into the host name if the service wants that.
 	PathStyle bool `yaml:"path_style,omitempty"`
 	// SignedPayload includes the body in each request's signature.
 	SignedPayload bool `yaml:"signed_payload,omitempty"`

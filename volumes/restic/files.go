@@ -7,6 +7,7 @@ import (
 	"io"
 	"path"
 	"regexp"
+	"slices"
 
 	"kineshim/backup/store"
 )
@@ -34,6 +35,8 @@ type file struct {
 type entry struct {
 	ID   string `json:"name"`
 	Size int64  `json:"size"`
+
+	archived bool
 }
 
 // name returns the place in restic's default layout. It isn't cleaned, so that the store rejects "..".
@@ -74,10 +77,24 @@ func (r *Repository) list(ctx context.Context, kind string) ([]entry, error) {
 			}
 			entries = append(entries, below...)
 		} else if fileID.MatchString(base) {
-			entries = append(entries, entry{base, o.Size})
+			entries = append(entries, entry{ID: base, Size: o.Size, archived: o.Archived})
 		}
 	}
 	return entries, err
+}
+
+// requireUnarchived returns an error if a listing has archived files. A backup reuses their data without
+// reading it, so even the newest one may need them.
+func (r *Repository) requireUnarchived(ctx context.Context, kind string, entries []entry) error {
+	i := slices.IndexFunc(entries, func(e entry) bool { return e.archived })
+	if i < 0 {
+		return nil
+	}
+	_, err := r.store.GetRange(ctx, r.name(kind, entries[i].ID), 0, 1)
+	if absent(err) { // restic reports that, if it matters
+		return nil
+	}
+	return err
 }
 
 // absent reports whether an error proves that a file doesn't exist. An unmounted share proves nothing.

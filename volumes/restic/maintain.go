@@ -39,6 +39,7 @@ func (r *Repository) Prune(ctx context.Context) error {
 // Check verifies the repository's structure, and reads one of at most 256 parts of its data, counted
 // from 1. It takes no lock, so that backups continue. It must not run during a Forget or Prune.
 func (r *Repository) Check(ctx context.Context, part, parts int) error {
-	_, err := r.run(ctx, job{args: []string{"check", fmt.Sprintf("--read-data-subset=%d/%d", part, parts)}})
+	args := []string{"check", fmt.Sprintf("--read-data-subset=%d/%d", part, parts)}
+	_, err := r.run(ctx, job{args: args, needsAll: true})
 	return err
 }

@@ -41,6 +41,8 @@ type job struct {
 	failFast bool
 	// salvages lets the process read what remains of truncated packs, and continue past missing ones.
 	salvages bool
+	// needsAll fails the process if a file that it lists is archived, even if it doesn't read that file.
+	needsAll bool
 	// parent is a snapshot that only this process sees.
 	parent *file
 	// created gets the process's snapshot, which is only stored if the process hasn't failed.

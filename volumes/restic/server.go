@@ -116,13 +116,18 @@ func (s *server) list(ctx context.Context, kind string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.job.needsAll {
+		if err := s.repository.requireUnarchived(ctx, kind, entries); err != nil {
+			return nil, err
+		}
+	}
 	if kind == index {
 		for _, e := range entries {
 			s.indexes.Store(e.ID, nil)
 		}
 	}
 	if parent := s.job.parent; parent != nil && kind == snapshots {
-		entries = append(entries, entry{parent.id, int64(len(parent.content))})
+		entries = append(entries, entry{ID: parent.id, Size: int64(len(parent.content))})
 	}
 	return json.Marshal(entries)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -57,6 +58,11 @@ func isPermanent(r minio.ErrorResponse) bool {
 }
 
 func (s *Store) remedy(r minio.ErrorResponse) string {
+	if slices.Contains(hostRequiredCodes, r.Code) {
+		return "the service needs the bucket in the host name: give its domain name as the endpoint, " +
+			"and don't set backup.path_style"
+	}
+
 	switch r.Code {
 	case "InvalidAccessKeyId":
 		return "the service doesn't know the access key: check the credentials file and the endpoint"

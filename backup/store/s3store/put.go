@@ -27,25 +27,31 @@ func (s *Store) Put(ctx context.Context, name string, content io.ReaderAt, size 
 	if err := store.CheckName(name); err != nil {
 		return err
 	}
+	client, err := s.addressing.client(ctx)
+	if err != nil {
+		return s.explain(ctx, "store "+name, err)
+	}
 	put := s.putWhole
 	if size > partSize {
 		put = s.putParts
 	}
-	return s.explain(ctx, "store "+name, put(ctx, s.prefix+name, content, size))
+	return s.explain(ctx, "store "+name, put(ctx, client, s.prefix+name, content, size))
 }
 
-func (s *Store) putWhole(ctx context.Context, key string, content io.ReaderAt, size int64) error {
+func (s *Store) putWhole(ctx context.Context, client *minio.Core, key string, content io.ReaderAt, size int64) error {
 	sums, err := s.checksums(io.NewSectionReader(content, 0, size))
 	if err != nil {
 		return err
 	}
-	_, err = s.client.PutObject(ctx, s.bucket, key, io.NewSectionReader(content, 0, size), size,
+	_, err = client.PutObject(ctx, s.bucket, key, io.NewSectionReader(content, 0, size), size,
 		sums.Md5Base64, sums.Sha256Hex, minio.PutObjectOptions{DisableContentSha256: sums.DisableContentSha256})
 	return err
 }
 
-func (s *Store) putParts(ctx context.Context, key string, content io.ReaderAt, size int64) (err error) {
-	id, err := s.client.NewMultipartUpload(ctx, s.bucket, key, minio.PutObjectOptions{})
+func (s *Store) putParts(
+	ctx context.Context, client *minio.Core, key string, content io.ReaderAt, size int64,
+) (err error) {
+	id, err := client.NewMultipartUpload(ctx, s.bucket, key, minio.PutObjectOptions{})
 	if err != nil {
 		return err
 	}
@@ -55,7 +61,7 @@ func (s *Store) putParts(ctx context.Context, key string, content io.ReaderAt, s
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
-		if s.client.AbortMultipartUpload(ctx, s.bucket, key, id) != nil {
+		if client.AbortMultipartUpload(ctx, s.bucket, key, id) != nil {
 			err = fmt.Errorf("%w (an incomplete multipart upload may remain in the bucket)", err)
 		}
 	}()
@@ -68,13 +74,13 @@ func (s *Store) putParts(ctx context.Context, key string, content io.ReaderAt, s
 			return err
 		}
 		number := len(parts) + 1
-		part, err := s.client.PutObjectPart(ctx, s.bucket, key, id, number, io.NewSectionReader(content, offset, n), n, sums)
+		part, err := client.PutObjectPart(ctx, s.bucket, key, id, number, io.NewSectionReader(content, offset, n), n, sums)
 		if err != nil {
 			return err
 		}
 		parts = append(parts, minio.CompletePart{PartNumber: number, ETag: part.ETag})
 	}
-	_, err = s.client.CompleteMultipartUpload(ctx, s.bucket, key, id, parts, minio.PutObjectOptions{})
+	_, err = client.CompleteMultipartUpload(ctx, s.bucket, key, id, parts, minio.PutObjectOptions{})
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 
@@ -42,13 +43,15 @@ type Options struct {
 // Store implements store.Tree. Put replaces an object that exists: many services ignore or reject
 // conditional writes.
 type Store struct {
-	client    *minio.Core
-	transport *http.Transport
-	keys      keys
-	bucket    string
+	addressing *addressing
+	transport  *http.Transport
+	keys       keys
+	bucket     string
 	// prefix is empty or ends with a slash.
 	prefix           string
 	signed, versions bool
+	// readsAllClasses is true for Google, whose class ARCHIVE can be read at once.
+	readsAllClasses bool
 	// oldest maps names to the version IDs that listings have found.
 	oldest sync.Map
 }
@@ -67,6 +70,7 @@ func New(o Options) (*Store, error) {
 		return nil, errors.New("the endpoint must be a URL, such as https://s3.example.net")
 	}
 	s := &Store{keys: k, bucket: o.Bucket, signed: o.SignedPayload, versions: o.Versions}
+	s.readsAllClasses = s3utils.IsGoogleEndpoint(*endpoint)
 	if prefix := path.Clean("/" + o.Prefix); prefix != "/" {
 		s.prefix = prefix[1:] + "/"
 	}
@@ -74,14 +78,14 @@ func New(o Options) (*Store, error) {
 	if s.transport, err = newTransport(secure, o.CA); err != nil {
 		return nil, err
 	}
-	options := &minio.Options{
+	options := minio.Options{
 		Creds:  credentials.NewStaticV4(k.access, k.secret, k.token),
 		Secure: secure, Transport: s.transport, Region: o.Region, MaxRetries: tries,
 	}
 	if o.PathStyle {
 		options.BucketLookup = minio.BucketLookupPath
 	}
-	if s.client, err = minio.NewCore(endpoint.Host, options); err != nil {
+	if s.addressing, err = newAddressing(endpoint, s.bucket, s.prefix, options); err != nil {
 		return nil, fmt.Errorf("invalid endpoint: %w", err)
 	}
 	return s, nil
@@ -125,16 +129,22 @@ func (s *Store) get(ctx context.Context, name string, options minio.GetObjectOpt
 	if err := store.CheckName(name); err != nil {
 		return nil, err
 	}
-	var err error
+	client, err := s.addressing.client(ctx)
+	if err != nil {
+		return nil, s.explain(ctx, "read "+name, err)
+	}
 	if s.versions {
 		if options.VersionID, err = s.oldestVersion(ctx, name); err != nil {
 			return nil, s.explain(ctx, "read "+name, err)
 		}
 	}
 	// Unlike Client's, Core's GetObject sends its request at once, and no other.
-	body, _, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, options)
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+	body, _, _, err := client.GetObject(ctx, s.bucket, s.prefix+name, options)
+	switch minio.ToErrorResponse(err).Code {
+	case minio.NoSuchKey:
 		err = store.ErrNotFound
+	case "InvalidObjectState":
+		err = store.ErrArchived
 	}
 	return body, s.explain(ctx, "read "+name, err)
 }
@@ -203,17 +213,22 @@ var errVolumes = errors.New("the listing has reached the volumes' repositories")
 
 // list returns the objects whose names begin with start, and whose keys sort after afterKey.
 func (s *Store) list(ctx context.Context, start, afterKey string, d depth) ([]store.Object, error) {
+	client, err := s.addressing.client(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	type version struct {
-		id       string
-		size     int64
-		modified int64
+		id, class string
+		size      int64
+		modified  int64
 	}
 	found := map[string]version{}
 	options := minio.ListObjectsOptions{
 		Prefix: s.prefix + start, StartAfter: afterKey, Recursive: d == recursive,
 		WithVersions: s.versions, FetchOwner: new(false),
 	}
-	for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+	for o := range client.ListObjectsIter(ctx, s.bucket, options) {
 		if o.Err != nil {
 			return nil, o.Err
 		}
@@ -228,7 +243,7 @@ func (s *Store) list(ctx context.Context, start, afterKey string, d depth) ([]st
 			continue
 		}
 		// Versions come newest first, which decides between those with the same time.
-		v := version{o.VersionID, o.Size, o.LastModified.UnixMilli()}
+		v := version{o.VersionID, o.StorageClass, o.Size, o.LastModified.UnixMilli()}
 		if other, has := found[name]; !has || v.modified <= other.modified {
 			found[name] = v
 		}
@@ -239,7 +254,7 @@ func (s *Store) list(ctx context.Context, start, afterKey string, d depth) ([]st
 	}
 	objects := make([]store.Object, 0, len(found))
 	for name, v := range found {
-		objects = append(objects, store.Object{Name: name, Size: v.size})
+		objects = append(objects, store.Object{Name: name, Size: v.size, Archived: s.isArchive(v.class)})
 		if s.versions {
 			s.oldest.Store(name, v.id)
 		}
@@ -247,12 +262,23 @@ func (s *Store) list(ctx context.Context, start, afterKey string, d depth) ([]st
 	return objects, nil
 }
 
+// archiveClasses are those of AWS, Scaleway, Alibaba, Tencent and Oracle that must be restored before a read.
+var archiveClasses = []string{"GLACIER", "DEEP_ARCHIVE", "ARCHIVE", "COLDARCHIVE", "DEEPCOLDARCHIVE"}
+
+func (s *Store) isArchive(class string) bool {
+	return !s.readsAllClasses && slices.Contains(archiveClasses, strings.ToUpper(class))
+}
+
 // Delete implements store.Store. In a versioned bucket it only adds a delete marker.
 func (s *Store) Delete(ctx context.Context, name string) error {
 	if err := store.CheckName(name); err != nil {
 		return err
 	}
-	err := s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	client, err := s.addressing.client(ctx)
+	if err != nil {
+		return s.explain(ctx, "delete "+name, err)
+	}
+	err = client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey { // Google's answer
 		return nil
 	}

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -71,7 +73,7 @@ func TestStore_AbortsFailedMultipartUpload(t *testing.T) {
 func TestStore_Versions(t *testing.T) {
 	o := fakeOptions(storetest.StartS3(t), "p")
 	s := open(t, o)
-	storetest.Check(t, s.client.EnableVersioning(t.Context(), o.Bucket))
+	storetest.Check(t, s.addressing.usual.EnableVersioning(t.Context(), o.Bucket))
 	storetest.Put(t, s, store.Marker, "{}")
 	storetest.Put(t, s, "a/b", "first")
 	storetest.Put(t, s, "a/b", "overwritten")
@@ -126,6 +128,9 @@ func TestParseKeys_Formats(t *testing.T) {
 		"[other]\naws_access_key_id=x\n[default]\n; note\naws_access_key_id = AK\naws_secret_access_key = s/+:k=\nregion=r",
 		"[nas]\ntype = s3\naccess_key_id = AK\nsecret_access_key = s/+:k=\n",
 		"# keys\nexport AWS_SECRET_ACCESS_KEY='s/+:k=' # note\nAWS_ACCESS_KEY_ID=\"AK\"\n",
+		"AK\rs/+:k=\r", "AK: s/+:k=", `"AK" : 's/+:k='`, "\"AK\"\n\"s/+:k=\"\n",
+		`{"url":"http://nas:9001/api","accessKey":"AK","secretKey":"s/+:k="}`,
+		"{\n \"AccessKey\": {\n  \"AccessKeyId\": \"AK\",\n  \"SecretAccessKey\": \"s\\/+:k=\"\n }\n}",
 	} {
 		if got, err := parseKeys([]byte(file)); err != nil || got != (keys{access: "AK", secret: "s/+:k="}) {
 			t.Errorf("%q: got %v, %v", file, got, err)
@@ -133,10 +138,77 @@ func TestParseKeys_Formats(t *testing.T) {
 	}
 	for _, file := range []string{
 		"", "AK", "AK:", "a\nb\nc", "AWS_ACCESS_KEY_ID=AK\nother", "PASSWORD=s\nUSER=AK", "AK\n“s”",
+		`{"user":"AK","password":"s"}`, `{"accessKey":"AK","secretKey":"s"`, `"AK:s"`, "<AK>\n<s>",
+		`{"a":{"accessKey":"AK","secretKey":"s"},"b":{"accessKey":"AL","secretKey":"t"}}`,
 		"[a]\naccess_key=AK\nsecret_key=s\n[b]\naccess_key=AK\nsecret_key=s",
 	} {
 		if got, err := parseKeys([]byte(file)); err == nil {
 			t.Errorf("%q: got %v", file, got)
 		}
+	}
+}
+
+func TestParseKeys_KeepsPunctuationInAPassword(t *testing.T) {
+	for _, secret := range []string{`"quoted"`, "two ; words #", "{[<'"} {
+		want := keys{access: "tenant$user:sub", secret: secret}
+		if got, err := parseKeys([]byte(want.access + "\n" + secret)); err != nil || got != want {
+			t.Errorf("parseKeys() = %q, %v; want %q", got, err, want)
+		}
+	}
+}
+
+func TestParseKeys_ReadsGeneratedLabeledFiles(t *testing.T) {
+	const seed = 1
+	random := rand.New(rand.NewPCG(seed, 0))
+	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+	line := func(name, value string) string {
+		quote := pick("", `"`, "'")
+		return pick("", "  ", "export ") + name + pick("=", " = ", ":", ": ", "\t=\t") + quote + value + quote +
+			pick("", " ", " # note", " ; note", "\t; a=b") + pick("\n", "\r\n", "\r", "\n\n")
+	}
+
+	want := keys{access: "AK", secret: "s/+#;k="}
+	for range 1000 {
+		lines := []string{
+			line(pick("AWS_ACCESS_KEY_ID", "access_key", "Access Key", "accessKeyId", "SecretId"), want.access),
+			line(pick("aws_secret_access_key", "secret-key", "Secret access key", "SecretKey"), want.secret),
+			pick("", "# note\n", line("region", "eu-1")),
+		}
+		random.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
+
+		file := pick("", "[default]\n") + strings.Join(lines, "")
+		if got, err := parseKeys([]byte(file)); err != nil || got != want {
+			t.Fatalf("seed %d: parseKeys(%q) = %q, %v; want %q", seed, file, got, err, want)
+		}
+	}
+}
+
+func TestStore_ArchivedObjects(t *testing.T) {
+	o, _ := mockOptions(t, (*httptest.Server).Start, func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("list-type") {
+			refuse(w, "InvalidObjectState")
+			return
+		}
+		fmt.Fprint(w, "<ListBucketResult>")
+		for _, class := range []string{"STANDARD", "GLACIER_IR", "GLACIER", "ColdArchive"} {
+			fmt.Fprintf(w, "<Contents><Key>%s</Key><StorageClass>%[1]s</StorageClass></Contents>", class)
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	})
+	s := open(t, o)
+
+	objects, err := s.List(t.Context())
+	storetest.Check(t, err)
+	got := map[string]bool{}
+	for _, object := range objects {
+		got[object.Name] = object.Archived
+	}
+	want := map[string]bool{"STANDARD": false, "GLACIER_IR": false, "GLACIER": true, "ColdArchive": true}
+	if !maps.Equal(got, want) {
+		t.Errorf("archived = %v, want %v", got, want)
+	}
+
+	if _, err := s.GetRange(t.Context(), "GLACIER", 0, 1); !errors.Is(err, store.ErrArchived) || !store.IsPermanent(err) {
+		t.Errorf("GetRange() = %v, want a permanent ErrArchived", err)
 	}
 }
