@@ -26,8 +26,11 @@ cp /lab/share/*.tar /var/lib/rancher/k3s/agent/images/
 cat >/etc/rancher/k3s/config.yaml.d/00-lab.yaml <<END
 pause-image: lab.invalid/busybox:1
 snapshotter: native
-disable: [coredns, gateway-api-crd, local-storage, metrics-server, servicelb, traefik]
 END
+if [ "$1" = server ]; then # an agent would exit
+	echo 'disable: [coredns, gateway-api-crd, local-storage, metrics-server, servicelb, traefik]' \
+		>>/etc/rancher/k3s/config.yaml.d/00-lab.yaml
+fi
 
 if [ -e /lab/bin/k3s-install.sh ]; then
 	# An air-gapped installation. The arguments already include INSTALL_K3S_EXEC.

@@ -2,6 +2,9 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"database/sql"
+	"errors"
 	"fmt"
 	"log"
 	"net"
@@ -15,9 +18,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	_ "modernc.org/sqlite" // registers the driver
 
 	"kineshim/integration/harness/plainkine"
-	"kineshim/testkit/wait"
 )
 
 // k3s exits after an error from the datastore.
@@ -39,8 +42,9 @@ type datastore struct {
 // openDatastore selects a datastore in k3s's order, and starts it unless it is external.
 func (s *server) openDatastore(ctx context.Context) (datastore, error) {
 	endpoint := s.config.last("datastore-endpoint")
+	asksForEtcd := s.config.last("cluster-init") == "true" || s.config.last("server") != ""
 	switch {
-	case exists(s.path("db/etcd/member/wal")), endpoint == "" && s.config.last("cluster-init") == "true":
+	case exists(s.path("db/etcd/member/wal")), endpoint == "" && asksForEtcd:
 		return s.startEtcd(ctx)
 	case strings.HasPrefix(endpoint, "http"):
 		return datastore{
@@ -57,7 +61,26 @@ func (s *server) startSQLite() (datastore, error) {
 	if err := os.MkdirAll(s.path("db"), 0o700); err != nil {
 		return datastore{}, err
 	}
-	return startKine("sqlite://" + s.path("db/state.db") + "?" + sqlite.DefaultParams)
+	d, err := startKine("sqlite://" + s.path("db/state.db") + "?" + sqlite.DefaultParams)
+	stopKine := d.close
+	d.close = func() {
+		stopKine()
+		if err := deleteWAL(s.path("db/state.db")); err != nil {
+			log.Print(err)
+		}
+	}
+	return d, err
+}
+
+// deleteWAL lets SQLite delete the WAL of a closed database, as it does in k3s 1.37. The kine in this
+// program is newer, and asks SQLite to keep that file.
+func deleteWAL(path string) error {
+	db, err := sql.Open("sqlite", path)
+	if err != nil {
+		return err
+	}
+	_, err = db.Exec("PRAGMA wal_checkpoint")
+	return errors.Join(err, db.Close())
 }
 
 func startKine(dsn string) (datastore, error) {
@@ -66,71 +89,36 @@ func startKine(dsn string) (datastore, error) {
 	if err != nil {
 		return datastore{}, err
 	}
-	if _, err := plainkine.Start(l, plainkine.Options{DSN: dsn, Connections: 20, Retain: 1000}); err != nil {
+	kine, err := plainkine.Start(l, plainkine.Options{DSN: dsn, Connections: 20, Retain: 1000})
+	if err != nil {
 		return datastore{}, fmt.Errorf("creating storage endpoint: %w", err)
 	}
-	// It is never stopped: k3s just exits, and leaves SQLite's WAL behind.
-	return datastore{endpoints: []string{"http://" + l.Addr().String()}, close: func() {}}, nil
-}
-
-// startEtcd starts the embedded etcd. A new one takes over the data of an existing state.db.
-func (s *server) startEtcd(ctx context.Context) (datastore, error) {
-	migrates := !exists(s.path("db/etcd/member/wal")) && exists(s.path("db/state.db"))
-	if err := s.issueEtcdCertificates(); err != nil {
-		return datastore{}, err
-	}
-	tls := func(name string) string { return s.path("tls/etcd/" + name) }
-	urls := "https://127.0.0.1:2379,https://" + net.JoinHostPort(s.address, "2379")
-	etcd, err := s.start(ctx, "etcd", etcdProgram, "--data-dir="+s.path("db/etcd"), "--log-level=error",
-		"--listen-client-urls="+urls, "--advertise-client-urls="+urls, "--listen-peer-urls=http://127.0.0.1:2380",
-		"--cert-file="+tls("server-client.crt"), "--key-file="+tls("server-client.key"),
-		"--client-cert-auth", "--trusted-ca-file="+tls("server-ca.crt"))
-	if err != nil {
-		return datastore{}, err
-	}
-	d := datastore{
-		endpoints: []string{"https://127.0.0.1:2379"}, embeddedEtcd: true,
-		ca: tls("server-ca.crt"), cert: tls("client.crt"), key: tls("client.key"),
-		close: func() {
-			if err := etcd.Stop(requestTimeout); err != nil {
-				log.Print(err)
-			}
-		},
-	}
-	err = wait.Until(ctx, "etcd responds", func() string {
-		return problem(d.with(ctx, func(ctx context.Context, c *clientv3.Client) error {
-			_, err := c.Get(ctx, "/")
-			return err
-		}))
-	})
-	if err == nil && migrates {
-		err = s.migrateSQLite(ctx, d)
-	}
-	return d, err
-}
-
-func (s *server) migrateSQLite(ctx context.Context, to datastore) error {
-	log.Print("Migrating content from sqlite to etcd")
-	from, err := s.startSQLite()
-	if err != nil {
-		return err
-	}
-	all, err := from.list(ctx, "/registry/")
-	if err != nil {
-		return err
-	}
-	err = to.with(ctx, func(ctx context.Context, c *clientv3.Client) error {
-		for _, kv := range all.Kvs {
-			if _, err := c.Put(ctx, string(kv.Key), string(kv.Value)); err != nil {
-				return err
-			}
+	stop := func() {
+		if err := kine.Stop(); err != nil {
+			log.Print(err)
 		}
+	}
+	return datastore{endpoints: []string{"http://" + l.Addr().String()}, close: stop}, nil
+}
+
+// dialWithOwnCA does what k3s does when it is asked for its API servers, as at each start: it connects
+// to the first endpoint as if that were its embedded etcd. An external one's certificate fails that check.
+func (s *server) dialWithOwnCA(ctx context.Context, d datastore) error {
+	address, isTLS := strings.CutPrefix(d.endpoints[0], "https://")
+	if !isTLS {
 		return nil
-	})
+	}
+	config, err := transport.TLSInfo{TrustedCAFile: s.path("tls/etcd/server-ca.crt")}.ClientConfig()
 	if err != nil {
 		return err
 	}
-	return os.Rename(s.path("db/state.db"), s.path("db/state.db.migrated"))
+
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: connectTimeout}, Config: config}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // with calls f with a client of its own, as each phase of k3s's start does.

@@ -2,11 +2,9 @@ package main
 
 import (
 	"net"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/k3s-io/kine/pkg/drivers/sqlite"
 	"google.golang.org/grpc"
 )
 
@@ -25,12 +23,20 @@ func TestDatastore_RequiresMemberList(t *testing.T) {
 	}
 }
 
-func TestDatastore_ConnectsToKine(t *testing.T) {
-	d, err := startKine("sqlite://" + filepath.Join(t.TempDir(), "state.db") + "?" + sqlite.DefaultParams)
+func TestDatastore_ConnectsToKineAndClosesSQLite(t *testing.T) {
+	s := &server{dir: t.TempDir()}
+	path := s.path("db/state.db")
+	d, err := s.startSQLite()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.list(t.Context(), "/bootstrap/"); err != nil {
 		t.Error(err)
+	}
+
+	before := exists(path + "-wal")
+	d.close()
+	if after := exists(path + "-wal"); !before || after {
+		t.Errorf("the WAL exists before close: %t, and after it: %t; want true and false", before, after)
 	}
 }

@@ -2,7 +2,7 @@
 // containerd, and behaves like k3s wherever that matters to a datastore:
 //
 //   - It reads k3s's configuration files, flags and environment.
-//   - It uses an external etcd, kine on SQLite or PostgreSQL, or a single embedded etcd member.
+//   - It uses an external etcd, kine on SQLite or PostgreSQL, or embedded etcd, which other servers can join.
 //   - It keeps its CAs and passwords under /bootstrap/, encrypted with the token, and exits if the
 //     token is wrong or a file on disk is newer.
 //   - It caches its serving certificate, checks node passwords and, with embedded etcd, puts a
@@ -14,11 +14,12 @@
 //   - It exits if node-ip lacks a family of cluster-cidr, or if its Node has another machine's address.
 //     Only a cloud controller that has run for 15 s changes a Node's address.
 //   - It publishes flannel's backend and address on its Node, but routes without a tunnel.
-//   - It exits when one of its parts does. Pods keep running.
+//   - At each start, it also connects to an external etcd with its own etcd CA, and ignores the failure.
+//   - It exits when one of its parts does, or when it can't renew the leader lease k3s. Pods keep running.
+//   - It closes SQLite when it exits, which deletes the WAL.
 //
-// It has no supervisor API, so further etcd members can't join, and an agent only checks its flags and takes
-// the kubelet's port. It installs no add-ons. It shares no code with the product, so that each checks the
-// other's reading of k3s.
+// It has no supervisor API. An agent only checks its flags and takes the kubelet's port. It installs no
+// add-ons. It shares no code with the product, so that each checks the other's reading of k3s.
 package main
 
 import (
@@ -77,28 +78,6 @@ func kubectl(args []string) error {
 		return err
 	}
 	return syscall.Exec(kubernetesDir+"/kubectl", append([]string{"kubectl"}, args...), os.Environ())
-}
-
-// runAgent reads the same files as a server, and doesn't skip a server's flags.
-func runAgent(ctx context.Context, args []string) error {
-	c, err := loadConfig(args)
-	if err != nil {
-		return err
-	}
-	for _, flag := range []string{"datastore-endpoint", "agent-token", "tls-san"} {
-		if c[flag] != nil {
-			return fmt.Errorf("flag provided but not defined: -%s", flag)
-		}
-	}
-	kubelet, err := net.Listen("tcp", ":10250")
-	if err != nil {
-		return err
-	}
-	defer kubelet.Close()
-	if err = notifyReady(); err == nil {
-		<-ctx.Done()
-	}
-	return err
 }
 
 // server is a running k3s server.

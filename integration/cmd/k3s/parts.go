@@ -79,6 +79,10 @@ func (s *server) runParts(ctx context.Context, d datastore) error {
 		return err
 	}
 	log.Print("k3s is up and running")
+	if err := s.dialWithOwnCA(ctx, d); err != nil {
+		log.Printf("Failed to get apiserver addresses from etcd: %v", err)
+	}
+	go func() { s.fail(holdLease(ctx, api)) }()
 	if err := errors.Join(s.startControllers(ctx), notifyReady()); err != nil {
 		return err
 	}
