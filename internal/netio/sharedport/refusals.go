@@ -1,6 +1,7 @@
 package sharedport
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -31,6 +32,31 @@ func (s *Server) refused(c net.Conn, err error) {
 	if line.Source == loglimit.OtherSources {
 		from = line.Source
 	}
-	s.cfg.Log.Warn("refused a client",
-		"from", from, "at", c.LocalAddr().String(), "error", why, "suppressed", line.Suppressed)
+	details := []any{"from", from, "at", c.LocalAddr().String(), "error", why, "suppressed", line.Suppressed}
+	if rejectedOurCertificate(err) {
+		s.cfg.Log.Info("a client rejected our certificate", append(details, "note", k3sRejection)...)
+		return
+	}
+	s.cfg.Log.Warn("refused a client", details...)
+}
+
+// k3sRejection explains the usual case. To list its API servers, k3s also connects with its own etcd CA
+// instead of datastore-cafile, and ignores the failure.
+const k3sRejection = "k3s does this whenever a server or an agent starts, which is harmless"
+
+// The TLS alerts with which Go and OpenSSL reject a certificate from an unknown CA (RFC 8446, section 6).
+const (
+	alertBadCertificate tls.AlertError = 42
+	alertUnknownCA      tls.AlertError = 48
+)
+
+// rejectedOurCertificate reports whether the client has sent one of those alerts. crypto/tls doesn't
+// export the type of a received alert, so only its text can be compared.
+func rejectedOurCertificate(err error) bool {
+	received, ok := errors.AsType[*net.OpError](err)
+	if !ok || received.Op != "remote error" {
+		return false
+	}
+	alert := received.Err.Error()
+	return alert == alertBadCertificate.Error() || alert == alertUnknownCA.Error()
 }

@@ -2,10 +2,11 @@ package sharedport
 
 import (
 	"bytes"
+	"crypto/x509"
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -37,18 +38,29 @@ func TestServer_LogsRefusedClients(t *testing.T) {
 	silent.Close()
 	nameless := trusting.Clone()
 	nameless.Certificates = nil
+	distrusting := trusting.Clone()
+	distrusting.RootCAs = x509.NewCertPool()
 	for range 2 { // the repeat isn't logged
 		get(t, client(trusting, func(p *http.Protocols) { p.SetHTTP1(true) }), "http://"+addr)
 		get(t, client(nameless, func(p *http.Protocols) { p.SetHTTP1(true) }), "https://"+addr)
+		get(t, client(distrusting, func(p *http.Protocols) { p.SetHTTP1(true) }), "https://"+addr)
 	}
-	for _, want := range []string{"use https://", "client didn't provide a certificate"} {
+	wants := []string{
+		`WARN msg="refused a client" from=127.0.0.1.*use https://`,
+		`WARN msg="refused a client" from=127.0.0.1.*client didn't provide a certificate`,
+		`INFO msg="a client rejected our certificate" from=127.0.0.1.*harmless`,
+	}
+	var logged string
+	for range wants {
 		select {
 		case line := <-said.ch:
-			if !strings.Contains(line, want) || !strings.Contains(line, "127.0.0.1") {
-				t.Errorf("%s; want %q", line, want)
-			}
+			logged += line + "\n"
 		case <-time.After(10 * time.Second):
-			t.Errorf("nothing is logged; want %q", want)
+		}
+	}
+	for _, want := range wants {
+		if !regexp.MustCompile(want).MatchString(logged) {
+			t.Errorf("logged:\n%swant %q", logged, want)
 		}
 	}
 	s.Stop()
