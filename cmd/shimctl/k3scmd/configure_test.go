@@ -177,12 +177,29 @@ func TestK3sInstallCommand_RefusesUnreadableObjects(t *testing.T) {
 
 func TestK3sInstallCommand_ForAgents(t *testing.T) {
 	forAgent := func(a *command.App, h k3shost.Host) error {
-		return printAgentInstall(a, h, runningK3s(t, "servers", "it's").ServerVersion())
+		return printAgentInstall(a, h, runningK3s(t, "servers", "it's").ServerVersion(), false)
 	}
 	newK3sMachine(t, nil).expect(exitcode.Failed, "hasn't started", forAgent)
 	newK3sMachine(t, map[string]string{
 		k3stest.ServerDir + "token": "K10ab::server:servers\n", k3stest.ServerDir + "agent-token": "K10ab::node:it's\n",
 	}).expect(exitcode.OK, `K3S_URL=https://192.0.2.50:7443 K3S_TOKEN='K10ab::node:it'\''s' sh -`, forAgent)
+}
+
+func TestK3sInstallCommand_KeepsAgentsAtVirtualAddress(t *testing.T) {
+	const disabled, kept = " sh -s - --disable-apiserver-lb && ", " sh - && "
+	m := newK3sMachine(t, map[string]string{k3stest.ServerDir + "token": "K10ab::server:servers\n"})
+	forAgent := func(version string, keepBalancer bool) func(*command.App, k3shost.Host) error {
+		return func(a *command.App, h k3shost.Host) error { return printAgentInstall(a, h, version, keepBalancer) }
+	}
+	m.expect(exitcode.OK, disabled, forAgent("v1.35.1+k3s1", false))
+	m.expect(exitcode.OK, kept, forAgent("v1.35.1+k3s1", true))
+	m.expect(exitcode.OK, kept, forAgent("v1.28.3+k3s2", false)) // it would exit
+
+	withoutBalancer, withoutAddress := m, m
+	withoutBalancer.cfg.APIServer.Listen = ""
+	withoutAddress.cfg.VIPs = nil
+	withoutBalancer.expect(exitcode.OK, kept, forAgent("v1.35.1+k3s1", false))
+	withoutAddress.expect(exitcode.OK, kept, forAgent("v1.35.1+k3s1", false))
 }
 
 func TestK3sConfigure_LeavesAnAgentAlone(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 
 func newInstallCommand(a *command.App) *cobra.Command {
 	var configPath, version string
-	var agent bool
+	var agent, keepBalancer bool
 	cmd := &cobra.Command{
 		Use:   "install-command",
 		Short: "print the command that installs or upgrades k3s",
@@ -31,6 +31,8 @@ server, it installs k3s's stable release. It prints no command if k3s would fail
 start without the cluster's data, or has options that conflict with the other server's.
 
 With --agent, it prints the command for an additional worker machine, which contains the agent token.
+With a virtual address, it disables the agent's own load balancer, so that the agent follows a failover
+within seconds. The agent then depends on that address.
 
 With --version, the command upgrades k3s once the cluster is healthy. Run it on one server after the
 other, and then upgrade the agents. It refuses a downgrade, an unknown current version, a release
@@ -41,6 +43,9 @@ that is more than one minor version above the oldest server's, and a rolling res
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("version") && !k3sdata.IsRelease(version) {
 				return fmt.Errorf("--version %q must be the full name of a k3s release, such as v1.35.1+k3s1", version)
+			}
+			if keepBalancer && !agent {
+				return errors.New("--keep-load-balancer needs --agent")
 			}
 			return command.NoArgs(cmd, args)
 		},
@@ -60,17 +65,19 @@ that is more than one minor version above the oldest server's, and a rolling res
 			case agent && c.Unreadable != nil:
 				return unknownVersionError(c)
 			case version != "" && agent:
-				return printAgentUpgrade(a, h, c, version)
+				return printAgentUpgrade(a, h, c, version, keepBalancer)
 			case version != "":
 				return printServerUpgrade(a, h, c, configPath, version)
 			case agent:
-				return printAgentInstall(a, h, c.ServerVersion())
+				return printAgentInstall(a, h, c.ServerVersion(), keepBalancer)
 			}
 			return printServerInstall(ctx, a, h, c, configPath)
 		}),
 	}
 	addConfigFlag(cmd, &configPath)
 	cmd.Flags().BoolVar(&agent, "agent", false, "print the command for an agent")
+	cmd.Flags().BoolVar(&keepBalancer, "keep-load-balancer", false,
+		"let the agent connect to the servers' own addresses, as k3s does by default")
 	cmd.Flags().StringVar(&version, "version", "", "upgrade k3s to this `release`")
 	return cmd
 }
@@ -168,7 +175,7 @@ func printServerInstall(
 	return err
 }
 
-func printAgentInstall(a *command.App, h k3shost.Host, version string) error {
+func printAgentInstall(a *command.App, h k3shost.Host, version string, keepBalancer bool) error {
 	token, err := h.K3s.SecureAgentToken()
 	if err != nil {
 		return err
@@ -180,6 +187,12 @@ func printAgentInstall(a *command.App, h k3shost.Host, version string) error {
 		fmt.Fprintln(a.Stderr, "shimctl: k3s has no agent token, so this is the server token, which gives full "+
 			"control of the cluster. To get a weaker one: k3s token create")
 	}
-	_, err = fmt.Fprintln(a.Stdout, k3ssetup.AgentInstallCommand(version, kubernetesURL(a, h), token))
+
+	// Without kineshim's balancer, the virtual address leads only to the primary's k3s, even while that is down.
+	_, isVirtual := k3ssetup.APIURL(h.Config, h.K3s)
+	reachesEitherServer := isVirtual && h.Config.APIServer.Listen != ""
+	stayAtURL := reachesEitherServer && !keepBalancer && k3sdata.CanDisableLoadBalancer(version)
+
+	_, err = fmt.Fprintln(a.Stdout, k3ssetup.AgentInstallCommand(version, kubernetesURL(a, h), token, stayAtURL))
 	return err
 }

@@ -60,12 +60,12 @@ func printServerUpgrade(a *command.App, h k3shost.Host, c *k3sdata.Cluster, conf
 }
 
 // printAgentUpgrade prints the command that upgrades an agent's k3s to the release version.
-func printAgentUpgrade(a *command.App, h k3shost.Host, c *k3sdata.Cluster, version string) error {
+func printAgentUpgrade(a *command.App, h k3shost.Host, c *k3sdata.Cluster, version string, keepBalancer bool) error {
 	if err := c.CheckAgentUpgrade(version); err != nil {
 		return exitcode.Errorf(exitcode.Unsafe, "%w", err)
 	}
 
 	fmt.Fprintln(a.Stderr, "shimctl: k3s's installer replaces the agent's k3s-agent.service and its .env file. "+
 		"First move your own options from there to /etc/rancher/k3s/config.yaml, and variables to /etc/default/k3s-agent")
-	return printAgentInstall(a, h, version)
+	return printAgentInstall(a, h, version, keepBalancer)
 }

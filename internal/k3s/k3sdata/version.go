@@ -30,6 +30,10 @@ func IsRelease(version string) bool {
 	return releaseName.MatchString(version) && strings.Contains(version, "+k3s")
 }
 
+// CanDisableLoadBalancer reports whether a release's agent has the option disable-apiserver-lb. An
+// agent exits if it gets an unknown option.
+func CanDisableLoadBalancer(version string) bool { return !isOlder(version, "v1.28.4+k3s1") }
+
 // Version returns the release that the Node reports; "" if that isn't the name of one.
 func (n Node) Version() string {
 	reported := object(n.stored.Value).first(nodeStatus).first(statusNodeInfo).first(infoKubeletVersion)

@@ -54,10 +54,16 @@ func ServerUpgradeCommand(version string, k k3sconfig.Server) (string, error) {
 	return serverCommand(version, args, variables) + " && systemctl restart k3s", nil
 }
 
-// AgentInstallCommand returns the command that installs or upgrades a k3s agent, as root.
-func AgentInstallCommand(version, url, token string) string {
-	return fmt.Sprintf("%s%s=true K3S_URL=%s K3S_TOKEN=%s sh - && %s", installer(version), skipStart,
-		service.ShellQuote(url), service.ShellQuote(token), restartAgent)
+// AgentInstallCommand returns the command that installs or upgrades a k3s agent, as root. With
+// stayAtURL, the agent keeps using url. Otherwise its own load balancer switches to a server's address,
+// where the agent notices a power cut only after a timeout.
+func AgentInstallCommand(version, url, token string, stayAtURL bool) string {
+	shell := "sh -"
+	if stayAtURL {
+		shell = "sh -s - --disable-apiserver-lb"
+	}
+	return fmt.Sprintf("%s%s=true K3S_URL=%s K3S_TOKEN=%s %s && %s", installer(version), skipStart,
+		service.ShellQuote(url), service.ShellQuote(token), shell, restartAgent)
 }
 
 func serverCommand(version string, args []string, variables map[string]string) string {

@@ -84,7 +84,7 @@ func TestInstallerCommands_StartK3sOnlyAfterSuccess(t *testing.T) {
 	install := func(version string, k k3sconfig.Server) string { return ServerInstallCommand(t.Context(), version, k) }
 	upgrade, err := ServerUpgradeCommand("v2", serverWith(t, "v2"))
 	k3stest.Must(t, err)
-	agent := AgentInstallCommand("v2", "https://192.0.2.50:7443", "secret")
+	agent := AgentInstallCommand("v2", "https://192.0.2.50:7443", "secret", true)
 	const openRC = `alias rc-service='systemctl on OpenRC'` + "\n"
 
 	const skipped, restart = "skip=true;", "systemctl restart k3s"
