@@ -42,6 +42,7 @@ func TestMigrate(t *testing.T) {
 		run  func(*testing.T, *Site, *Page)
 	}{
 		{"SQLite", migrateFromSQLite}, {"EmbeddedEtcd", migrateFromEtcd},
+		{"SeveralEtcdServers", migrateFromSeveralEtcdServers},
 		{"ExternalDatabase", migrateFromDatabase}, {"WrongStart", recoverFromWrongStart},
 	}
 	passed := 0
@@ -88,7 +89,9 @@ func migrateFromSQLite(t *testing.T, s *Site, page *Page) {
 	s.PowerOn(h)
 	h.Until("shimctl wait; shimctl doctor || true", "shimctl k3s migrate has not finished")
 	h.fails(3, "systemctl is-active k3s")
-	h.Run(answer("migrate", migrateCommand(page)), "was interrupted", migrated)
+	if out := h.Run(answer("migrate", migrateCommand(page)), "was interrupted", migrated); strings.Contains(out, "-wal") {
+		t.Error("migrate warns of a WAL that k3s has closed")
+	}
 	h.Run(page.Command("get pods"), "shop")
 	h.Try(page.Command("shimctl doctor"))
 	h.requireK3sPassesDoctor()
@@ -138,6 +141,41 @@ func migrateFromEtcd(t *testing.T, s *Site, page *Page) {
 	h.Run("k3s kubectl get configmap in-kineshim; test -d " + k3sServer + "/db/etcd/member")
 	s.AwaitNodes(h)
 	h.CheckApplication()
+}
+
+// writer creates ConfigMaps until it is killed, and lists those that were acknowledged.
+const writer = `for ((i = 0; ; i++)); do
+	k3s kubectl create configmap written-$i --request-timeout 1s -o name >>/root/acknowledged
+	sleep 0.1
+done`
+
+func migrateFromSeveralEtcdServers(t *testing.T, s *Site, page *Page) {
+	const install = "curl -sfL https://get.k3s.io | sh -s - server --token shared "
+	s.Node1.Run(install + "--cluster-init")
+	s.AwaitNodes(s.Node1)
+	s.Node2.Run(install + "--server https://" + s.Node1.Address + ":6443")
+	s.AwaitNodes(s.Node2)
+	s.Node1.Until("k3s kubectl get nodes -l node-role.kubernetes.io/control-plane", s.Node2.Name)
+	s.Join(s.Node1.Run(page.Command("kineshim init")))
+
+	s.Node1.Write("/root/writer.sh", writer)
+	s.Node1.Run("systemd-run --unit writer bash /root/writer.sh")
+	s.Node1.Until("grep -c . /root/acknowledged")
+	s.Node2.Run(page.Command("disable --now k3s"))
+	migrate := answer("migrate", migrateCommand(page))
+	s.Node1.Run(migrate, migrated, "Keep k3s stopped on node2")
+	s.Node1.Run("systemctl stop writer")
+
+	s.Node2.Run(migrate, "Nothing will be imported", migrated)
+	s.Node1.Run("cp /root/acknowledged /lab/share/")
+	s.Node2.Run("xargs k3s kubectl get </lab/share/acknowledged")
+	s.Node2.requireK3sPassesDoctor()
+
+	s.Logf("k3s's connection with its own etcd CA causes no warning")
+	log := s.Node1.Run("journalctl -u kineshim --grep 'a client'", "a client rejected our certificate")
+	if strings.Contains(log, "refused a client") {
+		t.Error("kineshim warns of a healthy k3s")
+	}
 }
 
 func migrateFromDatabase(t *testing.T, s *Site, page *Page) {

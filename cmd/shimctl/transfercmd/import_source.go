@@ -141,7 +141,7 @@ func openEtcdFile(ctx context.Context, found *opener.Source) (
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	if !found.CheckEtcd(ctx, f) {
+	if !found.AddEtcdWAL(ctx, f) {
 		missing = append(missing, "changes that etcd had written only to its WAL, not yet to this file: "+
 			"the most recent writes before it stopped or was copied")
 	}

@@ -20,7 +20,7 @@ type moveDatastore struct {
 	etcdserverpb.KVClient
 	app  *command.App
 	node *client.Node
-	// incomplete allows an import without the writes that are only in etcd's WAL.
+	// incomplete allows an import without the writes in etcd's WAL that can't be applied.
 	incomplete bool
 }
 
@@ -31,6 +31,10 @@ func (d *moveDatastore) withCopy(ctx context.Context, name string, use func(sour
 		return err
 	}
 	defer src.close()
+	if src.found != nil {
+		src.found.Original = true // k3smove only names k3s's own datastore
+	}
+
 	copied, err := copySource(ctx, d.app, src)
 	if err != nil {
 		return fmt.Errorf("%s: %w", src.name, err)
@@ -73,7 +77,8 @@ func checkUnreadWrites(src source) error {
 	for _, key := range src.found.UnreadKeys {
 		if !slices.ContainsFunc(heartbeatPrefixes, func(p string) bool { return strings.HasPrefix(key, p) }) {
 			return fmt.Errorf("etcd stopped before it had stored its last write to %q in its database. "+
-				"Run this again once etcd has been running, or add --incomplete to lose that write", key)
+				"Run this again once k3s has been running on a majority of its servers, "+
+				"or add --incomplete to lose that write", key)
 		}
 	}
 	return nil

@@ -33,9 +33,8 @@ type savedSnapshot struct {
 }
 
 // copiedNote describes what a copy of etcd's data directory may lack.
-const copiedNote = "It was copied from an etcd data directory. If etcd was running or had crashed, " +
-	"its latest changes are missing " +
-	"because they were only in member/wal, and the copy has no checksum to reveal corruption. " +
+const copiedNote = "It was copied from an etcd data directory. Without that directory's member/wal, " +
+	"its latest changes may be missing, and the copy has no checksum to reveal corruption. " +
 	"Prefer a file from etcdctl snapshot save."
 
 // readSnapshot reads and checks the whole file. The caller closes the file after the result.
@@ -75,7 +74,8 @@ func openSnapshot(ctx context.Context, a *command.App, name string) (*savedSnaps
 	}
 	s.source, s.size = found, cmp.Or(found.PackedBytes, s.size)
 	if s.etcd != nil {
-		found.CheckEtcd(ctx, s.etcd)
+		found.AddEtcdWAL(ctx, s.etcd)
+		s.header = s.etcd.Header
 	}
 	return s, nil
 }

@@ -25,8 +25,10 @@ type File struct {
 	Copied bool
 	// Size is the file's length in bytes.
 	Size int64
-	// Index is the last Raft entry that was applied to the file.
-	Index uint64
+	// Index and Term identify the last Raft entry that was applied to the file. Term is 0 before etcd 3.5.
+	Index, Term uint64
+	// HasAlarm is set if etcd had an active alarm, such as NOSPACE.
+	HasAlarm bool
 
 	closers []io.Closer
 	db      *database
@@ -165,6 +167,11 @@ func (f *File) read() error {
 	if f.Header.Access, err = f.readAccess(all); err != nil {
 		return err
 	}
+	alarms, err := f.pairs(all[bucketAlarm])
+	if err != nil {
+		return err
+	}
+	f.HasAlarm = len(alarms) > 0
 	f.Rows, f.Omitted = f.rows, []string{snapshot.OmittedEtcdState}
 	return f.unchanged()
 }
@@ -214,6 +221,9 @@ func (f *File) readMeta(all map[string]bucket) error {
 	f.Header.Revision = max(f.Header.Revision, f.Header.Compacted)
 	if b := meta[metaIndex]; len(b) == 8 {
 		f.Index = binary.BigEndian.Uint64(b)
+	}
+	if b := meta[metaTerm]; len(b) == 8 {
+		f.Term = binary.BigEndian.Uint64(b)
 	}
 	if v := meta[metaVersion]; len(v) > 0 && len(v) < 20 {
 		f.Header.Software += " " + string(v)

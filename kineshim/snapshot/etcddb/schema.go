@@ -15,6 +15,7 @@ const (
 	bucketKey       = "key"
 	bucketMeta      = "meta"
 	bucketLease     = "lease"
+	bucketAlarm     = "alarm"
 	bucketAuth      = "auth"
 	bucketAuthUsers = "authUsers"
 	bucketAuthRoles = "authRoles"
@@ -23,7 +24,7 @@ const (
 )
 
 // emptyBuckets are those that etcd expects and that have nothing to do with the keys.
-var emptyBuckets = []string{"alarm", "cluster", "members", "members_removed"}
+var emptyBuckets = []string{bucketAlarm, "cluster", "members", "members_removed"}
 
 // Keys in the bucket meta, and in auth.
 const (

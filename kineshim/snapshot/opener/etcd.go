@@ -4,24 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/client/pkg/v3/fileutil"
-	"go.etcd.io/etcd/server/v3/storage/wal"
-	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
-	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sys/unix"
-	"google.golang.org/protobuf/proto"
 
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot/etcddb"
+	"kineshim/kineshim/snapshot/etcdwal"
 )
 
 // etcdRuns reports whether etcd has the database open: bbolt locks it exclusively.
@@ -50,47 +42,50 @@ func (s *Source) preferRunningEtcd() {
 	}
 }
 
-// CheckEtcd warns if the etcd that a database belongs to is running, or has changes that are only in
-// its WAL. It reports whether it could read the WAL, so that there is nothing else to miss.
-func (s *Source) CheckEtcd(ctx context.Context, f *etcddb.File) (checked bool) {
+// AddEtcdWAL adds to f the changes that are only in the WAL beside it. It warns of those that it can't
+// add, and if that etcd is running. It reports whether it could read the WAL, so that there is nothing
+// else to miss.
+func (s *Source) AddEtcdWAL(ctx context.Context, f *etcddb.File) (checked bool) {
 	if !f.Copied {
 		return true
 	}
 	if s.etcdRuns() {
-		s.warn("etcd is running, and its newest changes are not in this file yet. " +
-			"Stop it, or use etcdctl snapshot save")
+		s.warn("etcd is running, so its newest changes may be missing. Stop it, or use etcdctl snapshot save")
 	}
-	if filepath.Base(filepath.Dir(s.path)) != "snap" {
-		return false
+	paths := s.walFilesAfter(f.Index)
+	if len(paths) == 0 {
+		return false // the caller warns that changes may be missing
 	}
-	dir := filepath.Join(s.path, "../../wal")
-	names, _ := s.namesIn(dir) // without a WAL, the caller warns that changes may be missing
-	names = slices.DeleteFunc(names, func(name string) bool { _, ok := firstIndex(name); return !ok })
-	for len(names) > 1 {
-		if next, _ := firstIndex(names[1]); next > f.Index+1 {
-			break
-		}
-		names = names[1:]
+
+	entries, err := s.readWAL(ctx, paths, f.Index)
+	if err == nil { // otherwise a record that can't be read may have replaced the entries
+		entries, err = etcdwal.Apply(ctx, f, entries)
 	}
-	if len(names) == 0 {
-		return false
-	}
-	changes, err := s.changesAfter(ctx, f.Index, dir, names)
-	if len(changes) > 0 {
-		var newestFirst []string
-		for _, index := range slices.Backward(slices.Sorted(maps.Keys(changes))) {
-			newestFirst = append(newestFirst, changes[index])
-			if key, err := strconv.Unquote(changes[index]); err == nil { // otherwise it is a lease revocation
-				s.UnreadKeys = append(s.UnreadKeys, key)
-			}
-		}
-		s.warn("writes that are only in etcd's WAL were not read: %d (%s). To include them, start that etcd, "+
-			"and stop it cleanly or use etcdctl snapshot save", len(changes), listOf(newestFirst))
-	}
+	s.warnOfUnread(entries)
 	if err != nil {
 		s.warn("etcd's WAL can't be read to its end, so the newest changes may be missing: %v", err)
 	}
 	return err == nil
+}
+
+// walFilesAfter returns the paths of the WAL files that have the entries after a Raft index.
+func (s *Source) walFilesAfter(applied uint64) (paths []string) {
+	if filepath.Base(filepath.Dir(s.path)) != "snap" {
+		return nil
+	}
+	dir := filepath.Join(s.path, "../../wal")
+	names, _ := s.namesIn(dir) // an unreadable WAL is like none
+	for _, name := range names {
+		first, isWAL := firstIndex(name)
+		if !isWAL {
+			continue
+		}
+		if first <= applied+1 {
+			paths = nil
+		}
+		paths = append(paths, filepath.Join(dir, name))
+	}
+	return paths
 }
 
 // firstIndex returns the Raft index at which a WAL file starts, from its name.
@@ -100,74 +95,31 @@ func firstIndex(name string) (index uint64, ok bool) {
 	return index, err == nil && filepath.Ext(name) == ".wal"
 }
 
-// changesAfter describes the writes in the WAL after a Raft index, by their index.
-func (s *Source) changesAfter(ctx context.Context, applied uint64, dir string, names []string) (
-	map[uint64]string, error) {
-	var files []fileutil.FileReader
-	for _, name := range names {
-		f, err := s.companion(ctx, filepath.Join(dir, name))
-		if err == nil {
-			_, err = f.Seek(0, io.SeekStart)
-		}
+func (s *Source) readWAL(ctx context.Context, paths []string, applied uint64) ([]etcdwal.Entry, error) {
+	var files []*os.File
+	for _, path := range paths {
+		f, err := s.companion(ctx, path)
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, fileutil.NewFileReader(f))
+		files = append(files, f)
 	}
-	changes := map[uint64]string{}
-	var last uint64
-	for decoder := wal.NewDecoder(files...); ctx.Err() == nil; {
-		var record walpb.Record
-		if err := decoder.Decode(&record); errors.Is(err, io.EOF) {
-			return changes, nil
-		} else if err != nil {
-			return changes, err
-		}
-		switch record.GetType() {
-		case wal.CrcType:
-			decoder.UpdateCRC(record.GetCrc())
-		case wal.EntryType:
-			var e raftpb.Entry
-			if err := proto.Unmarshal(record.GetData(), &e); err != nil {
-				return changes, err
-			}
-			if e.GetIndex() <= last { // a new leader has replaced the end of the log
-				maps.DeleteFunc(changes, func(index uint64, _ string) bool { return index >= e.GetIndex() })
-			}
-			if last = e.GetIndex(); last > applied && e.GetType() == raftpb.EntryNormal {
-				if what := describeWrite(e.GetData()); what != "" {
-					changes[last] = what
-				}
-			}
-		}
-	}
-	return changes, ctx.Err()
+	return etcdwal.Read(ctx, files, applied)
 }
 
-// describeWrite returns the first key that a Raft entry writes; "" if it changes no key.
-func describeWrite(entry []byte) string {
-	var r etcdserverpb.InternalRaftRequest
-	if proto.Unmarshal(entry, &r) != nil {
-		return "" // a request of etcd's v2 API, which only describes members
-	}
-	if r.GetLeaseRevoke() != nil {
-		return "a lease revocation"
-	}
-	return firstWrite(r.GetPut(), r.GetDeleteRange(), r.GetTxn())
-}
-
-func firstWrite(put *etcdserverpb.PutRequest, del *etcdserverpb.DeleteRangeRequest,
-	txn *etcdserverpb.TxnRequest) string {
-	switch {
-	case put != nil:
-		return strconv.Quote(string(put.GetKey()))
-	case del != nil:
-		return strconv.Quote(string(del.GetKey()))
-	}
-	for _, op := range slices.Concat(txn.GetSuccess(), txn.GetFailure()) {
-		if key := firstWrite(op.GetRequestPut(), op.GetRequestDeleteRange(), op.GetRequestTxn()); key != "" {
-			return key
+func (s *Source) warnOfUnread(entries []etcdwal.Entry) {
+	var newestFirst []string
+	for _, e := range slices.Backward(entries) {
+		if change := e.Change(); change != "" {
+			newestFirst = append(newestFirst, change)
+		}
+		if key := e.FirstKey(); key != "" {
+			s.UnreadKeys = append(s.UnreadKeys, key)
 		}
 	}
-	return ""
+	if len(newestFirst) > 0 {
+		s.warn("writes that are only in etcd's WAL were not read: %d (%s). To include them, start that etcd with a "+
+			"majority of its members, and stop it cleanly or use etcdctl snapshot save",
+			len(newestFirst), listOf(newestFirst))
+	}
 }

@@ -2,8 +2,10 @@ package opener
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,10 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
+	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/etcddb"
 )
 
-func TestCheckEtcd_NamesWritesOnlyInWAL(t *testing.T) {
+func TestAddEtcdWAL_AddsWritesOrNamesThem(t *testing.T) {
 	defer func(size int64) { wal.SegmentSizeBytes = size }(wal.SegmentSizeBytes)
 	wal.SegmentSizeBytes = 100 // a new file after each entry
 	dir := files{"member/snap/db": boltFile}.write(t)
@@ -42,12 +45,29 @@ func TestCheckEtcd_NamesWritesOnlyInWAL(t *testing.T) {
 		archive["etcd/member/wal/"+name] = content
 	}
 	for _, name := range []string{dir, dir + "/member", dir + "/member/snap", dir + "/member/snap/db", "-"} {
-		for index, warning := range map[uint64]string{1: `not read: 2 ("/c", "/b")`, 3: ""} {
+		for _, c := range []struct {
+			index         uint64
+			alarm         bool
+			keys, warning string
+			unread        []string
+		}{
+			{index: 1, keys: "/b/c"},
+			{index: 3},
+			{index: 1, alarm: true, warning: `not read: 2 ("/c", "/b")`, unread: []string{"/c", "/b"}},
+		} {
 			got := read(t, name, Options{Stdin: bytes.NewReader(archive.tgz())})
-			if got.err == nil && !got.CheckEtcd(t.Context(), &etcddb.File{Copied: true, Index: index}) {
+			f := &etcddb.File{Copied: true, Index: c.index, HasAlarm: c.alarm}
+			f.Rows = func(context.Context, func(snapshot.Row) error) error { return nil }
+			if got.err == nil && !got.AddEtcdWAL(t.Context(), f) {
 				t.Errorf("%s: the WAL was not read", name)
 			}
-			got.expect(t, 0, warning)
+			got.expect(t, 0, c.warning)
+
+			keys := ""
+			must(0, f.Rows(t.Context(), func(r snapshot.Row) error { keys += r.Key; return nil }))
+			if keys != c.keys || !slices.Equal(got.UnreadKeys, c.unread) {
+				t.Errorf("%s: added %q, and left %q; want %+v", name, keys, got.UnreadKeys, c)
+			}
 		}
 	}
 }
@@ -64,7 +84,7 @@ func TestOpen_RunningEtcd(t *testing.T) {
 		t.Errorf("running: %+v", got)
 	}
 	got := read(t, db.Name(), Options{})
-	if got.CheckEtcd(t.Context(), &etcddb.File{Copied: true}) {
+	if got.AddEtcdWAL(t.Context(), &etcddb.File{Copied: true}) {
 		t.Error("there is no WAL to check")
 	}
 	got.expect(t, 0, "etcd is running")

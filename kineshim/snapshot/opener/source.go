@@ -43,10 +43,13 @@ type Source struct {
 	PackedBytes int64
 	// Server is set if Kind is Server. Its paths are valid on this machine.
 	Server k3sconfig.Config
-	// Warnings say what may be missing, and why. OpenSQLite and CheckEtcd add to them.
+	// Warnings say what may be missing, and why. OpenSQLite and AddEtcdWAL add to them.
 	Warnings []string
-	// UnreadKeys, set by CheckEtcd, has the first key of each write that is only in etcd's WAL.
+	// UnreadKeys, set by AddEtcdWAL, has the first key of each write that it couldn't add.
 	UnreadKeys []string
+	// Original is for the caller to set if it knows that the files are k3s's own, and no copy. A missing
+	// WAL then means that SQLite has deleted it, at a clean shutdown.
+	Original bool
 
 	options Options
 	// path is File's name in members or, if members is nil, on the disk; "" if it has none.

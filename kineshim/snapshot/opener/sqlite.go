@@ -167,6 +167,9 @@ func (s *Source) warnOfMissingWAL(db, shm *io.SectionReader, empty string, besid
 			"The newest changes are probably missing. %s", cause, n, copyAgain)
 		return
 	}
+	if s.Original {
+		return
+	}
 	s.warn("%s. That is normal after a clean shutdown or sqlite3's .backup. Otherwise the newest changes are missing: "+
 		"check the newest time in the data. If it is too old: %s", cause, strings.ToLower(copyAgain[:1])+copyAgain[1:])
 	orphans := slices.DeleteFunc(slices.Clone(beside), func(name string) bool {

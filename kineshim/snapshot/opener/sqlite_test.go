@@ -137,7 +137,8 @@ func TestOpenSQLite_FindsWALOrWarns(t *testing.T) {
 	k.add(1)
 	_, longer, longerShm := k.copies()
 	k.checkpoint("RESTART")
-	k.add(1) // overwrites the start of the WAL; the rest is stale
+	closedDB, kept, keptShm := k.copies() // newer releases of kine keep the WAL at a clean shutdown
+	k.add(1)                              // overwrites the start of the WAL; the rest is stale
 	newerDB, restarted, _ := k.copies()
 	_, foreign, _ := newK3s(t, "b").copies()
 	damaged := bytes.Clone(longer)
@@ -149,6 +150,7 @@ func TestOpenSQLite_FindsWALOrWarns(t *testing.T) {
 		warning string
 	}{
 		"all files":       {files{"s": db, "s-wal": wal, "s-shm": shm}, "s", 30, ""},
+		"kept":            {files{"s": closedDB, "s-wal": kept, "s-shm": keptShm}, "s", 31, ""},
 		"no shm":          {files{"s": db, "s-wal": wal}, "s", 30, ""},
 		"restarted":       {files{"s": newerDB, "s-wal": restarted}, "s", 32, ""},
 		"cut when stale":  {files{"s": newerDB, "s-wal": restarted[:len(restarted)-100]}, "s", 32, ""},
