@@ -46,7 +46,8 @@ func TestK3s_UpgradesOneServerAtATime(t *testing.T) {
 
 	agent := s.Witness
 	agent.Run(s.Node1.Run("shimctl k3s install-command --agent"))
-	agent.Run("systemctl is-active k3s-agent")
+	agent.Run("systemctl is-active k3s-agent && systemctl show k3s-agent --property ExecStart",
+		"--disable-apiserver-lb")
 	agent.Run(fmt.Sprintf(agentServiceFormat, clusterIP, s.Node1.Address))
 
 	upgrade(s.Node1, documented("| sh'"), "healthy")
