@@ -24,11 +24,21 @@ const (
 	systemIDAt, segmentBytesAt, pageBytesAt     = 24, 32, 36
 	shortHeaderBytes, longHeaderBytes           = 24, 40
 
-	continuesRecord, hasLongHeader, abandonsRecord, allFlags = 0x1, 0x2, 0x8, 0xf
+	continuesRecord, hasLongHeader = 0x1, 0x2
 )
 
-// magics has the first field of each page, by major version. That of another version isn't checked.
-var magics = map[int]uint16{14: 0xd10d, 15: 0xd110, 16: 0xd113, 17: 0xd116, 18: 0xd118}
+// pageFormat has what differs between major versions: XLOG_PAGE_MAGIC, XLP_FIRST_IS_OVERWRITE_CONTRECORD
+// and XLP_ALL_FLAGS from xlog_internal.h.
+type pageFormat struct{ magic, abandonsRecord, allFlags uint16 }
+
+// pageFormats are by major version. Look up all three values for a new one: 19 renumbers the flags.
+var pageFormats = map[int]pageFormat{
+	14: {magic: 0xd10d, abandonsRecord: 0x8, allFlags: 0xf},
+	15: {magic: 0xd110, abandonsRecord: 0x8, allFlags: 0xf},
+	16: {magic: 0xd113, abandonsRecord: 0x8, allFlags: 0xf},
+	17: {magic: 0xd116, abandonsRecord: 0x8, allFlags: 0xf},
+	18: {magic: 0xd118, abandonsRecord: 0x8, allFlags: 0xf},
+}
 
 type page []byte
 
@@ -46,7 +56,8 @@ func (p page) headerBytes() uint64 {
 // pageReader reads pages in ascending order.
 type pageReader struct {
 	WAL
-	end uint64
+	format pageFormat
+	end    uint64
 	// names has the files in the directory, in order.
 	names []string
 	// candidates has the timelines that have a history file, newest first.
@@ -64,6 +75,10 @@ type pageReader struct {
 }
 
 func newPageReader(w WAL, from, end uint64) (*pageReader, error) {
+	format, known := pageFormats[w.Major]
+	if !known {
+		return nil, fmt.Errorf("can't read the WAL of PostgreSQL %d", w.Major)
+	}
 	validSegments := w.SegmentBytes >= PageBytes && w.SegmentBytes <= 1<<30 && bits.OnesCount64(w.SegmentBytes) == 1
 	if !validSegments || from%Alignment != 0 {
 		return nil, fmt.Errorf("can't read WAL from %s in segments of %d bytes", record.LSN(from), w.SegmentBytes)
@@ -73,7 +88,7 @@ func newPageReader(w WAL, from, end uint64) (*pageReader, error) {
 		return nil, err
 	}
 
-	r := &pageReader{WAL: w, end: end, timeline: 1, pageTimeline: 1}
+	r := &pageReader{WAL: w, format: format, end: end, timeline: 1, pageTimeline: 1}
 	for _, entry := range entries {
 		r.names = append(r.names, entry.Name())
 		timeline, err := timelines.TimelineOfFile(entry.Name())
@@ -111,11 +126,10 @@ func (r *pageReader) read(ctx context.Context, at uint64) (page, error) {
 }
 
 func (r *pageReader) isValid(p page, at uint64) bool {
-	magic, known := magics[r.Major]
-	hasMagic := !known || binary.NativeEndian.Uint16(p) == magic
+	hasMagic := binary.NativeEndian.Uint16(p) == r.format.magic
 	inPlace := binary.NativeEndian.Uint64(p[addressAt:]) == at
 	inHistory := p.field(timelineAt) >= r.pageTimeline && p.field(timelineAt) <= r.newestTimeline()
-	if !hasMagic || !inPlace || !inHistory || p.has(^uint16(allFlags)) {
+	if !hasMagic || !inPlace || !inHistory || p.has(^r.format.allFlags) {
 		return false
 	}
 

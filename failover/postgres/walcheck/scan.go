@@ -184,7 +184,7 @@ func (s *scanner) continueRecord(ctx context.Context, remaining uint64) (page, e
 	switch {
 	case err != nil:
 		return nil, err
-	case p.has(abandonsRecord):
+	case p.has(s.pages.format.abandonsRecord):
 		return nil, errAbandoned
 	case !p.has(continuesRecord) || p.remaining() != remaining:
 		return nil, invalid("a page doesn't continue the record")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"kineshim/failover/postgres/pgexec"
 	"kineshim/failover/postgres/timelines"
 	"kineshim/internal/record"
 )
@@ -43,7 +44,7 @@ func (w *writer) beginPage(flags uint16, remaining int) {
 	if len(w.wal)%segmentBytes == 0 {
 		flags |= hasLongHeader
 	}
-	binary.NativeEndian.PutUint16(header, magics[major])
+	binary.NativeEndian.PutUint16(header, pageFormats[major].magic)
 	binary.NativeEndian.PutUint16(header[flagsAt:], flags)
 	binary.NativeEndian.PutUint32(header[timelineAt:], 1)
 	binary.NativeEndian.PutUint64(header[addressAt:], uint64(len(w.wal)))
@@ -83,7 +84,7 @@ func (w *writer) abandon() {
 	w.add(2*PageBytes, 0)
 	w.wal = w.wal[:len(w.wal)-1-(len(w.wal)-1)%PageBytes]
 	w.starts, w.ends = w.starts[:len(w.starts)-1], w.ends[:len(w.ends)-1]
-	w.beginPage(abandonsRecord, 0)
+	w.beginPage(pageFormats[major].abandonsRecord, 0)
 	w.add(16, 0)
 }
 
@@ -222,7 +223,7 @@ func TestScan_OnlyDamageIsABreak(t *testing.T) {
 	for failure, isBreak := range map[error]bool{
 		syscall.EIO: true, syscall.ENOENT: true, syscall.EACCES: false, syscall.EMFILE: false, syscall.ENOMEM: false,
 	} {
-		wal := WAL{Dir: failingFS{w.files(), failure}, SegmentBytes: segmentBytes}
+		wal := WAL{Dir: failingFS{w.files(), failure}, SegmentBytes: segmentBytes, Major: major}
 		broken, err := wal.Scan(t.Context(), 0, w.position())
 		if (broken != nil) != isBreak || errors.Is(err, failure) == isBreak {
 			t.Errorf("after %v: Scan() = %+v, %v; want a break: %t", failure, broken, err, isBreak)
@@ -231,7 +232,7 @@ func TestScan_OnlyDamageIsABreak(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	broken, err := WAL{Dir: w.files(), SegmentBytes: segmentBytes}.Scan(ctx, 0, w.position())
+	broken, err := WAL{Dir: w.files(), SegmentBytes: segmentBytes, Major: major}.Scan(ctx, 0, w.position())
 	if broken != nil || !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled: Scan() = %+v, %v; want context.Canceled", broken, err)
 	}
@@ -244,6 +245,17 @@ func BenchmarkScan(b *testing.B) {
 	for b.Loop() {
 		if broken, err := wal.Scan(b.Context(), 0, w.position()); broken != nil || err != nil {
 			b.Fatalf("Scan() = %+v, %v", broken, err)
+		}
+	}
+}
+
+func TestScan_ReadsExactlyTheSupportedVersions(t *testing.T) {
+	for version := pgexec.OldestMajor - 1; version <= pgexec.NewestMajor+1; version++ {
+		wal := WAL{Dir: fstest.MapFS{}, SegmentBytes: segmentBytes, Major: version}
+		_, err := wal.Scan(t.Context(), PageBytes, 2*PageBytes)
+		if supported := pgexec.Supported(version); supported != (err == nil) {
+			t.Errorf("PostgreSQL %d, supported %t: Scan() = %v; pageFormats needs each supported version", version,
+				supported, err)
 		}
 	}
 }
