@@ -21,11 +21,10 @@ const protobufPrefix, cborPrefix, encryptedPrefix = "k8s\x00", "\xd9\xd9\xf7", "
 var errNotAnObject = errors.New("the value is not a Kubernetes object")
 
 // encryptedError describes a value that the API server has encrypted at rest.
-type encryptedError struct{ provider, keyName string }
+type encryptedError struct{ provider string }
 
 func (e encryptedError) Error() string {
-	return fmt.Sprintf("Kubernetes has encrypted the value (Secrets encryption at rest; provider %.40q, key %.100q)",
-		e.provider, e.keyName)
+	return fmt.Sprintf("Kubernetes has encrypted the value (Secrets encryption at rest; provider %.40q)", e.provider)
 }
 
 // decode decodes a value as the API server stores it.
@@ -33,11 +32,10 @@ func decode(value []byte) (*unstructured.Unstructured, error) {
 	u := &unstructured.Unstructured{}
 	switch {
 	case bytes.HasPrefix(value, []byte(encryptedPrefix)):
-		var e encryptedError
-		if p := bytes.SplitN(value, []byte(":"), 6); len(p) == 6 { // k8s:enc:PROVIDER:VERSION:KEY:DATA
-			e = encryptedError{string(p[2]), string(p[4])}
-		}
-		return nil, e
+		// PROVIDER:VERSION:KEY:DATA follows. The key's name is left out, because both it and the data may
+		// contain colons.
+		provider, _, _ := bytes.Cut(value[len(encryptedPrefix):], []byte(":"))
+		return nil, encryptedError{string(provider)}
 	case k3sdata.IsCompressed(value):
 		return nil, k3sdata.ErrCompressed
 	case bytes.HasPrefix(value, []byte(protobufPrefix)):

@@ -91,7 +91,7 @@ func names(t *testing.T, out string) string {
 
 func cluster(t *testing.T) map[string]string {
 	store := map[string]string{
-		"/registry/secrets/shop/hidden": "k8s:enc:aescbc:v1:aescbckey:\x00\x1b:secret",
+		"/registry/secrets/shop/hidden": "k8s:enc:aescbc:v1:aescbckey-2027-01-08T17:26:25Z:\x00\x1b:secret",
 		"/registry/pods/packed/p":       "\x00k8s\x01",
 		"/registry/pods/broken/p":       "k8s\x00\xff",
 		"/text":                         `{"a": "ü"}`,
@@ -151,7 +151,7 @@ func TestSelection_Arguments(t *testing.T) {
 		{namespace: "sho", wantErr: `nothing matches the namespace "sho"`},
 		{args: "services/shop2", wantErr: "nothing matches"},
 		{args: "mice.other.example/shop", wantErr: "nothing matches"},
-		{args: "secret/shop/hidden", wantErr: `provider "aescbc", key "aescbckey"`},
+		{args: "secret/shop/hidden", wantErr: `provider "aescbc")`},
 		{args: "/registry/secrets/shop/hidden", wantErr: "encryption at rest"},
 		{args: "pod/packed", wantErr: "--storage-compression-config"},
 		{args: "pod/broken", wantErr: "decode protobuf"},
