@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"kineshim/cmd/shimctl/doctor/access"
 	"kineshim/cmd/shimctl/doctor/finding"
@@ -34,6 +35,7 @@ func (n *node) checkPostgres(ctx context.Context, p probe.Postgres, files access
 	}
 	if err == nil {
 		n.evaluateOtherMajor(&f, found.Major)
+		n.evaluateEndOfLife(&f, found.Major)
 	}
 	n.evaluateDistribution(&f, p.Distribution())
 	return f.All
@@ -78,6 +80,17 @@ func (n *node) evaluatePrograms(f *finding.Group, p pgexec.Programs, err error) 
 		f.OK("PostgreSQL %d in %s, the same version as the data", p.Major, p.Dir)
 	default:
 		f.OK("PostgreSQL %d in %s; there is no data yet", p.Major, p.Dir)
+	}
+}
+
+// evaluateEndOfLife follows PostgreSQL's policy: one major version each year, whose final release is
+// in November five years later. That of 14 was in 2026.
+func (n *node) evaluateEndOfLife(f *finding.Group, major int) {
+	finalYear := 2026 + major - 14
+	endOfLife := time.Date(finalYear, time.December, 1, 0, 0, 0, 0, time.UTC)
+	if pgexec.Supported(major) && n.now.After(endOfLife) {
+		f.Warn("see docs/operate/upgrade.md#postgresql-major-upgrade",
+			"PostgreSQL %d reached its end of life in November %d: its authors no longer fix it", major, finalYear)
 	}
 }
 

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"io/fs"
 	"testing"
+	"time"
 
 	"kineshim/cmd/shimctl/doctor/doctortest"
+	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctor/probe"
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgexec"
@@ -106,4 +108,25 @@ func TestPostgres_ReportsIneffectiveSettings(t *testing.T) {
 		doctortest.Files{}, fakeUsers{kineshim})
 	doctortest.Expect(t, got, "ok the same version as the data", "ok PostgreSQL runs as kineshim",
 		"warn max_connections: 250, but PostgreSQL uses 300 // set max_connections to 300", "ok it must be 16 too")
+}
+
+func TestPostgres_WarnsAfterTheFinalRelease(t *testing.T) {
+	for _, tc := range []struct {
+		major int
+		today string
+		want  []string
+	}{
+		{14, "2026-11-01", nil},
+		{14, "2027-01-08", []string{"warn PostgreSQL 14 reached its end of life in November 2026 // major-upgrade"}},
+		{15, "2027-01-08", nil},
+		{18, "2030-12-02", []string{"warn PostgreSQL 18 reached its end of life in November 2030"}},
+	} {
+		now, err := time.Parse(time.DateOnly, tc.today)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var f finding.Group
+		(&node{now: now}).evaluateEndOfLife(&f, tc.major)
+		doctortest.Expect(t, f.All, tc.want...)
+	}
 }
