@@ -32,9 +32,13 @@ const (
 	checkTimeout = 3 * probeTimeout
 	// maxPorts limits a request.
 	maxPorts = 64
+	// webChecks is how many checks in a row must find a web port blocked. Together they outlast the 50 seconds
+	// for which Kubernetes considers a dead Node ready.
+	webChecks = 5
 )
 
-// webPorts are those of the ingress controller. They count only while something answers there.
+// webPorts are those of the ingress controller. They count only while something answers there. With ServiceLB,
+// kube-proxy sends each probe to a random pod, so a dead pod looks like a firewall.
 var webPorts = []uint32{80, 443}
 
 // Checker checks this server's firewall, and probes the other one's on request.
@@ -44,8 +48,12 @@ type Checker struct {
 	Peer   pb.PortsPeerClient
 	// Resolve returns the IP address in a host:port.
 	Resolve func(ctx context.Context, address string) (netip.Addr, error)
+	// UnreadyNodes returns the names of the Kubernetes Nodes that aren't ready.
+	UnreadyNodes func(ctx context.Context) ([]string, error)
 
 	last atomic.Pointer[health.Condition]
+	// blockedFor counts the checks in a row that have found each port blocked. Only Run uses it.
+	blockedFor map[uint32]int
 }
 
 // Conditions returns the last result, if there is one. It doesn't block.
@@ -86,31 +94,75 @@ func (c *Checker) check(ctx context.Context) (_ health.Condition, pause time.Dur
 		there, err = c.probeOther(ctx, here.GetFiltered())
 	}
 	if err != nil {
+		c.blockedFor = nil
 		return health.Unsure(health.PortBlocked, cfg.Name,
 			"The servers can't probe each other: "+status.Convert(err).Message()), retryEvery
 	}
-	result := compare(cfg, keys, here.GetFiltered(), there)
-	if len(there) > 0 && !result.Fails() {
+
+	blocked := blockedOnlyHere(keys, here.GetFiltered(), there)
+	result := c.judge(ctx, cfg, keys, blocked)
+	if len(there) > 0 && len(blocked) == 0 {
 		return result, quietEvery
 	}
 	return result, checkEvery
 }
 
-// compare judges the ports that are blocked here by their states on the other server.
-func compare(cfg config.Node, keys map[uint32]string, blocked []uint32, there []portState) health.Condition {
-	c := health.Fail(health.PortBlocked, cfg.Name, "A firewall on %s blocks a port that clients need.", cfg.Name)
+// blockedOnlyHere selects from the ports that are blocked here by their states on the other server.
+func blockedOnlyHere(keys map[uint32]string, blocked []uint32, there []portState) (only []uint32) {
 	for i, port := range blocked {
-		purpose, ours := keys[port]
-		if there[i] == filtered || there[i] == closed && !ours {
-			continue
+		_, ours := keys[port]
+		if there[i] == open || (there[i] == closed && ours) {
+			only = append(only, port)
 		}
+	}
+	return only
+}
+
+// judge returns the result of a check that has found these ports blocked only here.
+func (c *Checker) judge(ctx context.Context, cfg config.Node, keys map[uint32]string, blocked []uint32,
+) health.Condition {
+	before := c.blockedFor
+	c.blockedFor = map[uint32]int{}
+
+	result := health.Fail(health.PortBlocked, cfg.Name, "A firewall on %s blocks a port that clients need.", cfg.Name)
+	doubt := ""
+	for _, port := range blocked {
+		purpose, ours := keys[port]
 		if !ours {
+			if why := c.nodeDoubt(ctx); why != "" {
+				doubt = fmt.Sprintf("TCP port %d doesn't answer on %s, but %s.", port, cfg.Name, why)
+				continue
+			}
+			c.blockedFor[port] = before[port] + 1
+			if c.blockedFor[port] < webChecks {
+				doubt = fmt.Sprintf("TCP port %d doesn't answer on %s, and is being checked again.", port, cfg.Name)
+				continue
+			}
 			purpose = "websites"
 		}
-		c = c.Because(fmt.Sprintf("TCP port %d (%s) is blocked on %s, but not on %s", port, purpose, cfg.Name, cfg.Other())).
-			Do(fmt.Sprintf("in the firewall of %s, open TCP port %d for its clients and for %s", cfg.Name, port, cfg.Other()))
+
+		other := cfg.Other()
+		result = result.
+			Because(fmt.Sprintf("TCP port %d (%s) is blocked on %s, but not on %s", port, purpose, cfg.Name, other)).
+			Do(fmt.Sprintf("in the firewall of %s, open TCP port %d for its clients and for %s", cfg.Name, port, other))
 	}
-	return c.PassIfEmpty()
+
+	if len(result.Details) == 0 && doubt != "" {
+		return health.Unsure(health.PortBlocked, cfg.Name, doubt)
+	}
+	return result.PassIfEmpty()
+}
+
+// nodeDoubt returns why a pod may be dead and still get probes; "" if all Nodes are ready.
+func (c *Checker) nodeDoubt(ctx context.Context) string {
+	unready, err := c.UnreadyNodes(ctx)
+	if err != nil {
+		return "the Nodes can't be checked: " + err.Error()
+	}
+	if len(unready) > 0 {
+		return fmt.Sprintf("the cause may be the Node %s, which isn't ready", unready[0])
+	}
+	return ""
 }
 
 // sharedPorts returns the ports that applications and Kubernetes use at the virtual address, with their keys.

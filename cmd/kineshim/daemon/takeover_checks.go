@@ -4,8 +4,11 @@ import (
 	"context"
 	"slices"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"kineshim/failover/apibalancer"
 	"kineshim/internal/health"
+	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/process/optional"
 	"kineshim/node/apiservers"
 	"kineshim/node/applications"
@@ -18,7 +21,11 @@ import (
 func (n *node) createTakeoverChecks(context.Context) (stop func() error, err error) {
 	n.packages = &applications.Packages{Node: n.cfg.Name, Postgres: n.pg}
 	n.hostReport = hostreport.Open(n.cfg.Name, n.cfg.DataDir)
-	n.firewall = &firewall.Checker{Config: n.config.Current, Peer: pb.NewPortsPeerClient(n.peer), Resolve: n.hosts.First}
+	kv := etcdserverpb.NewKVClient(n.endpoint.OwnConn())
+	n.firewall = &firewall.Checker{
+		Config: n.config.Current, Peer: pb.NewPortsPeerClient(n.peer), Resolve: n.hosts.First,
+		UnreadyNodes: func(ctx context.Context) ([]string, error) { return k3sdata.UnreadyNodes(ctx, kv) },
+	}
 	n.observed.Takeover = n.takeoverConditions
 	return nil, nil
 }

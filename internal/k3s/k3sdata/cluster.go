@@ -114,6 +114,18 @@ func (c *Cluster) HasCAIn(serverDir string) bool {
 	return err == nil && text != "" && strings.Contains(c.rootCA, text)
 }
 
+// UnreadyNodes returns the names of the Nodes that aren't known to be ready.
+func UnreadyNodes(ctx context.Context, kv etcdserverpb.KVClient) (names []string, err error) {
+	found, err := get(ctx, kv, nodesPrefix)
+	for _, e := range found {
+		conditions := object(e.Value).first(nodeStatus).entries(statusConditions)
+		if !slices.Contains(conditions["Ready"], "True") {
+			names = append(names, strings.TrimPrefix(string(e.Key), nodesPrefix))
+		}
+	}
+	return names, err
+}
+
 // APIServers returns the revision at which each API server has last announced itself, by its
 // address. A running one does that every 10 seconds, and its key expires after 15.
 func APIServers(ctx context.Context, kv etcdserverpb.KVClient) (map[string]int64, error) {

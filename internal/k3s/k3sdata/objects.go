@@ -13,17 +13,18 @@ const objectPrefix = "k8s\x00"
 
 // Field numbers, from Kubernetes' generated.proto files.
 const (
-	unknownRaw      = 2
-	objectMetadata  = 1
-	metaUID         = 5
-	metaLabels      = 11
-	metaAnnotations = 12
-	metaFinalizers  = 14
-	entryKey        = 1
-	entryValue      = 2
-	objectData      = 2 // of a Secret or a ConfigMap
-	nodeStatus      = 3
-	statusAddresses = 5 // each has a type and an address, numbered like a map's entry
+	unknownRaw       = 2
+	objectMetadata   = 1
+	metaUID          = 5
+	metaLabels       = 11
+	metaAnnotations  = 12
+	metaFinalizers   = 14
+	entryKey         = 1
+	entryValue       = 2
+	objectData       = 2 // of a Secret or a ConfigMap
+	nodeStatus       = 3
+	statusConditions = 4 // each starts with a type and a status, numbered like a map's entry
+	statusAddresses  = 5 // each has a type and an address, numbered like a map's entry
 )
 
 // What k3s's embedded etcd puts on Nodes. No other k3s removes them.
