@@ -16,7 +16,7 @@ import (
 // singleReplica is the annotation with which an operator accepts that a Deployment has one replica.
 const singleReplica = "kineshim/single-replica"
 
-// Problem is why an add-on depends on one node, and what to do.
+// Problem is what could stop an add-on, and what to do.
 type Problem struct{ Found, Remedy string }
 
 // Check returns a problem for each add-on that the failure of one node would stop.

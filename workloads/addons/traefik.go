@@ -47,14 +47,28 @@ func spreadTraefik(ctx context.Context, c *kube.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
+	spec := object{}
 	content, note := planTraefik(chart, config, running)
-	switch spec := (object{"valuesContent": content}); {
-	case content == "":
-	case config == nil:
+	if content != "" {
+		spec["valuesContent"] = content
+	}
+	createsConfig := config == nil && content != ""
+	if policy := chart.Spec.FailurePolicy; createsConfig && policy != "" {
 		// The CRD's default, reinstall, would override the chart's policy. Older CRDs reject retry.
-		if policy := chart.Spec.FailurePolicy; policy != "" {
-			spec["failurePolicy"] = policy
-		}
+		spec["failurePolicy"] = policy
+	}
+	if hasOutdatedPolicy(chart, config) {
+		spec["failurePolicy"] = chart.Spec.FailurePolicy
+		note += fmt.Sprintf(" The failurePolicy of its HelmChartConfig is now %s, like the chart's.",
+			chart.Spec.FailurePolicy)
+	} else if problem := policyProblem(chart, config); problem != nil {
+		note += fmt.Sprintf(" %s: %s.", problem.Found, problem.Remedy)
+	}
+
+	switch {
+	case len(spec) == 0:
+	case createsConfig:
 		err = c.Create(ctx, chartConfigs, "", object{"apiVersion": "helm.cattle.io/v1", "kind": "HelmChartConfig",
 			"metadata": object{"name": traefik.name}, "spec": spec})
 	default:

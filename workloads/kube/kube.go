@@ -27,9 +27,10 @@ const (
 	requestTimeout = 10 * time.Second
 	// pageSize limits the memory for one response.
 	pageSize = "200"
-	// fieldManager is the name under which Kubernetes records our changes.
-	fieldManager = "kineshim"
 )
+
+// FieldManager is the name under which Kubernetes records our changes.
+const FieldManager = "kineshim"
 
 // Resource is a kind of object, optionally limited to a namespace.
 type Resource struct {
@@ -68,7 +69,7 @@ func New(config *rest.Config) (*Client, error) {
 	metav1.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"}) // for the Status in errors
 	c := rest.CopyConfig(config)
 	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-	c.UserAgent, c.Timeout, c.WarningHandler = fieldManager, requestTimeout, rest.NoWarnings{}
+	c.UserAgent, c.Timeout, c.WarningHandler = FieldManager, requestTimeout, rest.NoWarnings{}
 	c.QPS = -1 // the default of five requests per second would delay a rescue
 	if c.Proxy == nil {
 		c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil } // the environment's is for webhooks
@@ -125,12 +126,12 @@ func (c *Client) Create(ctx context.Context, r Resource, name string, object any
 // Patch changes an object. A patch that includes metadata.resourceVersion fails with a conflict if
 // the object has changed.
 func (c *Client) Patch(ctx context.Context, r Resource, name string, how types.PatchType, patch any) error {
-	return send(ctx, "patch", r, name, c.rest.Patch(how).Param("fieldManager", fieldManager), patch, nil)
+	return send(ctx, "patch", r, name, c.rest.Patch(how).Param("fieldManager", FieldManager), patch, nil)
 }
 
 // Apply creates the object, or sets the fields that it has. It must include apiVersion and kind.
 func (c *Client) Apply(ctx context.Context, r Resource, name string, object any) error {
-	request := c.rest.Patch(types.ApplyPatchType).Param("fieldManager", fieldManager).Param("force", "true")
+	request := c.rest.Patch(types.ApplyPatchType).Param("fieldManager", FieldManager).Param("force", "true")
 	return send(ctx, "apply", r, name, request, object, nil)
 }
 

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/workloads/addons"
 	"kineshim/workloads/identity"
+	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
 )
 
@@ -35,7 +36,20 @@ func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
 	} else if len(problems) == 0 {
 		f.OK("no CoreDNS or Traefik Deployment depends on a single node")
 	}
+
+	if err == nil {
+		checkFailurePolicy(ctx, &f, client)
+	}
 	return f.All
+}
+
+func checkFailurePolicy(ctx context.Context, f *finding.Group, client *kube.Client) {
+	problem, err := addons.CheckFailurePolicy(ctx, client)
+	if err != nil {
+		f.Unsure("run this again", "can't check Traefik's failurePolicy: %v", err)
+	} else if problem != nil {
+		f.Warn(problem.Remedy, "%s", problem.Found)
+	}
 }
 
 // CheckAddonsIfPodsMove is CheckAddons for the health report, which promises nothing about pods unless an
