@@ -16,12 +16,6 @@ import (
 // certifiedListeners are the keys of the listeners that authenticate their clients over TLS.
 var certifiedListeners = []string{"vip_etcd.port", "apiserver.listen", "control_listen"}
 
-// flannelPorts has the ports of each flannel-backend. VXLAN has no authentication.
-var flannelPorts = map[string][]hostfirewall.Port{
-	"vxlan":            {"8472/udp"},
-	"wireguard-native": {"51820/udp", "51821/udp"},
-}
-
 const kubeletPort, registryPort hostfirewall.Port = "10250/tcp", "5001/tcp"
 
 // printFirewall prints the commands for this server's firewall, and reports whether it has one.
@@ -83,7 +77,7 @@ func addK3sNeeds(n *hostfirewall.Needs, cfg config.Node, k k3sconfig.Server) {
 	n.Open = append(n.Open, hostfirewall.TCP(":"+strconv.Itoa(apiPort)), "80/tcp", "443/tcp")
 
 	n.Internal = append(n.Internal, kubeletPort)
-	n.Internal = append(n.Internal, flannelPorts[flags.Shared("flannel-backend")]...)
+	n.Internal = append(n.Internal, flannelPorts(flags)...)
 	if flags.Shared("embedded-registry") == "true" {
 		n.Internal = append(n.Internal, registryPort)
 	}
@@ -93,4 +87,15 @@ func addK3sNeeds(n *hostfirewall.Needs, cfg config.Node, k k3sconfig.Server) {
 	for _, r := range k3ssetup.Ranges(k, nodeIPs) {
 		n.Trusted = append(n.Trusted, r.Prefix)
 	}
+}
+
+// flannelPorts must only be open internally, because VXLAN has no authentication.
+func flannelPorts(flags k3sconfig.Flags) []hostfirewall.Port {
+	switch flags.Shared("flannel-backend") {
+	case "vxlan":
+		return []hostfirewall.Port{hostfirewall.Port(strconv.Itoa(flags.VXLANPort()) + "/udp")}
+	case "wireguard-native":
+		return []hostfirewall.Port{"51820/udp", "51821/udp"}
+	}
+	return nil
 }

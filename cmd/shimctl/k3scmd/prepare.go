@@ -49,11 +49,21 @@ func inheritOptions(a *command.App, h k3shost.Host, c *k3sdata.Cluster) error {
 	if err := k3ssetup.Inherit(h.Config, h.K3s, options, warner(a)); err != nil {
 		return err
 	}
-	if len(options) > 0 {
-		fmt.Fprintf(a.Stdout, "The cluster's options are in %s:\n", h.K3s.InheritedFile())
+
+	lastFile := ""
+	for _, name := range slices.Sorted(maps.Keys(options)) { // the variables, in capitals, come first
+		file := h.K3s.InheritedFile()
+		if k3sconfig.IsSharedVariable(name) {
+			file = k3sconfig.VariablesFile
+		}
+		if file != lastFile {
+			fmt.Fprintf(a.Stdout, "The cluster's options are in %s:\n", file)
+			lastFile = file
+		}
+		fmt.Fprintf(a.Stdout, "  %s: %s\n", name, options[name])
 	}
-	for _, flag := range slices.Sorted(maps.Keys(options)) {
-		fmt.Fprintf(a.Stdout, "  %s: %s\n", flag, options[flag])
+	if port, inherited := options[k3sconfig.VXLANPortVariable]; inherited { // join didn't know it yet
+		fmt.Fprintf(a.Stdout, "If this server has a firewall, open UDP port %s for the other nodes.\n", port)
 	}
 	return warnOfStoragePath(a, h.K3s.Root, c)
 }

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Flags has all values of each flag, in order.
+// Flags has all values of each flag, in order. It also has the variables that must be the same on all
+// servers, under their own names.
 type Flags map[string][]string
 
 // ParseFlags parses k3s's arguments. A flag without a value is true.
@@ -48,8 +49,39 @@ func (k Server) withCommandLine(files Flags) Flags {
 	for flag, values := range files {
 		all[flag] = slices.Concat(values, all[flag])
 	}
+	for name, v := range k.service.env {
+		all.AddVariable(name, v.value)
+	}
 	return all
 }
+
+// AddVariable adds a variable of k3s's environment, if it must be the same on all servers.
+func (f Flags) AddVariable(name, value string) {
+	if IsSharedVariable(name) {
+		f[name] = []string{value}
+	}
+}
+
+// IsSharedVariable reports whether a name in Flags is that of a variable, which has no flag.
+func IsSharedVariable(name string) bool {
+	_, shared := sharedDefaults[name]
+	return shared && strings.HasPrefix(name, "K3S_")
+}
+
+// VXLANPortVariable moves flannel's default backend from defaultVXLANPort, which is Linux's.
+const VXLANPortVariable, defaultVXLANPort = "K3S_FLANNEL_VXLAN_PORT", 8472
+
+// VXLANPort returns the UDP port of flannel's default backend.
+func (f Flags) VXLANPort() int {
+	port, err := strconv.ParseUint(f.Shared(VXLANPortVariable), 10, 16)
+	if err != nil || port == 0 { // flannel rejects the former, and leaves the latter to Linux
+		return defaultVXLANPort
+	}
+	return int(port)
+}
+
+// VariablesFile is the environment file that k3s's unit reads, and that its installer leaves alone.
+const VariablesFile = "/etc/default/k3s"
 
 // sharedDefaults has the flags that must be the same on all servers. With an external datastore, k3s doesn't
 // check that.
@@ -59,7 +91,10 @@ var sharedDefaults = map[string]string{
 	"flannel-backend": "vxlan", "flannel-ipv6-masq": "false", "flannel-external-ip": "false",
 	"disable": "", "disable-network-policy": "false", "disable-kube-proxy": "false",
 	"disable-cloud-controller": "false", "disable-helm-controller": "false", "secrets-encryption": "false",
-	"secrets-encryption-provider": "aescbc", "embedded-registry": "false",
+	"secrets-encryption-provider": "aescbc", "embedded-registry": "false", "supervisor-metrics": "false",
+
+	VXLANPortVariable: strconv.Itoa(defaultVXLANPort), "K3S_FLANNEL_VXLAN_VNI": "1",
+	"K3S_FLANNEL_VXLAN_DIRECT_ROUTING": "false",
 }
 
 // Shared returns the effective value of a flag that must be the same on all servers, in a canonical form.

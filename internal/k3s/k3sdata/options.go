@@ -8,16 +8,30 @@ import (
 	"kineshim/internal/k3s/k3sconfig"
 )
 
-// argsAnnotation has k3s's arguments, including those from its configuration files, without secrets.
-const argsAnnotation = "k3s.io/node-args"
+// argsAnnotation has k3s's arguments, including those from its configuration files, and envAnnotation
+// its K3S_ variables. Neither has secrets.
+const argsAnnotation, envAnnotation = "k3s.io/node-args", "k3s.io/node-env"
 
+// flagsOf returns nil if they are unknown.
 func flagsOf(node []byte) k3sconfig.Flags {
+	annotations := object(node).first(objectMetadata).entries(metaAnnotations)
+
 	var args []string
-	text := object(node).first(objectMetadata).entries(metaAnnotations)[argsAnnotation]
+	text := annotations[argsAnnotation]
 	if len(text) == 0 || json.Unmarshal([]byte(text[0]), &args) != nil {
 		return nil
 	}
-	return k3sconfig.ParseFlags(args)
+	var variables map[string]string
+	text = annotations[envAnnotation]
+	if len(text) > 0 && json.Unmarshal([]byte(text[0]), &variables) != nil {
+		return nil
+	}
+
+	flags := k3sconfig.ParseFlags(args)
+	for name, value := range variables {
+		flags.AddVariable(name, value)
+	}
+	return flags
 }
 
 // otherServers returns the servers whose flags are known, except for the one of k.
@@ -40,7 +54,11 @@ func (c *Cluster) otherServers(k k3sconfig.Server) (others []Node, own *Node, er
 }
 
 func describeDifference(flag string, own k3sconfig.Flags, other Node) string {
-	return fmt.Sprintf("%s is %q here, and %q on %s", flag, own.Shared(flag), other.Flags.Shared(flag), other.Name)
+	text := fmt.Sprintf("%s is %q here, and %q on %s", flag, own.Shared(flag), other.Flags.Shared(flag), other.Name)
+	if k3sconfig.IsSharedVariable(flag) {
+		text += " (a variable: see " + k3sconfig.VariablesFile + " and k3s.service.env)"
+	}
+	return text
 }
 
 // CompareOptions describes where k differs from another server in an option that must be the same. compared

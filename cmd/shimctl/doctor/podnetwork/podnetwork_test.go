@@ -31,6 +31,9 @@ const (
 
 // site is a healthy cluster on loopback addresses, as node1 sees it.
 type site struct {
+	// variables are in k3s's environment file.
+	variables string
+
 	config, domain string
 	own, other     core.Node
 	pods           []core.Pod
@@ -93,7 +96,7 @@ func (s *site) check(t *testing.T) []finding.Finding {
 
 	root := t.TempDir()
 	k3stest.WriteFiles(t, root, map[string]string{
-		k3sconfig.DefaultFile: "node-name: node1\n" + s.config,
+		k3sconfig.DefaultFile: "node-name: node1\n" + s.config, k3sconfig.VariablesFile: s.variables,
 		k3stest.ServerDir + "/cred/admin.kubeconfig": fmt.Sprintf("current-context: c\n"+
 			"contexts: [{name: c, context: {cluster: c}}]\nclusters: [{name: c, cluster: {server: %q}}]\n",
 			s.serveAPI(t)),
@@ -253,6 +256,8 @@ func TestCheck_NamesPortAndInterface(t *testing.T) {
 			[]string{"FAIL host-gw, without a port of its own, from lo // forward 10.42.0.0/16; host-gw also needs"}},
 		"flannel-conf": {func(s *site) { s.config = "flannel-conf: /etc/flannel.json" },
 			[]string{"FAIL 8472 unless flannel-conf changes it"}},
+		"another port": {func(s *site) { s.variables = "K3S_FLANNEL_VXLAN_PORT=4789" },
+			[]string{"FAIL on UDP port 4789 // open UDP port 4789"}},
 		"an uplink here": {func(s *site) { s.annotate("public-ip", "203.0.113.1", "127.0.0.2") },
 			[]string{"FAIL (203.0.113.1) // `flannel-iface: lo`"}},
 		"an uplink there": {func(s *site) { s.annotate("public-ip", "127.0.0.1", "203.0.113.2") },

@@ -12,17 +12,15 @@ import (
 
 const (
 	firewallManual = "docs/start/requirements.md#firewalls"
-	// vxlanPort is Linux's default, which flannel keeps, for both families.
-	vxlanPort = 8472
 	// applyInterface also writes node-ip, without which k3s can't start beside a virtual address.
 	applyInterface = "shimctl k3s configure && systemctl restart k3s"
 )
 
 // port returns the UDP port of flannel's tunnel; 0 if the backend has none.
-func (p path) port() int {
+func (c *checker) port(p path) int {
 	switch p.backend {
 	case "vxlan":
-		return vxlanPort
+		return c.k3s.Flags().VXLANPort()
 	case "wireguard": // k3s calls it wireguard-native
 		return p.family.wireGuardPort
 	}
@@ -34,10 +32,10 @@ func (c *checker) podRange() string { return c.k3s.Flags().Shared("cluster-cidr"
 // describe says how flannel sends the traffic.
 func (c *checker) describe(p path) string {
 	port := "without a port of its own"
-	if p.port() != 0 {
-		port = fmt.Sprintf("on UDP port %d", p.port())
+	if c.port(p) != 0 {
+		port = fmt.Sprintf("on UDP port %d", c.port(p))
 	}
-	if p.port() != 0 && c.k3s.Setting("flannel-conf") != "" {
+	if c.port(p) != 0 && c.k3s.Setting("flannel-conf") != "" {
 		port += " unless flannel-conf changes it"
 	}
 
@@ -58,8 +56,8 @@ func (c *checker) remedy(p path) string {
 	between := fmt.Sprintf("between %s and %s", p.own.flannelIP, p.other.flannelIP)
 	firewall := fmt.Sprintf("let both servers' firewalls admit and forward %s", c.podRange())
 	switch {
-	case p.port() != 0:
-		firewall = fmt.Sprintf("open UDP port %d %s, and %s", p.port(), between, firewall)
+	case c.port(p) != 0:
+		firewall = fmt.Sprintf("open UDP port %d %s, and %s", c.port(p), between, firewall)
 	case p.backend == "host-gw":
 		firewall += "; host-gw also needs a network without a router " + between
 	}
