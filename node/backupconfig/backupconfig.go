@@ -128,8 +128,10 @@ func (c *Collector) checkK3s(ctx context.Context, cfg config.Node) error {
 		next.problem = "the backup lacks k3s's current token, without which k3s can't use it: run shimctl backup setup again"
 	case err != nil:
 		next.problem = fmt.Sprintf("can't check that the backup has k3s's token: %v", err)
+	case b != nil && b.ServerToken == "":
+		next.problem = "can't check that the backup has k3s's token: " + k3sdata.UnknownFormat
 	case b != nil:
-		next.tokens = &b.Tokens
+		next.tokens = new(b.Tokens(known[0]))
 	}
 	c.k3s = next
 	return nil

@@ -111,6 +111,13 @@ func Bootstrap(t *testing.T, token string, files map[string]string) (string, []b
 	}
 	plain, err := json.Marshal(stored)
 	Must(t, err)
+	hash := sha256.Sum256([]byte(token))
+	return "/bootstrap/" + hex.EncodeToString(hash[:])[:12], Seal(t, token, string(plain))
+}
+
+// Seal encrypts the content of the bootstrap data.
+func Seal(t *testing.T, token, plain string) []byte {
+	t.Helper()
 	salt, nonce := rand.Text()[:16], []byte(rand.Text()[:12])
 	key, err := pbkdf2.Key(sha1.New, token, []byte(salt), 4096, 32)
 	Must(t, err)
@@ -118,9 +125,8 @@ func Bootstrap(t *testing.T, token string, files map[string]string) (string, []b
 	Must(t, err)
 	gcm, err := cipher.NewGCM(block)
 	Must(t, err)
-	hash := sha256.Sum256([]byte(token))
-	return "/bootstrap/" + hex.EncodeToString(hash[:])[:12],
-		[]byte(salt + ":" + base64.StdEncoding.EncodeToString(gcm.Seal(slices.Clone(nonce), nonce, plain, nil)))
+	sealed := gcm.Seal(slices.Clone(nonce), nonce, []byte(plain), nil)
+	return []byte(salt + ":" + base64.StdEncoding.EncodeToString(sealed))
 }
 
 // NodeAt returns a Node with a role, such as control-plane, whose kubelet reports a version.

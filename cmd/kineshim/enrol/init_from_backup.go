@@ -153,7 +153,8 @@ func (o *Options) adoptTokens() error {
 	case err != nil:
 		return fmt.Errorf("%w than the given one: it must be the server token from the time of the backup", err)
 	case b != nil:
-		o.backupTokens = b.Tokens
+		o.backupTokens.Agent = cmp.Or(o.backupTokens.Agent, given.Agent)
+		o.backupTokens = b.Tokens(o.backupTokens)
 	}
 	if t := o.backupTokens; cmp.Or(given.Server, t.Server) != t.Server || cmp.Or(given.Agent, t.Agent) != t.Agent {
 		return errors.New("the backup has other tokens for k3s than the given ones: omit --k3s-token-file, " +

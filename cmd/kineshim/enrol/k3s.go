@@ -206,7 +206,7 @@ func installSteps(s k3ssetup.Settings, k k3sconfig.Server, c *k3sdata.Cluster) s
 		return "When the cluster is running, install k3s on one server after the other, as root. Both get the same " +
 			"version:" + pinned
 	}
-	if b, err := c.Bootstrap(s.Server); err != nil || b != nil && b.Tokens != s.Tokens {
+	if b, err := c.Bootstrap(s.Server); err != nil || b != nil && b.Tokens(s.Tokens) != s.Tokens {
 		return "But k3s's tokens have changed since they were stored. As root, run shimctl k3s configure, and then:" + pinned
 	}
 	if c.Unreadable != nil {

@@ -147,7 +147,13 @@ func k3sSettingsFor(h k3shost.Host, c *k3sdata.Cluster, given string) (k3ssetup.
 	case err != nil:
 		return s, err
 	case b != nil:
-		return k3ssetup.Settings{Tokens: b.Tokens}, nil
+		tokens := b.Tokens(k3sconfig.Tokens{
+			Server: cmp.Or(candidates...), Agent: cmp.Or(h.K3s.Configured.Agent, h.K3s.Stored.Agent, s.Agent),
+		})
+		if tokens.Server == "" {
+			return s, errors.New("this machine has no token for k3s: name a copy of the server token with --token-file")
+		}
+		return k3ssetup.Settings{Tokens: tokens}, nil
 	}
 	own := h.K3s.Tokens()
 	if own.Server != "" {

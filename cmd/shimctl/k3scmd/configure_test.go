@@ -115,6 +115,28 @@ func TestK3sConfigure_RecoversTheAgentTokenAfterARestore(t *testing.T) {
 	m.expect(exitcode.OK, pinnedInstall, installing(restored))
 }
 
+func TestK3sConfigure_KeepsAnAgentTokenThatTheDatastoreDoesNotShow(t *testing.T) {
+	for _, prefix := range []string{"", "sha256:"} {
+		m := newK3sMachine(t, nil)
+		m.expect(exitcode.OK, "Wrote", configuring(&k3sdata.Cluster{}, ""))
+		first := m.host().K3s.Configured
+		with := func(token string) *k3sdata.Cluster {
+			c := &k3sdata.Cluster{}
+			key, sealed := k3stest.Bootstrap(t, token, map[string]string{"ServerCA": "ca"})
+			c.Add(key, append([]byte(prefix), sealed...), 1)
+			c.Add("/registry/minions/other", k3stest.NodeAt("control-plane", "v1.34.10+k3s1"), 1)
+			return c
+		}
+
+		m.expect(exitcode.OK, pinnedInstall, installing(with(first.Server)))
+		m.expect(exitcode.Unsafe, "other tokens", installing(with("rotated")))
+		m.expect(exitcode.OK, "Wrote", configuring(with("rotated"), "rotated"))
+		if got, want := m.host().K3s.Configured, (k3sconfig.Tokens{Server: "rotated", Agent: first.Agent}); got != want {
+			t.Errorf("with the prefix %q, the tokens are %+v; want %+v", prefix, got, want)
+		}
+	}
+}
+
 func TestK3sConfigure_AdoptsAK3sThatWasConfiguredByHand(t *testing.T) {
 	m := newK3sMachine(t, map[string]string{
 		k3sconfig.DefaultFile:       "datastore-endpoint: x\ndatastore-certfile: /d/clients/k3s.crt\ntoken: old\n",

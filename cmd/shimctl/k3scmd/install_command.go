@@ -138,7 +138,7 @@ func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (map[string]string, e
 	case h.K3s.Endpoint == "":
 		return nil, exitcode.Errorf(exitcode.Unsafe,
 			"k3s isn't configured to use kineshim. First run: shimctl k3s configure")
-	case errors.Is(err, k3sdata.ErrWrongToken) || b != nil && b.Tokens != tokens:
+	case errors.Is(err, k3sdata.ErrWrongToken) || b != nil && b.Tokens(tokens) != tokens:
 		return nil, exitcode.Errorf(exitcode.Unsafe, "k3s is configured with other tokens than the cluster's. "+
 			"First run: shimctl k3s configure")
 	case err != nil:

@@ -219,8 +219,8 @@ func (h *Host) checkToken(c *k3sdata.Cluster, unused bool) error {
 		return refuse("%v", explainWrongToken(h.Token, "shimctl k3s migrate"))
 	case err != nil:
 		return err
-	case b != nil:
-		return h.checkGivenToken(b.Tokens.Server, "shimctl k3s migrate")
+	case b != nil && b.ServerToken != "":
+		return h.checkGivenToken(b.ServerToken, "shimctl k3s migrate")
 	}
 	return h.K3s.EffectiveTokens().Check()
 }

@@ -54,6 +54,9 @@ func (h *Host) diagnose(ctx context.Context) (*k3sdata.Diagnosis, error) {
 	if err == nil && d.NeedsEncryption {
 		h.say("Warning: %s. Add secrets-encryption: true to k3s's config.yaml.", MissingEncryption)
 	}
+	if err == nil && d.Unknown {
+		h.say("Warning: %s.", k3sdata.UnknownFormat)
+	}
 	return d, err
 }
 
@@ -76,6 +79,10 @@ func (h *Host) Repair(ctx context.Context) error {
 	d, err := h.diagnose(ctx)
 	if err != nil {
 		return fmt.Errorf("%w\nnothing has changed", err)
+	}
+	if len(d.Problems()) == 0 && d.Unknown {
+		h.say("Nothing has changed.")
+		return nil
 	}
 	if len(d.Problems()) == 0 {
 		h.say("k3s on this server matches the datastore.")

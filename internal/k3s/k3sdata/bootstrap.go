@@ -7,6 +7,7 @@ package k3sdata
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/pbkdf2"
@@ -21,6 +22,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -61,13 +63,35 @@ const (
 // ErrWrongToken means that the bootstrap data belongs to none of the known tokens.
 var ErrWrongToken = errors.New("k3s's keys in the datastore are encrypted with a different token")
 
-// Bootstrap is the decrypted bootstrap data.
+// errUnknownFormat means that the bootstrap data may be intact, but isn't in a form that we know.
+var errUnknownFormat = errors.New("unknown format")
+
+// UnknownFormat explains Bootstrap.Unknown to the operator.
+const UnknownFormat = "k3s's keys in the datastore have a format that this version of kineshim doesn't know, " +
+	"so they can't be compared with k3s's files"
+
+// Bootstrap is what we can read of the bootstrap data. Its format is private to k3s, and may change
+// with any release. So whatever we don't recognize is unknown, and never a reason to refuse or repair.
 type Bootstrap struct {
-	// Tokens are those that every server must be configured with. With another agent token, k3s
-	// would rewrite cred/passwd, and fail at its second start.
-	Tokens k3sconfig.Tokens
+	// ServerToken is the token that the entry is named after; "" if its name has an unknown form.
+	ServerToken string
+	// Unknown means that the content has an unknown format.
+	Unknown bool
+
 	// files are by their path in the server directory.
 	files map[string]storedFile
+	// hasKey means that some entry, even an unknown one, has a key for Secrets.
+	hasKey bool
+}
+
+// Tokens returns those that every server must be configured with. With another agent token, k3s
+// would rewrite cred/passwd, and fail at its second start. A token that the data doesn't show is
+// taken from known.
+func (b *Bootstrap) Tokens(known k3sconfig.Tokens) k3sconfig.Tokens {
+	return k3sconfig.Tokens{
+		Server: cmp.Or(b.ServerToken, known.Server),
+		Agent:  cmp.Or(agentPassword(b.files[passwordsFile].Content), known.Agent),
+	}.Short()
 }
 
 type storedFile struct {
@@ -84,6 +108,9 @@ func (f *storedFile) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*plain)(f))
 }
 
+// bootstrapKeyForm matches an entry that is named after a token's hash.
+var bootstrapKeyForm = regexp.MustCompile(fmt.Sprintf(`^%s[0-9a-f]{%d}$`, bootstrapPrefix, 2*keyHashBytes))
+
 // Bootstrap decrypts the bootstrap data with the first token that fits. It returns nil if there is
 // none: k3s then stores its files at its next start.
 func (c *Cluster) Bootstrap(tokens ...string) (*Bootstrap, error) {
@@ -99,21 +126,62 @@ func (c *Cluster) Bootstrap(tokens ...string) (*Bootstrap, error) {
 		if len(entry.Value) == 0 { // the lock of a server that is starting
 			return nil, nil
 		}
-		b, err := decrypt(entry.Value, token)
+
+		b, err := openBootstrap(entry.Value, token)
+		if errors.Is(err, errUnknownFormat) {
+			return &Bootstrap{ServerToken: token, Unknown: true}, nil
+		}
 		if err != nil {
 			return nil, fmt.Errorf("k3s's keys in the datastore (%s) are damaged: %w", entry.Key, err)
 		}
 		return b, nil
 	}
+
+	for key := range c.bootstrap {
+		if !bootstrapKeyForm.MatchString(key) { // any of the tokens may fit it
+			return &Bootstrap{Unknown: true}, nil
+		}
+	}
 	return nil, ErrWrongToken
 }
 
-// decrypt opens SALT:BASE64(NONCE CIPHERTEXT), which is AES-GCM with a PBKDF2 key.
-func decrypt(sealed []byte, token string) (*Bootstrap, error) {
-	salt, encoded, _ := bytes.Cut(sealed, []byte(":"))
-	data, err := base64.StdEncoding.AppendDecode(nil, encoded)
+func openBootstrap(sealed []byte, token string) (*Bootstrap, error) {
+	data, err := decrypt(sealed, token)
 	if err != nil {
 		return nil, err
+	}
+
+	// The cipher has authenticated the content, so nothing in it is damage.
+	var named map[string]json.RawMessage
+	if json.Unmarshal(data, &named) != nil {
+		return nil, errUnknownFormat
+	}
+	b := &Bootstrap{ServerToken: token, files: map[string]storedFile{}}
+	for name, encoded := range named {
+		var file storedFile
+		isFile := json.Unmarshal(encoded, &file) == nil && file.Content != nil
+		b.hasKey = b.hasKey || hasSecretsKey(file.Content)
+
+		path, isKnown := bootstrapFiles[name]
+		if isKnown && !isFile {
+			return nil, errUnknownFormat
+		}
+		if isKnown {
+			b.files[path] = file
+		}
+	}
+	if len(b.files) == 0 {
+		return nil, errUnknownFormat
+	}
+	return b, nil
+}
+
+// decrypt opens SALT:BASE64(NONCE CIPHERTEXT), which is AES-GCM with a PBKDF2 key.
+func decrypt(sealed []byte, token string) ([]byte, error) {
+	salt, encoded, hasSalt := bytes.Cut(sealed, []byte(":"))
+	data, err := base64.StdEncoding.AppendDecode(nil, encoded)
+	if !hasSalt || err != nil {
+		return nil, errUnknownFormat
 	}
 	key, err := pbkdf2.Key(sha1.New, token, salt, kdfIterations, aesKeyBytes)
 	if err != nil {
@@ -127,25 +195,15 @@ func decrypt(sealed []byte, token string) (*Bootstrap, error) {
 	if err != nil {
 		return nil, err
 	}
-	if data, err = gcm.Open(nil, nil, data, nil); err != nil {
-		return nil, err
-	}
-	var named map[string]storedFile
-	if json.Unmarshal(data, &named) != nil { // the error could quote a key
-		return nil, errors.New("the content is not valid JSON")
-	}
-	b := &Bootstrap{files: map[string]storedFile{}}
-	for name, file := range named {
-		if path, ok := bootstrapFiles[name]; ok {
-			b.files[path] = file
-		}
-	}
-	b.Tokens = k3sconfig.Tokens{Server: token, Agent: agentPassword(b.files[passwordsFile].Content)}.Short()
-	return b, nil
+	return gcm.Open(nil, nil, data, nil)
+}
+
+func hasSecretsKey(encryptionConfig []byte) bool {
+	return bytes.Contains(encryptionConfig, []byte(`"secret"`))
 }
 
 // agentPassword returns the password of the user "node" in cred/passwd, whose columns start with
-// the password and the user.
+// the password and the user; "" if there is none.
 func agentPassword(passwd []byte) string {
 	r := csv.NewReader(bytes.NewReader(passwd))
 	r.FieldsPerRecord = -1
@@ -182,12 +240,11 @@ func (b *Bootstrap) conflicts(serverDir string) (newer []string, otherCA bool, e
 // doesn't store it. The keys from "k3s secrets-encrypt" are stored. storable means that the directory has all
 // other files too, so that k3s can store them again.
 func (b *Bootstrap) lacksKeyIn(serverDir string) (lacks, storable bool, err error) {
-	hasKey := func(config []byte) bool { return bytes.Contains(config, []byte(`"secret"`)) }
 	config, err := os.ReadFile(filepath.Join(serverDir, encryptionFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, false, err
 	}
-	if !hasKey(config) || hasKey(b.files[encryptionFile].Content) {
+	if !hasSecretsKey(config) || b.hasKey {
 		return false, false, nil
 	}
 	for name, stored := range b.files {

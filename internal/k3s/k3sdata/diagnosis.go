@@ -37,6 +37,8 @@ type Diagnosis struct {
 	OwnKeysOn   []string
 	// StaleAddress means that k3s exits, because its Node has an address that this machine lacks.
 	StaleAddress bool
+	// Unknown is Bootstrap.Unknown: the files and Secrets weren't compared.
+	Unknown bool
 
 	server k3sconfig.Server
 	// files must leave the server directory, and keys the datastore.
@@ -64,8 +66,12 @@ func Diagnose(ctx context.Context, kv etcdserverpb.KVClient, k k3sconfig.Server,
 		d.problem("%v, but this server has the cluster's CA", err)
 	case err != nil:
 		return nil, err
+	case b != nil && b.Unknown:
+		d.Unknown = true
+		d.compareTokens(b)
 	case b != nil:
-		if err := cmp.Or(d.compare(ctx, kv, k, b), d.findUnsharedKey(c, k, b)); err != nil {
+		d.compareTokens(b)
+		if err := cmp.Or(d.compareFiles(ctx, kv, k, b), d.findUnsharedKey(c, k, b)); err != nil {
 			return nil, err
 		}
 	}
@@ -104,15 +110,20 @@ func some(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// compare checks the tokens, the files and the Secrets that depend on them.
-func (d *Diagnosis) compare(ctx context.Context, kv etcdserverpb.KVClient, k k3sconfig.Server, b *Bootstrap) error {
+func (d *Diagnosis) compareTokens(b *Bootstrap) {
+	needed := b.Tokens(d.Tokens)
 	switch {
-	case d.Tokens.Server != b.Tokens.Server:
+	case d.Tokens.Server != needed.Server:
 		d.problem("k3s's token is not the one that its keys in the datastore are encrypted with")
-	case d.Tokens.Agent != b.Tokens.Agent:
+	case d.Tokens.Agent != needed.Agent:
 		d.problem("k3s's agent-token is not the one in the datastore")
 	}
-	d.WrongTokens, d.Tokens = d.Tokens != b.Tokens, b.Tokens
+	d.WrongTokens, d.Tokens = d.Tokens != needed, needed
+}
+
+// compareFiles checks the files and the Secrets that depend on them.
+func (d *Diagnosis) compareFiles(ctx context.Context, kv etcdserverpb.KVClient, k k3sconfig.Server,
+	b *Bootstrap) error {
 	d.NeedsEncryption = b.files[encryptionFile].Content != nil && !k.Enabled("secrets-encryption")
 
 	newer, otherCA, err := b.conflicts(k.ServerDir)

@@ -169,7 +169,9 @@ func TestBootstrap_LacksOnlyAKeyThatK3sDidNotStore(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		k3stest.WriteFiles(t, dir, map[string]string{encryptionFile: c.onDisk})
-		b := Bootstrap{files: map[string]storedFile{encryptionFile: {Content: []byte(c.stored)}}}
+		_, sealed := k3stest.Bootstrap(t, "old", map[string]string{"EncryptionConfig": c.stored})
+		b, err := openBootstrap(sealed, "old")
+		k3stest.Must(t, err)
 
 		if lacks, _, err := b.lacksKeyIn(dir); lacks != c.lacks || err != nil {
 			t.Errorf("%s: lacksKeyIn() = %t, %v; want %t", name, lacks, err, c.lacks)

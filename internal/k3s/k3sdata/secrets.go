@@ -36,11 +36,11 @@ func checkServingSecret(value, authorities []byte) verdict {
 		return fits
 	}
 	chain := certificates([]byte(dataOf(value, "tls.crt")))
+	known := certificates(authorities)
 	switch {
-	case len(chain) == 0:
+	case len(chain) == 0 || len(known) == 0:
 		return unknown
-	case slices.ContainsFunc(certificates(authorities),
-		func(ca *x509.Certificate) bool { return chain[0].CheckSignatureFrom(ca) == nil }):
+	case slices.ContainsFunc(known, func(ca *x509.Certificate) bool { return chain[0].CheckSignatureFrom(ca) == nil }):
 		return fits
 	}
 	return stale

@@ -83,8 +83,11 @@ func (s Server) checkBootstrap(ctx context.Context, f *finding.Group, k k3sconfi
 		}
 	case len(d.Problems()) > 0:
 		f.Warn(repair, "%s", strings.Join(d.Problems(), "\n"))
-	default:
+	case !d.Unknown:
 		f.OK("k3s's tokens and files match the datastore")
+	}
+	if d.Unknown { // not Unsure, which would block restarts and updates until kineshim is upgraded
+		f.Warn("upgrade kineshim", "%s", k3sdata.UnknownFormat)
 	}
 	if d.NeedsEncryption {
 		f.Fail("add secrets-encryption: true to k3s's config.yaml, and restart k3s", "%s", k3smove.MissingEncryption)
