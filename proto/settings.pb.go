@@ -128,13 +128,15 @@ func (x *GetSettingsResponse) GetFiles() map[string][]byte {
 }
 
 type ChangeSettingsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Yaml          []byte                 `protobuf:"bytes,1,opt,name=yaml,proto3" json:"yaml,omitempty"`                                                                             // the sections to replace
-	Files         map[string][]byte      `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the content of each file that they name, by path
-	Unset         []string               `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`                                                                           // the sections to remove
-	Undo          bool                   `protobuf:"varint,4,opt,name=undo,proto3" json:"undo,omitempty"`                                                                            // instead, revert the last change that was made on this node
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Yaml             []byte                 `protobuf:"bytes,1,opt,name=yaml,proto3" json:"yaml,omitempty"`                                                                             // the sections to replace
+	Files            map[string][]byte      `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the content of each file that they name, by path
+	Unset            []string               `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`                                                                           // the sections to remove
+	Undo             bool                   `protobuf:"varint,4,opt,name=undo,proto3" json:"undo,omitempty"`                                                                            // instead, revert the last change that was made on this node
+	Guarded          bool                   `protobuf:"varint,5,opt,name=guarded,proto3" json:"guarded,omitempty"`                                                                      // refuse the change if it removes anything but accepted_removals
+	AcceptedRemovals []string               `protobuf:"bytes,6,rep,name=accepted_removals,json=acceptedRemovals,proto3" json:"accepted_removals,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ChangeSettingsRequest) Reset() {
@@ -195,6 +197,20 @@ func (x *ChangeSettingsRequest) GetUndo() bool {
 	return false
 }
 
+func (x *ChangeSettingsRequest) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
+}
+
+func (x *ChangeSettingsRequest) GetAcceptedRemovals() []string {
+	if x != nil {
+		return x.AcceptedRemovals
+	}
+	return nil
+}
+
 type RemoveChannelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Channel       string                 `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"` // its name, or its service if no other channel has that
@@ -244,6 +260,7 @@ type ChangeSettingsResponse struct {
 	Changed       []string               `protobuf:"bytes,1,rep,name=changed,proto3" json:"changed,omitempty"` // the sections that differed
 	Members       []string               `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"` // the outcome, one or more lines per member
 	Errors        []string               `protobuf:"bytes,3,rep,name=errors,proto3" json:"errors,omitempty"`   // the lines of the reason, if the change failed
+	Removed       []string               `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"` // each database, alarm channel and address that the change removes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +316,13 @@ func (x *ChangeSettingsResponse) GetErrors() []string {
 	return nil
 }
 
+func (x *ChangeSettingsResponse) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
 var File_settings_proto protoreflect.FileDescriptor
 
 const file_settings_proto_rawDesc = "" +
@@ -313,25 +337,29 @@ const file_settings_proto_rawDesc = "" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd4\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x9b\x02\n" +
 	"\x15ChangeSettingsRequest\x12\x12\n" +
 	"\x04yaml\x18\x01 \x01(\fR\x04yaml\x12C\n" +
 	"\x05files\x18\x02 \x03(\v2-.kineshim.v1.ChangeSettingsRequest.FilesEntryR\x05files\x12\x14\n" +
 	"\x05unset\x18\x03 \x03(\tR\x05unset\x12\x12\n" +
-	"\x04undo\x18\x04 \x01(\bR\x04undo\x1a8\n" +
+	"\x04undo\x18\x04 \x01(\bR\x04undo\x12\x18\n" +
+	"\aguarded\x18\x05 \x01(\bR\aguarded\x12+\n" +
+	"\x11accepted_removals\x18\x06 \x03(\tR\x10acceptedRemovals\x1a8\n" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"0\n" +
 	"\x14RemoveChannelRequest\x12\x18\n" +
-	"\achannel\x18\x01 \x01(\tR\achannel\"d\n" +
+	"\achannel\x18\x01 \x01(\tR\achannel\"~\n" +
 	"\x16ChangeSettingsResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x03(\tR\achanged\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x16\n" +
-	"\x06errors\x18\x03 \x03(\tR\x06errors2\xde\x02\n" +
+	"\x06errors\x18\x03 \x03(\tR\x06errors\x12\x18\n" +
+	"\aremoved\x18\x04 \x03(\tR\aremoved2\xb2\x03\n" +
 	"\x0fSettingsControl\x12H\n" +
 	"\x03Get\x12\x1f.kineshim.v1.GetSettingsRequest\x1a .kineshim.v1.GetSettingsResponse\x12Q\n" +
-	"\x06Change\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12U\n" +
+	"\x06Change\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12R\n" +
+	"\aPreview\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12U\n" +
 	"\n" +
 	"AddChannel\x12\".kineshim.v1.ChangeSettingsRequest\x1a#.kineshim.v1.ChangeSettingsResponse\x12W\n" +
 	"\rRemoveChannel\x12!.kineshim.v1.RemoveChannelRequest\x1a#.kineshim.v1.ChangeSettingsResponseB\x10Z\x0ekineshim/protob\x06proto3"
@@ -363,14 +391,16 @@ var file_settings_proto_depIdxs = []int32{
 	6, // 1: kineshim.v1.ChangeSettingsRequest.files:type_name -> kineshim.v1.ChangeSettingsRequest.FilesEntry
 	0, // 2: kineshim.v1.SettingsControl.Get:input_type -> kineshim.v1.GetSettingsRequest
 	2, // 3: kineshim.v1.SettingsControl.Change:input_type -> kineshim.v1.ChangeSettingsRequest
-	2, // 4: kineshim.v1.SettingsControl.AddChannel:input_type -> kineshim.v1.ChangeSettingsRequest
-	3, // 5: kineshim.v1.SettingsControl.RemoveChannel:input_type -> kineshim.v1.RemoveChannelRequest
-	1, // 6: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
-	4, // 7: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
-	4, // 8: kineshim.v1.SettingsControl.AddChannel:output_type -> kineshim.v1.ChangeSettingsResponse
-	4, // 9: kineshim.v1.SettingsControl.RemoveChannel:output_type -> kineshim.v1.ChangeSettingsResponse
-	6, // [6:10] is the sub-list for method output_type
-	2, // [2:6] is the sub-list for method input_type
+	2, // 4: kineshim.v1.SettingsControl.Preview:input_type -> kineshim.v1.ChangeSettingsRequest
+	2, // 5: kineshim.v1.SettingsControl.AddChannel:input_type -> kineshim.v1.ChangeSettingsRequest
+	3, // 6: kineshim.v1.SettingsControl.RemoveChannel:input_type -> kineshim.v1.RemoveChannelRequest
+	1, // 7: kineshim.v1.SettingsControl.Get:output_type -> kineshim.v1.GetSettingsResponse
+	4, // 8: kineshim.v1.SettingsControl.Change:output_type -> kineshim.v1.ChangeSettingsResponse
+	4, // 9: kineshim.v1.SettingsControl.Preview:output_type -> kineshim.v1.ChangeSettingsResponse
+	4, // 10: kineshim.v1.SettingsControl.AddChannel:output_type -> kineshim.v1.ChangeSettingsResponse
+	4, // 11: kineshim.v1.SettingsControl.RemoveChannel:output_type -> kineshim.v1.ChangeSettingsResponse
+	7, // [7:12] is the sub-list for method output_type
+	2, // [2:7] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	SettingsControl_Get_FullMethodName           = "/kineshim.v1.SettingsControl/Get"
 	SettingsControl_Change_FullMethodName        = "/kineshim.v1.SettingsControl/Change"
+	SettingsControl_Preview_FullMethodName       = "/kineshim.v1.SettingsControl/Preview"
 	SettingsControl_AddChannel_FullMethodName    = "/kineshim.v1.SettingsControl/AddChannel"
 	SettingsControl_RemoveChannel_FullMethodName = "/kineshim.v1.SettingsControl/RemoveChannel"
 )
@@ -37,6 +38,9 @@ type SettingsControlClient interface {
 	Get(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*GetSettingsResponse, error)
 	// Change validates a change, has the primary store it, and sends it to all reachable members.
 	Change(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
+	// Preview validates a change on both servers, and returns what it would change and remove. It isn't an
+	// option of Change, which an older node would ignore.
+	Preview(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
 	// AddChannel is a Change that keeps the present alarms. The request's yaml has only the new channel.
 	AddChannel(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error)
 	// RemoveChannel is a Change that removes one alarm channel, and keeps the others.
@@ -65,6 +69,16 @@ func (c *settingsControlClient) Change(ctx context.Context, in *ChangeSettingsRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeSettingsResponse)
 	err := c.cc.Invoke(ctx, SettingsControl_Change_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *settingsControlClient) Preview(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ChangeSettingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeSettingsResponse)
+	err := c.cc.Invoke(ctx, SettingsControl_Preview_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +115,9 @@ type SettingsControlServer interface {
 	Get(context.Context, *GetSettingsRequest) (*GetSettingsResponse, error)
 	// Change validates a change, has the primary store it, and sends it to all reachable members.
 	Change(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
+	// Preview validates a change on both servers, and returns what it would change and remove. It isn't an
+	// option of Change, which an older node would ignore.
+	Preview(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
 	// AddChannel is a Change that keeps the present alarms. The request's yaml has only the new channel.
 	AddChannel(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error)
 	// RemoveChannel is a Change that removes one alarm channel, and keeps the others.
@@ -120,6 +137,9 @@ func (UnimplementedSettingsControlServer) Get(context.Context, *GetSettingsReque
 }
 func (UnimplementedSettingsControlServer) Change(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Change not implemented")
+}
+func (UnimplementedSettingsControlServer) Preview(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Preview not implemented")
 }
 func (UnimplementedSettingsControlServer) AddChannel(context.Context, *ChangeSettingsRequest) (*ChangeSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddChannel not implemented")
@@ -184,6 +204,24 @@ func _SettingsControl_Change_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SettingsControl_Preview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SettingsControlServer).Preview(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SettingsControl_Preview_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SettingsControlServer).Preview(ctx, req.(*ChangeSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SettingsControl_AddChannel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ChangeSettingsRequest)
 	if err := dec(in); err != nil {
@@ -234,6 +272,10 @@ var SettingsControl_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Change",
 			Handler:    _SettingsControl_Change_Handler,
+		},
+		{
+			MethodName: "Preview",
+			Handler:    _SettingsControl_Preview_Handler,
 		},
 		{
 			MethodName: "AddChannel",

@@ -93,9 +93,9 @@ func (c databaseCLI) list() *proto.ListDatabasesResponse {
 }
 
 // edit runs config edit with a shell command as the editor.
-func (c databaseCLI) edit(editor string, code int, parts ...string) {
+func (c databaseCLI) edit(flags, editor string, code int, parts ...string) {
 	c.t.Helper()
-	cmd := c.r.shimctlCommand(c.t.Context(), c.node, "config", "edit")
+	cmd := c.r.shimctlCommand(c.t.Context(), c.node, strings.Fields("config edit "+flags)...)
 	cmd.Env = append(os.Environ(), "VISUAL="+editor, "TMPDIR="+c.t.TempDir())
 	must(c.t, prints(cmd, code, parts...))
 }
@@ -132,7 +132,8 @@ func TestDatabaseCommand_CreateListDrop(t *testing.T) {
 		creating.Go(func() { c.run(fmt.Sprintf("create app%d", i%3), "", 0, "postgresql://", "restart") })
 	}
 	creating.Wait()
-	primary.edit(standby.command("create app0 --connections 3").String()+"; sed -i s/app1/other/", 1, "changed meanwhile")
+	primary.edit("", standby.command("create app0 --connections 3").String()+"; sed -i s/app1/other/", 1,
+		"changed meanwhile")
 	must(t, legacy.Ping(ctx))
 	must(t, prints(r.shimctlCommand(ctx, primary.node, "backup", "setup", sharedDir(t)+"/b", "--same-disk"), 0))
 	if d := standby.list().Find("legacy"); d.Connections != 1 || d.SizeBytes == 0 || d.LastBackup == "" {
@@ -151,7 +152,10 @@ func TestDatabaseCommand_CreateListDrop(t *testing.T) {
 
 	standby.sql("app1", "CREATE TABLE t AS SELECT 8", "")
 	_, old := standby.create("app1")
-	standby.edit(`sed -i '/name: app[12]/,+2d'`, 0)
+	const deleteTwo = `sed -i '/name: app[12]/,+2d'`
+	standby.edit("", deleteTwo, 5, "the database app1", "the database app2", "--yes")
+	standby.sql("app1", "TABLE t", "8")
+	standby.edit("--yes", deleteTwo, 0, "the database app1", "the database app2")
 	standby.run("list", "", 0, "removed from the settings")
 	standby.run("create app1", "", 0, "keeps its data", "--new-password")
 	again, err := pgx.ConnectConfig(ctx, old.Config())

@@ -48,7 +48,7 @@ func TestNotifyAdd_KeepsEveryChannel(t *testing.T) {
 
 	awaitLine("none on a and b; webhook on w\n")
 	add(cluster.A, "webhook", web.URL+"/a", 1, "nothing was changed", "configuration file of w", "config edit")
-	edit := r.shimctlCommand(ctx, cluster.A, "config", "edit")
+	edit := r.shimctlCommand(ctx, cluster.A, "config", "edit", "--yes")
 	edit.Env = append(os.Environ(), "VISUAL=cp "+secretFile(t, inFile))
 	must(t, prints(edit, 0, "Changed alarms."))
 

@@ -71,7 +71,8 @@ func TestNotifyRemove_SilencesOnlyThatChannelAndRevivesNone(t *testing.T) {
 	shimctl(cluster.A, "notify remove webhook", "", 1, "nothing was changed", "edit that file")
 	eachMemberSendsTo("file")
 
-	shimctl(cluster.A, "config set", alarms("first"), 0)
+	shimctl(cluster.A, "config set", alarms("first"), 5, "the alarm channel webhook-", "file of b", "file of w")
+	shimctl(cluster.A, "config set --yes", alarms("first"), 0)
 	shimctl(cluster.B, "notify add webhook --token-file -", url("second")+"\nsesame\n", 0)
 	shimctl(cluster.B, "notify add slack", url("slack"), 0)
 	eachMemberSendsTo("first", "second", "slack")

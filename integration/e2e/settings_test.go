@@ -36,7 +36,7 @@ func prints(cmd *exec.Cmd, code int, parts ...string) error {
 
 func (r *rig) setSettings(t *testing.T, node, yaml string, code int, parts ...string) {
 	t.Helper()
-	cmd := r.shimctlCommand(t.Context(), node, "config", "set")
+	cmd := r.shimctlCommand(t.Context(), node, "config", "set", "--yes")
 	cmd.Stdin = strings.NewReader(yaml)
 	must(t, prints(cmd, code, parts...))
 }
@@ -116,6 +116,10 @@ func TestSettings_ChangeWithoutRestart(t *testing.T) {
 	must(t, prints(edit, 0, "Changed alarms."))
 	must(t, prints(r.shimctlCommand(ctx, standby, "config", "get"), 0, "not_armed_after: 1h", r.DataDir(standby)))
 	r.waitAlarmsWork(t, standby)
+	other := secretFile(t, "alarms: {webhooks: [{url: 'http://127.0.0.1:1'}]}")
+	const channel = "the alarm channel webhook-"
+	must(t, prints(r.shimctlCommand(ctx, standby, "config", "set", other), 5, channel, "--yes"))
+	must(t, prints(r.shimctlCommand(ctx, standby, "config", "set", "--dry-run", other), 0, "would change alarms", channel))
 	empty := r.shimctlCommand(ctx, p, "config", "edit")
 	empty.Env = append(os.Environ(), "VISUAL=truncate -s 0")
 	must(t, prints(empty, 0, "canceled"))

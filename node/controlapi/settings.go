@@ -39,8 +39,26 @@ func (c settingsControl) Get(_ context.Context, in *pb.GetSettingsRequest) (*pb.
 
 // Change changes the settings of all members.
 func (c settingsControl) Change(ctx context.Context, in *pb.ChangeSettingsRequest) (*pb.ChangeSettingsResponse, error) {
-	return changeResponse(c.settings.Change(ctx,
-		settings.Change{YAML: in.Yaml, Files: in.Files, Unset: in.Unset, Undo: in.Undo}))
+	return c.edit(ctx, in, settings.Edit{Guarded: in.Guarded, Accepted: in.AcceptedRemovals})
+}
+
+// Preview returns what Change would do.
+func (c settingsControl) Preview(ctx context.Context, in *pb.ChangeSettingsRequest) (
+	*pb.ChangeSettingsResponse, error,
+) {
+	return c.edit(ctx, in, settings.Edit{DryRun: true})
+}
+
+func (c settingsControl) edit(ctx context.Context, in *pb.ChangeSettingsRequest, e settings.Edit) (
+	*pb.ChangeSettingsResponse, error,
+) {
+	e.Change = settings.Change{YAML: in.Yaml, Files: in.Files, Unset: in.Unset, Undo: in.Undo}
+	e.File = c.file()
+	r, err := c.settings.Edit(ctx, e)
+	if err != nil {
+		return changeResponse(nil, nil, err)
+	}
+	return &pb.ChangeSettingsResponse{Changed: r.Changed, Members: r.Members, Removed: r.Removed}, nil
 }
 
 // AddChannel adds an alarm channel for all members.

@@ -29,6 +29,8 @@ import (
 // configTimeout is how long to wait for a change, in which each member applies the settings.
 const configTimeout = 2 * time.Minute
 
+const alreadySet = "The cluster already has these settings."
+
 // NewConfig returns the command config.
 func NewConfig(a *command.App) *cobra.Command {
 	get := &cobra.Command{
@@ -45,15 +47,17 @@ name the settings that are kept elsewhere, and the command that shows each.`,
 			return err
 		}),
 	}
+	var options review
 	set := &cobra.Command{
 		Use: "set [FILE]", Short: "replace sections of the cluster settings", Args: cobra.MaximumNArgs(1),
 		Long: `set reads YAML from the file or from standard input. Each section in it replaces that whole section
 on all members. The files that it names are copied to them, so you can delete the originals. To
-change a secret, run set again.`,
+change a secret, run set again.` + removalHelp,
 		Example: `  echo 'vips: [{address: 192.168.1.50}]' | sudo shimctl config set
-  sudo shimctl config set alarms.yaml`,
-		RunE: withSettings(a, setSettings),
+  sudo shimctl config set --dry-run alarms.yaml`,
+		RunE: withSettings(a, options.setSettings),
 	}
+	options.addFlags(set)
 	unset := &cobra.Command{
 		Use: "unset SECTION...", Short: "remove sections, so that each member uses its own file again",
 		Example: `  sudo shimctl config unset alarms`,
@@ -74,9 +78,10 @@ change a secret, run set again.`,
 	edit := &cobra.Command{
 		Use: "edit", Short: "change the cluster settings in an editor", Args: command.NoArgs,
 		Long: `edit opens the cluster settings in $VISUAL, $EDITOR or the system's editor. It sets the sections
-that you change, and unsets those that you delete. An empty file cancels the edit.`,
-		RunE: withSettings(a, editSettings),
+that you change, and unsets those that you delete. An empty file cancels the edit.` + removalHelp,
+		RunE: withSettings(a, options.editSettings),
 	}
+	options.addFlags(edit)
 	undo := &cobra.Command{
 		Use: "undo", Short: "bring back the settings from before the last change", Args: command.NoArgs,
 		Long: `undo restores the sections that the last change on this server has replaced or removed, with their
@@ -132,7 +137,7 @@ func getSettings(ctx context.Context, a *command.App, n *client.Node) ([]byte, e
 	return text, nil
 }
 
-func setSettings(ctx context.Context, a *command.App, n *client.Node, args []string) error {
+func (o *review) setSettings(ctx context.Context, a *command.App, n *client.Node, args []string) error {
 	source, read := "standard input", func(string) ([]byte, error) { return readLimited(a.Stdin) }
 	if len(args) > 0 && args[0] != "-" {
 		source, read = args[0], config.Read
@@ -153,6 +158,9 @@ func setSettings(ctx context.Context, a *command.App, n *client.Node, args []str
 	}
 	request, err := RequestToSet(sections, readNamedFile)
 	if err != nil {
+		return err
+	}
+	if err := o.approve(ctx, a, n, request); err != nil || o.dryRun {
 		return err
 	}
 	return ChangeSettings(ctx, a, n, request)
@@ -211,6 +219,9 @@ func ChangeSettings(ctx context.Context, a *command.App, n *client.Node, request
 	if err := printOutcome(a.Stdout, r); err != nil {
 		return err
 	}
+	if !request.Guarded { // otherwise the operator has just seen them
+		printRemovals(a.Stdout, "This has removed:", r)
+	}
 
 	changedVIPs := slices.Contains(r.GetChanged(), "vips")
 	if changedVIPs {
@@ -234,7 +245,7 @@ func printOutcome(out io.Writer, r *proto.ChangeSettingsResponse) error {
 		return errors.New(strings.Join(r.GetErrors(), "\n"))
 	}
 	if len(r.GetChanged()) == 0 {
-		fmt.Fprintln(out, "The cluster already has these settings.")
+		fmt.Fprintln(out, alreadySet)
 	} else {
 		fmt.Fprintf(out, "Changed %s.\n", strings.Join(r.GetChanged(), ", "))
 	}

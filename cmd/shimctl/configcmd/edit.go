@@ -27,7 +27,7 @@ func getSections(ctx context.Context, a *command.App, n *client.Node) ([]byte, c
 	return text, sections, err
 }
 
-func editSettings(ctx context.Context, a *command.App, n *client.Node, _ []string) error {
+func (o *review) editSettings(ctx context.Context, a *command.App, n *client.Node, _ []string) error {
 	text, before, err := getSections(ctx, a, n)
 	if err != nil {
 		return err
@@ -41,8 +41,12 @@ func editSettings(ctx context.Context, a *command.App, n *client.Node, _ []strin
 		err = runEditor(a, f.Name())
 	}
 	if err == nil {
-		if err := applyEdit(ctx, a, n, before, f.Name()); err != nil {
+		if err := o.applyEdit(ctx, a, n, before, f.Name()); err != nil {
 			return fmt.Errorf("%w\nYour edit is saved. Correct it, and run: shimctl config set %s", err, f.Name())
+		}
+		if o.dryRun {
+			_, err := fmt.Fprintf(a.Stdout, "Your edit is saved in %s.\n", f.Name())
+			return err
 		}
 	}
 	return cmp.Or(err, os.Remove(f.Name()))
@@ -82,7 +86,8 @@ func requireUnchanged(ctx context.Context, a *command.App, n *client.Node, old c
 
 // applyEdit sends only the sections that were edited, so that it doesn't undo another operator's
 // change of the others.
-func applyEdit(ctx context.Context, a *command.App, n *client.Node, before config.Sections, path string) error {
+func (o *review) applyEdit(ctx context.Context, a *command.App, n *client.Node, before config.Sections,
+	path string) error {
 	text, err := config.Read(path)
 	if err != nil {
 		return err
@@ -102,13 +107,21 @@ func applyEdit(ctx context.Context, a *command.App, n *client.Node, before confi
 	after.Names = slices.DeleteFunc(after.Names, func(name string) bool {
 		return slices.Contains(before.Names, name) && after.Text(name) == before.Text(name)
 	})
-	if err := requireUnchanged(ctx, a, n, before, slices.Concat(after.Names, deleted)); err != nil {
+	edited := slices.Concat(after.Names, deleted)
+	if err := requireUnchanged(ctx, a, n, before, edited); err != nil {
 		return err
 	}
+
 	request, err := RequestToSet(after, readNamedFile)
 	if err != nil {
 		return err
 	}
 	request.Unset = deleted
+	if err := o.approve(ctx, a, n, request); err != nil || o.dryRun {
+		return err
+	}
+	if err := requireUnchanged(ctx, a, n, before, edited); err != nil { // the answer may have taken a long time
+		return err
+	}
 	return ChangeSettings(ctx, a, n, request)
 }

@@ -3,6 +3,7 @@ package configcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,6 +19,12 @@ type storedSettings struct {
 	proto.UnimplementedSettingsControlServer
 	yaml, fileYAML string
 	changed        chan string
+	// removes is what any change would remove.
+	removes []string
+}
+
+func (s storedSettings) Preview(context.Context, *proto.ChangeSettingsRequest) (*proto.ChangeSettingsResponse, error) {
+	return &proto.ChangeSettingsResponse{Changed: []string{"applications"}, Removed: s.removes}, nil
 }
 
 func (s storedSettings) Get(context.Context, *proto.GetSettingsRequest) (*proto.GetSettingsResponse, error) {
@@ -27,8 +34,11 @@ func (s storedSettings) Get(context.Context, *proto.GetSettingsRequest) (*proto.
 func (s storedSettings) Change(_ context.Context, in *proto.ChangeSettingsRequest) (
 	*proto.ChangeSettingsResponse, error,
 ) {
+	if in.GetGuarded() && !slices.Equal(in.GetAcceptedRemovals(), s.removes) {
+		return &proto.ChangeSettingsResponse{Errors: []string{"not accepted"}}, nil
+	}
 	s.changed <- string(in.GetYaml())
-	return &proto.ChangeSettingsResponse{}, nil
+	return &proto.ChangeSettingsResponse{Removed: s.removes}, nil
 }
 
 // serve returns the node's socket. The first members of the status report these services.

@@ -30,7 +30,8 @@ func TestApplications_NewFormsNeedBothServers(t *testing.T) {
 		set := func(want string, lists ...string) {
 			t.Helper()
 			for _, databases := range lists {
-				cmd := exec.CommandContext(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(cluster.B), "config", "set")
+				cmd := exec.CommandContext(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(cluster.B), "config", "set",
+					"--yes")
 				cmd.Stdin = strings.NewReader(section("127.0.0.1", databases))
 				if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
 					t.Errorf("[%s]: %v, want %q in:\n%s", databases, err, want, out)

@@ -17,7 +17,7 @@ func TestSettings_AcrossVersions(t *testing.T) {
 		set := func(node, want string) {
 			t.Helper()
 			hours++ // so that each call is a change
-			cmd := exec.CommandContext(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(node), "config", "set")
+			cmd := exec.CommandContext(t.Context(), r.now.Shimctl, "--socket", r.SocketPath(node), "config", "set", "--yes")
 			cmd.Stdin = strings.NewReader(fmt.Sprintf("alarms: {not_armed_after: %dh}", hours))
 			if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
 				t.Fatalf("config set on %s: %v, want %q in:\n%s", node, err, want, out)

@@ -57,10 +57,7 @@ func (s *Server) Change(ctx context.Context, c Change) (changed, members []strin
 func (s *Server) change(ctx context.Context, c Change, before Snapshot, others []exchanged) (
 	changed, members []string, err error,
 ) {
-	proposal, err := before.propose(c, s.witnessVersion())
-	if c.Undo {
-		proposal, err = before.proposeUndo()
-	}
+	proposal, err := s.proposalFor(c, before)
 	if err == nil && len(proposal) > 0 {
 		err = before.prepareUndo(proposal)
 	}
@@ -74,6 +71,13 @@ func (s *Server) change(ctx context.Context, c Change, before Snapshot, others [
 		others = s.sync(ctx, true)
 	}
 	return slices.Sorted(maps.Keys(proposal)), s.outcome(others), nil
+}
+
+func (s *Server) proposalFor(c Change, before Snapshot) (map[string]section, error) {
+	if c.Undo {
+		return before.proposeUndo()
+	}
+	return before.propose(c, s.witnessVersion())
 }
 
 // IsRestored reports whether a proposed section comes from a backup.
@@ -111,10 +115,13 @@ func (s Snapshot) propose(c Change, witness Version) (map[string]section, error)
 			return nil, err
 		}
 		x.Restored = c.Restored
-		if c.conditional {
-			x.Replaces = new(s.doc.Sections[name].Version)
-		}
 		all[name] = x
+	}
+	if c.conditional {
+		for name, x := range all {
+			x.Replaces = new(s.doc.Sections[name].Version)
+			all[name] = x
+		}
 	}
 	maps.DeleteFunc(all, func(name string, x section) bool {
 		have := s.doc.Sections[name]
@@ -163,34 +170,46 @@ func (s *Server) submit(ctx context.Context, proposal map[string]section, restor
 		return unchanged(err)
 	}
 	_, primary := s.Primary()
-	voters := s.Network.OtherVoters()
-	if i := slices.IndexFunc(voters, func(m record.Member) bool { return m.Role == record.Data }); i >= 0 {
-		other := voters[i]
-		if last := s.peer(other); last.err != nil && !last.tooOld() && !primary {
-			return unchanged(fmt.Errorf("%s is not the primary, and can't reach %s: see shimctl status", s.Name, other.Name))
-		}
-		if err := s.checkSupported(proposal, other, restored); err != nil {
-			return unchanged(err)
-		}
-		p := s.exchange(ctx, other, message{Proposal: proposal, Commit: !primary})
-		onlyUnsets := len(Snapshot{}.with(proposal).Names()) == 0
-		switch {
-		case p.tooOld() && !(primary && onlyUnsets): // it would drop the settings when it takes over
-			return unchanged(fmt.Errorf("%s runs a version without cluster settings: upgrade it to 0.3.0 or later first",
-				other.Name))
-		case p.reply.Error != "":
-			return unchanged(errors.New(p.reply.Error))
-		case p.err != nil && !primary:
-			return fmt.Errorf("%s didn't confirm the change, but may have stored it: run the command again: %w",
-				other.Name, p.err)
-		case !primary:
-			return nil
-		}
+	committed, err := s.proposeToOther(ctx, message{Proposal: proposal, Commit: !primary}, primary, restored)
+	if committed || err != nil {
+		return err
 	}
 	if err := s.commit(ctx, proposal); err != nil {
 		return unchanged(err)
 	}
 	return nil
+}
+
+// proposeToOther has the other data node, if there is one, validate a proposal. A primary can do without
+// its answer. committed means that the request had Commit, and has succeeded.
+func (s *Server) proposeToOther(ctx context.Context, request message, primary, restored bool) (committed bool, _ error) {
+	voters := s.Network.OtherVoters()
+	i := slices.IndexFunc(voters, func(m record.Member) bool { return m.Role == record.Data })
+	if i < 0 {
+		return false, nil
+	}
+	other := voters[i]
+	if last := s.peer(other); last.err != nil && !last.tooOld() && !primary {
+		return false, unchanged(fmt.Errorf("%s is not the primary, and can't reach %s: see shimctl status", s.Name,
+			other.Name))
+	}
+	if err := s.checkSupported(request.Proposal, other, restored); err != nil {
+		return false, unchanged(err)
+	}
+
+	p := s.exchange(ctx, other, request)
+	onlyUnsets := len(Snapshot{}.with(request.Proposal).Names()) == 0
+	switch {
+	case p.tooOld() && !(primary && onlyUnsets): // it would drop the settings when it takes over
+		return false, unchanged(fmt.Errorf(
+			"%s runs a version without cluster settings: upgrade it to 0.3.0 or later first", other.Name))
+	case p.reply.Error != "":
+		return false, unchanged(errors.New(p.reply.Error))
+	case p.err != nil && request.Commit:
+		return false, fmt.Errorf("%s didn't confirm the change, but may have stored it: run the command again: %w",
+			other.Name, p.err)
+	}
+	return request.Commit, nil
 }
 
 // check validates the proposal for this machine, with its files in a temporary directory.
