@@ -64,7 +64,7 @@ func (s *shop) receiveAlarms() {
 		defer s.inbox.mu.Unlock()
 		s.inbox.all = append(s.inbox.all, m)
 	})
-	s.Node1.Run("echo 'alarms: {webhooks: [{url: \"http://" + router + ":8081\"}]}' | shimctl config set")
+	s.Node1.Run("echo 'alarms: {webhooks: [{url: \"http://" + router + ":8081\"}]}' | shimctl config set --yes")
 }
 
 // watchApplications adds alarms, and the applications as the standing check's client.

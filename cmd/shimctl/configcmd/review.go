@@ -21,8 +21,8 @@ import (
 // removalHelp is part of the help of set and edit.
 const removalHelp = `
 
-If the change removes a database, an alarm channel or an address, it names each one and asks. Without
-a terminal, such a change needs --yes.`
+If the change removes a database, an alarm channel or an address, it names each one and asks.
+Without a terminal, such a change needs --yes.`
 
 // review has the flags of the commands that replace whole sections.
 type review struct{ yes, dryRun bool }

@@ -182,7 +182,9 @@ func (s *Server) submit(ctx context.Context, proposal map[string]section, restor
 
 // proposeToOther has the other data node, if there is one, validate a proposal. A primary can do without
 // its answer. committed means that the request had Commit, and has succeeded.
-func (s *Server) proposeToOther(ctx context.Context, request message, primary, restored bool) (committed bool, _ error) {
+func (s *Server) proposeToOther(ctx context.Context, request message, primary, restored bool) (
+	committed bool, _ error,
+) {
 	voters := s.Network.OtherVoters()
 	i := slices.IndexFunc(voters, func(m record.Member) bool { return m.Role == record.Data })
 	if i < 0 {
