@@ -24,7 +24,7 @@ var forAll = []string{
 	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit",
 	"kineshim/internal/netio/connlimit", "kineshim/internal/timers", "kineshim/internal/netio/rawio",
 	"kineshim/internal/netio/accept", "kineshim/internal/health", "kineshim/internal/netio/tickle",
-	"kineshim/internal/bytesize", "kineshim/internal/process/pgenv",
+	"kineshim/internal/bytesize", "kineshim/internal/process/pgenv", "kineshim/internal/cli/abridge",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that
@@ -57,6 +57,7 @@ func TestDependencies_PointOneWay(t *testing.T) {
 		"internal/pki/tlsfiles":               {"kineshim/", "github.com/", "google.golang.org/"},
 		"internal/pki":                        {"kineshim/", "google.golang.org/"},
 		"internal/process/loglimit":           {"context", "log", "log/slog", "net", "os", "kineshim/", "github.com/"},
+		"internal/cli/abridge":                {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
 		"internal/timers":                     {"kineshim/", "github.com/", "google.golang.org/"},
 		"internal/netio/rawio":                {"kineshim/", "github.com/", "google.golang.org/"},
 		"internal/netio/accept":               {"kineshim/", "github.com/", "google.golang.org/"},
