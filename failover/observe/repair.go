@@ -30,10 +30,13 @@ func reindex(ctx context.Context, n *datanode.Node) {
 		n.Log.Info("rebuilding the table's indexes, because the last clone was damaged too")
 		n.LogFailure(ctx, "rebuild the table's indexes", datanode.WithTimeout(ctx, checkTimeout, n.Engine.ReindexTable))
 	}
-	var err error
 	if len(due.Places) > 0 {
 		n.Log.Info("rebuilding the indexes that damage may have affected", "places", due.Places)
 		scrubProgress(n)("rebuilding indexes", 0, 0)
+	}
+
+	var err error
+	if len(due.Places) > 0 || due.Duplicates {
 		began := n.Now()
 		ctx, cancel := cancelWhen(ctx, n, func(s *state.State) bool {
 			return s.ReindexMustStop(n.Now().Sub(began)) || s.CatalogRepairDue(n.Now())

@@ -26,10 +26,12 @@ type Reindex struct {
 	Table bool
 	// Places names the other relations whose indexes must be rebuilt.
 	Places []damage.Place
+	// Duplicates is true if the tables in which any primary has found duplicate keys must be tried again.
+	Duplicates bool
 }
 
 // Empty reports whether there is no index to rebuild.
-func (r Reindex) Empty() bool { return !r.Table && len(r.Places) == 0 }
+func (r Reindex) Empty() bool { return !r.Table && len(r.Places) == 0 && !r.Duplicates }
 
 // Reindexing is what this node must rebuild as soon as it is the primary.
 type Reindexing struct {
@@ -37,6 +39,16 @@ type Reindexing struct {
 	retry   backoff
 	// duplicateKeys is the last error that reported those. Only a successful rebuild clears it.
 	duplicateKeys error
+	// duplicatesDue lasts from a promotion until a rebuild succeeds.
+	duplicatesDue bool
+}
+
+// promoted schedules a rebuild, which reads the duplicate keys that are stored with the data. Those
+// may have changed under another primary.
+func (r *Reindexing) promoted() {
+	r.duplicateKeys = nil
+	r.duplicatesDue = true
+	r.retry.until = time.Time{}
 }
 
 // planReindex schedules the indexes of what is damaged on the other node, in two cases:
@@ -97,7 +109,10 @@ func (s *State) ReindexDue(now time.Time) Reindex {
 	if !s.Primary.Session.Engine || s.Requests.yielding() || s.Reindexing.retry.waits(now) {
 		return Reindex{}
 	}
-	return s.possibleReindex()
+
+	due := s.possibleReindex()
+	due.Duplicates = s.Reindexing.duplicatesDue && s.Postgres.Data.Damage.Scope() <= damage.Applications
+	return due
 }
 
 // ReindexMustStop reports whether a rebuild that has run for so long has to give way.
@@ -139,6 +154,9 @@ func (r *Reindexing) end(tried Reindex, err error, now time.Time) {
 	}
 
 	r.retry = backoff{}
+	if tried.Duplicates {
+		r.duplicatesDue = false
+	}
 	done := func(p damage.Place) bool { return slices.Contains(tried.Places, p) }
 	r.pending.Places = slices.DeleteFunc(slices.Clone(r.pending.Places), done)
 }

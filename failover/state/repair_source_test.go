@@ -171,3 +171,27 @@ func TestDuplicateKeys_AreReportedUntilARebuildPasses(t *testing.T) {
 		}
 	}
 }
+
+func TestDuplicateKeys_EachPromotionReadsThemBeforeAScrub(t *testing.T) {
+	f := serving()
+	f.EndReindex(f.ReindexDue(f.Now), postgres.ErrDuplicateKeys, f.Now)
+
+	f.Promoted(f.Primary.Epoch+1, 9, 0)
+	due := f.ReindexDue(f.Now)
+	f.Scrubs.Due = f.Now
+	if _, begins := f.BeginScrub(f.Now); begins || !due.Duplicates {
+		t.Fatalf("a scrub begins: %t, and %+v is due; want the rebuild first", begins, due)
+	}
+
+	f.Scrubs.Due = f.Now.Add(time.Hour)
+	f.EndReindex(due, postgres.ErrDuplicateKeys, f.Now)
+	if f.DuplicateKeys() == nil || f.Scrubs.Due.After(f.Now) {
+		t.Errorf("DuplicateKeys() = %v, and the next scrub is at %v; want both at once", f.DuplicateKeys(), f.Scrubs.Due)
+	}
+
+	later := f.Now.Add(time.Hour)
+	f.EndReindex(f.ReindexDue(later), nil, later)
+	if due := f.ReindexDue(later); f.DuplicateKeys() != nil || !due.Empty() {
+		t.Errorf("after a success, DuplicateKeys() = %v, and %+v is due", f.DuplicateKeys(), due)
+	}
+}

@@ -102,6 +102,8 @@ func (s *State) Promoted(epoch uint64, timeline uint32, switchLSN record.LSN) {
 	run.Obs, run.ObsBegan, run.ObsAt = postgres.Observation{}, time.Time{}, time.Time{}
 	run.Observing, run.Table.Check = Failure{}, Failure{}
 	run.Standby = Standby{}
+
+	s.Reindexing.promoted()
 }
 
 // Observed takes an observation of PostgreSQL.

@@ -18,7 +18,6 @@ import (
 	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/damage"
 )
 
 const (
@@ -43,14 +42,19 @@ var settings = map[string]string{
 // catalogCommit doesn't wait for the standby, whose login the transaction's locks could block.
 var catalogCommit = map[string]string{"synchronous_commit": "local"}
 
-// concurrentWait is how long a concurrent build or drop waits for a transaction. It delays only DDL.
-const concurrentWait = "1min"
+// longLockWait is how long a statement waits for a transaction if no application's query can queue behind it.
+const longLockWait = "1min"
 
 // builder works in one database.
 type builder struct {
 	*Reindexer
 	*progress
 	database string
+	// exclusive and starting are as in List. starting may be nil.
+	exclusive bool
+	starting  func(index string, number, total int)
+	// duplicated are the indexes whose builds have met duplicate keys.
+	duplicated []index
 }
 
 // session runs f in a new session, so that nothing that an index's code has done outlasts its build.
@@ -90,21 +94,36 @@ func (b *builder) rebuildAll(ctx context.Context, files []string) error {
 		return err
 	}
 	indexes, err := b.list(ctx, files)
-	indexes = slices.DeleteFunc(indexes, func(i index) bool { return !i.Valid || b.rebuilt[i.Name] })
-	if err != nil || len(indexes) == 0 {
+	if err != nil {
 		return err
+	}
+	return b.rebuildEach(ctx, indexes)
+}
+
+// rebuildEach continues after most failures.
+func (b *builder) rebuildEach(ctx context.Context, indexes []index) error {
+	indexes = slices.DeleteFunc(indexes, func(i index) bool { return !i.Valid || b.rebuilt[i.Name] })
+	if len(indexes) == 0 {
+		return nil
 	}
 	if err := b.checkHeaps(ctx, indexes); err != nil {
 		return err
 	}
 
 	var reported error // duplicate keys, or else the first failure
-	for _, i := range indexes {
+	for n, i := range indexes {
+		if b.starting != nil {
+			b.starting(i.Name, n+1, len(indexes))
+		}
 		err := b.rebuild(ctx, i)
 		b.rebuilt[i.Name] = err == nil
 
+		hasDuplicates := errors.Is(err, postgres.ErrDuplicateKeys)
+		if hasDuplicates {
+			b.duplicated = append(b.duplicated, i)
+		}
 		isFirstFailure := err != nil && reported == nil
-		if isFirstFailure || errors.Is(err, postgres.ErrDuplicateKeys) {
+		if isFirstFailure || hasDuplicates {
 			reported = fmt.Errorf("index %s: %w", i.Name, err)
 		}
 		if ctx.Err() != nil || pgsession.SQLState(err) == lockNotAvailable { // the others would wait too
@@ -115,7 +134,7 @@ func (b *builder) rebuildAll(ctx context.Context, files []string) error {
 	if reported == nil {
 		return nil
 	}
-	return errors.Join(reported, b.dropLeftovers(ctx, files))
+	return errors.Join(reported, b.dropLeftovers(ctx, nil))
 }
 
 const lockNotAvailable, uniqueViolation = "55P03", "23505"
@@ -137,10 +156,14 @@ func (b *builder) rebuild(ctx context.Context, i index) error {
 	if i.Catalog {
 		maps.Copy(more, catalogCommit)
 	}
+
 	sql := "REINDEX INDEX "
-	if !i.Catalog && !i.Exclusion {
+	concurrently := !b.exclusive && !i.Catalog && !i.Exclusion
+	if concurrently {
 		sql += "CONCURRENTLY "
-		more["lock_timeout"] = concurrentWait
+	}
+	if concurrently || b.exclusive {
+		more["lock_timeout"] = longLockWait
 	}
 	if err := b.checkSpace(i); err != nil {
 		return err
@@ -149,15 +172,10 @@ func (b *builder) rebuild(ctx context.Context, i index) error {
 	err := b.execute(ctx, more, sql+i.Name)
 	ofAnApplication := !postgres.IsOwnDatabase(b.database) && !i.Catalog
 	if ofAnApplication && pgsession.SQLState(err) == uniqueViolation {
-		return damage.Unverifiable{Cause: fmt.Errorf("%w: %w", postgres.ErrDuplicateKeys, err), Remedy: duplicatesRemedy}
+		return duplicateKeysError(err)
 	}
 	return err
 }
-
-// duplicatesRemedy is for an application's table. A stale page brings back old versions of its rows,
-// and the index still has entries for them, so no scrub finds it.
-const duplicatesRemedy = "restore that database from a backup, or delete the outdated rows: its table has several " +
-	"rows with the same unique key (docs/recover/emergency.md#a-table-has-duplicate-keys)"
 
 func (b *builder) execute(ctx context.Context, more map[string]string, sql string) error {
 	return b.session(ctx, more, func(ctx context.Context, conn *pgconn.PgConn) error {
@@ -188,7 +206,7 @@ func (b *builder) dropLeftovers(ctx context.Context, files []string) error {
 	indexes, err := b.list(ctx, files)
 	for _, i := range indexes {
 		if err == nil && i.Leftover {
-			err = b.execute(ctx, map[string]string{"lock_timeout": concurrentWait}, "DROP INDEX CONCURRENTLY IF EXISTS "+i.Name)
+			err = b.execute(ctx, map[string]string{"lock_timeout": longLockWait}, "DROP INDEX CONCURRENTLY IF EXISTS "+i.Name)
 		}
 	}
 	return err

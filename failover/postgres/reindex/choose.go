@@ -25,6 +25,7 @@ func (db database) among(places []damage.Place) (files []string) {
 
 // index is one of a logged table.
 type index struct {
+	OID uint32
 	// Name is qualified and quoted.
 	Name string
 	// Table is the OID of its table, or of the one to which its TOAST table belongs.

@@ -1,5 +1,6 @@
-// Package reindex rebuilds indexes on a primary, after the other node's copy was damaged. A
-// read of a lost page there marks its index entries as dead, and WAL carries the marks here.
+// Package reindex rebuilds indexes on a primary, after a collation has changed or the other node's
+// copy was damaged. A read of a lost page there marks its index entries as dead, and WAL carries the
+// marks here.
 package reindex
 
 import (
@@ -24,6 +25,8 @@ import (
 // firstSafe is PostgreSQL 14.4. Before it, REINDEX could run an application's code as the superuser
 // (CVE-2022-1552), or omit rows.
 const firstSafe = 140004
+
+var errUnsafeVersion = errors.New("REINDEX is unsafe before PostgreSQL 14.4: upgrade it")
 
 // Reindexer takes no operation lock. Concurrent calls run one after the other.
 type Reindexer struct {
@@ -77,6 +80,9 @@ func New(
 // their indexes may be the only evidence of that. The error wraps postgres.ErrNoRoom if an index
 // doesn't fit, and postgres.ErrDuplicateKeys if an application's table has those. After any error,
 // another call continues the work, and removes what was left.
+//
+// Tables with duplicate keys are stored with the data. Each later call, on any primary and even without
+// places, includes them until one succeeds.
 func (r *Reindexer) Reindex(ctx context.Context, places []damage.Place) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,27 +101,46 @@ func (r *Reindexer) reindex(ctx context.Context, places []damage.Place) error {
 	if j := r.unfinished; j == nil || j.timeline != s.Timeline || !slices.Equal(j.places, places) {
 		r.unfinished = &job{places: slices.Clone(places), timeline: s.Timeline, databases: map[database]*progress{}}
 	}
+
+	found, err := r.rebuildDatabases(ctx, s, places)
+	return r.keepDuplicates(ctx, s.duplicates, found, err)
+}
+
+func (r *Reindexer) rebuildDatabases(ctx context.Context, s server, places []damage.Place) ([]duplicate, error) {
+	var found []duplicate
 	var errs []error
 	for _, db := range s.Databases {
+		b := &builder{Reindexer: r, progress: r.unfinished.in(db), database: db.Name}
+		for _, d := range s.duplicates {
+			if d.Database == db.OID {
+				b.tables[d.Table] = true
+			}
+		}
+
 		here := db.among(places)
-		if len(here) == 0 {
+		if len(here) == 0 && len(b.tables) == 0 {
 			continue
 		}
 		if s.Version < firstSafe {
-			return errors.New("REINDEX is unsafe before PostgreSQL 14.4: upgrade it")
+			return nil, errUnsafeVersion
 		}
-		b := &builder{Reindexer: r, progress: r.unfinished.in(db), database: db.Name}
+
 		if err := b.rebuildAll(ctx, here); err != nil {
 			errs = append(errs, fmt.Errorf("database %s: %w", db.Name, err))
 		}
+		for _, i := range b.duplicated {
+			found = append(found, duplicate{db.OID, i.Table, "database " + db.Name + ": index " + i.Name})
+		}
 	}
-	return errors.Join(errs...)
+	return found, errors.Join(errs...)
 }
 
 type server struct {
 	Version   int
 	Timeline  string
 	Databases []database
+
+	duplicates []duplicate
 }
 
 const serverQuery = `SELECT json_build_object('version', current_setting('server_version_num')::int,
@@ -130,8 +155,10 @@ func (r *Reindexer) readServer(ctx context.Context) (s server, err error) {
 		if err := pgsession.MustBePrimary(ctx, conn); err != nil {
 			return err
 		}
-		_, err := pgsession.QueryJSON(ctx, conn, serverQuery, &s)
-		return err
+		if _, err := pgsession.QueryJSON(ctx, conn, serverQuery, &s); err != nil {
+			return err
+		}
+		return pgsession.DuplicatesNote.Read(ctx, conn, &s.duplicates)
 	})
 	return s, err
 }

@@ -166,3 +166,35 @@ func TestReindex_InterruptedWhileACommitWaits(t *testing.T) {
 		t.Errorf("%s leftovers before the retry, and %s after it", before, after)
 	}
 }
+
+func TestReindex_DuplicateKeysSurviveAFailover(t *testing.T) {
+	ctx := Context(t)
+	a, b := shopPair(t, ctx)
+	const setUnique = "UPDATE pg_index SET indisunique = NOT indisunique WHERE indexrelid = 'other_pkey'::regclass"
+	a.In(ctx, "shop", setUnique, "INSERT INTO other VALUES (1)", setUnique)
+	requireFinding := func(when string, err error) {
+		t.Helper()
+		if !errors.Is(err, postgres.ErrDuplicateKeys) || !strings.Contains(err.Error(), "other_pkey") {
+			t.Fatalf("%s: Reindex() = %v; want duplicate keys in other_pkey", when, err)
+		}
+	}
+	requireFinding("at first", a.Reindex(ctx, placeOf(ctx, a, "other")))
+
+	b.TakeOver(ctx, a, 2)
+	requireFinding("after a failover", b.Reindex(ctx, nil))
+	requireFinding("with another table", b.Reindex(ctx, placeOf(ctx, b, "orders")))
+
+	space := b.Dir.Space
+	b.Dir.Space = func(string) (fsutil.Usage, error) { return fsutil.Usage{}, nil }
+	requireFinding("if no build can run", b.Reindex(ctx, nil))
+	b.Dir.Space = space
+
+	b.In(ctx, "shop", "DELETE FROM other WHERE ctid = '(0,2)'")
+	Check(t, "without the duplicate", b.Reindex(ctx, nil))
+
+	key := placeOf(ctx, b, "other_pkey")
+	Check(t, "without the finding", b.Reindex(ctx, nil))
+	if !slices.Equal(key, placeOf(ctx, b, "other_pkey")) {
+		t.Error("the index was rebuilt again after a success")
+	}
+}
