@@ -158,6 +158,9 @@ type Config struct {
 	ClientAdvice func() string
 	// Addresses returns this machine's IP addresses, which are only reported. Nil: none are.
 	Addresses func() []string
+	// CollationChanged reports whether applications' indexes don't match this machine's sort order. It is
+	// only reported. Nil: they do.
+	CollationChanged func() bool
 	// VIPs returns this node's virtual addresses for the status. Nil: there are none.
 	VIPs func() []*pb.VipState
 	// Ports returns why this node can't listen on ports that clients expect at those addresses. Nil: it can.

@@ -84,7 +84,6 @@ type Monitor interface {
 	Observe(ctx context.Context) (postgres.Observation, error)
 	Probe(ctx context.Context) error
 	Statistics(ctx context.Context) (postgres.Statistics, error)
-	StaleCollations(ctx context.Context) ([]postgres.StaleCollation, error)
 }
 
 // Integrity looks for damage, and records what is known about it.

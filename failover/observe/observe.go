@@ -49,7 +49,6 @@ func Start(ctx context.Context, n *datanode.Node) {
 		{cloneSpaceEvery, new(spaceChecker).check},
 		{replacedDataEvery, manageReplacedData},
 		{dueEvery, readStatistics},
-		{dueEvery, searchCollations},
 	} {
 		n.Go(func() { datanode.Every(ctx, poll.every, func(ctx context.Context) { poll.check(ctx, n) }) })
 	}

@@ -8,95 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/actions"
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/report"
 	"kineshim/failover/state"
 	"kineshim/internal/record/recordtest"
 )
-
-var stale = []postgres.StaleCollation{{Database: "shop", Made: "2.36", Here: "2.41"}}
-
-// start starts the node's PostgreSQL by the real action, and returns its failure.
-func start(t *testing.T, f nodetest.Node) string {
-	runner := actions.NewRunner(f.Node)
-	runner.Offer(t.Context(), decide.Plan{Postgres: decide.Step{Action: decide.Start}})
-	runner.Wait()
-	s := f.State()
-	return s.Lanes[state.PostgresLane].LastFailure(f.Now())
-}
-
-// The result from before a restart of PostgreSQL remains until the next search.
-func TestSearchCollations_RunsAgainAfterRestart(t *testing.T) {
-	f := nodetest.New("b", recordtest.FailedOver())
-	f.WithDatabase(t)
-	f.S.Postgres.StaleCollations, f.S.Run.CollationsDue = stale, time.Now().Add(time.Hour)
-	if failure := start(t, f); failure != "" {
-		t.Fatal(failure)
-	}
-	if got := report.NodeState(f.Node, f.View()).GetDiskTrouble(); !strings.Contains(got, "sort order") {
-		t.Errorf("after the start, it shows %q", got)
-	}
-	searchCollations(t.Context(), f.Node)
-	if got := report.NodeState(f.Node, f.View()).GetDiskTrouble(); got != "" {
-		t.Errorf("after a search, it shows %q", got)
-	}
-	if next := time.Until(f.State().Run.CollationsDue); next < collationsEvery/2 {
-		t.Errorf("the next search is in %v", next)
-	}
-}
-
-// A search may fail because PostgreSQL is busy or shutting down. That repairs no index.
-func TestSearchCollations_FailureKeepsResult(t *testing.T) {
-	f := nodetest.New("b", recordtest.FailedOver())
-	f.WithDatabase(t) // which isn't running
-	f.S.Run.Up, f.S.Postgres.StaleCollations = true, stale
-	searchCollations(t.Context(), f.Node)
-	got := report.NodeState(f.Node, f.View()).GetDiskTrouble()
-	if !strings.Contains(got, "sort order") || f.S.Run.CollationsDue.IsZero() {
-		t.Errorf("it shows %q; the next search is at %v", got, f.S.Run.CollationsDue)
-	}
-}
-
-func TestSearchCollations_NoticesRemedy(t *testing.T) {
-	failsIn := func(database string) error {
-		return &postgres.PartialSearchError{Databases: []string{database}, Err: os.ErrDeadlineExceeded}
-	}
-	for name, c := range map[string]struct {
-		search collationSearch
-		want   int
-	}{
-		"still stale":            {collationSearch{found: stale}, 1},
-		"its database fails":     {collationSearch{err: failsIn("shop")}, 1},
-		"another database fails": {collationSearch{err: failsIn("wiki")}, 0},
-	} {
-		f := nodetest.New("b", recordtest.FailedOver())
-		c.search.Postgres = f.Postgres
-		f.Postgres = c.search
-		f.S.Run.Up, f.S.Postgres.StaleCollations = true, stale
-
-		searchCollations(t.Context(), f.Node)
-
-		got, next := len(f.S.Postgres.StaleCollations), time.Until(f.S.Run.CollationsDue)
-		if got != c.want || next > time.Minute {
-			t.Errorf("%s: %d findings, next search in %v; want %d, within a minute", name, got, next, c.want)
-		}
-	}
-}
-
-// collationSearch is a PostgreSQL whose search has a fixed result.
-type collationSearch struct {
-	datanode.Postgres
-	found []postgres.StaleCollation
-	err   error
-}
-
-func (s collationSearch) StaleCollations(context.Context) ([]postgres.StaleCollation, error) {
-	return s.found, s.err
-}
 
 // A node may lack a program for weeks.
 func TestInspectUnusable_LogsFailureOnce(t *testing.T) {

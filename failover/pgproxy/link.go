@@ -103,6 +103,10 @@ func (l *link) serve(ctx context.Context) {
 		l.refuse(sqlStateOf(err), "kineshim: "+err.Error(), "Run shimctl status on a server.")
 		return
 	}
+	if err := l.awaitDatabase(ctx); err != nil {
+		l.refuse(cannotConnectNow, "kineshim: "+err.Error(), "Try again later; shimctl status on a server has details.")
+		return
+	}
 	d := net.Dialer{Timeout: dialWithin}
 	server, err := rawio.Dialer(d.DialContext)(ctx, "unix", l.relay.cfg.Socket)
 	if err != nil {

@@ -62,7 +62,7 @@ func (Always) Over() bool { return false }
 // Account is a database and a user that may connect to it.
 type Account struct{ Database, User string }
 
-// Config is what a Relay needs. All fields are required except Committed, Pause, Replicator,
+// Config is what a Relay needs. All fields are required except Committed, Ready, Pause, Replicator,
 // Everywhere, From, Proven, TLS, NoPlainText, AdmitPlainText, Linger and Hint.
 type Config struct {
 	// For names the clients in the log: "applications".
@@ -85,6 +85,8 @@ type Config struct {
 	// must have it. Responses that may report a commit without that are held back until then. Nil:
 	// none are.
 	Committed func(context.Context) error
+	// Ready returns why a database gets no session at the moment. It may wait. Nil: all are ready.
+	Ready func(ctx context.Context, database string) error
 	// Pause may delay what a client has sent, before it is passed on. Nil: nothing is delayed.
 	Pause func(context.Context)
 	// Socket is PostgreSQL's unix socket.

@@ -40,7 +40,7 @@ func NodeState(node *datanode.Node, v *datanode.View) *pb.NodeState {
 		DiskTrouble: diskTrouble(v), DataDamaged: l.Disk.Damage != damage.None, Integrity: integrity(node, v),
 		DiskLow: l.Disk.Low, DiskRoomy: l.Disk.Roomy, DiskFull: l.Disk.Full, DiskFailing: l.Disk.Failing,
 		DiskFreeBytes: uint64(v.Disk.Free), DiskTotalBytes: uint64(v.Disk.Total),
-		CollationChanged: len(v.Postgres.StaleCollations) > 0, Vips: node.VIPStates(),
+		CollationChanged: node.CollationChanged != nil && node.CollationChanged(), Vips: node.VIPStates(),
 		UnavailablePorts: node.UnavailablePorts(),
 	}
 	s.Role, s.RoleReason = roleText(v)
@@ -149,11 +149,8 @@ func roleText(v *datanode.View) (role, why string) {
 	return string(v.In.Local.Role), failure
 }
 
-// These are short enough for a column of shimctl status.
-const (
-	damagedText = "its data are damaged"
-	staleText   = "applications' indexes don't match this machine's sort order: shimctl doctor"
-)
+// damagedText is short enough for a column of shimctl status.
+const damagedText = "its data are damaged"
 
 // diskTrouble describes what is wrong with this node's disk or data; "" if nothing is.
 func diskTrouble(v *datanode.View) string {
@@ -162,8 +159,6 @@ func diskTrouble(v *datanode.View) string {
 		return v.Disk.Trouble()
 	case v.Postgres.Data.Damage.Scope() != damage.None:
 		return damagedText
-	case len(v.Postgres.StaleCollations) > 0:
-		return staleText
 	}
 	return ""
 }

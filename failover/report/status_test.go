@@ -204,9 +204,9 @@ func TestNodeState_DrainingGateCountsAsOpen(t *testing.T) {
 
 func TestNodeState_ReportsStaleCollations(t *testing.T) {
 	f := nodetest.New("b", recordtest.FailedOver())
-	f.S.Postgres.StaleCollations = []postgres.StaleCollation{{Database: "shop", Made: "2.36", Here: "2.41"}}
-	if got := stateOf(f).GetDiskTrouble(); got != staleText {
-		t.Errorf("it shows %q", got)
+	f.CollationChanged = func() bool { return true }
+	if !stateOf(f).GetCollationChanged() {
+		t.Error("the other server isn't told")
 	}
 }
 

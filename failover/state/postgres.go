@@ -43,8 +43,6 @@ type Postgres struct {
 
 	// DamageFound counts the copies of the data in which damage was found.
 	DamageFound uint64
-	// StaleCollations were found by the last search.
-	StaleCollations []postgres.StaleCollation
 	// Progress is that of a long action.
 	Progress postgres.Progress
 }

@@ -34,8 +34,6 @@ type Run struct {
 	// Statistics were read at StatisticsAt, which is zero before the first read.
 	Statistics   postgres.Statistics
 	StatisticsAt time.Time
-	// CollationsDue is the time of the next search for stale collations.
-	CollationsDue time.Time
 }
 
 // Received is the end of a standby's WAL.

@@ -145,11 +145,9 @@ func TestPackageUpdates_ReplacedFiles(t *testing.T) {
 }
 
 func TestPackageUpdates_ExtensionsAndCollations(t *testing.T) {
-	const a, b = cluster.A, cluster.B
+	const a = cluster.A
 	u := startUpdateRig(t)
 	u.cli.create("photos --extension earthdistance")
-	u.cli.sql("photos", `CREATE COLLATION german (provider = icu, locale = 'de', version = '1');
-		CREATE TABLE albums (title text COLLATE german PRIMARY KEY)`, "")
 
 	// cube isn't listed, but earthdistance requires it. The second update replaces a listed version.
 	for _, version := range []string{"8.0", "9.0"} {
@@ -172,9 +170,37 @@ func TestPackageUpdates_ExtensionsAndCollations(t *testing.T) {
 			SELECT count(*) FROM pg_extension WHERE extversion = '`+version+`'`, "2")
 	}
 
-	u.await(cluster.Failing(health.CollationChanged, a), cluster.Failing(health.CollationChanged, b))
-	u.follow(u.doctorSteps("german"))
+	u.await(cluster.Passing(health.ExtensionOutdated, ""))
 
-	u.await(cluster.Passing(health.ExtensionOutdated, ""),
-		cluster.Passing(health.CollationChanged, a), cluster.Passing(health.CollationChanged, b))
+	u.requireRebuildAfterCollationChange("photos")
+}
+
+// requireRebuildAfterCollationChange lets a server take over that has another version of a collation.
+func (u *updateRig) requireRebuildAfterCollationChange(database string) {
+	t := u.t
+	// A session that didn't wait for the rebuild would have the time to see the old version.
+	u.cli.sql(database, `CREATE COLLATION german (provider = icu, locale = 'de', version = '1');
+		CREATE FUNCTION slow(text) RETURNS text IMMUTABLE LANGUAGE plpgsql
+			AS 'BEGIN PERFORM pg_sleep(3); RETURN $1; END';
+		CREATE TABLE albums (title text COLLATE german); INSERT INTO albums VALUES ('a');
+		CREATE INDEX ON albums (slow(title))`, "")
+
+	standby := cluster.Other(u.primary(t))
+	must(t, u.Stop(t.Context(), standby))
+	u.start(t, standby)
+	u.waitArmed(t)
+	u.await(cluster.Failing(health.CollationChanged, standby))
+
+	must(t, prints(u.shimctlCommand(t.Context(), standby, "promote", standby), 0))
+	const isCurrent = `SELECT collversion = pg_collation_actual_version(oid) FROM pg_collation WHERE collname = 'german'`
+	var answer []byte
+	u.eventually(t, "the first session", func(context.Context) (err error) {
+		answer, err = databaseCLI{t, u.rig, standby}.command("psql "+database+" -- -XqAtc", isCurrent).Output()
+		return err
+	})
+	if string(answer) != "t\n" {
+		t.Errorf("the first session finds the version current: %q; want t", answer)
+	}
+
+	u.await(cluster.Passing(health.CollationChanged, cluster.A), cluster.Passing(health.CollationChanged, cluster.B))
 }

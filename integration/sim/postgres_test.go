@@ -373,5 +373,3 @@ func (server) Prewarm()                                                   {}
 func (server) Statistics(context.Context) (postgres.Statistics, error) {
 	return postgres.Statistics{}, nil
 }
-
-func (server) StaleCollations(context.Context) ([]postgres.StaleCollation, error) { return nil, nil }

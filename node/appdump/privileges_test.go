@@ -124,7 +124,8 @@ GRANT ALL ON TABLE public.ledger TO admin;
 		t.Errorf("Import() = %q, %v; want a note about the missing function", notes, err)
 	}
 
-	const mayUpdateAndDelete = `SELECT concat(has_table_privilege('ledger', 'UPDATE'), has_table_privilege('ledger', 'DELETE'))`
+	const mayUpdateAndDelete = `SELECT concat(has_table_privilege('ledger', 'UPDATE'),
+		has_table_privilege('ledger', 'DELETE'))`
 	if got := Value(t, ctx, login(t, ctx, n, shop, ``), mayUpdateAndDelete); got != "tf" {
 		t.Errorf("the privileges UPDATE and DELETE are %q; want only the first", got)
 	}

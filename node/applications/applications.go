@@ -24,6 +24,7 @@ import (
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
+	"kineshim/node/applications/sortorder"
 	"kineshim/node/ports"
 	"kineshim/node/vips"
 )
@@ -56,6 +57,8 @@ type Server struct {
 	space  *spaceGuard
 	shared *sharedGuard
 	killed atomic.Pointer[killedQuery]
+	// sortOrder is nil if there are no applications.
+	sortOrder *sortorder.Keeper
 	// wanted is nil unless the relay runs.
 	wanted atomic.Pointer[provision]
 
@@ -130,6 +133,8 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 		return s.Postgres.Backlog(ctx)
 	})
 	cfg.Pause = s.pause
+	s.sortOrder = s.newSortOrder()
+	cfg.Ready = s.sortOrder.Admit
 	if r, err = pgproxy.New(cfg); err != nil {
 		return nil, err
 	}
@@ -147,7 +152,10 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	stopIsolation := g.Go(func(ctx context.Context) error { return s.isolate(ctx, r) })
 	stopRelay := g.Go(func(ctx context.Context) error { return r.Run(ctx, lns) })
 	stopProvision, stopPacer := g.Go(s.provisionDatabases), g.Go(s.pacer.run)
-	return func() error { return errors.Join(stopProvision(), stopRelay(), stopPacer(), stopIsolation()) }, nil
+	stopSortOrder := g.Go(s.sortOrder.Run)
+	return func() error {
+		return errors.Join(stopProvision(), stopRelay(), stopSortOrder(), stopPacer(), stopIsolation())
+	}, nil
 }
 
 // Condition returns the result of the check BulkWrite on the primary. s may be nil.

@@ -26,6 +26,8 @@ type Machines interface {
 	Disks() map[string]disk.State
 	// PeerLost tests whether the other server's machine is lost, which may take seconds.
 	PeerLost() bool
+	// PeerCollations returns whether the other server last reported that it serves, and outdated indexes.
+	PeerCollations() (serving, outdated bool)
 }
 
 // isolate keeps applications from hurting each other, until ctx is canceled.

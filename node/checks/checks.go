@@ -21,7 +21,7 @@ var (
 	memberChecks  = []func(view, *pb.NodeStatus) health.Condition{view.reachable, view.included, view.current}
 	// serverChecks need a recent state of the server.
 	serverChecks = []func(view, *pb.NodeStatus) health.Condition{
-		view.postgres, view.takeover, view.disk, view.addresses, view.addressesHeld, view.lostWrites, view.collation,
+		view.postgres, view.takeover, view.disk, view.addresses, view.addressesHeld, view.lostWrites,
 		view.intact, view.repaired, view.verified, view.setAside, view.split,
 	}
 )

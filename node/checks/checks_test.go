@@ -32,7 +32,6 @@ func TestDatastore_FindsEachProblem(t *testing.T) {
 			"failover_not_armed, disk_trouble (b)", "dmesg"},
 		"b's disk is low": {func(_ status, b *pb.NodeState) { b.DiskLow = true }, "disk_trouble (b)", "free space"},
 		"lost writes":     {func(_ status, b *pb.NodeState) { b.LostWrites = "3" }, "writes_lost (b)", "lost-writes list"},
-		"collation":       {func(_ status, b *pb.NodeState) { b.CollationChanged = true }, "collation_changed (b)", "doctor"},
 		"address": {func(st status, b *pb.NodeState) {
 			st.Nodes[0].State.Vips, b.Vips = []*pb.VipState{{Held: true}}, []*pb.VipState{{Problem: "no eth0"}}
 		}, "address_trouble (b)", "no eth0"},

@@ -183,13 +183,3 @@ func (view) lostWrites(n *pb.NodeStatus) health.Condition {
 	return health.Fail(health.WritesLost, name, summary, name).Because(detail).
 		Do(fmt.Sprintf("on %s: sudo shimctl lost-writes list, and then recover or discard them", name))
 }
-
-func (view) collation(n *pb.NodeStatus) health.Condition {
-	name := n.GetName()
-	if !n.GetState().GetCollationChanged() {
-		return health.Pass(health.CollationChanged, name)
-	}
-	return health.Fail(health.CollationChanged, name, "Applications' indexes don't match the sort order on %s.", name).
-		Do(fmt.Sprintf("on %s: sudo shimctl doctor prints the statements that rebuild them", name),
-			"if you have run those, this warning ends within two minutes")
-}

@@ -104,8 +104,8 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		},
 		Peer: pb.NewPeerClient(peer), PeerLink: peer, PeerAddress: n.cfg.Members[n.cfg.Other()].Peer,
 		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: n.certs.Advice,
-		Ports: n.unservedPorts,
-		VIPs:  n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
+		Ports: n.unservedPorts, CollationChanged: func() bool { return n.collationCondition().Fails() },
+		VIPs: n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
 	})
 	n.agentGate.Store(n.agent.Gate)
 	if err := n.vips.Attach(n.agent, n.cfg); err != nil {

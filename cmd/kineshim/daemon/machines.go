@@ -44,6 +44,15 @@ func (m machines) PeerLost() bool {
 		time.Since(n.agent.State().Peer.At) >= n.config.Current().Workloads.MoveAfter
 }
 
+func (m machines) PeerCollations() (serving, outdated bool) {
+	peer := m.n.agent.State().Peer.Last
+	return peer.GetGateOpen(), peer.GetCollationChanged()
+}
+
+func (n *node) collationCondition() health.Condition {
+	return n.applications.Load().CollationCondition(n.cfg.Name)
+}
+
 // smallerMemory describes the server with less memory. The other one's last report counts while it is
 // down, because it must load the keys when it returns.
 func (n *node) smallerMemory() quota.Memory {
@@ -58,5 +67,5 @@ func (n *node) smallerMemory() quota.Memory {
 func (n *node) isolationConditions() []health.Condition {
 	s := n.applications.Load()
 	return append(s.SharedConditions(n.cfg.Name), s.SpaceCondition(n.cfg.Name),
-		s.MemoryCondition(n.cfg.Name, n.pg.Process))
+		s.MemoryCondition(n.cfg.Name, n.pg.Process), n.collationCondition())
 }

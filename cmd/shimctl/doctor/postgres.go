@@ -30,9 +30,6 @@ func (n *node) checkPostgres(ctx context.Context, p probe.Postgres, files access
 		n.evaluateRaised(ctx, &f, r, found.Dir)
 	}
 	n.evaluateRestarts(&f)
-	if u, ok := p.(systemUpgrades); ok {
-		n.evaluateUpgrades(ctx, &f, u)
-	}
 	if err == nil {
 		n.evaluateOtherMajor(&f, found.Major)
 		n.evaluateEndOfLife(&f, found.Major)

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/collations"
 	"kineshim/failover/postgres/pgsession"
 )
 
@@ -105,7 +106,7 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 		return err
 	}
 	if !database {
-		if err := pgsession.Execute(ctx, conn, createDatabase(a.Database, a)); err != nil {
+		if err := ad.createDatabase(ctx, conn, a.Database, a); err != nil {
 			return err
 		}
 		ad.log.Info("created application database", "database", a.Database, "owner", a.User)
@@ -134,10 +135,19 @@ func (ad *Admin) ExistingLocale(ctx context.Context, database string) (postgres.
 	return all[database], err
 }
 
-func createDatabase(name string, a postgres.Application) string {
+func (ad *Admin) createDatabase(ctx context.Context, conn *pgconn.PgConn, name string, a postgres.Application) error {
 	l := cmp.Or(a.Locale, postgres.DefaultLocale)
-	return fmt.Sprintf(`CREATE DATABASE "%s" OWNER "%s" ENCODING 'UTF8' LC_COLLATE '%s' LC_CTYPE '%s' TEMPLATE template0`,
-		name, a.User, l.Collate, l.Ctype)
+	const create = `CREATE DATABASE "%s" OWNER "%s" ENCODING 'UTF8' LC_COLLATE '%s' LC_CTYPE '%s' TEMPLATE template0`
+	if err := pgsession.Execute(ctx, conn, fmt.Sprintf(create, name, a.User, l.Collate, l.Ctype)); err != nil {
+		return err
+	}
+
+	created, err := ad.process.Connect(ctx, name, "on")
+	if err != nil {
+		return err
+	}
+	defer pgsession.CloseSession(created)
+	return collations.Initialize(ctx, created)
 }
 
 // reassign takes the new owner of the current database. REASSIGN OWNED also affects the old owner's other

@@ -162,13 +162,12 @@ func (ad *Admin) createStaging(ctx context.Context, conn *pgconn.PgConn, a postg
 	if err != nil {
 		return "", err
 	}
-	for _, sql := range []string{
-		fmt.Sprintf(`CREATE ROLE %s LOGIN PASSWORD '%s' IN ROLE "%s"`, staging, verifier, a.User),
-		createDatabase(postgres.Staging, a),
-	} {
-		if err := pgsession.Execute(ctx, conn, sql); err != nil {
-			return "", err
-		}
+	createRole := fmt.Sprintf(`CREATE ROLE %s LOGIN PASSWORD '%s' IN ROLE "%s"`, staging, verifier, a.User)
+	if err := pgsession.Execute(ctx, conn, createRole); err != nil {
+		return "", err
+	}
+	if err := ad.createDatabase(ctx, conn, postgres.Staging, a); err != nil {
+		return "", err
 	}
 	if err := ad.restrictDatabase(ctx, conn, postgres.Staging, a.User); err != nil {
 		return "", err

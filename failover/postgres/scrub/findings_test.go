@@ -13,7 +13,9 @@ import (
 	"testing"
 
 	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/collations"
 	. "kineshim/failover/postgres/pgfixture"
+	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/postgres/scrub"
 	"kineshim/failover/postgres/statedir"
 	"kineshim/internal/damage"
@@ -69,7 +71,10 @@ func TestScrub_FindsDamageInBothRolesAndSpreadsNone(t *testing.T) {
 	if want := slices.Sorted(maps.Keys(faults)); !slices.Equal(filesIn(found), want) || !slices.Equal(found, inRecovery) {
 		t.Errorf("want %v; in recovery: %v; on the primary: %v", want, inRecovery, found)
 	}
-	_, err = a.StaleCollations(ctx)
+	inspector, err := a.Process.ConnectToInspect(ctx, shop.Database)
+	Check(t, "connect", err)
+	defer pgsession.CloseSession(inspector)
+	_, err = collations.Search(ctx, inspector)
 	Check(t, "collations", err)
 	b.TakeOver(ctx, a, 3)
 	for _, db := range databases {

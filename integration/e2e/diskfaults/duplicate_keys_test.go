@@ -54,13 +54,23 @@ func TestRemedy_DuplicateKeysOfAnApplication(t *testing.T) {
 	r.settle(a)
 	r.reportsDuplicateKeys(a, b)
 
+	// The finding outlives every process, on whichever server becomes the primary.
+	r.armed()
+	r.cutPower(a, b)
+	r.must(r.Start(r.ctx, a))
+	r.must(r.Start(r.ctx, b))
+	r.armed()
+	primary := r.Primary(r.ctx)
+	r.reports(primary, cluster.Failing(health.DataUnverified, primary))
+	r.names(primary, "sold_pkey")
+
 	const duplicates = "SELECT ctid FROM sold WHERE id IN (SELECT id FROM sold GROUP BY id HAVING count(*) > 1)"
-	outdated := r.sql(b, shop, duplicates+" AND n = -1")
-	r.sql(b, shop, "DELETE FROM sold WHERE ctid = '"+outdated[0]+"'")
+	outdated := r.sql(primary, shop, duplicates+" AND n = -1")
+	r.sql(primary, shop, "DELETE FROM sold WHERE ctid = '"+outdated[0]+"'")
 
 	r.until("both copies are intact", r.verify)
-	r.must(r.askShop(r.ctx, b))
-	r.must(r.amcheck(b, shop))
+	r.must(r.askShop(r.ctx, primary))
+	r.must(r.amcheck(primary, shop))
 }
 
 func TestRemedy_DuplicateKeysAreRestoredFromABackup(t *testing.T) {
