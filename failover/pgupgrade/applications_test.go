@@ -37,8 +37,8 @@ func TestSuccessor_TakesApplicationsAsTheyAre(t *testing.T) {
 	u.AcceptBlockedUpdates()
 	notes, err := u.Check(ctx)
 	check(t, "check", err)
-	if len(notes) != 2 || !strings.Contains(notes[0], "public.seen and 1 more") || notes[1] != superuserNote {
-		t.Errorf("notes = %q; want the four tables without a key, and the superuser's rights", notes)
+	if len(notes) != 1 || !strings.Contains(notes[0], "public.seen and 1 more") {
+		t.Errorf("notes = %q; want the four tables without a key", notes)
 	}
 	check(t, "fill", u.Fill(ctx, nil))
 
@@ -69,7 +69,7 @@ func TestSuccessor_TakesApplicationsAsTheyAre(t *testing.T) {
 	}
 
 	// The primary wrongly takes the copy for abandoned, and has only dropped the publication so far.
-	on(t, ctx, application, `SET ROLE none; DROP PUBLICATION `+mark)
+	on(t, ctx, application, `SET ROLE none; DROP PUBLICATION `+mark+`; SET ROLE chat_user`)
 	on(t, ctx, application, strings.Join(blocked, ";"))
 	if _, err := u.Finish(ctx); err == nil {
 		t.Error("the copy was finished without the last updates")

@@ -34,6 +34,9 @@ type source struct {
 type database struct {
 	Name string
 	OID  uint32
+	// Owner is the role with whose privileges an application's code runs. It is "" for a database that
+	// only kineshim or a superuser can change.
+	Owner string
 	// Size is the size of its files.
 	Size uint64
 	// Tables are the tables that hold rows, quoted and with their schemas. They include partitions,
@@ -167,6 +170,8 @@ const clusterQuery = `SELECT coalesce(json_agg(r), '[]') FROM (
 	UNION ALL SELECT 'database ' || quote_ident(datname) ||
 		' does not allow connections, so it can''t be read: ALTER DATABASE ' || quote_ident(datname)
 		|| ' ALLOW_CONNECTIONS true, or drop it' FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'
+	UNION ALL SELECT format('role %I owns a database, and must be able to load it: ALTER ROLE %1$I LOGIN', rolname)
+		FROM pg_roles WHERE NOT rolcanlogin AND NOT rolsuper AND oid IN (SELECT datdba FROM pg_database)
 	UNION ALL SELECT 'prepared transaction ' || quote_literal(gid) || ' in database ' || database
 		|| ': COMMIT PREPARED or ROLLBACK PREPARED'
 		FROM pg_prepared_xacts
@@ -188,6 +193,9 @@ const databaseQuery = `WITH t AS MATERIALIZED (
 		c.relrowsecurity AND c.relforcerowsecurity AS forced
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.oid >= 16384
+), owner AS (
+	SELECT o.oid, rolname, rolsuper FROM pg_database JOIN pg_roles o ON o.oid = datdba
+	WHERE datname = current_database() AND datname NOT IN ('postgres', '` + postgres.Database + `')
 ), r AS (
 	SELECT 'table ' || name || ' has REPLICA IDENTITY FULL, but values in column ' || quote_ident(attname)
 		|| ' can''t be compared: ALTER TABLE ' || name || ' REPLICA IDENTITY DEFAULT' AS r
@@ -210,6 +218,11 @@ const databaseQuery = `WITH t AS MATERIALIZED (
 	UNION ALL SELECT 'table ' || name || ' has row-level security forced on its owner, '
 		|| 'the role that applies replicated rows: ALTER TABLE ' || name
 		|| ' NO FORCE ROW LEVEL SECURITY until the upgrade is done' FROM t WHERE forced
+	UNION ALL SELECT format('%s belongs to %s, so the database''s owner can''t load it: ALTER TABLE %1$s OWNER TO %3$I',
+			c.oid::regclass, relowner::regrole, rolname)
+		FROM pg_class c, owner WHERE relkind IN ('r', 'p', 'm') AND relpersistence <> 't' AND c.oid >= 16384
+			AND relowner NOT IN (owner.oid, 'pg_database_owner'::regrole)
+			AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')
 	UNION ALL SELECT count(*) || ' large objects, which are not replicated: '
 		|| 'store them in columns of type bytea, and remove them with vacuumlo'
 		FROM pg_largeobject_metadata HAVING count(*) > 0
@@ -218,6 +231,7 @@ SELECT json_build_object('tables', (SELECT coalesce(json_agg(name ORDER BY name)
 	'keyless', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE key IS NULL AND NOT whole),
 	'unpublished', (SELECT coalesce(json_agg(name ORDER BY name), '[]') FROM t WHERE oid NOT IN (
 		SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = '` + mark + `')),
+	'owner', (SELECT rolname FROM owner WHERE NOT rolsuper),
 	'extensionSchemas', (SELECT json_agg(DISTINCT extnamespace::regnamespace::text) FROM pg_extension),
 	'refused', (SELECT coalesce(json_agg(r ORDER BY r), '[]') FROM r))`
 

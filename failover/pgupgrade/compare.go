@@ -1,6 +1,7 @@
 package pgupgrade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgsession"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -60,13 +62,15 @@ func (u *Successor) Compare(ctx context.Context) (Compared, error) {
 
 // sum is a checksum of a table's contents that doesn't depend on the order of its rows.
 type sum struct {
-	Table string
-	Rows  int64
-	Sum   string
+	Rows int64
+	Sum  string
 }
 
 func (u *Successor) compareDatabase(ctx context.Context, database, slot string, c *Compared) error {
-	var found struct{ Tables []string }
+	var found struct {
+		Owner  string
+		Tables []string
+	}
 	err := in(ctx, u.onSource, database,
 		func(conn *pgconn.PgConn) error { return query(ctx, conn, databaseQuery, &found) })
 	if err != nil || len(found.Tables) == 0 {
@@ -78,14 +82,15 @@ func (u *Successor) compareDatabase(ctx context.Context, database, slot string, 
 	}
 	defer v.close()
 	c.Paused = max(c.Paused, v.paused)
-	sums, err := sumBoth(ctx, found.Tables, v.there, v.here)
+	sums, err := sumBoth(ctx, cmp.Or(found.Owner, postgres.Superuser), found.Tables, v.there, v.here)
 	if err != nil {
 		return err
 	}
 	var differ []string
 	for i, s := range sums[0] {
 		if s != sums[1][i] {
-			differ = append(differ, fmt.Sprintf("%s has %d rows there and %d here", s.Table, s.Rows, sums[1][i].Rows))
+			differ = append(differ,
+				fmt.Sprintf("%s has %d rows there and %d here", found.Tables[i], s.Rows, sums[1][i].Rows))
 		}
 		c.Tables++
 		c.Rows += s.Rows
@@ -171,7 +176,7 @@ func (u *Successor) tryStill(ctx context.Context, database, slot string, tables 
 	if err != nil {
 		return err
 	}
-	const look = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT 1`
+	const look = `BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`
 	if err := pgsession.Execute(ctx, v.there, look); err != nil {
 		return err
 	}
@@ -200,33 +205,26 @@ const busyQuery = `SELECT coalesce(json_agg(DISTINCT format('pid %s (%s, %s)', a
 			'RowShareLock', 'ShareLock')
 		AND (l.mode <> 'RowExclusiveLock' OR a.xact_start < clock_timestamp() - interval '100 ms')`
 
-// sumBoth reads both sides at the same time.
-func sumBoth(ctx context.Context, tables []string, conns ...*pgconn.PgConn) ([][]sum, error) {
+// sumBoth reads both sides at the same time. The sums are in the order of the tables.
+func sumBoth(ctx context.Context, owner string, tables []string, conns ...*pgconn.PgConn) ([][]sum, error) {
+	var each []string
+	for _, table := range tables {
+		each = append(each, `(SELECT json_build_object('rows', count(*),
+			'sum', coalesce(sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0)), 0)::text) FROM ONLY `+table+` t)`)
+	}
+	all := `SELECT to_json(ARRAY[` + strings.Join(each, ", ") + `])`
+
 	sums, errs := make([][]sum, len(conns)), make([]error, len(conns))
 	var both sync.WaitGroup
 	for i, conn := range conns {
-		both.Go(func() {
-			for _, table := range tables {
-				s := sum{Table: table}
-				err := query(ctx, conn,
-					`SELECT json_build_object('rows', count(*), 'sum', coalesce(sum(hashtextextended(ROW(t.*)::text COLLATE "C",
-						0)), 0)::text)
-					FROM ONLY `+table+` t`,
-					&s)
-				if err != nil {
-					errs[i] = fmt.Errorf("%s: %w", table, err)
-					return
-				}
-				sums[i] = append(sums[i], s)
-			}
-		})
+		both.Go(func() { errs[i] = queryAs(ctx, conn, owner, all, &sums[i]) })
 	}
 	both.Wait()
 	return sums, errors.Join(errs...)
 }
 
 // refresh refreshes the materialized views, in the order in which they were created, so each comes
-// after those that it reads.
+// after those that it reads. PostgreSQL runs their queries as their owners.
 func refresh(ctx context.Context, connect Connect, database string) error {
 	return in(ctx, connect, database, func(conn *pgconn.PgConn) error {
 		var views []string

@@ -39,6 +39,13 @@
 // Definitions aren't replicated either. So Fill keeps a digest of pg_dump's output for them. If it
 // changes later, Fill copies the database again, and Finish refuses.
 //
+// # Applications' code
+//
+// None of it runs as the superuser, on either side. The database's owner logs in to the copy to create
+// its objects and load its rows (load.go), and owns the subscription (subscription.go). Compare reads
+// with that role's privileges (queryAs). The superuser only creates what has no expressions, such as
+// schemas, privileges and extensions. Extensions precede all functions and types in a dump.
+//
 // # What a crash leaves behind
 //
 //   - Here: a state file. It lists a database only if its copy is complete and being kept up to
@@ -52,8 +59,8 @@
 //
 // While a database is copied, reads and writes continue, but its old rows can't be vacuumed away. A
 // statement that needs exclusive use of a table, such as ALTER or TRUNCATE, has to wait, and every
-// session that needs that table waits behind it. So the primary's node aborts the copy after a few
-// seconds of that; see TerminateBlockers.
+// session that needs that table waits behind it. The copy yields only if that happens in our own
+// databases; see TerminateBlockers.
 //
 // A published table without a replica identity rejects UPDATE and DELETE; see AcceptBlockedUpdates.
 // Giving it an identity would change the application's schema, and a crash could leave that behind.

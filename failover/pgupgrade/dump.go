@@ -60,7 +60,7 @@ func (u *Successor) tools(ctx context.Context, source identity) (*tools, error) 
 // behind it.
 func (t *tools) dumping(database string, more ...string) pgexec.Program {
 	args := []string{
-		"--dbname=" + t.src + longConnectTimeout + " dbname=" + pgconf.ConninfoQuote(database), "--create",
+		"--dbname=" + t.src + longConnectTimeout + " dbname=" + pgconf.ConninfoQuote(database),
 		"--no-unlogged-table-data", fmt.Sprintf("--lock-wait-timeout=%d", publishLockTimeout.Milliseconds()),
 	}
 	return pgexec.Program{Dir: t.dir, Name: "pg_dump", Args: append(args, more...)}
@@ -69,7 +69,7 @@ func (t *tools) dumping(database string, more ...string) pgexec.Program {
 // restoring returns the command that executes a dump here and stops at the first error. A dump
 // empties the search path, but PostGIS's scripts return to the session's initial one, which must
 // have their schemas.
-func (t *tools) restoring(in io.Reader, extensionSchemas ...string) pgexec.Program {
+func (t *tools) restoring(conninfo, database string, extensionSchemas []string) pgexec.Program {
 	settings := sessionSettings(t.major)
 	for _, schema := range extensionSchemas {
 		settings["search_path"] += "," + schema
@@ -78,15 +78,22 @@ func (t *tools) restoring(in io.Reader, extensionSchemas ...string) pgexec.Progr
 	return pgexec.Program{
 		Dir:  t.dir,
 		Name: "psql",
-		In:   in,
 		Out:  io.Discard,
 		Args: []string{"-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-",
-			"-d", t.here + " dbname=template1" + admin.SessionOptions(settings)},
+			"-d", conninfo + " dbname=" + pgconf.ConninfoQuote(database) + admin.SessionOptions(settings)},
 	}
 }
 
-// copy creates the database here, with its schema and its rows as of the snapshot.
-func (t *tools) copy(ctx context.Context, d database, snapshot string, meter *meter) error {
+// output runs a program, and returns its standard output.
+func (t *tools) output(ctx context.Context, p pgexec.Program) ([]byte, error) {
+	var out bytes.Buffer
+	p.Out = &out
+	err := t.server.Run(ctx, p)
+	return out.Bytes(), err
+}
+
+// execute passes the SQL that dump prints to psql.
+func (t *tools) execute(ctx context.Context, dump, psql pgexec.Program, meter *meter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, w := io.Pipe()
@@ -101,16 +108,15 @@ func (t *tools) copy(ctx context.Context, d database, snapshot string, meter *me
 		}
 	}
 	ended := make(chan struct{})
-	go func() { // exits with pg_dump, which is waited for
+	go func() { // exits with the program, which is waited for
 		defer close(ended)
-		dump := t.dumping(d.Name, "--snapshot="+snapshot)
 		dump.Out = w
 		err := t.server.Run(ctx, dump)
 		fail(err)
 		w.CloseWithError(err) // nil ends the stream
 	}()
-	err := t.server.Run(ctx, t.restoring(meter.through(t.compatibleDump(r)), d.ExtensionSchemas...))
-	fail(err)
+	psql.In = meter.through(t.compatibleDump(r))
+	fail(t.server.Run(ctx, psql))
 	r.CloseWithError(errors.New("psql has exited"))
 	<-ended
 	return first.err
@@ -158,16 +164,15 @@ func isOneOf(line string, all []string) bool {
 
 // schema returns a digest of pg_dump's output for a database without its rows. snapshot may be "".
 func (t *tools) schema(ctx context.Context, database, snapshot string) (string, error) {
-	dump := t.dumping(database, "--schema-only")
+	dump := t.dumping(database, "--create", "--schema-only")
 	if snapshot != "" {
 		dump.Args = append(dump.Args, "--snapshot="+snapshot)
 	}
-	var out bytes.Buffer
-	dump.Out = &out
-	if err := t.server.Run(ctx, dump); err != nil {
+	out, err := t.output(ctx, dump)
+	if err != nil {
 		return "", err
 	}
-	return digest(out.Bytes()), nil
+	return digest(out), nil
 }
 
 // restricted matches lines with a random word, which psql uses to distinguish a dump's commands
@@ -183,10 +188,9 @@ func digest(dump []byte) string {
 type roles struct{ text []byte }
 
 func (t *tools) roles(ctx context.Context) (roles, error) {
-	var out bytes.Buffer
-	err := t.server.Run(ctx,
-		pgexec.Program{Dir: t.dir, Name: "pg_dumpall", Args: []string{"--roles-only", "--dbname=" + t.src}, Out: &out})
-	return roles{out.Bytes()}, err
+	out, err := t.output(ctx,
+		pgexec.Program{Dir: t.dir, Name: "pg_dumpall", Args: []string{"--roles-only", "--dbname=" + t.src}})
+	return roles{out}, err
 }
 
 // password matches a stored password.
@@ -195,7 +199,7 @@ var password = regexp.MustCompile(` PASSWORD '[^']*'`)
 // digest ignores the passwords, because kineshim itself keeps setting those of applications.
 func (r roles) digest() string { return digest(password.ReplaceAll(r.text, nil)) }
 
-// apply creates the roles here, or sets the passwords of those that exist.
+// apply creates the roles here, or sets the passwords, limits and settings of those that exist.
 func (r roles) apply(ctx context.Context, t *tools, conn *pgconn.PgConn) error {
 	var there []string
 	if err := query(ctx, conn, `SELECT json_agg(format(E'CREATE ROLE %I;\n', rolname)) FROM pg_roles`,
@@ -208,5 +212,8 @@ func (r roles) apply(ctx context.Context, t *tools, conn *pgconn.PgConn) error {
 			missing.WriteString(line)
 		}
 	}
-	return t.server.Run(ctx, t.restoring(&missing))
+
+	psql := t.restoring(t.here, "template1", nil)
+	psql.In = &missing
+	return t.server.Run(ctx, psql)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgconf"
 	"kineshim/failover/postgres/pgsession"
 )
 
@@ -197,12 +196,6 @@ func (f *filling) checkSlot(ctx context.Context, slot string) error {
 // slotWorks is true for a slot that has retained all the WAL that is needed.
 const slotWorks = `restart_lsn IS NOT NULL AND wal_status IS DISTINCT FROM 'lost'`
 
-// subscribing returns the connection string with which the successor reaches the primary's
-// database.
-func (f *filling) subscribing(database string) string {
-	return f.tools.src + " dbname=" + pgconf.ConninfoQuote(database)
-}
-
 func (f *filling) fillDatabase(ctx context.Context, d database) error {
 	delete(f.whole.Databases, d.Name)
 	if err := f.write(f.whole); err != nil {
@@ -225,16 +218,13 @@ func (f *filling) fillDatabase(ctx context.Context, d database) error {
 	if fresh.Schema, err = f.tools.schema(ctx, d.Name, m.snapshot); err != nil {
 		return err
 	}
-	if err := f.tools.copy(ctx, d, m.snapshot, f.newMeter(ctx, d)); err != nil {
-		return err
-	}
-	if err := f.correctExtensions(ctx, d.Name); err != nil {
+	if err := f.load(ctx, d, m.snapshot); err != nil {
 		return err
 	}
 
 	f.step("following "+d.Name, d.Size, d.Size)
 	if err := in(ctx, f.here, d.Name, func(conn *pgconn.PgConn) error {
-		return f.follow(ctx, conn, d, fresh.Slot)
+		return f.follow(ctx, conn, d, &fresh)
 	}); err != nil {
 		return err
 	}
@@ -267,18 +257,17 @@ func (f *filling) beginReplication(ctx context.Context, d database, slot string)
 
 // follow subscribes the copy to everything after the snapshot, and prepares it for queries. The
 // dump also contains our own publication, which is dropped.
-func (f *filling) follow(ctx context.Context, conn *pgconn.PgConn, d database, slot string) error {
-	if slot != "" {
-		err := pgsession.Execute(ctx, conn, `DROP PUBLICATION `+mark)
-		if err == nil {
-			err = pgsession.Execute(ctx, conn, fmt.Sprintf(`CREATE SUBSCRIPTION %s CONNECTION %s PUBLICATION %s
-				WITH (slot_name = %s, create_slot = false, copy_data = false, streaming = on,
-					synchronous_commit = off)`, mark, quote(f.subscribing(d.Name)), mark, slot))
+func (f *filling) follow(ctx context.Context, conn *pgconn.PgConn, d database, fresh *filled) (err error) {
+	if fresh.Slot != "" {
+		if err := pgsession.Execute(ctx, conn, `DROP PUBLICATION `+mark); err != nil {
+			return err
 		}
-		if err != nil {
+		if fresh.Revoke, err = f.subscribe(ctx, conn, d, fresh.Slot); err != nil {
 			return err
 		}
 	}
+
+	// PostgreSQL runs this as each table's owner.
 	if err := pgsession.Execute(ctx, conn, `VACUUM (ANALYZE)`); err != nil {
 		return err
 	}
@@ -304,17 +293,6 @@ func (f *filling) drop(ctx context.Context, database string) error {
 		}
 		return pgsession.Execute(ctx, conn, `DROP DATABASE IF EXISTS `+name(database)+` WITH (FORCE)`)
 	})
-}
-
-// unsubscribe drops a subscription without touching its slot on the primary.
-func unsubscribe(ctx context.Context, conn *pgconn.PgConn) error {
-	for _, sql := range []string{`ALTER SUBSCRIPTION %s DISABLE`, `ALTER SUBSCRIPTION %s SET (slot_name = ` +
-		`NONE)`, `DROP SUBSCRIPTION %s`} {
-		if err := pgsession.Execute(ctx, conn, fmt.Sprintf(sql, mark)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // dropOthers removes databases that the primary no longer has.

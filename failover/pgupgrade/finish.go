@@ -70,7 +70,13 @@ func (u *Successor) finish(ctx context.Context) (Result, error) {
 		if d.Slot == "" {
 			continue
 		}
-		if err := in(ctx, u.here, name, func(conn *pgconn.PgConn) error { return unsubscribe(ctx, conn) }); err != nil {
+		err := in(ctx, u.here, name, func(conn *pgconn.PgConn) error {
+			if err := unsubscribe(ctx, conn); err != nil {
+				return err
+			}
+			return pgsession.Execute(ctx, conn, d.Revoke)
+		})
+		if err != nil {
 			return Result{}, err
 		}
 	}

@@ -8,10 +8,6 @@ import (
 // maxNamedTables keeps a line short. Synapse has over a hundred tables without a key.
 const maxNamedTables = 3
 
-const superuserNote = "the upgrade reads and loads applications' databases as the superuser, so their functions " +
-	"may run with its rights and read Kubernetes' Secrets. Dump and drop the database of an application " +
-	"that you don't trust, and import it afterwards"
-
 // AcceptBlockedUpdates lets Check and Fill proceed with tables that have no replica identity.
 // PostgreSQL replicates their INSERTs, and rejects UPDATE and DELETE while they are published.
 func (u *Successor) AcceptBlockedUpdates() { u.acceptsBlockedUpdates = true }
@@ -22,10 +18,6 @@ func (u *Successor) notes(s source) (notes []string) {
 		if len(d.Keyless) > 0 && u.acceptsBlockedUpdates {
 			notes = append(notes, d.blockedUpdates())
 		}
-	}
-
-	if len(u.cfg.Node.Applications) > 0 {
-		notes = append(notes, superuserNote)
 	}
 	return notes
 }

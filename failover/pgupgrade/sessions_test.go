@@ -5,45 +5,55 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/failover/postgres"
 	"kineshim/failover/postgres/pgserver"
 	"kineshim/failover/postgres/pgsession"
 )
 
 // The locks are those of a frozen standby: Compare's, as older versions take it, and pg_dump's.
-func TestTerminateBlockers_ReleasesOnlyLocksThatBlock(t *testing.T) {
+func TestTerminateBlockers_ReleasesOnlyLocksThatBlockWrites(t *testing.T) {
 	ctx := testContext(t)
 	p := newPrimary(t, ctx)
 	p.database(ctx, "shop", `CREATE TABLE compared (n int)`, `CREATE TABLE dumped (n int)`,
 		`CREATE TABLE unused (n int)`)
+	sql(t, ctx, p.Server, postgres.Database, `CREATE TABLE public.ours (n int)`)
 	u := p.successor()
-	for _, lock := range []string{"compared IN SHARE", "dumped IN ACCESS SHARE", "unused IN SHARE"} {
-		conn, err := session(ctx, u.onSource, "shop")
+	block := func(database, lock, statement string) <-chan error {
+		holder, err := session(ctx, u.onSource, database)
 		check(t, "session", err)
-		defer pgsession.CloseSession(conn)
-		on(t, ctx, conn, "BEGIN; LOCK public."+lock+" MODE")
-	}
-	began, done := time.Now(), make(chan error, 2)
-	for _, statement := range []string{`INSERT INTO public.compared VALUES (1)`, `TRUNCATE public.dumped`} {
-		conn, err := p.Superuser(ctx, "shop", nil)
+		t.Cleanup(func() { pgsession.CloseSession(holder) })
+		on(t, ctx, holder, "BEGIN; LOCK public."+lock+" MODE")
+
+		conn, err := p.Superuser(ctx, database, nil)
 		check(t, "session", err)
+		done := make(chan error, 1)
 		go func() {
 			defer pgsession.CloseSession(conn)
 			done <- pgsession.Execute(ctx, conn, statement)
 		}()
+		return done
 	}
-	for len(done) < cap(done) {
+
+	migration := block("shop", "dumped IN ACCESS SHARE", `TRUNCATE public.dumped`)
+	check(t, "read", <-block("shop", "unused IN SHARE", `TABLE public.unused`))
+	began := time.Now()
+	write := block("shop", "compared IN SHARE", `INSERT INTO public.compared VALUES (1)`)
+	ours := block(postgres.Database, "ours IN ACCESS SHARE", `TRUNCATE public.ours`)
+	for len(write) == 0 || len(ours) == 0 {
 		_, err := TerminateBlockers(ctx, p.Superuser)
 		check(t, "terminate blockers", err)
 		time.Sleep(200 * time.Millisecond)
 	}
-	check(t, "statement", <-done)
-	check(t, "statement", <-done)
+	check(t, "write", <-write)
+	check(t, "statement in our database", <-ours)
 	if waited := time.Since(began); waited < blockLimit {
 		t.Errorf("the sessions were terminated after %v, before the limit", waited)
 	}
-	if n, err := TerminateSessions(ctx, p.Superuser); n != 1 || err != nil {
-		t.Errorf("%d sessions were left, want the one that blocked nobody: %v", n, err)
+
+	if n, err := TerminateSessions(ctx, p.Superuser); n != 2 || err != nil {
+		t.Errorf("%d sessions were left, want the idle one, and the one that the migration waits for: %v", n, err)
 	}
+	check(t, "migration", <-migration)
 }
 
 // The copy's own server runs with other settings and programs than the node's will.

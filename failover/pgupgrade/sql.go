@@ -26,6 +26,22 @@ func query(ctx context.Context, conn *pgconn.PgConn, sql string, out any) error 
 	return json.Unmarshal(results[last].Rows[0][0], out)
 }
 
+// queryAs is query for a superuser's session that reads an application's tables. Planning that alone
+// may call the functions in their indexes, so the query runs in a function with the role's privileges,
+// where the role can't be reset. The view keeps the superuser's access to the rows.
+//
+// conn must be in a transaction, and must then be closed. A commit or another statement could run what
+// the application's code has left in the session.
+func queryAs(ctx context.Context, conn *pgconn.PgConn, role, sql string, out any) error {
+	return query(ctx, conn, fmt.Sprintf(`CREATE TEMP VIEW result (value) AS %s;
+		GRANT SELECT ON pg_temp.result TO %s;
+		CREATE FUNCTION pg_temp.read_result() RETURNS json SECURITY DEFINER LANGUAGE plpgsql
+			AS 'BEGIN RETURN (SELECT value FROM pg_temp.result); END';
+		ALTER FUNCTION pg_temp.read_result() OWNER TO %[2]s;
+		SET TRANSACTION READ ONLY;
+		SELECT pg_temp.read_result()`, sql, name(role)), out)
+}
+
 // in runs f in a session on a database.
 func in(ctx context.Context, connect Connect, database string, f func(*pgconn.PgConn) error) error {
 	conn, err := session(ctx, connect, database)

@@ -64,6 +64,7 @@ func New(c Config) (*Successor, error) {
 	own.Log = own.Log.With("for", "upgrade")
 	own.BinDir = c.BinDir
 	own.DataDir += dirSuffix
+	own.AdmitAllRoles = true
 	own.StateDir = filepath.Join(own.StateDir, stateName)
 	if own.SocketDir != "" {
 		own.SocketDir = filepath.Join(own.SocketDir, "upgrade")
@@ -152,6 +153,8 @@ type filled struct {
 	Slot string `json:"slot,omitempty"`
 	// Schema is a digest of all definitions; "": the database is as initdb created it.
 	Schema string `json:"schema"`
+	// Revoke is the SQL that removes the privileges that were granted for the subscription.
+	Revoke string `json:"revoke,omitempty"`
 }
 
 // read returns the state, or a new one if there is none.

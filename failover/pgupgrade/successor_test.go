@@ -229,6 +229,7 @@ func TestCheck_ListsAllRefusals(t *testing.T) {
 		`CREATE TRIGGER audit BEFORE INSERT ON watched FOR EACH ROW EXECUTE FUNCTION f()`,
 		`ALTER TABLE watched ENABLE ALWAYS TRIGGER audit`, `SELECT lo_create(0)`)
 	sql(t, ctx, p.Server, "template1", `CREATE TABLE everywhere ()`)
+	sql(t, ctx, p.Server, "shop", `CREATE TABLE operators (n int PRIMARY KEY); ALTER ROLE shop_user NOLOGIN`)
 	sql(t, ctx, p.Server, "postgres", `CREATE DATABASE shut ALLOW_CONNECTIONS false`)
 	sql(t, ctx, p.Server, "shop",
 		`CREATE SUBSCRIPTION elsewhere CONNECTION 'dbname=x' PUBLICATION x WITH (connect = false)`)
@@ -246,13 +247,14 @@ func TestCheck_ListsAllRefusals(t *testing.T) {
 		"template1 has 1 tables", "database shut does not allow connections", "subscription elsewhere", "prepared " +
 			"transaction 'half'",
 		"no setting only_other_versions_have_this",
+		"ALTER TABLE public.operators OWNER TO shop_user", "ALTER ROLE shop_user LOGIN",
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("missing refusal: %s", want)
 		}
 	}
-	if len(refused) != 11 {
-		t.Errorf("%d refusals, want 11", len(refused))
+	if len(refused) != 13 {
+		t.Errorf("%d refusals, want 13", len(refused))
 	}
 	if err := u.Fill(ctx, nil); !errors.As(err, &refused) {
 		t.Errorf("filled anyway: %v", err)

@@ -82,6 +82,9 @@ type Config struct {
 	SlotKeep string
 	// Applications may connect through the unix socket; EnsureApplication creates them.
 	Applications []Application
+	// AdmitAllRoles lets any role log in to any database through the unix socket, with its password. A
+	// major upgrade needs that for its copy, which also has databases that are no longer configured.
+	AdmitAllRoles bool
 	// Log may be nil.
 	Log *slog.Logger
 }

@@ -219,6 +219,9 @@ func (w *Writer) renderHBA() []byte {
 		"local postgres " + postgres.ReplicationRole + " scram-sha-256",
 		"local " + postgres.Staging + " " + postgres.Staging + " scram-sha-256",
 	}
+	if w.cfg.AdmitAllRoles {
+		lines = append(lines, "local all all scram-sha-256")
+	}
 	return []byte(strings.Join(append(lines, w.applicationHBA()...), "\n") + "\n")
 }
 
