@@ -6,8 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
+
+	"kineshim/failover/postgres"
+	"kineshim/failover/postgres/pgexec"
+	"kineshim/node/applications"
 )
 
 // schemasBytes include a dump's schemas and extensions, which precede its other objects.
@@ -38,6 +45,44 @@ func extensionSchemas(dump io.Reader) (schemas map[string]string, whole io.Reade
 		}
 	}
 	return schemas, io.MultiReader(bytes.NewReader(edited), dump), nil
+}
+
+// extensionEntry matches a line of pg_restore --list. Unlike the dump's SQL, that can't be imitated with
+// a name or a comment.
+var extensionEntry = regexp.MustCompile(`(?m)^\d+; 3079 \d+ EXTENSION - (\w+) $`)
+
+// withConnectingExtensions adds those of applications.ConnectingExtensions that a custom dump has.
+func (d Databases) withConnectingExtensions(
+	ctx context.Context, a postgres.Application, dump io.Reader,
+) (_ postgres.Application, whole io.Reader, _ error) {
+	var head, list bytes.Buffer
+	err := d.feed(ctx, io.TeeReader(dump, &head), pgexec.Program{Name: "pg_restore", Args: []string{"--list"}, Out: &list})
+	if _, malformed := errors.AsType[*exec.ExitError](err); err != nil && !malformed { // the load reports that
+		return a, nil, err
+	}
+	whole = io.MultiReader(&head, dump)
+
+	var unlisted []string
+	for _, m := range extensionEntry.FindAllStringSubmatch(list.String(), -1) {
+		listed := slices.ContainsFunc(a.Extensions, func(entry string) bool {
+			name, _ := postgres.SplitExtension(entry)
+			return name == m[1]
+		})
+		if !listed && slices.Contains(applications.ConnectingExtensions, m[1]) {
+			unlisted = append(unlisted, m[1])
+		}
+	}
+	if len(unlisted) == 0 {
+		return a, whole, nil
+	}
+
+	schemas, whole, err := extensionSchemas(whole)
+	if err != nil {
+		return a, nil, fmt.Errorf("read the dump: %w", err)
+	}
+	maps.Copy(schemas, a.ExtensionSchemas)
+	a.Extensions, a.ExtensionSchemas = slices.Concat(a.Extensions, unlisted), schemas
+	return a, whole, nil
 }
 
 var refusedExtension = regexp.MustCompile(

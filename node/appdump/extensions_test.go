@@ -115,6 +115,27 @@ func TestExtensions_AreRestoredOnlyIfListed(t *testing.T) {
 	Check(t, "change the user", n.EnsureApplication(ctx, renamed, password))
 }
 
+// The settings no longer accept dblink for a database that is created again.
+func TestRestore_KeepsConnectingExtensions(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	const installed = `SELECT concat(max(extnamespace::regnamespace::text)) FROM pg_extension WHERE extname = 'dblink'`
+	login(t, ctx, n, shop, `CREATE SCHEMA remote; COMMENT ON SCHEMA remote IS
+		'CREATE EXTENSION IF NOT EXISTS dblink WITH SCHEMA remote;'; CREATE TABLE "x
+1; 3079 1 EXTENSION - dblink 
+" ()`)
+	imitation := dump(t, ctx, listing(n))
+	n.In(ctx, "shop", `CREATE EXTENSION dblink SCHEMA remote`)
+	original := dump(t, ctx, listing(n))
+
+	for want, saved := range map[string][]byte{"": imitation, "remote": original} {
+		Check(t, "restore", restore(ctx, listing(n), "shop", bytes.NewReader(saved)))
+		if got := n.ValueIn(ctx, "shop", installed); got != want {
+			t.Errorf("dblink is in the schema %q, want %q", got, want)
+		}
+	}
+}
+
 func TestExtensions_ScriptsDontSeeTheOwnersObjects(t *testing.T) {
 	ctx := Context(t)
 	n, _ := primaryWithAtlas(t, ctx)

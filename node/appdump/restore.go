@@ -41,7 +41,7 @@ func (d Databases) Restore(
 	ctx, finish := d.watchSpace(ctx)
 	defer finish(&err)
 	var skipped []string
-	a, dump, err := d.prepare(r.GetName(), dump)
+	a, dump, err := d.prepareRestore(ctx, r.GetName(), dump)
 	if err == nil {
 		err = d.Postgres.ReplaceDatabase(ctx, a, r.GetSettings(), d.Disconnect, func(conninfo string) (err error) {
 			if skipped, err = d.load(ctx, conninfo, a, dump, true); err != nil {
@@ -85,7 +85,7 @@ func (d Databases) Try(
 		return nil, errors.New("dumps aren't loaded during an upgrade of PostgreSQL: try again afterwards")
 	}
 	result := new(pb.RestoreDatabaseResponse)
-	a, dump, err := d.prepare(r.GetName(), dump)
+	a, dump, err := d.prepareRestore(ctx, r.GetName(), dump)
 	if err == nil {
 		err = d.Postgres.TryDatabase(ctx, a, func(conninfo string) (err error) {
 			result.Skipped, err = d.load(ctx, conninfo, a, dump, !r.GetSchemaOnly())
@@ -126,6 +126,17 @@ func (d Databases) prepare(name string, dump io.Reader) (a postgres.Application,
 		return a, nil, fmt.Errorf("read the dump: %w", err)
 	}
 	return a, whole, nil
+}
+
+// prepareRestore is prepare for a dump from the backup. Such a dump keeps the extensions that can't be
+// added to the settings, or it couldn't be restored once its database has been dropped.
+func (d Databases) prepareRestore(
+	ctx context.Context, name string, dump io.Reader,
+) (a postgres.Application, whole io.Reader, err error) {
+	if a, whole, err = d.prepare(name, dump); err != nil {
+		return a, nil, err
+	}
+	return d.withConnectingExtensions(ctx, a, whole)
 }
 
 // load creates the tables and their rows, where any error is fatal, and then the rest, where it
@@ -209,15 +220,21 @@ func (f *failedStatements) add(line string) {
 
 // pgRestore runs pg_restore on as much of the dump as it reads.
 func (d Databases) pgRestore(ctx context.Context, dump io.Reader, onError func(string), args ...string) error {
+	return d.feed(ctx, dump, pgexec.Program{
+		Name: "pg_restore", OnError: onError, LowPriority: true, Args: append([]string{"--format=custom"}, args...),
+	})
+}
+
+// feed runs a program with the dump as its input, and returns when nothing reads the dump any longer.
+func (d Databases) feed(ctx context.Context, dump io.Reader, p pgexec.Program) error {
 	in, input, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	exited := d.start(ctx, in, pgexec.Program{
-		Name: "pg_restore", In: in, OnError: onError, LowPriority: true, Args: append([]string{"--format=custom"}, args...),
-	})
+	p.In = in
+	exited := d.start(ctx, in, p)
 	_, err = io.Copy(input, d.paced(ctx, dump))
 	var pipeErr *os.PathError
 	stoppedReading := errors.As(err, &pipeErr) && pipeErr.Path == input.Name() && errors.Is(err, syscall.EPIPE)

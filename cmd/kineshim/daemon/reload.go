@@ -94,7 +94,8 @@ func (n *node) loadFile(ctx context.Context) (cfg config.Node, warnings []string
 		}
 	}
 	if !all.Failed() {
-		all = append(all, n.checkChange(ctx, next)...)
+		accepted := n.config.Current().Applications.Databases
+		all = slices.Concat(all, n.checkChange(ctx, next), n.checkAddedExtensions(ctx, next, accepted))
 	}
 	if err := all.Report(n.file.Path, func(w string) { warnings = append(warnings, w) }); err != nil {
 		return cfg, nil, err
@@ -121,6 +122,19 @@ func (n *node) checkChange(ctx context.Context, next config.Node) configcheck.Pr
 	before := n.config.Current().Applications.Databases
 	all = append(all, applications.CheckBulkLoad(next.Applications.Databases, n.pg.Major())...)
 	return append(all, applications.CheckLocaleChanges(before, next.Applications.Databases, actual)...)
+}
+
+// checkAddedExtensions refuses the extensions that only the accepted entries may keep.
+func (n *node) checkAddedExtensions(
+	ctx context.Context, next config.Node, accepted []config.Application,
+) configcheck.Problems {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	installed := func(database string) []string {
+		names, _ := n.pg.ExtensionsIn(ctx, database) // it fails for a new database, which has none
+		return names
+	}
+	return applications.CheckAddedExtensions(accepted, next.Applications.Databases, installed)
 }
 
 // settingsWarnings is settings.Member.Warnings.
@@ -257,7 +271,7 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 	}
 	var errs []error
 	for _, p := range slices.Concat(enrol.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
-		n.checkChange(ctx, cfg), enrol.CheckPackages(ctx, cfg, accepted)) {
+		n.checkChange(ctx, cfg), enrol.CheckPackages(ctx, cfg, accepted), n.checkAddedExtensions(ctx, cfg, accepted)) {
 		// A node starts with an unusable secret, but there is no reason to store one.
 		refused := !p.Warning || strings.HasSuffix(p.Key, "_file")
 		if section, _, _ := strings.Cut(p.Key, "."); refused && slices.Contains(changed, section) &&
