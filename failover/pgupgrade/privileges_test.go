@@ -114,7 +114,7 @@ func TestSuccessor_RunsApplicationsCodeAsItsOwner(t *testing.T) {
 	on(t, ctx, owner, restrictedTables)
 
 	// Version 15 has added privileges on parameters.
-	grantsParameters := p.Major() >= 15 && !strings.Contains(toBin, "/14/")
+	grantsParameters := p.Major() >= 15
 	if grantsParameters {
 		sql(t, ctx, p.Server, "postgres", `GRANT SET ON PARAMETER session_replication_role TO shop_user`)
 	}

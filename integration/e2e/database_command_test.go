@@ -123,6 +123,7 @@ func TestDatabaseCommand_CreateListDrop(t *testing.T) {
 		"create my-shop --user x": "belongs to the user clerk", "create my-shop --locale C": "database drop my-shop",
 		"create x --connections -1": "at least 1", "create x --listen 5432x": "listen", "psql x": "not configured",
 		"drop kubernetes --yes": "no database", "drop postgres --yes": "no database", "drop logs": "confirmation required",
+		"create my-shop --extension dblink":                                        "dblink is not supported",
 		"create x --secret a/b --kubeconfig " + filepath.Join(t.TempDir(), "none"): "nothing was changed",
 	} {
 		standby.run(line, "", 1, why)
