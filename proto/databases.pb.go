@@ -235,9 +235,10 @@ type DatabaseLogin struct {
 	Password      []byte                 `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"` // empty: only its verifier is known
 	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
 	Port          string                 `protobuf:"bytes,5,opt,name=port,proto3" json:"port,omitempty"`
-	Tls           bool                   `protobuf:"varint,6,opt,name=tls,proto3" json:"tls,omitempty"`
+	Tls           bool                   `protobuf:"varint,6,opt,name=tls,proto3" json:"tls,omitempty"` // the server has the operator's certificate
 	Notes         []string               `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
 	AllowBulkLoad bool                   `protobuf:"varint,8,opt,name=allow_bulk_load,json=allowBulkLoad,proto3" json:"allow_bulk_load,omitempty"` // of this database's entry
+	AutomaticTls  bool                   `protobuf:"varint,9,opt,name=automatic_tls,json=automaticTls,proto3" json:"automatic_tls,omitempty"`      // the server has a self-signed one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +325,13 @@ func (x *DatabaseLogin) GetNotes() []string {
 func (x *DatabaseLogin) GetAllowBulkLoad() bool {
 	if x != nil {
 		return x.AllowBulkLoad
+	}
+	return false
+}
+
+func (x *DatabaseLogin) GetAutomaticTls() bool {
+	if x != nil {
+		return x.AutomaticTls
 	}
 	return false
 }
@@ -606,7 +614,7 @@ const file_databases_proto_rawDesc = "" +
 	"\x06listen\x18\a \x01(\tR\x06listen\x12!\n" +
 	"\fnew_password\x18\b \x01(\bR\vnewPassword\x12+\n" +
 	"\x0fallow_bulk_load\x18\t \x01(\bH\x00R\rallowBulkLoad\x88\x01\x01B\x12\n" +
-	"\x10_allow_bulk_load\"\xcb\x01\n" +
+	"\x10_allow_bulk_load\"\xf0\x01\n" +
 	"\rDatabaseLogin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1a\n" +
@@ -615,7 +623,8 @@ const file_databases_proto_rawDesc = "" +
 	"\x04port\x18\x05 \x01(\tR\x04port\x12\x10\n" +
 	"\x03tls\x18\x06 \x01(\bR\x03tls\x12\x14\n" +
 	"\x05notes\x18\a \x03(\tR\x05notes\x12&\n" +
-	"\x0fallow_bulk_load\x18\b \x01(\bR\rallowBulkLoad\"\x16\n" +
+	"\x0fallow_bulk_load\x18\b \x01(\bR\rallowBulkLoad\x12#\n" +
+	"\rautomatic_tls\x18\t \x01(\bR\fautomaticTls\"\x16\n" +
 	"\x14ListDatabasesRequest\"P\n" +
 	"\x15ListDatabasesResponse\x127\n" +
 	"\tdatabases\x18\x01 \x03(\v2\x19.kineshim.v1.DatabaseInfoR\tdatabases\"\xfb\x01\n" +

@@ -34,7 +34,7 @@ func startDatabaseCLI(t *testing.T) (r *rig, primary, standby databaseCLI) {
 	r, _ = ownCluster(t, func(o *cluster.Options) {
 		o.Extra = map[string]string{}
 		for _, node := range cluster.DataNodes {
-			o.Extra[node] = fmt.Sprintf("applications: {listen: ['127.0.0.1:%d'], accept_plain_text: true, "+
+			o.Extra[node] = fmt.Sprintf("applications: {listen: ['127.0.0.1:%d'], "+
 				"databases: [{name: legacy, password_file: %s}]}\n", testenv.Port(t), password)
 		}
 	})

@@ -33,7 +33,7 @@ const (
 var Rows = slices.SortedFunc(slices.Values(slices.Concat(processRows, networkRows, vipRows, lanRows, diskRows,
 	clockRows, identityRows, dataRows, lossRows, timingRows, aloneRows, packageRows, slowRows, renewalRows, spaceRows,
 	restartRows, armedRows, applicationRows, addressRows, bulkRows, remoteRows, unreachableRows, uplinkRows,
-	shutdownRows, copyRows)), byNumber)
+	shutdownRows, copyRows, applicationTLSRows)), byNumber)
 
 // byNumber orders rows by their number, then by their letter.
 func byNumber(a, b Row) int {
@@ -105,6 +105,7 @@ var ownClusters = map[string]Change{
 	"98e": withRemoteWitness,
 	"98f": withRemoteWitness,
 	"98g": withRemoteWitness,
+	"99a": Settings(""), // it changes the cluster settings
 }
 
 // onLargeDisks are those of ownClusters that need Options.largeDisks.

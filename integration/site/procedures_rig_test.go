@@ -38,7 +38,7 @@ func (s *Site) buildCustom() {
 
 	Wait(s.Node1.equip(), s.Node2.equip())
 	s.Node1.Run("shimctl backup setup /mnt/nas/kineshim")
-	s.Node1.Run("shimctl database create wiki --accept-plain-text --secret default/wiki-db")
+	s.Node1.Run("shimctl database create wiki --secret default/wiki-db")
 	s.Node1.Until(inWiki("CREATE TABLE pages AS SELECT 1 AS n"))
 }
 

@@ -34,7 +34,7 @@ alarms:
 END
 kineshim --config kineshim.yaml --check
 systemctl restart kineshim; shimctl wait; shimctl promote node1
-shimctl config set <<<"applications: {listen: ['127.0.0.1:5555'], accept_plain_text: true,
+shimctl config set <<<"applications: {listen: ['127.0.0.1:5555'],
   databases: [{name: wiki, user: wiki, password_file: $PWD/database}]}"`
 
 func TestReport_HasNoSecretsOrValues(t *testing.T) {

@@ -57,7 +57,7 @@ func TestDatabases_FailoverEndsWaitingSessions(t *testing.T) {
 
 	s := NewFrom(t, K3s)
 	s.PowerOn(s.Spare)
-	s.Node1.Run("shimctl database create jobs --connections 40 --accept-plain-text --secret default/jobs-db")
+	s.Node1.Run("shimctl database create jobs --connections 40 --secret default/jobs-db")
 	uri := s.Node1.until("k3s kubectl get secret jobs-db -o jsonpath={.data.uri} | base64 -d")
 	s.makePrimary(s.Node1)
 

@@ -19,12 +19,14 @@ type Applications struct {
 	Port int `yaml:"port,omitempty"`
 	// Listen are additional addresses, host:port.
 	Listen []string `yaml:"listen,omitempty"`
-	// CertFile and KeyFile are the server's certificate; "": there is no TLS.
+	// CertFile and KeyFile are the server's certificate; "": see AutomaticTLS.
 	CertFile string `yaml:"cert_file,omitempty"`
 	KeyFile  string `yaml:"key_file,omitempty"`
 	// AcceptPlainText confirms that queries and results may be readable on the network. Passwords
 	// aren't, because of SCRAM.
 	AcceptPlainText bool `yaml:"accept_plain_text,omitempty"`
+	// PlainTextFrom are the networks that need no TLS under AutomaticTLS, besides the cluster's own.
+	PlainTextFrom []string `yaml:"plain_text_from,omitempty"`
 	// From are the networks from which applications may connect; empty: all.
 	From []string `yaml:"from,omitempty"`
 	// Databases are created if they don't exist. A database that is removed from the list is kept,
@@ -69,13 +71,27 @@ const (
 
 // Enabled reports whether any key is set.
 func (a Applications) Enabled() bool {
-	return a.Port != 0 || len(a.Listen)+len(a.Databases)+len(a.From) > 0 || a.AcceptPlainText || a.TLS() != ClientTLS{}
+	hasList := len(a.Listen)+len(a.Databases)+len(a.From)+len(a.PlainTextFrom) > 0
+	return a.Port != 0 || hasList || a.AcceptPlainText || a.TLS() != ClientTLS{}
+}
+
+// AutomaticTLS reports whether each server offers TLS with a key of its own, and admits plain text only
+// from the cluster's machines and pods.
+func (a Applications) AutomaticTLS() bool {
+	return a.Enabled() && !a.AcceptPlainText && !a.TLS().Enabled()
 }
 
 // Networks parses From.
-func (a Applications) Networks() ([]netip.Prefix, error) {
+func (a Applications) Networks() ([]netip.Prefix, error) { return parseNetworks(a.From) }
+
+// PlainTextNetworks parses PlainTextFrom.
+func (a Applications) PlainTextNetworks() ([]netip.Prefix, error) {
+	return parseNetworks(a.PlainTextFrom)
+}
+
+func parseNetworks(all []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
-	for _, s := range a.From {
+	for _, s := range all {
 		p, err := netip.ParsePrefix(s)
 		if err != nil {
 			return nil, fmt.Errorf("%q is not a network such as 192.168.1.0/24", s)
@@ -128,9 +144,11 @@ func (m *fieldErrors) applications(n *Node) {
 		m.add("applications.from", "%v", err)
 	}
 	m.tls("applications", a.TLS())
-	if !a.AcceptPlainText && !a.TLS().Enabled() {
-		m.add("applications.accept_plain_text", "TLS is not configured, so queries and results (but not passwords) "+
-			"can be read on the network. Set cert_file and key_file, or set this to true to accept the risk")
+	if _, err := a.PlainTextNetworks(); err != nil {
+		m.add("applications.plain_text_from", "%v", err)
+	}
+	if len(a.PlainTextFrom) > 0 && !a.AutomaticTLS() {
+		m.add("applications.plain_text_from", "has no effect with cert_file or accept_plain_text: remove it")
 	}
 	m.databases(n)
 }

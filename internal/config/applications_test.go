@@ -45,8 +45,10 @@ func TestApplications_RejectsInvalidSettings(t *testing.T) {
 			"}": "applications: neither port nor listen",
 		"{listen: [\"x\"], accept_plain_text: true, " + db +
 			"}": `applications.listen.0: "x" is not host:port`,
-		"{listen: [\":5432\"], " + db +
-			"}": "applications.accept_plain_text: TLS is not configured",
+		"{listen: [\":5432\"], plain_text_from: [here], " + db +
+			"}": `applications.plain_text_from: "here" is not a network`,
+		"{listen: [\":5432\"], plain_text_from: [192.0.2.0/24], accept_plain_text: true, " + db +
+			"}": "applications.plain_text_from: has no effect",
 		"{listen: [\":5432\"], cert_file: /c, " + db +
 			"}": "applications.cert_file: cert_file and key_file must be set together",
 		"{listen: [\":5432\"], cert_file: c, key_file: /k, " + db +

@@ -24,6 +24,7 @@ import (
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
+	"kineshim/node/applications/plaintext"
 	"kineshim/node/applications/sortorder"
 	"kineshim/node/ports"
 	"kineshim/node/vips"
@@ -42,7 +43,7 @@ type Server struct {
 	Config   config.Node
 	Gate     *gate.Gate
 	Postgres *pgserver.Server
-	TLS      *tlsfiles.Source // nil: plain text
+	TLS      *tlsfiles.Source // nil: there is no cert_file
 	Hosts    *hostcache.Cache
 	VIPs     *vips.Set
 	Limits   *ports.Limits
@@ -51,6 +52,8 @@ type Server struct {
 
 	// RecordEvent adds an action to the history.
 	RecordEvent func(code health.Code, summary string)
+	// PlainText is only used with automatic TLS.
+	PlainText *plaintext.Policy
 
 	// pacer, space and shared are nil if there are no applications.
 	pacer  *pacer
@@ -122,8 +125,8 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 		MaxConnections: config.AppsConnecting, Log: s.Log,
 		Socket: s.Postgres.SocketPath(), Committed: s.Postgres.AwaitCommitted,
 	}
-	if s.TLS != nil {
-		cfg.TLS, cfg.NoPlainText = s.TLS.ServerConfig(), !apps.AcceptPlainText
+	if err := s.configureTLS(&cfg); err != nil {
+		return nil, err
 	}
 	var r *pgproxy.Relay
 	s.pacer = newPacer(func(ctx context.Context) (replication.Backlog, error) {

@@ -94,6 +94,9 @@ func CheckLocaleChanges(
 
 // NewestForm returns what needs the latest format in the applications; the zero value if all releases read them.
 func NewestForm(cfg config.Node) settings.Form {
+	if cfg.Applications.AutomaticTLS() {
+		return settings.Form{Name: "automatic TLS (which --accept-plain-text turns off)", Format: settings.Format080}
+	}
 	if slices.ContainsFunc(cfg.Applications.Databases, func(d config.Application) bool { return d.AllowBulkLoad }) {
 		return settings.Form{Name: "allow_bulk_load", Format: settings.Format080}
 	}

@@ -48,6 +48,7 @@ func (p *Primary) create(
 		return nil, err
 	}
 
+	hadAutomaticTLS := p.Current().Applications.AutomaticTLS()
 	var previous []string
 	notes, members, err := p.edit(ctx, func(s *section) error {
 		previous = extensionsOf(s.Databases, r.Name)
@@ -55,6 +56,10 @@ func (p *Primary) create(
 	})
 	if err != nil {
 		return nil, err
+	}
+	if hadAutomaticTLS && r.AcceptPlainText {
+		notes = append(notes, "Warning: --accept-plain-text has turned TLS off for all databases. "+
+			"To turn it on again, remove accept_plain_text with shimctl config edit.")
 	}
 	if before.GetExists() {
 		notes = append(notes, "The database already existed, and keeps its data.")
@@ -105,10 +110,9 @@ func (p *Primary) await(ctx context.Context, name string) error {
 
 // setAccess sets how applications connect.
 func (s *section) setAccess(r *pb.CreateDatabaseRequest, hasVIP bool) error {
-	s.AcceptPlainText = s.AcceptPlainText || r.AcceptPlainText
-	if !s.AcceptPlainText && !s.TLS().Enabled() {
-		return errors.New("without a certificate, queries and results (but not passwords) can be read on the network. " +
-			"Add --accept-plain-text, or first set applications.cert_file and key_file with shimctl config edit")
+	if r.AcceptPlainText {
+		s.AcceptPlainText = true
+		s.PlainTextFrom = nil
 	}
 	if r.Listen != "" && !slices.Contains(s.Listen, r.Listen) {
 		s.Listen = append(slices.Clip(s.Listen), r.Listen)

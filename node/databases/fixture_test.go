@@ -119,7 +119,7 @@ func (f *fixture) apply(context.Context) {
 // create returns the user's password.
 func (f *fixture) create(r *pb.CreateDatabaseRequest) string {
 	f.t.Helper()
-	r.AcceptPlainText, r.Listen = true, listen
+	r.Listen = listen
 	login, err := f.Create(f.ctx, r)
 	pgfixture.Check(f.t, "create "+r.Name, err)
 	return string(login.Password)

@@ -23,8 +23,10 @@ func (p *Primary) Login(_ context.Context, r *pb.DatabaseRequest) (*pb.DatabaseL
 	if err != nil {
 		return nil, fmt.Errorf("read the password: %w", err)
 	}
-	login := &pb.DatabaseLogin{Name: entry.Name, User: entry.User, Tls: cfg.Applications.TLS().Enabled()}
-	login.AllowBulkLoad = entry.AllowBulkLoad
+	login := &pb.DatabaseLogin{
+		Name: entry.Name, User: entry.User, AllowBulkLoad: entry.AllowBulkLoad,
+		Tls: cfg.Applications.TLS().Enabled(), AutomaticTls: cfg.Applications.AutomaticTLS(),
+	}
 	if !postgres.IsVerifier(password) {
 		login.Password = []byte(password)
 	}

@@ -61,13 +61,12 @@ func TestDrop_KeepsUserUntilItsLastDatabase(t *testing.T) {
 func TestCreate_RefusalChangesNothing(t *testing.T) {
 	f := newFixture(t)
 	for reason, r := range map[string]*pb.CreateDatabaseRequest{
-		"--accept-plain-text": {Name: "shop", Listen: listen},
-		"--listen":            {Name: "shop", AcceptPlainText: true},
-		`"kubernetes"`:        {Name: postgres.Database, User: "clerk", AcceptPlainText: true, Listen: listen},
-		`"kine"`:              {Name: "shop", User: postgres.KineRole, AcceptPlainText: true, Listen: listen},
-		`"o'neil"`:            {Name: "shop", User: "o'neil", AcceptPlainText: true, Listen: listen},
-		".connections":        {Name: "shop", Connections: -1, AcceptPlainText: true, Listen: listen},
-		"applications.listen": {Name: "shop", AcceptPlainText: true, Listen: "5432"},
+		"--listen":            {Name: "shop"},
+		`"kubernetes"`:        {Name: postgres.Database, User: "clerk", Listen: listen},
+		`"kine"`:              {Name: "shop", User: postgres.KineRole, Listen: listen},
+		`"o'neil"`:            {Name: "shop", User: "o'neil", Listen: listen},
+		".connections":        {Name: "shop", Connections: -1, Listen: listen},
+		"applications.listen": {Name: "shop", Listen: "5432"},
 	} {
 		_, err := f.Create(f.ctx, r)
 		expectError(t, err, reason)

@@ -103,7 +103,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 			Server: n.pg, New: n.newPostgresSuccessor, DataDir: n.cfg.DataDir, PostgresDir: n.pc.DataDir,
 		},
 		Peer: pb.NewPeerClient(peer), PeerLink: peer, PeerAddress: n.cfg.Members[n.cfg.Other()].Peer,
-		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: n.certs.Advice,
+		ClientURLs: n.cfg.ClientURLs(), ClientAdvice: n.certs.Advice, Addresses: n.listedAddresses,
 		Ports: n.unservedPorts, CollationChanged: func() bool { return n.collationCondition().Fails() },
 		VIPs: n.vips.States, VIPConnections: n.vips.Connections, Heartbeat: n.liveness.AgentAlive, Log: n.log,
 	})

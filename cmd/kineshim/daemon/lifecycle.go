@@ -72,6 +72,7 @@ func (n *node) start(ctx context.Context) error {
 		return err
 	}
 	return g.Start(ctx,
+		g.Worker(n.listAddresses),
 		n.startReplacements,
 		n.startServers,
 		n.addReloadableParts,
@@ -200,6 +201,7 @@ func (n *node) startApplications(context.Context) (stop func() error, err error)
 		RecordEvent: n.alarms.RecordEvent,
 		Config:      cfg, Gate: n.agent.Gate, Postgres: n.pg, TLS: awaitApplicationTLS(cfg, n.log),
 		Hosts: n.hosts, VIPs: n.vips, Limits: n.limits, Machines: machines{n}, Log: n.log,
+		PlainText: n.plainTextPolicy(),
 	}
 	if stop, err = server.Start(n.group); err != nil {
 		server = nil

@@ -237,6 +237,7 @@ type node struct {
 	// applications and balancer are replaced when their configuration changes.
 	applications atomic.Pointer[applications.Server]
 	packages     *applications.Packages
+	addresses    atomic.Pointer[[]string] // see listAddresses
 	balancer     atomic.Pointer[apibalancer.Balancer]
 	stopping     atomic.Bool
 }

@@ -28,7 +28,7 @@ func newCreate(a *command.App) *cobra.Command {
 		Long: `create adds a database to the cluster settings, with a generated password. Run it again to print the
 password, add extensions or write another Secret. A user that exists keeps its password. The JSON
 and the Secret have CloudNativePG's keys.`,
-		Example: `  sudo shimctl database create shop --accept-plain-text --secret default/shop-app`,
+		Example: `  sudo shimctl database create shop --secret default/shop-app`,
 		RunE: withSession(a, func(ctx context.Context, s session, args []string) error {
 			r.Name = args[0]
 			return s.create(ctx, &r, &target)
@@ -44,7 +44,8 @@ and the Secret have CloudNativePG's keys.`,
 	f.StringVar(&r.Locale, "locale", "", "a `locale` that both servers have, such as C or de_DE.UTF-8")
 	f.StringSliceVar(&r.Extensions, "extension", nil, "create the extension with this `name`; can be repeated")
 	f.Int32Var(&r.Connections, "connections", 0, "limit the connections to this `number` (default 20)")
-	f.BoolVar(&r.AcceptPlainText, "accept-plain-text", false, "allow connections without TLS, to all databases")
+	f.BoolVar(&r.AcceptPlainText, "accept-plain-text", false,
+		"allow plain text from anywhere, and turn automatic TLS off, for all databases")
 	f.StringVar(&r.Listen, "listen", "", "serve all databases at `host:port` (default: the virtual addresses, 5432)")
 	f.BoolVar(&allowBulkLoad, "allow-bulk-load", false, "let the user turn off foreign keys for a session; =false revokes")
 	f.BoolVar(&r.NewPassword, "new-password", false, "replace the user's password, for all its databases")
@@ -74,7 +75,7 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	}
 	s.note(login.Notes...)
 	defer s.noteRestart(ctx)
-	if r.NewPassword {
+	if r.NewPassword || r.AcceptPlainText {
 		defer ReportOutdatedSecrets(ctx, s.node, s.Stderr)
 	}
 	if r.GetAllowBulkLoad() && !login.AllowBulkLoad {
@@ -124,10 +125,15 @@ func (s session) noteRestart(ctx context.Context) {
 func credentials(l *proto.DatabaseLogin) map[string]string {
 	password := string(l.Password)
 	uri := url.URL{Scheme: "postgresql", Host: net.JoinHostPort(l.Host, l.Port), Path: l.Name}
-	jdbc := "jdbc:" + uri.String() + "?" +
-		url.Values{"user": {l.User}, "password": {password}, "sslmode": {sslMode(l)}}.Encode()
+	jdbcQuery := url.Values{"user": {l.User}, "password": {password}}
+	jdbc := "jdbc:" + uri.String() + "?"
+	if mode := sslMode(l); mode != "" {
+		jdbcQuery.Set("sslmode", mode)
+		uri.RawQuery = "sslmode=" + mode
+	}
+	jdbc += jdbcQuery.Encode()
 	uri.User = url.UserPassword(l.User, password)
-	uri.RawQuery = "sslmode=" + sslMode(l)
+
 	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace
 	return map[string]string{
 		"username": l.User, "user": l.User, "password": password, "host": l.Host, "port": l.Port, "dbname": l.Name,
@@ -136,9 +142,13 @@ func credentials(l *proto.DatabaseLogin) map[string]string {
 	}
 }
 
-// sslMode is always stated, because the drivers' defaults differ.
+// sslMode is "" with automatic TLS: most drivers then encrypt, and node-postgres, which would verify the
+// certificate in any mode but disable, still connects.
 func sslMode(l *proto.DatabaseLogin) string {
-	if l.Tls {
+	switch {
+	case l.AutomaticTls:
+		return ""
+	case l.Tls:
 		return "require"
 	}
 	return "disable"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"strings"
 	"time"
 
@@ -26,14 +27,14 @@ import (
 const secretsTimeout = 15 * time.Second
 
 // ReportOutdatedSecrets prints a command for each Secret from create whose database has another
-// address or password now.
+// address, password or sslmode now.
 func ReportOutdatedSecrets(ctx context.Context, n *client.Node, out io.Writer) {
 	ctx, cancel := context.WithTimeout(ctx, secretsTimeout)
 	defer cancel()
 
 	commands, err := secretUpdates(ctx, n)
 	if commands != "" {
-		fmt.Fprint(out, "These Secrets have a database's old address or password. While k3s is running, "+
+		fmt.Fprint(out, "These Secrets have a database's old address, password or sslmode. While k3s is running, "+
 			"update them,\nwhich changes no database. Then restart the pods that use them.\n", commands)
 	}
 	if err != nil {
@@ -76,7 +77,7 @@ func secretUpdates(ctx context.Context, n *client.Node) (commands string, err er
 
 		// Login has no password if only a hash is stored.
 		oldPassword := len(login.Password) > 0 && !bytes.Equal(s.Data["password"], login.Password)
-		if oldPassword || hasOldAddress(s, login, virtual) {
+		if oldPassword || hasOldAddress(s, login, virtual) || hasOldSSLMode(s, login) {
 			commands += fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", d.Name, s.Namespace, s.Name)
 		}
 	}
@@ -92,6 +93,18 @@ func hasOldAddress(s core.Secret, login *proto.DatabaseLogin, virtual map[string
 	}
 	sameServer := host == login.Host || (virtual[host] && virtual[login.Host])
 	return !sameServer || port != login.Port
+}
+
+// hasOldSSLMode reports a Secret from before accept_plain_text was set or removed. Other modes may be the
+// operator's choice.
+func hasOldSSLMode(s core.Secret, login *proto.DatabaseLogin) bool {
+	uri, err := url.Parse(string(s.Data["uri"]))
+	if err != nil || uri.Scheme == "" {
+		return false
+	}
+
+	have, want := uri.Query().Get("sslmode"), sslMode(login)
+	return (have == "disable" && want == "") || (have == "" && want == "disable")
 }
 
 // virtualAddresses asks the node again, because the command may have changed them since it connected.

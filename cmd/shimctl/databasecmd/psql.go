@@ -1,6 +1,7 @@
 package databasecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,6 +69,6 @@ func findProgram(name string) (string, error) {
 func loginEnvironment(l *proto.DatabaseLogin) []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") })
 	return append(env, "PGHOST="+l.Host, "PGPORT="+l.Port, "PGDATABASE="+l.Name, "PGUSER="+l.User,
-		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+sslMode(l), "PGCONNECT_TIMEOUT=10",
+		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+cmp.Or(sslMode(l), "prefer"), "PGCONNECT_TIMEOUT=10",
 		"PGAPPNAME="+pgproxy.Maintenance)
 }

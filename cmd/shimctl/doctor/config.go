@@ -128,6 +128,7 @@ func (n *node) checkConfig(path string, files access.Files) []finding.Finding {
 	n.checkConfigFile(&f, path, files)
 	n.checkNamedFiles(&f, files)
 	n.checkClients(&f)
+	n.checkApplicationTLS(&f)
 	n.checkDataDir(&f, files)
 	return f.All
 }

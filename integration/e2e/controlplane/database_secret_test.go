@@ -57,9 +57,8 @@ func TestDatabaseCreate_WritesOnlyItsOwnSecret(t *testing.T) {
 
 	create("shop --secret app", 2, "NAMESPACE/NAME")
 	create("shop --secret none/app", 1, "kubectl create namespace none")
-	create("shop", 1, "--accept-plain-text")
-	create("shop --accept-plain-text", 1, "--listen")
-	create(fmt.Sprintf("shop --accept-plain-text --listen 127.0.0.1:%d --secret default/app", testenv.Port(t)), 0, "Wrote")
+	create("shop", 1, "--listen")
+	create(fmt.Sprintf("shop --listen 127.0.0.1:%d --secret default/app", testenv.Port(t)), 0, "Wrote")
 	create("shop --secret default/app", 0, workingURI(11))
 	patch(`{"stringData": {"extra": "kept"}}`)
 	create("shop --secret default/app --new-password", 0, "Wrote")
