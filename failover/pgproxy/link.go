@@ -232,6 +232,7 @@ func (l *link) admitted(packet []byte) bool {
 // encrypt does the TLS handshake with the client, and returns the reader to use from then on; nil:
 // it failed.
 func (l *link) encrypt(ctx context.Context, conn net.Conn, offered *tls.Config) *bufio.Reader {
+	l.allowSlowHandshake()
 	records := &corked{Conn: conn}
 	c := tls.Server(records, namingProtocol(offered))
 	if err := c.HandshakeContext(ctx); err != nil {
