@@ -88,9 +88,9 @@ func (d Databases) withConnectingExtensions(
 var refusedExtension = regexp.MustCompile(
 	`(?:create extension "|Command was: CREATE EXTENSION IF NOT EXISTS "?)([\w-]+)`)
 
-// explainExtension adds the remedy to the error of a load that couldn't create an extension, or turn off
+// explainRefusal adds the remedy to the error of a load that couldn't create an extension, or turn off
 // foreign keys.
-func explainExtension(err error, database string) error {
+func explainRefusal(err error, database string) error {
 	if strings.Contains(fmt.Sprint(err), `permission denied to set parameter "session_replication_role"`) {
 		return fmt.Errorf("%w. Allow that, and try again: shimctl database create %s --allow-bulk-load", err, database)
 	}

@@ -53,7 +53,7 @@ func (d Databases) Import(
 	err = d.Postgres.ReplaceDatabase(ctx, a, nil, d.Disconnect, func(conninfo string) error {
 		loaded, err := loadScript(ctx, conninfo+" role="+a.User, d.paced(ctx, script), r.Source)
 		if err != nil {
-			return fmt.Errorf("nothing was changed: %w", explainExtension(err, r.Name))
+			return fmt.Errorf("nothing was changed: %w", explainRefusal(err, r.Name))
 		}
 
 		notes = loaded.Notes

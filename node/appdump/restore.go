@@ -159,7 +159,7 @@ func (d Databases) load(
 		first = append(first, "--section=data")
 	}
 	if err := d.pgRestore(ctx, io.MultiReader(bytes.NewReader(contents.Bytes()), dump), nil, first...); err != nil {
-		return nil, explainExtension(err, a.Database)
+		return nil, explainRefusal(err, a.Database)
 	}
 	if rows { // a reader may report a failed authentication only at its end
 		if _, err := io.Copy(io.Discard, dump); err != nil {
