@@ -234,7 +234,9 @@ func TestKeeper_DuplicateKeysAdmitSessionsWithAnAlarm(t *testing.T) {
 		t.Errorf("sessions were closed %d times; want only for the first attempt", n)
 	}
 
-	s.In(s.ctx, "shop", `DELETE FROM public.names WHERE id > 800`)
+	// This is the manual's search for duplicates.
+	s.In(s.ctx, "shop", `SET enable_indexscan = off; SET enable_bitmapscan = off; DELETE FROM public.names
+		WHERE id > 800 AND name IN (SELECT name FROM public.names GROUP BY name HAVING count(*) > 1)`)
 	s.start()
 	s.awaitRebuilt()
 }
