@@ -25,10 +25,15 @@ type load struct {
 // startLoad starts a load and returns when writes are acknowledged.
 func (r *rig) startLoad(t *testing.T) *load {
 	t.Helper()
+	return r.startLoadOf(t, audit.Load{Workers: 8, Think: 15 * time.Millisecond})
+}
+
+func (r *rig) startLoadOf(t *testing.T, clients audit.Load) *load {
+	t.Helper()
 	r.tests++
 	work, err := clusterload.Start(t.Context(),
 		clusterload.Options{Cluster: r.Cluster, Clients: r.clients, Dir: r.Dir(), Number: r.tests, Via: r.primary(t),
-			Work: audit.Load{Workers: 8, Think: 15 * time.Millisecond}, Kine: engine() == "kine"})
+			Work: clients, Kine: engine() == "kine"})
 	must(t, err)
 	t.Cleanup(work.Abandon) // a no-op after finish
 	l := &load{Load: work, r: r}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestStore_OutlastsFullLockTable(t *testing.T) {
-	server, database := ownServer(t)
+	server, database := ownServer(t, "autovacuum=off") // a worker would return some locks
 	s := openStore(t, server, database)
 	s.memoryPatience = time.Hour
 	load(t, s)
@@ -78,7 +78,7 @@ func failLeases(t *testing.T, admin *pgx.Conn, sqlState string, attempts int, at
 }
 
 func TestWrite_RetriesOnlyWhatCertainlyRolledBack(t *testing.T) {
-	const always = 1 << 30
+	const always, oom = 1 << 30, pgwire.OutOfMemory
 	for name, c := range map[string]struct {
 		sqlState     string
 		failures     int
@@ -86,10 +86,10 @@ func TestWrite_RetriesOnlyWhatCertainlyRolledBack(t *testing.T) {
 		patience     time.Duration
 		wantAttempts int
 	}{
-		"after its rows":  {sqlState: pgwire.OutOfMemory, failures: 2, patience: time.Hour, wantAttempts: 3},
-		"in the commit":   {sqlState: pgwire.OutOfMemory, failures: 1, patience: time.Hour, wantAttempts: 1, atCommit: true},
+		"after its rows":  {sqlState: oom, failures: 2, patience: time.Hour, wantAttempts: 3},
+		"in the commit":   {sqlState: oom, failures: 1, patience: time.Hour, wantAttempts: 1, atCommit: true},
 		"another error":   {sqlState: "53100", failures: 1, patience: time.Hour, wantAttempts: 1},
-		"beyond patience": {sqlState: pgwire.OutOfMemory, failures: always, patience: -1, wantAttempts: 1},
+		"beyond patience": {sqlState: oom, failures: always, patience: -1, wantAttempts: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server, database := testDatabase(t)

@@ -31,6 +31,8 @@ const (
 	sharedPassword = "a password"
 	// tableSize is that of both lock tables.
 	tableSize = 64 * postgres.DefaultMaxConnections
+	// bystanderLocks are held by the database that is never at fault.
+	bystanderLocks = 10
 	// lockAll fails when the lock table is full, and keeps its locks.
 	lockAll = "SELECT count(pg_advisory_lock(n)) FROM generate_series(1, 1000000) n"
 )
@@ -90,15 +92,30 @@ func newSharedRig(t *testing.T, node *pgfixture.Node) *sharedRig {
 		r.meter.Close()
 	})
 
-	testenv.Until(t, "earlier sessions have exited", func() bool { return r.isFree(tableSize / 2) })
+	r.awaitRelease()
 	return r
 }
 
+// awaitRelease waits until the processes of closed sessions have released their locks.
+func (r *sharedRig) awaitRelease() {
+	r.t.Helper()
+	testenv.Eventually(r.t, "the locks are released", func() error {
+		if err := r.meter.Connect(r.t.Context()); err != nil {
+			return err
+		}
+		usage, err := r.meter.Measure(r.t.Context())
+		for pid, count := range usage.Locks.BySession {
+			if count > 2*bystanderLocks {
+				return fmt.Errorf("session %d has %d", pid, count)
+			}
+		}
+		return err
+	})
+}
+
 func (r *sharedRig) isFree(locks int) bool {
-	if r.meter.Connect(r.t.Context()) != nil {
-		return false
-	}
-	fit, _ := r.meter.LocksFit(r.t.Context(), locks) // an error means false
+	fit, err := r.meter.LocksFit(r.t.Context(), locks)
+	pgfixture.Check(r.t, "probe", err)
 	return fit
 }
 
@@ -151,7 +168,7 @@ func (r *sharedRig) expectBlamed(text string, closed ...*pgconn.PgConn) {
 			r.t.Errorf("session %d is still open", conn.PID())
 		}
 	}
-	testenv.Until(r.t, "the locks are released", func() bool { return r.isFree(tableSize / 2) })
+	r.awaitRelease()
 }
 
 func (r *sharedRig) expectNobodyBlamed() {
@@ -179,7 +196,7 @@ func TestSharedGuard_DisconnectsOnlyTheOffender(t *testing.T) {
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			r := newSharedRig(t, node)
-			bystander := r.session("wiki", "BEGIN; "+lock(10))
+			bystander := r.session("wiki", "BEGIN; "+lock(bystanderLocks))
 			scenario.run(r)
 			r.exec(bystander, "SELECT txid_current(); COMMIT")
 		})
@@ -227,7 +244,8 @@ func sessionFillsLockTableTwice(r *sharedRig) {
 	worker = r.session("jobs", "")
 	r.overflow(worker, lockAll)
 	r.expectBlamed("database jobs", worker)
-	if _, err := r.connect("jobs", "test"); !strings.Contains(fmt.Sprint(err), "because it filled PostgreSQL's lock table") {
+	_, err := r.connect("jobs", "test")
+	if !strings.Contains(fmt.Sprint(err), "because it filled PostgreSQL's lock table") {
 		r.t.Errorf("after a repeat, connect() = %v", err)
 	}
 
