@@ -218,9 +218,8 @@ func (v Volume) AnnotationErrors() (all []error) {
 
 	for _, key := range []string{BackupAnnotation, PauseAnnotation} {
 		value := v.PVC.Annotations[key]
-		if value != "" && value != "false" && !textinput.IsOn(value) {
-			all = append(all, fmt.Errorf("%s is %s, which is ignored: use false or true, in lower case",
-				key, Quote(value)))
+		if value != "" && !textinput.IsOff(value) && !textinput.IsOn(value) {
+			all = append(all, fmt.Errorf("%s is %s, which is ignored: use false or true", key, Quote(value)))
 		}
 	}
 

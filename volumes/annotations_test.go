@@ -80,14 +80,14 @@ func TestVolume_RecoversOnlyWithADuration(t *testing.T) {
 
 func TestVolume_SwitchWorksOrIsReported(t *testing.T) {
 	for _, key := range []string{BackupAnnotation, PauseAnnotation} {
-		for text, reported := range map[string]bool{
-			"false": false, "true": false, "Yes": false,
-			"False": true, "off": true, "no": true, "0": true, "false ": true, "flase": true, "6h": true,
+		for text, want := range map[string]string{
+			"false": "off", "False": "off", "off": "off", "OFF": "off", "no": "off", "0": "off", "false ": "off",
+			"true": "on", "Yes": "on", "flase": "reported", "6h": "reported",
 		} {
 			v := annotated(key, text)
 			isOff := v.Excluded() || !v.Pauses()
-			if isOff != (text == "false") || (v.AnnotationErrors() != nil) != reported {
-				t.Errorf("%s=%q: off: %t, with %v; want an error: %t", key, text, isOff, v.AnnotationErrors(), reported)
+			if isOff != (want == "off") || (v.AnnotationErrors() != nil) != (want == "reported") {
+				t.Errorf("%s=%q: off: %t, with %v; want it %s", key, text, isOff, v.AnnotationErrors(), want)
 			}
 		}
 	}

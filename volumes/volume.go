@@ -11,12 +11,12 @@ import (
 
 	core "k8s.io/api/core/v1"
 
+	"kineshim/internal/cli/textinput"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"
 )
 
-// The annotations of a claim. Only the value "false" has an effect. AnnotationErrors reports "off" and
-// its like, which earlier releases ignore, and which therefore must not end a claim's protection.
+// The annotations of a claim. They take any word for "off". AnnotationErrors reports an unknown one.
 const (
 	BackupAnnotation = rules.BackupAnnotation
 	PauseAnnotation  = "kineshim/backup-pause"
@@ -51,10 +51,10 @@ type Volume struct {
 }
 
 // Excluded reports whether the operator wants no backups of it.
-func (v Volume) Excluded() bool { return v.PVC.Annotations[BackupAnnotation] == "false" }
+func (v Volume) Excluded() bool { return rules.ExcludedFromBackups(v.PVC.ObjectMeta) }
 
 // Pauses reports whether its pods may be frozen.
-func (v Volume) Pauses() bool { return v.PVC.Annotations[PauseAnnotation] != "false" }
+func (v Volume) Pauses() bool { return !textinput.IsOff(v.PVC.Annotations[PauseAnnotation]) }
 
 // List returns all claims, sorted by name.
 func List(ctx context.Context, c *kube.Client) ([]Volume, error) {

@@ -18,6 +18,11 @@ const (
 	RecoverAnnotation = "kineshim/recover"
 )
 
+// ExcludedFromBackups reports whether a claim's owner wants no backups of it.
+func ExcludedFromBackups(claim metav1.ObjectMeta) bool {
+	return textinput.IsOff(claim.Annotations[BackupAnnotation])
+}
+
 // AsksForRecovery reports whether a claim opts in. One with an invalid value or a mistyped key does,
 // so that it is an obstacle. Otherwise, the rest of its application would be rolled back without it.
 func AsksForRecovery(claim metav1.ObjectMeta) bool {

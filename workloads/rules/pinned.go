@@ -75,7 +75,7 @@ func (c *Cluster) localClaims(p *core.Pod, n *core.Node) (all []LocalClaim) {
 		if c.isLocalClaim(p, v, n) {
 			ref := p.Namespace + "/" + v.PersistentVolumeClaim.ClaimName
 			claim := c.indexed().claims[ref]
-			all = append(all, LocalClaim{ref, string(claim.UID), claim.Annotations[BackupAnnotation] == "false"})
+			all = append(all, LocalClaim{ref, string(claim.UID), ExcludedFromBackups(claim.ObjectMeta)})
 		}
 	}
 	return all
