@@ -57,6 +57,9 @@ type Ping func() (heard, silent bool)
 type Config struct {
 	Self, Other string
 	DataDir     string
+	// Rehearsal means that no pod may run. The restored identity is then ignored, because the conditions
+	// would advise starting the pods.
+	Rehearsal bool
 	// RunDir is emptied when the machine boots; "": there is no such directory.
 	RunDir string
 	// BootID identifies this machine's boot; "": unknown.
@@ -258,6 +261,10 @@ func (m *Manager) loadIdentity(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if m.cfg.Rehearsal {
+		stored = nil
+	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if bytes.Equal(stored, m.identity) {

@@ -72,6 +72,10 @@ func (s Server) Report(ctx context.Context, in *pb.WorkloadsRequest) (*pb.Worklo
 }
 
 func (s Server) SetIdentity(ctx context.Context, in *pb.SetIdentityRequest) (*pb.SetIdentityResponse, error) {
+	if s.cfg.Rehearsal && len(in.Identity) > 0 {
+		return nil, refuse("this cluster is a rehearsal, which runs no pods")
+	}
+
 	var encoded []byte
 	if len(in.Identity) > 0 {
 		if _, err := s.newAPI(in.Identity); err != nil {

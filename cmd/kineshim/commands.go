@@ -129,7 +129,7 @@ enrolment file for each of the other two.`,
 	o.From.AddVersions(backup)
 	o.Moment.Add(backup)
 	backup.BoolVar(&o.Rehearsal, "rehearsal", false,
-		"only test the recovery: write nothing to the destination, and use none of the cluster's alarms or addresses")
+		"only test the recovery: run no pod, write nothing to the destination, and use no old alarms or addresses")
 	f.AddFlagSet(backup)
 	return cmd
 }

@@ -117,7 +117,7 @@ func TestVolumeBackup_SurvivesTheLossOfAllMachines(t *testing.T) {
 	everything := h.Run("find /lab/nas/kineshim" + list)
 	old := h.Run("find " + repository + list)
 	s.recoverFromKey(page, " --rehearsal")
-	s.restore(h, page.Command("volumes restore")+" --from /mnt/nas/kineshim --recovery-key-file /root/recovery-key")
+	s.requireRehearsal()
 	h.Run(hourPasses + runUnit)
 	h.Try(backUpNow)
 	h.Try("shimctl volumes check")
@@ -125,6 +125,8 @@ func TestVolumeBackup_SurvivesTheLossOfAllMachines(t *testing.T) {
 
 	s.loseAllMachines()
 	s.recoverFromKey(page, "")
+	s.AwaitNodes(s.Servers()...)
+	s.requireBlocked(h)
 	h.Run(runUnit+"; shimctl volumes", "shimctl volumes restore")
 	s.restore(h, page.Command("volumes restore"))
 	s.backUp(h, hourPasses+runUnit)
@@ -148,6 +150,23 @@ func (s *bank) recoverFromKey(page *Page, initFlags string) {
 	for _, h := range s.Servers() {
 		h.Run(page.Command("install-command"))
 	}
-	s.AwaitNodes(s.Servers()...)
-	s.requireBlocked(s.Node1)
+}
+
+// requireRehearsal requires that the objects and the volumes' files are there, and that nothing runs, or asks to.
+func (s *bank) requireRehearsal() {
+	const from = " --from /mnt/nas/kineshim --recovery-key-file /root/recovery-key"
+	h := s.Node1
+	h.Until("kubectl get deployment vault")
+	refuses(s.t, h, "shimctl volumes restore --yes --server node1"+from, "--to")
+	h.Run("shimctl volumes restore " + s.vault.claim() + " --to /root/copy" + from + "; " + audit("/root/copy"))
+
+	for _, server := range s.Servers() {
+		server.Run("shimctl k3s configure && systemctl restart k3s")
+		server.Run("systemctl start --wait kineshim-images kineshim-checks")
+	}
+	h.Until(`kubectl get nodes --no-headers | grep -c NotReady`, "2")
+	for _, server := range s.Servers() {
+		server.Run("! pgrep 'kubelet|containerd|sqlite3'")
+		server.Run("shimctl wait --for healthy && shimctl status | tee /dev/stderr | { ! grep -i 'disable-agent'; }")
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"kineshim/failover/report"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/node/recovery"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
@@ -24,13 +25,18 @@ import (
 
 // createWorkloads creates the manager of pods, which the control API and the monitor need.
 func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
+	rehearsal, err := k3ssetup.IsRehearsal(n.cfg.DataDir)
+	if err != nil { // the datastore doesn't depend on that file
+		n.log.Warn("can't find out whether this cluster is a rehearsal", "error", err)
+	}
+
 	n.workloads = workloads.New(workloads.Config{
 		Self: n.cfg.Name, Other: n.cfg.Other(), DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: func() config.Workloads { return n.config.Current().Workloads },
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
 		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.SideChannel().PingPeer), WitnessPing: asPing(n.raft.SideChannel().AskWitnessAboutPeer),
-		Catalog: n.volumeCatalog,
+		Catalog: n.volumeCatalog, Rehearsal: rehearsal,
 	})
 	n.observed.Workloads = n.workloads
 	return nil, nil

@@ -46,6 +46,9 @@ func (o Options) InitFromBackup(ctx context.Context, stdin io.Reader, stdout, st
 	}
 	defer o.backup.Close()
 	fmt.Fprint(stdout, o.backup)
+	if o.Rehearsal && k3sdata.IsRelease(o.backup.K3s.ServerVersion()) && k3ssetup.Supported(s.cfg) == nil {
+		o.K3s = true // even without tokens, because k3s's configuration is what keeps the pods from running
+	}
 	if err := o.adoptTokens(); err != nil {
 		return err
 	}
@@ -117,6 +120,11 @@ func (o Options) checkRehearsal(cfg config.Node) error {
 			return fmt.Errorf("%s is the original cluster's virtual address: choose another for a rehearsal", v.Address)
 		}
 	}
+
+	if !o.K3s && o.backup.K3s.Exists() {
+		o.Warn("kineshim doesn't configure this Kubernetes, so it can't keep the restored pods from running. " +
+			"Start no kubelet: the pods could write to the original cluster's databases and shares")
+	}
 	return nil
 }
 
@@ -168,14 +176,14 @@ func (o Options) k3sSettingsFromBackup(cfg config.Node, k k3sconfig.Server) (*k3
 	if needsMigration(k) || k.HasData && k.Tokens() != o.backupTokens {
 		return nil, fmt.Errorf("the k3s in %s has another cluster's data: uninstall it first", k.ServerDir)
 	}
-	s := &k3ssetup.Settings{Tokens: o.backupTokens.Short()}
+	s := &k3ssetup.Settings{Tokens: o.backupTokens.Short(), Rehearsal: o.Rehearsal}
 	if s.Server == "" {
 		s.Tokens = k3ssetup.NewTokens()
 	}
 	if o.backup.K3s.Exists() {
 		s.RestoreOn = cfg.Name
 	}
-	return s, s.Check()
+	return s, errors.Join(s.Check(), s.CheckRehearsal(k))
 }
 
 // adoptVIPs takes the backup's virtual addresses, unless another machine has one of them.
@@ -243,7 +251,7 @@ func (o Options) printRecoverySteps(stdout io.Writer) {
 	}
 	then := "and then continues to back up to\nthe same place"
 	if o.Rehearsal {
-		then = "as a rehearsal: it makes no\nbackups, and sends no alarms"
+		then = "as a rehearsal: it runs no\npods, makes no backups, and sends no alarms"
 	}
 	fmt.Fprintf(stdout, "\nWhen it has started, the cluster restores the backup, %s. "+
 		"Until it is done, shimctl status on this machine shows a warning.\n", then)

@@ -77,7 +77,7 @@ func (o Options) saveK3sSettings(dataDir string, e member.Enrolment) error {
 		return err
 	}
 	if own := k.Tokens(); needsMigration(k) && own.Server != "" {
-		s = &k3ssetup.Settings{Tokens: own, MigrateFrom: cmp.Or(s.MigrateFrom, e.Identity.Name)}
+		s = &k3ssetup.Settings{Tokens: own, MigrateFrom: cmp.Or(s.MigrateFrom, e.Identity.Name), Rehearsal: s.Rehearsal}
 	}
 	return s.Save(dataDir)
 }
@@ -97,8 +97,11 @@ func (o Options) prepareK3s(cfg config.Node) error {
 		return err
 	}
 	s, k, err := o.managedK3s(cfg)
-	if s == nil || err != nil || k.HasData || k.Agent {
+	if s == nil || err != nil {
 		return err
+	}
+	if k.HasData || k.Agent {
+		return s.CheckRehearsal(k)
 	}
 	_, err = o.writeK3sDropIn(cfg, k, s.Tokens)
 	return err
@@ -136,6 +139,7 @@ func (o Options) finishK3s(ctx context.Context, cfg config.Node, stdout io.Write
 		if err != nil {
 			o.Warn(err.Error())
 		}
+		fmt.Fprint(stdout, d.Notice())
 	}
 	o.printK3sSteps(ctx, cfg, stdout)
 }

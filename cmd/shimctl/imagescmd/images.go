@@ -16,6 +16,8 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
+	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/node/hostreport"
 	"kineshim/volumes"
 	"kineshim/workloads/identity"
@@ -137,6 +139,9 @@ func (s session) pullIfEnabled(ctx context.Context, backOff bool) (missing []str
 		return nil, err
 	case !enabled:
 		return nil, errDisabled
+	}
+	if k, err := k3sconfig.Inspect(hostRoot); err == nil && k3ssetup.RunsNoPods(k) { // it has no containerd
+		return nil, nil
 	}
 	admin, err := kubeconfig.K3sClient(hostRoot)
 	if err != nil {

@@ -27,6 +27,7 @@ func newConfigure(a *command.App) *cobra.Command {
 		Long: `configure writes ` + k3sconfig.DefaultDropIn + `, as kineshim init --k3s does.
 Run it on both servers of a cluster that was created without --k3s, and after you have changed an
 address or k3s's token. It removes an outdated address from the Node, and doesn't restart k3s.
+The file disables Kubernetes' forced detach of volumes, also for agents.
 
 It uses the server token that fits the datastore, and takes the agent token from there. If this
 machine doesn't have that token, pass it in --token-file or K3S_TOKEN.`,
@@ -128,6 +129,7 @@ func configureK3s(a *command.App, h k3shost.Host, c *k3sdata.Cluster, given stri
 	default:
 		fmt.Fprintf(a.Stdout, "Wrote %s. To install k3s: shimctl k3s install-command | sh\n", h.K3s.DropIn)
 	}
+	fmt.Fprint(a.Stdout, d.Notice())
 	return d.CheckEffective(h.K3s.Root)
 }
 
@@ -153,7 +155,7 @@ func k3sSettingsFor(h k3shost.Host, c *k3sdata.Cluster, given string) (k3ssetup.
 		if tokens.Server == "" {
 			return s, errors.New("this machine has no token for k3s: name a copy of the server token with --token-file")
 		}
-		return k3ssetup.Settings{Tokens: tokens}, nil
+		return k3ssetup.Settings{Tokens: tokens, Rehearsal: s.Rehearsal}, nil
 	}
 	own := h.K3s.Tokens()
 	if own.Server != "" {

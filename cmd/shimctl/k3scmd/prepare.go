@@ -34,6 +34,9 @@ an outdated address from this server's Node. The output of install-command runs 
 			if err := inheritOptions(a, h, c); err != nil {
 				return err
 			}
+			if err := k3ssetup.FitRelease(h.Config, h.K3s.Root, c.ServerVersion()); err != nil {
+				return err
+			}
 			return clearStaleAddress(ctx, a, h)
 		}),
 	}

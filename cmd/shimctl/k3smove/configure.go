@@ -103,10 +103,19 @@ func (h *Host) pointAtKineshim(e edits, tokens k3sconfig.Tokens) error {
 	if err != nil {
 		return err
 	}
+
+	wasDisabled, _ := k3ssetup.DisablesForcedDetach(h.K3s.Flags()[k3ssetup.ControllerFlag])
+	if notice := d.Notice(); notice != "" && !wasDisabled {
+		h.say("%s", notice)
+	}
 	return d.CheckEffective(h.K3s.Root)
 }
 
 // shareTokens stores the tokens for the server that will one day replace the other one.
 func (h *Host) shareTokens(tokens k3sconfig.Tokens) error {
-	return k3ssetup.Settings{Tokens: tokens}.Save(h.Config.DataDir)
+	rehearsal, err := k3ssetup.IsRehearsal(h.Config.DataDir)
+	if err != nil {
+		return err
+	}
+	return k3ssetup.Settings{Tokens: tokens, Rehearsal: rehearsal}.Save(h.Config.DataDir)
 }

@@ -15,6 +15,8 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/internal/config"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/process/service"
 	"kineshim/proto"
 	"kineshim/volumes"
@@ -88,6 +90,9 @@ func (o *restoreOptions) repeatFlag(f *pflag.Flag) {
 
 func (o *restoreOptions) run(ctx context.Context, s *session, _ []string) error {
 	if o.to == "" {
+		if err := refuseInRehearsal(s.app); err != nil {
+			return err
+		}
 		outliveTerminal()
 	}
 
@@ -109,6 +114,17 @@ func (o *restoreOptions) run(ctx context.Context, s *session, _ []string) error 
 	r := s.restorer(x)
 	r.Backups = stored.all
 	return s.restore(ctx, r, o.Request, o.yes)
+}
+
+// refuseInRehearsal keeps a restore from waiting for pods that can't start.
+func refuseInRehearsal(a *command.App) error {
+	m, err := loadMachine(a, config.DefaultNodeFile)
+	isRehearsal := err == nil && m.Settings != nil && m.Settings.Rehearsal // a restore doesn't need these files
+	if isRehearsal && k3ssetup.RunsNoPods(m.K3s) {
+		return exitcode.Errorf(exitcode.Unsafe, "this cluster is a rehearsal, which runs no pods. "+
+			"To extract a volume's files, name its claim, and add --to DIRECTORY")
+	}
+	return nil
 }
 
 // extractOnly needs neither k3s nor the claim.

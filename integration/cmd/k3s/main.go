@@ -15,6 +15,7 @@
 //     Only a cloud controller that has run for 15 s changes a Node's address.
 //   - It publishes flannel's backend and address on its Node, but routes without a tunnel.
 //   - At each start, it also connects to an external etcd with its own etcd CA, and ignores the failure.
+//   - With disable-agent, it has no kubelet, containerd or Node.
 //   - It exits when one of its parts does, or when it can't renew the leader lease k3s. Pods keep running.
 //   - It closes SQLite when it exits, which deletes the WAL.
 //

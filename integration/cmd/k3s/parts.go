@@ -70,8 +70,14 @@ func (s *server) runParts(ctx context.Context, d datastore) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.startAPIServer(ctx, d), s.startContainerd(ctx)); err != nil {
+	if err := s.startAPIServer(ctx, d); err != nil {
 		return err
+	}
+	runsPods := s.config.last("disable-agent") != "true"
+	if runsPods {
+		if err := s.startContainerd(ctx); err != nil {
+			return err
+		}
 	}
 	if err := wait.Until(ctx, "the API server is ready", func() string {
 		return problem(api.do(ctx, "GET", "/readyz", nil, nil))
@@ -85,6 +91,10 @@ func (s *server) runParts(ctx context.Context, d datastore) error {
 	go func() { s.fail(holdLease(ctx, api)) }()
 	if err := errors.Join(s.startControllers(ctx), notifyReady()); err != nil {
 		return err
+	}
+	if !runsPods {
+		<-ctx.Done()
+		return nil
 	}
 	return s.runNode(ctx, api, d.embeddedEtcd)
 }

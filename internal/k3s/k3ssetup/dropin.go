@@ -2,6 +2,7 @@ package k3ssetup
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -29,6 +30,9 @@ type DropIn struct {
 	AgentToken string   `yaml:"agent-token,omitempty"`
 	NodeIP     string   `yaml:"node-ip,omitempty"`
 	TLSSANs    []string `yaml:"tls-san+,omitempty"`
+
+	// DisableAgent keeps a rehearsal's pods from reaching the original cluster's databases and shares.
+	DisableAgent bool `yaml:"disable-agent,omitempty"`
 
 	ControllerArgs []string `yaml:"kube-controller-manager-arg+,omitempty"`
 	SchedulerArgs  []string `yaml:"kube-scheduler-arg+,omitempty"`
@@ -63,11 +67,18 @@ func NewDropIn(cfg config.Node, k k3sconfig.Server, tokens k3sconfig.Tokens) (Dr
 	if err := errors.Join(Supported(cfg), tokens.Check()); err != nil {
 		return DropIn{}, err
 	}
+	rehearsal, err := IsRehearsal(cfg.DataDir)
+	if err != nil {
+		return DropIn{}, err
+	}
+	installed, _ := k.Version(context.Background()) // a program that doesn't run will be replaced
+
 	files := clientcerts.In(cfg.DataDir)
 	d := DropIn{
 		Endpoint: strings.Join(Endpoints(cfg), ","), CAFile: files.CA(), CertFile: files.Cert(), KeyFile: files.Key(),
-		Token: tokens.Server, AgentToken: tokens.Agent,
-		ControllerArgs: electionArgs(k, "kube-controller-manager-arg"), SchedulerArgs: electionArgs(k, "kube-scheduler-arg"),
+		Token: tokens.Server, AgentToken: tokens.Agent, DisableAgent: rehearsal,
+		ControllerArgs: append(electionArgs(k, ControllerFlag), detachArgs(k, installed)...),
+		SchedulerArgs:  electionArgs(k, "kube-scheduler-arg"),
 	}
 	for _, vip := range virtualAddresses(cfg) {
 		d.TLSSANs = append(d.TLSSANs, vip.String())

@@ -44,6 +44,8 @@ type Settings struct {
 	// RestoreOn names the server that restores a backup after kineshim init --from. No k3s may start
 	// before that either.
 	RestoreOn string `json:"restoreOn,omitempty"`
+	// Rehearsal means that the cluster only tests a recovery, and must run no pod.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 }
 
 // tokenBytes is the entropy of a generated token.

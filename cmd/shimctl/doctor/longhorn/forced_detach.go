@@ -4,34 +4,23 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 
 	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/process/service"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/workloads/kube"
 )
 
 const (
-	// controllerFlag is k3s's flag for the controller manager's arguments, of which detachOption is one.
-	controllerFlag = "kube-controller-manager-arg"
-	detachOption   = "disable-force-detach-on-timeout"
-	// dropIn has a plus, so that it adds to the arguments from other files.
-	dropIn     = controllerFlag + "+: [" + detachOption + "=true]"
-	dropInName = "longhorn.yaml"
-
 	restartK3s   = "sudo shimctl maintenance restart --k3s"
-	detachHazard = "if the link between the servers is cut, Kubernetes detaches volumes by force after about " +
-		"11 minutes, and the cut-off server's writes are lost"
+	detachManual = "docs/reference/moving-pods.md#a-failed-agent"
+	detachHazard = "if a node is cut off, Kubernetes may detach its volumes by force after about 11 minutes, " +
+		"and that node's writes are lost"
 )
-
-// detachOptionSince is the first Kubernetes that has detachOption. With it, an older one doesn't start.
-var detachOptionSince = version.MajorMinor(1, 30)
 
 // checkForcedDetach checks what this server's k3s will start with, and what each server's k3s has
 // started with: the controller manager of either may be the leader.
@@ -51,8 +40,8 @@ func (c *checker) checkForcedDetach(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read k3s's version from the Node %s: %w", n.Name, err)
 		}
-		if running.LessThan(detachOptionSince) {
-			c.Warn(fmt.Sprintf("upgrade k3s to %s or later, and run this again", detachOptionSince),
+		if running.LessThan(k3ssetup.DetachOptionSince) {
+			c.Warn(fmt.Sprintf("upgrade k3s to %s or later, and run this again", k3ssetup.DetachOptionSince),
 				"k3s %s on %s can't disable the forced detach: %s", running, n.Name, detachHazard)
 			return nil
 		}
@@ -61,41 +50,25 @@ func (c *checker) checkForcedDetach(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if disabled, _ := disablesForcedDetach(args); !disabled {
+		if disabled, _ := k3ssetup.DisablesForcedDetach(args); !disabled {
 			forcing = append(forcing, n.Name)
 		}
 	}
 
-	configured, _ := disablesForcedDetach(c.k3s.Flags()[controllerFlag])
+	configured, _ := k3ssetup.DisablesForcedDetach(c.k3s.Flags()[k3ssetup.ControllerFlag])
 	switch {
 	case !configured:
-		remedy, err := c.configureCommands()
-		if err != nil {
-			return err
-		}
-		c.Warn(remedy+"\nwhen both servers have that: "+restartK3s+
-			"\nvolumes then stay attached to a failed node until it is known to be off: see "+manual+"#a-cut-link",
-			"k3s's configuration lacks %s=true: %s", detachOption, detachHazard)
+		c.Warn(c.detachRemedy()+"\nwhen both servers have that: "+restartK3s+
+			"\nvolumes then stay attached to a failed node until it is known to be off: see "+detachManual,
+			"k3s's configuration lacks %s: %s", k3ssetup.NoForcedDetach, detachHazard)
 	case len(forcing) > 0:
 		c.Warn("sudo shimctl doctor on the other server checks its configuration\nthen: "+restartK3s,
-			"k3s on %s has started without %s=true: %s", strings.Join(forcing, " and "), detachOption, detachHazard)
+			"k3s on %s has started without %s: %s",
+			strings.Join(forcing, " and "), k3ssetup.NoForcedDetach, detachHazard)
 	default:
 		c.OK("Kubernetes detaches no volume by force after a timeout")
 	}
 	return nil
-}
-
-// disablesForcedDetach evaluates the controller manager's arguments as k3s passes them on: dashes are
-// optional, no value means true, and the last one wins.
-func disablesForcedDetach(args []string) (disabled, found bool) {
-	for _, arg := range args {
-		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
-		if name == detachOption {
-			isTrue, _ := strconv.ParseBool(value) // an invalid value disables nothing
-			disabled, found = isTrue || !hasValue, true
-		}
-	}
-	return disabled, found
 }
 
 // startedWith returns the controller manager's arguments from k3s's annotation. k3sconfig.ParseFlags
@@ -107,7 +80,7 @@ func startedWith(n core.Node) (args []string, err error) {
 	}
 
 	for i := 0; i+1 < len(words); i++ {
-		if words[i] != "--"+controllerFlag {
+		if words[i] != "--"+k3ssetup.ControllerFlag {
 			continue
 		}
 
@@ -122,24 +95,15 @@ func startedWith(n core.Node) (args []string, err error) {
 	return args, nil
 }
 
-// configureCommands returns the steps that add detachOption to this server's configuration.
-func (c *checker) configureCommands() (string, error) {
-	commandLine := c.k3s.Flags()[controllerFlag][len(c.k3s.FileFlags[controllerFlag]):]
-	if _, found := disablesForcedDetach(commandLine); found { // it overrides all files
-		return "set it to true in k3s's command line, which systemctl cat k3s shows, and run systemctl daemon-reload", nil
+// detachRemedy returns the step that disables the forced detach in this server's configuration.
+func (c *checker) detachRemedy() string {
+	_, isSet := k3ssetup.DisablesForcedDetach(c.k3s.Flags()[k3ssetup.ControllerFlag])
+	switch {
+	case isSet:
+		return "set it to true in k3s's configuration or command line"
+	case c.k3s.UsesKineshim():
+		return "sudo shimctl k3s configure\n" +
+			"if a later drop-in has " + k3ssetup.ControllerFlag + ", append a plus to that key"
 	}
-
-	dir := filepath.Dir(c.k3s.DropIn)
-	files, err := k3sconfig.Files(strings.TrimSuffix(dir, ".d"))
-	if err != nil {
-		return "", err
-	}
-
-	// A name that sorts last overwrites no file, and no other drop-in can replace its list.
-	name := dropInName
-	if last := filepath.Base(files[len(files)-1]); len(files) > 1 && last >= name {
-		name = strings.TrimSuffix(last, filepath.Ext(last)) + "_" + name
-	}
-	return fmt.Sprintf("sudo mkdir -p %s\necho %s | sudo tee %s", service.ShellQuote(dir),
-		service.ShellQuote(dropIn), service.ShellQuote(filepath.Join(dir, name))), nil
+	return "add it to " + k3ssetup.ControllerFlag + " in " + k3sconfig.DefaultFile
 }

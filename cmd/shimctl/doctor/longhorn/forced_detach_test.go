@@ -9,7 +9,6 @@ import (
 
 	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/k3s/k3ssetup"
-	"kineshim/testkit/k3stest"
 )
 
 const (
@@ -18,26 +17,17 @@ const (
 	needsRestart = " has started without // maintenance restart --k3s"
 )
 
-func (c *cluster) controllerArgs() []string {
-	k, err := k3sconfig.Inspect(c.root)
-	k3stest.Must(c.t, err)
-	return k.Flags()["kube-controller-manager-arg"]
-}
-
-func TestForcedDetach_RemedyKeepsOtherArguments(t *testing.T) {
+func TestForcedDetach_NeedsTheOptionAndARestart(t *testing.T) {
+	const usesKineshim = baseConfig + "datastore-certfile: /d/clients/k3s.crt\n"
 	c := newLonghorn(t)
 	c.start("node1")
 	c.start("node2")
-	c.write(k3sConfig, baseConfig+"kube-controller-manager-arg: [v=2]")
-	c.write(k3sconfig.DefaultDropIn,
-		string(k3ssetup.DropIn{ControllerArgs: []string{"leader-elect-retry-period=1s"}}.Render()))
+	c.write(k3sConfig, baseConfig)
+	c.expectWarnings("warn configuration lacks // add it to kube-controller-manager-arg")
+	c.write(k3sConfig, usesKineshim)
+	c.expectWarnings("warn configuration lacks // sudo shimctl k3s configure")
 
-	c.follow(c.expectWarnings("warn configuration lacks // config.yaml.d/longhorn.yaml"))
-	want := []string{"v=2", "leader-elect-retry-period=1s", noDetach}
-	if got := c.controllerArgs(); !slices.Equal(got, want) {
-		t.Errorf("arguments = %q, want %q", got, want)
-	}
-
+	c.write(k3sconfig.DefaultDropIn, string(k3ssetup.DropIn{ControllerArgs: []string{noDetach}}.Render()))
 	c.expectWarnings("warn on node1 and node2" + needsRestart)
 	c.start("node1", argFlag, noDetach)
 	c.expectWarnings("warn on node2" + needsRestart)
@@ -45,7 +35,7 @@ func TestForcedDetach_RemedyKeepsOtherArguments(t *testing.T) {
 	c.expectWarnings()
 }
 
-// The check finds the option in any file, and its remedy adds the option and loses no other.
+// The check finds the option in any file.
 func TestForcedDetach_RandomFiles(t *testing.T) {
 	const option = "disable-force-detach-on-timeout"
 	files := []string{ // in k3s's order
@@ -61,7 +51,6 @@ func TestForcedDetach_RandomFiles(t *testing.T) {
 			c := newLonghorn(t)
 			c.write(k3sConfig, baseConfig)
 
-			var args []string
 			disabled := false
 			for _, file := range files {
 				if random.IntN(2) == 0 {
@@ -69,22 +58,18 @@ func TestForcedDetach_RandomFiles(t *testing.T) {
 				}
 				key := "kube-controller-manager-arg+"
 				if random.IntN(3) == 0 {
-					key, args, disabled = strings.TrimSuffix(key, "+"), nil, false
+					key, disabled = strings.TrimSuffix(key, "+"), false
 				}
 
 				arg := choices[random.IntN(len(choices))]
 				c.write(k3sConfig+file, fmt.Sprintf("%s%s: [%q]\n", baseConfig, key, arg))
-				args = append(args, arg)
 				disabled = slices.Contains(enabling, arg) || (disabled && !slices.Contains(disabling, arg))
 			}
 
-			if !disabled {
-				c.follow(c.expectWarnings(lacksOption))
-				args = append(args, noDetach)
-			}
-			c.expectWarnings()
-			if got := c.controllerArgs(); !slices.Equal(got, args) {
-				t.Errorf("arguments = %q, want %q", got, args)
+			if disabled {
+				c.expectWarnings()
+			} else {
+				c.expectWarnings(lacksOption)
 			}
 		})
 	}
@@ -94,7 +79,7 @@ func TestForcedDetach_CommandLineOverridesFiles(t *testing.T) {
 	const unit = "[Service]\nExecStart=/usr/local/bin/k3s server " + argFlag + " disable-force-detach-on-timeout="
 	c := newLonghorn(t)
 	c.write("/etc/systemd/system/k3s.service", unit+"false")
-	c.expectWarnings("warn configuration lacks // set it to true in k3s's command line")
+	c.expectWarnings("warn configuration lacks // set it to true")
 
 	c.write(k3sConfig, baseConfig)
 	c.write("/etc/systemd/system/k3s.service", unit+"true")
