@@ -154,7 +154,7 @@ func TestVolumeMove_SurvivesKillsAndAFailover(t *testing.T) {
 	s.awaitHealthy()
 }
 
-func TestVolumeRestore_FollowsTheAlarmAfterTheEviction(t *testing.T) {
+func TestVolumeRestore_FollowsTheAlarm(t *testing.T) {
 	s := newOffice(t, "120m")
 	s.Node1.Run("head -c 100M /dev/urandom >" + s.vault.dir(s.Node1) + "/video")
 	s.awaitHealthy()
@@ -164,9 +164,9 @@ func TestVolumeRestore_FollowsTheAlarmAfterTheEviction(t *testing.T) {
 	s.Node2.AwaitCondition(health.VolumeRestoreUnready, "node2", health.Failing)
 
 	s.Node1.PowerOff()
-	time.Sleep(5 * time.Minute) // pods tolerate an unreachable Node for that long
-	s.Node2.Until("kubectl get pods -l app=vault", "Terminating", "Pending")
+	time.Sleep(5 * time.Minute) // the alarm's grace period
 	s.awaitAlarm("wrong", health.PodsPinned, "volumes restore")
+	s.Node2.Run(hasOnePod("vault", s.Node1))
 	s.requireAlarmStays(s.Node2, health.PodsPinned)
 
 	m := s.inbox.last(alarm.Workloads)

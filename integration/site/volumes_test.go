@@ -2,8 +2,6 @@ package site
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -76,18 +74,28 @@ spec:
         args: [sh, -c, 'echo started >>/data/busybox; exec busybox httpd -f -h /data']
 `
 
-func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
-	s := newShop(t)
-	s.installPlugs()
+// installLedger starts the driver and the ledger, whose volume has a good copy on each server.
+func (s *Site) installLedger() {
 	for _, h := range s.Servers() {
 		h.Write("/etc/systemd/system/csi.service", driverUnit)
 		h.Run("systemctl enable --now csi")
 	}
-	setCopy := func(on *Host, failedAt string) {
-		s.Node1.Until(fmt.Sprintf(`echo '{"apiVersion": "longhorn.io/v1beta2", "kind": "Replica", "metadata": {"name": %q},
-			"spec": {"volumeName": "ledger", "nodeID": %[1]q, "healthyAt": "2026-01-01T00:00:00Z", "failedAt": %q}}' |
-			k3s kubectl apply -f -`, on.Name, failedAt))
-	}
+	s.Node1.Write("/root/ledger.yaml", ledger)
+	s.Node1.Run("k3s kubectl apply -f /root/ledger.yaml")
+	s.setCopy(s.Node1, "")
+	s.setCopy(s.Node2, "")
+}
+
+func (s *Site) setCopy(on *Host, failedAt string) {
+	s.Node1.Until(fmt.Sprintf(`echo '{"apiVersion": "longhorn.io/v1beta2", "kind": "Replica", "metadata": {"name": %q},
+		"spec": {"volumeName": "ledger", "nodeID": %[1]q, "healthyAt": "2026-01-01T00:00:00Z", "failedAt": %q}}' |
+		k3s kubectl apply -f -`, on.Name, failedAt))
+}
+
+func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
+	s := newShop(t)
+	s.installPlugs()
+	s.installLedger()
 	holder := func() *Host {
 		s.await("the ledger answers", func() string { return problem(s.request(ledgerPort)) })
 		if s.Node1.until("k3s kubectl get volumeattachments -o jsonpath={..nodeName}", "node") == "node1" {
@@ -95,10 +103,6 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 		}
 		return s.Node2
 	}
-	s.Node1.Write("/root/ledger.yaml", ledger)
-	s.Node1.Run("k3s kubectl apply -f /root/ledger.yaml")
-	setCopy(s.Node1, "")
-	setCopy(s.Node2, "")
 
 	// The cut-off server keeps its mount until the plug switches it off.
 	for range 2 {
@@ -117,7 +121,7 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 	// While the other copy is being rebuilt, the good one must stay on.
 	good := holder()
 	stale := s.other(good)
-	setCopy(stale, "2026-01-02T00:00:00Z")
+	s.setCopy(stale, "2026-01-02T00:00:00Z")
 	good.Until("shimctl status", string(health.VolumeDegraded))
 	good.Run("shimctl wait && ! shimctl wait --for healthy --timeout 1s && shimctl workloads --wide",
 		"has no good copy")
@@ -134,7 +138,7 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 		t.Fatal("the only good copy was switched off, or node off doesn't warn of it")
 	}
 	s.readmit(good)
-	setCopy(stale, "")
+	s.setCopy(stale, "")
 	good.Run("shimctl wait --for healthy")
 
 	// A drain returns only when the volume has detached.
@@ -142,9 +146,7 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 	if holder() != stale {
 		t.Error("the volume has not moved")
 	}
-	if text, err := os.ReadFile(filepath.Join(s.Share(), "volumes/second-writers")); !os.IsNotExist(err) {
-		t.Errorf("%s %v", text, err)
-	}
+	s.requireNoSecondWriter()
 
 	// The driver notices a second writer: here an operator confirms that a running server is off.
 	good.Run("shimctl maintenance end")

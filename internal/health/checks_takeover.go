@@ -9,6 +9,7 @@ const (
 	RouteThroughTunnel    Code = "route_through_tunnel"
 	PowerSwitchTrouble    Code = "power_switch_trouble"
 	AddonsNotSpread       Code = "addons_not_spread"
+	PodsNotHeld           Code = "pods_not_held"
 	SecretsKeyUnshared    Code = "secrets_key_unshared"
 	K3sOptionsDiffer      Code = "k3s_options_differ"
 	K3sVersionsDiffer     Code = "k3s_versions_differ"
@@ -57,6 +58,12 @@ var takeoverChecks = []Check{
 		Meaning: "CoreDNS or Traefik isn't ready on two nodes. That is normal for a few minutes after a reboot.",
 		Remedy: "Follow the `do:` line. To accept one replica, give its Deployment the annotation " +
 			"`kineshim/single-replica=true`."},
+	{Code: PodsNotHeld, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: reboot, Unit: ChecksUnit,
+		ImpliedBy: []Code{MemberUnreachable, MemberExcluded, KubernetesUnreachable, NodeNotReady},
+		Mutual:    true,
+		Meaning: "Kubernetes has refused the change that [holds a pod](../reference/moving-pods.md#held-pods). Five " +
+			"minutes after its server fails, that pod may run twice, or start without its files.",
+		Remedy: "Let your admission policy allow changes to a pod's `tolerationSeconds`."},
 	{Code: SecretsKeyUnshared, Scope: EachServer, Impact: Attention, Alarm: "health", Grace: rollingChange,
 		Unit:    ChecksUnit,
 		Meaning: "The key that encrypts Secrets is on only one disk, or a server lacks `secrets-encryption`.",

@@ -95,9 +95,9 @@ func nfsServer(v core.Volume, claimed *core.PersistentVolume) string {
 }
 
 // secondWriter warns of a single replica that writes to a volume which admits several writers. Only a
-// StatefulSet keeps Kubernetes from replacing a pod that may still be running.
+// StatefulSet or a hold keeps Kubernetes from replacing a pod that may still be running.
 func (c *Cluster) secondWriter(p *core.Pod) string {
-	if w := c.workloadOf(p); w.Kind == "StatefulSet" || c.specOf(w).replicas > 1 {
+	if w := c.workloadOf(p); w.Kind == "StatefulSet" || c.specOf(w).replicas > 1 || HeldLimits(p) != nil {
 		return ""
 	}
 	for _, v := range p.Spec.Volumes {

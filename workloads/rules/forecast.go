@@ -143,11 +143,13 @@ func byPriority(pods []*core.Pod) []*core.Pod {
 func tolerates(p *core.Pod, n *core.Node) bool {
 	return !slices.ContainsFunc(n.Spec.Taints, func(taint core.Taint) bool {
 		return taint.Effect != core.TaintEffectPreferNoSchedule &&
-			!slices.ContainsFunc(p.Spec.Tolerations, func(t core.Toleration) bool {
-				return (t.Key == "" || t.Key == taint.Key) && (t.Effect == "" || t.Effect == taint.Effect) &&
-					(t.Operator == core.TolerationOpExists || t.Value == taint.Value)
-			})
+			!slices.ContainsFunc(p.Spec.Tolerations, func(t core.Toleration) bool { return matches(t, taint) })
 	})
+}
+
+func matches(t core.Toleration, taint core.Taint) bool {
+	return (t.Key == "" || t.Key == taint.Key) && (t.Effect == "" || t.Effect == taint.Effect) &&
+		(t.Operator == core.TolerationOpExists || t.Value == taint.Value)
 }
 
 func lacksImage(n *core.Node, image string) bool {

@@ -62,7 +62,7 @@ func (c *Cluster) movesWithRestore(p *core.Pod, backedUp map[string]bool) bool {
 }
 
 // awaitsRestore reports whether the pod has a claim on the other server that has asked for recovery, or
-// that has a backup while that server is down. The pod needn't run: after five minutes, a lost one is
+// that has a backup while that server is down. The pod needn't run: a lost one that isn't held is soon
 // terminating, and its replacement has no Node.
 func (c *Cluster) awaitsRestore(n *core.Node, p *core.Pod, backedUp map[string]bool) bool {
 	return !finished(p) && c.anyNode(func(from *core.Node) bool {

@@ -111,7 +111,7 @@ func (c *Cluster) pinnedBecause(p *core.Pod, w Workload) string {
 		return "nodeName"
 	case len(others) == 0:
 		return "no other node matches its selector"
-	case slices.ContainsFunc(p.Spec.Tolerations, staysWhenUnreachable):
+	case toleratesForever(p):
 		return "it tolerates an unreachable node forever"
 	}
 	return ""

@@ -96,8 +96,8 @@ func (c *Cluster) Rescue(in Incident) Plan {
 	return plan
 }
 
-// hasPinnedStatefulSet reports whether OutOfService would do harm. After five minutes Kubernetes would
-// force-delete such a pod, and one with a hostPath would start elsewhere without its files.
+// hasPinnedStatefulSet reports whether OutOfService would do harm. Unless such a pod is held,
+// Kubernetes evicts it after five minutes, and would then force-delete it.
 func (c *Cluster) hasPinnedStatefulSet(n *core.Node) bool {
 	return slices.ContainsFunc(c.podsOn(n.Name), func(p *core.Pod) bool {
 		kind, _ := c.Classify(p)

@@ -37,6 +37,9 @@ var needs = []need{
 	{run: ofKubernetes(kubecheck.Server.CheckAddonsIfPodsMove), summaries: map[health.Code]string{
 		health.AddonsNotSpread: "DNS or ingress depends on a single node, as seen by %s.",
 	}},
+	{run: ofKubernetes(kubecheck.Server.HoldPods), sparing: true, summaries: map[health.Code]string{
+		health.PodsNotHeld: "Kubernetes may replace a pod that writes files without proof, as seen by %s.",
+	}},
 	{run: ofKubernetes(kubecheck.Server.CheckK3sStart), summaries: map[health.Code]string{
 		health.SecretsKeyUnshared: "The key for Secrets on %s isn't shared with the other server.",
 		health.K3sOptionsDiffer:   "k3s's options on %s differ from the other server's.",

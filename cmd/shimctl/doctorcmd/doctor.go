@@ -56,7 +56,7 @@ needed). Problems are printed last. The exit code is 1 if any check failed, othe
 	cmd.Flags().StringVar(&path, "config", path, "`path` of the server's configuration file")
 	cmd.Flags().VarP(&format, "output", "o", "output format")
 	cmd.Flags().BoolVar(&submit, "submit", false,
-		"run only the health checks that need root, and hand their results to kineshim, as kineshim-checks.timer does")
+		"do what kineshim-checks.timer does: hold pods, run the checks that need root, and hand the results to kineshim")
 	return cmd
 }
 

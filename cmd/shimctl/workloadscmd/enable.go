@@ -15,6 +15,7 @@ import (
 	"kineshim/internal/timers"
 	"kineshim/proto"
 	"kineshim/workloads/addons"
+	"kineshim/workloads/hold"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/images"
 	"kineshim/workloads/kube"
@@ -59,8 +60,9 @@ func newDisable(a *command.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "disable",
 		Short: "leave a failed server's pods to Kubernetes",
-		Long: `disable stops both servers from moving pods, and deletes their service account. CoreDNS and Traefik
-keep their replicas.`,
+		Long: `disable stops both servers from moving pods, and deletes their service account. Held pods get their
+original tolerations back, so Kubernetes replaces them without proof. CoreDNS and Traefik keep their
+replicas.`,
 		Example: `  sudo shimctl workloads disable`,
 		Args:    command.NoArgs,
 		RunE:    command.Run(func(ctx context.Context, _ []string) error { return disableWorkloads(ctx, a, path) }),
@@ -171,10 +173,11 @@ func disableWorkloads(ctx context.Context, a *command.App, path string) error {
 		fmt.Fprintln(a.Stdout, "Moving pods is disabled on both servers.")
 		admin, _, err := AdminOf(ctx, n, path)
 		if err == nil {
-			err = identity.Delete(ctx, admin)
+			err = errors.Join(hold.Release(ctx, admin), identity.Delete(ctx, admin))
 		}
 		if err != nil {
-			return fmt.Errorf("the service account kube-system/kineshim may still exist: %w", err)
+			return fmt.Errorf("pods may still be held, and the service account kube-system/kineshim may still "+
+				"exist: %w; run this command again", err)
 		}
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"kineshim/cmd/shimctl/k3smove"
 	"kineshim/internal/health"
 	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/workloads/addons"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/kube"
@@ -17,6 +18,10 @@ import (
 
 // CheckAddons checks that k3s's CoreDNS and Traefik survive the loss of a server.
 func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
+	if k, err := k3sconfig.Inspect(s.Root); err == nil && k3ssetup.RunsNoPods(k) {
+		return nil
+	}
+
 	f := finding.Group{Check: AddonsCheck}
 	client, err := kubeconfig.K3sClient(s.Root)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
@@ -55,21 +60,34 @@ func checkFailurePolicy(ctx context.Context, f *finding.Group, client *kube.Clie
 // CheckAddonsIfPodsMove is CheckAddons for the health report, which promises nothing about pods unless an
 // operator has enabled moving them.
 func (s Server) CheckAddonsIfPodsMove(ctx context.Context) []finding.Finding {
-	if k, err := k3sconfig.Inspect(s.Root); err == nil && !k3smove.UsesNode(k, s.Config) {
+	if !s.storesK3s() {
 		return nil
 	}
-	var stored []byte
-	kv, done, err := s.KeysOf(ctx, s.Config.ControlSocket)
-	if err == nil {
-		defer done()
-		stored, err = identity.Load(ctx, kv)
-	}
+	enabled, err := s.podsMove(ctx)
 	f := finding.Group{Check: AddonsCheck}
 	if err != nil {
 		f.Unsure("run this again", "can't find out whether pods move: %v", err)
 	}
-	if stored == nil {
+	if !enabled {
 		return f.All
 	}
 	return s.CheckAddons(ctx)
+}
+
+// storesK3s is false if this server's k3s is known not to use kineshim.
+func (s Server) storesK3s() bool {
+	k, err := k3sconfig.Inspect(s.Root)
+	return err != nil || k3smove.UsesNode(k, s.Config)
+}
+
+// podsMove reports whether an operator has enabled moving pods.
+func (s Server) podsMove(ctx context.Context) (bool, error) {
+	kv, done, err := s.KeysOf(ctx, s.Config.ControlSocket)
+	if err != nil {
+		return false, err
+	}
+	defer done()
+
+	stored, err := identity.Load(ctx, kv)
+	return stored != nil, err
 }
