@@ -90,7 +90,8 @@ const (
 	recordDatabase = `UPDATE pg_database SET datcollversion = nullif($1, '') WHERE datname = current_database()`
 )
 
-// Record stores a version for each mismatch, on a primary. After an error, some may be stored.
+// Record stores a version for each mismatch, on a primary. After an error, some may be stored, and the
+// session must be closed.
 func Record(ctx context.Context, conn *pgconn.PgConn, all []Mismatch, version func(Mismatch) string) error {
 	changed := map[uint32]string{}
 	for _, m := range all {
@@ -102,11 +103,8 @@ func Record(ctx context.Context, conn *pgconn.PgConn, all []Mismatch, version fu
 		return nil
 	}
 
-	update := func(sql string, argument []byte) error {
-		return conn.ExecParams(ctx, sql, [][]byte{argument}, nil, nil, nil).Read().Err
-	}
 	if to, ok := changed[0]; ok {
-		if err := update(recordDatabase, []byte(to)); err != nil {
+		if err := recordInDatabase(ctx, conn, to); err != nil {
 			return err
 		}
 	}
@@ -114,7 +112,19 @@ func Record(ctx context.Context, conn *pgconn.PgConn, all []Mismatch, version fu
 	if err != nil {
 		return err
 	}
-	return update(recordCollations, versions)
+	return conn.ExecParams(ctx, recordCollations, [][]byte{versions}, nil, nil, nil).Read().Err
+}
+
+// recordInDatabase locks the catalog, because a concurrent GRANT on the database would otherwise fail, or
+// deadlock with the update. The lock blocks no reader.
+func recordInDatabase(ctx context.Context, conn *pgconn.PgConn, version string) error {
+	if err := pgsession.Execute(ctx, conn, `BEGIN; LOCK pg_database IN SHARE ROW EXCLUSIVE MODE`); err != nil {
+		return err
+	}
+	if err := conn.ExecParams(ctx, recordDatabase, [][]byte{[]byte(version)}, nil, nil, nil).Read().Err; err != nil {
+		return err
+	}
+	return pgsession.Execute(ctx, conn, `COMMIT`)
 }
 
 // Initialize records this machine's versions in an empty database. It has inherited those of the day

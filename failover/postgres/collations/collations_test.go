@@ -95,3 +95,31 @@ func TestSearch_FindsAllDependentIndexes(t *testing.T) {
 		}
 	}
 }
+
+// Each new primary grants the databases' privileges again, while it records the versions.
+func TestRecord_BesideAGrantOnTheDatabase(t *testing.T) {
+	ctx := Context(t)
+	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
+	n.StartPrimary(ctx, 1)
+	recorder, granter := n.Session(ctx, "postgres"), n.Session(ctx, "postgres")
+	if pgsession.Major(recorder) == 14 { // its versions aren't in pg_database
+		return
+	}
+
+	const rounds = 100
+	granted := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < rounds && err == nil; i++ {
+			err = pgsession.Execute(ctx, granter, `GRANT CONNECT ON DATABASE postgres TO PUBLIC`)
+		}
+		granted <- err
+	}()
+	for range rounds {
+		if err := collations.Record(ctx, recorder, []collations.Mismatch{{}}, collations.Mismatch.Served); err != nil {
+			t.Errorf("Record() = %v; want no error", err)
+			break
+		}
+	}
+	Check(t, "grant", MustReturn(t, ctx, granted))
+}
