@@ -147,8 +147,7 @@ func TestPostgresUpgrade_GeneratedDatabasesSurviveEachStep(t *testing.T) {
 
 	upgrade := fmt.Sprint("postgres upgrade --to ", target)
 	for database := range l.imported {
-		l.run(first.node, upgrade+" --check", refusedAsUnsafe,
-			"\n  database "+database, "--accept-blocked-updates", "superuser")
+		l.run(first.node, upgrade+" --check", refusedAsUnsafe, "\n  database "+database, "--accept-blocked-updates")
 	}
 	l.run(first.node, upgrade+" --accept-blocked-updates", 0)
 	l.requireUnchanged("a major upgrade")
