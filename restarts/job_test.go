@@ -123,6 +123,15 @@ func TestJob_ContinuesWhileKeysOrHistoryGrow(t *testing.T) {
 	}
 }
 
+func TestJob_ContinuesWhileADatabaseIsRefused(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.problem = new(health.Fail(health.DatabaseRefused, "node1", "it filled the lock table"))
+		w.ask(Kineshim)
+		w.run(30 * time.Minute)
+		w.expect("node2 kineshim node1 kineshim")
+	})
+}
+
 func TestJob_RestoredKeyDoesNothing(t *testing.T) {
 	for cancelAfter := 10 * time.Second; cancelAfter < 4*time.Minute; cancelAfter += 10 * time.Second {
 		simulate(t, func(w *world) {

@@ -121,6 +121,8 @@ func (q Request) Ignores(c health.Condition) bool {
 		return true
 	case c.Code == health.KeysNearLimit, c.Code == health.CompactionMissing: // their remedies need a restart
 		return true
+	case c.Code == health.DatabaseRefused: // one application's bug must not stop the servers' updates
+		return true
 	}
 
 	return slices.ContainsFunc(q.Turns[:], func(t Turn) bool {
