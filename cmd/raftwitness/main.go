@@ -21,6 +21,7 @@ import (
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health/secretcheck"
 	"kineshim/internal/process/journald"
 	"kineshim/internal/process/service"
 )
@@ -72,7 +73,7 @@ func (o *options) serveUntil(ctx context.Context, cmd *cobra.Command) error {
 	output := journald.NewQueue(cmd.ErrOrStderr())
 	defer output.Flush()
 	log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
-	slices.Concat(misread, configcheck.Witness(cfg), enrol.CheckMembers(cfg)).Log(o.Config, log)
+	slices.Concat(misread, configcheck.Witness(cfg, secretcheck.Files), enrol.CheckMembers(cfg)).Log(o.Config, log)
 	return daemon.Serve(ctx, file, log)
 }
 

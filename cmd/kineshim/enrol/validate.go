@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health/secretcheck"
 	"kineshim/node/applications"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
@@ -53,7 +54,7 @@ func checkPostgres(ctx context.Context, cfg config.Node) (key string, err error)
 // ValidateQuickly is the part of Validate that waits for neither DNS nor PostgreSQL, so that a
 // starting node can run it.
 func ValidateQuickly(cfg config.Node) configcheck.Problems {
-	all := configcheck.Node(cfg)
+	all := configcheck.Node(cfg, secretcheck.Files)
 	for i, d := range cfg.Applications.Databases {
 		key := fmt.Sprintf("applications.databases.%d.password_file", i)
 		if slices.ContainsFunc(all, func(p configcheck.Problem) bool { return p.Key == key }) {

@@ -11,12 +11,13 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health/secretcheck"
 )
 
 // Validate finds everything that keeps a witness from working on this machine. It serves --check
 // and join.
 func Validate(ctx context.Context, cfg config.Witness) configcheck.Problems {
-	all := append(configcheck.Witness(cfg), configcheck.WitnessListeners(ctx, cfg)...)
+	all := append(configcheck.Witness(cfg, secretcheck.Files), configcheck.WitnessListeners(ctx, cfg)...)
 	all.Add("data_dir", fsutil.CheckMmap(cfg.DataDir))
 	return all
 }

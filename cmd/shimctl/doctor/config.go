@@ -18,6 +18,7 @@ import (
 	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
+	"kineshim/internal/health/secretcheck"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/service"
 )
@@ -97,7 +98,7 @@ func (n *node) checkValues(ctx context.Context, ports probe.Ports) []finding.Fin
 	if err != nil {
 		return evaluateConfig(n.path, err)
 	}
-	all = append(all, configcheck.Node(n.cfg)...)
+	all = append(all, configcheck.Node(n.cfg, secretcheck.Files)...)
 	if n.running { // otherwise checkOwnPorts opens each port
 		try := func(address string) error { return ports.TryListen(address, false) }
 		all = append(all, configcheck.NodeListeners(ctx, n.cfg, try)...)

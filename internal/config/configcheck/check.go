@@ -10,14 +10,15 @@ import (
 	"strings"
 
 	"kineshim/internal/config"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/statuspage"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/service"
 )
 
+// SecretsCheck checks the content of the files for alarms and the status page, which are known to be readable.
+type SecretsCheck func(config.Alarms, config.Page) Problems
+
 // Node checks a data node's addresses and files. It doesn't use the network; see NodeListeners.
-func Node(cfg config.Node) (all Problems) {
+func Node(cfg config.Node, checkSecrets SecretsCheck) (all Problems) {
 	for _, l := range cfg.Listeners() {
 		all.Add(l.Key, checkHost(l.Address))
 	}
@@ -42,13 +43,13 @@ func Node(cfg config.Node) (all Problems) {
 	if !files.Failed() { // otherwise they would be reported twice
 		files.checkTLS("client_tls", cfg.ClientTLS)
 		files.checkTLS("applications", cfg.Applications.TLS())
-		files.checkSecrets(cfg.Alarms, cfg.Page)
+		files = append(files, checkSecrets(cfg.Alarms, cfg.Page)...)
 	}
 	return append(all, files...)
 }
 
 // Witness checks a witness's addresses and files. It doesn't use the network; see WitnessListeners.
-func Witness(cfg config.Witness) (all Problems) {
+func Witness(cfg config.Witness, checkSecrets SecretsCheck) (all Problems) {
 	all.Add("listen", checkHost(cfg.Listen))
 	all.Add("http_listen", checkHost(cfg.HTTPListen))
 	for _, name := range slices.Sorted(maps.Keys(cfg.Members)) {
@@ -58,7 +59,7 @@ func Witness(cfg config.Witness) (all Problems) {
 	all.Add("data_dir", checkDir(cfg.DataDir))
 	files := checkFiles(cfg.Files())
 	if !files.Failed() {
-		files.checkSecrets(cfg.Alarms, cfg.Page)
+		files = append(files, checkSecrets(cfg.Alarms, cfg.Page)...)
 	}
 	return append(all, files...)
 }
@@ -110,15 +111,5 @@ func (all *Problems) checkTLS(key string, t config.ClientTLS) {
 	}
 	for _, w := range source.Warnings() {
 		all.Warn(key, "%s", w)
-	}
-}
-
-// checkSecrets checks the content of the files for alarms and the status page.
-func (all *Problems) checkSecrets(a config.Alarms, p config.Page) {
-	for _, problem := range alarm.Problems(a) {
-		all.Warn(problem.Key, "%v: alarms may not reach you", problem.Err)
-	}
-	for _, problem := range statuspage.Problems(p) {
-		all.Warn(problem.Key, "%v: other machines can't open the status page", problem.Err)
 	}
 }

@@ -17,7 +17,8 @@ func check(t *testing.T, more string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := append(Node(cfg), NodeListeners(t.Context(), cfg, TryListen)...)
+	noSecrets := func(config.Alarms, config.Page) Problems { return nil }
+	all := append(Node(cfg, noSecrets), NodeListeners(t.Context(), cfg, TryListen)...)
 	if err := all.Report("a.yaml", func(string) {}); err != nil {
 		return err.Error()
 	}
