@@ -20,14 +20,11 @@ import (
 	"kineshim/failover/postgres/replication"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
 	"kineshim/node/applications/plaintext"
 	"kineshim/node/applications/sortorder"
-	"kineshim/node/ports"
-	"kineshim/node/vips"
 )
 
 const (
@@ -38,18 +35,28 @@ const (
 	provisionRetry, provisionTimeout = 10 * time.Second, time.Minute
 )
 
+// VirtualAddresses are the addresses that follow the primary.
+type VirtualAddresses interface {
+	// Listen opens the port on each of them.
+	Listen(port int) ([]net.Listener, error)
+	// Wrap closes a listener's connections to such an address when that moves.
+	Wrap(net.Listener) net.Listener
+}
+
 // Server creates the applications' databases and relays their connections to PostgreSQL.
 type Server struct {
 	Config   config.Node
 	Gate     *gate.Gate
 	Postgres *pgserver.Server
 	TLS      *tlsfiles.Source // nil: there is no cert_file
-	Hosts    *hostcache.Cache
-	VIPs     *vips.Set
-	Limits   *ports.Limits
+	VIPs     VirtualAddresses
 	Machines Machines
 	Log      *slog.Logger
 
+	// Listen opens a listener at one of the configured addresses.
+	Listen func(address string) (net.Listener, error)
+	// CountConnections adds the relay's connections to the metrics.
+	CountConnections func(*pgproxy.Relay)
 	// RecordEvent adds an action to the history.
 	RecordEvent func(code health.Code, summary string)
 	// PlainText is only used with automatic TLS.
@@ -149,7 +156,7 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	s.relayConfig = cfg
 	s.wanted.Store(&provision{databases: apps.Databases})
 	s.updateRelay()
-	s.Limits.AddCounter("applications", r)
+	s.CountConnections(r)
 	s.space = s.newSpaceGuard(r)
 	s.shared = s.newSharedGuard(r)
 	stopIsolation := g.Go(func(ctx context.Context) error { return s.isolate(ctx, r) })
@@ -182,7 +189,7 @@ func (s *Server) applicationListeners() ([]net.Listener, error) {
 		}
 	}
 	for i, addr := range apps.Listen {
-		ln, err := ports.Listen(s.Hosts, addr)
+		ln, err := s.Listen(addr)
 		if err != nil {
 			for _, ln := range lns {
 				ln.Close()

@@ -27,7 +27,7 @@ func (s *Service) move(name, raft string) error {
 		s.cfg.Hosts.Redirect(from.Peer, to.Peer)
 		s.cfg.Hosts.Redirect(from.Postgres, to.Postgres)
 		s.cfg.Hosts.Redirect(s.current.APIServer.On(from), s.current.APIServer.On(to))
-		s.cfg.Limits.Peers.CountSeparately(join.HostOf(to.Peer))
+		s.cfg.PeerLimit.CountSeparately(join.HostOf(to.Peer))
 	}
 	s.cfg.Log.Info("a member has a new address", "node", name, "raft", raft, "previous", from.Raft)
 	return nil

@@ -18,11 +18,11 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/internal/netio/connlimit"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/record"
 	"kineshim/node/certs"
 	"kineshim/node/passwords"
-	"kineshim/node/ports"
 	pb "kineshim/proto"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/join"
@@ -44,7 +44,7 @@ type Config struct {
 	Voter         *raftwitness.Node
 	Renewer       *certs.Renewer
 	Hosts         *hostcache.Cache
-	Limits        *ports.Limits
+	PeerLimit     *connlimit.Limiter
 	Log           *slog.Logger
 }
 

@@ -47,7 +47,7 @@ func (n *node) resumeJoins(ctx context.Context) error {
 func (n *node) startReplacements(ctx context.Context) (stop func() error, err error) {
 	n.enroller = replacement.New(ctx, replacement.Config{
 		Node: n.cfg, Identity: n.id, Agent: n.agent.Node, Voter: n.raft, Renewer: n.renewer,
-		SharedSettings: n.sharedSettings, Hosts: n.hosts, Limits: n.limits, Log: n.log,
+		SharedSettings: n.sharedSettings, Hosts: n.hosts, PeerLimit: n.limits.Peers, Log: n.log,
 		PostgresBuild: func() join.Build { return enrol.PostgresBuild(ctx, n.pg, n.pg.Runner.BinDir()) },
 	}, n.listener)
 	return n.group.Worker(n.enroller.FollowWitness)(ctx)

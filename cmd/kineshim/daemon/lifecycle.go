@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/kineshim/enrol"
 	"kineshim/failover/actions"
 	"kineshim/failover/control"
+	"kineshim/failover/pgproxy"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
@@ -20,6 +21,7 @@ import (
 	"kineshim/node/applications"
 	"kineshim/node/controlapi"
 	"kineshim/node/monitoring"
+	"kineshim/node/ports"
 	"kineshim/node/replicationport"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/transport"
@@ -200,8 +202,11 @@ func (n *node) startApplications(context.Context) (stop func() error, err error)
 	server := &applications.Server{
 		RecordEvent: n.alarms.RecordEvent,
 		Config:      cfg, Gate: n.agent.Gate, Postgres: n.pg, TLS: awaitApplicationTLS(cfg, n.log),
-		Hosts: n.hosts, VIPs: n.vips, Limits: n.limits, Machines: machines{n}, Log: n.log,
-		PlainText: n.plainTextPolicy(),
+		VIPs: n.vips, Machines: machines{n}, Log: n.log,
+
+		Listen:           func(address string) (net.Listener, error) { return ports.Listen(n.hosts, address) },
+		CountConnections: func(r *pgproxy.Relay) { n.limits.AddCounter("applications", r) },
+		PlainText:        n.plainTextPolicy(),
 	}
 	if stop, err = server.Start(n.group); err != nil {
 		server = nil
